@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::format;
+use alloc::vec::Vec;
 
 use base::{LogIndex, limits};
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use super::KvMachine;
 use super::answer::{Answer, Field};
 use super::item::item_cells;
 use super::keyspace::ENTRY_CELLS_MAX;
-use crate::command::{Command, Local, Transaction, Write};
+use crate::command::{Command, CommandError, Local, Transaction, Write};
 use crate::resp::Reply;
 
 const TOO_LARGE: Reply = Reply::error(
@@ -19,7 +20,6 @@ const TOO_LARGE: Reply = Reply::error(
 const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a transaction");
 
 /// The longest value that a key has during a transaction, and the number of writes to it.
-#[derive(Clone, Copy, Default)]
 struct Growth {
     longest: usize,
     writes: usize,
@@ -36,12 +36,14 @@ impl KvMachine {
         if transaction.watched.iter().any(|(key, modified)| self.modified(key) != *modified) {
             return Reply::Nil;
         }
-        if self.cells_for(transaction) > ENTRY_CELLS_MAX {
+        let commands: Vec<_> =
+            transaction.commands.iter().map(|words| Command::parse(words)).collect();
+        if self.cells_for(&commands) > ENTRY_CELLS_MAX {
             return TOO_LARGE;
         }
         let mut left = limits::KV_REPLY_MAX_BYTES;
-        let replies = transaction.commands.iter().map(|words| {
-            let answer = match Command::parse(words) {
+        let replies = commands.into_iter().map(|command| {
+            let answer = match command {
                 Ok(Command::Write(Write::Transaction(_))) => NOT_ALLOWED.into(),
                 Ok(Command::Write(write)) => self.execute(&write),
                 Ok(Command::Read(read)) => self.read(&read, self.clock_ms()),
@@ -78,10 +80,10 @@ impl KvMachine {
 
     /// An upper bound for the cells that the transaction allocates. A snapshot or an unsent reply may need
     /// the present value of every key, so none of these can be freed; all later values of the same key can.
-    fn cells_for(&self, transaction: &Transaction) -> usize {
+    fn cells_for(&self, commands: &[Result<Command, CommandError>]) -> usize {
         let mut keys = BTreeMap::new();
-        for words in &transaction.commands {
-            if let Ok(Command::Write(write)) = Command::parse(words) {
+        for command in commands {
+            if let Ok(Command::Write(write)) = command {
                 write.lengths(|key, source, length| {
                     let present = |key| self.visible(key).map_or(0, |item| self.length(item));
                     let known = keys.get(source).map(|growth: &Growth| growth.longest);

@@ -15,8 +15,8 @@ use crate::resp::Reply;
 
 const QUEUED: Reply = Reply::Simple("QUEUED");
 const NESTED: Reply = Reply::error("ERR MULTI calls can not be nested");
-const NO_MULTI: [Reply; 2] =
-    [Reply::error("ERR EXEC without MULTI"), Reply::error("ERR DISCARD without MULTI")];
+const EXEC_ALONE: Reply = Reply::error("ERR EXEC without MULTI");
+const DISCARD_ALONE: Reply = Reply::error("ERR DISCARD without MULTI");
 const ABORTED: Reply = Reply::error("EXECABORT Transaction discarded because of previous errors.");
 const WATCH_INSIDE: Reply = Reply::error("ERR WATCH inside MULTI is not allowed");
 const WATCHES_TOO_MANY: Reply = Reply::error("ERR a client can watch at most 1024 keys");
@@ -88,7 +88,7 @@ impl KvService {
         let length = Transaction::length_of(&words);
         let known = self.clients.get_mut(&client);
         let Some(queue) = known.and_then(|client| client.transaction.as_mut()) else {
-            return NO_MULTI[0].clone();
+            return EXEC_ALONE;
         };
         let is_allowed = match command {
             Command::Write(_) | Command::Read(_) => true,
@@ -133,14 +133,14 @@ impl KvService {
         self.unwatch(client);
         match self.take_transaction(client) {
             Some(_) => Reply::Ok,
-            None => NO_MULTI[1].clone(),
+            None => DISCARD_ALONE,
         }
     }
 
     /// `EXEC`.
     pub(super) fn end_transaction(&mut self, client: ClientId) -> State {
         let Some(queue) = self.take_transaction(client) else {
-            return State::Answered(NO_MULTI[0].clone().into());
+            return State::Answered(EXEC_ALONE.into());
         };
         let watched = self.unwatch(client);
         if queue.is_broken {
