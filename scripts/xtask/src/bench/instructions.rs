@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
+
 use super::figures::{Figures, Target};
 use super::{load, machines};
-use crate::cluster::state::{Description, Folder, Services};
-use crate::cluster::up::{AccelOption, Options, create};
-use crate::cluster::{client, launch};
-use anyhow::Context;
+use crate::cluster::client;
+use crate::cluster::state::{Description, Services};
+use crate::cluster::up::{AccelOption, Options};
 
 /// Connections, and commands in flight on each, so that the node is always busy.
 const CONNECTIONS: usize = 8;
@@ -96,8 +97,6 @@ fn smallest(mut measure: impl FnMut() -> anyhow::Result<f64>) -> anyhow::Result<
 /// Boots a single node whose clock counts instructions, one nanosecond each.
 fn boot(image: Option<&Path>) -> anyhow::Result<Description> {
     machines::forget()?;
-    let mut folder = Folder::of(machines::NAME)?;
-    folder.lock()?;
     let options = Options {
         nodes: Some(1),
         services: Some(Services::Both),
@@ -105,10 +104,9 @@ fn boot(image: Option<&Path>) -> anyhow::Result<Description> {
         image: image.map(Path::to_owned),
         ..Options::default()
     };
-    let description = Description { counts_instructions: true, ..create(&folder, &options)? };
-    folder.enter()?;
-    let mut children = launch::start_all(&description)?;
-    launch::wait_until_serving(&description, &[1], &mut children)?;
+    let prepared = machines::prepare(machines::NAME, &options)?;
+    let description = Description { counts_instructions: true, ..prepared };
+    machines::start(&description)?;
     Ok(description)
 }
 

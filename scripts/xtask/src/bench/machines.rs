@@ -52,11 +52,23 @@ pub(super) fn measured(
 /// Creates a new cluster and changes to its folder.
 pub(super) fn fresh(nodes: u16) -> anyhow::Result<Description> {
     forget()?;
-    let mut folder = Folder::of(NAME)?;
+    prepare(NAME, &Options { nodes: Some(nodes), ..Options::default() })
+}
+
+/// Creates a cluster with these options and changes to its folder.
+pub(super) fn prepare(name: &str, options: &Options) -> anyhow::Result<Description> {
+    let mut folder = Folder::of(name)?;
     folder.lock()?;
-    let description = create(&folder, &Options { nodes: Some(nodes), ..Options::default() })?;
+    let description = create(&folder, options)?;
     folder.enter()?;
     Ok(description)
+}
+
+/// Starts all machines of a cluster and waits until they serve clients.
+pub(super) fn start(description: &Description) -> anyhow::Result<()> {
+    let mut children = launch::start_all(description)?;
+    let nodes: Vec<_> = description.node_numbers().collect();
+    launch::wait_until_serving(description, &nodes, &mut children)
 }
 
 /// Boots a new cluster. Returns the time until the first acknowledged write, in seconds.

@@ -9,9 +9,8 @@ use redis::Connection;
 use super::figures::{Figures, Target, percentile};
 use super::{load, machines};
 use crate::clock;
-use crate::cluster::launch;
-use crate::cluster::state::{Description, Folder};
-use crate::cluster::up::{Options, create};
+use crate::cluster::state::Description;
+use crate::cluster::up::Options;
 
 /// Connections, and commands in flight on each.
 const CONNECTIONS: usize = 8;
@@ -58,14 +57,9 @@ pub fn measure(is_quick: bool, against: Option<PathBuf>) -> anyhow::Result<Figur
 }
 
 fn start(name: &str, image: Option<&Path>) -> anyhow::Result<Description> {
-    let mut folder = Folder::of(name)?;
-    folder.lock()?;
     let options = Options { image: image.map(Path::to_owned), ..Options::default() };
-    let description = create(&folder, &options)?;
-    folder.enter()?;
-    let mut children = launch::start_all(&description)?;
-    let nodes: Vec<_> = description.node_numbers().collect();
-    launch::wait_until_serving(&description, &nodes, &mut children)?;
+    let description = machines::prepare(name, &options)?;
+    machines::start(&description)?;
     Ok(description)
 }
 

@@ -12,9 +12,8 @@ use anyhow::Context;
 
 use super::figures::{Figures, Target};
 use super::machines;
-use crate::cluster::launch;
-use crate::cluster::state::{Description, Folder};
-use crate::cluster::up::{Options, create};
+use crate::cluster::state::Description;
+use crate::cluster::up::Options;
 use crate::image;
 
 /// A machine size and its target capacity.
@@ -116,19 +115,14 @@ pub fn measure_latency(is_quick: bool) -> anyhow::Result<Figures> {
 /// Boots a new cluster of three machines.
 fn boot(memory_mib: u32, disk_mib: u32, image: Option<PathBuf>) -> anyhow::Result<Description> {
     machines::forget()?;
-    let mut folder = Folder::of(machines::NAME)?;
-    folder.lock()?;
     let options = Options {
         memory_mib: Some(memory_mib),
         disk_mib: Some(disk_mib),
         image,
         ..Options::default()
     };
-    let description = create(&folder, &options)?;
-    folder.enter()?;
-    let mut children = launch::start_all(&description)?;
-    let all: Vec<_> = description.node_numbers().collect();
-    launch::wait_until_serving(&description, &all, &mut children)?;
+    let description = machines::prepare(machines::NAME, &options)?;
+    machines::start(&description)?;
     Ok(description)
 }
 
