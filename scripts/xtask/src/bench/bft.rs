@@ -49,7 +49,7 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
 }
 
 fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
-    let (small, _) = machines::start(SMALL)?;
+    let (small, _) = machines::timed_start(SMALL)?;
     figures.condition("accelerator", format!("{:?}", small.accel).to_lowercase());
     figures.condition("entries", plan.entries);
     figures.condition("asked", "nodes 2 to 4 in turn; node 1 is the primary");
@@ -65,7 +65,7 @@ fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
 
 /// The maximum number of nodes, then with failed nodes, then with failing primaries.
 fn many(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
-    let (large, _) = machines::start(LARGE)?;
+    let (large, _) = machines::timed_start(LARGE)?;
     let mut spans = self::spans(&large, [2, 3, 4], plan.entries)?;
     figures.add(
         "ledger_32_p50_ms",
@@ -91,7 +91,7 @@ fn many(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
 /// The duration of view changes after the primary is killed, in an idle cluster and directly after another
 /// one.
 fn view_changes(figures: &mut Figures) -> anyhow::Result<()> {
-    let (large, _) = machines::start(LARGE)?;
+    let (large, _) = machines::timed_start(LARGE)?;
     self::spans(&large, [30, 31, 32], 5)?;
     let mut idle = primaries_killed(&large, PRIMARIES, PAUSE)?;
     std::thread::sleep(PAUSE);

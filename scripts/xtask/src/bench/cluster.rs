@@ -47,7 +47,7 @@ fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
     let mut starts = Vec::new();
     let mut description = None;
     for _ in 0..plan.starts {
-        let (made, seconds) = machines::start(3)?;
+        let (made, seconds) = machines::timed_start(3)?;
         starts.push(seconds);
         description = Some(made);
     }
@@ -65,7 +65,7 @@ fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
     failover(plan, &description, figures)?;
     let mut large = Vec::new();
     for _ in 0..plan.large_starts {
-        large.push(machines::start(32)?.1);
+        large.push(machines::timed_start(32)?.1);
     }
     figures.condition("large starts", format!("{} of 32 nodes, median", plan.large_starts));
     let large_s = percentile(&mut large, 50.0);

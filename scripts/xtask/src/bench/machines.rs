@@ -72,7 +72,7 @@ pub(super) fn start(description: &Description) -> anyhow::Result<()> {
 }
 
 /// Boots a new cluster. Returns the time until the first acknowledged write, in seconds.
-pub(super) fn start(nodes: u16) -> anyhow::Result<(Description, f64)> {
+pub(super) fn timed_start(nodes: u16) -> anyhow::Result<(Description, f64)> {
     let description = fresh(nodes)?;
     let started = clock::now();
     let children = launch::start_all(&description)?;

@@ -31,7 +31,7 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
 }
 
 fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
-    let (small, _) = machines::start(SMALL)?;
+    let (small, _) = machines::timed_start(SMALL)?;
     figures.condition("accelerator", format!("{:?}", small.accel).to_lowercase());
     figures.condition("network", format!("{:?}", small.net).to_lowercase());
     planned_stops(plan, &small, figures)?;
@@ -41,7 +41,7 @@ fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
     figures.add("failover_3_p50_ms", percentile(spans, 50.0), "ms", Some(Target::AtMost(100.0)));
     figures.add("failover_3_p99_ms", percentile(spans, 99.0), "ms", Some(Target::AtMost(250.0)));
     restart(plan, &small, figures)?;
-    let (large, _) = machines::start(LARGE)?;
+    let (large, _) = machines::timed_start(LARGE)?;
     let mut failovers = machines::failovers(&large, plan.large_failovers)?;
     let (spans, elections) = (&mut failovers.spans_ms, &mut failovers.elections_ms);
     figures.condition("failovers of 32 nodes", spans.len());
