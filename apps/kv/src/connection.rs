@@ -86,16 +86,13 @@ impl Connection {
         self.parser = Parser::new();
     }
 
-    /// The next bytes to send. Empty if there are none.
-    pub fn transmit(&mut self, service: &mut KvService, now: Instant) -> &[u8] {
-        if self.sent == self.output.len() {
-            self.sent = 0;
-            self.output.clear();
-            service.write_replies(self.client, limits::KV_OUTPUT_BYTES, &mut self.output, now);
-            if self.output.is_empty() {
-                // Most connections are idle most of the time, so the buffer is freed.
-                self.output = Vec::new();
-            }
+    /// The next bytes to send, for a socket with `room` free bytes. Empty if there are none.
+    ///
+    /// At most `room` bytes are encoded, so the connection of a client that does not read holds no buffer.
+    pub fn transmit(&mut self, room: usize, service: &mut KvService, now: Instant) -> &[u8] {
+        if self.output.is_empty() {
+            let length = room.min(limits::KV_OUTPUT_BYTES);
+            service.write_replies(self.client, length, &mut self.output, now);
         }
         &self.output[self.sent..]
     }
@@ -107,6 +104,9 @@ impl Connection {
     pub fn sent(&mut self, count: usize) {
         self.sent += count;
         assert!(self.sent <= self.output.len(), "no more is sent than was offered");
+        if self.sent == self.output.len() {
+            (self.output, self.sent) = (Vec::new(), 0);
+        }
     }
 
     /// Whether all replies were sent and no more will follow. The socket can then be closed.

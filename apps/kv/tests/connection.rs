@@ -114,7 +114,7 @@ impl Server {
         let mut bytes = Vec::new();
         while bytes.len() < count_max {
             let connection = self.connections.get_mut(&ClientId(client)).unwrap();
-            let offered = connection.transmit(&mut self.service, self.now);
+            let offered = connection.transmit(usize::MAX, &mut self.service, self.now);
             let count = offered.len().min(count_max - bytes.len());
             if count == 0 {
                 break;
@@ -257,7 +257,7 @@ fn any_cut_of_the_stream_gives_the_same_replies() {
 fn long_commands_come_in_one_after_the_other_when_memory_is_short() {
     let mut server = Server::new();
     let set = request(&[b"SET", b"k", &vec![b'v'; limits::VALUE_MAX_BYTES]]);
-    let clients = 0..limits::CONNECTIONS_MAX as u64;
+    let clients = 0..128;
     let mut sent = Vec::new();
     for client in clients.clone() {
         server.open(client);
@@ -280,7 +280,7 @@ fn long_commands_come_in_one_after_the_other_when_memory_is_short() {
         server.now += Duration::from_millis(100);
         server.drain();
     }
-    assert_eq!(served, limits::CONNECTIONS_MAX / 2, "everybody who goes on is served");
+    assert_eq!(served, 64, "everybody who goes on is served");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::path::Path;
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use kv::Connection;
 use kv::machine::{PREFIX_BYTES, Settings};
-use kv::service::{ClientId, Config, KvService, Output};
+use kv::service::{ClientId, Config, InfoFacts, KvService, Output};
 
 /// A cluster of one node, and a client's connection to it.
 struct Session {
@@ -31,6 +31,7 @@ impl Session {
         let id = NodeId::new(1).unwrap();
         let mut service = KvService::new(Config { id, epoch: 3 }, 1_700_000_000_000, now);
         service.handle_leader(Some(id), Term(4), now);
+        service.handle_facts(InfoFacts { clients_max: 128, ..InfoFacts::default() });
         let address = "10.0.2.2:40000".parse().unwrap();
         let connection = Connection::open(ClientId(7), address, &mut service, now);
         Session { service, connection, now, log_length: 0 }
@@ -94,7 +95,7 @@ impl Session {
         let mut bytes = Vec::new();
         loop {
             // In small chunks, as on a slow link.
-            let offered = self.connection.transmit(&mut self.service, self.now);
+            let offered = self.connection.transmit(usize::MAX, &mut self.service, self.now);
             let count = offered.len().min(7);
             bytes.extend_from_slice(&offered[..count]);
             if count == 0 {

@@ -365,7 +365,7 @@ fn serve_resp(
         }
         let mut sent = 0;
         loop {
-            let bytes = connection.transmit(kv, now);
+            let bytes = connection.transmit(usize::MAX, kv, now);
             let count = if bytes.is_empty() { 0 } else { stack.send(id, bytes) };
             if count == 0 {
                 break;
@@ -384,5 +384,5 @@ fn serve_resp(
     if connection.is_finished(kv) {
         stack.close(id);
     }
-    !connection.transmit(kv, now).is_empty()
+    !connection.transmit(usize::MAX, kv, now).is_empty()
 }

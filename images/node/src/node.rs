@@ -450,6 +450,8 @@ impl Node {
         let raft = member.raft.status(now);
         let disk = self.replica.store().status();
         kv.handle_facts(InfoFacts {
+            clients_max: base::limits::CONNECTIONS_MAX,
+            rejected_connections: 0,
             version: env!("CARGO_PKG_VERSION"),
             port: RESP_PORT,
             role: match raft.state {

@@ -44,9 +44,11 @@ impl Write {
     pub fn needs_version(&self) -> u32 {
         let is_old = match self {
             Write::Set(set) => {
-                !matches!(set.condition, SetCondition::Equal(_) | SetCondition::Different(_))
-                    && !matches!(set.expiry, Expiry::At(_))
-                    && set.answer != SetAnswer::Count
+                matches!(
+                    set.condition,
+                    SetCondition::Always | SetCondition::Absent | SetCondition::Present
+                ) && !matches!(set.expiry, Expiry::At(_))
+                    && matches!(set.answer, SetAnswer::Done | SetAnswer::Previous)
             }
             Write::GetDel(_)
             | Write::Del(_)
@@ -108,6 +110,7 @@ impl Write {
                     SetAnswer::Done => 0,
                     SetAnswer::Previous => 1,
                     SetAnswer::Count => 2,
+                    SetAnswer::Version => 3,
                 });
             }
             Write::GetDel(key) => {
@@ -190,7 +193,8 @@ impl Write {
                     0 => SetAnswer::Done,
                     1 => SetAnswer::Previous,
                     2 => SetAnswer::Count,
-                    3.. => return Err(DecodeError),
+                    3 => SetAnswer::Version,
+                    4.. => return Err(DecodeError),
                 },
             }),
             GET_DEL => Write::GetDel(key(&mut reader, bytes)?),
@@ -294,6 +298,7 @@ fn condition_length(condition: &SetCondition) -> usize {
     match condition {
         SetCondition::Always | SetCondition::Absent | SetCondition::Present => 1,
         SetCondition::Equal(value) | SetCondition::Different(value) => 5 + value.len(),
+        SetCondition::Version(_) => 9,
     }
 }
 
@@ -304,6 +309,7 @@ fn encode_condition(condition: &SetCondition, writer: &mut Writer<'_>) {
         SetCondition::Present => writer.u8(2),
         SetCondition::Equal(value) => writer.u8(3).length_prefixed(value),
         SetCondition::Different(value) => writer.u8(4).length_prefixed(value),
+        SetCondition::Version(version) => writer.u8(5).log_index(*version),
     };
 }
 
@@ -314,7 +320,8 @@ fn condition(reader: &mut Reader<'_>, source: &Bytes) -> Result<SetCondition, De
         2 => Ok(SetCondition::Present),
         3 => Ok(SetCondition::Equal(value(reader, source)?)),
         4 => Ok(SetCondition::Different(value(reader, source)?)),
-        5.. => Err(DecodeError),
+        5 => Ok(SetCondition::Version(reader.log_index()?)),
+        6.. => Err(DecodeError),
     }
 }
 

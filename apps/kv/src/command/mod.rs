@@ -18,6 +18,7 @@ mod transaction;
 
 use alloc::vec::Vec;
 
+use base::LogIndex;
 use bytes::Bytes;
 
 use crate::resp::Protocol;
@@ -194,6 +195,8 @@ pub enum SetCondition {
     Equal(Bytes),
     /// The key must not have this value (`IFNE`).
     Different(Bytes),
+    /// The key must have this [version](crate::service::versions).
+    Version(LogIndex),
 }
 
 /// When a value that is set expires.
@@ -218,6 +221,8 @@ pub enum SetAnswer {
     Previous,
     /// 1, or 0 if the condition does not hold (`SETNX`).
     Count,
+    /// The new [version](crate::service::versions), or nil if the condition does not hold.
+    Version,
 }
 
 /// The condition of `EXPIRE`, for a key that exists.
@@ -285,6 +290,8 @@ pub enum Read {
     BitPos(BitPos),
     /// `LCS`.
     Lcs(Lcs),
+    /// See [`versions::wait`](crate::service::versions::wait).
+    Changed(Bytes, LogIndex),
 }
 
 /// The arguments of `BITPOS`.

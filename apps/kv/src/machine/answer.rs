@@ -123,7 +123,8 @@ impl KvMachine {
     /// Releases an answer and returns it as a reply with copies of all keys and values.
     pub fn resolve(&mut self, answer: Answer) -> Reply {
         let copy = |item: &Pinned, field| {
-            let bytes: Vec<u8> = self.read_from(item, field, 0).flatten().copied().collect();
+            let mut bytes = Vec::with_capacity(self.length_of(item, field));
+            self.read_from(item, field, 0).for_each(|piece| bytes.extend_from_slice(piece));
             Reply::Bulk(bytes.into())
         };
         let reply = match &answer {

@@ -6,6 +6,8 @@ use bytes::Bytes;
 
 use super::answer::Answer;
 use super::cells::CellId;
+use super::events::Event;
+use super::item::NEVER;
 use super::keyspace::Part;
 use super::{KvMachine, OUT_OF_MEMORY};
 use crate::command::{CommandError, Decimal, DecimalError, Expiry, SetCondition, Transfer};
@@ -41,7 +43,7 @@ impl KvMachine {
     pub(super) fn delete_if(&mut self, key: &Bytes, condition: &SetCondition) -> Reply {
         match self.visible(key) {
             Some(item) if self.holds(condition, Some(item)) => {
-                self.keyspace.remove(item);
+                self.remove(item, Event::Del);
                 Reply::Integer(1)
             }
             Some(_) | None => Reply::Integer(0),
@@ -53,7 +55,9 @@ impl KvMachine {
             return Reply::Nil.into();
         };
         let value = self.pin(item);
-        self.set_deadline(item, self.deadline_after(expiry, Some(item)));
+        if expiry != Expiry::Never || self.deadline_of(Some(item)) != NEVER {
+            self.set_deadline(item, self.deadline_after(expiry, Some(item)));
+        }
         Answer::Value(value)
     }
 
@@ -74,10 +78,12 @@ impl KvMachine {
             if !self.has_room_without(removes.then_some(item), &[(to, self.length(item))]) {
                 return OUT_OF_MEMORY;
             }
-            self.put(to, &[Part::ValueOf(item)], self.deadline_of(Some(item)));
+            // For Redis, the key is new even if it replaces another one.
+            self.put(to, &[Part::ValueOf(item)], self.deadline_of(Some(item)), Event::New);
             if removes {
-                self.keyspace.remove(item);
+                self.remove(item, Event::RenameFrom);
             }
+            self.note(if removes { Event::RenameTo } else { Event::CopyTo }, to);
         }
         if mode == Transfer::Rename { Reply::Ok } else { Reply::Integer(1) }
     }
@@ -88,7 +94,13 @@ impl KvMachine {
     }
 
     /// Replaces a part of a value and returns the new length. The value grows if necessary.
-    pub(super) fn overwrite(&mut self, key: &Bytes, offset: usize, bytes: &[u8]) -> Reply {
+    pub(super) fn overwrite(
+        &mut self,
+        key: &Bytes,
+        offset: usize,
+        bytes: &[u8],
+        event: Event,
+    ) -> Reply {
         let item = self.visible(key);
         let before = item.map_or(0, |item| self.length(item));
         let end = offset + bytes.len();
@@ -106,7 +118,7 @@ impl KvMachine {
             Part::Bytes(bytes),
             part(end, before),
         ];
-        self.put(key, &value, self.deadline_of(item));
+        self.put(key, &value, self.deadline_of(item), event);
         Reply::count(length)
     }
 
@@ -115,7 +127,10 @@ impl KvMachine {
         let (at, mask) = (offset as usize / 8, 0x80 >> (offset % 8));
         let before = self.visible(key).map_or(0, |item| self.byte_at(item, at));
         let after = if bit { before | mask } else { before & !mask };
-        match self.overwrite(key, at, &[after]) {
+        if after == before && at < self.length_with(key, 0) {
+            return Reply::count(usize::from(bit));
+        }
+        match self.overwrite(key, at, &[after], Event::SetBit) {
             Reply::Integer(_) => Reply::count(usize::from(before & mask != 0)),
             error => error,
         }
@@ -141,7 +156,7 @@ impl KvMachine {
         if !self.has_room(&[(key, text.len())]) {
             return OUT_OF_MEMORY;
         }
-        self.put(key, &[Part::Bytes(text.as_bytes())], self.deadline_of(item));
+        self.put(key, &[Part::Bytes(text.as_bytes())], self.deadline_of(item), Event::IncrByFloat);
         Reply::from(text)
     }
 }

@@ -278,17 +278,10 @@ impl Keyspace {
         }
     }
 
-    /// Removes at most `count_max` keys that are expired at `clock_ms`, earliest deadlines first. Returns how
-    /// many.
-    pub fn expire(&mut self, clock_ms: u64, count_max: usize) -> u64 {
-        let mut expired = 0;
-        while expired < count_max && self.deadlines.earliest_ms().is_some_and(|at| at <= clock_ms) {
-            let first =
-                self.deadlines.first(&self.cells).expect("the earliest deadline is an item's");
-            self.remove(first);
-            expired += 1;
-        }
-        expired as u64
+    /// The item with the earliest deadline, if it is expired at `clock_ms`.
+    pub fn first_expired(&self, clock_ms: u64) -> Option<CellId> {
+        self.deadlines.earliest_ms().filter(|at| *at <= clock_ms)?;
+        self.deadlines.first(&self.cells)
     }
 
     /// The items in a bucket, including expired ones.
@@ -397,7 +390,7 @@ impl Keyspace {
 }
 
 /// The upper half of a key's hash.
-fn tag_of(key: &[u8]) -> u32 {
+pub fn tag_of(key: &[u8]) -> u32 {
     (place_of(key) >> 31) as u32
 }
 

@@ -20,6 +20,8 @@ mod bits;
 mod cells;
 mod deadlines;
 mod edit;
+mod events;
+mod history;
 mod item;
 mod keyspace;
 mod lcs;
@@ -46,6 +48,9 @@ use crate::resp::Reply;
 pub use answer::{Answer, Field, List, Pinned};
 pub use cells::CELL_BYTES;
 use cells::CONTENT_BYTES;
+use events::Event;
+pub(crate) use events::Events;
+use history::History;
 use keyspace::{ENTRY_CELLS_MAX, Keyspace};
 pub use restore::{Restore, RestoreError};
 pub use settings::{Settings, VERSION};
@@ -127,6 +132,9 @@ pub struct KvMachine {
     applied: LogIndex,
     settings: Settings,
     keyspace: Keyspace,
+    history: History,
+    /// The events of the entry that is being applied, if somebody listens.
+    events: Option<Events>,
     sessions: Sessions,
     counters: Counters,
     /// The snapshot in progress.
@@ -161,6 +169,8 @@ impl KvMachine {
             applied: LogIndex(0),
             settings: Settings::default(),
             keyspace: Keyspace::new(bytes / CELL_BYTES)?,
+            history: History::default(),
+            events: None,
             sessions: Sessions::default(),
             counters: Counters::default(),
             snapshot: None,
@@ -261,8 +271,11 @@ impl KvMachine {
     /// Advances the clock to the time of an entry. Removes expired keys, up to a limit.
     fn advance_clock(&mut self, stamp: Stamp) {
         self.sessions.advance_clock(stamp);
-        let expired = self.keyspace.expire(self.clock_ms(), limits::KV_EXPIRED_PER_ENTRY_MAX);
-        self.counters.expired += expired;
+        for _ in 0..limits::KV_EXPIRED_PER_ENTRY_MAX {
+            let Some(item) = self.keyspace.first_expired(self.clock_ms()) else { break };
+            self.remove(item, Event::Expired);
+            self.counters.expired += 1;
+        }
     }
 
     /// Applies the entry at `index`, which contains new settings of the cluster.
@@ -271,6 +284,9 @@ impl KvMachine {
     /// If `index` is not greater than that of the last entry.
     pub fn apply_settings(&mut self, index: LogIndex, settings: Settings) {
         self.skip(index);
+        if self.settings.version == 0 {
+            self.history = History::since(index);
+        }
         self.settings =
             Settings { version: settings.version.max(self.settings.version), ..settings };
     }
@@ -337,73 +353,6 @@ impl KvMachine {
     /// The sessions: which writes were executed, and the cluster's clock.
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
-    }
-
-    /// Starts to replace all data by a snapshot. The old data is removed immediately. Until
-    /// [`finish_restore`](Self::finish_restore), no entry may be applied and nothing may be read.
-    pub fn begin_restore(&mut self) {
-        self.abandon_snapshot();
-        self.keyspace.clear();
-        self.sessions.clear();
-        self.restore = Some(Restore::default());
-    }
-
-    /// Whether a restore is in progress.
-    pub fn is_restoring(&self) -> bool {
-        self.restore.is_some()
-    }
-
-    /// Aborts the restore and resets the state machine. No entry may have been applied before.
-    pub fn abandon_restore(&mut self) {
-        self.keyspace.clear();
-        self.restore = None;
-    }
-
-    /// Checks whether the snapshot is complete, without using it yet. Returns its last log entry.
-    ///
-    /// # Errors
-    /// If something is missing.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn check_restore(&self) -> Result<LogIndex, RestoreError> {
-        let restore = self.restore.as_ref().expect("a restore is in progress");
-        restore.finish().map(|(applied, _)| applied)
-    }
-
-    /// Restores the next bytes of the snapshot.
-    ///
-    /// # Errors
-    /// If the snapshot is invalid, or if there is not enough memory. The state machine then has no usable
-    /// data.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        // The memory of the old data is needed.
-        while self.keyspace.is_untidy() {
-            self.tidy();
-        }
-        let restore = self.restore.as_mut().expect("a snapshot was begun");
-        restore.take(bytes, &mut Some(&mut self.keyspace))
-    }
-
-    /// Completes the restore. The next entry to apply is the one after the snapshot.
-    ///
-    /// # Errors
-    /// If the snapshot is incomplete. The state machine then has no usable data.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn finish_restore(&mut self) -> Result<Restored, RestoreError> {
-        let restore = self.restore.as_mut().expect("a snapshot was begun");
-        let (applied, _) = restore.finish()?;
-        self.applied = applied;
-        self.settings = restore.settings;
-        self.sessions = core::mem::take(&mut restore.sessions);
-        let states = restore.take_states();
-        self.restore = None;
-        Ok(Restored { applied, states })
     }
 
     /// The index of the last applied entry.

@@ -9,7 +9,7 @@ use base::limits;
 use bytes::Bytes;
 
 use super::KvMachine;
-use super::answer::{Answer, Field, List};
+use super::answer::{Answer, Field, List, Pinned};
 use super::cells::CellId;
 use super::item::NEVER;
 use crate::command::{ObjectField, Range, Read, Scan};
@@ -40,6 +40,7 @@ impl Read {
             Read::Get(_) | Read::StrLen(_) | Read::Ttl(_) | Read::PTtl(_) | Read::Type(_) => 1,
             Read::ExpireTime(_) | Read::PExpireTime(_) | Read::Object(..) => 1,
             Read::GetRange(..) | Read::GetBit(..) | Read::DbSize | Read::Time => 1,
+            Read::Changed(..) => 1,
             Read::RandomKey => RANDOM_KEY_COST,
             Read::BitCount(..) | Read::BitPos(_) => BITS_COST,
             Read::Lcs(_) => limits::KV_KEYS_LISTED_MAX,
@@ -99,8 +100,21 @@ impl KvMachine {
                 Some(item) => self.find_bit(item, sought).into(),
                 None => Reply::Integer(if sought.bit { -1 } else { 0 }).into(),
             },
+            // The service holds the read back until the version differs.
+            Read::Changed(key, _) => Reply::Integer(self.version(key).0.cast_signed()).into(),
             Read::Lcs(lcs) => self.common_subsequence(lcs).into(),
         }
+    }
+
+    /// The length of a key's value, if the key exists.
+    pub fn value_length(&self, key: &[u8]) -> Option<usize> {
+        self.visible(key).map(|item| self.length(item))
+    }
+
+    /// A reference to a part of a key's value, if the value has that part.
+    pub(crate) fn lend(&mut self, key: &[u8], part: core::ops::Range<usize>) -> Option<Pinned> {
+        let item = self.visible(key)?;
+        (part.start <= part.end && part.end <= self.length(item)).then(|| self.pin_part(item, part))
     }
 
     fn get_range(&mut self, key: &Bytes, range: Range) -> Answer {
@@ -220,39 +234,67 @@ impl KvMachine {
     /// Visits at least `count` keys, up to the end of a bucket; fewer if the pattern is too expensive to
     /// match.
     fn scan(&mut self, scan: &Scan) -> Answer {
-        let table = self.keyspace.table();
         let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
-        let (mut found, mut key, mut seen, mut is_exhausted) = (Vec::new(), Vec::new(), 0, false);
-        let from = place_of_cursor(scan.cursor);
+        let (mut found, mut seen) = (Vec::new(), 0);
+        let cursor = self.visit_from(scan.cursor, &mut |item, key| {
+            seen += 1;
+            let verdict = scan.pattern.as_ref().map_or(Ok(true), |it| matcher.matches(it, key));
+            // If the matcher exhausts its steps, the other keys of the bucket are returned without
+            // matching them, so that no match is ever missed.
+            if scan.strings && verdict != Ok(false) {
+                found.push(item);
+            }
+            seen >= scan.count || verdict == Err(Exhausted)
+        });
+        self.list_keys(Some(cursor), found)
+    }
+
+    /// Passes one page of the keys that begin with `prefix` to `found`, and returns the cursor of the next
+    /// page. Cursors are those of `SCAN`: 0 is the beginning and the end.
+    ///
+    /// A page ends with the bucket that contains its `limit`-th key, so it can have a few more. The work is
+    /// bounded, so it can have fewer, or none, although it is not the last.
+    pub fn keys_with_prefix(
+        &self,
+        prefix: &[u8],
+        cursor: u64,
+        limit: usize,
+        found: &mut dyn FnMut(&[u8]),
+    ) -> u64 {
+        let (mut count, mut seen) = (0, 0);
+        self.visit_from(cursor, &mut |_, key| {
+            seen += 1;
+            if key.starts_with(prefix) {
+                count += 1;
+                found(key);
+            }
+            count >= limit || seen >= limits::KV_KEYS_LISTED_MAX
+        })
+    }
+
+    /// Visits keys up to the end of the bucket in which `visit` returns true. Returns the next cursor.
+    #[inline(never)]
+    fn visit_from(&self, cursor: u64, visit: &mut dyn FnMut(CellId, &[u8]) -> bool) -> u64 {
+        let table = self.keyspace.table();
+        let (mut key, mut is_enough) = (Vec::new(), false);
+        let from = place_of_cursor(cursor);
         let first = table.bucket_of((from >> 31) as u32);
         let mut next = Some(first);
         while let Some(bucket) = next.and_then(|next| table.next_used(next)) {
             for item in self.items_in(bucket) {
                 self.keyspace.cells().copy_key(item, &mut key);
-                if bucket == first && place_of(&key) < from {
-                    continue;
-                }
-                seen += 1;
-                let verdict = scan
-                    .pattern
-                    .as_ref()
-                    .map_or(Ok(true), |pattern| matcher.matches(pattern, &key));
-                is_exhausted |= verdict == Err(Exhausted);
-                // If the matcher exhausts its steps, the other keys of the bucket are returned without
-                // matching them, so that no match is ever missed.
-                if scan.strings && verdict != Ok(false) {
-                    found.push(item);
+                if bucket != first || place_of(&key) >= from {
+                    is_enough |= visit(item, &key);
                 }
             }
             next = (bucket + 1 < table.buckets()).then_some(bucket + 1);
-            if seen >= scan.count || is_exhausted || bucket - first >= SCAN_BUCKETS_MAX {
+            if is_enough || bucket - first >= SCAN_BUCKETS_MAX {
                 break;
             }
         }
         let rest =
             next.and_then(|next| table.next_used(next)).and_then(|next| table.first_tag(next));
-        let cursor = rest.map_or(0, |tag| self.cursor_at(tag));
-        self.list_keys(Some(cursor), found)
+        rest.map_or(0, |tag| self.cursor_at(tag))
     }
 
     /// The cursor of the keys whose hash begins with `tag` or a greater value.

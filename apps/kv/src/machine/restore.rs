@@ -15,14 +15,16 @@ use sessions::{Sessions, Stamp};
 use siphasher::sip::SipHasher24;
 
 use super::cells::CELL_BYTES;
+use super::history::History;
 use super::item::{NewItem, item_cells};
 use super::keyspace::Keyspace;
 use super::settings::Settings;
 use super::snapshot::{
-    CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, ITEM, OLD_ITEM, SECTION, SECTION_CLOCK,
-    SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS, SECTION_STORE, SESSION, SETTINGS, STATE,
-    States, VERSION,
+    CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, SECTION,
+    SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS, SECTION_STORE, SESSION,
+    SETTINGS, STATE, States, VERSION,
 };
+use super::{KvMachine, Restored};
 use crate::hash::place_of;
 
 /// Maximum length of a record, which is that of an item. The value of an item is processed in parts. Its
@@ -112,6 +114,7 @@ pub struct Restore {
     pub(super) applied: LogIndex,
     pub(super) settings: Settings,
     pub(super) sessions: Sessions,
+    history: History,
     configuration: Bytes,
     /// The states of other state machines with their IDs. Invariant: at most [`STATES_MAX_BYTES`] in total.
     states: Vec<(u16, Vec<u8>)>,
@@ -132,6 +135,7 @@ impl Default for Restore {
             applied: LogIndex(0),
             settings: Settings::default(),
             sessions: Sessions::default(),
+            history: History::default(),
             configuration: Bytes::new(),
             states: Vec::new(),
             items: 0,
@@ -244,6 +248,10 @@ impl Restore {
             }
             (Expected::Contents(SECTION_CLOCK), CLOCK) => {
                 self.sessions.decode_clock(&mut reader)?;
+                Ok(reader.finish()?)
+            }
+            (Expected::Contents(SECTION_STORE), HISTORY) => {
+                self.history = History::decode(&mut reader)?;
                 Ok(reader.finish()?)
             }
             (Expected::Contents(SECTION_SESSIONS), SESSION) => self.take_session(reader),
@@ -385,4 +393,74 @@ fn begin_in(keyspace: &mut Keyspace, new: NewItem<'_>) -> Result<(), RestoreErro
     }
     keyspace.begin(new);
     Ok(())
+}
+
+impl KvMachine {
+    /// Starts to replace all data by a snapshot. The old data is removed immediately. Until
+    /// [`finish_restore`](Self::finish_restore), no entry may be applied and nothing may be read.
+    pub fn begin_restore(&mut self) {
+        self.abandon_snapshot();
+        self.keyspace.clear();
+        self.sessions.clear();
+        self.restore = Some(Restore::default());
+    }
+
+    /// Whether a restore is in progress.
+    pub fn is_restoring(&self) -> bool {
+        self.restore.is_some()
+    }
+
+    /// Aborts the restore and resets the state machine. No entry may have been applied before.
+    pub fn abandon_restore(&mut self) {
+        self.keyspace.clear();
+        self.restore = None;
+    }
+
+    /// Checks whether the snapshot is complete, without using it yet. Returns its last log entry.
+    ///
+    /// # Errors
+    /// If something is missing.
+    ///
+    /// # Panics
+    /// If no restore is in progress.
+    pub fn check_restore(&self) -> Result<LogIndex, RestoreError> {
+        let restore = self.restore.as_ref().expect("a restore is in progress");
+        restore.finish().map(|(applied, _)| applied)
+    }
+
+    /// Restores the next bytes of the snapshot.
+    ///
+    /// # Errors
+    /// If the snapshot is invalid, or if there is not enough memory. The state machine then has no usable
+    /// data.
+    ///
+    /// # Panics
+    /// If no restore is in progress.
+    pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
+        // The memory of the old data is needed.
+        while self.keyspace.is_untidy() {
+            self.tidy();
+        }
+        let restore = self.restore.as_mut().expect("a snapshot was begun");
+        restore.take(bytes, &mut Some(&mut self.keyspace))
+    }
+
+    /// Completes the restore. The next entry to apply is the one after the snapshot.
+    ///
+    /// # Errors
+    /// If the snapshot is incomplete. The state machine then has no usable data.
+    ///
+    /// # Panics
+    /// If no restore is in progress.
+    pub fn finish_restore(&mut self) -> Result<Restored, RestoreError> {
+        let restore = self.restore.as_mut().expect("a snapshot was begun");
+        let (applied, _) = restore.finish()?;
+        self.applied = applied;
+        self.settings = restore.settings;
+        self.history = core::mem::take(&mut restore.history);
+        self.sessions = core::mem::take(&mut restore.sessions);
+        let states = restore.take_states();
+        self.restore = None;
+        Ok(Restored { applied, states })
+    }
 }

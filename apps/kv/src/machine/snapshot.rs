@@ -11,7 +11,8 @@
 //!   clock (2)      clock 8  time_ms:8  offset_ms:8
 //!   sessions (3)   session 2  origin:2  epoch:8  low_water:8  count:4  { sequence:8  reply }…
 //!   others (257…)  state 10  bytes                  any number of pieces
-//!   store (256)    item 9  deadline_ms:8  modified:8  key length:4  key  value
+//!   store (256)    history 11  since:8  flushed:8  count:2  { group:2  removed:8 }…
+//!                  item 9  deadline_ms:8  modified:8  key length:4  key  value
 //! end       4  sessions:8  items:8                 once, last
 //! reply     0 (not kept)   1 OK   2 nil   3 integer:8   4 length:4 data   5 length:4 error
 //! ```
@@ -52,6 +53,7 @@ pub(super) const CONFIGURATION: u8 = 7;
 pub(super) const CLOCK: u8 = 8;
 pub(super) const ITEM: u8 = 9;
 pub(super) const STATE: u8 = 10;
+pub(super) const HISTORY: u8 = 11;
 
 pub(super) const SECTION_MEMBERS: u16 = 1;
 pub(super) const SECTION_CLOCK: u16 = 2;
@@ -135,6 +137,7 @@ impl KvMachine {
         if !is_first_release {
             states.iter().for_each(|(id, state)| write_state(*id, state, &mut bytes));
             section(&mut bytes, SECTION_STORE);
+            record(&mut bytes, HISTORY, |writer| self.history.encode(writer));
         }
         self.snapshot = Some(Snapshot {
             version: if is_first_release { FIRST_RELEASE } else { VERSION },

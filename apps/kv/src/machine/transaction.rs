@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::{LogIndex, limits};
+use base::limits;
 use bytes::Bytes;
 
 use super::KvMachine;
@@ -26,14 +26,9 @@ struct Growth {
 }
 
 impl KvMachine {
-    /// The log entry that last modified a key; 0 if there is no such key.
-    pub fn modified(&self, key: &Bytes) -> LogIndex {
-        self.visible(key).map_or(LogIndex(0), |item| self.keyspace.cells().modified(item))
-    }
-
     /// Executes all commands, unless a watched key has changed. The reply contains those of the commands.
     pub(super) fn execute_all(&mut self, transaction: &Transaction) -> Reply {
-        if transaction.watched.iter().any(|(key, modified)| self.modified(key) != *modified) {
+        if transaction.watched.iter().any(|(key, modified)| self.watch_mark(key) != modified.0) {
             return Reply::Nil;
         }
         let commands: Vec<_> =
@@ -104,6 +99,8 @@ impl KvMachine {
 
 #[cfg(test)]
 mod tests {
+    use base::LogIndex;
+
     use super::super::Settings;
     use super::super::tests::{Bench, bulk};
     use super::*;
@@ -146,9 +143,8 @@ mod tests {
     fn a_watched_key_must_not_have_changed() {
         let mut bench = new_bench();
         bench.at(1, "SET a 1");
-        let watched = |bench: &Bench, key| {
-            (Bytes::from_static(key), bench.machine.modified(&Bytes::from_static(key)))
-        };
+        let watched =
+            |bench: &Bench, key| (Bytes::from_static(key), LogIndex(bench.machine.watch_mark(key)));
         let keys = vec![watched(&bench, b"a"), watched(&bench, b"b")];
         let changes = Transaction { watched: keys, ..transaction(&["INCR a"]) };
         bench.at(1, "SET c 1");

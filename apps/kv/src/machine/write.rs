@@ -10,6 +10,7 @@ use sessions::Draft;
 
 use super::answer::Answer;
 use super::cells::CellId;
+use super::events::Event;
 use super::item::{NEVER, item_cells};
 use super::keyspace::{Part, first_release_cost};
 use super::{KvMachine, Settings};
@@ -47,7 +48,7 @@ impl KvMachine {
             Write::GetDel(key) => match self.visible(key) {
                 Some(item) => {
                     let value = self.pin(item);
-                    self.keyspace.remove(item);
+                    self.remove(item, Event::Del);
                     Answer::Value(value)
                 }
                 None => Reply::Nil.into(),
@@ -64,7 +65,7 @@ impl KvMachine {
             }
             Write::Persist(key) => self.persist(key).into(),
             Write::Flush => {
-                self.keyspace.clear();
+                self.flush();
                 Reply::Ok.into()
             }
             Write::Transaction(transaction) => self.execute_all(transaction).into(),
@@ -76,7 +77,7 @@ impl KvMachine {
             }
             Write::Transfer { from, to, mode } => self.transfer(from, to, *mode).into(),
             Write::SetRange { key, offset, bytes } => {
-                self.overwrite(key, *offset as usize, bytes).into()
+                self.overwrite(key, *offset as usize, bytes, Event::SetRange).into()
             }
             Write::SetBit { key, offset, bit } => self.set_bit(key, *offset, *bit).into(),
             Write::AddDecimal { key, delta } => self.add_decimal(key, *delta).into(),
@@ -149,7 +150,7 @@ impl KvMachine {
         grown <= freed || used + (grown - freed) <= limit
     }
 
-    pub(super) fn visible(&self, key: &Bytes) -> Option<CellId> {
+    pub(super) fn visible(&self, key: &[u8]) -> Option<CellId> {
         self.keyspace.get(key, self.clock_ms())
     }
 
@@ -162,15 +163,17 @@ impl KvMachine {
     }
 
     /// Deletes a key. Returns whether the key was visible.
-    pub(super) fn delete(&mut self, key: &Bytes) -> bool {
-        let visible = self.visible(key);
-        if let Some(item) = self.keyspace.item_of(key) {
-            self.keyspace.remove(item);
-        }
-        visible.is_some()
+    pub(super) fn delete(&mut self, key: &[u8]) -> bool {
+        let Some(item) = self.keyspace.item_of(key) else { return false };
+        let is_visible = self.deadline_of(Some(item)) > self.clock_ms();
+        self.remove(item, if is_visible { Event::Del } else { Event::Expired });
+        is_visible
     }
 
-    pub(super) fn put(&mut self, key: &Bytes, value: &[Part<'_>], deadline_ms: u64) {
+    pub(super) fn put(&mut self, key: &[u8], value: &[Part<'_>], deadline_ms: u64, event: Event) {
+        if self.events.is_some() {
+            self.note_put(event, key);
+        }
         self.keyspace.put(key, value, deadline_ms, self.applied);
     }
 
@@ -184,13 +187,17 @@ impl KvMachine {
             (SetAnswer::Previous, Some(item)) => Answer::Value(self.pin(item)),
             (SetAnswer::Previous, None) => Reply::Nil.into(),
             (SetAnswer::Done, _) if holds => Reply::Ok.into(),
-            (SetAnswer::Done, _) => Reply::Nil.into(),
+            (SetAnswer::Version, _) if holds => Reply::Integer(self.applied.0.cast_signed()).into(),
+            (SetAnswer::Done | SetAnswer::Version, _) => Reply::Nil.into(),
             (SetAnswer::Count, _) => Reply::count(usize::from(holds)).into(),
         };
         if holds {
             let deadline_ms = self.deadline_after(set.expiry, item);
             if deadline_ms > self.clock_ms() {
-                self.put(&set.key, &[Part::Bytes(&set.value)], deadline_ms);
+                self.put(&set.key, &[Part::Bytes(&set.value)], deadline_ms, Event::Set);
+                if matches!(set.expiry, Expiry::After(_) | Expiry::At(_)) {
+                    self.note(Event::Expire, &set.key);
+                }
             } else {
                 self.delete(&set.key);
             }
@@ -206,6 +213,7 @@ impl KvMachine {
             SetCondition::Present => item.is_some(),
             SetCondition::Equal(value) => has(value),
             SetCondition::Different(value) => !has(value),
+            SetCondition::Version(version) => self.version_of(item) == *version,
         }
     }
 
@@ -224,7 +232,7 @@ impl KvMachine {
             return OUT_OF_MEMORY;
         }
         for (key, value) in pairs {
-            self.put(key, &[Part::Bytes(value)], NEVER);
+            self.put(key, &[Part::Bytes(value)], NEVER, Event::Set);
         }
         Reply::Ok
     }
@@ -242,7 +250,7 @@ impl KvMachine {
         if !self.has_room(&[(key, text.len())]) {
             return OUT_OF_MEMORY;
         }
-        self.put(key, &[Part::Bytes(text.as_bytes())], deadline_ms);
+        self.put(key, &[Part::Bytes(text.as_bytes())], deadline_ms, Event::IncrBy);
         Reply::Integer(sum)
     }
 
@@ -267,10 +275,8 @@ impl KvMachine {
             return OUT_OF_MEMORY;
         }
         let deadline_ms = self.deadline_of(item);
-        match item {
-            Some(head) => self.put(key, &[Part::ValueOf(head), Part::Bytes(tail)], deadline_ms),
-            None => self.put(key, &[Part::Bytes(tail)], deadline_ms),
-        }
+        let head = item.map_or(Part::Zeros(0), Part::ValueOf);
+        self.put(key, &[head, Part::Bytes(tail)], deadline_ms, Event::Append);
         Reply::count(length)
     }
 
@@ -300,16 +306,17 @@ impl KvMachine {
     /// Changes the deadline of an item. A deadline that has passed removes it.
     pub(super) fn set_deadline(&mut self, item: CellId, deadline_ms: u64) {
         if deadline_ms > self.clock_ms() {
+            self.note_item(if deadline_ms == NEVER { Event::Persist } else { Event::Expire }, item);
             self.keyspace.set_deadline(item, deadline_ms, self.applied);
         } else {
-            self.keyspace.remove(item);
+            self.remove(item, Event::Del);
         }
     }
 
     fn persist(&mut self, key: &Bytes) -> Reply {
         match self.visible(key) {
             Some(item) if self.deadline_of(Some(item)) != NEVER => {
-                self.keyspace.set_deadline(item, NEVER, self.applied);
+                self.set_deadline(item, NEVER);
                 Reply::Integer(1)
             }
             Some(_) | None => Reply::Integer(0),

@@ -114,7 +114,7 @@ impl KvService {
         let Question { client, number } = question;
         let slot = self.clients.get_mut(&client).and_then(|client| client.slot(number));
         if let Some(Slot { deadline, state: State::Elsewhere { .. } }) = slot {
-            self.deadlines.remove(&(*deadline, client, number));
+            self.deadlines.remove(&(deadline.as_nanos(), client, number));
             self.answer(client, number, reply.into());
         }
         self.settle_down(now);
@@ -142,7 +142,7 @@ impl KvService {
         let number = known.push(Slot { deadline, state });
         self.buffered_bytes += known.buffered_bytes();
         if has_deadline {
-            self.deadlines.insert((deadline, client, number));
+            self.deadlines.insert((deadline.as_nanos(), client, number));
         }
         self.list(client);
     }
@@ -181,6 +181,7 @@ impl KvService {
         };
         self.buffered_bytes -= known.buffered_bytes();
         while *budget > 0
+            && !known.waits_for_change(client, &self.machine, &mut self.waiting)
             && let Some(state) = known.pop_if_answerable(is_restoring)
         {
             let answer = match state {
@@ -231,7 +232,7 @@ impl KvService {
         }
     }
 
-    /// Encodes replies of a client and appends them to `bytes`, until it contains about `length` bytes.
+    /// Encodes replies of a client and appends them to `bytes`, until it contains `length` bytes, and no more.
     pub fn write_replies(
         &mut self,
         client: ClientId,
@@ -242,6 +243,9 @@ impl KvService {
         let Some(known) = self.clients.get_mut(&client).filter(|client| client.is_announced) else {
             return;
         };
+        if bytes.len() >= length {
+            return;
+        }
         self.buffered_bytes -= known.buffered_bytes();
         known.replies.write(&mut self.machine, length, bytes);
         known.is_announced = !known.replies.is_empty();
@@ -272,7 +276,7 @@ impl KvService {
             }
             State::WriteToStart(_) => {
                 let place = (client, number);
-                self.deadlines.remove(&(deadline, client, number));
+                self.deadlines.remove(&(deadline.as_nanos(), client, number));
                 let before = self.set_state(client, number, State::Writing);
                 if let Some(State::WriteToStart(draft)) = before {
                     self.start_write(place, draft, deadline);
@@ -335,7 +339,7 @@ impl KvService {
             return;
         };
         let (deadline, read) = (*deadline, read.clone());
-        self.deadlines.remove(&(deadline, client, number));
+        self.deadlines.remove(&(deadline.as_nanos(), client, number));
         self.set_state(client, number, State::Confirmed(read));
         self.list(client);
     }
@@ -344,7 +348,7 @@ impl KvService {
     /// writes.
     pub(super) fn expire_commands(&mut self) {
         while let Some(&(at, client, number)) = self.deadlines.first()
-            && at <= self.now
+            && at <= self.now.as_nanos()
         {
             self.deadlines.pop_first();
             self.counters.timed_out += 1;

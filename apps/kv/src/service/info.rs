@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
-use base::{LogIndex, limits};
+use base::LogIndex;
 use bytes::Bytes;
 
 use super::KvService;
@@ -34,6 +34,10 @@ pub struct InfoFacts {
     pub log_bytes_max: u64,
     /// Allocated heap memory, in bytes.
     pub heap_bytes: u64,
+    /// Maximum number of connections.
+    pub clients_max: usize,
+    /// Connections that were refused because there were too many.
+    pub rejected_connections: u64,
 }
 
 /// The role of a node in its cluster.
@@ -124,8 +128,8 @@ fn clients(service: &KvService) -> String {
          client_buffers:{}\r\n\
          client_buffers_max:{}\r\n\
          blocked_clients:{blocked}\r\n",
-        service.clients.len(),
-        limits::CONNECTIONS_MAX,
+        service.connections,
+        service.facts.clients_max,
         service.client_bytes(),
         service.client_bytes_max(),
     )

@@ -29,10 +29,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("timeout", "0"),
 ];
 
-/// Settings that are limits.
-const LIMITS: &[(&str, usize)] =
-    &[("maxclients", limits::CONNECTIONS_MAX), ("proto-max-bulk-len", limits::VALUE_MAX_BYTES)];
-
 impl KvService {
     /// Executes a command immediately. Its reply still follows those to earlier commands.
     pub(super) fn answer_local(&mut self, id: ClientId, local: Local) -> State {
@@ -93,12 +89,14 @@ impl KvService {
             Local::CommandList => commands::list(self.other_commands),
             Local::CommandInfo(names) => commands::info(&names, self.other_commands),
             Local::CommandDocs(names) => commands::docs(&names, self.other_commands),
-            Local::ConfigGet(patterns) => settings(&patterns, self.machine.memory_max_bytes()),
+            Local::ConfigGet(patterns) => settings(&patterns, self),
             Local::Info(sections) => info::render(self, &sections),
             Local::Help(lines) => Reply::Array(lines.iter().copied().map(Reply::Simple).collect()),
             Local::ClientId => Reply::Integer(id.0.cast_signed()),
             Local::ClientInfo => self.list_clients(|other| other == id),
-            Local::ClientList(None) => self.list_clients(|_| true),
+            Local::ClientList(None) => {
+                self.list_clients(|id| self.clients[&id].origin != Origin::Internal)
+            }
             Local::ClientList(Some(ids)) => self.list_clients(|id| ids.contains(&id.0)),
             Local::ClientKill(kill) => self.kill(id, &kill),
             Local::ClientSetLibrary(name) => self.set_library(id, 0, &name),
@@ -207,8 +205,12 @@ fn hello(id: ClientId, protocol: Protocol) -> Reply {
 }
 
 /// The settings whose names match one of the patterns, with their values.
-fn settings(patterns: &[Bytes], memory_max_bytes: usize) -> Reply {
-    let limits = LIMITS.iter().copied().chain([("maxmemory", memory_max_bytes)]);
+fn settings(patterns: &[Bytes], service: &KvService) -> Reply {
+    let limits = [
+        ("maxclients", service.facts.clients_max),
+        ("maxmemory", service.machine.memory_max_bytes()),
+        ("proto-max-bulk-len", limits::VALUE_MAX_BYTES),
+    ];
     let limits = limits.map(|(name, limit)| (name, format!("{limit}")));
     let settings = SETTINGS.iter().map(|(name, value)| (*name, String::from(*value)));
     let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);

@@ -12,18 +12,21 @@
 mod client;
 mod client_queue;
 mod commands;
+mod index;
 mod info;
 mod local;
 mod memory;
 mod named;
+mod notify;
 mod pubsub;
 mod replicate;
 mod replies;
 mod snapshots;
 mod status;
 mod transaction;
+pub mod versions;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
@@ -38,6 +41,7 @@ use crate::command::{OtherTables, ServiceCommand};
 use crate::machine::PREFIX_BYTES;
 use crate::resp::Reply;
 use client::{Client, Origin, Phase};
+use index::Index;
 pub use info::{InfoFacts, Role};
 pub use memory::ClientMemory;
 use memory::Memory;
@@ -166,14 +170,18 @@ pub struct KvService {
     now: Instant,
     started_at: Instant,
     clients: BTreeMap<ClientId, Client>,
+    /// Invariant: the number of clients that are not internal.
+    connections: usize,
     /// Clients that may have a reply to send or a command to start. Invariant: each client is contained at
     /// most once, and its `is_listed` is set.
     listed: VecDeque<ClientId>,
     /// Clients whose next write waits for room. Invariant: each client is contained at most once, and its
     /// `is_starved` is set. Some may be gone or no longer waiting.
     starved: VecDeque<ClientId>,
-    /// Deadlines of all pending commands except started writes.
-    deadlines: BTreeSet<(Instant, ClientId, u64)>,
+    /// Deadlines of all pending commands except started writes, in nanoseconds.
+    deadlines: Index,
+    /// The commands that wait for a key to change, by the hash of the key.
+    waiting: Index,
     outputs: VecDeque<Output>,
     facts: InfoFacts,
     counters: Counters,
@@ -209,9 +217,11 @@ impl KvService {
             now,
             started_at: now,
             clients: BTreeMap::new(),
+            connections: 0,
             listed: VecDeque::new(),
             starved: VecDeque::new(),
-            deadlines: BTreeSet::new(),
+            deadlines: Index::new(),
+            waiting: Index::new(),
             outputs: VecDeque::new(),
             facts: InfoFacts::default(),
             counters: Counters::default(),
@@ -246,6 +256,7 @@ impl KvService {
     /// # Panics
     /// If the ID is in use.
     pub fn open(&mut self, client: ClientId, address: SocketAddr, now: Instant) {
+        self.connections += 1;
         self.admit(client, Origin::Connection(address), now);
     }
 
@@ -274,6 +285,7 @@ impl KvService {
             return;
         };
         self.buffered_bytes -= gone.buffered_bytes();
+        self.connections -= usize::from(gone.origin != Origin::Internal);
         gone.replies.release(&mut self.machine);
         self.give_up(client, gone.slots, gone.first_slot);
     }
@@ -304,7 +316,7 @@ impl KvService {
     /// When to call [`handle_timeout`](Self::handle_timeout).
     pub fn poll_timeout(&self) -> Option<Instant> {
         let work_left = (!self.listed.is_empty()).then_some(self.now);
-        let deadline = self.deadlines.first().map(|(at, _, _)| *at);
+        let deadline = self.deadlines.first().map(|(at, _, _)| Instant::from_nanos(*at));
         let (coordinator, named) = (self.coordinator.poll_timeout(), self.named.poll_timeout());
         let memory = self.memory.poll_timeout();
         Instant::earliest([work_left, deadline, coordinator, self.tick_at(), named, memory])
@@ -380,6 +392,12 @@ impl KvService {
         self.clients.values().for_each(Client::check_invariants);
         let buffered: usize = self.clients.values().map(Client::buffered_bytes).sum();
         assert_eq!(self.buffered_bytes, buffered, "what is buffered is the sum over all clients");
+        for (_, client, number) in &self.waiting {
+            assert_eq!(
+                self.clients[client].first_slot, *number,
+                "only the first command of a client waits"
+            );
+        }
         let listed = self.clients.values().filter(|client| client.is_listed).count();
         assert!(listed <= self.listed.len(), "who says that it is listed is");
     }

@@ -191,6 +191,7 @@ impl KvService {
         execute: impl FnOnce(u64, LogIndex, &Bytes) -> Reply,
     ) {
         self.now = self.now.max(now);
+        self.listen();
         let applied = self.machine.apply_named(index, payload, execute);
         self.take_applied(applied);
         self.settle_down(now);

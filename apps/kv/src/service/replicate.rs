@@ -5,6 +5,7 @@ use bytes::Bytes;
 use sessions::{Message, StateMachine};
 
 use super::client_queue::{NOT_EXECUTED, UNKNOWN_OUTCOME};
+use super::index::Cursor;
 use super::{ClientId, KvService, Output, Proposal, ProposalError, WriteError, named};
 use crate::command::Write;
 use crate::machine::{Answer, Applied, Draft, Outcome, RequestId, Settings};
@@ -187,6 +188,7 @@ impl KvService {
     /// If `index` is not greater than that of the last entry.
     pub fn handle_applied(&mut self, index: LogIndex, payload: &Bytes, now: Instant) {
         self.now = self.now.max(now);
+        self.listen();
         let applied = self.machine.apply(index, payload);
         self.take_applied(applied);
         self.settle_down(now);
@@ -195,6 +197,9 @@ impl KvService {
     /// Answers the client that waits for an applied entry.
     pub(super) fn take_applied(&mut self, Applied { request, outcome }: Applied) {
         self.coordinator.observe_clock(self.machine.clock_ms(), self.now);
+        if let Some(events) = self.machine.take_events() {
+            self.notify(&events);
+        }
         let Some(id) = request else { return };
         match outcome {
             Outcome::Executed(answer) => self.answer_write(id, answer),
@@ -244,6 +249,8 @@ impl KvService {
     /// If `index` is not greater than that of the last entry.
     pub fn handle_settings(&mut self, index: LogIndex, settings: Settings, now: Instant) {
         self.machine.apply_settings(index, settings);
+        // The first settings give all keys a version that the nodes agree on.
+        self.wake(Cursor::all());
         self.coordinator.set_first_release(self.machine.settings().version == 0);
         self.settle_down(now);
     }

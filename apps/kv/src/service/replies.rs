@@ -24,6 +24,8 @@ enum Pending {
     Integer(i64),
     Simple(&'static str),
     Value(Pinned),
+    /// A value without RESP framing.
+    Raw(Pinned),
     List(Box<List>),
     Other(Box<Reply>),
     /// Not a reply: the following ones use this protocol.
@@ -47,6 +49,8 @@ pub struct Replies {
     /// Invariant: no block is empty.
     blocks: VecDeque<VecDeque<Pending>>,
     progress: Progress,
+    /// Encoded bytes for which the caller had no room, and how many of them it has got since.
+    excess: Option<Box<(Vec<u8>, usize)>>,
     /// The protocol of the first reply.
     protocol: Protocol,
     /// Memory used by the replies, in bytes, without the items that they reference.
@@ -86,7 +90,7 @@ impl Pending {
             Pending::Nil => Reply::Nil.into(),
             Pending::Integer(number) => Reply::Integer(number).into(),
             Pending::Simple(text) => Reply::Simple(text).into(),
-            Pending::Value(value) => Answer::Value(value),
+            Pending::Value(value) | Pending::Raw(value) => Answer::Value(value),
             Pending::List(list) => Answer::List(list),
             Pending::Other(reply) => (*reply).into(),
             Pending::Protocol(_) => return None,
@@ -97,7 +101,7 @@ impl Pending {
 impl Replies {
     /// Whether there are no replies.
     pub fn is_empty(&self) -> bool {
-        self.blocks.is_empty()
+        self.bytes == 0
     }
 
     /// Number of replies.
@@ -113,6 +117,11 @@ impl Replies {
     /// Appends an answer.
     pub fn push(&mut self, answer: Answer) {
         self.push_pending(answer.into());
+    }
+
+    /// Appends a value that is sent without RESP framing.
+    pub fn push_raw(&mut self, value: Pinned) {
+        self.push_pending(Pending::Raw(value));
     }
 
     /// Uses another protocol for all replies that are appended from now on.
@@ -162,7 +171,7 @@ impl Replies {
     /// Memory of the orphaned items that these replies reference, in bytes.
     pub fn orphan_bytes(&self, machine: &KvMachine) -> usize {
         let of = |pending: &Pending| match pending {
-            Pending::Value(value) => machine.orphan_bytes_of(value),
+            Pending::Value(value) | Pending::Raw(value) => machine.orphan_bytes_of(value),
             Pending::List(list) => {
                 list.items.iter().flatten().map(|item| machine.orphan_bytes_of(item)).sum()
             }
@@ -171,8 +180,26 @@ impl Replies {
         self.blocks.iter().flatten().map(of).sum()
     }
 
-    /// Encodes replies until `bytes` contains about `length` bytes.
+    /// Appends encoded replies to `bytes`, which must be shorter than `length`, up to that length.
     pub fn write(&mut self, machine: &mut KvMachine, length: usize, bytes: &mut Vec<u8>) {
+        if let Some((excess, taken)) = self.excess.as_deref_mut() {
+            let count = (excess.len() - *taken).min(length - bytes.len());
+            bytes.extend_from_slice(&excess[*taken..][..count]);
+            *taken += count;
+            if *taken == excess.len() {
+                self.bytes -= excess.len();
+                self.excess = None;
+            }
+        }
+        self.encode(machine, length, bytes);
+        if bytes.len() > length {
+            self.bytes += bytes.len() - length;
+            self.excess = Some(Box::new((bytes.split_off(length), 0)));
+        }
+    }
+
+    /// Encodes replies until `bytes` contains at least `length` bytes.
+    fn encode(&mut self, machine: &mut KvMachine, length: usize, bytes: &mut Vec<u8>) {
         while bytes.len() < length
             && let Some(pending) = self.blocks.front().and_then(VecDeque::front)
         {
@@ -199,6 +226,11 @@ impl Replies {
                 },
                 Pending::Value(value) => {
                     write_item(&mut self.progress, machine, (value, Field::Value), length, bytes)
+                }
+                Pending::Raw(value) => {
+                    let offset = self.progress.offset.get_or_insert(0);
+                    *offset += copy(machine.read_from(value, Field::Value, *offset), length, bytes);
+                    *offset == machine.length_of(value, Field::Value)
                 }
                 Pending::List(list) => {
                     write_list(&mut self.progress, machine, (list, protocol), length, bytes)
@@ -269,20 +301,25 @@ fn write_bulk<'a, I: Iterator<Item = &'a [u8]>>(
         encode_length('$', data_bytes, bytes);
         0
     });
-    for piece in rest(offset) {
-        let count = piece.len().min(length.saturating_sub(bytes.len()).max(1));
-        bytes.extend_from_slice(&piece[..count]);
-        offset += count;
-        if bytes.len() >= length {
-            break;
-        }
-    }
+    offset += copy(rest(offset), length, bytes);
     if offset < data_bytes {
         progress.offset = Some(offset);
         return false;
     }
     bytes.extend_from_slice(b"\r\n");
     true
+}
+
+/// Appends pieces until `bytes` contains `length` bytes. Returns how many bytes it has appended.
+fn copy<'a>(pieces: impl Iterator<Item = &'a [u8]>, length: usize, bytes: &mut Vec<u8>) -> usize {
+    let before = bytes.len();
+    for piece in pieces {
+        bytes.extend_from_slice(&piece[..piece.len().min(length.saturating_sub(bytes.len()))]);
+        if bytes.len() >= length {
+            break;
+        }
+    }
+    bytes.len() - before
 }
 
 #[cfg(test)]
@@ -297,7 +334,7 @@ mod tests {
             let mut part = Vec::new();
             replies.write(machine, portion, &mut part);
             assert!(!part.is_empty(), "there is always some progress");
-            assert!(part.len() < portion + 64, "a portion is about as long as asked for");
+            assert!(part.len() <= portion, "a portion is no longer than asked for");
             bytes.extend(part);
         }
         assert_eq!((replies.size_bytes(), replies.len()), (0, 0));
@@ -339,12 +376,11 @@ mod tests {
         }
         assert_eq!((replies.len(), replies.size_bytes()), (1_000, 24_000));
         let mut part = Vec::new();
-        replies.write(&mut machine, 10, &mut part);
+        replies.write(&mut machine, 12, &mut part);
         replies.clear(&mut machine);
         assert!(replies.is_empty(), "nothing was written in part");
         replies.push(Reply::text("0123456789").into());
         replies.push(Reply::Ok.into());
-        replies.write(&mut machine, 7, &mut part);
         replies.write(&mut machine, part.len() + 7, &mut part);
         replies.clear(&mut machine);
         assert_eq!(replies.len(), 1, "what has begun is ended");

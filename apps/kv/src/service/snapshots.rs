@@ -66,6 +66,12 @@ impl KvService {
         self.coordinator.observe_clock(self.machine.clock_ms(), now);
         self.coordinator.set_first_release(self.machine.settings().version == 0);
         self.coordinator.handle_snapshot(self.machine.sessions(), self.now);
+        // Reads have waited for the data, and any key may have changed.
+        for (id, client) in &mut self.clients {
+            if !client.slots.is_empty() && !core::mem::replace(&mut client.is_listed, true) {
+                self.listed.push_back(*id);
+            }
+        }
         self.settle_down(now);
         Ok(restored)
     }

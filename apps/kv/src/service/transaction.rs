@@ -203,7 +203,8 @@ impl Client {
             return WATCHES_TOO_MANY;
         }
         // Copied, so that they do not keep the whole command in memory.
-        let watched = |key: &Bytes| (Bytes::copy_from_slice(key), machine.modified(key));
+        let watched =
+            |key: &Bytes| (Bytes::copy_from_slice(key), LogIndex(machine.watch_mark(key)));
         self.watched.extend(keys.iter().map(watched));
         Reply::Ok
     }

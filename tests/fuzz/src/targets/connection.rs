@@ -151,7 +151,7 @@ impl World {
     fn send(&mut self) {
         let Some(connection) = &mut self.connection else { return };
         loop {
-            let bytes = connection.transmit(&mut self.service, self.now);
+            let bytes = connection.transmit(usize::MAX, &mut self.service, self.now);
             if bytes.is_empty() {
                 return;
             }

@@ -1,0 +1,58 @@
+//! What a log entry has done to which keys, for clients that wait for changes or have subscribed to them.
+//!
+//! Events are not part of the replicated state: a node only records them while one of its clients listens.
+
+use alloc::vec::Vec;
+
+/// Something that has happened to a key, in the order in which one command can cause them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Event {
+    Expired,
+    New,
+    Set,
+    SetRange,
+    SetBit,
+    Append,
+    IncrBy,
+    IncrByFloat,
+    RenameFrom,
+    RenameTo,
+    CopyTo,
+    Expire,
+    Persist,
+    Del,
+}
+
+/// The events of one log entry. They take little more memory than the keys in that entry.
+#[derive(Debug, Default)]
+pub struct Events {
+    /// The keys, concatenated.
+    keys: Vec<u8>,
+    /// For each key its length, and a bit for each of its events.
+    marks: Vec<(u16, u16)>,
+    /// Whether all keys were removed.
+    pub is_flushed: bool,
+}
+
+impl Events {
+    pub(super) fn push(&mut self, event: Event, key: &[u8]) {
+        let (length, bit) = (key.len() as u16, 1 << event as u16);
+        match self.marks.last_mut() {
+            Some((last, bits)) if *last == length && *bits < bit && self.keys.ends_with(key) => {
+                *bits |= bit
+            }
+            Some(_) | None => {
+                self.keys.extend_from_slice(key);
+                self.marks.push((length, bit));
+            }
+        }
+    }
+
+    /// The keys in the order of their changes, each with a bit for each [`Event`].
+    pub fn keys(&self) -> impl Iterator<Item = (&[u8], u16)> {
+        let mut rest = &self.keys[..];
+        self.marks.iter().filter_map(move |(length, bits)| {
+            Some((rest.split_off(..usize::from(*length))?, *bits))
+        })
+    }
+}

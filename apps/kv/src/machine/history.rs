@@ -1,0 +1,140 @@
+//! Versions of keys, and what `WATCH` needs to know about keys that no longer exist.
+//!
+//! Whether a conditional write is executed depends on both, so they are replicated state.
+
+use alloc::vec::Vec;
+
+use base::LogIndex;
+use base::codec::{DecodeError, Reader, Writer};
+
+use super::KvMachine;
+use super::cells::CellId;
+use super::events::{Event, Events};
+use super::keyspace::tag_of;
+
+/// Removals are remembered for this many groups of keys, so that their memory is bounded.
+const GROUPS: usize = 1024;
+/// Distinguishes the mark of a missing key from all versions.
+const MISSING: u64 = 1 << 63;
+
+/// The part of the past that the items do not contain.
+#[derive(Debug, Default)]
+pub struct History {
+    /// The entry that enabled versions; no key has a lower one. Snapshots of the first release contain no
+    /// versions, so nodes disagree on earlier ones.
+    since: LogIndex,
+    /// The entry that last removed all keys.
+    flushed: LogIndex,
+    /// For each group, the entry that last removed one of its keys after that. Groups beyond the end have 0.
+    removed: Vec<u64>,
+}
+
+impl History {
+    /// A history that begins with this entry.
+    pub fn since(since: LogIndex) -> History {
+        History { since, ..History::default() }
+    }
+
+    fn note_removal(&mut self, tag: u32, index: u64) {
+        self.removed.resize(GROUPS, 0);
+        self.removed[tag as usize % GROUPS] = index;
+    }
+
+    /// Encodes the history for a snapshot: `since:8 flushed:8 count:2 { group:2 removed:8 }…`.
+    pub fn encode(&self, writer: &mut Writer<'_>) {
+        let used = (0..).zip(&self.removed).filter(|(_, index)| **index > 0);
+        writer.log_index(self.since).log_index(self.flushed).u16(used.clone().count() as u16);
+        for (group, index) in used {
+            writer.u16(group).u64(*index);
+        }
+    }
+
+    /// Decodes what [`encode`](Self::encode) has written.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<History, DecodeError> {
+        let mut history = History::since(reader.log_index()?);
+        history.flushed = reader.log_index()?;
+        for _ in 0..reader.u16()? {
+            history.note_removal(reader.u16()?.into(), reader.u64()?);
+        }
+        Ok(history)
+    }
+}
+
+impl KvMachine {
+    /// The version of a key: the log entry that last modified it, or 0 if there is no such key.
+    pub fn version(&self, key: &[u8]) -> LogIndex {
+        self.version_of(self.visible(key))
+    }
+
+    pub(super) fn version_of(&self, item: Option<CellId>) -> LogIndex {
+        item.map_or(LogIndex(0), |item| {
+            self.keyspace.cells().modified(item).max(self.history.since)
+        })
+    }
+
+    /// A number that changes whenever the key does, even if it is created and removed again. For a missing
+    /// key, it also changes when another key of its group is removed.
+    pub fn watch_mark(&self, key: &[u8]) -> u64 {
+        if let item @ Some(_) = self.visible(key) {
+            return self.version_of(item).0;
+        }
+        let removed = self.history.removed.get(tag_of(key) as usize % GROUPS).copied().unwrap_or(0);
+        let expired = self.version_of(self.keyspace.item_of(key));
+        MISSING | removed.max(self.history.flushed.0).max(expired.0)
+    }
+
+    /// Removes an item for this reason.
+    pub(super) fn remove(&mut self, item: CellId, event: Event) {
+        self.history.note_removal(self.keyspace.cells().tag(item), self.applied.0);
+        self.note_item(event, item);
+        self.keyspace.remove(item);
+    }
+
+    /// Removes all keys.
+    pub(super) fn flush(&mut self) {
+        self.history.flushed = self.applied;
+        self.history.removed.clear();
+        self.keyspace.clear();
+        if let Some(events) = &mut self.events {
+            events.is_flushed = true;
+        }
+    }
+
+    /// Records events until they are [taken](Self::take_events).
+    pub(crate) fn record_events(&mut self) {
+        self.events = Some(Events::default());
+    }
+
+    /// The events, if they were recorded.
+    pub(crate) fn take_events(&mut self) -> Option<Events> {
+        self.events.take()
+    }
+
+    pub(super) fn note(&mut self, event: Event, key: &[u8]) {
+        if let Some(events) = &mut self.events {
+            events.push(event, key);
+        }
+    }
+
+    pub(super) fn note_item(&mut self, event: Event, item: CellId) {
+        if self.events.is_some() {
+            let mut key = Vec::new();
+            self.keyspace.cells().copy_key(item, &mut key);
+            self.note(event, &key);
+        }
+    }
+
+    /// Records the events of a key that is about to get a value.
+    #[cold]
+    pub(super) fn note_put(&mut self, event: Event, key: &[u8]) {
+        if self.visible(key).is_none() {
+            if self.keyspace.item_of(key).is_some() {
+                self.note(Event::Expired, key);
+            }
+            self.note(Event::New, key);
+        }
+        if event != Event::New || self.visible(key).is_some() {
+            self.note(event, key);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Versions of keys, for clients within the node: conditional reads and writes, and waiting for changes.
+//!
+//! The version of a key is the index of the log entry that last changed its value or deadline. A key that
+//! does not exist has version 0. Versions are equal on all nodes once all members have been upgraded from the
+//! first release; until then, [`set`] and a conditional [`delete`] are answered with an error.
+//!
+//! Each function returns a command for [`KvService::submit`], from a client that was added by
+//! [`KvService::open_internal`]. Any of them can be answered with an error (`CLUSTERDOWN`,
+//! `TIMEOUT`, `OOM`, …). The caller must check the limits for keys and values.
+//!
+//! # Reading
+//!
+//! [`KvMachine::version`], [`KvMachine::value_length`] and [`KvMachine::keys_with_prefix`] read this node's
+//! state, and [`KvService::lend`] streams a value from it. For a linearizable result, submit any read
+//! ([`Read::DbSize`] is the cheapest) and call them after its reply, unless [`KvMachine::is_restoring`].
+//! Their results belong together if no entry is applied between the calls.
+
+use core::ops::Range;
+
+use base::LogIndex;
+use bytes::Bytes;
+
+use super::client::{Client, Origin, Slot, State};
+use super::index::{Cursor, Index};
+use super::{ClientId, KvService};
+use crate::KvMachine;
+use crate::command::{Command, Expiry, Read, Set, SetAnswer, SetCondition, Write};
+use crate::hash::place_of;
+
+/// Sets a key if the condition holds, for example [`SetCondition::Version`]. The reply is the new version as
+/// an integer, or nil if the condition does not hold.
+pub fn set(key: Bytes, value: Bytes, condition: SetCondition, expiry: Expiry) -> Command {
+    Write::Set(Set { key, value, condition, expiry, answer: SetAnswer::Version }).into()
+}
+
+/// Deletes a key if the condition holds. The reply is 1 if it was deleted, so that its version is now 0, and
+/// 0 if it does not exist or the condition does not hold.
+pub fn delete(key: Bytes, condition: SetCondition) -> Command {
+    match condition {
+        SetCondition::Always | SetCondition::Present => Write::Del([key][..].into()).into(),
+        condition => Write::DelIf { key, condition }.into(),
+    }
+}
+
+/// Waits until the key's version is not `version`. The reply is the current version as an integer; it does
+/// not contain the value, because thousands of clients may get it at once.
+///
+/// The first comparison is a linearizable read, which fails without a majority. After it, there is no
+/// deadline: cancel the command with [`KvService::close`].
+pub fn wait(key: Bytes, version: LogIndex) -> Command {
+    Read::Changed(key, version).into()
+}
+
+impl Client {
+    /// Whether the first command is a [`wait`] that cannot be answered yet. Updates `waiting` accordingly.
+    pub(super) fn waits_for_change(
+        &mut self,
+        id: ClientId,
+        machine: &KvMachine,
+        waiting: &mut Index,
+    ) -> bool {
+        let Some(Slot { state: State::Confirmed(Read::Changed(key, version)), .. }) =
+            self.slots.front()
+        else {
+            return false;
+        };
+        let entry = (place_of(key), id, self.first_slot);
+        let waits = machine.version(key) == *version;
+        if waits {
+            waiting.insert(entry);
+        } else {
+            waiting.remove(&entry);
+        }
+        waits
+    }
+}
+
+impl KvService {
+    /// Queues a part of a key's current value for an idle client, without copying it. Fetch the bytes, which
+    /// have no RESP framing, with [`write_replies`](Self::write_replies) while
+    /// [`has_replies`](Self::has_replies) returns true. Later writes to the key do not change them.
+    ///
+    /// The value is accounted like an unsent reply to `GET`: if memory runs out, the client may be removed
+    /// with [`Output::Abort`](super::Output::Abort). A client that was added by [`open`](Self::open) becomes
+    /// an internal one, which `CLIENT LIST` and `INFO` omit.
+    ///
+    /// Returns false, and changes nothing, if the client, the key or that part of the value does not exist.
+    pub fn lend(&mut self, client: ClientId, key: &[u8], part: Range<usize>) -> bool {
+        let Some(known) = self.clients.get_mut(&client) else { return false };
+        let Some(value) = self.machine.lend(key, part) else { return false };
+        self.connections -= usize::from(known.origin != Origin::Internal);
+        (known.origin, known.is_announced) = (Origin::Internal, true);
+        self.buffered_bytes -= known.buffered_bytes();
+        known.replies.push_raw(value);
+        self.buffered_bytes += known.buffered_bytes();
+        true
+    }
+
+    /// Lets these waiting clients compare their versions again.
+    pub(super) fn wake(&mut self, mut cursor: Cursor) {
+        while let Some(entry) = cursor.next(&self.waiting) {
+            self.list(entry.1);
+        }
+    }
+}
