@@ -4,6 +4,8 @@
 //! {"op":"ports"}                                    {"ok":true,"waits":…,"naps":…,"ports":[{"name":"1",…}]}
 //! {"op":"macs"}                                     {"ok":true,"macs":[{"mac":…,"port":…,"heard_ms_ago":…}]}
 //! {"op":"add_port","name":"4","kind":"vhost-user","path":"/run/4.sock","mac":"02:77:00:00:00:04"}
+//! {"op":"connect","port":"4","path":"/run/vm.sock"} connects to a machine that listens
+//! {"op":"exempt","port":"4"}                        partitions do not apply to this port
 //! {"op":"unpin","port":"4"}                         removes the pinned address
 //! {"op":"remove_port","name":"4"}
 //! {"op":"partition","groups":[["1","2"],["3"]]}     ports in no group form another one
@@ -58,6 +60,18 @@ pub enum Request {
         /// The pinned address: no other may send from this port, and this one from no other.
         #[serde(default)]
         mac: Option<String>,
+    },
+    /// Connects a port to a machine that listens, unless it has a machine already.
+    Connect {
+        /// Which port.
+        port: String,
+        /// The machine's socket.
+        path: PathBuf,
+    },
+    /// Exempts a port from all partitions.
+    Exempt {
+        /// Which port.
+        port: String,
     },
     /// Removes the pinned address of a port.
     Unpin {
@@ -132,6 +146,11 @@ fn perform(request: Request, switch: &mut Switch) -> anyhow::Result<Value> {
             let station = mac.map(|mac| mac.parse()).transpose()?;
             switch.add_port(&PortConfig { name, kind, path, station })?
         }
+        Request::Connect { port, path } => switch.connect(&port, &path)?,
+        Request::Exempt { port } => {
+            let port = switch.find(&port)?;
+            switch.faults_mut().exempt(port);
+        }
         Request::Unpin { port } => switch.unpin(&port)?,
         Request::RemovePort { name } => switch.remove_port(&name)?,
         Request::Partition { groups } => partition(&groups, switch)?,
@@ -199,6 +218,7 @@ fn ports(switch: &Switch) -> Value {
             "kind": port.kind.name(),
             "mac": port.station.map(|station| station.to_string()),
             "plugged": port.is_plugged(),
+            "exempt": switch.is_exempt(&port.name),
             "last_fault": port.last_fault,
             "captured_frames": port.capture.as_ref().map(crate::capture::Capture::frames),
             "statistics": port.statistics,

@@ -11,6 +11,9 @@
 //! holds for its hypervisor: a memory region longer than its file is rejected, and if the file is truncated
 //! later, only that machine is disconnected.
 //!
+//! A machine may also listen itself (`server=on`), and the command `connect` joins a port to it. Such a
+//! machine can be connected to a new switch while it runs.
+//!
 //! The switch has one thread, so forwarding takes no locks. While frames arrive in quick succession it polls
 //! the rings without system calls; otherwise it sleeps in one `epoll` for all sockets and notifications. On
 //! an overcommitted host it does not poll in vain, but lets frames accumulate for some microseconds, or

@@ -16,8 +16,8 @@ vswitch: an Ethernet switch for virtual machines
 Usage: vswitch --control PATH [--port NAME=KIND:PATH[,mac=ADDRESS]]... [--seed N]
 
   --control PATH          Unix socket for commands: one JSON object per line, such as {\"op\":\"ports\"}.
-                          Operations: ports, macs, add_port, unpin, remove_port, partition, link, heal,
-                          capture, capture_stop, shutdown
+                          Operations: ports, macs, add_port, connect, unpin, remove_port, partition, exempt,
+                          link, heal, capture, capture_stop, shutdown
   --port NAME=KIND:PATH[,mac=ADDRESS]
                           add a port that listens on the Unix socket PATH. KIND is one of
                             vhost-user  (-chardev socket,id=c,path=PATH -netdev vhost-user,chardev=c)

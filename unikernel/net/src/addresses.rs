@@ -31,6 +31,13 @@ pub fn cluster_ip(node: NodeId) -> Ipv4Address {
     Ipv4Address::new(10, 77, high, low)
 }
 
+/// The IPv4 address of the gateway, through which nodes reach the host. It is that of the unused node ID 0,
+/// because nodes have all others. smoltcp treats the lowest address of a network like any other.
+pub const GATEWAY_IP: Ipv4Address = Ipv4Address::new(10, 77, 0, 0);
+
+/// The MAC address of the gateway.
+pub const GATEWAY_MAC: EthernetAddress = EthernetAddress([0x02, 0x77, 0x00, 0x00, 0x00, 0x00]);
+
 /// Whether an address is on the cluster network.
 pub fn is_on_cluster(address: IpAddr) -> bool {
     matches!(address, IpAddr::V4(address) if address.octets()[..3] == [10, 77, 0])

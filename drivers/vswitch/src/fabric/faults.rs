@@ -1,6 +1,6 @@
 //! Trouble on command: partitions, and loss, delay, duplicates between two ports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rand_core::Rng;
@@ -40,13 +40,15 @@ pub struct Faults {
     links: BTreeMap<(PortId, PortId), LinkFault>,
     /// The side on which a port is, if the ports are parted; those without one are on a side of their own.
     sides: BTreeMap<PortId, usize>,
+    /// Ports that are on every side of a partition.
+    exempt: BTreeSet<PortId>,
 }
 
 impl Faults {
     /// No trouble. All chance follows from `seed`.
     pub fn new(seed: u64) -> Faults {
         let random = SplitMix64::seed_from_u64(seed);
-        Faults { random, links: BTreeMap::new(), sides: BTreeMap::new() }
+        Faults { random, links: BTreeMap::new(), sides: BTreeMap::new(), exempt: BTreeSet::new() }
     }
 
     /// Parts the ports: frames stay within a group. Ports in no group are a group of their own. Takes the
@@ -55,6 +57,16 @@ impl Faults {
         let sides = groups.iter().enumerate();
         self.sides =
             sides.flat_map(|(side, ports)| ports.iter().map(move |port| (*port, side))).collect();
+    }
+
+    /// Keeps a port connected to all others in every partition, until it is forgotten.
+    pub fn exempt(&mut self, port: PortId) {
+        self.exempt.insert(port);
+    }
+
+    /// Whether partitions do not apply to a port.
+    pub fn is_exempt(&self, port: PortId) -> bool {
+        self.exempt.contains(&port)
     }
 
     /// Spoils the way from one port to another; takes the place of an earlier fault there.
@@ -72,11 +84,13 @@ impl Faults {
     pub fn forget(&mut self, port: PortId) {
         self.links.retain(|(from, to), _| *from != port && *to != port);
         self.sides.remove(&port);
+        self.exempt.remove(&port);
     }
 
     /// What happens to a frame.
     pub fn fate(&mut self, from: PortId, to: PortId) -> Fate {
-        if !self.sides.is_empty() && self.sides.get(&from) != self.sides.get(&to) {
+        let are_apart = !self.sides.is_empty() && self.sides.get(&from) != self.sides.get(&to);
+        if are_apart && !self.is_exempt(from) && !self.is_exempt(to) {
             return Fate::Cut;
         }
         let Some(fault) = self.links.get(&(from, to)).copied() else {
@@ -104,6 +118,19 @@ mod tests {
 
     const PORTS: [PortId; 4] = [PortId(0), PortId(1), PortId(2), PortId(3)];
     const WELL: Fate = Fate::Arrives(Duration::ZERO, 1);
+
+    #[test]
+    fn an_exempt_port_reaches_every_side() {
+        let [a, b, c, _] = PORTS;
+        let mut faults = Faults::new(1);
+        faults.exempt(c);
+        faults.heal();
+        faults.part(&[vec![a], vec![b]]);
+        assert_eq!(
+            [faults.fate(a, c), faults.fate(c, b), faults.fate(a, b)],
+            [WELL, WELL, Fate::Cut]
+        );
+    }
 
     #[test]
     fn parts_and_heals() {

@@ -9,11 +9,12 @@ mod stream;
 mod vhost_user;
 
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
-use std::os::unix::net::UnixListener;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use socket2::{Domain, SockAddr, Socket, Type};
 use vmm_sys_util::epoll::{ControlOperation, Epoll, EpollEvent, EventSet};
 
 use crate::capture::Capture;
@@ -241,6 +242,25 @@ impl Port {
                 return Ok(false);
             }
         };
+        self.plug_in(socket)
+    }
+
+    /// Connects to a machine that listens on `path`, unless the port has a machine already.
+    ///
+    /// # Errors
+    /// If nobody listens there, or the backlog is full: the switch does not wait.
+    pub fn connect(&mut self, path: &Path) -> io::Result<()> {
+        if !self.is_plugged() {
+            let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+            socket.set_nonblocking(true)?;
+            socket.connect(&SockAddr::unix(path)?)?;
+            let result = self.plug_in(OwnedFd::from(socket).into());
+            self.settle(result);
+        }
+        Ok(())
+    }
+
+    fn plug_in(&mut self, socket: UnixStream) -> Result<bool, Unplug> {
         self.statistics.connections += 1;
         self.plug = None;
         self.plug = Some(match self.kind {

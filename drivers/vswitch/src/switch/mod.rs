@@ -226,6 +226,21 @@ impl Switch {
         Ok(())
     }
 
+    /// Connects a port to a machine that listens on `path`, unless it has a machine already.
+    ///
+    /// # Errors
+    /// If there is no such port, or nobody listens there.
+    pub fn connect(&mut self, name: &str, path: &Path) -> anyhow::Result<()> {
+        let id = self.find(name)?;
+        let connected = self.ports.get_mut(id).expect("it was found").connect(path);
+        connected.map_err(|error| anyhow::anyhow!("cannot connect to {}: {error}", path.display()))
+    }
+
+    /// Whether partitions do not apply to the port of that name.
+    pub fn is_exempt(&self, name: &str) -> bool {
+        self.find(name).is_ok_and(|id| self.faults.is_exempt(id))
+    }
+
     /// Removes the pinned address of a port: its machine may use any address, and other ports this one.
     ///
     /// # Errors

@@ -1,9 +1,10 @@
 //! Machines that send their frames over a Unix socket, and people who send nonsense over the control socket.
 
 use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::Duration;
 
+use vswitch::control::Request;
 use vswitch::port::PortKind;
 
 use crate::{Running, frame, patience};
@@ -26,6 +27,20 @@ fn receive(socket: &mut UnixStream) -> Vec<u8> {
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     socket.read_exact(&mut frame).unwrap();
     frame
+}
+
+#[test]
+fn the_switch_connects_once_to_a_machine_that_listens() {
+    let switch = Running::new("connects", &[PortKind::Stream; 2]);
+    let path = switch.folder.join("machine");
+    let connect = || switch.ask(Request::Connect { port: "1".into(), path: path.clone() });
+    assert!(connect().unwrap_err().to_string().contains("cannot connect"));
+    let listener = UnixListener::bind(&path).unwrap();
+    connect().unwrap();
+    connect().unwrap();
+    let (mut first, mut second) = (listener.accept().unwrap().0, plug_in(&switch, 2));
+    first.write_all(&packed(&frame(2, 1, b"hello"))).unwrap();
+    assert_eq!(receive(&mut second), frame(2, 1, b"hello"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("serde_json", "shell node vswitch xtask bench fuzz sim vm"),
     ("sha2", "crypto"),
     ("siphasher", "sessions kv netio"),
-    ("smoltcp", "net netio pktgen"),
+    ("smoltcp", "net netio pktgen gateway"),
     ("spin", "pool platform pktgen"),
     ("talc", "heap"),
     ("uart_16550", "platform"),
@@ -41,11 +41,12 @@ const ALLOWED: &[(&str, &str)] = &[
     ("raft-rs", "bench"),
     ("redis", "xtask vm"),
     ("slog", "bench"),
+    ("socket2", "gateway vswitch"),
     ("toml", "xtask"),
     ("ureq", "xtask vm"),
     ("vhost", "vswitch fuzz"),
     ("vm-memory", "vswitch fuzz"),
-    ("vmm-sys-util", "vswitch fuzz"),
+    ("vmm-sys-util", "gateway vswitch fuzz"),
 ];
 
 /// Crates that every crate may name, in its tests.

@@ -24,7 +24,7 @@ const UNSAFE_PLACES: &[(&str, &str)] = &[
 ];
 
 /// Crates on the host, which have the standard library. All others do without.
-const HOSTED: &[&str] = &["drivers/vswitch/", "scripts/", "tests/"];
+const HOSTED: &[&str] = &["drivers/gateway/", "drivers/vswitch/", "scripts/", "tests/"];
 
 /// How far above `unsafe` its reason may begin: a statement may be long.
 const REASON_LINES: usize = 8;

@@ -26,8 +26,11 @@ pub(super) fn run(bytes: &[u8]) {
             let written = serde_json::to_string(request).expect("it has a form");
             assert_eq!(serde_json::from_str::<Request>(&written).ok().as_ref(), Some(request));
         }
-        // What names a file would make it, wherever that is.
-        if matches!(request, Ok(Request::AddPort { .. } | Request::Capture { .. })) {
+        // What names a file would make or open it, wherever that is.
+        if matches!(
+            request,
+            Ok(Request::AddPort { .. } | Request::Connect { .. } | Request::Capture { .. })
+        ) {
             continue;
         }
         let before = names(&mut switch);

@@ -1,0 +1,256 @@
+//! One proxied connection: a socket of the host, joined to a smoltcp socket towards the node.
+//!
+//! Data moves directly between the host's socket and smoltcp's buffers. When one side does not read, these
+//! fill up, and the other side's window closes.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr};
+use std::time::Duration;
+
+use smoltcp::iface::{SocketHandle, SocketSet};
+use smoltcp::socket::tcp::{self, CongestionControl, RecvError, SocketBuffer, State};
+use socket2::{Domain, Socket, Type};
+use vmm_sys_util::epoll::EventSet;
+
+use crate::frames::Ports;
+use crate::stack::Stack;
+use crate::uplink::{Outbox, unless_blocked};
+
+/// Twice the buffers of a node, so that the gateway is not what limits a transfer.
+const RECEIVE_BYTES: usize = 32 * 1024;
+const SEND_BYTES: usize = 16 * 1024;
+/// A client's next request usually carries the acknowledgement of a reply, which saves the node a frame.
+const ACK_DELAY: Duration = Duration::from_millis(10);
+/// A segment of this size may have filled the node's send buffer, so its acknowledgement waits less.
+const LONG_SEGMENT_BYTES: usize = 256;
+const LONG_SEGMENT_ACK_DELAY: Duration = Duration::from_millis(1);
+/// Finds connections whose reset by the node was lost. Unanswered probes do not end a connection.
+const KEEP_ALIVE: Duration = Duration::from_secs(300);
+/// How many segments a connection sends before others have their turn.
+const TURN_SEGMENTS: usize = 8;
+
+pub(crate) struct Connection {
+    pub(crate) host: Socket,
+    /// The node has opened it.
+    pub(crate) is_outgoing: bool,
+    /// Whether it is in the queue of those that want to send.
+    pub(crate) is_queued: bool,
+    /// Its entry among the timers.
+    pub(crate) timer: Option<Duration>,
+    /// A set of its own, because smoltcp visits all sockets of a set.
+    sockets: SocketSet<'static>,
+    handle: SocketHandle,
+    /// When the node's last segment arrived, not counting those in TIME-WAIT.
+    heard_at: Duration,
+    /// The events of the host's socket that still hold.
+    ready: EventSet,
+    /// The host has not accepted yet, so the node's SYN is not answered.
+    is_connecting: bool,
+    /// The end of the host's stream was passed on.
+    has_host_finished: bool,
+    /// The end of the node's stream was passed on.
+    has_node_finished: bool,
+    /// The last segment was sent. TIME-WAIT is skipped, because ports are used in rotation.
+    is_tcp_over: bool,
+    /// The host's socket has failed, or is no longer allowed.
+    is_aborted: bool,
+}
+
+impl Connection {
+    fn new(host: Socket, is_outgoing: bool) -> io::Result<Connection> {
+        host.set_nonblocking(true)?;
+        host.set_tcp_nodelay(true)?;
+        let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
+        let mut socket = tcp::Socket::new(buffer(RECEIVE_BYTES), buffer(SEND_BYTES));
+        socket.set_nagle_enabled(false);
+        socket.set_keep_alive(Some(KEEP_ALIVE.into()));
+        // The pacer does this for all connections together.
+        socket.set_congestion_control(CongestionControl::None);
+        let mut sockets = SocketSet::new(Vec::with_capacity(1));
+        let handle = sockets.add(socket);
+        Ok(Connection {
+            host,
+            is_outgoing,
+            is_queued: false,
+            timer: None,
+            sockets,
+            handle,
+            heard_at: Duration::ZERO,
+            ready: EventSet::empty(),
+            is_connecting: is_outgoing,
+            has_host_finished: false,
+            has_node_finished: false,
+            is_tcp_over: false,
+            is_aborted: false,
+        })
+    }
+
+    /// Connects a client to the node.
+    pub(crate) fn incoming(client: Socket, ports: Ports, stack: &mut Stack) -> io::Result<Self> {
+        let mut connection = Connection::new(client, false)?;
+        let remote = (stack.node.ip, ports.node);
+        let connected = connection.tcp_mut().connect(stack.context(), remote, ports.gateway);
+        connected.map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(connection)
+    }
+
+    /// Connects the node, which has sent this SYN, to a loopback port of the host.
+    pub(crate) fn outgoing(
+        syn: &[u8],
+        port: u16,
+        stack: &mut Stack,
+        outbox: &mut Outbox,
+        now: Duration,
+    ) -> io::Result<Self> {
+        let mut connection = Connection::new(Socket::new(Domain::IPV4, Type::STREAM, None)?, true)?;
+        connection.tcp_mut().listen(port).map_err(|error| io::Error::other(error.to_string()))?;
+        stack.receive(syn, &mut connection.sockets, outbox, now);
+        if connection.tcp().state() != State::SynReceived {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        // `epoll` reports the outcome, also that of an immediate failure.
+        let _ = connection.host.connect(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into());
+        Ok(connection)
+    }
+
+    fn tcp(&self) -> &tcp::Socket<'static> {
+        self.sockets.get(self.handle)
+    }
+
+    fn tcp_mut(&mut self) -> &mut tcp::Socket<'static> {
+        self.sockets.get_mut(self.handle)
+    }
+
+    pub(crate) fn handle_events(&mut self, events: EventSet) {
+        self.ready |= events;
+        let was_connecting = std::mem::take(&mut self.is_connecting);
+        if events.contains(EventSet::ERROR) || was_connecting && events.contains(EventSet::HANG_UP)
+        {
+            self.abort();
+        }
+    }
+
+    pub(crate) fn handle_segment(
+        &mut self,
+        frame: &[u8],
+        payload_bytes: usize,
+        stack: &mut Stack,
+        outbox: &mut Outbox,
+        now: Duration,
+    ) {
+        if self.tcp().state() != State::TimeWait {
+            self.heard_at = now;
+        }
+        let is_long = payload_bytes >= LONG_SEGMENT_BYTES;
+        let delay = if is_long { LONG_SEGMENT_ACK_DELAY } else { ACK_DELAY };
+        self.tcp_mut().set_ack_delay(Some(delay.into()));
+        stack.receive(frame, &mut self.sockets, outbox, now);
+        // A reset during the handshake makes a passive socket listen again.
+        if self.tcp().is_listening() {
+            self.abort();
+        }
+    }
+
+    /// Resets both sides.
+    pub(crate) fn abort(&mut self) {
+        (self.is_aborted, self.is_connecting) = (true, false);
+        self.tcp_mut().abort();
+    }
+
+    /// Moves data in both directions, as far as there is room.
+    pub(crate) fn relay(&mut self) {
+        if !self.is_aborted && self.write_host().and_then(|()| self.read_host()).is_err() {
+            self.abort();
+        }
+    }
+
+    fn write_host(&mut self) -> io::Result<()> {
+        let tcp: &mut tcp::Socket<'_> = self.sockets.get_mut(self.handle);
+        while tcp.can_recv() && self.ready.contains(EventSet::OUT) {
+            let write = |data: &mut [u8]| counted(self.host.write(data));
+            let Ok(written) = tcp.recv(write) else { break };
+            if unless_blocked(written)?.is_none() {
+                self.ready.remove(EventSet::OUT);
+            }
+        }
+        if !self.has_node_finished && tcp.peek(0) == Err(RecvError::Finished) {
+            self.has_node_finished = true;
+            self.host.shutdown(Shutdown::Write)?;
+        }
+        Ok(())
+    }
+
+    fn read_host(&mut self) -> io::Result<()> {
+        let tcp: &mut tcp::Socket<'_> = self.sockets.get_mut(self.handle);
+        while tcp.can_send() && self.ready.contains(EventSet::IN) {
+            let mut room_bytes = 0;
+            let read = |room: &mut [u8]| {
+                room_bytes = room.len();
+                counted(self.host.read(room))
+            };
+            let Ok(count) = tcp.send(read) else { break };
+            match unless_blocked(count)? {
+                Some(0) => {
+                    self.has_host_finished = true;
+                    tcp.close();
+                }
+                // After a short read the socket is empty, except for an end that was already reported.
+                Some(count) if count == room_bytes => {}
+                Some(_) if self.ready.contains(EventSet::READ_HANG_UP) => {}
+                Some(_) | None => self.ready.remove(EventSet::IN),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends some segments to the node. The pacer must have room for one.
+    pub(crate) fn transmit(&mut self, stack: &mut Stack, outbox: &mut Outbox, now: Duration) {
+        if self.tcp().state() == State::TimeWait {
+            // At this time the last acknowledgement is due, but not the end of TIME-WAIT, at which smoltcp
+            // would discard what the host has not read yet.
+            stack.transmit(&mut self.sockets, outbox, self.heard_at + ACK_DELAY);
+            self.is_tcp_over = true;
+            return;
+        }
+        for _ in 0..TURN_SEGMENTS {
+            if !stack.transmit(&mut self.sockets, outbox, now) || !stack.pacer.has_room() {
+                break;
+            }
+        }
+    }
+
+    /// When [`Connection::transmit`] is to be called.
+    pub(crate) fn due(&self, stack: &mut Stack, now: Duration) -> Option<Duration> {
+        match self.tcp().state() {
+            _ if self.is_connecting || self.is_tcp_over => None,
+            State::TimeWait => Some(now),
+            _ => stack.due(&self.sockets, now),
+        }
+    }
+
+    /// Whether the node has yet to answer the gateway's SYN.
+    pub(crate) fn is_opening(&self) -> bool {
+        self.tcp().state() == State::SynSent
+    }
+
+    /// Whether nothing is left to do on either side.
+    pub(crate) fn is_over(&self) -> bool {
+        // A host that still writes may never read, so it is told of a reset without delay.
+        let is_draining = self.tcp().can_recv() && self.has_host_finished && !self.is_aborted;
+        (self.is_tcp_over || self.tcp().remote_endpoint().is_none()) && !is_draining
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if !self.has_node_finished {
+            // A reset, so that a truncated stream does not look complete. It is closed in any case.
+            let _ = self.host.set_linger(Some(Duration::ZERO));
+        }
+    }
+}
+
+/// The result of a read or write, as smoltcp's buffers expect it.
+fn counted(result: io::Result<usize>) -> (usize, io::Result<usize>) {
+    (*result.as_ref().unwrap_or(&0), result)
+}

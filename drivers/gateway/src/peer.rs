@@ -1,0 +1,258 @@
+//! One run of a node: its listeners and connections. Dropping it closes the former and resets the latter.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::time::Duration;
+
+use vmm_sys_util::epoll::EventSet;
+
+use crate::connection::Connection;
+use crate::frames::{self, Content, Ports};
+use crate::listeners::Listeners;
+use crate::pacer::Backoff;
+use crate::poller::{Poller, Token};
+use crate::stack::Stack;
+use crate::uplink::Outbox;
+use crate::{Node, Station};
+
+/// Further clients wait in the kernel's backlog, so those of a paused node use up no descriptors.
+const HANDSHAKES_MAX: usize = 64;
+/// The gateway connects from the ports from this one up, in rotation.
+const FIRST_PORT: u16 = 1_024;
+/// Fewer than there are ports.
+const CONNECTIONS_MAX: usize = 60_000;
+/// How many connections to the host a node may have; further ones are refused.
+const OUTGOING_MAX: usize = 4_096;
+
+/// What all nodes share.
+pub(crate) struct Shared {
+    pub(crate) poller: Poller,
+    pub(crate) outbox: Outbox,
+    /// The ports of the host to which nodes may connect.
+    pub(crate) allowed: BTreeSet<u16>,
+    /// How many more connections the process has descriptors for.
+    pub(crate) room: usize,
+    /// When this iteration of the loop began.
+    pub(crate) now: Duration,
+}
+
+pub(crate) struct Peer {
+    id: u16,
+    stack: Stack,
+    pub(crate) listeners: Listeners,
+    /// It has answered ARP, which a node does as soon as it accepts connections.
+    is_up: bool,
+    /// Set while the gateway waits for the node: for its boot, or for room.
+    probes: Option<Backoff>,
+    connections: BTreeMap<Ports, Connection>,
+    /// Connections that had an event or a segment in this iteration.
+    touched: BTreeSet<Ports>,
+    /// Connections that have something to send now, and those that have later.
+    sending: VecDeque<Ports>,
+    timers: BTreeSet<(Duration, Ports)>,
+    handshakes: BTreeSet<Ports>,
+    outgoing: usize,
+    last_port: u16,
+}
+
+impl Peer {
+    pub(crate) fn new(own: Station, node: Node, now: Duration) -> Peer {
+        // The node may still have connections of an earlier gateway, whose numbers should not be reused.
+        let seed = RandomState::new().hash_one(node.id);
+        Peer {
+            id: node.id,
+            stack: Stack::new(own, node.station, seed),
+            listeners: Listeners::new(node.id, node.forwards),
+            is_up: false,
+            probes: Some(Backoff::new(now)),
+            connections: BTreeMap::new(),
+            touched: BTreeSet::new(),
+            sending: VecDeque::new(),
+            timers: BTreeSet::new(),
+            handshakes: BTreeSet::new(),
+            outgoing: 0,
+            last_port: seed as u16,
+        }
+    }
+
+    pub(crate) fn mac(&self) -> [u8; 6] {
+        self.stack.node.mac
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.len()
+    }
+
+    pub(crate) fn handle_events(&mut self, ports: Ports, events: EventSet) {
+        if let Some(connection) = self.connections.get_mut(&ports) {
+            connection.handle_events(events);
+            self.touched.insert(ports);
+        }
+    }
+
+    pub(crate) fn handle_frame(&mut self, frame: &[u8], shared: &mut Shared) {
+        let Some(content) = frames::classify(frame, self.stack.node, self.stack.own) else {
+            return;
+        };
+        let now = shared.now;
+        match content {
+            Content::EchoReply(sequence) => {
+                self.stack.pacer.handle_reply(sequence);
+                self.probes = None;
+            }
+            Content::EchoRequest => self.stack.receive_other(frame, &mut shared.outbox, now),
+            Content::Arp => {
+                self.stack.receive_other(frame, &mut shared.outbox, now);
+                if !std::mem::replace(&mut self.is_up, true) {
+                    self.listeners.open(&shared.poller, now);
+                }
+            }
+            Content::Segment { ports, is_syn, payload_bytes } => {
+                if let Some(connection) = self.connections.get_mut(&ports) {
+                    let (stack, outbox) = (&mut self.stack, &mut shared.outbox);
+                    connection.handle_segment(frame, payload_bytes, stack, outbox, now);
+                    self.touched.insert(ports);
+                } else if !is_syn || self.connect_out(frame, ports, shared).is_err() {
+                    self.stack.receive_other(frame, &mut shared.outbox, now);
+                }
+            }
+        }
+    }
+
+    fn connect_out(&mut self, syn: &[u8], ports: Ports, shared: &mut Shared) -> io::Result<()> {
+        if !shared.allowed.contains(&ports.gateway) || self.outgoing >= OUTGOING_MAX {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        let (stack, outbox) = (&mut self.stack, &mut shared.outbox);
+        let connection = Connection::outgoing(syn, ports.gateway, stack, outbox, shared.now)?;
+        self.add(ports, connection, shared)
+    }
+
+    /// Resets the node's connections to all other ports of the host.
+    pub(crate) fn restrict(&mut self, allowed: &BTreeSet<u16>) {
+        for (ports, connection) in &mut self.connections {
+            if connection.is_outgoing && !allowed.contains(&ports.gateway) {
+                connection.abort();
+                self.touched.insert(*ports);
+            }
+        }
+    }
+
+    /// Does what follows from the events and frames of this iteration, and from the time.
+    pub(crate) fn work(&mut self, shared: &mut Shared) {
+        let now = shared.now;
+        self.accept(shared);
+        let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
+        self.touched.extend(expired.map(|(_, ports)| *ports));
+        while let Some(ports) = self.touched.pop_first() {
+            self.visit(ports, now);
+        }
+        for _ in 0..self.sending.len() {
+            let Some(ports) = self.sending.pop_front_if(|_| self.stack.pacer.has_room()) else {
+                break;
+            };
+            let Some(connection) = self.connections.get_mut(&ports) else { continue };
+            // Otherwise the entry is that of an earlier connection with these ports.
+            if std::mem::take(&mut connection.is_queued) {
+                connection.transmit(&mut self.stack, &mut shared.outbox, now);
+                self.visit(ports, now);
+            }
+        }
+        self.probe(shared);
+    }
+
+    /// When [`Peer::work`] is due without any event.
+    pub(crate) fn due(&self) -> Option<Duration> {
+        let can_send = !self.sending.is_empty() && self.stack.pacer.has_room();
+        if can_send || self.can_accept() || !self.touched.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        let timer = self.timers.first().map(|(due, _)| *due);
+        let probe = self.probes.map(|probes| probes.due);
+        [timer, probe, self.listeners.retry_at].into_iter().flatten().min()
+    }
+
+    fn probe(&mut self, shared: &mut Shared) {
+        if self.is_up && self.sending.is_empty() {
+            self.probes = None;
+        } else if self.probes.get_or_insert(Backoff::new(shared.now)).fire(shared.now) {
+            match self.is_up {
+                true => self.stack.ping(&mut shared.outbox),
+                false => self.stack.probe(&mut shared.outbox),
+            }
+        }
+    }
+
+    fn can_accept(&self) -> bool {
+        self.listeners.is_readable
+            && self.handshakes.len() < HANDSHAKES_MAX
+            && self.connections.len() < CONNECTIONS_MAX
+    }
+
+    fn accept(&mut self, shared: &mut Shared) {
+        if self.listeners.retry_at.is_some_and(|at| at <= shared.now) {
+            self.listeners.open(&shared.poller, shared.now);
+        }
+        while self.can_accept()
+            && let Some((client, node_port)) = self.listeners.accept(shared.now)
+        {
+            let ports = self.free_ports(node_port);
+            let connection = Connection::incoming(client, ports, &mut self.stack);
+            if let Err(error) = connection.and_then(|it| self.add(ports, it, shared)) {
+                self.listeners.complain(format_args!("a client was reset: {error}"), shared.now);
+                // Clients that retry at once must not keep this loop busy.
+                break;
+            }
+            self.handshakes.insert(ports);
+        }
+    }
+
+    fn free_ports(&mut self, node: u16) -> Ports {
+        loop {
+            self.last_port = self.last_port.wrapping_add(1).max(FIRST_PORT);
+            let ports = Ports { gateway: self.last_port, node };
+            if !self.connections.contains_key(&ports) {
+                return ports;
+            }
+        }
+    }
+
+    fn add(&mut self, ports: Ports, connection: Connection, shared: &mut Shared) -> io::Result<()> {
+        let advice = || io::Error::other("too many connections; raise 'ulimit -Hn'");
+        shared.room = shared.room.checked_sub(1).ok_or_else(advice)?;
+        shared.poller.add(&connection.host, Token::Connection(self.id, ports))?;
+        self.outgoing += usize::from(connection.is_outgoing);
+        self.connections.insert(ports, connection);
+        self.touched.insert(ports);
+        Ok(())
+    }
+
+    /// Moves the data of a connection, and then queues it, sets its timer or removes it.
+    fn visit(&mut self, ports: Ports, now: Duration) {
+        let Some(connection) = self.connections.get_mut(&ports) else { return };
+        connection.relay();
+        if let Some(due) = connection.timer.take() {
+            self.timers.remove(&(due, ports));
+        }
+        if !connection.is_opening() {
+            self.handshakes.remove(&ports);
+        }
+        if connection.is_over() {
+            self.outgoing -= usize::from(connection.is_outgoing);
+            self.connections.remove(&ports);
+            return;
+        }
+        match connection.due(&mut self.stack, now) {
+            Some(due) if due > now => {
+                connection.timer = Some(due);
+                self.timers.insert((due, ports));
+            }
+            Some(_) if !connection.is_queued => {
+                connection.is_queued = true;
+                self.sending.push_back(ports);
+            }
+            Some(_) | None => {}
+        }
+    }
+}
