@@ -27,6 +27,7 @@ fn main() -> ExitCode {
     let rest: Vec<_> = arguments.collect();
     let result = match task.to_str() {
         Some("cluster") => cluster::main(rest),
+        Some(cluster::supervisor::TASK) => cluster::supervisor::main(),
         Some("audit") => audit::main(rest),
         Some("bench") => bench::main(rest),
         Some("tidy") => tidy::main(),

@@ -219,14 +219,14 @@ fn take_down(cluster: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Copies the logs of a cluster's machines and switch.
+/// Copies the logs of a cluster's machines, switch and supervisor.
 fn keep_logs(cluster: &str, folder: &Path) -> anyhow::Result<()> {
     let from = Path::new(CLUSTERS).join(cluster);
     for entry in fs::read_dir(&from)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let logs: &[&str] = match name.as_str() {
-            "switch.log" => &[""],
+            "switch.log" | "supervisor.log" => &[""],
             name if name.starts_with("node-") => &["serial.log", "qemu.log"],
             _ => &[],
         };

@@ -1,12 +1,13 @@
 //! The command line of `scripts/cluster`.
 
 use std::ffi::OsString;
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use lexopt::prelude::*;
 use vswitch::control::Request;
 
-use super::state::{Machine, Net, Reads, Services};
+use super::state::{Clients, Machine, Net, Reads, Services};
 use super::up::{AccelOption, Options};
 use super::{absolute, config};
 
@@ -35,6 +36,9 @@ const USAGE: &str = "\
   heal
   capture NODE FILE
   capture NODE --stop
+  allow PORT
+  deny PORT
+  allowed [--json]
 ";
 
 /// A parsed command line.
@@ -64,6 +68,9 @@ pub(super) enum Action {
     Resume { node: String },
     Fault(Request),
     Net { is_json: bool },
+    Allow { port: u16 },
+    Deny { port: u16 },
+    Allowed { is_json: bool },
 }
 
 /// The positional arguments and options of one command.
@@ -122,6 +129,7 @@ impl Arguments {
             "net" | "switch" => {
                 self.up.net = Some(parser.value()?.parse_with(parse_net)?);
             }
+            "clients" => self.up.clients = Some(parser.value()?.parse_with(parse_clients)?),
             "ovs-db" => {
                 self.up.ovs_db = Some(absolute(&PathBuf::from(parser.value()?))?);
             }
@@ -181,6 +189,13 @@ impl Arguments {
         })
     }
 
+    /// The only argument of a command, a TCP port.
+    fn port(&mut self, command: &str) -> anyhow::Result<u16> {
+        let [text] = self.exactly(command)?;
+        let invalid = |_| usage_error(format!("invalid port '{text}': expected 1 to 65535"));
+        text.parse().map(NonZeroU16::get).map_err(invalid)
+    }
+
     fn into_action(mut self, command: &str) -> anyhow::Result<Action> {
         let options = std::mem::take(&mut self.options);
         let action = match command {
@@ -204,11 +219,13 @@ impl Arguments {
                 let [port, file] = self.exactly(command)?;
                 Action::Fault(Request::Capture { port, file: absolute(&PathBuf::from(file))? })
             }
+            "allow" => Action::Allow { port: self.port(command)? },
+            "deny" => Action::Deny { port: self.port(command)? },
             "shell" | "logs" | "kill" | "stop" | "start" | "pause" | "resume" | "remove" => {
                 let [node] = self.exactly(command)?;
                 self.of_node(command, node)
             }
-            "up" | "down" | "status" | "net" | "heal" | "add" | "list" | "help" => {
+            "up" | "down" | "status" | "net" | "heal" | "add" | "allowed" | "list" | "help" => {
                 let [] = self.exactly(command)?;
                 self.of_cluster(command)?
             }
@@ -248,6 +265,7 @@ impl Arguments {
             "net" => Action::Net { is_json: self.is_json },
             "heal" => Action::Fault(Request::Heal),
             "add" => Action::Add { is_json: self.is_json },
+            "allowed" => Action::Allowed { is_json: self.is_json },
             "list" => Action::List,
             _ => Action::Help,
         })
@@ -270,7 +288,7 @@ impl Arguments {
 fn commands_with(option: &str) -> &'static [&'static str] {
     match option {
         "wipe" => &["down"],
-        "json" => &["status", "net", "add"],
+        "json" => &["status", "net", "add", "allowed"],
         "check" => &["status"],
         "keep-disk" => &["remove"],
         "follow" => &["logs"],
@@ -321,6 +339,14 @@ fn parse_net(text: &str) -> Result<Net, String> {
         "bridge" => Ok(Net::Bridge),
         "ovs" => Ok(Net::Ovs),
         _ => Err("expected switch, socket, bridge or ovs".into()),
+    }
+}
+
+fn parse_clients(text: &str) -> Result<Clients, String> {
+    match text {
+        "gateway" => Ok(Clients::Gateway),
+        "user" => Ok(Clients::User),
+        _ => Err("expected gateway or user".into()),
     }
 }
 
@@ -447,6 +473,11 @@ mod tests {
     fn mistakes() {
         for line in [
             "dance",
+            "allow",
+            "allow 0",
+            "deny 65536",
+            "allowed 80",
+            "up --clients pigeons",
             "up --nodes many",
             "up --net tin-cans",
             "up --reads minds",

@@ -10,7 +10,9 @@ use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, console, disks, machine, moved, network, paused, ports, serial_log};
+use super::{
+    client, console, disks, machine, moved, network, paused, ports, serial_log, supervisor,
+};
 use crate::{clock, interrupt, script};
 
 /// How long nodes may take until they serve.
@@ -31,6 +33,7 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     moved::ensure_image(description)?;
     let format = disks::prepare(description, node)?;
     ports::check(description, node)?;
+    supervisor::reload(Some(node))?;
     let tap = network::tap(description, node)?;
     if let Some(tap) = &tap {
         // QEMU inherits it.
@@ -56,6 +59,7 @@ pub fn start_all(description: &Description) -> anyhow::Result<Vec<(u16, Child)>>
         fs::create_dir_all(machine::node_folder(node))?;
     }
     network::start(description)?;
+    supervisor::reload(None)?;
     let running = process::running(Path::new("."));
     let lost = disks::all_lost(description)?;
     let stopped =
@@ -79,17 +83,18 @@ pub fn wait_until_serving(
     children: &mut [(u16, Child)],
 ) -> anyhow::Result<()> {
     let mut progress = Progress::new();
+    let mut checked = clock::now();
     let mut waiting = nodes.to_vec();
     while let Some(next) = waiting.first().copied() {
         interrupt::check()?;
         check_machines(children)?;
         // One node at a time, to leave the processor to the machines.
-        let asked = clock::now();
         if client::serves(description.resp_port(next), REQUEST_TIMEOUT) {
             waiting.remove(0);
-        } else if clock::now() - asked >= REQUEST_TIMEOUT {
+        } else if clock::now() - checked >= REQUEST_TIMEOUT {
             // A paused machine does not answer at all.
             paused::check(next)?;
+            checked = clock::now();
         } else {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -162,6 +167,8 @@ pub fn stop_node(node: u16) -> anyhow::Result<()> {
 /// # Errors
 /// If a process does not exit.
 pub fn stop_all(description: &Description) -> anyhow::Result<()> {
+    // First, because it would restart the switch.
+    supervisor::stop()?;
     let running = process::running(Path::new("."));
     let machines: Vec<_> =
         running.iter().filter(|(role, _)| role.is_node()).map(|(_, pid)| *pid).collect();
@@ -169,9 +176,7 @@ pub fn stop_all(description: &Description) -> anyhow::Result<()> {
     process::end(&machines, false)?;
     network::stop(description)?;
     for node in description.node_numbers() {
-        for socket in
-            [machine::serial_socket(node), machine::qmp_socket(node), machine::port_socket(node)]
-        {
+        for socket in machine::sockets(node) {
             // Killed machines leave their sockets behind.
             let _ = fs::remove_file(socket);
         }

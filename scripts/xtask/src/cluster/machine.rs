@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use base::limits;
+use gateway::Forward;
 
 use super::disks::{self, Format};
 use super::keys;
@@ -41,6 +42,21 @@ pub fn qmp_socket(node: u16) -> PathBuf {
 /// The socket that connects a node to the switch.
 pub fn port_socket(node: u16) -> PathBuf {
     node_folder(node).join("net.sock")
+}
+
+/// The socket on which a node's machine waits for our switch.
+pub fn card_socket(node: u16) -> PathBuf {
+    node_folder(node).join("card.sock")
+}
+
+/// A second QMP socket, for the supervisor: each serves one client at a time.
+pub fn events_socket(node: u16) -> PathBuf {
+    node_folder(node).join("events.sock")
+}
+
+/// All sockets in a node's folder.
+pub fn sockets(node: u16) -> [PathBuf; 5] {
+    [serial_socket, qmp_socket, port_socket, card_socket, events_socket].map(|socket| socket(node))
 }
 
 /// QEMU separates options by commas; a comma in a value is doubled.
@@ -120,6 +136,7 @@ pub fn command(
     ] {
         command.args(words);
     }
+    command.arg("-qmp").arg(format!("unix:{},server=on,wait=off", events_socket(node).display()));
     command
 }
 
@@ -183,18 +200,23 @@ fn card(description: &Description, netdev: &str, network: u8, node: u16) -> [Str
 }
 
 fn cluster_card(description: &Description, node: u16, tap: Option<i32>) -> Vec<String> {
-    let socket = port_socket(node);
+    // A machine that listens can be connected to a restarted switch.
+    let (socket, server, wait) = match description.net {
+        Net::Ovs => (port_socket(node), "on", ""),
+        _ if network::switch::is_legacy() => (port_socket(node), "off", ""),
+        _ => (card_socket(node), "on", ",wait=off"),
+    };
     let socket = socket.display();
     let mut words = match description.net {
         Net::Switch | Net::Ovs => vec![
             "-chardev".into(),
-            format!("socket,id=cluster-port,path={socket}{}", listens(description.net)),
+            format!("socket,id=cluster-port,path={socket},server={server}{wait}"),
             "-netdev".into(),
             "vhost-user,id=cluster,chardev=cluster-port".into(),
         ],
         Net::Socket => vec![
             "-netdev".into(),
-            format!("stream,id=cluster,server=off,addr.type=unix,addr.path={socket}"),
+            format!("stream,id=cluster,server={server},addr.type=unix,addr.path={socket}"),
         ],
         Net::Bridge => {
             let fd = tap.map_or_else(String::new, |fd| fd.to_string());
@@ -216,17 +238,14 @@ fn cluster_card(description: &Description, node: u16, tap: Option<i32>) -> Vec<S
     words
 }
 
-/// Open vSwitch connects to the machine; with our switch the machine connects.
-fn listens(net: Net) -> &'static str {
-    if net == Net::Ovs { ",server=on" } else { "" }
-}
-
+/// The card on QEMU's user network, which blocks outgoing connections. With the gateway it stays idle.
 fn client_card(description: &Description, node: u16) -> Vec<String> {
-    let (resp, http) = (description.resp_port(node), description.http_port(node));
-    // Clients reach the node through these two ports; outgoing connections are blocked.
-    let netdev = format!(
-        "user,id=clients,restrict=on,hostfwd=tcp:127.0.0.1:{resp}-:6379,hostfwd=tcp:127.0.0.1:{http}-:80"
-    );
+    let mut netdev = String::from("user,id=clients,restrict=on");
+    if !description.has_gateway() {
+        for Forward { host_port, node_port } in description.forwards(node) {
+            netdev += &format!(",hostfwd=tcp:127.0.0.1:{host_port}-:{node_port}");
+        }
+    }
     let mut words = vec!["-netdev".into(), netdev];
     words.extend(card(description, "clients", network::CLIENTS, node));
     words

@@ -1,6 +1,7 @@
 //! `scripts/cluster`: creates and controls clusters of virtual machines.
 
 pub mod accel;
+mod allowed;
 pub mod client;
 mod command_line;
 mod config;
@@ -22,6 +23,7 @@ mod serial_log;
 pub mod state;
 pub mod status;
 mod strays;
+pub mod supervisor;
 pub mod up;
 
 use std::ffi::OsString;
@@ -86,6 +88,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Fault(request) => {
             network::command(&enter(&folder)?, &request)?;
         }
+        Action::Allow { port } => allowed::allow(folder, port)?,
+        Action::Deny { port } => allowed::deny(folder, port)?,
+        Action::Allowed { is_json } => allowed::list(&enter(&folder)?, is_json)?,
         Action::Net { is_json } => net(&enter(&folder)?, is_json)?,
     }
     Ok(ExitCode::SUCCESS)
@@ -160,6 +165,10 @@ fn show_status(
     match is_json {
         true => writeln!(std::io::stdout(), "{}", status::to_json(description, &nodes))?,
         false => write!(std::io::stdout(), "{}", status::to_table(description, &nodes))?,
+    }
+    if supervisor::is_missed() {
+        let up = script::on_this_cluster("up");
+        eprintln!("the supervisor, which runs the gateway, has stopped; restart it with '{up}'");
     }
     anyhow::ensure!(!is_check || status::serves(description, &nodes), "the cluster does not serve");
     Ok(ExitCode::SUCCESS)
@@ -247,7 +256,10 @@ fn control(description: &Description, node: &str, command: &str, done: &str) -> 
 }
 
 fn net(description: &Description, is_json: bool) -> anyhow::Result<()> {
-    let ports = network::command(description, &Request::Ports)?;
+    let mut ports = network::command(description, &Request::Ports)?;
+    if let Some(ports) = ports["ports"].as_array_mut() {
+        ports.retain(|port| port["name"] != network::switch::GATEWAY_PORT);
+    }
     if is_json {
         writeln!(std::io::stdout(), "{}", ports["ports"])?;
         return Ok(());

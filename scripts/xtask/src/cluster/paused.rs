@@ -1,12 +1,18 @@
 //! Machines that are paused by QEMU or by a command, or have lost their switch. `up` makes them work again.
 
 use std::io::Write;
+use std::path::Path;
 
+use nix::sys::statvfs::statvfs;
 use serde_json::Value;
 
-use super::state::{Accel, Description, Reads};
+use super::process::{self, Role};
+use super::state::Description;
 use super::{launch, machine, network, qmp};
 use crate::script;
+
+/// The free space at which a machine is resumed. With less, it would be paused again at once.
+const RESUME_AT_BYTES: u64 = 4 << 20;
 
 /// Why a machine is paused.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,7 +27,7 @@ pub(super) enum Cause {
 
 impl Cause {
     /// From the answer to QEMU's `query-status`.
-    fn of(status: &Value) -> Option<Cause> {
+    pub(super) fn of(status: &Value) -> Option<Cause> {
         if status["running"] != Value::Bool(false) {
             return None;
         }
@@ -39,6 +45,9 @@ impl Cause {
             Cause::Command => {
                 let resume = script::on_this_cluster(&format!("resume {node}"));
                 format!("paused by a command; to continue, run '{resume}'")
+            }
+            Cause::DiskFull if machine::events_socket(node).exists() && !must_boot(node) => {
+                "paused because the host's disk is full; free some space, and it resumes".into()
             }
             Cause::DiskFull => {
                 let up = script::on_this_cluster("up");
@@ -68,22 +77,35 @@ pub(super) fn check(node: u16) -> anyhow::Result<()> {
     }
 }
 
+/// Whether a paused machine must not continue: its clock has stood still, and its lease could have expired.
+fn must_boot(node: u16) -> bool {
+    process::running(Path::new(".")).get(&Role::Node(node)).is_none_or(|pid| {
+        process::has_argument(*pid, "coterie.reads=lease") && process::has_argument(*pid, "tcg,")
+    })
+}
+
+/// Whether a machine that could not write to this disk can continue now.
+pub(super) fn may_resume(node: u16, disk: &Path) -> bool {
+    let free = statvfs(disk).map_or(0, |found| found.blocks_available() * found.fragment_size());
+    free >= RESUME_AT_BYTES && !must_boot(node)
+}
+
 /// Continues paused machines. Ends those that have to boot again, and removes them from `running`.
 ///
 /// # Errors
 /// If a machine does not react.
 pub(super) fn recover(description: &Description, running: &mut Vec<u16>) -> anyhow::Result<()> {
-    if !running.is_empty() && network::is_lost(description) {
-        eprintln!("the switch has stopped; restarting nodes {running:?}, which have lost it");
-        return launch::kill_nodes(running.drain(..));
+    let stranded = network::switch::stranded(description);
+    if !stranded.is_empty() {
+        eprintln!("the switch has stopped; restarting nodes {stranded:?}, which have lost it");
+        running.retain(|node| !stranded.contains(node));
+        launch::kill_nodes(stranded.into_iter())?;
     }
-    // The clock of these machines has stood still, and their leases could have expired.
-    let must_boot = description.reads == Reads::Lease && description.accel != Accel::Kvm;
     for node in running.clone() {
         if cause(node).is_none() {
             continue;
         }
-        if must_boot {
+        if must_boot(node) {
             launch::kill_nodes([node].into_iter())?;
             running.retain(|other| *other != node);
         } else {

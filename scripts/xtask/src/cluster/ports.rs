@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::places;
-use super::state::{Description, Folder, HTTP_OFFSET};
+use super::state::{Description, Folder, HTTP_OFFSET, forwards};
 use crate::{clock, script};
 
 /// The port base of the first cluster, and the distance to the next.
@@ -19,7 +19,7 @@ const BLOCKS: u16 = 9;
 /// # Errors
 /// If they are not, with the commands that move the cluster to other ports.
 pub(super) fn check(description: &Description, node: u16) -> anyhow::Result<()> {
-    for port in [description.resp_port(node), description.http_port(node)] {
+    for port in description.forwards(node).map(|forward| forward.host_port) {
         if is_free(port) {
             continue;
         }
@@ -52,9 +52,9 @@ fn is_free(port: u16) -> bool {
 /// If there is none.
 pub(super) fn choose(nodes: u16) -> anyhow::Result<u16> {
     let reserved: Vec<_> = reserved()?.into_iter().map(|(_, base)| base).collect();
-    let ports = |base| (1..=nodes).flat_map(move |node| [base + node, base + HTTP_OFFSET + node]);
+    let ports = |base| (1..=nodes).flat_map(move |node| forwards(base, node));
     let mut bases = free_blocks(&reserved);
-    let found = bases.find(|base| ports(*base).all(is_free));
+    let found = bases.find(|base| ports(*base).all(|forward| is_free(forward.host_port)));
     found.context("no free ports from 7100 to 7999; choose others with --port-base")
 }
 

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
 
@@ -21,6 +23,8 @@ use crate::clock;
 pub enum Role {
     /// The switch.
     Switch,
+    /// The supervisor, with the gateway.
+    Supervisor,
     /// Open vSwitch.
     OvsSwitch,
     /// The database of Open vSwitch.
@@ -90,6 +94,11 @@ fn command_line(pid: i32) -> Vec<String> {
     line.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect()
 }
 
+/// Whether an argument of a process contains this text.
+pub(super) fn has_argument(pid: Pid, text: &str) -> bool {
+    command_line(pid.as_raw()).iter().any(|word| word.contains(text))
+}
+
 /// The role of a machine, if its command line has the ID of this cluster.
 fn role_in(words: &[String], cluster_id: &str) -> Option<Role> {
     let setting = format!("coterie.cluster={cluster_id}");
@@ -102,6 +111,7 @@ fn role(words: &[String]) -> Option<Role> {
     match program {
         "vswitch" => return Some(Role::Switch),
         "ovs-vswitchd-dpdk" => return Some(Role::OvsSwitch),
+        "xtask" if words.get(1)? == super::supervisor::TASK => return Some(Role::Supervisor),
         "ovsdb-server" => return Some(Role::OvsDatabase),
         _ => {}
     }
@@ -126,6 +136,48 @@ pub fn start(command: &mut Command, log: &Path) -> anyhow::Result<Child> {
         });
     }
     command.spawn().with_context(|| format!("cannot start {}", command.get_program().display()))
+}
+
+/// Starts a program like [`start`], and connects to its socket as soon as it listens.
+///
+/// # Errors
+/// If it exits, or does not listen within five seconds.
+pub(super) fn start_server(
+    name: &str,
+    command: &mut Command,
+    log: &str,
+    socket: &str,
+) -> anyhow::Result<UnixStream> {
+    let mut child = start(command, Path::new(log))?;
+    let deadline = clock::now() + Duration::from_secs(5);
+    loop {
+        if let Ok(connection) = UnixStream::connect(socket) {
+            // Otherwise a long-lived caller would collect zombies.
+            std::thread::spawn(move || child.wait());
+            return Ok(connection);
+        }
+        if let Some(status) = child.try_wait()? {
+            let log = fs::read_to_string(log).unwrap_or_default();
+            let last = log.lines().last().unwrap_or_default();
+            anyhow::bail!("the {name} failed ({status}): {last}");
+        }
+        anyhow::ensure!(
+            clock::now() < deadline,
+            "the {name} does not answer; see {log} in the cluster's folder"
+        );
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Raises this process's limit of open files to the hard limit, and returns that.
+///
+/// # Errors
+/// If the kernel refuses.
+pub fn raise_file_limit() -> anyhow::Result<u64> {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard)
+        .context("cannot raise the limit of open files")?;
+    Ok(hard)
 }
 
 /// Kills processes. If `is_graceful`, they first get SIGTERM and three seconds.

@@ -1,9 +1,9 @@
 //! The file that contains everything from a node's serial port. QEMU only appends to it, and cannot limit its
-//! size or add dates. Instead of a process that does this all the time, commands of `scripts/cluster` do:
+//! size or add dates. So this is done from outside:
 //!
 //! - Each start of the machine is recorded with its date. `logs` adds the time on the node's clock, with
 //!   which each line begins.
-//! - Any command on the cluster moves the content of a long file to a second one. QEMU has opened the file
+//! - The supervisor and any command move the content of a long file to a second one. QEMU has opened the file
 //!   for appending, so it continues at the new end.
 
 use std::fs::{self, File};
@@ -46,9 +46,15 @@ fn start_record(since_1970_ms: u64) -> String {
 /// Limits the logs of these nodes.
 pub(super) fn limit_all(nodes: impl Iterator<Item = u16>) {
     for node in nodes {
-        // Other users may read the log, but not change it. If the disk is full, a later command tries again.
-        let _ = limit(&machine::serial_log(node), BYTES_MAX);
+        limit_file(&machine::serial_log(node));
+        limit_file(&machine::node_folder(node).join("qemu.log"));
     }
+}
+
+/// Limits any log that its writer has opened for appending.
+pub(super) fn limit_file(log: &Path) {
+    // Other users may read the log, but not change it. If the disk is full, a later call tries again.
+    let _ = limit(log, BYTES_MAX);
 }
 
 /// Moves the content of a file that is longer than `bytes_max`.

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use gateway::Forward;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
@@ -27,10 +28,26 @@ pub enum Net {
 }
 
 impl Net {
+    /// Whether it is our switch.
+    pub fn is_own_switch(self) -> bool {
+        matches!(self, Net::Switch | Net::Socket)
+    }
+
     /// Whether the machines share their memory with the switch (vhost-user).
     pub fn shares_memory(self) -> bool {
         matches!(self, Net::Switch | Net::Ovs)
     }
+}
+
+/// How clients on the host reach the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Clients {
+    /// Through the gateway, on the cluster's network.
+    #[default]
+    Gateway,
+    /// Through QEMU's user network, on the second card.
+    User,
 }
 
 /// The QEMU machine type.
@@ -95,6 +112,12 @@ pub struct Description {
     /// The database socket of an external Open vSwitch.
     #[serde(default)]
     pub ovs_db: Option<PathBuf>,
+    /// How clients reach them.
+    #[serde(default)]
+    pub clients: Clients,
+    /// The loopback ports of the host to which they may connect.
+    #[serde(default)]
+    pub allowed_ports: BTreeSet<u16>,
     /// The machine type.
     pub machine: Machine,
     /// The accelerator.
@@ -140,7 +163,28 @@ fn ring_size_default() -> u16 {
 /// The distance between the RESP and HTTP ports of a node.
 pub(super) const HTTP_OFFSET: u16 = 1_000;
 
+/// The ports of a node that the host reaches: the distance from the node's first host port, and the port
+/// inside the machine.
+const FORWARDED: [(u16, u16); 2] = [(0, node::RESP_PORT), (HTTP_OFFSET, node::HTTP_PORT)];
+
+/// The forwarded ports of a node in a cluster with this port base.
+pub(super) fn forwards(base: u16, node: u16) -> impl Iterator<Item = Forward> {
+    let forward = move |(offset, node_port)| Forward { host_port: base + offset + node, node_port };
+    FORWARDED.into_iter().map(forward)
+}
+
 impl Description {
+    /// The ports of the host that lead to a node.
+    pub fn forwards(&self, node: u16) -> impl Iterator<Item = Forward> + use<> {
+        forwards(self.port_base, node)
+    }
+
+    /// Whether clients go through the gateway. On an external Open vSwitch only root can create its port.
+    pub fn has_gateway(&self) -> bool {
+        self.clients == Clients::Gateway
+            && (self.ovs_db.is_none() || nix::unistd::geteuid().is_root())
+    }
+
     /// The port for Redis clients of a node.
     pub fn resp_port(&self, node: u16) -> u16 {
         self.port_base + node
@@ -212,6 +256,11 @@ impl Folder {
         // The working directories of processes are without symbolic links, too.
         let parent = fs::canonicalize(parent).unwrap_or_else(|_| parent.to_owned());
         Ok(Folder { path: parent.join(name), lock: None })
+    }
+
+    /// The working directory, wherever it is moved. It has no name.
+    pub(super) fn current() -> Folder {
+        Folder { path: ".".into(), lock: None }
     }
 
     /// Whether it contains a cluster.
@@ -323,6 +372,8 @@ impl Description {
             next_node: 2,
             net: Net::Switch,
             ovs_db: None,
+            clients: Clients::Gateway,
+            allowed_ports: BTreeSet::new(),
             machine: Machine::Q35,
             accel: Accel::Tcg,
             memory_mib: 64,

@@ -1,5 +1,6 @@
 //! `up`: creates a cluster, or starts an existing one.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -9,8 +10,8 @@ use base::limits;
 use serde::Deserialize;
 
 use super::process::{self, Role};
-use super::state::{Accel, Description, Folder, Machine, Net, Reads, Services};
-use super::{accel, config, disks, keys, launch, moved, paused, ports, status};
+use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
+use super::{accel, config, disks, keys, launch, moved, paused, ports, status, supervisor};
 use crate::{image, interrupt, script};
 
 /// The maximum number of nodes in a cluster.
@@ -29,6 +30,8 @@ pub struct Options {
     pub net: Option<Net>,
     /// The database socket of a running Open vSwitch.
     pub ovs_db: Option<PathBuf>,
+    /// How clients reach them.
+    pub clients: Option<Clients>,
     /// The machine type.
     pub machine: Option<Machine>,
     /// The accelerator.
@@ -82,6 +85,7 @@ impl Options {
             services: self.services.or(others.services),
             net: self.net.or(others.net),
             ovs_db: self.ovs_db.or(others.ovs_db),
+            clients: self.clients.or(others.clients),
             machine: self.machine.or(others.machine),
             accel: self.accel.or(others.accel),
             memory_mib: self.memory_mib.or(others.memory_mib),
@@ -206,14 +210,25 @@ fn change_stopped(
     is_stopped: bool,
 ) -> anyhow::Result<()> {
     let (moves, grows) = (known.port_base != new.port_base, known.disk_mib != new.disk_mib);
+    let reroutes = known.clients != new.clients;
     anyhow::ensure!(
-        is_stopped || !(moves || grows),
+        is_stopped || !(moves || grows || reroutes),
         "stop the cluster with '{}' before changing {}",
         script::on_this_cluster("down"),
-        if moves { "its ports" } else { "the disk size" }
+        if moves {
+            "its ports"
+        } else if grows {
+            "the disk size"
+        } else {
+            "--clients"
+        }
     );
-    if moves {
-        known.port_base = new.port_base;
+    if reroutes {
+        // A supervisor decides at its start whether it runs a gateway.
+        supervisor::stop()?;
+    }
+    if moves || reroutes {
+        (known.port_base, known.clients) = (new.port_base, new.clients);
         folder.save(&known)?;
     }
     if grows { enlarge_disks(folder, known, new.disk_mib) } else { Ok(()) }
@@ -298,6 +313,7 @@ fn reconfigure(
     let is_packed = check_packed(is_packed, known.net).map_err(anyhow::Error::msg)?;
     let append = options.append.clone().unwrap_or_else(|| known.append.clone());
     Ok(Description {
+        clients: options.clients.unwrap_or(known.clients),
         image,
         machine,
         accel,
@@ -360,6 +376,8 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
         next_node: nodes + 1,
         net,
         ovs_db: options.ovs_db.clone(),
+        clients: options.clients.unwrap_or_default(),
+        allowed_ports: BTreeSet::new(),
         machine: options.machine.unwrap_or(Machine::Q35),
         accel,
         memory_mib,

@@ -14,10 +14,13 @@ pub fn survived(world: &mut World) -> anyhow::Result<Ending> {
     let log = cluster.run(&["logs", "1"])?;
     anyhow::ensure!(log.lines().any(|line| line.contains("Z [")), "lines without dates: {log}");
 
-    kill_switch(&cluster)?;
+    let machines = cluster.machines()?;
+    kill_switch_and_supervisor(&cluster)?;
     let complaint = cluster.run_in_vain(&["status", "--check"])?;
     anyhow::ensure!(complaint.contains("does not serve"), "without a switch: {complaint}");
+    anyhow::ensure!(complaint.contains("supervisor"), "without a supervisor: {complaint}");
     cluster.up(&[])?;
+    anyhow::ensure!(cluster.machines()? == machines, "'up' has restarted machines");
     cluster.expect(&[1, 2], "x", "1")?;
 
     cluster.order("pause", 1)?;
@@ -43,7 +46,7 @@ pub fn survived(world: &mut World) -> anyhow::Result<Ending> {
     Ok(Ending::Good)
 }
 
-fn kill_switch(cluster: &Cluster) -> anyhow::Result<()> {
+fn kill_switch_and_supervisor(cluster: &Cluster) -> anyhow::Result<()> {
     let machines = cluster.machines()?;
     let mut others = leftovers::in_cluster(&cluster.name);
     others.retain(|pid| machines.iter().all(|(_, machine)| machine != pid));

@@ -9,6 +9,7 @@ mod damage;
 mod disk;
 mod failures;
 mod floods;
+mod gateway;
 mod habits;
 mod leases;
 mod ledger;
@@ -187,6 +188,7 @@ pub const ALL: &[Story] = &[
     story("metrics", 60, metrics::promtool, "promtool accepts the metrics"),
     story("same-number", 60, same_number::impostor, "two machines with the same node number"),
     story("twins", 60, same_number::twin, "the same, when both have started equally often"),
+    story("gateway", 60, gateway::connections, "connections survive all but the end of their node"),
     story("socket", 60, networks::socket, "--net socket"),
     story("microvm", 60, networks::microvm, "--machine microvm"),
     story("rings", 90, networks::rings, "longer and shorter virtqueues"),

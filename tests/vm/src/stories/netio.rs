@@ -17,7 +17,8 @@ const KEPT_BACK_S: f64 = 1.0;
 
 /// Checks the statistics in every view, and that a rate limit takes effect.
 pub fn numbers(world: &mut World) -> anyhow::Result<Ending> {
-    let cluster = world.boot(&[])?;
+    // Both cards should have traffic.
+    let cluster = world.boot(&["--clients", "user"])?;
     cluster.write(1, "long", &"x".repeat(LONG_BYTES))?;
     cluster.expect(&[1], "long", &"x".repeat(LONG_BYTES))?;
     status(&cluster)?;

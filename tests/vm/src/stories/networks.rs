@@ -7,7 +7,7 @@ use anyhow::Context;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::stories::{Ending, World};
+use crate::stories::{Ending, World, gateway};
 use crate::{clock, machine, qmp};
 
 /// Each bus with each backend, because QEMU signals link changes differently.
@@ -22,12 +22,16 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Our switch over Unix sockets.
 pub fn socket(world: &mut World) -> anyhow::Result<Ending> {
-    survives_its_leader(&world.boot(&["--net", "socket"])?)
+    let cluster = world.boot(&["--net", "socket"])?;
+    gateway::survives_its_switch(&cluster)?;
+    survives_its_leader(&cluster)
 }
 
 /// Machines with virtio-mmio devices.
 pub fn microvm(world: &mut World) -> anyhow::Result<Ending> {
-    survives_its_leader(&world.boot(&["--machine", "microvm"])?)
+    let cluster = world.boot(&["--machine", "microvm"])?;
+    gateway::survives_its_switch(&cluster)?;
+    survives_its_leader(&cluster)
 }
 
 /// A Linux bridge in a network namespace.
@@ -99,8 +103,10 @@ fn comes_back_to_the_wire(cluster: &Cluster) -> anyhow::Result<()> {
     let others: Vec<u16> = [1, 2, 3].into_iter().filter(|node| *node != cut_off).collect();
     cluster.write(cut_off, "x", "before")?;
     set_link(cluster, cut_off, false)?;
-    let leader = cluster.leader(Some(cut_off))?;
     cluster.write(others[0], "x", "meanwhile")?;
+    // 'status' would wait for the node without a link.
+    let known = cluster.raft(others[0])?;
+    let leader = *others.iter().find(|node| known["leader"] == **node).context("no new leader")?;
     set_link(cluster, cut_off, true)?;
     cluster.wait_until_follows(cut_off, leader)?;
     cluster.write(cut_off, "x", "after")?;

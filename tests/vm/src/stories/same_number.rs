@@ -11,6 +11,8 @@ use crate::machine::Machine;
 use crate::stories::{Ending, World};
 use crate::{client, clock};
 
+/// The gateway cannot tell two machines with one address apart; QEMU's user network reaches each.
+const OPTIONS: &[&str] = &["--nodes", "5", "--clients", "user"];
 /// The number that is used twice, and the node whose place the second machine takes.
 const NUMBER: u16 = 1;
 const PLACE: u16 = 5;
@@ -23,7 +25,7 @@ const TOGETHER: Duration = Duration::from_secs(3);
 
 /// A machine with an empty disk uses the number of a node that has existed for longer.
 pub fn impostor(world: &mut World) -> anyhow::Result<Ending> {
-    let cluster = world.boot(&["--nodes", "5"])?;
+    let cluster = world.boot(OPTIONS)?;
     // The real node has started twice, and its peers know that.
     cluster.order("kill", NUMBER)?;
     cluster.order("start", NUMBER)?;
@@ -35,7 +37,7 @@ pub fn impostor(world: &mut World) -> anyhow::Result<Ending> {
 
 /// Both machines have started equally often, so only their random nonces differ.
 pub fn twin(world: &mut World) -> anyhow::Result<Ending> {
-    let cluster = world.boot(&["--nodes", "5"])?;
+    let cluster = world.boot(OPTIONS)?;
     let mut leader = cluster.leader(None)?;
     while !OTHERS.contains(&leader) {
         let order = format!("raft transfer {}", OTHERS[0]);

@@ -122,9 +122,9 @@ pub fn interrupted(world: &mut World) -> anyhow::Result<Ending> {
     Ok(Ending::Good)
 }
 
-/// Waits until the switch and a machine are running.
+/// Waits until the switch, the supervisor and two machines are running.
 fn machines_appear(cluster: &Cluster) -> anyhow::Result<()> {
     clock::wait("machines appear", TIDIES_WITHIN, || {
-        Ok(leftovers::in_cluster(&cluster.name).len() >= 3)
+        Ok(leftovers::in_cluster(&cluster.name).len() >= 4)
     })
 }

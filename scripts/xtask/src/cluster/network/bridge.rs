@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::process::Command;
 
 use anyhow::Context;
-use nix::sched::{CloneFlags, setns};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
 use super::namespace;
 use crate::cluster::state::Description;
@@ -19,6 +19,25 @@ pub(super) fn start(description: &Description) -> anyhow::Result<()> {
 
 pub(super) fn tap(description: &Description, node: u16) -> anyhow::Result<OwnedFd> {
     Bridge(namespace::name(description)).tap(&format!("node{node}"))
+}
+
+pub(super) fn gateway_port(description: &Description) -> anyhow::Result<File> {
+    namespace::within(&namespace::name(description), || {
+        let tap = gateway_tap("gateway")?;
+        namespace::ip(&["link", "set", "gateway", "master", BRIDGE])?;
+        Ok(tap)
+    })
+}
+
+/// Creates a TAP device for the gateway in the namespace of the calling thread.
+pub(super) fn gateway_tap(name: &str) -> anyhow::Result<File> {
+    let tap = open(name, 0)?;
+    fcntl(&tap, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+    // The kernel should not be a station on this network. This fails if it has no IPv6 anyway.
+    let _ = namespace::ip(&["link", "set", name, "addrgenmode", "none"]);
+    // The queue takes the replies of all nodes while the gateway waits for a processor.
+    namespace::ip(&["link", "set", name, "arp", "off", "txqueuelen", "16384", "up"])?;
+    Ok(tap.into())
 }
 
 /// A bridge in a network namespace.
@@ -63,7 +82,10 @@ impl Bridge {
     /// # Errors
     /// If it cannot be created.
     pub fn taps(&self, device: &str, queues: usize) -> anyhow::Result<Vec<OwnedFd>> {
-        let open = || (0..queues).map(|_| open(device, queues > 1)).collect::<anyhow::Result<_>>();
+        let several = if queues > 1 { libc::IFF_MULTI_QUEUE } else { 0 };
+        // Each frame has a virtio header, so that QEMU's card can pass pending offloads to the kernel.
+        let flags = libc::IFF_VNET_HDR | several;
+        let open = || (0..queues).map(|_| open(device, flags)).collect::<anyhow::Result<_>>();
         let taps = self.within(open)?;
         namespace::ip(&["-n", &self.0, "link", "set", device, "master", BRIDGE, "up"])?;
         Ok(taps)
@@ -85,15 +107,7 @@ impl Bridge {
         &self,
         function: impl FnOnce() -> anyhow::Result<T> + Send,
     ) -> anyhow::Result<T> {
-        std::thread::scope(|scope| {
-            // `setns` affects the calling thread only, so a new thread enters the namespace.
-            let done = scope.spawn(|| {
-                let file = File::open(namespace::file(&self.0))?;
-                setns(file, CloneFlags::CLONE_NEWNET)?;
-                function()
-            });
-            done.join().expect("the function does not panic")
-        })
+        namespace::within(&self.0, function)
     }
 
     /// Removes it, with its namespace.
@@ -102,17 +116,15 @@ impl Bridge {
     }
 }
 
-/// Creates a TAP device, or opens another of its queues. Each frame has a virtio header with its pending
-/// offloads, so that QEMU's card can pass them to the kernel.
-fn open(name: &str, has_several_queues: bool) -> anyhow::Result<OwnedFd> {
+/// Creates a TAP device, or opens another of its queues.
+fn open(name: &str, flags: libc::c_int) -> anyhow::Result<OwnedFd> {
     let device = File::options().read(true).write(true).open(TUN).context(TUN)?;
     // SAFETY: all zeros is a request without a name or flags.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     for (place, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
         *place = libc::c_char::try_from(byte)?;
     }
-    let several = if has_several_queues { libc::IFF_MULTI_QUEUE } else { 0 };
-    let flags = libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR | several;
+    let flags = libc::IFF_TAP | libc::IFF_NO_PI | flags;
     request.ifr_ifru.ifru_flags = libc::c_short::try_from(flags)?;
     // SAFETY: the descriptor is open, and the request a whole one that outlives the call.
     let result = unsafe { libc::ioctl(device.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };

@@ -1,36 +1,30 @@
 //! The network between the machines: our switch, a bridge of the kernel, or Open vSwitch.
 
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::path::Path;
 
-use vswitch::client::Client;
+use base::NodeId;
+use gateway::{Port, Station};
+use net::addresses::{GATEWAY_IP, GATEWAY_MAC, cluster_ip, cluster_mac};
 use vswitch::control::Request;
 
-use super::machine::port_socket;
 use super::process::{self, Role};
 use super::state::{Description, Net};
-use crate::{clock, script};
+use crate::script;
 
 mod bridge;
 mod namespace;
 mod ovs;
+pub(super) mod switch;
 
 pub use bridge::Bridge;
 
-/// The control socket of our switch.
-fn control_socket() -> PathBuf {
-    PathBuf::from("switch.sock")
-}
+/// The addresses of the gateway.
+pub(super) const GATEWAY: Station = Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP };
 
-/// The kind of port on our switch, if the cluster uses it.
-fn port_kind(net: Net) -> Option<&'static str> {
-    match net {
-        Net::Switch => Some("vhost-user"),
-        Net::Socket => Some("stream"),
-        Net::Bridge | Net::Ovs => None,
-    }
+/// The addresses of a node on the cluster's network.
+pub(super) fn station(node: u16) -> Option<Station> {
+    NodeId::new(node).map(|node| Station { mac: cluster_mac(node).0, ip: cluster_ip(node) })
 }
 
 /// The network between the nodes, as encoded in MAC addresses.
@@ -49,53 +43,24 @@ pub fn mac(network: u8, node: u16) -> String {
 /// # Errors
 /// If it cannot be started.
 pub fn start(description: &Description) -> anyhow::Result<()> {
-    match (description.net, port_kind(description.net)) {
-        (Net::Ovs, _) => ovs::start(description),
-        (_, Some(kind)) => start_switch(description, kind),
-        (_, None) => bridge::start(description),
-    }
-}
-
-/// Whether the cluster's switch has ended. Running machines cannot connect to another one.
-pub(super) fn is_lost(description: &Description) -> bool {
-    let is_running = || process::running(Path::new(".")).contains_key(&Role::Switch);
-    port_kind(description.net).is_some() && !is_running()
-}
-
-fn start_switch(description: &Description, kind: &str) -> anyhow::Result<()> {
-    let running = process::running(Path::new("."));
-    if running.contains_key(&Role::Switch) {
-        return Ok(());
-    }
     anyhow::ensure!(
-        !running.keys().any(|role| role.is_node()),
+        switch::stranded(description).is_empty(),
         "the switch has stopped, and running nodes have lost it; restart them with '{}'",
         script::on_this_cluster("up")
     );
-    let program = std::env::current_exe()?.with_file_name("vswitch");
-    let mut command = Command::new(program);
-    command.arg("--control").arg(control_socket());
-    for node in description.node_numbers() {
-        let socket = port_socket(node);
-        let port = format!("{node}={kind}:{},mac={}", socket.display(), mac(CLUSTER, node));
-        command.args(["--port", &port]);
+    match description.net {
+        Net::Switch | Net::Socket => switch::start(description).map(drop),
+        Net::Bridge => bridge::start(description),
+        Net::Ovs => ovs::start(description),
     }
-    let mut child = process::start(&mut command, Path::new("switch.log"))?;
-    let deadline = clock::now() + Duration::from_secs(5);
-    loop {
-        if Client::connect(&control_socket()).is_ok() {
-            return Ok(());
-        }
-        if let Some(status) = child.try_wait()? {
-            let log = std::fs::read_to_string("switch.log").unwrap_or_default();
-            let last = log.lines().last().unwrap_or_default();
-            anyhow::bail!("the switch failed ({status}): {last}");
-        }
-        anyhow::ensure!(
-            clock::now() < deadline,
-            "the switch does not answer; see switch.log in the cluster's folder"
-        );
-        std::thread::sleep(Duration::from_millis(2));
+}
+
+/// Opens the gateway's port on the running network.
+pub(super) fn gateway_port(description: &Description) -> anyhow::Result<Port> {
+    match description.net {
+        Net::Switch | Net::Socket => switch::gateway_port().map(Port::Stream),
+        Net::Bridge => bridge::gateway_port(description).map(Port::Tap),
+        Net::Ovs => ovs::gateway_port(description).map(Port::Tap),
     }
 }
 
@@ -104,15 +69,11 @@ fn start_switch(description: &Description, kind: &str) -> anyhow::Result<()> {
 /// # Errors
 /// If the switch reports an error.
 pub fn add_port(description: &Description, node: u16) -> anyhow::Result<()> {
-    if description.net == Net::Ovs {
-        return ovs::add_port(description, node);
+    match description.net {
+        Net::Switch | Net::Socket => switch::add_port(description, node),
+        Net::Bridge => Ok(()),
+        Net::Ovs => ovs::add_port(description, node),
     }
-    let Some(kind) = port_kind(description.net) else { return Ok(()) };
-    let (name, path) = (node.to_string(), port_socket(node));
-    // The port is pinned, so that no other machine can use this node's address.
-    let mac = Some(mac(CLUSTER, node));
-    let request = Request::AddPort { name, kind: kind.into(), path, mac };
-    command(description, &request).map(drop)
 }
 
 /// Removes the port of a removed node.
@@ -120,7 +81,7 @@ pub fn remove_port(description: &Description, node: u16) {
     // Errors are ignored: the switch or the port may not exist.
     if description.net == Net::Ovs {
         let _ = ovs::remove_port(description, node);
-    } else if port_kind(description.net).is_some() {
+    } else if description.net.is_own_switch() {
         let _ = command(description, &Request::RemovePort { name: node.to_string() });
     }
 }
@@ -167,5 +128,10 @@ pub fn command(description: &Description, request: &Request) -> anyhow::Result<s
             "{other} does not support this command; use a cluster with --net switch or --net socket"
         );
     }
-    Client::connect(&control_socket())?.request(request)
+    match request {
+        Request::Partition { groups } if switch::is_legacy() => {
+            switch::partition_by_links(description, groups)
+        }
+        _ => switch::request(request),
+    }
 }

@@ -1,9 +1,11 @@
 //! A network namespace for each cluster, which isolates its devices from the rest of the host.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
+use nix::sched::{CloneFlags, setns};
 
 use crate::cluster::state::Description;
 
@@ -12,7 +14,7 @@ pub(super) fn name(description: &Description) -> String {
     format!("coterie-{}", description.name)
 }
 
-pub(super) fn file(name: &str) -> PathBuf {
+fn file(name: &str) -> PathBuf {
     Path::new("/run/netns").join(name)
 }
 
@@ -36,6 +38,21 @@ pub(super) fn make(name: &str) -> anyhow::Result<bool> {
 /// Removes a namespace with its devices. It may not exist if the start failed.
 pub(super) fn remove(name: &str) {
     let _ = ip(&["netns", "del", name]);
+}
+
+/// Runs a function in a namespace. Sockets, devices and processes that it creates stay there.
+pub(super) fn within<T: Send>(
+    name: &str,
+    function: impl FnOnce() -> anyhow::Result<T> + Send,
+) -> anyhow::Result<T> {
+    std::thread::scope(|scope| {
+        // `setns` affects the calling thread only, so a new thread enters the namespace.
+        let done = scope.spawn(|| {
+            setns(File::open(file(name))?, CloneFlags::CLONE_NEWNET)?;
+            function()
+        });
+        done.join().expect("the function does not panic")
+    })
 }
 
 pub(super) fn ip(words: &[&str]) -> anyhow::Result<()> {

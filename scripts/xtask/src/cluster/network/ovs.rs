@@ -1,19 +1,22 @@
 //! Open vSwitch with DPDK: either an external one, given by its database socket, or one that is started for
 //! the cluster in its own folder and network namespace.
 //!
-//! Each port is of the type `dpdkvhostuserclient` (ovs-vswitchd.conf.db(5)): the machine listens, and the
+//! A node's port is of the type `dpdkvhostuserclient` (ovs-vswitchd.conf.db(5)): the machine listens, and the
 //! switch can reconnect at any time.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
 
+use super::bridge::gateway_tap;
 use super::namespace;
 use crate::cluster::machine::port_socket;
 use crate::cluster::process::{self, Role};
 use crate::cluster::state::Description;
+use crate::cluster::supervisor;
 use crate::{clock, interrupt, script};
 
 /// The DPDK build of the switch and the database schema, as installed by Debian.
@@ -87,6 +90,22 @@ pub(super) fn add_port(description: &Description, node: u16) -> anyhow::Result<(
     control(description, &[&words[..], &["type=dpdkvhostuserclient", &path]].concat())
 }
 
+/// Creates a TAP device in the switch's namespace, and makes it a port.
+pub(super) fn gateway_port(description: &Description) -> anyhow::Result<File> {
+    // Unlike the name of the cluster, its ID is still unique when it is cut short.
+    let name: String = format!("cotgw{}", description.id).chars().take(DEVICE_NAME_MAX).collect();
+    // The port of an earlier gateway refers to a device that is gone.
+    control(description, &["--if-exists", "del-port", &name])?;
+    let tap = match description.ovs_db {
+        Some(_) => gateway_tap(&name)?,
+        None => namespace::within(&namespace::name(description), || gateway_tap(&name))?,
+    };
+    control(description, &["add-port", &bridge(description), &name])?;
+    // Adding succeeds even if the switch cannot open the device.
+    control(description, &["wait-until", "interface", &name, "ofport>0"])?;
+    Ok(tap)
+}
+
 pub(super) fn remove_port(description: &Description, node: u16) -> anyhow::Result<()> {
     let (bridge, port) = (bridge(description), port(description, node));
     control(description, &["--if-exists", "del-port", &bridge, &port])
@@ -128,6 +147,8 @@ fn run_own(description: &Description) -> anyhow::Result<()> {
     namespace::make(&namespace::name(description))?;
     let running = process::running(Path::new("."));
     if !running.contains_key(&Role::OvsDatabase) {
+        // The new database lacks the port of a running gateway. The next supervisor adds it.
+        supervisor::stop()?;
         // Files of an earlier run are not needed.
         let _ = std::fs::remove_dir_all(FOLDER);
         std::fs::create_dir(FOLDER)?;

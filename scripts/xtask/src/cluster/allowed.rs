@@ -1,0 +1,51 @@
+//! `allow` and `deny`: the loopback ports of the host to which nodes may connect.
+
+use std::io::{Write, stdout};
+
+use super::state::{Description, Folder};
+use super::{change, network, supervisor};
+use crate::script;
+
+/// Prints the allowed ports.
+pub(super) fn list(description: &Description, is_json: bool) -> anyhow::Result<()> {
+    let ports = &description.allowed_ports;
+    match is_json {
+        true => writeln!(stdout(), "{}", serde_json::to_string(ports)?)?,
+        false => ports.iter().try_for_each(|port| writeln!(stdout(), "{port}"))?,
+    }
+    Ok(())
+}
+
+/// Opens a port to the nodes.
+pub(super) fn allow(folder: Folder, port: u16) -> anyhow::Result<()> {
+    let (folder, mut description) = change(folder)?;
+    anyhow::ensure!(
+        description.has_gateway(),
+        "nodes reach the host only through the gateway; run '{}' and then '{}'{}",
+        script::on_this_cluster("down"),
+        script::on_this_cluster("up --clients gateway"),
+        if description.ovs_db.is_some() { " as root" } else { "" }
+    );
+    description.allowed_ports.insert(port);
+    apply(&folder, &description)?;
+    writeln!(
+        stdout(),
+        "nodes reach 127.0.0.1:{port} of the host at {}:{port}",
+        network::GATEWAY.ip
+    )?;
+    Ok(())
+}
+
+/// Closes a port, and resets the connections to it.
+pub(super) fn deny(folder: Folder, port: u16) -> anyhow::Result<()> {
+    let (folder, mut description) = change(folder)?;
+    description.allowed_ports.remove(&port);
+    apply(&folder, &description)?;
+    writeln!(stdout(), "nodes cannot reach port {port} of the host")?;
+    Ok(())
+}
+
+fn apply(folder: &Folder, description: &Description) -> anyhow::Result<()> {
+    folder.save(description)?;
+    if supervisor::is_running() { supervisor::reload(None) } else { Ok(()) }
+}

@@ -1,0 +1,212 @@
+//! The supervisor's process. The gateway has the main thread to itself. Another one makes all decisions, and
+//! gets its events from threads that each block on a socket.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use anyhow::Context;
+use gateway::{Gateway, Handle};
+
+use super::{LOG, Reload, Reply, SOCKET, log, monitor, receive, send};
+use crate::clock;
+use crate::cluster::network::{self, switch};
+use crate::cluster::state::{Description, Folder};
+use crate::cluster::{disks, machine, paused, process, serial_log};
+
+/// How often it limits the logs, looks for machines that were started by hand, and repeats what has failed.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// How often, and for how long, it looks for a machine that a command has announced.
+const STARTING_CHECK_EVERY: Duration = Duration::from_millis(4);
+const STARTS_WITHIN: Duration = Duration::from_secs(5);
+/// Descriptors that clients cannot use up: three for each of 64 nodes, and some for commands and logs.
+const RESERVED_FILES: usize = 256;
+
+enum Event {
+    Reload(Reload, UnixStream),
+    Rebooted(u16),
+    Ended(u16),
+    SwitchEnded,
+}
+
+/// Supervises the cluster in the working directory, until it is killed or the cluster no longer exists.
+///
+/// # Errors
+/// If there is no cluster, or the gateway fails.
+pub fn main() -> anyhow::Result<ExitCode> {
+    let files = usize::try_from(process::raise_file_limit()?)?;
+    let connections_max = files - RESERVED_FILES.min(files / 2);
+    let (gateway, handle) = Gateway::new(network::GATEWAY, connections_max)?;
+    let (sender, events) = mpsc::channel();
+    let supervisor = Supervisor {
+        description: load()?,
+        gateway: handle,
+        sender: sender.clone(),
+        machines: BTreeSet::new(),
+        unplugged: BTreeSet::new(),
+        starting: BTreeMap::new(),
+        has_network: false,
+    };
+    // A supervisor that was killed leaves its socket behind.
+    let _ = fs::remove_file(SOCKET);
+    let listener = UnixListener::bind(SOCKET).context(SOCKET)?;
+    thread::spawn(move || take_requests(&listener, &sender));
+    thread::spawn(move || supervisor.run(&events));
+    gateway.run()?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn load() -> anyhow::Result<Description> {
+    Folder::current().load()?.context("there is no cluster in the working directory")
+}
+
+fn take_requests(listener: &UnixListener, events: &Sender<Event>) {
+    for socket in listener.incoming() {
+        let Ok(socket) = socket else {
+            // The host is out of descriptors or memory.
+            thread::sleep(CHECK_EVERY);
+            continue;
+        };
+        if let Ok(request) = receive(&socket) {
+            let _ = events.send(Event::Reload(request, socket));
+        }
+    }
+}
+
+struct Supervisor {
+    description: Description,
+    gateway: Handle,
+    sender: Sender<Event>,
+    /// The nodes whose machines it follows.
+    machines: BTreeSet<u16>,
+    /// Those that are still to be connected to the switch.
+    unplugged: BTreeSet<u16>,
+    /// Machines that were announced, and until when they are expected.
+    starting: BTreeMap<u16, Instant>,
+    has_network: bool,
+}
+
+impl Supervisor {
+    fn run(mut self, events: &Receiver<Event>) {
+        let (mut check_at, mut last_error) = (clock::now(), None);
+        while !self.machines.is_empty() || Folder::current().exists() {
+            let wait = if self.starting.is_empty() { CHECK_EVERY } else { STARTING_CHECK_EVERY };
+            if let Ok(event) = events.recv_timeout(wait) {
+                self.handle(event);
+            }
+            let now = clock::now();
+            self.starting.retain(|_, until| now < *until);
+            self.find_machines(self.starting.clone().into_keys());
+            if check_at <= now {
+                check_at = now + CHECK_EVERY;
+                self.find_machines(self.description.node_numbers());
+                serial_log::limit_all(self.description.node_numbers());
+                serial_log::limit_file(Path::new(LOG));
+                serial_log::limit_file(Path::new(switch::LOG));
+            }
+            let error = self.plug_machines().err().map(|error| format!("{error:#}; retrying"));
+            if let Some(text) = error.as_ref().filter(|_| error != last_error) {
+                log(text);
+            }
+            last_error = error;
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Reload(Reload { starting }, socket) => {
+                self.starting.extend(starting.map(|node| (node, clock::now() + STARTS_WITHIN)));
+                let reply: Reply = self.reload().map_err(|error| format!("{error:#}"));
+                // The command may have been interrupted.
+                let _ = send(&socket, &reply);
+            }
+            Event::Rebooted(node) => self.attach(node),
+            Event::Ended(node) => {
+                self.gateway.detach(node);
+                self.machines.remove(&node);
+                self.unplugged.remove(&node);
+            }
+            Event::SwitchEnded => {
+                log("the switch has stopped");
+                self.has_network = false;
+                self.unplugged = self.machines.clone();
+            }
+        }
+    }
+
+    /// Applies the saved description, and joins the network unless that is done.
+    fn reload(&mut self) -> anyhow::Result<()> {
+        self.description = load()?;
+        self.gateway.allow(self.description.allowed_ports.clone());
+        if self.has_network {
+            return Ok(());
+        }
+        let has_switch = self.description.net.is_own_switch();
+        let switch = has_switch.then(|| switch::start(&self.description)).transpose()?;
+        if self.description.has_gateway() {
+            let advice = "cannot connect the gateway; 'up' with '--clients user' does not need it";
+            self.gateway.plug(network::gateway_port(&self.description).context(advice)?);
+        }
+        if let Some(mut switch) = switch {
+            let events = self.sender.clone();
+            thread::spawn(move || {
+                // Nothing is asked on this connection, so only its end arrives.
+                let _ = io::copy(&mut switch, &mut io::sink());
+                events.send(Event::SwitchEnded)
+            });
+        }
+        self.has_network = true;
+        Ok(())
+    }
+
+    /// Follows the machines of these nodes, if they run. Those that earlier versions have started lack the
+    /// socket, and QEMU forwards their ports.
+    fn find_machines(&mut self, nodes: impl Iterator<Item = u16>) {
+        for node in nodes {
+            if self.machines.contains(&node) {
+                continue;
+            }
+            let Ok(socket) = UnixStream::connect(machine::events_socket(node)) else { continue };
+            self.machines.insert(node);
+            self.unplugged.insert(node);
+            self.attach(node);
+            let (events, disk) = (self.sender.clone(), disks::path(&self.description, node));
+            thread::spawn(move || {
+                let on_reset = || drop(events.send(Event::Rebooted(node)));
+                let _ = monitor::follow(&socket, on_reset, || paused::may_resume(node, &disk));
+                events.send(Event::Ended(node))
+            });
+        }
+    }
+
+    fn attach(&self, id: u16) {
+        if let Some(station) = network::station(id).filter(|_| self.description.has_gateway()) {
+            let forwards = self.description.forwards(id).collect();
+            self.gateway.attach(gateway::Node { id, station, forwards });
+        }
+    }
+
+    /// Connects machines to the switch, which is restarted for them if necessary.
+    fn plug_machines(&mut self) -> anyhow::Result<()> {
+        if !self.has_network && !self.unplugged.is_empty() {
+            self.reload()?;
+        }
+        let mut result = Ok(());
+        for node in std::mem::take(&mut self.unplugged) {
+            let Err(error) = switch::plug(&self.description, node) else {
+                self.starting.remove(&node);
+                continue;
+            };
+            self.unplugged.insert(node);
+            // A machine that is starting may not have opened all its sockets yet.
+            if !self.starting.contains_key(&node) {
+                result = Err(error);
+            }
+        }
+        result
+    }
+}

@@ -1,0 +1,103 @@
+//! The gateway and the supervisor, as clients notice them.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+use std::{fs, slice};
+
+use anyhow::ensure;
+
+use crate::cluster::Cluster;
+use crate::stories::{Ending, World};
+use crate::{client, clock, leftovers};
+
+/// Less than the timeouts that would otherwise end a connection.
+const WITHIN: Duration = Duration::from_secs(5);
+
+/// Connections survive everything except the end of their node.
+pub fn connections(world: &mut World) -> anyhow::Result<Ending> {
+    let cluster = world.boot(&["--nodes", "2"])?;
+    let crowd = (0..100).map(|_| connect(&cluster, 1)).collect::<Result<Vec<_>, _>>()?;
+    ping(&crowd, || Ok(()))?;
+    cluster.part(1, &[2])?;
+    ping(&crowd, || Ok(()))?;
+    cluster.run(&["heal"])?;
+    cluster.order("pause", 1)?;
+    ping(&crowd, || cluster.order("resume", 1))?;
+    survives_its_switch(&cluster)?;
+    ping(&crowd, || Ok(()))?;
+
+    let other = connect(&cluster, 2)?;
+    ping(slice::from_ref(&other), || Ok(()))?;
+    cluster.order("kill", 2)?;
+    is_reset(&other)?;
+    let refused = connect(&cluster, 2).map_err(|error| error.kind());
+    ensure!(matches!(refused, Err(ErrorKind::ConnectionRefused)), "a dead node: {refused:?}");
+
+    // It comes back without a majority, and therefore without a leader.
+    cluster.run(&["sh", "1", "reboot"])?;
+    crowd.iter().try_for_each(is_reset)?;
+    clock::wait("node 1 answers", client::TIMEOUT, || {
+        ping(&[connect(&cluster, 1)?], || Ok(())).map(|()| true)
+    })?;
+    log_is_bounded(&cluster)?;
+    allowed_ports_are_kept(&cluster)?;
+    Ok(Ending::Good)
+}
+
+/// Kills the switch. The cluster must serve again without a command, on the same machines.
+pub fn survives_its_switch(cluster: &Cluster) -> anyhow::Result<()> {
+    let machines = cluster.machines()?;
+    let mut switch = leftovers::in_cluster(&cluster.name);
+    switch
+        .retain(|pid| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"vswitch\n"));
+    ensure!(switch.len() == 1, "switches: {switch:?}");
+    leftovers::kill_all(&switch)?;
+    machines.iter().try_for_each(|(node, _)| cluster.write(*node, "switch", "another"))?;
+    ensure!(cluster.machines()? == machines, "machines were restarted");
+    Ok(())
+}
+
+fn connect(cluster: &Cluster, node: u16) -> std::io::Result<TcpStream> {
+    let stream = TcpStream::connect(("127.0.0.1", cluster.resp_port(node)))?;
+    stream.set_read_timeout(Some(WITHIN))?;
+    Ok(stream)
+}
+
+/// Sends a `PING` on each connection, calls `meanwhile`, and checks the replies.
+fn ping(streams: &[TcpStream], meanwhile: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    streams.iter().try_for_each(|mut stream| stream.write_all(b"PING\r\n"))?;
+    meanwhile()?;
+    for mut stream in streams {
+        let mut reply = [0; 7];
+        stream.read_exact(&mut reply)?;
+        ensure!(&reply == b"+PONG\r\n", "PING was answered with {}", reply.escape_ascii());
+    }
+    Ok(())
+}
+
+fn is_reset(mut stream: &TcpStream) -> anyhow::Result<()> {
+    let read = stream.read(&mut [0]).map_err(|error| error.kind());
+    ensure!(read == Err(ErrorKind::ConnectionReset), "no reset, but {read:?}");
+    Ok(())
+}
+
+fn log_is_bounded(cluster: &Cluster) -> anyhow::Result<()> {
+    let mut log =
+        fs::File::options().append(true).open(cluster.folder().join("node-1/serial.log"))?;
+    log.write_all(&b"line\n".repeat(1 << 20))?;
+    clock::wait("the log is rotated without a command", WITHIN, || {
+        Ok(log.metadata()?.len() < 4 << 20)
+    })
+}
+
+fn allowed_ports_are_kept(cluster: &Cluster) -> anyhow::Result<()> {
+    let (kept, closed) = (cluster.http_port(1), cluster.http_port(2));
+    for (command, port) in [("allow", kept), ("allow", closed), ("deny", closed)] {
+        cluster.run(&[command, &port.to_string()])?;
+    }
+    cluster.run(&["down"])?;
+    let listed = cluster.run(&["allowed", "--json"])?;
+    ensure!(listed.trim() == format!("[{kept}]"), "allowed ports: {listed}");
+    Ok(())
+}
