@@ -84,7 +84,7 @@ fn idle(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
     // Let the work after a start finish.
     std::thread::sleep(Duration::from_secs(2));
     let percent = meter::processor_percent(plan.idle)?;
-    figures.condition("idle", format!("{} s, machines and switch", plan.idle.as_secs()));
+    figures.condition("idle", format!("{} s, machines, switch and gateway", plan.idle.as_secs()));
     figures.add("idle_processor_percent_3_nodes", percent, "%", Some(Target::AtMost(5.0)));
     figures.add("resident_idle_mib_largest", meter::largest_machine_mib()?, "MiB", None);
     Ok(())

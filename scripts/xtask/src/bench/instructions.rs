@@ -34,10 +34,6 @@ struct Costs {
 /// If a node does not start, or a write fails. All machines are stopped.
 pub fn measure(is_quick: bool, against: Option<PathBuf>) -> anyhow::Result<Figures> {
     let commands = if is_quick { 20_000 } else { 200_000 };
-    // The benchmark changes its working directory.
-    let against =
-        against.map(|image| image.canonicalize().with_context(|| format!("{}", image.display())));
-    let against = against.transpose()?;
     machines::measured(|figures| {
         figures.condition(
             "load",

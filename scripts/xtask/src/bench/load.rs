@@ -27,7 +27,7 @@ fn set(connection: &mut Connection, key: &str, value: &str) -> bool {
     redis::cmd("SET").arg(key).arg(value).query::<String>(connection).is_ok_and(|ok| ok == "OK")
 }
 
-/// Connects one after another, because QEMU's user network accepts one connection at a time.
+/// Opens connections, one after another.
 ///
 /// # Errors
 /// If a connection fails.

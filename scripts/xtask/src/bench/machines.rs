@@ -71,6 +71,13 @@ pub(super) fn start(description: &Description) -> anyhow::Result<()> {
     launch::wait_until_serving(description, &nodes, &mut children)
 }
 
+/// Creates a cluster, changes to its folder, and waits until it serves.
+pub(super) fn boot(name: &str, options: &Options) -> anyhow::Result<Description> {
+    let description = prepare(name, options)?;
+    start(&description)?;
+    Ok(description)
+}
+
 /// Boots a new cluster. Returns the time until the first acknowledged write, in seconds.
 pub(super) fn timed_start(nodes: u16) -> anyhow::Result<(Description, f64)> {
     let description = fresh(nodes)?;
@@ -175,6 +182,11 @@ pub(super) fn leader(description: &Description) -> anyhow::Result<u16> {
     }
 }
 
+/// The Redis port of the current leader.
+pub(super) fn leader_port(description: &Description) -> anyhow::Result<u16> {
+    Ok(description.resp_port(leader(description)?))
+}
+
 /// Waits until all nodes have the same commit index.
 fn wait_until_caught_up(description: &Description) -> anyhow::Result<()> {
     let deadline = clock::now() + Duration::from_secs(30);
@@ -187,11 +199,7 @@ fn wait_until_caught_up(description: &Description) -> anyhow::Result<()> {
         if commits.is_some_and(|commits| commits.iter().all(|commit| *commit == commits[0])) {
             return Ok(());
         }
-        anyhow::ensure!(
-            clock::now() < deadline,
-            "a node does not catch up; see the logs in target/cluster/{}",
-            NAME
-        );
+        anyhow::ensure!(clock::now() < deadline, "a node has not caught up after 30 s");
         std::thread::sleep(Duration::from_millis(50));
     }
 }

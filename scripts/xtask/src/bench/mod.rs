@@ -1,9 +1,11 @@
 //! `scripts/bench`: runs benchmarks, and prints the results with the test conditions.
 
 mod bft;
+mod clients;
 mod cluster;
 mod conditions;
 mod core;
+mod crowd;
 mod figures;
 mod instructions;
 mod load;
@@ -15,10 +17,10 @@ mod sim;
 mod sizes;
 mod soak;
 mod speed;
+mod turns;
 
 use std::ffi::OsString;
 use std::io::Write;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lexopt::prelude::*;
@@ -43,7 +45,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             Long("json") => is_json = true,
             Long("quick") => is_quick = true,
             Long("smp") => is_smp = true,
-            Long("against") => against = Some(PathBuf::from(parser.value()?)),
+            Long("against") => against = Some(turns::other_image(parser.value()?.into())?),
             Long("list") => {
                 write!(std::io::stdout(), "{LIST}")?;
                 return Ok(ExitCode::SUCCESS);
@@ -61,6 +63,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     }
     let figures = match name.as_deref() {
         Some("cluster") => cluster::measure(is_quick)?,
+        Some("clients") => clients::measure(is_quick, against)?,
         Some("bft") => bft::measure(is_quick)?,
         Some("core") => core::measure()?,
         Some("net") if is_smp => net::queues::measure(is_quick)?,
@@ -99,7 +102,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" => Some(Image::Release),
-        "sizes" | "latency" => Some(Image::Release),
+        "clients" | "sizes" | "latency" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),
         "net" | "rss" => Some(Image::Release),

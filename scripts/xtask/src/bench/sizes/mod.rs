@@ -81,10 +81,6 @@ const QUICK: Plan = Plan {
 /// If a node fails or data is lost. All machines are stopped.
 pub fn measure(is_quick: bool, against: Option<PathBuf>) -> anyhow::Result<Figures> {
     let plan = if is_quick { QUICK } else { FULL };
-    // The benchmark changes its working directory.
-    let against =
-        against.map(|image| image.canonicalize().with_context(|| format!("{}", image.display())));
-    let against = against.transpose()?;
     machines::measured(|figures| {
         figures.condition("nodes", 3);
         if let Some(image) = &against {
@@ -121,9 +117,7 @@ fn boot(memory_mib: u32, disk_mib: u32, image: Option<PathBuf>) -> anyhow::Resul
         image,
         ..Options::default()
     };
-    let description = machines::prepare(machines::NAME, &options)?;
-    machines::start(&description)?;
-    Ok(description)
+    machines::boot(machines::NAME, &options)
 }
 
 /// The image that is measured.

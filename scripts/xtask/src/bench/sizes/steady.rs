@@ -132,7 +132,6 @@ fn join() -> anyhow::Result<f64> {
 /// Clients write at a steady rate during an event. Returns its result, and the 99th percentile of the write
 /// latency in milliseconds.
 fn during<T>(port: u16, event: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64)> {
-    // One after the other: QEMU's user network accepts few at once, and others wait for a second.
     let connections = (0..CLIENTS).map(|_| client::redis(port, TIMEOUT));
     let connections = connections.collect::<anyhow::Result<Vec<_>>>()?;
     let is_over = AtomicBool::new(false);
