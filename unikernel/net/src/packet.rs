@@ -2,10 +2,10 @@
 
 use smoltcp::wire::{
     EthernetFrame, EthernetProtocol, IpAddress, IpEndpoint, IpProtocol, Ipv4Packet, Ipv6ExtHeader,
-    Ipv6Packet, TcpPacket,
+    Ipv6Packet, TcpPacket, TcpSeqNumber,
 };
 
-/// The addresses of a TCP segment.
+/// The addresses and header fields of a TCP segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Segment {
     /// The destination port.
@@ -14,6 +14,13 @@ pub(crate) struct Segment {
     pub(crate) remote: IpEndpoint,
     /// Whether it asks for a new connection.
     pub(crate) is_opening: bool,
+    /// The acknowledgement number and the unscaled window.
+    pub(crate) ack: TcpSeqNumber,
+    pub(crate) window: u16,
+    /// Where the TCP header begins in the frame.
+    pub(crate) offset: usize,
+    /// Length of the data.
+    pub(crate) data_bytes: usize,
 }
 
 /// The addresses of a TCP segment, for IPv4 and IPv6.
@@ -24,6 +31,10 @@ pub(crate) fn tcp_segment(frame: &[u8]) -> Option<Segment> {
         port: tcp.dst_port(),
         remote: IpEndpoint::new(packet.source, tcp.src_port()),
         is_opening: tcp.syn() && !tcp.ack() && !tcp.rst(),
+        ack: tcp.ack_number(),
+        window: tcp.window_len(),
+        offset: packet.payload.as_ptr().addr() - frame.as_ptr().addr(),
+        data_bytes: tcp.payload().len(),
     })
 }
 

@@ -4,23 +4,37 @@
 //! a timer concerns, so that the work does not grow with the number of connections.
 
 use alloc::vec;
+use alloc::vec::Vec;
 
 use base::Instant;
-use smoltcp::iface::{SocketHandle, SocketSet};
+use smoltcp::iface::{SocketHandle, SocketSet, SocketStorage};
 use smoltcp::socket::tcp::{Socket, SocketBuffer, State};
 use smoltcp::time::Duration;
 use smoltcp::wire::IpEndpoint;
 
-/// Size of the receive buffer of a connection …
+use super::transplant::Position;
+
+/// Size of each of the two small buffers: enough for most commands and replies.
+pub(super) const SMALL_BYTES: usize = 256;
+/// Size of the large receive buffer …
 const RECEIVE_BYTES: usize = 8 * 1024;
-/// … and of its send buffer.
+/// … and of the large send buffer.
 const SEND_BYTES: usize = 16 * 1024;
-/// Memory usage of a connection.
-pub const CONNECTION_BYTES: usize = RECEIVE_BYTES + SEND_BYTES;
-/// A connection is closed when the peer does not respond for this long …
-const PEER_TIMEOUT: Duration = Duration::from_secs(30);
-/// … and this is the keep-alive interval.
+/// Approximate size of a connection's entries in the tables of the stack.
+const TABLE_BYTES: usize = 160;
+/// Memory usage of a connection with small buffers …
+pub const CONNECTION_BYTES: usize =
+    size_of::<Connection>() + size_of::<SocketStorage<'_>>() + TABLE_BYTES + 2 * SMALL_BYTES;
+/// … and what large buffers add.
+pub const LARGE_BUFFERS_BYTES: usize = RECEIVE_BYTES + SEND_BYTES - 2 * SMALL_BYTES;
+/// The keep-alive interval with large buffers …
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// … and with small ones: there may be so many of these that their probes would keep the node busy.
+const KEEP_ALIVE_SMALL: Duration = Duration::from_secs(60);
+/// A connection is closed when the peer does not respond for this many intervals.
+const PROBES: u32 = 3;
+/// A client that does not complete its handshake within this time is forgotten.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// An outgoing connection that is not established within this time has failed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,33 +52,73 @@ pub(super) enum Phase {
     Open,
 }
 
+/// The size of a socket's buffers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Buffers {
+    Small,
+    Large,
+}
+
+impl Buffers {
+    /// A closed socket with these buffers, alone in its set.
+    pub(super) fn socket(self) -> (SocketSet<'static>, SocketHandle) {
+        let (receive, send, keep_alive) = match self {
+            Buffers::Small => (SMALL_BYTES, SMALL_BYTES, KEEP_ALIVE_SMALL),
+            Buffers::Large => (RECEIVE_BYTES, SEND_BYTES, KEEP_ALIVE),
+        };
+        let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
+        let mut socket = Socket::new(buffer(receive), buffer(send));
+        socket.set_nagle_enabled(false);
+        socket.set_ack_delay(None);
+        socket.set_keep_alive(Some(keep_alive));
+        let mut sockets = SocketSet::new(Vec::with_capacity(1));
+        let handle = sockets.add(socket);
+        (sockets, handle)
+    }
+}
+
 /// See the module documentation.
 pub(super) struct Connection {
     pub(super) key: Key,
     /// The index of its port, which decides how much it may send.
     pub(super) port: usize,
     pub(super) phase: Phase,
-    /// Whether it is in a queue of the stack.
+    /// Whether it is in the queue of its port.
     pub(super) is_queued: bool,
     /// Its entry among the timers.
     pub(super) due: Option<Instant>,
+    /// Whether its user has more to send than the buffer has taken.
+    pub(super) is_full: bool,
+    /// Whether it is forgotten without waiting for the peer to close its side.
+    pub(super) is_dismissed: bool,
+    pub(super) buffers: Buffers,
+    /// Until this time, it keeps large buffers even if another connection needs them.
+    pub(super) busy_until: Instant,
+    pub(super) position: Position,
     pub(super) sockets: SocketSet<'static>,
-    handle: SocketHandle,
+    pub(super) handle: SocketHandle,
 }
 
 impl Connection {
     /// A connection that is about to be opened in this phase.
-    pub(super) fn new(key: Key, port: usize, phase: Phase) -> Connection {
-        let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
-        let mut socket = Socket::new(buffer(RECEIVE_BYTES), buffer(SEND_BYTES));
-        socket.set_nagle_enabled(false);
-        socket.set_ack_delay(None);
-        socket.set_keep_alive(Some(KEEP_ALIVE));
-        let is_outgoing = phase == Phase::Connecting;
-        socket.set_timeout(Some(if is_outgoing { CONNECT_TIMEOUT } else { PEER_TIMEOUT }));
-        let mut sockets = SocketSet::new(vec![]);
-        let handle = sockets.add(socket);
-        Connection { key, port, phase, is_queued: false, due: None, sockets, handle }
+    pub(super) fn new(key: Key, port: usize, phase: Phase, buffers: Buffers) -> Connection {
+        let (mut sockets, handle) = buffers.socket();
+        let timeout = if phase == Phase::Connecting { CONNECT_TIMEOUT } else { ACCEPT_TIMEOUT };
+        sockets.get_mut::<Socket<'_>>(handle).set_timeout(Some(timeout));
+        Connection {
+            key,
+            port,
+            phase,
+            is_queued: false,
+            due: None,
+            is_full: false,
+            is_dismissed: false,
+            buffers,
+            busy_until: Instant::ORIGIN,
+            position: Position::default(),
+            sockets,
+            handle,
+        }
     }
 
     pub(super) fn socket(&self) -> &Socket<'static> {
@@ -85,17 +139,29 @@ impl Connection {
             return false;
         }
         self.phase = Phase::Open;
-        self.socket_mut().set_timeout(Some(PEER_TIMEOUT));
+        self.watch_peer();
         true
+    }
+
+    /// Sets the timeout of an established connection.
+    pub(super) fn watch_peer(&mut self) {
+        let socket = self.socket_mut();
+        socket.set_timeout(socket.keep_alive().map(|interval| interval * PROBES));
     }
 
     /// Whether nothing follows. The TIME-WAIT state is cut short, because the memory is worth more.
     pub(super) fn is_over(&self) -> bool {
-        matches!(self.socket().state(), State::Closed | State::TimeWait | State::Listen)
+        match self.socket().state() {
+            State::Closed | State::TimeWait | State::Listen => true,
+            State::FinWait2 => self.is_dismissed,
+            _ => false,
+        }
     }
 
-    /// Whether there is unread data, or the end of the connection must be handled.
+    /// Whether there is unread data or room for waiting output, or the end of the connection must be handled.
     pub(super) fn has_news(&self) -> bool {
-        self.phase == Phase::Open && (self.socket().can_recv() || !self.socket().may_recv())
+        let socket = self.socket();
+        self.phase == Phase::Open
+            && (socket.can_recv() || !socket.may_recv() || self.is_full && socket.can_send())
     }
 }

@@ -12,26 +12,29 @@
 //! Ping and connections work with IPv4 and IPv6. The IPv6 address of the card is derived from its MAC
 //! address.
 
+mod buffers;
 mod connection;
 mod neighbours;
 mod opening;
+mod streams;
+mod transplant;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
-use core::net::SocketAddr;
 
 use base::{Instant, limits};
 use pool::{Frame, Pool};
 use smoltcp::iface::{Config as InterfaceConfig, Interface, PollIngressSingleResult, SocketSet};
-use smoltcp::socket::tcp::Socket;
+use smoltcp::socket::tcp::State;
 use smoltcp::time::Instant as SmolInstant;
 use smoltcp::wire::{EthernetAddress, HardwareAddress, IpCidr, Ipv4Address, Ipv4Cidr};
 
 use crate::device::FrameDevice;
 use crate::packet;
-pub use connection::CONNECTION_BYTES;
-use connection::{Connection, Phase};
+use connection::{Buffers, Connection, Phase};
+pub use connection::{CONNECTION_BYTES, LARGE_BUFFERS_BYTES};
 use neighbours::Neighbours;
 pub use opening::ConnectError;
 
@@ -88,12 +91,29 @@ pub struct Counters {
     pub bad_checksum: u64,
 }
 
+/// A number of connections, as a limit or as the current usage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Capacity {
+    /// All connections, including those that are being opened. Each takes [`CONNECTION_BYTES`].
+    pub connections: usize,
+    /// Those with large buffers, which take [`LARGE_BUFFERS_BYTES`] more.
+    pub large: usize,
+}
+
+impl Capacity {
+    /// The limit of a new stack.
+    pub const INITIAL: Capacity = Capacity { connections: 128, large: 128 };
+}
+
 /// A local port, or all those of outgoing connections.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Port {
     number: u16,
     /// Number of frames that its connections may still emit.
     room: usize,
+    /// Its connections that may have something to send. Invariant: a connection is here if it says so, and
+    /// only once.
+    queue: VecDeque<ConnectionId>,
 }
 
 /// The TCP/IP stack of one card.
@@ -105,22 +125,21 @@ pub struct HostStack {
     ports: Vec<Port>,
     /// Always empty: for frames that belong to no connection.
     no_sockets: SocketSet<'static>,
-    connections: BTreeMap<ConnectionId, Connection>,
-    connections_max: usize,
+    connections: BTreeMap<ConnectionId, Box<Connection>>,
+    capacity: Capacity,
+    /// The connections with large buffers, in the order in which they are asked to give them up.
+    large: VecDeque<ConnectionId>,
+    /// The time of the last call that was told it.
+    now: Instant,
     /// The connections by their addresses.
     addresses: BTreeMap<connection::Key, ConnectionId>,
     /// Clients whose handshake is not completed. Their IDs are in the order of their arrival.
     accepting: BTreeSet<ConnectionId>,
-    /// Connections that may have something to send. Invariant: each connection is in one of the two queues if
-    /// it says so, and only once.
-    active: VecDeque<ConnectionId>,
-    /// Those whose port has no room.
-    blocked: VecDeque<ConnectionId>,
-    /// When other connections have to be visited.
+    /// When connections have to be visited. A timer may be earlier than necessary.
     timers: BTreeSet<(Instant, ConnectionId)>,
     /// Connections that wait for the MAC address of a neighbour.
     unresolved: BTreeSet<ConnectionId>,
-    /// Connections with unread data, or whose end must be handled.
+    /// Connections with unread data or room for waiting output, or whose end must be handled.
     news: BTreeSet<ConnectionId>,
     next_connection: u64,
     next_local_port: u16,
@@ -157,14 +176,16 @@ impl HostStack {
             interface,
             device,
             neighbours: Neighbours::new(config.mac, config.address),
-            ports: ports.map(|number| Port { number, room: usize::MAX }).collect(),
+            ports: ports
+                .map(|number| Port { number, room: usize::MAX, queue: VecDeque::new() })
+                .collect(),
             no_sockets: SocketSet::new(Vec::new()),
             connections: BTreeMap::new(),
-            connections_max: limits::CONNECTIONS_MAX,
+            capacity: Capacity::INITIAL,
+            large: VecDeque::new(),
+            now,
             addresses: BTreeMap::new(),
             accepting: BTreeSet::new(),
-            active: VecDeque::new(),
-            blocked: VecDeque::new(),
             timers: BTreeSet::new(),
             unresolved: BTreeSet::new(),
             news: BTreeSet::new(),
@@ -183,14 +204,14 @@ impl HostStack {
         }
     }
 
-    /// Number of connections, including those that are being opened.
-    pub fn connection_count(&self) -> usize {
-        self.connections.len()
+    /// The current number of connections.
+    pub fn usage(&self) -> Capacity {
+        Capacity { connections: self.connections.len(), large: self.large.len() }
     }
 
     /// Sets the maximum number of connections. Those that are open stay open.
-    pub fn set_connections_max(&mut self, connections: usize) {
-        self.connections_max = connections;
+    pub fn set_capacity(&mut self, capacity: Capacity) {
+        self.capacity = capacity;
     }
 
     /// Sets the maximum number of frames that the connections of each port may emit from now on; the
@@ -200,16 +221,11 @@ impl HostStack {
         for port in &mut self.ports {
             port.room = of_port(port.number);
         }
-        for _ in 0..self.blocked.len() {
-            let Some(id) = self.blocked.pop_front() else { break };
-            let has_room = self.ports[self.connections[&id].port].room > 0;
-            if has_room { &mut self.active } else { &mut self.blocked }.push_back(id);
-        }
     }
 
     /// Whether frames wait for [`HostStack::set_room`].
     pub fn is_short_of_room(&self) -> bool {
-        !self.blocked.is_empty()
+        self.ports.iter().any(|port| port.room == 0 && !port.queue.is_empty())
     }
 
     /// Sets the neighbours with known addresses, for which no address resolution is needed. At most
@@ -224,6 +240,7 @@ impl HostStack {
     /// Processes received frames. The work is bounded, and there is none if no frame was received.
     /// [`HostStack::flush`] sends the replies.
     pub fn poll(&mut self, now: Instant) {
+        self.now = now;
         if !self.has_work(now) {
             return;
         }
@@ -247,19 +264,44 @@ impl HostStack {
     fn take_frame(&mut self, now: Instant) -> bool {
         let segment = self.device.received.front().and_then(|frame| packet::tcp_segment(frame));
         let id = segment.and_then(|segment| self.connection_of(&segment, now));
-        let connection = id.and_then(|id| self.connections.get_mut(&id));
-        let sockets = connection.map_or(&mut self.no_sockets, |connection| &mut connection.sockets);
-        let result =
-            self.interface.poll_ingress_single(smol_instant(now), &mut self.device, sockets);
-        match id {
-            Some(id) => self.note_progress(id),
-            // It may be the address of a neighbour.
-            None if segment.is_none() && !self.unresolved.is_empty() => {
-                self.unresolved.clone().into_iter().for_each(|id| self.activate(id));
-            }
-            None => {}
+        if let Some((id, segment)) = id.zip(segment) {
+            return self.take_segment(id, &segment);
         }
-        !matches!(result, PollIngressSingleResult::None)
+        let at = smol_instant(now);
+        let result = self.interface.poll_ingress_single(at, &mut self.device, &mut self.no_sockets);
+        if result == PollIngressSingleResult::None {
+            return false;
+        }
+        // It may be the address of a neighbour.
+        while segment.is_none()
+            && let Some(id) = self.unresolved.pop_first()
+        {
+            self.activate(id);
+        }
+        true
+    }
+
+    /// Passes the oldest received frame to its connection; returns false if it had to be dropped.
+    fn take_segment(&mut self, id: ConnectionId, segment: &packet::Segment) -> bool {
+        self.note_demand(id, segment.data_bytes);
+        let both = self.connections.get_mut(&id).zip(self.device.received.front_mut());
+        let Some((connection, frame)) = both else { return false };
+        connection.translate_incoming(frame, segment);
+        let (at, queued) = (smol_instant(self.now), self.device.outgoing.len());
+        let result =
+            self.interface.poll_ingress_single(at, &mut self.device, &mut connection.sockets);
+        if let Some(reply) = self.device.outgoing.get_mut(queued)
+            && let Some(segment) = packet::tcp_segment(&reply.frame)
+        {
+            connection.translate_outgoing(&mut reply.frame, &segment);
+        }
+        // It has nothing more to send, so it need not wait until its port has room.
+        if connection.socket().state() == State::Closed {
+            self.remove(id);
+        } else {
+            self.note_progress(id);
+        }
+        result != PollIngressSingleResult::None
     }
 
     fn remove(&mut self, id: ConnectionId) {
@@ -272,8 +314,10 @@ impl HostStack {
             self.timers.remove(&(due, id));
         }
         if connection.is_queued {
-            self.active.retain(|other| *other != id);
-            self.blocked.retain(|other| *other != id);
+            remove_from(&mut self.ports[connection.port].queue, id);
+        }
+        if connection.buffers == Buffers::Large {
+            remove_from(&mut self.large, id);
         }
         if matches!(connection.phase, Phase::Connecting | Phase::Open) {
             self.events.push_back(Event::Closed(id));
@@ -300,7 +344,7 @@ impl HostStack {
     }
 
     fn note_news(&mut self, id: ConnectionId) {
-        let has_news = self.connections.get(&id).is_some_and(Connection::has_news);
+        let has_news = self.connections.get(&id).is_some_and(|connection| connection.has_news());
         if has_news {
             self.news.insert(id);
         } else {
@@ -314,7 +358,7 @@ impl HostStack {
             && !connection.is_queued
         {
             connection.is_queued = true;
-            self.active.push_back(id);
+            self.ports[connection.port].queue.push_back(id);
         }
     }
 
@@ -329,9 +373,12 @@ impl HostStack {
             }
             self.activate(id);
         }
-        for _ in 0..self.active.len() {
-            let Some(id) = self.active.pop_front() else { break };
-            self.visit(id, now);
+        for port in 0..self.ports.len() {
+            for _ in 0..self.ports[port].queue.len() {
+                let Port { room: 1.., queue, .. } = &mut self.ports[port] else { break };
+                let Some(id) = queue.pop_front() else { break };
+                self.visit(id, now);
+            }
         }
     }
 
@@ -343,36 +390,36 @@ impl HostStack {
         let made = self.device.give_room(port.room);
         self.interface.poll_egress(at, &mut self.device, &mut connection.sockets);
         port.room -= self.device.outgoing.len() - made;
-        if let Some(made) = self.device.outgoing.get(made) {
-            if packet::tcp_segment(&made.frame).is_none() {
-                self.unresolved.insert(id);
-            } else {
-                self.unresolved.remove(&id);
+        if let Some(made) = self.device.outgoing.get_mut(made) {
+            match packet::tcp_segment(&made.frame) {
+                Some(segment) => connection.translate_outgoing(&mut made.frame, &segment),
+                None => drop(self.unresolved.insert(id)),
             }
         }
         if connection.is_over() {
             return self.remove(id);
         }
         let due = self.interface.poll_at(at, &connection.sockets).map(own_instant);
-        if let Some(before) = connection.due.take() {
-            self.timers.remove(&(before, id));
-        }
         match due {
-            Some(due) if due > now => {
-                connection.due = Some(due);
+            Some(due) if due <= now => {
+                connection.is_queued = true;
+                port.queue.push_back(id);
+            }
+            // Nearly every segment postpones the deadline. One needless visit is cheaper than moving the
+            // timer each time.
+            Some(due) if connection.due.is_none_or(|before| due < before) => {
+                if let Some(before) = connection.due.replace(due) {
+                    self.timers.remove(&(before, id));
+                }
                 self.timers.insert((due, id));
             }
-            Some(_) => {
-                connection.is_queued = true;
-                if port.room == 0 { &mut self.blocked } else { &mut self.active }.push_back(id);
-            }
-            None => {}
+            Some(_) | None => {}
         }
     }
 
     fn has_work(&self, now: Instant) -> bool {
         self.device.waiting() > 0
-            || !self.active.is_empty()
+            || self.ports.iter().any(|port| port.room > 0 && !port.queue.is_empty())
             || self.timers.first().is_some_and(|(due, _)| *due <= now)
     }
 
@@ -399,7 +446,7 @@ impl HostStack {
         if self.is_at_rest(now) { due } else { Some(now) }
     }
 
-    /// Connections with unread data, or whose end must be handled.
+    /// Connections with unread data or room for waiting output, or whose end must be handled.
     pub fn with_news(&self) -> impl Iterator<Item = ConnectionId> {
         self.news.iter().copied()
     }
@@ -410,60 +457,6 @@ impl HostStack {
         open.map(|(id, _)| *id)
     }
 
-    /// The address of the peer.
-    pub fn remote(&self, connection: ConnectionId) -> Option<SocketAddr> {
-        let (_, remote) = self.connections.get(&connection)?.key;
-        Some(SocketAddr::new(remote.addr.into(), remote.port))
-    }
-
-    /// Number of unread bytes of a connection.
-    pub fn readable(&self, connection: ConnectionId) -> usize {
-        self.socket(connection).map_or(0, Socket::recv_queue)
-    }
-
-    /// Passes received data to `take`, which returns how many bytes it has consumed.
-    pub fn receive(&mut self, connection: ConnectionId, take: impl FnOnce(&[u8]) -> usize) {
-        if self.readable(connection) == 0 {
-            return;
-        }
-        if let Some(socket) = self.socket_mut(connection) {
-            let taken = |bytes: &mut [u8]| {
-                let count = take(bytes).min(bytes.len());
-                (count, ())
-            };
-            // The socket can receive, as was just checked.
-            let _ = socket.recv(taken);
-        }
-        self.note_news(connection);
-    }
-
-    /// Queues as much of `bytes` as fits, and returns the number of bytes.
-    pub fn send(&mut self, connection: ConnectionId, bytes: &[u8]) -> usize {
-        if bytes.is_empty() {
-            return 0;
-        }
-        self.socket_mut(connection).and_then(|socket| socket.send_slice(bytes).ok()).unwrap_or(0)
-    }
-
-    /// Whether the peer has closed its side of the connection, and all of its data was read.
-    pub fn is_finished(&self, connection: ConnectionId) -> bool {
-        self.socket(connection).is_none_or(|socket| !socket.may_recv() && !socket.can_recv())
-    }
-
-    /// Closes a connection after all queued data was acknowledged.
-    pub fn close(&mut self, connection: ConnectionId) {
-        if let Some(socket) = self.socket_mut(connection) {
-            socket.close();
-        }
-    }
-
-    /// Resets a connection.
-    pub fn abort(&mut self, connection: ConnectionId) {
-        if let Some(socket) = self.socket_mut(connection) {
-            socket.abort();
-        }
-    }
-
     /// The counters.
     pub fn counters(&self) -> Counters {
         Counters {
@@ -472,15 +465,10 @@ impl HostStack {
             ..self.counters
         }
     }
+}
 
-    fn socket(&self, connection: ConnectionId) -> Option<&Socket<'static>> {
-        self.connections.get(&connection).map(Connection::socket)
-    }
-
-    fn socket_mut(&mut self, connection: ConnectionId) -> Option<&mut Socket<'static>> {
-        self.activate(connection);
-        self.connections.get_mut(&connection).map(Connection::socket_mut)
-    }
+fn remove_from(queue: &mut VecDeque<ConnectionId>, id: ConnectionId) {
+    queue.retain(|other| *other != id);
 }
 
 fn own_instant(at: SmolInstant) -> Instant {

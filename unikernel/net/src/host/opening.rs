@@ -1,5 +1,6 @@
 //! New connections, in both directions.
 
+use alloc::boxed::Box;
 use core::fmt;
 use core::net::SocketAddr;
 use core::ops::RangeInclusive;
@@ -7,7 +8,7 @@ use core::ops::RangeInclusive;
 use base::{Duration, Instant};
 use smoltcp::wire::IpEndpoint;
 
-use super::connection::{Connection, Phase};
+use super::connection::{Buffers, Connection, Phase};
 use super::{ConnectionId, HostStack};
 use crate::packet;
 
@@ -49,7 +50,7 @@ impl HostStack {
     /// # Errors
     /// If there are too many connections, or the address is invalid.
     pub fn connect(&mut self, remote: SocketAddr) -> Result<ConnectionId, ConnectError> {
-        if self.connections.len() >= self.connections_max {
+        if self.connections.len() >= self.capacity.connections {
             return Err(ConnectError::TooMany);
         }
         let remote = IpEndpoint::from(remote);
@@ -57,9 +58,10 @@ impl HostStack {
         if self.interface.ip_addrs().iter().any(|own| own.address() == remote.addr) {
             return Err(ConnectError::Unreachable);
         }
-        let local = self.free_port(remote);
+        let local = self.free_port(remote).ok_or(ConnectError::TooMany)?;
         let outgoing = self.ports.len() - 1;
-        let mut connection = Connection::new((local, remote), outgoing, Phase::Connecting);
+        let mut connection =
+            Connection::new((local, remote), outgoing, Phase::Connecting, self.initial_buffers());
         let context = self.interface.context();
         let connected = connection.socket_mut().connect(context, remote, local);
         connected.map_err(|_| ConnectError::Unreachable)?;
@@ -67,16 +69,16 @@ impl HostStack {
     }
 
     /// A local port without a connection to this endpoint.
-    fn free_port(&mut self, remote: IpEndpoint) -> u16 {
-        loop {
+    fn free_port(&mut self, remote: IpEndpoint) -> Option<u16> {
+        for _ in EPHEMERAL_PORTS {
             let port = self.next_local_port;
             self.next_local_port =
                 if port == *EPHEMERAL_PORTS.end() { *EPHEMERAL_PORTS.start() } else { port + 1 };
-            // There are more ports than connections.
             if !self.addresses.contains_key(&(port, remote)) {
-                return port;
+                return Some(port);
             }
         }
+        None
     }
 
     /// The connection that a segment belongs to. A SYN for a port on which this node listens creates one.
@@ -94,7 +96,8 @@ impl HostStack {
         if !segment.is_opening || !self.has_room_for_client(now) {
             return None;
         }
-        let mut connection = Connection::new(key, port, Phase::Accepting(now));
+        let mut connection =
+            Connection::new(key, port, Phase::Accepting(now), self.initial_buffers());
         connection.socket_mut().listen(segment.port).ok()?;
         let id = self.add(connection);
         self.accepting.insert(id);
@@ -104,7 +107,7 @@ impl HostStack {
     /// Whether there may be another client. If necessary, the oldest one that has not completed its handshake
     /// in time is forgotten.
     fn has_room_for_client(&mut self, now: Instant) -> bool {
-        if self.connections.len() < self.connections_max {
+        if self.connections.len() < self.capacity.connections {
             return true;
         }
         let Some(oldest) = self.accepting.first().copied() else { return false };
@@ -114,14 +117,17 @@ impl HostStack {
         if is_late {
             self.remove(oldest);
         }
-        is_late && self.connections.len() < self.connections_max
+        is_late && self.connections.len() < self.capacity.connections
     }
 
     fn add(&mut self, connection: Connection) -> ConnectionId {
         let id = ConnectionId(self.next_connection);
         self.next_connection += 1;
         self.addresses.insert(connection.key, id);
-        self.connections.insert(id, connection);
+        if connection.buffers == Buffers::Large {
+            self.large.push_back(id);
+        }
+        self.connections.insert(id, Box::new(connection));
         self.activate(id);
         id
     }

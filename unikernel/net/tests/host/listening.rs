@@ -66,7 +66,7 @@ fn clients_that_complete_no_handshake_make_room_for_others() {
     let mut world = World::new(512);
     let handle = world.connect(50_000);
     world.echo(handle, 100);
-    silent_clients(&mut world, 2 * limits::CONNECTIONS_MAX as u16);
+    silent_clients(&mut world, 2 * Capacity::INITIAL.connections as u16);
     let refused = world.connect(50_001);
     (0..20).for_each(|_| world.step());
     assert_eq!(world.sockets.get::<Socket>(refused).state(), State::Closed);

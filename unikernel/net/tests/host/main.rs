@@ -1,14 +1,15 @@
 //! The TCP/IP stack with a plain smoltcp client, over a wire in memory.
 
+mod buffers;
 mod listening;
 mod outgoing;
 mod room;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use base::{Duration, Instant, Prng, limits};
-use net::host::{Config, ConnectionId, Event, HostStack};
+use net::host::{Capacity, Config, ConnectionId, Event, HostStack};
 use pool::{PAGE_BYTES, Pool};
 use smoltcp::iface::{Config as ClientConfig, Interface, SocketHandle, SocketSet};
 use smoltcp::phy::{ChecksumCapabilities, Device, DeviceCapabilities, Medium, RxToken, TxToken};
@@ -80,6 +81,8 @@ struct World {
     shaped: Option<u16>,
     /// Ports of the client that get no frames.
     silent: Range<u16>,
+    /// If connections may have small buffers: what the node has not echoed yet.
+    unsent: Option<BTreeMap<ConnectionId, Vec<u8>>>,
 }
 
 const NODE: Ipv4Address = Ipv4Address::new(10, 0, 2, 15);
@@ -125,6 +128,7 @@ impl World {
             closed: 0,
             shaped: None,
             silent: 0..0,
+            unsent: None,
         }
     }
 
@@ -169,6 +173,10 @@ impl World {
         }
         let connections: Vec<_> = self.stack.connections().collect();
         for connection in connections {
+            if let Some(unsent) = &mut self.unsent {
+                buffers::echo(&mut self.stack, connection, unsent.entry(connection).or_default());
+                continue;
+            }
             let mut read = Vec::new();
             self.stack.receive(connection, |bytes| {
                 read.extend_from_slice(&bytes[..bytes.len().min(1000)]);
@@ -261,7 +269,7 @@ fn a_flush_takes_nothing_that_would_go_unseen() {
 #[test]
 fn connections_are_bounded_and_come_back() {
     let mut world = World::new(512);
-    let most = limits::CONNECTIONS_MAX;
+    let most = Capacity::INITIAL.connections;
     let handles: Vec<_> = (0..200).map(|i| world.connect(40_000 + i)).collect();
     for _ in 0..30_000 {
         world.step();

@@ -1,0 +1,52 @@
+//! Decides which connections have large buffers.
+//!
+//! There is memory for many more connections with small buffers than with large ones. A connection gets large
+//! ones when it has much to receive or to send, if necessary from a connection that has not needed them for a
+//! while. If all are busy, it goes on with its small buffers, which is only slower.
+
+use base::Duration;
+
+use super::connection::{Buffers, SMALL_BYTES};
+use super::{ConnectionId, HostStack};
+
+/// A connection keeps its large buffers for at least this long after it has needed them.
+const BUSY_FOR: Duration = Duration::from_millis(500);
+/// Number of connections that are examined in one search for unused buffers.
+const CANDIDATES: usize = 4;
+
+impl HostStack {
+    /// The buffers of a new connection. While there are few connections, none has to change its buffers.
+    pub(super) fn initial_buffers(&self) -> Buffers {
+        if self.large.len() < self.capacity.large / 2 { Buffers::Large } else { Buffers::Small }
+    }
+
+    /// A connection is about to receive or send this many bytes at once.
+    pub(super) fn note_demand(&mut self, id: ConnectionId, bytes: usize) {
+        if bytes < SMALL_BYTES {
+            return;
+        }
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        connection.busy_until = self.now + BUSY_FOR;
+        if connection.buffers == Buffers::Small
+            && self.make_room_for_large()
+            && self.transplant(id, Buffers::Large).is_some()
+        {
+            self.large.push_back(id);
+        }
+    }
+
+    /// Returns whether another connection may have large buffers.
+    fn make_room_for_large(&mut self) -> bool {
+        for _ in 0..CANDIDATES {
+            if self.large.len() < self.capacity.large {
+                break;
+            }
+            let Some(id) = self.large.pop_front() else { break };
+            let is_busy = self.connections[&id].busy_until > self.now;
+            if is_busy || self.transplant(id, Buffers::Small).is_none() {
+                self.large.push_back(id);
+            }
+        }
+        self.large.len() < self.capacity.large
+    }
+}

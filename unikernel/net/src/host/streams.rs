@@ -1,0 +1,94 @@
+//! Reading from, writing to and closing established connections.
+
+use core::net::SocketAddr;
+
+use smoltcp::socket::tcp::Socket;
+
+use super::connection::Connection;
+use super::{ConnectionId, HostStack};
+
+impl HostStack {
+    /// The address of the peer.
+    pub fn remote(&self, connection: ConnectionId) -> Option<SocketAddr> {
+        let (_, remote) = self.connections.get(&connection)?.key;
+        Some(SocketAddr::new(remote.addr.into(), remote.port))
+    }
+
+    /// Number of unread bytes of a connection.
+    pub fn readable(&self, connection: ConnectionId) -> usize {
+        self.socket(connection).map_or(0, Socket::recv_queue)
+    }
+
+    /// Passes received data to `take`, which returns how many bytes it has consumed.
+    pub fn receive(&mut self, id: ConnectionId, take: impl FnOnce(&[u8]) -> usize) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        if !connection.socket().can_recv() {
+            return;
+        }
+        let taken = connection.socket_mut().recv(|bytes| {
+            let count = take(bytes).min(bytes.len());
+            (count, count)
+        });
+        if let Ok(count @ 1..) = taken {
+            connection.position.read += count;
+            self.activate(id);
+            self.note_news(id);
+        }
+    }
+
+    /// Queues as much of `bytes` as fits, and returns the number of bytes. If that is not all, the connection
+    /// is among [`HostStack::with_news`] when there is room for more.
+    pub fn send(&mut self, id: ConnectionId, bytes: &[u8]) -> usize {
+        if bytes.is_empty() {
+            return 0;
+        }
+        self.note_demand(id, bytes.len());
+        let Some(connection) = self.connections.get_mut(&id) else { return 0 };
+        let count = connection.socket_mut().send_slice(bytes).unwrap_or(0);
+        connection.position.written += count;
+        if core::mem::replace(&mut connection.is_full, count < bytes.len()) {
+            self.note_news(id);
+        }
+        if count > 0 {
+            self.activate(id);
+        }
+        count
+    }
+
+    /// Whether the peer has closed its side of the connection, and all of its data was read.
+    pub fn is_finished(&self, connection: ConnectionId) -> bool {
+        self.socket(connection).is_none_or(|socket| !socket.may_recv() && !socket.can_recv())
+    }
+
+    /// Closes a connection after all queued data was acknowledged.
+    pub fn close(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.changing(id) {
+            connection.socket_mut().close();
+        }
+    }
+
+    /// Like [`HostStack::close`], but does not wait until the peer closes its side, too.
+    pub fn dismiss(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.changing(id) {
+            connection.is_dismissed = true;
+            connection.socket_mut().close();
+        }
+    }
+
+    /// Resets a connection.
+    pub fn abort(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.changing(id) {
+            connection.socket_mut().abort();
+        }
+    }
+
+    fn socket(&self, id: ConnectionId) -> Option<&Socket<'static>> {
+        self.connections.get(&id).map(|connection| connection.socket())
+    }
+
+    /// A connection that is about to be changed, and must be visited after that.
+    fn changing(&mut self, id: ConnectionId) -> Option<&mut Connection> {
+        self.activate(id);
+        self.connections.get_mut(&id).map(|connection| &mut **connection)
+    }
+}

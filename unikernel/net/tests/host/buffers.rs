@@ -1,0 +1,114 @@
+//! Connections that share a few large buffers.
+
+use super::*;
+
+/// Echoes what a connection has received, but only if the stack says that there is something to do.
+pub(super) fn echo(stack: &mut HostStack, id: ConnectionId, unsent: &mut Vec<u8>) {
+    if !stack.with_news().any(|other| other == id) {
+        return;
+    }
+    stack.receive(id, |bytes| {
+        unsent.extend_from_slice(bytes);
+        bytes.len()
+    });
+    let sent = stack.send(id, unsent);
+    unsent.drain(..sent);
+    if unsent.is_empty() && stack.is_finished(id) {
+        stack.close(id);
+    }
+}
+
+/// A node with this many large buffers, and connected clients of both address families.
+fn crowd(large: usize, clients: u16) -> (World, Vec<SocketHandle>) {
+    let mut world = World::new(512);
+    world.stack.set_capacity(Capacity { connections: 100, large });
+    world.unsent = Some(BTreeMap::new());
+    let connect = |client: u16| {
+        let address = if client.is_multiple_of(2) { NODE.into() } else { NODE_IPV6.into() };
+        let handle = world.connect_to((address, 6379), 40_000 + client);
+        let socket = world.sockets.get_mut::<Socket>(handle);
+        socket.set_ack_delay(None);
+        socket.set_nagle_enabled(false);
+        world.echo(handle, 10);
+        handle
+    };
+    let handles = (0..clients).map(connect).collect();
+    (world, handles)
+}
+
+fn pause(world: &mut World, millis: u64) {
+    (0..5).for_each(|_| world.step());
+    world.now += Duration::from_millis(millis);
+}
+
+/// The time in which 100 KB are echoed.
+fn transfer_time(world: &mut World, handle: SocketHandle) -> Duration {
+    let start = world.now;
+    world.echo(handle, 100_000);
+    world.now.since(start)
+}
+
+#[test]
+fn large_buffers_go_to_the_connection_that_needs_them() {
+    let (mut world, handles) = crowd(1, 4);
+    assert_eq!(world.stack.usage(), Capacity { connections: 4, large: 0 });
+    for handle in handles.iter().cycle().take(12) {
+        pause(&mut world, 1_000);
+        assert!(transfer_time(&mut world, *handle) < Duration::from_millis(15));
+        assert_eq!(world.stack.usage().large, 1);
+    }
+    // The last one is still busy, so this one makes do with small buffers, but loses no segment.
+    let slow = transfer_time(&mut world, handles[0]).as_millis();
+    assert!((30..200).contains(&slow), "{slow} ms");
+    assert_eq!((world.closed, world.pool.free()), (0, 512));
+}
+
+#[test]
+fn streams_stay_intact_while_buffers_change_hands_over_a_bad_wire() {
+    for seed in 0..4 {
+        let (mut world, handles) = crowd(2, 6);
+        (world.prng, world.loss) = (Prng::new(seed), seed * 3);
+        for _ in 0..100 {
+            let handle = handles[world.prng.below(6) as usize];
+            let length = [1, 255, 256, 257, 3_000, 10_000][world.prng.below(6) as usize];
+            world.echo(handle, length);
+            let millis = world.prng.below(700);
+            pause(&mut world, millis);
+            assert!(world.stack.usage().large <= 2);
+        }
+        world.loss = 0;
+        // Keep-alive probes and the end of the stream are translated, too.
+        (0..400).for_each(|_| pause(&mut world, 1_000));
+        assert_eq!(world.closed, 0);
+        handles.iter().for_each(|handle| world.sockets.get_mut::<Socket>(*handle).close());
+        (0..5).for_each(|_| pause(&mut world, 1_000));
+        assert_eq!(world.stack.usage(), Capacity::default());
+    }
+}
+
+#[test]
+fn a_peer_that_missed_the_smaller_window_loses_nothing() {
+    let (mut world, handles) = crowd(1, 3);
+    world.echo(handles[0], 5_000);
+    pause(&mut world, 1_000);
+    world.silent = 40_000..40_001;
+    world.echo(handles[2], 5_000);
+    world.silent = 0..0;
+    let socket = world.sockets.get_mut::<Socket>(handles[0]);
+    socket.send_slice(&[7; 1_000]).unwrap();
+    socket.close();
+    (0..50).for_each(|_| pause(&mut world, 100));
+    assert_eq!(world.sockets.get::<Socket>(handles[0]).recv_queue(), 1_000);
+}
+
+#[test]
+fn a_dismissed_client_gets_its_data_and_cannot_keep_the_connection() {
+    let (mut world, handles) = crowd(0, 1);
+    let id = world.accepted[0];
+    world.stack.send(id, b"go away");
+    world.stack.dismiss(id);
+    pause(&mut world, 0);
+    assert_eq!(world.stack.usage().connections, 0);
+    let socket = world.sockets.get::<Socket>(handles[0]);
+    assert_eq!((socket.recv_queue(), socket.state()), (7, State::CloseWait));
+}
