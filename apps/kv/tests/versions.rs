@@ -78,7 +78,10 @@ fn pages_list_each_key_once_on_any_node() {
     let (mut keys, mut cursor) = (Vec::new(), 0);
     for node in (1..=3).cycle() {
         let (machine, before) = (cluster.node(node).service.machine(), keys.len());
-        cursor = machine.keys_with_prefix(b"a", cursor, 10, &mut |key| keys.push(key.to_vec()));
+        cursor = machine.keys_with_prefix(b"a", cursor, &mut |key| {
+            keys.push(key.to_vec());
+            keys.len() >= before + 10
+        });
         assert!(cursor < 1 << 53 && keys.len() < before + 15);
         if cursor == 0 {
             break;

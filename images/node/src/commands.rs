@@ -3,7 +3,6 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use base::NodeId;
 use base::limits::FLOWS_LISTED;
 use bytes::Bytes;
 use kv::Reply;
@@ -20,17 +19,11 @@ use crate::{traffic, views};
 /// A shell command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CommandId {
-    Raft(RaftView),
-    RaftTransfer,
-    RaftTrace,
-    RaftRemove,
     Net,
     Netio(NetioView),
     NetioShape,
     Disk,
     Log,
-    KvGet,
-    KvSet,
     Memory,
     Reboot,
     PowerOff,
@@ -39,16 +32,6 @@ pub(crate) enum CommandId {
         service: &'static Definition,
         row: &'static ShellCommand,
     },
-}
-
-/// The reports of `raft`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum RaftView {
-    Status,
-    Nodes,
-    Elections,
-    Replication,
-    Snapshots,
 }
 
 /// The reports of `netio`.
@@ -63,44 +46,6 @@ pub(crate) enum NetioView {
 
 /// The commands of the node itself, in the order of `help`.
 const OWN: &[Command<CommandId>] = &[
-    Command::new(
-        "raft status",
-        CommandId::Raft(RaftView::Status),
-        "",
-        "role, term, leader, log indexes and followers",
-    ),
-    Command::new("raft nodes", CommandId::Raft(RaftView::Nodes), "", "cluster members"),
-    Command::new("raft elections", CommandId::Raft(RaftView::Elections), "", "recent elections"),
-    Command::new(
-        "raft replication",
-        CommandId::Raft(RaftView::Replication),
-        "",
-        "replication progress of each follower (on the leader)",
-    ),
-    Command::new(
-        "raft snapshots",
-        CommandId::Raft(RaftView::Snapshots),
-        "",
-        "latest snapshot and remaining log",
-    ),
-    Command::new(
-        "raft transfer",
-        CommandId::RaftTransfer,
-        "[NODE]",
-        "transfer leadership (on the leader)",
-    ),
-    Command::new(
-        "raft trace",
-        CommandId::RaftTrace,
-        "on|off",
-        "print each Raft state transition to this console, as JSON",
-    ),
-    Command::new(
-        "raft remove",
-        CommandId::RaftRemove,
-        "NODE",
-        "remove a member; its number cannot be reused",
-    ),
     Command::new(
         "netio status",
         CommandId::Netio(NetioView::Status),
@@ -145,8 +90,6 @@ const OWN: &[Command<CommandId>] = &[
     ),
     Command::new("disk", CommandId::Disk, "", "log on disk"),
     Command::new("log", CommandId::Log, "[COUNT]", "last lines of the node's log (default 20)"),
-    Command::new("kv get", CommandId::KvGet, "KEY", "read a value"),
-    Command::new("kv set", CommandId::KvSet, "KEY VALUE", "write a value"),
     Command::new("node memory", CommandId::Memory, "", "memory budget and usage of each component"),
     Command::new("reboot", CommandId::Reboot, "", "restart the node; its disk is kept"),
     Command::new("poweroff", CommandId::PowerOff, "", "stop the node; its disk is kept"),
@@ -161,14 +104,10 @@ const COUNT: usize = {
     count
 };
 
-/// The node's own commands, and those of all services.
+/// The commands of all services, and the node's own.
 const ALL: [Command<CommandId>; COUNT] = {
     let mut all = [OWN[0]; COUNT];
     let mut count = 0;
-    while count < OWN.len() {
-        all[count] = OWN[count];
-        count += 1;
-    }
     let mut service = 0;
     while service < SERVICES.len() {
         let rows = SERVICES[service].shell;
@@ -182,6 +121,7 @@ const ALL: [Command<CommandId>; COUNT] = {
         }
         service += 1;
     }
+    all.split_at_mut(count).1.copy_from_slice(OWN);
     all
 };
 
@@ -196,26 +136,16 @@ const LOG_LINES: usize = 20;
 pub(crate) enum Outcome {
     /// A report, which is available immediately.
     Report(Report),
-    /// A command for the key-value service, whose reply is shown.
-    Ask(Vec<Bytes>),
-    /// A request to another service, whose response is shown.
+    /// A request to a service, whose response is shown.
     Request(&'static Definition, Request),
-    /// Transfer leadership to the given node, or to the best follower.
-    Transfer(Option<NodeId>),
-    /// Start or stop the Raft trace.
-    Trace(bool),
-    /// Remove a member.
-    Remove(NodeId),
     /// Limit the rate of a traffic class in Mbit/s, or remove the limit.
     Shape(u8, Option<u64>),
     /// Restart the node.
     Reboot,
     /// Stop the node.
     PowerOff,
-    /// The command is not possible now, for this reason.
-    Failed(&'static str),
-    /// Wrong arguments; the text shows the usage.
-    Usage(String),
+    /// Wrong arguments.
+    Usage,
 }
 
 /// Executes a command.
@@ -225,7 +155,6 @@ pub(crate) fn execute(
     view: &View<'_>,
     journal: &Journal,
 ) -> Outcome {
-    let usage = || Outcome::Usage(COMMANDS.usage(|command| command == id));
     match (id, arguments.as_slice()) {
         (CommandId::Service { service, row }, _) if row.accepts(arguments.len()) => {
             let arguments = arguments.into_iter().map(Bytes::from).collect();
@@ -233,46 +162,21 @@ pub(crate) fn execute(
         }
         (CommandId::Log, [count]) => match parse(count) {
             Some(count) => listing(views::log(journal, count)),
-            None => usage(),
+            None => Outcome::Usage,
         },
         (CommandId::Log, []) => listing(views::log(journal, LOG_LINES)),
-        (CommandId::KvGet, [_]) => ask(b"GET", arguments),
-        (CommandId::KvSet, [_, _]) => ask(b"SET", arguments),
-        (CommandId::RaftTransfer, []) => Outcome::Transfer(None),
-        (CommandId::RaftTransfer, [node]) => match parse_node(node) {
-            Some(node) => Outcome::Transfer(Some(node)),
-            None => usage(),
-        },
-        (CommandId::RaftTrace, [word]) => match word.as_slice() {
-            b"on" => Outcome::Trace(true),
-            b"off" => Outcome::Trace(false),
-            _ => usage(),
-        },
         (CommandId::NetioShape, [class, rate]) => match (parse(class), rate.as_slice()) {
             (Some(class), b"off") => Outcome::Shape(class, None),
             (Some(class), rate) => match parse(rate) {
                 Some(rate) => Outcome::Shape(class, Some(rate)),
-                None => usage(),
+                None => Outcome::Usage,
             },
-            (None, _) => usage(),
+            (None, _) => Outcome::Usage,
         },
         (CommandId::Netio(NetioView::Flows), arguments @ [_, ..]) => {
-            flows(arguments, view).unwrap_or_else(usage)
+            flows(arguments, view).unwrap_or(Outcome::Usage)
         }
-        (CommandId::RaftRemove, [node]) => match parse_node(node) {
-            Some(node) => Outcome::Remove(node),
-            None => usage(),
-        },
-        (
-            CommandId::KvGet
-            | CommandId::KvSet
-            | CommandId::RaftTrace
-            | CommandId::RaftRemove
-            | CommandId::NetioShape
-            | CommandId::Service { .. },
-            _,
-        )
-        | (_, [_, ..]) => usage(),
+        (CommandId::NetioShape | CommandId::Service { .. }, _) | (_, [_, ..]) => Outcome::Usage,
         (CommandId::Reboot, []) => Outcome::Reboot,
         (CommandId::PowerOff, []) => Outcome::PowerOff,
         (CommandId::Net, []) => {
@@ -281,7 +185,6 @@ pub(crate) fn execute(
         (CommandId::Memory, []) => record(memory::show(view)),
         (CommandId::Disk, []) => record(views::disk(view.store)),
         (CommandId::Netio(what), []) => netio(what, view),
-        (CommandId::Raft(what), []) => raft(what, view),
     }
 }
 
@@ -315,27 +218,6 @@ fn flows(arguments: &[Vec<u8>], view: &View<'_>) -> Option<Outcome> {
     Some(record(traffic::views::flows(view.traffic, count, order, view.now.as_nanos())))
 }
 
-fn raft(what: RaftView, view: &View<'_>) -> Outcome {
-    let (Some(raft), Some(links), Some(members)) = (view.raft, view.links, view.members) else {
-        return Outcome::Failed("this node is still reading its disk");
-    };
-    match what {
-        RaftView::Status => record(views::raft_status(
-            raft,
-            members,
-            (view.links, view.snapshot_activity),
-            view.now,
-        )),
-        RaftView::Nodes => listing(views::raft_nodes(raft, links, view.now)),
-        RaftView::Elections => listing(views::raft_elections(raft)),
-        RaftView::Replication if raft.leader() != Some(view.settings.id) => {
-            Outcome::Failed("only the leader knows this; 'raft status' shows which node that is")
-        }
-        RaftView::Replication => listing(views::raft_replication(raft, view.now)),
-        RaftView::Snapshots => record(views::raft_snapshots(view)),
-    }
-}
-
 fn listing(listing: shell::Listing) -> Outcome {
     Outcome::Report(Report::Listing(listing))
 }
@@ -344,33 +226,26 @@ fn record(record: shell::Record) -> Outcome {
     Outcome::Report(Report::Record(record))
 }
 
-fn ask(name: &'static [u8], arguments: Vec<Vec<u8>>) -> Outcome {
-    let arguments = arguments.into_iter().map(Bytes::from);
-    Outcome::Ask([Bytes::from_static(name)].into_iter().chain(arguments).collect())
-}
-
-fn parse<T: core::str::FromStr>(word: &[u8]) -> Option<T> {
+/// Parses an argument.
+pub(crate) fn parse<T: core::str::FromStr>(word: &[u8]) -> Option<T> {
     core::str::from_utf8(word).ok()?.parse().ok()
 }
 
-fn parse_node(word: &[u8]) -> Option<NodeId> {
-    NodeId::new(parse(word)?)
-}
-
-/// Formats the response of a service; also returns whether it was successful.
-pub(crate) fn show_response(response: Response, is_json: bool) -> (String, bool) {
-    match response {
-        Response::Report(report) if is_json => (report.to_json() + "\n", true),
-        Response::Report(report) => (report.to_text(), true),
-        response => show_reply(&response.into_redis(), is_json),
-    }
-}
-
-/// Formats a reply of the key-value service; also returns whether it was successful.
-pub(crate) fn show_reply(reply: &Reply, is_json: bool) -> (String, bool) {
-    let is_good = !matches!(reply, Reply::Error(_));
-    let text = if is_json { json(reply).to_string() } else { plain(reply) };
-    (text + "\n", is_good)
+/// The output and the exit status of a command with this response.
+pub(crate) fn show(id: CommandId, response: Response, is_json: bool) -> (String, u8) {
+    let (text, status) = match response {
+        Response::Report(report) if is_json => (report.to_json(), 0),
+        Response::Report(report) => return (report.to_text(), 0),
+        Response::Done(text) => (text.into_owned(), 0),
+        Response::Declined(text) => (alloc::format!("error: {text}"), 1),
+        Response::Usage => (COMMANDS.usage(|command| command == id), 2),
+        response => {
+            let reply = response.into_redis();
+            let text = if is_json { json(&reply).to_string() } else { plain(&reply) };
+            (text, u8::from(matches!(reply, Reply::Error(_))))
+        }
+    };
+    (text + "\n", status)
 }
 
 fn plain(reply: &Reply) -> String {

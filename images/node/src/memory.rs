@@ -9,9 +9,9 @@ use alloc::string::String;
 
 use base::limits;
 use kv::machine::{DATA_MIN_BYTES, RESERVE_BYTES};
-use net::host::CONNECTION_BYTES;
 use shell::{Listing, Record, Value};
 
+use crate::clients::ConnectionBudget;
 use crate::node::View;
 use crate::services::ledger;
 
@@ -27,6 +27,12 @@ const REPLIES_MIN_BYTES: usize = 11_500_000;
 /// For commands, replies and writes in progress.
 const CLIENTS_MIN_BYTES: usize =
     limits::KV_CLIENT_MEMORY_MIN_BYTES + limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
+/// A node accepts one more connection for this much additional memory.
+const BYTES_PER_CONNECTION: usize = 20 * KIB;
+/// Even when all connections are open, one in so many can have large buffers …
+const CONNECTIONS_PER_LARGE: usize = 100;
+/// … in addition to these.
+const LARGE_MIN: usize = 28;
 /// The hash table takes one Nth of the store's share.
 const TABLE_PART: usize = 45;
 
@@ -43,13 +49,13 @@ pub(crate) struct MemoryPlan {
     pub(crate) snapshots: usize,
     /// Commands and replies of clients.
     pub(crate) clients: usize,
-    /// Buffers of client connections.
-    pub(crate) connections: usize,
+    /// Client connections and their buffers.
+    pub(crate) connections: ConnectionBudget,
     /// Messages between nodes.
     pub(crate) links: usize,
     /// The ledger.
     pub(crate) ledger: usize,
-    /// Other services, and HTTP clients.
+    /// Other services, and responses to HTTP clients.
     pub(crate) services: usize,
 }
 
@@ -60,13 +66,18 @@ impl MemoryPlan {
     /// Returns the reason if the heap is too small for a node.
     pub(crate) fn of(heap_bytes: usize) -> Result<MemoryPlan, String> {
         let more = heap_bytes.saturating_sub(SMALL_BYTES);
+        let clients = (limits::CONNECTIONS_SMALL_NODE_MAX + more / BYTES_PER_CONNECTION)
+            .min(limits::CONNECTIONS_LARGE_NODE_MAX);
         let mut plan = MemoryPlan {
             store: 0,
             replies: REPLIES_MIN_BYTES + more / 32,
             log: 2_560 * KIB + more / 32,
             snapshots: 320 * KIB,
             clients: CLIENTS_MIN_BYTES + more / 32,
-            connections: limits::CONNECTIONS_MAX * CONNECTION_BYTES,
+            connections: ConnectionBudget::new(
+                clients,
+                LARGE_MIN + clients / CONNECTIONS_PER_LARGE,
+            ),
             links: 2_560 * KIB + more / 64,
             ledger: 1_280 * KIB + more / 64,
             services: 512 * KIB + more / 32,
@@ -94,7 +105,7 @@ impl MemoryPlan {
             ledger,
             services,
         } = self;
-        store + log + snapshots + clients + connections + links + ledger + services
+        store + log + snapshots + clients + connections.bytes + links + ledger + services
     }
 
     /// Limits the memory of consensus to the budget of the log, and messages in flight to the budget of the
@@ -132,7 +143,7 @@ pub(crate) fn shares(view: &View<'_>) -> [Share; 7] {
     let share = |component, budget, used| Share { component, budget, used };
     let log = view.raft.map_or(0, |raft| raft.status(view.now).cached_bytes);
     let client_bytes = view.kv.map_or(0, |kv| kv.buffered_bytes + kv.write_bytes);
-    let connection_bytes = view.clients.connections * CONNECTION_BYTES;
+    let connection_bytes = view.clients.connection_bytes;
     let service_bytes = |is_it: fn(&str) -> bool| {
         let all = view.services.running().filter(|(definition, _)| is_it(definition.name));
         all.map(|(_, service)| service.memory_bytes()).sum::<usize>()
@@ -141,7 +152,7 @@ pub(crate) fn shares(view: &View<'_>) -> [Share; 7] {
         share("store", plan.store, view.kv.map_or(0, |kv| kv.store_bytes)),
         share("log", plan.log, log),
         share("snapshots", plan.snapshots, view.snapshot_activity.waiting_bytes()),
-        share("clients", plan.clients + plan.connections, client_bytes + connection_bytes),
+        share("clients", plan.clients + plan.connections.bytes, client_bytes + connection_bytes),
         share("links", plan.links, view.links.map_or(0, |links| links.memory().used)),
         share("ledger", plan.ledger, service_bytes(|name| name == LEDGER)),
         share(
@@ -186,7 +197,14 @@ mod tests {
     fn a_larger_machine_holds_more() {
         let data = |mib: usize| MemoryPlan::of(mib * MIB).expect("it is enough").data_bytes() / MIB;
         assert!(data(54) >= 22, "a machine of 64 MiB: {}", data(54));
-        assert!(data(225) >= 155, "256 MiB: {}", data(225));
+        assert!(data(244) >= 155, "256 MiB: {}", data(244));
         assert!(data(1_930) >= 1_450, "2 GiB: {}", data(1_930));
+    }
+
+    #[test]
+    fn a_larger_machine_has_more_connections() {
+        let clients =
+            |mib: usize| MemoryPlan::of(mib * MIB).expect("it is enough").connections.clients;
+        assert_eq!([54, 244, 64_000].map(clients), [1_024, 10_752, 16_384]);
     }
 }

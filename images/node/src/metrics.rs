@@ -4,8 +4,6 @@ mod page;
 
 use alloc::string::String;
 
-use kv::service::Status;
-use raft::RaftState;
 use wire::FrameError;
 
 use crate::memory::{self, Share};
@@ -18,14 +16,8 @@ pub(crate) use page::Page;
 pub(crate) fn text(view: &View<'_>) -> String {
     let mut page = Page::default();
     node(&mut page, view);
-    if view.raft.is_some() {
-        raft(&mut page, view);
-    }
-    if let Some(status) = view.kv {
-        key_values(&mut page, status);
-    }
     for (_, service) in view.services.running() {
-        service.write_metrics(&mut page);
+        service.write_metrics(&mut page, view);
     }
     disk(&mut page, view);
     network(&mut page, view);
@@ -61,113 +53,6 @@ fn node(page: &mut Page, view: &View<'_>) {
     page.metric("coterie_interrupts_total", "counter", "Interrupts handled.");
     page.sample("coterie_interrupts_total", "source=\"device\"", view.machine.device_interrupts);
     page.sample("coterie_interrupts_total", "source=\"timer\"", view.machine.timer_interrupts);
-}
-
-fn raft(page: &mut Page, view: &View<'_>) {
-    let Some(raft) = view.raft else { return };
-    let status = raft.status(view.now);
-    let is_leader = u8::from(status.state == RaftState::Leader);
-    page.gauge("coterie_raft_is_leader", "Whether this node is the leader.", is_leader);
-    let has_leader = u8::from(status.leader.is_some());
-    page.gauge("coterie_raft_has_leader", "Whether this node knows a leader.", has_leader);
-    page.gauge("coterie_raft_term", "Current term.", status.term.0);
-    page.gauge(
-        "coterie_raft_commit_index",
-        "Index of the last committed entry.",
-        status.commit_index.0.0,
-    );
-    page.gauge(
-        "coterie_raft_last_applied",
-        "Index of the last applied entry.",
-        status.last_applied.0.0,
-    );
-    page.gauge("coterie_raft_last_index", "Index of the last log entry.", status.last_index.0);
-    page.gauge(
-        "coterie_raft_persisted_index",
-        "Index of the last durable entry.",
-        status.persisted_index.0,
-    );
-    page.gauge("coterie_raft_cached_bytes", "Log entries cached in memory.", status.cached_bytes);
-    let configuration = &status.configuration;
-    page.gauge("coterie_raft_voters", "Voting members.", configuration.voters.len());
-    page.gauge("coterie_raft_learners", "Learners.", configuration.learners.len());
-    let help = "Whether a joint configuration is active.";
-    page.gauge("coterie_raft_is_joint", help, u8::from(configuration.is_joint()));
-    let help = "Removed members.";
-    page.gauge("coterie_raft_retired", help, configuration.retired.len());
-    let is_member = u8::from(configuration.contains(status.id));
-    page.gauge(
-        "coterie_raft_is_member",
-        "Whether this node is a member of the cluster.",
-        is_member,
-    );
-    let damaged = status.damage.entries;
-    page.gauge(
-        "coterie_raft_entries_damaged",
-        "Damaged log entries that are not repaired yet.",
-        damaged,
-    );
-    let is_nowhere = u8::from(status.damage.nowhere.is_some());
-    let help = "Whether no node has an intact copy of a damaged entry.";
-    page.gauge("coterie_raft_entry_is_nowhere", help, is_nowhere);
-    let counters = status.counters;
-    page.counter(
-        "coterie_raft_proposals_total",
-        "Commands proposed as leader.",
-        counters.proposals,
-    );
-    page.counter(
-        "coterie_raft_appends_sent_total",
-        "AppendEntries messages sent.",
-        counters.appends_sent,
-    );
-    page.counter(
-        "coterie_raft_candidacies_total",
-        "Elections started by this node.",
-        counters.candidacies,
-    );
-    let help = "Times that the leader was suspected to have failed.";
-    page.counter("coterie_raft_suspicions_total", help, counters.suspicions);
-    let help = "Suspicions that turned out to be wrong.";
-    page.counter("coterie_raft_suspicions_refuted_total", help, counters.suspicions_refuted);
-    let help = "Times that the VM was paused or its clock jumped.";
-    page.counter("coterie_time_jumps_total", help, counters.time_jumps);
-    page.metric("coterie_raft_reads_total", "counter", "ReadIndex requests answered as leader.");
-    page.sample("coterie_raft_reads_total", "by=\"index\"", counters.index_reads);
-    page.sample("coterie_raft_reads_total", "by=\"lease\"", counters.lease_reads);
-    page.metric("coterie_raft_messages_refused_total", "counter", "Messages rejected, by cause.");
-    for (cause, count) in [
-        ("stale", counters.stale),
-        ("malformed", counters.malformed + view.messages_refused),
-        ("stranger", counters.strangers),
-        ("vote_ignored", counters.votes_ignored),
-    ] {
-        let labels = alloc::format!("cause=\"{cause}\"");
-        page.sample("coterie_raft_messages_refused_total", &labels, count);
-    }
-}
-
-fn key_values(page: &mut Page, status: &Status) {
-    page.gauge("coterie_kv_keys", "Keys.", status.keys);
-    page.gauge("coterie_kv_keys_with_deadline", "Keys with an expiry time.", status.deadlines);
-    page.gauge("coterie_kv_memory_bytes", "Memory used by keys and values.", status.memory_bytes);
-    page.gauge("coterie_kv_writes_in_flight", "Writes in progress.", status.writes);
-    page.gauge("coterie_kv_reads_waiting", "Reads waiting for confirmation.", status.reads);
-    let (counters, machine) = (status.counters, status.machine);
-    page.counter("coterie_kv_commands_total", "Commands received.", counters.commands);
-    let help = "Requests that were not valid commands.";
-    page.counter("coterie_kv_requests_refused_total", help, counters.refused);
-    page.counter("coterie_kv_reads_total", "Reads answered.", counters.reads);
-    page.counter("coterie_kv_writes_total", "Writes executed.", machine.executed);
-    let help = "Retried writes that had been executed before.";
-    page.counter("coterie_kv_writes_repeated_total", help, machine.repeated);
-    page.counter("coterie_kv_expired_total", "Expired keys removed.", machine.expired);
-    let help = "Writes rejected with OOM.";
-    page.counter("coterie_kv_out_of_memory_total", help, machine.out_of_memory);
-    let help = "Commands that timed out.";
-    page.counter("coterie_kv_timed_out_total", help, counters.timed_out);
-    let help = "Clients disconnected because clients used too much memory.";
-    page.counter("coterie_kv_clients_evicted_total", help, counters.evicted);
 }
 
 fn disk(page: &mut Page, view: &View<'_>) {
@@ -300,6 +185,10 @@ fn latencies(page: &mut Page, view: &View<'_>) {
 fn clients(page: &mut Page, view: &View<'_>) {
     let counts = view.clients;
     page.gauge("coterie_connections", "Client connections.", counts.connections);
+    let help = "Maximum number of client connections.";
+    page.gauge("coterie_connections_max", help, view.memory.connections.clients);
+    let help = "Connections closed because there were too many.";
+    page.counter("coterie_connections_rejected_total", help, counts.rejected);
     page.counter("coterie_http_requests_total", "HTTP requests answered.", counts.http_answered);
     let help = "HTTP requests rejected.";
     page.counter("coterie_http_requests_refused_total", help, counts.http_refused);

@@ -2,48 +2,51 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use base::{Duration, Faults, Instant, Prng};
+use base::{Faults, Instant, Prng};
 use block::BlockCompletion;
-use kv::service::{self, ClientId, InfoFacts, Question};
+use kv::service::ClientId;
 use kv::{KvMachine, KvService};
-use net::links::Links;
 use pool::{Frame, Pool};
-use raft::{RaftNode, RaftState};
-use shell::{Console, Source};
+use shell::Console;
 use store::Store;
 
 use crate::budget::Budget;
-use crate::clients::{ClientCounts, Clients, Place, RESP_PORT};
+use crate::clients::Clients;
 use crate::commands::COMMANDS;
 use crate::journal::Journal;
-use crate::members::Members;
 use crate::memory::MemoryPlan;
-use crate::output::{Card, Output, RequestId, Stop};
-use crate::replica::{self, Replica, SnapshotCounts, Snapshots};
-use crate::service::Services;
+use crate::output::{Card, Output, Stop};
+use crate::replica::{self, Replica, SnapshotCounts};
+use crate::service::{RequestId, Services};
 use crate::services::ledger::{LedgerHardware, Region};
 use crate::settings::Settings;
+use crate::state::State;
 use crate::traffic::Traffic;
-use crate::web;
 
+mod administration;
+mod applying;
 mod cards;
 mod console;
 mod dispatch;
+mod executing;
 mod leaving;
 mod proposals;
 mod requests;
+mod serving;
 mod snapshots;
-mod state;
 #[cfg(test)]
 mod tests;
 mod time;
+mod view;
+mod waiting;
 
+use applying::Incoming;
+use executing::Issuer;
 use leaving::Leaving;
-use requests::Waiting;
-use state::Incoming;
-
-/// Maximum age of the data in `INFO` replies.
-const FACTS_EVERY: Duration = Duration::from_millis(100);
+use view::About;
+pub use view::MachineReport;
+pub(crate) use view::View;
+use waiting::{Asker, Waiting};
 
 /// The resources of the machine.
 #[derive(Debug)]
@@ -69,28 +72,12 @@ const CLOCK_MAY_STOP: &str = "coterie.reads=lease needs a clock that goes on whi
     and this machine's is not known to: say coterie.reads=index, or coterie.clock=continuous if this \
     hypervisor never stops a guest's clock";
 
-/// The origin of an internal request.
-#[derive(Debug)]
-enum Asker {
-    /// The caller of [`Node::execute`].
-    Caller(RequestId),
-    /// An HTTP client.
-    Page(Place),
-    /// The console: the source of the command, and whether to reply in JSON.
-    Console { source: Source, is_json: bool },
-    /// A Redis client. The key-value service keeps its replies in order.
-    Client(Question),
-}
-
 /// A node of the cluster.
 #[derive(Debug)]
 pub struct Node {
     about: About,
     replica: Replica,
-    /// The key-value data while the disk is being read; after that, `kv` owns it.
-    machine: Option<KvMachine>,
-    /// Exists once the disk has been read.
-    kv: Option<KvService>,
+    state: State,
     incoming: Incoming,
     faults: Faults,
     services: Services,
@@ -101,16 +88,15 @@ pub struct Node {
     journal: Journal,
     outputs: VecDeque<Output>,
     console: Console,
-    /// Internal requests to the key-value service, each with a client ID of its own.
-    requests: BTreeMap<ClientId, Asker>,
-    next_client: u64,
+    /// Commands that the node executes in the store, by their client.
+    executing: BTreeMap<ClientId, Issuer>,
     /// Whether the state may have changed since clients were last served.
     has_moved: bool,
     facts_due: Instant,
     /// The time of the last call.
     called: Instant,
-    /// The source of a pending `remove` command.
-    removing: Option<Source>,
+    /// The request to remove a member that is in progress.
+    removing: Option<RequestId>,
     /// Set while the node is shutting down.
     leaving: Option<Leaving>,
     is_stopped: bool,
@@ -118,81 +104,6 @@ pub struct Node {
     is_settled: bool,
     #[cfg(feature = "mutants")]
     kv_mutant: Option<kv::Mutant>,
-}
-
-/// Data for reports, other than that of consensus and connections.
-#[derive(Debug)]
-struct About {
-    settings: Settings,
-    packets: Pool,
-    /// Updated together with the `INFO` data.
-    kv: Option<service::Status>,
-    machine: MachineReport,
-    memory: MemoryPlan,
-}
-
-/// Statistics of the machine, for reports.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct MachineReport {
-    /// Heap memory in use.
-    pub heap_bytes: u64,
-    /// Highest heap usage so far.
-    pub heap_peak_bytes: u64,
-    /// Heap size.
-    pub heap_capacity_bytes: u64,
-    /// Number of interrupts from devices …
-    pub device_interrupts: u64,
-    /// … and from the timer.
-    pub timer_interrupts: u64,
-}
-
-/// A view of the node's state for reports.
-pub(crate) struct View<'a> {
-    pub(crate) settings: &'a Settings,
-    pub(crate) raft: Option<&'a RaftNode>,
-    pub(crate) links: Option<&'a Links>,
-    pub(crate) members: Option<&'a Members>,
-    pub(crate) kv: Option<&'a service::Status>,
-    pub(crate) services: &'a Services,
-    pub(crate) store: &'a Store,
-    pub(crate) clients: &'a ClientCounts,
-    pub(crate) packets: &'a Pool,
-    pub(crate) traffic: &'a Traffic,
-    pub(crate) snapshots: SnapshotCounts,
-    /// The snapshot operation in progress.
-    pub(crate) snapshot_activity: &'a Snapshots,
-    pub(crate) messages_refused: u64,
-    pub(crate) machine: MachineReport,
-    pub(crate) memory: &'a MemoryPlan,
-    pub(crate) now: Instant,
-}
-
-fn view<'a>(
-    about: &'a About,
-    replica: &'a Replica,
-    services: &'a Services,
-    (clients, traffic): (&'a ClientCounts, &'a Traffic),
-    now: Instant,
-) -> View<'a> {
-    let member = replica.member();
-    View {
-        settings: &about.settings,
-        raft: member.map(|member| &member.raft),
-        links: member.map(|member| &member.links),
-        members: member.map(|member| &member.members),
-        kv: about.kv.as_ref(),
-        services,
-        store: replica.store(),
-        clients,
-        packets: &about.packets,
-        traffic,
-        snapshots: replica.snapshots().counts(),
-        snapshot_activity: replica.snapshots(),
-        messages_refused: replica.messages_refused(),
-        machine: about.machine,
-        memory: &about.memory,
-        now,
-    }
 }
 
 /// Logs a warning that this image contains the adversary mode.
@@ -256,16 +167,14 @@ impl Node {
         };
         let mut journal = Journal::default();
         note_purpose(&mut journal, now);
-        let clients =
-            Clients::new(&settings, &hardware.packets, memory.services, prng.next_u64(), now);
+        let clients = Clients::new(&settings, &hardware.packets, &memory, prng.next_u64(), now);
         let prompt = alloc::format!("node{}> ", settings.id);
         let traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
         let services = Services::start(&settings, &mut hardware, &mut prng)?;
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
             replica: Replica::new(config, store, hardware.packets.clone(), now),
-            machine: Some(machine),
-            kv: None,
+            state: State::new(machine),
             incoming: Incoming::default(),
             faults,
             services,
@@ -281,8 +190,7 @@ impl Node {
             },
             journal,
             outputs: VecDeque::new(),
-            requests: BTreeMap::new(),
-            next_client: 0,
+            executing: BTreeMap::new(),
             has_moved: false,
             facts_due: now,
             called: now,
@@ -310,7 +218,7 @@ impl Node {
     /// Handles a received frame.
     pub fn handle_frame(&mut self, card: Card, frame: Frame, now: Instant) {
         self.note_time(now);
-        if self.kv.is_none() {
+        if !self.state.is_serving() {
             return self.traffic.drop_early(card);
         }
         let Some(frame) = self.traffic.receive(card, frame, now) else { return };
@@ -347,12 +255,7 @@ impl Node {
         self.traffic.handle_timeout(now);
         self.services.handle_timeout(now);
         self.expire_requests(now);
-        if let Some(kv) = &mut self.kv
-            && kv.poll_timeout().is_some_and(|at| at <= now)
-        {
-            kv.handle_timeout(now);
-            self.has_moved = true;
-        }
+        self.has_moved |= self.state.handle_timeout(now);
     }
 
     /// When to call [`Node::handle_timeout`].
@@ -360,17 +263,18 @@ impl Node {
         if self.is_stopped {
             return None;
         }
-        let kv = self.kv.as_ref().and_then(KvService::poll_timeout);
+        let is_serving = self.state.is_serving();
         // Clients are not served before the disk has been read, nor while a card is congested.
         let is_open = |card: &Card| !self.traffic.is_congested(*card);
-        let clients = self.kv.is_some().then(|| self.clients.poll_timeout(is_open, now)).flatten();
+        let clients = is_serving.then(|| self.clients.poll_timeout(is_open, now)).flatten();
         let leaving = self.leaving.as_ref().map(Leaving::until);
         let services =
             Instant::earliest([self.services.poll_timeout(), self.waiting.poll_timeout()]);
         let traffic = self.traffic.poll_timeout();
-        let state = self.has_state_to_advance().then_some(self.called);
-        let replica = self.replica.poll_timeout();
-        Instant::earliest([replica, kv, services, clients, leaving, traffic, state])
+        let work =
+            (self.has_moved && is_serving || self.has_state_to_advance()).then_some(self.called);
+        let (replica, state) = (self.replica.poll_timeout(), self.state.poll_timeout());
+        Instant::earliest([replica, state, services, clients, leaving, traffic, work])
     }
 
     /// The next output. Call this until it returns `None`, after each burst of inputs: inputs that arrive
@@ -404,9 +308,9 @@ impl Node {
         self.hand_over_if_leaving(now);
         let mut budget = Budget::new();
         loop {
-            while let Some(output) = self.kv.as_mut().and_then(KvService::poll_output) {
+            while let Some(output) = self.state.poll_output() {
                 budget.spend();
-                self.take_from_kv(output, now);
+                self.take_from_state(output, now);
             }
             self.finish_proposals(now);
             budget.spend();
@@ -436,62 +340,6 @@ impl Node {
         self.stop_if_left(now);
     }
 
-    /// Updates the data for reports if it is too old.
-    fn renew_facts(&mut self, now: Instant) {
-        if now >= self.facts_due {
-            self.facts_due = now + FACTS_EVERY;
-            self.tell_facts(now);
-        }
-    }
-
-    /// Updates the data that the key-value service shows in `INFO`.
-    fn tell_facts(&mut self, now: Instant) {
-        let (Some(kv), Some(member)) = (&mut self.kv, self.replica.member()) else { return };
-        let raft = member.raft.status(now);
-        let disk = self.replica.store().status();
-        kv.handle_facts(InfoFacts {
-            clients_max: base::limits::CONNECTIONS_MAX,
-            rejected_connections: 0,
-            version: env!("CARGO_PKG_VERSION"),
-            port: RESP_PORT,
-            role: match raft.state {
-                RaftState::Follower => service::Role::Follower,
-                RaftState::Candidate => service::Role::Candidate,
-                RaftState::Leader => service::Role::Leader,
-            },
-            voters: raft.voters.len(),
-            last_index: raft.last_index,
-            persisted_index: raft.persisted_index,
-            commit_index: raft.commit_index.0,
-            log_bytes: disk.body_bytes_used,
-            log_bytes_max: disk.body_bytes,
-            heap_bytes: self.about.machine.heap_bytes,
-        });
-        self.about.kv = Some(kv.status());
-    }
-
-    /// Passes commands from clients to the key-value service, and sends replies and HTTP responses.
-    fn serve_clients(&mut self, now: Instant) {
-        // Most messages between nodes do not affect clients.
-        if !self.has_moved && self.clients.are_at_rest(now) && !self.clients.are_short_of_room() {
-            return;
-        }
-        self.renew_facts(now);
-        self.tell_stacks_of_room();
-        let counts = self.clients.counts();
-        let Some(kv) = &mut self.kv else { return };
-        self.has_moved = false;
-        let others = (&counts, &self.traffic);
-        let view = view(&self.about, &self.replica, &self.services, others, now);
-        self.clients.work(kv, &mut self.next_client, |request| web::answer(request, &view), now);
-        self.clients.serve_streams(&mut self.services, now);
-        self.fetch_from_stacks(now);
-        while let Some((place, (service, request))) = self.clients.poll_asked() {
-            self.request(service, Asker::Page(place), request, now);
-            self.has_moved = true;
-        }
-    }
-
     /// Starts or stops the trace of consensus: console lines, each a JSON object whose `tag` is `trace` (see
     /// `raft_trace`).
     pub fn set_trace(&mut self, is_on: bool, now: Instant) {
@@ -505,7 +353,7 @@ impl Node {
 
     /// The key-value service, once the disk has been read.
     pub fn kv(&self) -> Option<&KvService> {
-        self.kv.as_ref()
+        self.state.serving()
     }
 
     /// The store of the replicated log.
@@ -534,9 +382,7 @@ impl Node {
     /// If an invariant is violated, which is a bug.
     pub fn check_invariants(&self) {
         self.replica.check_invariants();
-        if let Some(kv) = &self.kv {
-            kv.check_invariants();
-        }
+        self.state.check_invariants();
         self.services.check_invariants();
     }
 }

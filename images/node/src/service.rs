@@ -19,13 +19,13 @@ use core::net::SocketAddr;
 use base::{Instant, NodeId};
 use block::{BlockCompletion, BlockRequest};
 use bytes::Bytes;
-use kv::command::Spec;
+use kv::command::{Command, Spec};
 use net::http;
 use wire::ServiceId;
 
 use crate::journal::Level;
 use crate::metrics::Page;
-use crate::node::Hardware;
+use crate::node::{Hardware, View};
 use crate::output::Stop;
 use crate::settings::Settings;
 pub(crate) use response::{ErrorCode, Response, ServiceError};
@@ -39,8 +39,11 @@ pub(crate) trait Service {
     /// with this ID, now or later.
     fn handle_request(&mut self, id: RequestId, request: Request, now: Instant);
 
+    /// Nobody waits for the response to this request any more: it has timed out, or its client has left.
+    fn handle_cancel(&mut self, _id: RequestId) {}
+
     /// Handles a message from the same service on another node, which may be malicious.
-    fn handle_message(&mut self, from: NodeId, content: Bytes, now: Instant);
+    fn handle_message(&mut self, _from: NodeId, _content: Bytes, _now: Instant) {}
 
     /// These are the other nodes of the cluster from now on.
     fn handle_peers(&mut self, _peers: &BTreeSet<NodeId>) {}
@@ -76,7 +79,7 @@ pub(crate) trait Service {
     /// A TCP connection of the service is closed.
     fn handle_stream_closed(&mut self, _id: StreamId, _now: Instant) {}
 
-    /// The outcome of an [`Effect::Propose`], [`Effect::Read`] or [`Effect::Connect`].
+    /// The outcome of an [`Effect::Propose`], [`Effect::Read`], [`Effect::Execute`] or [`Effect::Connect`].
     fn handle_outcome(&mut self, _ticket: Ticket, _outcome: Outcome, _now: Instant) {}
 
     /// The service's state machine, if its definition names one.
@@ -85,7 +88,7 @@ pub(crate) trait Service {
     }
 
     /// Adds the service's metrics to the page.
-    fn write_metrics(&self, _page: &mut Page) {}
+    fn write_metrics(&self, _page: &mut Page, _view: &View<'_>) {}
 
     /// Memory usage in bytes.
     fn memory_bytes(&self) -> usize {
@@ -125,6 +128,15 @@ pub(crate) enum Effect {
     SendUnbidden { to: NodeId, content: Bytes },
     /// Respond to a request.
     Respond(RequestId, Response),
+    /// Respond to a request with what the function finds in the node's state.
+    Inspect(RequestId, Request, fn(&Request, &View<'_>) -> Response),
+    /// Change the cluster, and respond to the request with the result.
+    Administer(RequestId, Operation),
+    /// Lift the timeout of a request from HTTP or the shell. The service must still respond eventually.
+    Defer(RequestId),
+    /// Execute a command of the key-value store for a request, whose number is the ticket of the outcome. It is
+    /// cancelled when the request ends, or executes another one.
+    Execute(RequestId, Box<Command>),
     /// Append a command for the service's state machine to the replicated log. All nodes apply it, and
     /// [`Service::handle_outcome`] gets the result within three seconds. Commands of one node are executed in
     /// the order in which they were proposed.
@@ -137,6 +149,17 @@ pub(crate) enum Effect {
     Serve(StreamId),
     /// Write a line to the node's log.
     Log(Level, String),
+}
+
+/// A change to the consensus of the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Operation {
+    /// Transfer leadership to this node, or to the best follower.
+    Transfer(Option<NodeId>),
+    /// Remove a member.
+    Remove(NodeId),
+    /// Start or stop the trace on this node's console.
+    Trace(bool),
 }
 
 /// Static description of a service.
@@ -220,7 +243,8 @@ impl ShellCommand {
 pub(crate) struct Route {
     /// `GET`, which includes `HEAD`, or another method.
     pub(crate) method: &'static str,
-    /// For example `/v1/ledger/POSITION`: a last segment in capitals matches any segment.
+    /// For example `/v1/ledger/POSITION`: a last segment in capitals matches any segment. `KEY` also matches
+    /// slashes.
     pub(crate) path: &'static str,
     /// The command of the request.
     pub(crate) command: &'static str,
@@ -229,6 +253,11 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// A `GET` route without arguments.
+    pub(crate) const fn page(path: &'static str, command: &'static str) -> Route {
+        Route { method: "GET", path, command, arguments: |_, _| Ok(Vec::new()) }
+    }
+
     /// Matches a path: returns the segment in place of the capitals, or an empty string if the route has
     /// none; `None` if the path does not match.
     pub(crate) fn segment<'a>(&self, path: &'a str) -> Option<&'a str> {
@@ -236,7 +265,8 @@ impl Route {
             |segment: &str| segment.starts_with(|letter: char| letter.is_ascii_uppercase());
         match self.path.rsplit_once('/') {
             Some((folder, last)) if is_any(last) => {
-                path.strip_prefix(folder)?.strip_prefix('/').filter(|rest| !rest.contains('/'))
+                let rest = path.strip_prefix(folder)?.strip_prefix('/');
+                rest.filter(|rest| last == "KEY" || !rest.contains('/'))
             }
             _ => (path == self.path).then_some(""),
         }

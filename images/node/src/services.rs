@@ -16,6 +16,8 @@ macro_rules! services {
 }
 
 services![
+    cluster,
+    keys,
     ledger,
     #[cfg(any(test, feature = "example"))]
     visits,

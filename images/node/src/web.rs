@@ -1,17 +1,14 @@
-//! HTTP requests on port 80: `/healthz`, `/metrics`, `/v1/raft/status`, `/v1/raft/elections`, and the routes
-//! of services.
+//! Routes HTTP requests: `/healthz`, `/metrics`, and the routes of services.
 
 use alloc::string::String;
 
 use net::http::{Request, Response};
-use shell::Report;
 
 use crate::members::Standing;
 use crate::metrics;
 use crate::node::View;
 use crate::service::{self, Definition, Route};
 use crate::services::SERVICES;
-use crate::views;
 
 /// A request to a service of the node.
 pub(crate) type ServiceRequest = (&'static Definition, service::Request);
@@ -78,7 +75,7 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
         methods += "GET, HEAD, ";
     }
     if request.path == "*" {
-        methods += "GET, HEAD, POST, ";
+        methods += "GET, HEAD, POST, PUT, DELETE, ";
     }
     if methods.is_empty() {
         return Err(Response::text(404, "no such page; see / for a list"));
@@ -97,12 +94,7 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
 type Page = fn(&View<'_>) -> Response;
 
 /// The node's own pages, beside the list of all of them.
-const PAGES: [(&str, Page); 4] = [
-    ("/healthz", health),
-    ("/metrics", metrics_page),
-    ("/v1/raft/status", raft_status),
-    ("/v1/raft/elections", raft_elections),
-];
+const PAGES: [(&str, Page); 2] = [("/healthz", health), ("/metrics", metrics_page)];
 
 /// All paths that can be read.
 fn index(view: &View<'_>) -> Response {
@@ -143,29 +135,5 @@ fn metrics_page(view: &View<'_>) -> Response {
     }
 }
 
-fn raft_status(view: &View<'_>) -> Response {
-    let both = view.raft.zip(view.members);
-    let status = |(raft, members)| {
-        Report::Record(views::raft_status(
-            raft,
-            members,
-            (view.links, view.snapshot_activity),
-            view.now,
-        ))
-    };
-    json(both.map(status))
-}
-
-fn raft_elections(view: &View<'_>) -> Response {
-    json(view.raft.map(|raft| Report::Listing(views::raft_elections(raft))))
-}
-
-fn json(report: Option<Report>) -> Response {
-    match report {
-        Some(report) => Response::json(report.to_json()),
-        None => Response::text(503, "this node is reading its disk"),
-    }
-}
-
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

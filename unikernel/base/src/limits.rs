@@ -483,5 +483,27 @@ pub const SHAPE_BURST_MIN_BYTES: u64 = 128 * 1024;
 /// Default number of flows that `netio flows` lists.
 pub const FLOWS_LISTED: usize = 32;
 
-/// Maximum number of client connections per node, Redis and HTTP together.
-pub const CONNECTIONS_MAX: usize = 128;
+/// Maximum number of TCP connections of a node with 64 MiB of memory, for all protocols together …
+pub const CONNECTIONS_SMALL_NODE_MAX: usize = 1_024;
+
+/// … and of a node with any amount of memory.
+pub const CONNECTIONS_LARGE_NODE_MAX: usize = 16_384;
+
+/// Maximum number of further connections that are accepted only to be told that there are too many. Beyond
+/// that, clients are refused by TCP.
+pub const CONNECTIONS_EXCESS_MAX: usize = 64;
+
+/// Default duration of an HTTP long poll, in seconds …
+pub const LONG_POLL_SECONDS: u64 = 60;
+
+/// … and the longest that a client can ask for.
+pub const LONG_POLL_MAX_SECONDS: u64 = 3_600;
+
+/// Default number of keys on a page of `GET /v1/kv` …
+pub const PAGE_KEYS: u64 = 100;
+
+/// … and the most that a client can ask for.
+pub const PAGE_KEYS_MAX: u64 = 1_000;
+
+/// A page of keys ends when it has this size.
+pub const PAGE_KEYS_MAX_BYTES: usize = 64 * 1024;

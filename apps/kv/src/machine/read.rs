@@ -252,23 +252,18 @@ impl KvMachine {
     /// Passes one page of the keys that begin with `prefix` to `found`, and returns the cursor of the next
     /// page. Cursors are those of `SCAN`: 0 is the beginning and the end.
     ///
-    /// A page ends with the bucket that contains its `limit`-th key, so it can have a few more. The work is
-    /// bounded, so it can have fewer, or none, although it is not the last.
+    /// A page ends with the bucket in which `found` returns true, so a few more keys can follow. The work is
+    /// bounded, so it can also end earlier, or be empty, although it is not the last.
     pub fn keys_with_prefix(
         &self,
         prefix: &[u8],
         cursor: u64,
-        limit: usize,
-        found: &mut dyn FnMut(&[u8]),
+        found: &mut dyn FnMut(&[u8]) -> bool,
     ) -> u64 {
-        let (mut count, mut seen) = (0, 0);
+        let mut seen = 0;
         self.visit_from(cursor, &mut |_, key| {
             seen += 1;
-            if key.starts_with(prefix) {
-                count += 1;
-                found(key);
-            }
-            count >= limit || seen >= limits::KV_KEYS_LISTED_MAX
+            key.starts_with(prefix) && found(key) || seen >= limits::KV_KEYS_LISTED_MAX
         })
     }
 

@@ -1,155 +1,221 @@
-//! An HTTP connection.
+//! An HTTP connection. It has one request in progress; later ones stay in the receive buffer, so responses are
+//! in the order of the requests.
+//!
+//! Values of up to 1 MiB travel in both directions. So the connection has an account in the store, and shares
+//! the memory and the back pressure of Redis clients.
 
 use alloc::vec::Vec;
 
+use base::Instant;
+use kv::KvService;
+use kv::service::ClientId;
 use net::host::{ConnectionId, HostStack};
-use net::http::{self, Parser, Request, RequestError, Response};
+use net::http::{self, Parser, Request, Response, Selection};
 
-use crate::web::{self, Answer, ServiceRequest};
+use super::Place;
+use super::pages::Pages;
+use crate::service::RequestId;
+use crate::web;
 
-/// While more than this is unread, no further requests of the client are processed.
-const OUTPUT_MAX_BYTES: usize = 64 * 1024;
-
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct HttpClient {
-    parser: Parser,
+    account: ClientId,
+    phase: Phase,
+    /// Bytes that the socket has not taken yet.
     output: Vec<u8>,
-    is_closing: bool,
-    /// The request that waits for a response of a service; later requests have to wait.
-    waiting: Option<Waiting>,
 }
 
-/// Properties of a request that affect the encoding of its response.
-#[derive(Clone, Copy, Debug)]
-struct Waiting {
-    keep_alive: bool,
-    is_head: bool,
+#[derive(Debug)]
+enum Phase {
+    Receiving(Parser),
+    /// The request is complete, and waits for its turn.
+    Queued(Request),
+    /// The request, without its body, waits for its response; with its ID if that may take long.
+    Waiting(Request, Option<RequestId>),
+    /// The response is being sent; `lent` bytes of it are still in the store.
+    Sending {
+        lent: usize,
+        keep_alive: bool,
+    },
 }
 
 impl HttpClient {
-    /// Size of the incomplete request and unread responses.
-    pub(super) fn bytes(&self) -> usize {
-        self.parser.bytes() + self.output.len()
+    pub(super) fn open(account: ClientId, kv: &mut KvService, now: Instant) -> HttpClient {
+        kv.open_internal(account, now);
+        HttpClient { account, phase: Phase::Receiving(Parser::default()), output: Vec::new() }
     }
 
-    pub(super) fn has_output(&self) -> bool {
-        !self.output.is_empty()
+    pub(super) fn account(&self) -> ClientId {
+        self.account
     }
 
-    /// Responds to the pending request, if there is one. Returns the number of bytes added to the output.
-    pub(super) fn answer(&mut self, response: &Response) -> Option<usize> {
-        let (waiting, before) = (self.waiting.take()?, self.output.len());
-        self.put(response, waiting);
-        Some(self.output.len() - before)
+    /// The memory of the unsent output.
+    pub(super) fn output_bytes(&self) -> usize {
+        self.output.capacity()
     }
 
-    fn put(&mut self, response: &Response, Waiting { keep_alive, is_head }: Waiting) {
-        self.output.extend_from_slice(&response.encode(keep_alive, is_head));
-        self.is_closing = !keep_alive;
+    pub(super) fn is_queued(&self) -> bool {
+        matches!(self.phase, Phase::Queued(_))
     }
 
-    /// Whether the next request may be processed.
-    fn is_open(&self) -> bool {
-        !self.is_closing && self.waiting.is_none() && self.output.len() < OUTPUT_MAX_BYTES
+    /// Hands out the queued request.
+    pub(super) fn take_request(&mut self) -> Option<Request> {
+        let Phase::Queued(request) = &mut self.phase else { return None };
+        let request = core::mem::take(request);
+        let (method, fields) = (request.method.clone(), request.fields.clone());
+        let rest = Request { method, fields, keep_alive: request.keep_alive, ..Request::default() };
+        self.phase = Phase::Waiting(rest, None);
+        Some(request)
     }
 
-    /// Processes the client's requests. Those behind a request that waits for a service stay in the receive
-    /// buffer, so responses are in the order of the requests.
+    pub(super) fn defer(&mut self, id: RequestId) {
+        if let Phase::Waiting(_, deferred) = &mut self.phase {
+            *deferred = Some(id);
+        }
+    }
+
+    pub(super) fn deferred(&self) -> Option<RequestId> {
+        if let Phase::Waiting(_, deferred) = self.phase { deferred } else { None }
+    }
+
+    /// Responds to the waiting request.
+    pub(super) fn answer(&mut self, response: &Response) {
+        let Phase::Waiting(request, _) = &self.phase else { return };
+        let keep_alive = request.keep_alive;
+        self.respond(&response.encode(keep_alive, request.method == "HEAD"), 0, keep_alive);
+    }
+
+    /// Responds to the waiting request with the current value of a key.
+    pub(super) fn answer_stored(&mut self, key: &[u8], kv: &mut KvService) {
+        let Phase::Waiting(request, _) = &self.phase else { return };
+        let Some(length) = kv.machine().value_length(key) else {
+            return self.answer(&Response::text(404, "no such key"));
+        };
+        let Selection { response, part } = request.select(kv.machine().version(key).0, length);
+        let Some(part) = part else { return self.answer(&response) };
+        let header = response.encode_header(part.len(), request.keep_alive);
+        let lent = if request.method == "HEAD" { 0 } else { part.len() };
+        if lent > 0 {
+            kv.lend(self.account, key, part);
+        }
+        self.respond(&header, lent, request.keep_alive);
+    }
+
+    fn respond(&mut self, bytes: &[u8], lent: usize, keep_alive: bool) {
+        self.output.extend_from_slice(bytes);
+        self.phase = Phase::Sending { lent, keep_alive };
+    }
+
+    /// Sends and receives as much as possible.
     pub(super) fn serve(
         &mut self,
+        place: Place,
         stack: &mut HostStack,
-        id: ConnectionId,
-        answer: impl Fn(&Request) -> Answer,
-    ) -> Served {
-        let mut served = Served::default();
-        while self.is_open() && stack.readable(id) > 0 {
-            match self.receive(stack, id) {
-                Ok(Some(request)) => self.handle(&request, &answer, &mut served),
-                Ok(None) => {}
-                Err(error) => {
-                    let response = Response::text(error.status(), &alloc::format!("{error}"));
-                    let is_head = self.parser.is_head();
-                    self.put(&response, Waiting { keep_alive: false, is_head });
-                    served.refused += 1;
+        pages: &mut Pages,
+        kv: &mut KvService,
+        now: Instant,
+    ) {
+        let id = place.1;
+        pages.bytes -= self.output_bytes();
+        self.send(stack, id, kv, now);
+        if matches!(self.phase, Phase::Receiving(_)) {
+            self.receive(place, stack, pages, kv, now);
+            self.answer_expectation(pages);
+            self.send(stack, id, kv, now);
+        }
+        pages.bytes += self.output_bytes();
+        match self.phase {
+            Phase::Sending { lent, keep_alive: false } => {
+                // Many clients read the response only after they have sent the whole request.
+                while stack.readable(id) > 0 {
+                    stack.receive(id, <[u8]>::len);
+                }
+                if lent + self.output.len() == 0 {
+                    stack.close(id);
                 }
             }
+            // A client that gives up a long poll looks like one that has only closed its own side.
+            Phase::Receiving(_) | Phase::Waiting(_, Some(_)) if stack.is_finished(id) => {
+                stack.close(id)
+            }
+            _ => {}
         }
-        if self.is_open() {
-            self.answer_expectation(&mut served);
+    }
+
+    /// Fills the socket. After the end of a response, the next request may follow.
+    fn send(&mut self, stack: &mut HostStack, id: ConnectionId, kv: &mut KvService, now: Instant) {
+        loop {
+            if let Phase::Sending { lent: lent @ 1.., .. } = &mut self.phase {
+                let before = self.output.len();
+                kv.write_replies(self.account, stack.send_portion(id), &mut self.output, now);
+                *lent -= self.output.len() - before;
+            }
+            match stack.send(id, &self.output) {
+                0 => break,
+                sent => self.output = self.output[sent..].to_vec(),
+            }
         }
-        // Many clients read the response only after they have sent the whole request.
-        while self.is_closing && stack.readable(id) > 0 {
-            stack.receive(id, <[u8]>::len);
+        if let Phase::Sending { lent: 0, keep_alive } = self.phase
+            && self.output.is_empty()
+        {
+            kv.handle_input_buffered(self.account, 0, now);
+            if keep_alive {
+                self.phase = Phase::Receiving(Parser::default());
+            }
         }
-        let sent = stack.send(id, &self.output);
-        self.output.drain(..sent);
-        let is_done = self.is_closing || self.waiting.is_none() && stack.is_finished(id);
-        if self.output.is_empty() && is_done {
-            stack.close(id);
-        }
-        served
     }
 
     /// Takes bytes from the receive buffer, at most up to the end of a request.
     fn receive(
         &mut self,
+        place: Place,
         stack: &mut HostStack,
-        id: ConnectionId,
-    ) -> Result<Option<Request>, RequestError> {
-        let mut result = Ok(None);
-        stack.receive(id, |bytes| match self.parser.receive(bytes) {
-            Ok((taken, request)) => {
-                result = Ok(request);
-                taken
-            }
-            Err(error) => {
-                result = Err(error);
-                bytes.len()
-            }
-        });
-        result
-    }
-
-    fn handle(
-        &mut self,
-        request: &Request,
-        answer: impl Fn(&Request) -> Answer,
-        served: &mut Served,
+        pages: &mut Pages,
+        kv: &mut KvService,
+        now: Instant,
     ) {
-        let (keep_alive, is_head) = (request.keep_alive, request.method == "HEAD");
-        let waiting = Waiting { keep_alive, is_head };
-        match answer(request) {
-            Answer::Page(response) => {
-                self.put(&response, waiting);
-                served.answered += 1;
-            }
-            Answer::Request(request) => {
-                self.waiting = Some(waiting);
-                served.asked = Some(request);
-            }
+        while let Phase::Receiving(parser) = &mut self.phase
+            && stack.readable(place.1) > 0
+            && kv.may_buffer(self.account, parser.bytes())
+        {
+            let (before, mut result) = (parser.bytes(), Ok((0, None)));
+            stack.receive(place.1, |bytes| {
+                result = parser.receive(bytes);
+                result.as_ref().map_or(bytes.len(), |(taken, _)| *taken)
+            });
+            let buffered = match result {
+                Ok((0, _)) => break,
+                Ok((_, None)) => parser.bytes(),
+                Ok((taken, Some(request))) => {
+                    self.phase = Phase::Queued(request);
+                    pages.queue.push_back(place);
+                    before + taken
+                }
+                Err(error) => {
+                    let response = Response::text(error.status(), &alloc::format!("{error}"));
+                    let bytes = response.encode(false, parser.is_head());
+                    self.respond(&bytes, 0, false);
+                    pages.refused += 1;
+                    0
+                }
+            };
+            kv.handle_input_buffered(self.account, buffered, now);
         }
     }
 
     /// Responds to a client that waits before it sends the body of its request: asks for the body, unless the
     /// request would be refused anyway.
-    fn answer_expectation(&mut self, served: &mut Served) {
-        let Some(request) = self.parser.take_expectation() else { return };
+    fn answer_expectation(&mut self, pages: &mut Pages) {
+        let Phase::Receiving(parser) = &mut self.phase else { return };
+        let Some(request) = parser.take_expectation() else { return };
         match web::refusal(request) {
             None => self.output.extend_from_slice(http::CONTINUE),
             Some(response) => {
                 // The client may send the body nevertheless, which would look like the next request.
-                let is_head = request.method == "HEAD";
-                self.put(&response, Waiting { keep_alive: false, is_head });
-                served.answered += 1;
+                let bytes = response.encode(false, request.method == "HEAD");
+                self.respond(&bytes, 0, false);
+                pages.answered += 1;
             }
         }
     }
-}
-
-/// The result of serving a client: number of responses and rejected requests, and a request to a service.
-#[derive(Debug, Default)]
-pub(super) struct Served {
-    pub(super) answered: u64,
-    pub(super) refused: u64,
-    pub(super) asked: Option<ServiceRequest>,
 }

@@ -6,7 +6,7 @@ use base::Instant;
 use net::addresses::is_on_cluster;
 use net::host::ConnectError;
 
-use super::{Client, Clients, stack_mut};
+use super::{Client, Clients, Place, stack_mut};
 use crate::output::Card;
 use crate::service::{
     Definition, ErrorCode, Outcome, ServiceError, Services, Stream, StreamId, Ticket,
@@ -50,12 +50,24 @@ impl Clients {
         ticket: Ticket,
         to: SocketAddr,
     ) -> Result<(), ServiceError> {
+        if self.connections.len() >= self.budget.clients {
+            return Err(explain(ConnectError::TooMany));
+        }
         let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
         let stack = stack_mut(&mut self.stacks, card);
         let connected = stack.map_or(Err(ConnectError::Unreachable), |stack| stack.connect(to));
         let id = connected.map_err(explain)?;
         self.connections.insert((card, id), Client::Service { service, opening: Some(ticket) });
         Ok(())
+    }
+
+    /// An outgoing connection is established.
+    pub(super) fn note_connected(&mut self, place: Place) {
+        if let Some(Client::Service { service, opening }) = self.connections.get_mut(&place)
+            && let Some(ticket) = opening.take()
+        {
+            self.stream_news.push((place, *service, StreamNews::Connected(ticket, Ok(()))));
+        }
     }
 
     /// Makes sure that a service is called for this connection soon.

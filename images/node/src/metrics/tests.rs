@@ -8,7 +8,7 @@ use base::Duration;
 
 use super::*;
 use crate::traffic::Latencies;
-use crate::web::tests::World;
+use crate::world::World;
 
 fn page() -> String {
     let (header, page) = World::start().request("GET", "/metrics");

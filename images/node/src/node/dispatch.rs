@@ -1,4 +1,4 @@
-//! Routes the outputs of each service to the inputs of the others.
+//! Routes the outputs of the replicated log and of the state.
 
 use base::{Instant, limits};
 use kv::KvService;
@@ -6,6 +6,7 @@ use kv::command::ServiceCommand;
 use kv::service::{self, ClientMemory, Proposal, ProposalError};
 use raft::{NamedCommand, ProposeError};
 
+use super::executing::EVICTED;
 use super::{Asker, Node};
 use crate::journal::Level;
 use crate::machines::STORE;
@@ -16,7 +17,7 @@ use crate::service::Request;
 use crate::services::{self, SERVICES};
 
 impl Node {
-    pub(super) fn take_from_kv(&mut self, output: service::Output, now: Instant) {
+    pub(super) fn take_from_state(&mut self, output: service::Output, now: Instant) {
         self.has_moved = true;
         match output {
             service::Output::Propose { payload, proposal, is_first_release, frees_memory } => {
@@ -34,7 +35,9 @@ impl Node {
             }
             service::Output::Broadcast { bytes } => self.replica.broadcast_kv(&bytes, now),
             service::Output::ReadIndex { context } => {
-                if let (Err(_), Some(kv)) = (self.replica.read_index(context, now), &mut self.kv) {
+                if let (Err(_), Some(kv)) =
+                    (self.replica.read_index(context, now), self.state.serving_mut())
+                {
                     kv.handle_read_failed(context, now);
                 }
             }
@@ -45,16 +48,13 @@ impl Node {
                     self.request(service, Asker::Client(question), request, now);
                 }
             }
-            service::Output::Reply { client, reply } => {
-                let Some(asker) = self.requests.remove(&client) else { return };
-                if let Some(kv) = &mut self.kv {
-                    kv.close(client, now);
-                }
-                self.reply_to(asker, reply);
-            }
+            service::Output::Reply { client, reply } => self.finish_executing(client, reply, now),
             service::Output::Ready { client } => self.clients.ready(client),
             service::Output::Close { client } => self.clients.close(client),
-            service::Output::Abort { client } => self.clients.abort(client),
+            service::Output::Abort { client } => {
+                self.clients.abort(client);
+                self.finish_executing(client, EVICTED, now);
+            }
         }
     }
 
@@ -65,7 +65,7 @@ impl Node {
             ProposeError::LogFull => ProposalError::LogFull,
             ProposeError::TooLarge => ProposalError::TooLarge,
         };
-        if let Some(kv) = &mut self.kv {
+        if let Some(kv) = self.state.serving_mut() {
             kv.handle_propose_failed(proposal, refusal, now);
         }
     }
@@ -77,23 +77,24 @@ impl Node {
             ReplicaOutput::Ready { epoch } => self.begin_service(epoch, now),
             ReplicaOutput::Restore(restoring) => self.restore(restoring),
             ReplicaOutput::SnapshotAbandoned => {
-                if let Some(kv) = &mut self.kv {
+                if let Some(kv) = self.state.serving_mut() {
                     kv.abandon_snapshot();
                 }
             }
             ReplicaOutput::Apply(entries) => self.take_committed(entries, now),
             ReplicaOutput::ReadReady { context, index } => {
-                if let Some(kv) = &mut self.kv {
+                if let Some(kv) = self.state.serving_mut() {
                     kv.handle_read_ready(context, index, now);
                 }
             }
             ReplicaOutput::ReadFailed { context } => {
-                if let Some(kv) = &mut self.kv {
+                if let Some(kv) = self.state.serving_mut() {
                     kv.handle_read_failed(context, now);
                 }
             }
             ReplicaOutput::LeaderChanged => {
-                if let (Some(kv), Some(member)) = (&mut self.kv, self.replica.member()) {
+                if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())
+                {
                     kv.handle_leader(member.raft.leader(), member.raft.term(), now);
                 }
             }
@@ -102,7 +103,7 @@ impl Node {
                 self.clients.set_peers(nodes.into_iter());
             }
             ReplicaOutput::Message { from, content } => {
-                if let Some(kv) = &mut self.kv {
+                if let Some(kv) = self.state.serving_mut() {
                     kv.handle_forward(from, &content, now);
                 }
             }
@@ -114,7 +115,7 @@ impl Node {
                 self.journal.note(now, level, service, format_args!("{text}"));
             }
             ReplicaOutput::Trace(line) => self.console.print_log(&line),
-            ReplicaOutput::RemovalEnded(node, result) => self.answer_removal(node, result),
+            ReplicaOutput::RemovalEnded(node, result) => self.answer_removal(node, result, now),
             ReplicaOutput::Failed(reason) => {
                 self.journal.note(now, Level::Error, "disk", format_args!("{reason}"));
                 self.is_stopped = true;
@@ -140,21 +141,20 @@ impl Node {
 
     /// The disk has been read and the data restored: starts the key-value service.
     fn begin_service(&mut self, epoch: u64, now: Instant) {
-        let Some(machine) = self.machine.take() else { return };
         let config = service::Config { id: self.about.settings.id, epoch };
         let wall_ms = self.about.settings.wall_ms;
         let MemoryPlan { clients, replies: values, .. } = self.about.memory;
         let buffers = clients - limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
         let memory = ClientMemory { buffers, values };
-        let kv = KvService::with_machine(config, machine, memory, wall_ms, now)
-            .with_prefix(NamedCommand::header(STORE))
-            .with_commands(&services::REDIS);
-        let machines = SERVICES.iter().filter_map(|service| service.machine);
-        let kv = machines
-            .fold(kv, |kv, machine| kv.with_state_machine(NamedCommand::header(machine.id)));
-        #[cfg(feature = "mutants")]
-        let kv = kv.with(self.kv_mutant);
-        self.kv = Some(kv);
+        self.state.begin_serving(|machine| {
+            let kv = KvService::with_machine(config, machine, memory, wall_ms, now)
+                .with_prefix(NamedCommand::header(STORE))
+                .with_commands(&services::REDIS);
+            #[cfg(feature = "mutants")]
+            let kv = kv.with(self.kv_mutant);
+            let machines = SERVICES.iter().filter_map(|service| service.machine);
+            machines.fold(kv, |kv, machine| kv.with_state_machine(NamedCommand::header(machine.id)))
+        });
         self.tell_agreed();
     }
 }

@@ -55,7 +55,7 @@ impl Node {
 
     /// Stops the node once there is nothing left to wait for.
     pub(super) fn stop_if_left(&mut self, now: Instant) {
-        let is_busy = self.leads() || self.kv.as_ref().is_some_and(KvService::has_writes);
+        let is_busy = self.leads() || self.state.serving().is_some_and(KvService::has_writes);
         let Some(leaving) = self.leaving.take_if(|leaving| !is_busy || now >= leaving.until) else {
             return;
         };

@@ -34,7 +34,7 @@ impl Node {
         now: Instant,
     ) {
         let machine = service.machine.expect("only a service with a state machine has commands");
-        let submitted = match &mut self.kv {
+        let submitted = match self.state.serving_mut() {
             None => Err(READING_DISK),
             Some(kv) if kv.machine().settings().version < machine.since => Err(NOT_ALL),
             Some(kv) => {
@@ -47,7 +47,7 @@ impl Node {
 
     /// Submits a linearizable read of a service's state machine.
     pub(super) fn read_for(&mut self, service: &'static Definition, ticket: Ticket, now: Instant) {
-        let submitted = match &mut self.kv {
+        let submitted = match self.state.serving_mut() {
             None => Err(READING_DISK),
             Some(kv) => kv.submit_read(submitted(service, ticket), now).map_err(|_| BUSY),
         };
@@ -81,7 +81,7 @@ impl Node {
 
     /// Passes finished commands and reads to their services.
     pub(super) fn finish_proposals(&mut self, now: Instant) {
-        while let Some(completion) = self.kv.as_mut().and_then(KvService::poll_completion) {
+        while let Some(completion) = self.state.serving_mut().and_then(KvService::poll_completion) {
             let (ticket, outcome) = match completion {
                 Completion::Command { ticket, result } => (ticket, outcome_of(result)),
                 Completion::ReadReady { ticket } => (ticket, Outcome::Readable),

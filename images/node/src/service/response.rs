@@ -17,6 +17,17 @@ use shell::Report;
 pub(crate) enum Response {
     /// Data as a client stored it.
     Data(Bytes),
+    /// The value that this key has in the store, for HTTP routes: it is sent without a copy, and the conditions
+    /// and the range of the request apply.
+    Stored(Bytes),
+    /// A value was written, and has this version.
+    Version(u64),
+    /// The request was carried out, as the text says.
+    Done(Cow<'static, str>),
+    /// The request of an operator was not carried out, for this reason.
+    Declined(Cow<'static, str>),
+    /// The arguments are wrong.
+    Usage,
     /// A JSON document.
     Json(Bytes),
     /// Several named values.
@@ -57,18 +68,26 @@ pub(crate) enum ErrorCode {
     Unknown,
     /// There is no space left.
     Full,
+    /// The store has no memory left.
+    OutOfMemory,
+    /// A condition of the request does not hold.
+    Precondition,
 }
 
 impl ErrorCode {
     /// The error code in Redis replies.
     fn redis(self) -> &'static str {
         match self {
-            ErrorCode::Invalid | ErrorCode::TooLarge | ErrorCode::Absent => "ERR",
+            ErrorCode::Invalid
+            | ErrorCode::TooLarge
+            | ErrorCode::Absent
+            | ErrorCode::Precondition => "ERR",
             ErrorCode::Repeated => "REPEATED",
             ErrorCode::Busy => "TRYAGAIN",
             ErrorCode::Unavailable => "CLUSTERDOWN",
             ErrorCode::Unknown => "TIMEOUT",
             ErrorCode::Full => "MISCONF",
+            ErrorCode::OutOfMemory => "OOM",
         }
     }
 
@@ -78,9 +97,10 @@ impl ErrorCode {
             ErrorCode::Invalid => 400,
             ErrorCode::Absent => 404,
             ErrorCode::Repeated => 409,
+            ErrorCode::Precondition => 412,
             ErrorCode::TooLarge => 413,
             ErrorCode::Busy | ErrorCode::Unavailable | ErrorCode::Unknown => 503,
-            ErrorCode::Full => 507,
+            ErrorCode::Full | ErrorCode::OutOfMemory => 507,
         }
     }
 }
@@ -96,13 +116,29 @@ impl ServiceError {
         ServiceError { code, text: Cow::Owned(text.to_string()) }
     }
 
+    /// An error of the store, which begins with its Redis code.
+    pub(crate) fn of_redis(error: &[u8]) -> ServiceError {
+        use ErrorCode::{Busy, Full, Invalid, OutOfMemory, Unavailable, Unknown};
+        let error = String::from_utf8_lossy(error);
+        let (word, text) = error.split_once(' ').unwrap_or(("", &error));
+        let mut codes = [Busy, Unavailable, Unknown, Full, OutOfMemory].into_iter();
+        let code = codes.find(|code| code.redis() == word).unwrap_or(Invalid);
+        ServiceError { code, text: Cow::Owned(text.into()) }
+    }
+
     /// The error as an HTTP response.
     pub(crate) fn to_http(&self) -> http::Response {
         http::Response::text(self.code.http(), &self.text)
     }
 }
 
+const USAGE: Response = Response::error(ErrorCode::Invalid, "wrong arguments");
+
 impl Response {
+    /// For requests that need the store's data while a snapshot replaces it.
+    pub(crate) const RESTORING: Response =
+        Response::error(ErrorCode::Busy, "this node is restoring its data: try again later");
+
     /// An error with a static message.
     pub(crate) const fn error(code: ErrorCode, text: &'static str) -> Response {
         Response::Error(ServiceError::new(code, text))
@@ -116,6 +152,11 @@ impl Response {
                 Reply::Array(values.into_iter().map(Response::into_redis).collect())
             }
             Response::Integer(number) => Reply::Integer(number),
+            Response::Version(version) => Reply::Integer(version.cast_signed()),
+            Response::Done(_) => Reply::Ok,
+            Response::Declined(text) => Reply::Error(format!("ERR {text}").into()),
+            Response::Usage => USAGE.into_redis(),
+            Response::Stored(_) => Response::RESTORING.into_redis(),
             Response::Nothing(_) => Reply::Nil,
             Response::Report(report) => Reply::Bulk(report.to_json().into()),
             Response::Error(ServiceError { code, text }) => {
@@ -135,6 +176,14 @@ impl Response {
                 http::Response::json(self.to_json().to_string())
             }
             Response::Report(report) => http::Response::json(report.to_json()),
+            Response::Version(version) => http::Response {
+                fields: format!("ETag: \"{version}\"\r\n").into(),
+                ..http::Response::json(format!("{{\"version\":{version}}}"))
+            },
+            Response::Done(text) => http::Response::text(200, text),
+            Response::Declined(text) => http::Response::text(409, text),
+            Response::Usage => USAGE.to_http(),
+            Response::Stored(_) => Response::RESTORING.to_http(),
             Response::Nothing(text) => http::Response::text(404, text),
             Response::Error(error) => error.to_http(),
         }
@@ -147,7 +196,9 @@ impl Response {
                 names.iter().zip(values).map(|(name, value)| (*name, value.to_json())).collect()
             }
             Response::Integer(number) => (*number).into(),
-            Response::Nothing(_) => Value::Null,
+            Response::Version(version) => (*version).into(),
+            Response::Done(text) | Response::Declined(text) => text.as_ref().into(),
+            Response::Nothing(_) | Response::Stored(_) | Response::Usage => Value::Null,
             Response::Report(report) => report.to_json().into(),
             Response::Error(error) => error.text.as_ref().into(),
         }

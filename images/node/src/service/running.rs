@@ -75,6 +75,13 @@ impl Services {
         found.map(|service| service.handle_request(id, request, now)).is_some()
     }
 
+    /// Tells a service that nobody waits for a response any more.
+    pub(crate) fn handle_cancel(&mut self, service: &Definition, id: RequestId) {
+        if let Some(service) = self.find(|definition| definition == service) {
+            service.handle_cancel(id);
+        }
+    }
+
     /// The services with a state machine that the cluster uses in this version.
     pub(crate) fn machines(
         &mut self,

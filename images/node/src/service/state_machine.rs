@@ -3,6 +3,7 @@
 use base::LogIndex;
 use base::codec::DecodeError;
 use bytes::Bytes;
+use kv::Reply;
 use raft::StateMachineId;
 
 use super::{ServiceError, StreamId};
@@ -55,8 +56,10 @@ pub(crate) enum Outcome {
     Applied(Bytes),
     /// The state on this node includes everything that was committed before the read was requested.
     Readable,
+    /// The store's reply to a command, which is not an error.
+    Executed(Reply),
     /// The connection is established.
     Connected(StreamId),
-    /// There is no result. If the code is `Unavailable`, the command may have been executed.
+    /// There is no result. If the code is `Unknown`, the command may have been executed.
     Failed(ServiceError),
 }

@@ -1,140 +1,8 @@
 //! Tests of HTTP: a whole node, and a client over TCP.
 
-use base::{Duration, Instant, NodeId};
-use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac};
-use net::host::{Config, ConnectionId, HostStack};
-use pool::{Frame, PAGE_BYTES, Pool};
-
 use super::*;
 use crate::clients::HTTP_PORT;
-use crate::node::{Hardware, Node};
-use crate::output::{Card, Output};
-use crate::services::ledger::tests::Disk;
-use crate::settings::Settings;
-
-/// 16 MiB.
-const DISK_SECTORS: u64 = 32 * 1024;
-/// A response is complete when nothing has followed for this many milliseconds.
-const SILENCE_MS: usize = 30;
-
-/// A node that leads alone, and a machine with HTTP clients.
-pub(crate) struct World {
-    node: Node,
-    disk: Disk,
-    packets: Pool,
-    machine: HostStack,
-    now: Instant,
-}
-
-fn id(number: u16) -> NodeId {
-    NodeId::new(number).expect("it is a node's number")
-}
-
-impl World {
-    pub(crate) fn start() -> World {
-        let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes";
-        let settings = Settings::parse(line).expect("the settings are good");
-        let (raft, packets) = (settings.consensus(), Pool::on_heap(256, PAGE_BYTES));
-        let hardware = Hardware {
-            packets: packets.clone(),
-            blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
-            disk_sectors: DISK_SECTORS,
-            memory_bytes: 48 << 20,
-            region: None,
-            ledger: None,
-            has_continuous_clock: false,
-        };
-        let now = Instant::from_millis(1);
-        let node = Node::new(settings, raft, hardware, 1, now).expect("the settings work");
-        let config = Config {
-            mac: cluster_mac(id(2)),
-            address: cluster_ip(id(2)),
-            prefix: CLUSTER_PREFIX,
-            gateway: None,
-            ports: Vec::new(),
-            mtu: 1500,
-        };
-        let machine = HostStack::new(config, packets.clone(), 2, now);
-        let mut world = World { node, disk: Disk::default(), packets, machine, now };
-        (0..1_000).for_each(|_| world.step());
-        world
-    }
-
-    fn copy(&self, frame: &Frame) -> Frame {
-        let mut copy = self.packets.allocate_frame().expect("the pool suffices");
-        copy.append_copy(frame);
-        copy
-    }
-
-    /// A millisecond passes.
-    fn step(&mut self) {
-        self.now += Duration::from_millis(1);
-        self.node.handle_timeout(self.now);
-        while let Some(output) = self.node.poll_output(self.now) {
-            match output {
-                Output::Disk(request) => {
-                    self.disk.requests.push_back(request);
-                    let completion = self.disk.finish().expect("there is a request");
-                    self.node.handle_completion(completion, self.now);
-                }
-                Output::Transmit(Card::Cluster, frame) => {
-                    self.machine.handle_frame(self.copy(&frame), self.now);
-                }
-                _ => {}
-            }
-        }
-        self.machine.poll(self.now);
-        self.machine.flush(self.now);
-        while let Some(frame) = self.machine.poll_transmit() {
-            self.node.handle_frame(Card::Cluster, self.copy(&frame), self.now);
-        }
-        self.node.handle_turn(1, Duration::from_micros(100));
-    }
-
-    fn connect(&mut self) -> ConnectionId {
-        let address = (cluster_ip(id(1)), HTTP_PORT).into();
-        let connection = self.machine.connect(address).expect("there is room");
-        (0..10).for_each(|_| self.step());
-        connection
-    }
-
-    /// Sends text on a connection. Returns everything that the node sends until it is silent.
-    fn send(&mut self, connection: ConnectionId, text: &str) -> String {
-        let (mut unsent, mut received, mut silence) = (text.as_bytes(), Vec::new(), 0);
-        while silence < SILENCE_MS {
-            let (sent, before) = (self.machine.send(connection, unsent), received.len());
-            unsent = &unsent[sent..];
-            self.step();
-            self.machine.receive(connection, |bytes| {
-                received.extend_from_slice(bytes);
-                bytes.len()
-            });
-            silence = if sent > 0 || received.len() > before { 0 } else { silence + 1 };
-        }
-        assert!(unsent.is_empty(), "the node takes everything");
-        String::from_utf8(received).expect("responses are text")
-    }
-
-    /// Sends a request on a new connection. Returns the header and the body of the response.
-    pub(crate) fn request(&mut self, method: &str, path: &str) -> (String, String) {
-        let connection = self.connect();
-        let response =
-            self.send(connection, &format!("{method} {path} HTTP/1.1\r\nHost: node\r\n\r\n"));
-        self.machine.abort(connection);
-        let (header, body) = response.split_once("\r\n\r\n").expect("a response has a header");
-        (header.into(), body.into())
-    }
-
-    /// Whether the node has closed its side of the connection.
-    fn is_closed(&self, connection: ConnectionId) -> bool {
-        self.machine.is_finished(connection)
-    }
-}
-
-/// The status codes of several responses.
-fn statuses(text: &str) -> Vec<&str> {
-    text.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect()
-}
+use crate::world::{World, statuses};
 
 #[test]
 fn pipelined_requests_are_answered_in_order() {
@@ -178,7 +46,10 @@ fn paths_say_what_they_support() {
     );
     let ledger = "GET, HEAD, POST, OPTIONS";
     assert_eq!(allow(world.request("PUT", "/v1/ledger?a")), of("405", ledger, false));
-    assert_eq!(allow(world.request("OPTIONS", "*")), of("200", ledger, true));
+    assert_eq!(
+        allow(world.request("OPTIONS", "*")),
+        of("200", "GET, HEAD, POST, PUT, DELETE, OPTIONS", true)
+    );
     assert_eq!(allow(world.request("OPTIONS", "/nowhere")), of("404", "", false));
     assert_eq!(allow(world.request("GET", "http://node/healthz")), of("200", "", false));
 }
@@ -218,4 +89,28 @@ fn a_body_that_is_too_long_is_read_to_its_end() {
     assert_eq!(statuses(&response), ["413"], "{response}");
     let response = world.request("GET", "/healthz");
     assert_eq!(response.1, "ok\n", "others are served");
+}
+
+#[test]
+fn many_long_responses_wait_for_memory() {
+    let mut world = World::start();
+    let connections = world.connect_many(HTTP_PORT, 100);
+    for response in world.send_all(&connections, "GET /metrics HTTP/1.1\r\n\r\n") {
+        let (header, body) = response.split_once("\r\n\r\n").expect("it has a header");
+        assert!(header.contains("200 OK") && header.contains(&format!("Length: {}\r", body.len())));
+    }
+}
+
+#[test]
+fn clients_that_do_not_read_do_not_block_others() {
+    let mut world = World::start();
+    for connection in world.connect_many(HTTP_PORT, 60) {
+        world.machine.send(connection, "GET /metrics HTTP/1.1\r\n\r\n".repeat(3).as_bytes());
+    }
+    world.pass_ms(500);
+    let connection = world.connect();
+    let mut response = world.send(connection, "GET /healthz HTTP/1.1\r\n\r\n");
+    world.pass_ms(3_000);
+    response += &world.send(connection, "");
+    assert_eq!(statuses(&response), ["200"]);
 }

@@ -1,11 +1,11 @@
 //! Requests of HTTP clients.
 
-use net::http::{CONTENT_MAX_BYTES, Parser, Request, RequestError};
+use net::http::{PUT_MAX_BYTES, Parser, Request, RequestError};
 
 use crate::input::Input;
 
 /// More than a header, and a line of the chunked coding.
-const MEMORY_MAX_BYTES: usize = 16 * 1024 + CONTENT_MAX_BYTES;
+const MEMORY_MAX_BYTES: usize = 16 * 1024 + PUT_MAX_BYTES;
 
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
@@ -41,7 +41,9 @@ fn parse(bytes: &[u8], length: usize) -> (Vec<Request>, Option<RequestError>) {
 }
 
 fn check(request: &Request) {
-    assert!(request.content.len() <= CONTENT_MAX_BYTES);
+    assert!(request.content.len() <= request.content_max_bytes());
+    assert!(request.select(7, 100).part.is_none_or(|part| part.start < part.end && part.end <= 100));
+    assert!(request.parameters().all(|(name, _)| !name.contains(['&', '='])));
     assert!(request.path.starts_with('/') || request.path == "*");
     assert!(!request.method.is_empty() && request.method.is_ascii());
 }

@@ -6,18 +6,25 @@
 
 use base::Duration;
 
-use super::connection::{Buffers, SMALL_BYTES};
+use super::connection::{Buffers, Connection, SMALL_BYTES};
 use super::{ConnectionId, HostStack};
 
 /// A connection keeps its large buffers for at least this long after it has needed them.
 const BUSY_FOR: Duration = Duration::from_millis(500);
 /// Number of connections that are examined in one search for unused buffers.
 const CANDIDATES: usize = 4;
+/// During a handshake, buffers cannot be taken back. So only this many of a burst of clients get large ones.
+const HANDSHAKES_MAX: usize = 16;
 
 impl HostStack {
     /// The buffers of a new connection. While there are few connections, none has to change its buffers.
     pub(super) fn initial_buffers(&self) -> Buffers {
-        if self.large.len() < self.capacity.large / 2 { Buffers::Large } else { Buffers::Small }
+        let is_quiet = self.accepting.len() < HANDSHAKES_MAX;
+        if is_quiet && self.large.len() < self.capacity.large / 2 {
+            Buffers::Large
+        } else {
+            Buffers::Small
+        }
     }
 
     /// A connection is about to receive or send this many bytes at once.
@@ -37,16 +44,21 @@ impl HostStack {
 
     /// Returns whether another connection may have large buffers.
     fn make_room_for_large(&mut self) -> bool {
+        let now = self.now;
+        self.reclaim(self.capacity.large.saturating_sub(1), |it| it.busy_until <= now);
+        self.large.len() < self.capacity.large
+    }
+
+    /// Takes large buffers from a few connections for which `may_lose` holds, until `keep` are left.
+    pub(super) fn reclaim(&mut self, keep: usize, may_lose: impl Fn(&Connection) -> bool) {
         for _ in 0..CANDIDATES {
-            if self.large.len() < self.capacity.large {
+            if self.large.len() <= keep {
                 break;
             }
             let Some(id) = self.large.pop_front() else { break };
-            let is_busy = self.connections[&id].busy_until > self.now;
-            if is_busy || self.transplant(id, Buffers::Small).is_none() {
+            if !may_lose(&self.connections[&id]) || self.transplant(id, Buffers::Small).is_none() {
                 self.large.push_back(id);
             }
         }
-        self.large.len() < self.capacity.large
     }
 }

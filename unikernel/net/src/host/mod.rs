@@ -209,9 +209,11 @@ impl HostStack {
         Capacity { connections: self.connections.len(), large: self.large.len() }
     }
 
-    /// Sets the maximum number of connections. Those that are open stay open.
+    /// Sets the maximum number of connections. Those that are open stay open. If too many have large
+    /// buffers, each call takes those of a few.
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.capacity = capacity;
+        self.reclaim(capacity.large, |_| true);
     }
 
     /// Sets the maximum number of frames that the connections of each port may emit from now on; the
@@ -395,6 +397,9 @@ impl HostStack {
                 Some(segment) => connection.translate_outgoing(&mut made.frame, &segment),
                 None => drop(self.unresolved.insert(id)),
             }
+        } else if !self.unresolved.is_empty() {
+            // smoltcp asks for an address once, and silently puts other connections off for a second.
+            self.unresolved.insert(id);
         }
         if connection.is_over() {
             return self.remove(id);

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 
 use smoltcp::socket::tcp::Socket;
 
-use super::connection::Connection;
+use super::connection::{Connection, SMALL_BYTES};
 use super::{ConnectionId, HostStack};
 
 impl HostStack {
@@ -34,6 +34,15 @@ impl HostStack {
             self.activate(id);
             self.note_news(id);
         }
+    }
+
+    /// How many bytes to offer to [`HostStack::send`]: those that fit, but at least enough to show that a
+    /// connection needs large buffers.
+    pub fn send_portion(&self, connection: ConnectionId) -> usize {
+        let room = self
+            .socket(connection)
+            .map_or(0, |socket| socket.send_capacity() - socket.send_queue());
+        room.max(SMALL_BYTES)
     }
 
     /// Queues as much of `bytes` as fits, and returns the number of bytes. If that is not all, the connection

@@ -3,7 +3,9 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{CONTENT_MAX_BYTES, FIELDS_MAX, Request, RequestError};
+use bytes::Bytes;
+
+use super::{FIELDS_MAX, Request, RequestError};
 
 /// The header of a request.
 pub(super) struct Head {
@@ -47,13 +49,14 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<Head>, RequestError> {
         method: method.to_string(),
         path,
         query,
-        content: Vec::new(),
+        content: Bytes::new(),
         fields: fields.own(),
         keep_alive: !fields.lists("connection", "close")
             && (!is_old || fields.lists("connection", "keep-alive")),
     };
     let expects_continue = !is_old && fields.lists("expect", "100-continue");
-    Ok(Some(Head { request, body: fields.body(is_old)?, expects_continue }))
+    let body = fields.body(is_old, request.content_max_bytes())?;
+    Ok(Some(Head { request, body, expects_continue }))
 }
 
 /// The header fields of a request.
@@ -81,15 +84,17 @@ impl<'a> Fields<'a> {
     fn own(&self) -> Vec<(String, String)> {
         let own = self.0.iter().filter_map(|field| {
             let name = field.name.to_ascii_lowercase();
-            let value = core::str::from_utf8(field.value).ok()?.trim().to_string();
-            name.starts_with("coterie-").then_some((name, value))
+            let is_kept = ["coterie-", "if-", "range", "content-range"]
+                .iter()
+                .any(|start| name.starts_with(start));
+            is_kept.then(|| (name, String::from_utf8_lossy(field.value.trim_ascii()).into_owned()))
         });
         own.collect()
     }
 
     /// How the end of the body is found. What two recipients could understand differently is an error,
     /// because it allows request smuggling (RFC 9112, section 6.3).
-    fn body(&self, is_old: bool) -> Result<Body, RequestError> {
+    fn body(&self, is_old: bool, max_bytes: usize) -> Result<Body, RequestError> {
         let mut lengths = self.values("content-length");
         let (length, has_more) = (lengths.next(), lengths.next().is_some());
         if self.values("transfer-encoding").next().is_some() {
@@ -105,7 +110,7 @@ impl<'a> Fields<'a> {
             return Err(RequestError::Length);
         }
         let length = core::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
-        let length = length.filter(|length| *length <= CONTENT_MAX_BYTES);
+        let length = length.filter(|length| *length <= max_bytes);
         length.map(Body::Length).ok_or(RequestError::ContentTooLong)
     }
 }
@@ -132,7 +137,7 @@ fn without_origin(target: &str) -> Option<&str> {
 }
 
 /// Decodes percent-encoding, once; `None` if an escape is invalid, or the result is not UTF-8.
-fn decode(path: &str) -> Option<String> {
+pub(super) fn decode(path: &str) -> Option<String> {
     let mut parts = path.split('%');
     let mut decoded = parts.next()?.as_bytes().to_vec();
     for part in parts {

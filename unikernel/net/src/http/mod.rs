@@ -1,6 +1,7 @@
 //! HTTP/1.1 for servers (RFC 9112): parsing of requests, and encoding of responses. Routing is up to the
 //! caller.
 
+mod conditions;
 mod head;
 mod parser;
 mod response;
@@ -11,6 +12,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
+use base::limits;
+use bytes::Bytes;
+pub use conditions::{Selection, version_of};
 pub use parser::Parser;
 pub use response::{CONTINUE, Response};
 
@@ -18,8 +22,10 @@ pub use response::{CONTINUE, Response};
 const HEAD_MAX_BYTES: usize = 8 * 1024;
 /// Maximum number of header fields.
 const FIELDS_MAX: usize = 64;
-/// Maximum size of a request body.
+/// Maximum size of a request body, except for `PUT`.
 pub const CONTENT_MAX_BYTES: usize = 64 * 1024;
+/// Maximum size of the body of a `PUT`, which stores a value.
+pub const PUT_MAX_BYTES: usize = limits::VALUE_MAX_BYTES;
 
 /// An HTTP request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,11 +37,34 @@ pub struct Request {
     /// The query string of the request target, after `?`, as it was sent.
     pub query: Option<String>,
     /// The body, without transfer coding.
-    pub content: Vec<u8>,
-    /// Header fields whose names start with `coterie-`, in lower case.
+    pub content: Bytes,
+    /// The header fields `range`, `content-range`, `if-…` and `coterie-…`, with their names in lower case.
     pub fields: Vec<(String, String)>,
     /// Whether the connection stays open after the response.
     pub keep_alive: bool,
+}
+
+impl Request {
+    /// The value of one of the [fields](Request::fields). Several with the same name form a list.
+    pub fn field(&self, name: &str) -> Option<String> {
+        let values = self.fields.iter().filter(|(other, _)| other == name);
+        values.map(|(_, value)| value.clone()).reduce(|list, value| list + "," + &value)
+    }
+
+    /// The names and decoded values of the query's parameters. A value is `None` if it has an invalid escape,
+    /// or is not UTF-8.
+    pub fn parameters(&self) -> impl Iterator<Item = (&str, Option<String>)> {
+        let pairs = self.query.as_deref().unwrap_or_default().split('&');
+        pairs.filter(|pair| !pair.is_empty()).map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            (name, head::decode(&value.replace('+', " ")))
+        })
+    }
+
+    /// Maximum size of the body for the request's method.
+    pub fn content_max_bytes(&self) -> usize {
+        if self.method == "PUT" { PUT_MAX_BYTES } else { CONTENT_MAX_BYTES }
+    }
 }
 
 /// Why a request is rejected. The connection is closed after the response.
@@ -95,7 +124,10 @@ impl fmt::Display for RequestError {
                 );
             }
             RequestError::ContentTooLong => {
-                return write!(f, "request body too large: at most {CONTENT_MAX_BYTES} bytes");
+                return write!(
+                    f,
+                    "request body too large: at most {CONTENT_MAX_BYTES} bytes, or {PUT_MAX_BYTES} for PUT"
+                );
             }
             RequestError::TransferCoding => "unsupported transfer coding; use chunked, or Content-Length",
             RequestError::Version => "unsupported HTTP version; use HTTP/1.0 or HTTP/1.1",

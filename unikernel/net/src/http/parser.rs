@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::head::{self, Body, Head};
-use super::{CONTENT_MAX_BYTES, HEAD_MAX_BYTES, Request, RequestError};
+use super::{HEAD_MAX_BYTES, Request, RequestError};
 
 /// Maximum length of the line in front of a chunk, which may have extensions.
 pub(super) const CHUNK_LINE_MAX_BYTES: usize = 1024;
@@ -21,6 +21,8 @@ pub struct Parser {
     head_bytes: usize,
     /// The request, once its header is complete.
     request: Request,
+    /// The body received so far.
+    pub(super) content: Vec<u8>,
     /// Whether the client waits for permission to send the body.
     expects_continue: bool,
 }
@@ -53,7 +55,10 @@ impl Parser {
             taken += count;
             match next {
                 Some(part) => self.part = part,
-                None => return Ok((taken, Some(core::mem::take(self).request))),
+                None => {
+                    let Parser { request, content, .. } = core::mem::take(self);
+                    return Ok((taken, Some(Request { content: content.into(), ..request })));
+                }
             }
         }
         Ok((taken, None))
@@ -61,7 +66,7 @@ impl Parser {
 
     /// Memory used by an incomplete request.
     pub fn bytes(&self) -> usize {
-        self.head_bytes + self.lines.len() + self.request.content.len()
+        self.head_bytes + self.lines.len() + self.content.len()
     }
 
     /// Whether the method of the current request is `HEAD`, so that even an error has no body.
@@ -87,7 +92,11 @@ impl Parser {
             return self.take_framing(bytes);
         };
         let (count, is_chunk) = (left.min(bytes.len()), matches!(self.part, Part::Chunk(_)));
-        self.request.content.extend_from_slice(&bytes[..count]);
+        if count > self.content.spare_capacity_mut().len() {
+            // Doubling would take up to twice the memory that is accounted for.
+            self.content.reserve_exact(count.max(self.content.len() / 8));
+        }
+        self.content.extend_from_slice(&bytes[..count]);
         let next = match (left - count, is_chunk) {
             (0, true) => Some(Part::ChunkEnd),
             (0, false) => None,
@@ -158,7 +167,7 @@ impl Parser {
             Part::ChunkEnd if line.is_empty() => Part::ChunkSize,
             Part::ChunkSize => match chunk_size(line).ok_or(RequestError::Chunk)? {
                 0 => Part::Trailer,
-                size if size > CONTENT_MAX_BYTES - self.request.content.len() => {
+                size if size > self.request.content_max_bytes() - self.content.len() => {
                     return Err(RequestError::ContentTooLong);
                 }
                 size => Part::Chunk(size),

@@ -36,19 +36,23 @@ impl Response {
 
     /// Encodes the response, without its body if `is_head`.
     pub fn encode(&self, keep_alive: bool, is_head: bool) -> Vec<u8> {
-        let mut head = String::new();
-        let connection = if keep_alive { "keep-alive" } else { "close" };
-        let (status, reason) = (self.status, reason(self.status));
-        let (content_type, length, fields) = (self.content_type, self.content.len(), &self.fields);
-        // Writing to a string does not fail.
-        let _ = write!(
-            head,
-            "HTTP/1.1 {status} {reason}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
-             Connection: {connection}\r\n{fields}\r\n"
-        );
+        let mut bytes = self.encode_header(self.content.len(), keep_alive);
         if !is_head {
-            head.push_str(&self.content);
+            bytes.extend_from_slice(self.content.as_bytes());
         }
+        bytes
+    }
+
+    /// Encodes the header for a body of `length` bytes, which the caller sends.
+    pub fn encode_header(&self, length: usize, keep_alive: bool) -> Vec<u8> {
+        let Response { status, content_type, fields, .. } = self;
+        let mut head = alloc::format!("HTTP/1.1 {status} {}\r\n", reason(*status));
+        // A cache would take these fields for those of its copy. Writing to a string does not fail.
+        if *status != 304 {
+            let _ = write!(head, "Content-Type: {content_type}\r\nContent-Length: {length}\r\n");
+        }
+        let connection = if keep_alive { "keep-alive" } else { "close" };
+        let _ = write!(head, "Connection: {connection}\r\n{fields}\r\n");
         head.into_bytes()
     }
 }
@@ -56,11 +60,15 @@ impl Response {
 fn reason(status: u16) -> &'static str {
     match status {
         200 => "OK",
+        206 => "Partial Content",
+        304 => "Not Modified",
         400 => "Bad Request",
         404 => "Not Found",
         405 => "Method Not Allowed",
         409 => "Conflict",
+        412 => "Precondition Failed",
         413 => "Content Too Large",
+        416 => "Range Not Satisfiable",
         431 => "Request Header Fields Too Large",
         501 => "Not Implemented",
         503 => "Service Unavailable",

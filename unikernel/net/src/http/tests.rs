@@ -67,7 +67,7 @@ fn a_request_is_taken_off_the_front() {
     assert_eq!(taken, GOOD.len() - 3);
     assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/v1/x"));
     assert_eq!(request.query.as_deref(), Some("y=1"));
-    assert_eq!(request.content, b"hello");
+    assert_eq!(request.content, "hello");
     assert!(request.keep_alive);
     assert_eq!(parser.bytes(), 0);
     for cut in 0..taken {
@@ -81,7 +81,7 @@ fn memory_grows_with_what_has_arrived() {
     let header = post("Content-Length: 65536\r\nExpect: 100-continue", "");
     assert_eq!(parser.receive(header.as_bytes()), Ok((header.len(), None)));
     assert_eq!(parser.bytes(), header.len());
-    assert_eq!(parser.take_expectation().unwrap().content.capacity(), 0);
+    assert!(parser.take_expectation().is_some() && parser.content.capacity() == 0);
     parser.receive(b"12345").unwrap();
     assert_eq!(parser.bytes(), header.len() + 5);
 }
@@ -150,7 +150,7 @@ fn targets_have_several_forms() {
 
 #[test]
 fn chunks_are_joined() {
-    let content = |body: &str| String::from_utf8(parse(chunked(body)).content).unwrap();
+    let content = |body: &str| String::from_utf8(parse(chunked(body)).content.into()).unwrap();
     assert_eq!(content("0\r\n\r\n"), "");
     assert_eq!(
         content("5\r\nhello\r\n0A \t;a=\"b;c\";d\r\n, world!\r\n\r\n000\r\n\r\n"),
@@ -159,7 +159,7 @@ fn chunks_are_joined() {
     assert_eq!(content("1\r\na\r\n0\r\nExpires: never\r\nContent-Length: 7\r\n\r\n"), "a");
     let body = format!("8000\r\n{0}\r\n8000\r\n{0}\r\n0\r\n\r\n", "a".repeat(0x8000));
     assert_eq!(content(&body).len(), CONTENT_MAX_BYTES);
-    assert_eq!(parse(post("transfer-encoding: ,Chunked", "0\r\n\r\n")).content, b"");
+    assert_eq!(parse(post("transfer-encoding: ,Chunked", "0\r\n\r\n")).content, "");
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Service for Echo {
                 Effect::Serve(stream)
             }
             Outcome::Failed(error) => Effect::Respond(id, Response::Error(error)),
-            Outcome::Applied(_) | Outcome::Readable => unreachable!("it only connects"),
+            _ => unreachable!("it only connects"),
         });
     }
 

@@ -27,7 +27,7 @@ pub(crate) const DEFINITION: Definition = Definition {
     ],
     shell: SHELL,
     routes: &[
-        Route { method: "GET", path: "/v1/ledger", command: "bft.status", arguments: |_, _| Ok(Vec::new()) },
+        Route::page("/v1/ledger", "bft.status"),
         Route { method: "POST", path: "/v1/ledger", command: "ledger.append", arguments: entry },
         Route {
             method: "GET",

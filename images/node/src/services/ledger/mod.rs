@@ -477,7 +477,7 @@ impl Service for LedgerService {
         }
     }
 
-    fn write_metrics(&self, page: &mut Page) {
+    fn write_metrics(&self, page: &mut Page, _: &crate::node::View<'_>) {
         metrics::write(self, page);
     }
 }

@@ -200,6 +200,8 @@ impl World {
                         assert!(before.is_none(), "one answer");
                     }
                     Effect::Propose { .. } | Effect::Read(_) => panic!("it has its own log"),
+                    Effect::Inspect(..) | Effect::Administer(..) => panic!("it has its own members"),
+                    Effect::Defer(_) | Effect::Execute(..) => panic!("it does not use the store"),
                     Effect::Connect { .. } | Effect::Serve(_) => panic!("it has no connections"),
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                 }

@@ -21,6 +21,7 @@ use wire::ServiceId;
 
 use crate::machines::VISITS;
 use crate::metrics::Page;
+use crate::node::View;
 use crate::service::{
     Definition, Effect, ErrorCode, MachineDefinition, Outcome, Position, Request, RequestId,
     Response, Route, Service, ShellCommand, StateMachine, Ticket,
@@ -37,12 +38,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         Spec::of_service("visits.get", 1, false, ("visits", "Get the number of visits")),
     ],
     shell: &[ShellCommand::new("visits show", "", "visits.show", "where visits were counted")],
-    routes: &[Route {
-        method: "GET",
-        path: "/v1/visits",
-        command: "visits.show",
-        arguments: |_, _| Ok(Vec::new()),
-    }],
+    routes: &[Route::page("/v1/visits", "visits.show")],
     absence: "this node does not count visits",
     start: |_| Ok(Some(Box::new(Visits::default()))),
 };
@@ -116,7 +112,7 @@ impl Service for Visits {
             }
             (Outcome::Readable, Wanted::Total) => Response::Integer(self.total.0.cast_signed()),
             (Outcome::Readable, Wanted::Details) => self.details(),
-            (Outcome::Connected(_), _) => unreachable!("it opens no connections"),
+            (Outcome::Connected(_) | Outcome::Executed(_), _) => unreachable!("it asks for neither"),
             (Outcome::Failed(error), _) => Response::Error(error),
         };
         self.effects.push_back(Effect::Respond(id, response));
@@ -142,7 +138,7 @@ impl Service for Visits {
         Some(&mut self.total)
     }
 
-    fn write_metrics(&self, page: &mut Page) {
+    fn write_metrics(&self, page: &mut Page, _: &View<'_>) {
         page.counter("coterie_visits_total", "Visits counted by this node.", self.here);
     }
 }

@@ -21,6 +21,8 @@ use crate::node::MachineReport;
 const NOW: Instant = Instant::ORIGIN;
 
 const NOBODY: ClientCounts = ClientCounts {
+    connection_bytes: 0,
+    rejected: 0,
     http_bytes: 0,
     connections: 0,
     http_answered: 0,

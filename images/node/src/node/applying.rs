@@ -46,20 +46,12 @@ impl Node {
             Restoring::Begin => {
                 // The snapshot contains everything that was committed before.
                 self.incoming = Incoming::default();
-                match (&mut self.kv, &mut self.machine) {
-                    (Some(kv), _) => kv.begin_restore(),
-                    (None, Some(machine)) => machine.begin_restore(),
-                    (None, None) => {}
-                }
+                self.state.begin_restore();
             }
             Restoring::Part(bytes, then) => self.incoming.parts.push_back((bytes, then)),
             Restoring::Nothing => {
                 self.incoming.parts.clear();
-                match (&mut self.kv, &mut self.machine) {
-                    (Some(kv), _) => kv.abandon_restore(),
-                    (None, Some(machine)) => machine.abandon_restore(),
-                    (None, None) => {}
-                }
+                self.state.abandon_restore();
                 // The initial state is always valid.
                 let _ = self.services.restore(States::new());
             }
@@ -68,11 +60,7 @@ impl Node {
 
     /// Does a bounded amount of work on the state.
     pub(super) fn advance_state(&mut self, now: Instant) {
-        let is_untidy = match (&mut self.kv, &mut self.machine) {
-            (Some(kv), _) => kv.tidy(),
-            (None, Some(machine)) => tidy(machine),
-            (None, None) => false,
-        };
+        let is_untidy = self.state.tidy();
         // The memory of the previous state is freed first.
         if !is_untidy && let Some((bytes, then)) = self.incoming.parts.pop_front() {
             let result = self.restore_part(&bytes, then, now);
@@ -90,21 +78,15 @@ impl Node {
         then: Then,
         now: Instant,
     ) -> Result<Progress, RestoreError> {
-        match (&mut self.kv, &mut self.machine) {
-            (Some(kv), _) => kv.restore(bytes)?,
-            (None, Some(machine)) => machine.restore(bytes)?,
-            (None, None) => return Err(RestoreError::Incomplete),
-        }
-        match (then, &mut self.kv, &mut self.machine) {
-            (Then::Finish, Some(kv), _) => {
-                let restored = kv.finish_restore(now)?;
+        self.state.restore(bytes)?;
+        match then {
+            Then::Finish => {
+                let restored = self.state.finish_restore(now)?;
                 self.restore_services(restored)
             }
-            (Then::Finish, None, Some(machine)) => {
-                let restored = machine.finish_restore()?;
-                self.restore_services(restored)
+            Then::Check if self.state.is_serving() => {
+                self.state.machine().check_restore().map(Progress::Complete)
             }
-            (Then::Check, Some(kv), _) => kv.machine().check_restore().map(Progress::Complete),
             _ => Ok(Progress::Part),
         }
     }
@@ -112,7 +94,7 @@ impl Node {
     /// The store has a snapshot's state: restores the state machines of the services, too.
     fn restore_services(&mut self, restored: Restored) -> Result<Progress, RestoreError> {
         let Restored { applied, states } = restored;
-        let version = self.kv_machine().map_or(0, |machine| machine.settings().version);
+        let version = self.state.machine().settings().version;
         if version > VERSION {
             return Err(RestoreError::Unsupported { version });
         }
@@ -122,22 +104,17 @@ impl Node {
 
     /// Passes on the cluster-wide settings, which a snapshot contains.
     pub(super) fn tell_agreed(&mut self) {
-        let machine = self.kv_machine().filter(|machine| !machine.is_restoring());
-        if let Some(settings) = machine.map(KvMachine::settings) {
-            self.replica.set_agreed(settings);
+        let machine = self.state.machine();
+        if !machine.is_restoring() {
+            self.replica.set_agreed(machine.settings());
         }
-    }
-
-    /// The store's state machine, before and after the disk has been read.
-    fn kv_machine(&self) -> Option<&KvMachine> {
-        self.kv.as_ref().map(KvService::machine).or(self.machine.as_ref())
     }
 
     /// Whether [`Node::advance_state`] has work to do now.
     pub(super) fn has_state_to_advance(&self) -> bool {
         let is_waiting = !self.incoming.entries.is_empty();
         !self.incoming.parts.is_empty()
-            || self.kv.as_ref().is_some_and(|kv| kv.is_untidy() || is_waiting && kv.can_apply())
+            || self.state.serving().is_some_and(|kv| kv.is_untidy() || is_waiting && kv.can_apply())
     }
 
     /// Applies some of the committed entries, as long as there is enough memory.
@@ -145,7 +122,7 @@ impl Node {
         let mut left = APPLIED_AT_ONCE_MAX;
         while left > 0
             && !self.incoming.entries.is_empty()
-            && self.kv.as_ref().is_some_and(KvService::can_apply)
+            && self.state.serving().is_some_and(KvService::can_apply)
             && !self.faults.strike()
             && let Some(entry) = self.incoming.entries.pop_front()
         {
@@ -165,7 +142,7 @@ impl Node {
         if self.incoming.entries.is_empty() {
             return;
         }
-        let machine = self.kv.as_ref().map(KvService::machine);
+        let machine = self.state.serving().map(KvService::machine);
         if let Some(error) = machine.and_then(KvMachine::outgrown) {
             self.incoming = Incoming::default();
             self.refuse_to_run(format!("{error}"));
@@ -173,7 +150,7 @@ impl Node {
     }
 
     fn apply_entry(&mut self, entry: LogEntry, now: Instant) {
-        let Some(kv) = &mut self.kv else { return };
+        let Some(kv) = self.state.serving_mut() else { return };
         let command = self.incoming.assembler.take(&entry);
         match (entry.payload, command) {
             (Payload::Command(command), _) | (_, Some((STORE, command))) => {
@@ -193,7 +170,7 @@ impl Node {
         command: &Bytes,
         now: Instant,
     ) {
-        let Some(kv) = &mut self.kv else { return };
+        let Some(kv) = self.state.serving_mut() else { return };
         if machine == SETTINGS {
             return self.apply_settings(index, command, now);
         }
@@ -213,7 +190,7 @@ impl Node {
     }
 
     fn apply_settings(&mut self, index: LogIndex, command: &[u8], now: Instant) {
-        let Some(kv) = &mut self.kv else { return };
+        let Some(kv) = self.state.serving_mut() else { return };
         match Settings::decode(command) {
             Ok(Settings { version, .. }) if version > VERSION => {
                 self.refuse_to_run(format!("{}", RestoreError::Unsupported { version }));
@@ -238,9 +215,4 @@ impl Node {
     pub(super) fn is_state_whole(&self) -> bool {
         self.incoming.assembler.is_idle()
     }
-}
-
-fn tidy(machine: &mut KvMachine) -> bool {
-    machine.tidy();
-    machine.is_untidy()
 }

@@ -1,0 +1,169 @@
+//! How many connections a node has, and what happens when one begins or ends.
+
+use alloc::boxed::Box;
+
+use base::{Instant, limits};
+use kv::{Connection, KvService};
+use net::host::{self, Capacity, LARGE_BUFFERS_BYTES};
+use net::http::Response;
+
+use super::http::HttpClient;
+use super::streams::{self, StreamNews};
+use super::{Client, Clients, HTTP_PORT, Place, RESP_PORT, stack_mut};
+
+/// Memory for an idle connection with small buffers: in the stack, here, and in the store.
+const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 800;
+/// Memory for this many new connections is kept free, because taking large buffers back takes a few turns.
+const HEADROOM: usize = 128;
+
+/// The limits for the connections on all cards. Memory that connections leave is used for large buffers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ConnectionBudget {
+    /// Maximum number of connections that are served.
+    pub(crate) clients: usize,
+    /// Their memory.
+    pub(crate) bytes: usize,
+}
+
+impl ConnectionBudget {
+    /// A budget for this many `clients`, of which at least `large` can have large buffers.
+    pub(crate) fn new(clients: usize, large: usize) -> ConnectionBudget {
+        let connections = clients + limits::CONNECTIONS_EXCESS_MAX;
+        ConnectionBudget { clients, bytes: bytes_of(Capacity { connections, large }) }
+    }
+
+    /// What all stacks together may have now.
+    fn capacity(self, usage: Capacity) -> Capacity {
+        let most = self.clients + limits::CONNECTIONS_EXCESS_MAX;
+        let reserved = most.min(usage.connections + HEADROOM);
+        let large = (self.bytes - reserved * CONNECTION_BYTES) / LARGE_BUFFERS_BYTES;
+        let left = self.bytes.saturating_sub(large.max(usage.large) * LARGE_BUFFERS_BYTES);
+        Capacity { connections: most.min(left / CONNECTION_BYTES), large }
+    }
+}
+
+/// The memory of so many connections.
+pub(super) fn bytes_of(usage: Capacity) -> usize {
+    usage.connections * CONNECTION_BYTES + usage.large * LARGE_BUFFERS_BYTES
+}
+
+impl Clients {
+    /// The connections on all cards.
+    pub(super) fn usage(&self) -> Capacity {
+        self.stacks.iter().fold(Capacity::default(), |sum, (_, stack)| Capacity {
+            connections: sum.connections + stack.usage().connections,
+            large: sum.large + stack.usage().large,
+        })
+    }
+
+    /// Allows each stack what the others leave.
+    pub(super) fn share_capacity(&mut self) {
+        let usage = self.usage();
+        let all = self.budget.capacity(usage);
+        for (_, stack) in &mut self.stacks {
+            let own = stack.usage();
+            stack.set_capacity(Capacity {
+                connections: (all.connections + own.connections).saturating_sub(usage.connections),
+                large: (all.large + own.large).saturating_sub(usage.large),
+            });
+        }
+    }
+
+    /// A client has connected to this port.
+    pub(super) fn accept(&mut self, place: Place, port: u16, kv: &mut KvService, now: Instant) {
+        if self.connections.len() >= self.budget.clients {
+            return self.reject(place, port);
+        }
+        let stack = stack_mut(&mut self.stacks, place.0);
+        let Some(address) = stack.and_then(|stack| stack.remote(place.1)) else { return };
+        let client = if let Some(service) = streams::listener(port) {
+            self.touched.insert(place);
+            Client::Service { service, opening: None }
+        } else {
+            let id = self.next_id();
+            self.places.insert(id, place);
+            match port {
+                HTTP_PORT => Client::Http(Box::new(HttpClient::open(id, kv, now))),
+                _ => Client::Resp(id, Box::new(Connection::open(id, address, kv, now))),
+            }
+        };
+        self.connections.insert(place, client);
+    }
+
+    /// Tells a client in its protocol that there are too many.
+    fn reject(&mut self, (card, id): Place, port: u16) {
+        let Some(stack) = stack_mut(&mut self.stacks, card) else { return };
+        self.rejected += 1;
+        match port {
+            RESP_PORT => stack.send(id, b"-ERR max number of clients reached\r\n"),
+            HTTP_PORT => {
+                let text = "max number of clients reached; try again later, or use another node";
+                stack.send(id, &Response::text(503, text).encode(false, false))
+            }
+            _ => return stack.abort(id),
+        };
+        stack.dismiss(id);
+    }
+
+    /// A connection is closed.
+    pub(super) fn forget(&mut self, place: Place, kv: &mut KvService, now: Instant) {
+        match self.connections.remove(&place) {
+            Some(Client::Resp(client, connection)) => {
+                self.places.remove(&client);
+                connection.close(kv, now);
+            }
+            Some(Client::Http(client)) => {
+                self.places.remove(&client.account());
+                kv.close(client.account(), now);
+                self.pages.forget(place, &client);
+            }
+            Some(Client::Service { service, opening }) => {
+                self.stream_news.push((place, service, StreamNews::of_closed(opening)));
+            }
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::{World, statuses};
+
+    #[test]
+    fn clients_above_the_limit_are_told_so() {
+        let mut world = World::start();
+        let clients = world.connect_many(RESP_PORT, limits::CONNECTIONS_SMALL_NODE_MAX);
+        let are_served = |world: &mut World| {
+            world.send_all(&clients, "PING\r\n").iter().all(|it| it == "+PONG\r\n")
+        };
+        assert!(are_served(&mut world));
+        let (redis, http) = (world.connect_many(RESP_PORT, 1)[0], world.connect());
+        assert_eq!(world.send(redis, ""), "-ERR max number of clients reached\r\n");
+        assert_eq!(statuses(&world.send(http, "")), ["503"]);
+        let flood = world.connect_many(RESP_PORT, 2_000);
+        world.pass_ms(8_000);
+        world.send_all(&flood, "");
+        assert!(flood.iter().chain([&redis, &http]).all(|it| world.is_closed(*it)));
+        assert!(are_served(&mut world));
+        world.machine.abort(clients[0]);
+        assert!(
+            world.metric("coterie_connections_rejected_total")
+                >= 2 + limits::CONNECTIONS_EXCESS_MAX
+        );
+    }
+
+    #[test]
+    fn connections_and_large_buffers_share_their_memory() {
+        let budget = ConnectionBudget::new(1_024, 40);
+        let capacity = |connections, large| budget.capacity(Capacity { connections, large });
+        for connections in 0..=1_088 {
+            assert!(bytes_of(capacity(connections, 0)) <= budget.bytes);
+            assert!(capacity(connections, 0).connections >= 1_088.min(connections + HEADROOM));
+        }
+        assert!(capacity(100, 100).large >= 100, "each of a few clients gets large buffers");
+        assert_eq!(capacity(1_024, 40), Capacity { connections: 1_088, large: 40 });
+        let stuck = Capacity { large: 100, ..capacity(1_000, 100) };
+        assert!(bytes_of(stuck) <= budget.bytes, "buffers that cannot be taken back count");
+    }
+}

@@ -1,0 +1,133 @@
+//! Schedules the requests of all HTTP clients, so that their responses fit into the memory for them.
+//!
+//! Requests wait in a queue while half of that memory is in use. If it stays in use, because clients do not
+//! read, those with the most unread output are disconnected.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant};
+use kv::KvService;
+use kv::service::ClientId;
+use net::http::{Request, Response};
+
+use super::http::HttpClient;
+use super::{Client, Clients, Place, stack_mut};
+use crate::service::RequestId;
+
+/// How long requests wait for other clients to read their responses.
+const STALL_MAX: Duration = Duration::from_secs(1);
+/// A response up to this size is always sent: it may be the only record of a write.
+const SHORT_BYTES: usize = 1024;
+
+/// The state that all HTTP clients share.
+#[derive(Debug, Default)]
+pub(super) struct Pages {
+    /// Clients with a complete request.
+    pub(super) queue: VecDeque<Place>,
+    /// Deferred requests whose client is gone.
+    abandoned: Vec<RequestId>,
+    /// Unsent output, and its limit.
+    pub(super) bytes: usize,
+    bytes_max: usize,
+    /// When to disconnect clients, if the queue has not moved until then.
+    pub(super) evict_at: Option<Instant>,
+    pub(super) answered: u64,
+    pub(super) refused: u64,
+}
+
+impl Pages {
+    pub(super) fn new(bytes_max: usize) -> Pages {
+        Pages { bytes_max, ..Pages::default() }
+    }
+
+    /// A client is gone.
+    pub(super) fn forget(&mut self, place: Place, client: &HttpClient) {
+        self.bytes -= client.output_bytes();
+        self.abandoned.extend(client.deferred());
+        if client.is_queued() {
+            self.queue.retain(|other| *other != place);
+        }
+    }
+}
+
+impl Clients {
+    /// The next HTTP request, if there is memory for its response. It must be answered.
+    pub(crate) fn poll_request(
+        &mut self,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> Option<(Place, Request)> {
+        while self.pages.bytes > self.pages.bytes_max / 2 && !self.pages.queue.is_empty() {
+            if now < *self.pages.evict_at.get_or_insert(now + STALL_MAX) {
+                return None;
+            }
+            self.evict_largest(kv, now)?;
+        }
+        // Once the time is over, those in the queue do not wait again.
+        self.pages.evict_at.take_if(|at| now < *at || self.pages.queue.is_empty());
+        let place = self.pages.queue.pop_front()?;
+        Some((place, self.http_mut(place)?.take_request()?))
+    }
+
+    fn evict_largest(&mut self, kv: &mut KvService, now: Instant) -> Option<()> {
+        let (&place, _) = self.connections.iter().max_by_key(|(_, client)| match client {
+            Client::Http(client) => client.output_bytes(),
+            Client::Resp(..) | Client::Service { .. } => 0,
+        })?;
+        self.pages.refused += 1;
+        self.forget(place, kv, now);
+        stack_mut(&mut self.stacks, place.0)?.abort(place.1);
+        Some(())
+    }
+
+    /// Sends the response to an HTTP client, if it is still connected.
+    pub(crate) fn answer(&mut self, place: Place, mut response: Response) {
+        // Services answer some requests later, many at once.
+        let room = self.pages.bytes_max.saturating_sub(self.pages.bytes);
+        if response.content.len() > room.max(SHORT_BYTES) {
+            response =
+                Response::text(503, "too many responses are waiting to be read: try again later");
+        }
+        self.answer_with(place, &mut |client| client.answer(&response));
+    }
+
+    /// Sends the value of a key to an HTTP client, directly from the store.
+    pub(crate) fn answer_stored(&mut self, place: Place, key: &[u8], kv: &mut KvService) {
+        self.answer_with(place, &mut |client| client.answer_stored(key, kv));
+    }
+
+    fn answer_with(&mut self, place: Place, answer: &mut dyn FnMut(&mut HttpClient)) {
+        let Some(client) = self.http_mut(place) else { return };
+        let before = client.output_bytes();
+        answer(client);
+        self.pages.bytes += client.output_bytes() - before;
+        self.pages.answered += 1;
+        self.touched.insert(place);
+    }
+
+    /// The request of an HTTP client may take long: [`Clients::poll_abandoned`] reports if the client leaves.
+    pub(crate) fn defer(&mut self, place: Place, id: RequestId) {
+        match self.http_mut(place) {
+            Some(client) => client.defer(id),
+            None => self.pages.abandoned.push(id),
+        }
+    }
+
+    /// The next deferred request whose client is gone.
+    pub(crate) fn poll_abandoned(&mut self) -> Option<RequestId> {
+        self.pages.abandoned.pop()
+    }
+
+    /// The client of the store to which the memory of an HTTP connection is charged.
+    pub(crate) fn account(&mut self, place: Place) -> Option<ClientId> {
+        self.http_mut(place).map(|client| client.account())
+    }
+
+    fn http_mut(&mut self, place: Place) -> Option<&mut HttpClient> {
+        match self.connections.get_mut(&place)? {
+            Client::Http(client) => Some(client),
+            Client::Resp(..) | Client::Service { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Changes to the leader and the members that an operator asks for.
+
+use alloc::format;
+
+use base::{Instant, LogIndex, NodeId};
+use raft::{Change, ChangeError};
+
+use super::Node;
+use crate::members::RemovalError;
+use crate::service::{Operation, RequestId, Response};
+
+impl Node {
+    /// Carries out an operation, and responds when it has finished or failed.
+    pub(super) fn administer(&mut self, id: RequestId, operation: Operation, now: Instant) {
+        let response = match operation {
+            Operation::Trace(is_on) => {
+                self.set_trace(is_on, now);
+                Response::Done(if is_on { "trace started" } else { "trace stopped" }.into())
+            }
+            Operation::Transfer(to) => match self.replica.hand_over(to, now) {
+                Ok(to) => Response::Done(format!("transferring leadership to node {to}").into()),
+                Err(error) => Response::Declined(format!("{error}").into()),
+            },
+            Operation::Remove(node) => match self.replica.remove(node, now) {
+                Ok(()) => {
+                    // A removal has a deadline of its own.
+                    self.removing = Some(id);
+                    return self.waiting.defer(id);
+                }
+                Err(error) => Response::Declined(format!("{error}").into()),
+            },
+        };
+        self.respond(id, response, now);
+    }
+
+    pub(super) fn answer_removal(
+        &mut self,
+        node: NodeId,
+        result: Result<(), RemovalError>,
+        now: Instant,
+    ) {
+        let Some(id) = self.removing.take() else { return };
+        let response = match result {
+            Ok(()) => Response::Done(
+                format!("node {node} is removed; its number cannot be reused").into(),
+            ),
+            Err(error) => Response::Declined(format!("node {node} is not removed: {error}").into()),
+        };
+        self.respond(id, response, now);
+    }
+
+    /// Changes the membership, if this node leads. Several changes at once are possible, but only for callers
+    /// that know the consequences: nodes and the shell change one member at a time.
+    ///
+    /// # Errors
+    /// If the change is refused; then nothing has changed.
+    pub fn change_members(&mut self, changes: &[Change]) -> Result<LogIndex, ChangeError> {
+        self.replica.change_members(changes)
+    }
+}

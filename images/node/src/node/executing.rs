@@ -1,0 +1,107 @@
+//! Executes commands of the store for services, and for a program that uses the node as a library.
+
+use alloc::vec::Vec;
+
+use base::Instant;
+use bytes::Bytes;
+use kv::Reply;
+use kv::command::Command;
+use kv::service::ClientId;
+
+use super::{Asker, Node};
+use crate::output::{self, Output};
+use crate::service::{Outcome, RequestId, ServiceError, Ticket};
+use crate::services;
+
+const READING_DISK: Reply = Reply::error("CLUSTERDOWN this node is still reading its disk");
+/// For a command whose client the store has removed.
+pub(super) const EVICTED: Reply = Reply::error(
+    "TIMEOUT the node is out of memory for clients: the command may or may not have been executed",
+);
+
+/// Who gets the reply to a command.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Issuer {
+    /// The caller of [`Node::execute`].
+    Caller,
+    /// The service of this request.
+    Request(RequestId),
+}
+
+impl Node {
+    /// Executes a command like one from a client. The reply is an output with the returned ID.
+    pub fn execute(&mut self, words: Vec<Bytes>, now: Instant) -> output::RequestId {
+        self.note_time(now);
+        self.is_settled = false;
+        self.renew_facts(now);
+        let client = self.open_client(now);
+        self.executing.insert(client, Issuer::Caller);
+        match Command::parse_among(&words, &services::REDIS) {
+            Ok(command) => self.submit(client, command, now),
+            Err(error) => self.finish_executing(client, error.reply(), now),
+        }
+        output::RequestId(client.0)
+    }
+
+    /// Executes a command for a request, in place of its previous one.
+    pub(super) fn execute_for(&mut self, id: RequestId, command: Command, now: Instant) {
+        let Some(pending) = self.waiting.get_mut(id) else { return };
+        // The memory of the body passes to the write, without a moment in which another client could take it.
+        let account = match (&pending.asker, &command) {
+            (Asker::Page(place), Command::Write(_)) => self.clients.account(*place),
+            _ => None,
+        };
+        let client = account.unwrap_or_else(|| self.open_client(now));
+        if let Some(previous) = self.waiting.get_mut(id).and_then(|it| it.executor.replace(client))
+        {
+            self.stop_executing(previous, now);
+        }
+        self.executing.insert(client, Issuer::Request(id));
+        self.submit(client, command, now);
+    }
+
+    fn open_client(&mut self, now: Instant) -> ClientId {
+        let client = self.clients.next_id();
+        if let Some(kv) = self.state.serving_mut() {
+            kv.open_internal(client, now);
+        }
+        client
+    }
+
+    fn submit(&mut self, client: ClientId, command: Command, now: Instant) {
+        let Some(kv) = self.state.serving_mut() else {
+            return self.finish_executing(client, READING_DISK, now);
+        };
+        kv.handle_input_buffered(client, 0, now);
+        if kv.submit(client, command, now).is_err() {
+            self.finish_executing(client, EVICTED, now);
+        }
+    }
+
+    /// Passes a reply to whoever waits for it.
+    pub(super) fn finish_executing(&mut self, client: ClientId, reply: Reply, now: Instant) {
+        match self.stop_executing(client, now) {
+            Some(Issuer::Caller) => {
+                self.outputs.push_back(Output::Answer(output::RequestId(client.0), reply))
+            }
+            Some(Issuer::Request(id)) => {
+                let Some(pending) = self.waiting.get_mut(id) else { return };
+                let outcome = match reply {
+                    Reply::Error(error) => Outcome::Failed(ServiceError::of_redis(&error)),
+                    reply => Outcome::Executed(reply),
+                };
+                self.services.handle_outcome(pending.service, Ticket(id.0), outcome, now);
+            }
+            None => {}
+        }
+    }
+
+    /// Forgets the command of a client, and the client unless it belongs to a connection.
+    pub(super) fn stop_executing(&mut self, client: ClientId, now: Instant) -> Option<Issuer> {
+        let issuer = self.executing.remove(&client)?;
+        if let Some(kv) = self.state.serving_mut().filter(|_| !self.clients.contains(client)) {
+            kv.close(client, now);
+        }
+        Some(issuer)
+    }
+}

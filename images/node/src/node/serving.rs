@@ -1,0 +1,48 @@
+//! Serves the TCP connections of clients.
+
+use base::Instant;
+
+use super::{Asker, Node};
+use crate::web::{self, Answer};
+
+/// Maximum number of HTTP requests that are started at a time …
+const REQUESTS_AT_ONCE_MAX: usize = 16;
+/// … unless one has a response of this size, which takes a while to produce.
+const LONG_PAGE_BYTES: usize = 4 * 1024;
+
+impl Node {
+    /// Receives commands and requests, and sends replies and responses.
+    pub(super) fn serve_clients(&mut self, now: Instant) {
+        // Most messages between nodes do not affect clients.
+        if !self.has_moved && self.clients.are_at_rest(now) && !self.clients.are_short_of_room() {
+            return;
+        }
+        self.renew_facts(now);
+        self.tell_stacks_of_room();
+        let Some(kv) = self.state.serving_mut() else { return };
+        self.has_moved = self.clients.work(kv, now);
+        self.clients.serve_streams(&mut self.services, now);
+        self.fetch_from_stacks(now);
+        while let Some(id) = self.clients.poll_abandoned() {
+            self.cancel(id, now);
+        }
+        self.start_http_requests(now);
+    }
+
+    fn start_http_requests(&mut self, now: Instant) {
+        for _ in 0..REQUESTS_AT_ONCE_MAX {
+            let Some(kv) = self.state.serving_mut() else { return };
+            let Some((place, request)) = self.clients.poll_request(kv, now) else { return };
+            self.has_moved = true;
+            match web::answer(&request, &self.view(&self.clients.counts(), now)) {
+                Answer::Page(response) if response.content.len() >= LONG_PAGE_BYTES => {
+                    return self.clients.answer(place, response);
+                }
+                Answer::Page(response) => self.clients.answer(place, response),
+                Answer::Request((service, request)) => {
+                    self.request(service, Asker::Page(place), request, now)
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The state of a node as reports see it.
+
+use base::{Duration, Instant};
+use kv::KvMachine;
+use kv::service::{self, InfoFacts};
+use net::links::Links;
+use pool::Pool;
+use raft::{RaftNode, RaftState};
+use store::Store;
+
+use super::Node;
+use crate::clients::{ClientCounts, RESP_PORT};
+use crate::members::Members;
+use crate::memory::MemoryPlan;
+use crate::replica::{SnapshotCounts, Snapshots};
+use crate::service::Services;
+use crate::settings::Settings;
+use crate::traffic::Traffic;
+
+/// Maximum age of the data in `INFO` replies.
+const FACTS_EVERY: Duration = Duration::from_millis(100);
+
+/// Data for reports, other than that of consensus and connections.
+#[derive(Debug)]
+pub(super) struct About {
+    pub(super) settings: Settings,
+    pub(super) packets: Pool,
+    /// Updated together with the `INFO` data.
+    pub(super) kv: Option<service::Status>,
+    pub(super) machine: MachineReport,
+    pub(super) memory: MemoryPlan,
+}
+
+/// Statistics of the machine, for reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MachineReport {
+    /// Heap memory in use.
+    pub heap_bytes: u64,
+    /// Highest heap usage so far.
+    pub heap_peak_bytes: u64,
+    /// Heap size.
+    pub heap_capacity_bytes: u64,
+    /// Number of interrupts from devices …
+    pub device_interrupts: u64,
+    /// … and from the timer.
+    pub timer_interrupts: u64,
+}
+
+/// A view of the node's state for reports.
+pub(crate) struct View<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) raft: Option<&'a RaftNode>,
+    pub(crate) links: Option<&'a Links>,
+    pub(crate) members: Option<&'a Members>,
+    pub(crate) kv: Option<&'a service::Status>,
+    /// The keys and values, as far as this node has applied the log.
+    pub(crate) data: &'a KvMachine,
+    pub(crate) services: &'a Services,
+    pub(crate) store: &'a Store,
+    pub(crate) clients: &'a ClientCounts,
+    pub(crate) packets: &'a Pool,
+    pub(crate) traffic: &'a Traffic,
+    pub(crate) snapshots: SnapshotCounts,
+    /// The snapshot operation in progress.
+    pub(crate) snapshot_activity: &'a Snapshots,
+    pub(crate) messages_refused: u64,
+    pub(crate) machine: MachineReport,
+    pub(crate) memory: &'a MemoryPlan,
+    pub(crate) now: Instant,
+}
+
+impl Node {
+    pub(super) fn view<'a>(&'a self, clients: &'a ClientCounts, now: Instant) -> View<'a> {
+        let Node { about, replica, services, traffic, state, .. } = self;
+        let member = replica.member();
+        View {
+            settings: &about.settings,
+            raft: member.map(|member| &member.raft),
+            links: member.map(|member| &member.links),
+            members: member.map(|member| &member.members),
+            kv: about.kv.as_ref(),
+            data: state.machine(),
+            services,
+            store: replica.store(),
+            clients,
+            packets: &about.packets,
+            traffic,
+            snapshots: replica.snapshots().counts(),
+            snapshot_activity: replica.snapshots(),
+            messages_refused: replica.messages_refused(),
+            machine: about.machine,
+            memory: &about.memory,
+            now,
+        }
+    }
+
+    /// Updates the data for reports if it is too old.
+    pub(super) fn renew_facts(&mut self, now: Instant) {
+        if now >= self.facts_due {
+            self.facts_due = now + FACTS_EVERY;
+            self.tell_facts(now);
+        }
+    }
+
+    /// Updates the data that the key-value service shows in `INFO`.
+    fn tell_facts(&mut self, now: Instant) {
+        let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member()) else {
+            return;
+        };
+        let raft = member.raft.status(now);
+        let disk = self.replica.store().status();
+        kv.handle_facts(InfoFacts {
+            version: env!("CARGO_PKG_VERSION"),
+            port: RESP_PORT,
+            clients_max: self.about.memory.connections.clients,
+            rejected_connections: self.clients.counts().rejected,
+            role: match raft.state {
+                RaftState::Follower => service::Role::Follower,
+                RaftState::Candidate => service::Role::Candidate,
+                RaftState::Leader => service::Role::Leader,
+            },
+            voters: raft.voters.len(),
+            last_index: raft.last_index,
+            persisted_index: raft.persisted_index,
+            commit_index: raft.commit_index.0,
+            log_bytes: disk.body_bytes_used,
+            log_bytes_max: disk.body_bytes,
+            heap_bytes: self.about.machine.heap_bytes,
+        });
+        self.about.kv = Some(kv.status());
+    }
+}

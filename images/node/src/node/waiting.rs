@@ -1,0 +1,126 @@
+//! The requests that services have not answered yet.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use base::{Duration, Instant, limits};
+use kv::service::{ClientId, Question};
+use shell::Source;
+
+use crate::clients::Place;
+use crate::commands::CommandId;
+use crate::service::{Definition, RequestId};
+
+/// Maximum response time. The log gives up a little earlier, because it can say more about the outcome.
+const ANSWER_WITHIN: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS + 100);
+
+/// The client of a request.
+#[derive(Debug)]
+pub(super) enum Asker {
+    /// An HTTP client.
+    Page(Place),
+    /// The console: the command, its source, and whether to reply in JSON.
+    Console { command: CommandId, source: Source, is_json: bool },
+    /// A Redis client. The store keeps its replies in order.
+    Client(Question),
+}
+
+/// A request in progress.
+#[derive(Debug)]
+pub(super) struct Pending {
+    pub(super) service: &'static Definition,
+    pub(super) asker: Asker,
+    /// The client of the store that executes a command for it.
+    pub(super) executor: Option<ClientId>,
+    deadline: Instant,
+}
+
+/// Pending requests.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    /// In the order of their numbers. All have the same timeout, so the first one has the earliest deadline.
+    /// Invariant: the first one is pending. Those behind it that are answered or deferred are `None`.
+    queue: VecDeque<Option<Pending>>,
+    /// The number of the first one.
+    first: u64,
+    /// Those without a timeout: at most one for each connection.
+    deferred: BTreeMap<RequestId, Pending>,
+}
+
+impl Waiting {
+    pub(super) fn add(
+        &mut self,
+        service: &'static Definition,
+        asker: Asker,
+        now: Instant,
+    ) -> RequestId {
+        let id = RequestId(self.first + self.queue.len() as u64);
+        self.queue.push_back(Some(Pending {
+            service,
+            asker,
+            executor: None,
+            deadline: now + ANSWER_WITHIN,
+        }));
+        id
+    }
+
+    pub(super) fn get_mut(&mut self, id: RequestId) -> Option<&mut Pending> {
+        let queued = self.queue.get_mut(id.0.wrapping_sub(self.first) as usize);
+        queued.and_then(Option::as_mut).or_else(|| self.deferred.get_mut(&id))
+    }
+
+    pub(super) fn remove(&mut self, id: RequestId) -> Option<Pending> {
+        let queued =
+            self.queue.get_mut(id.0.wrapping_sub(self.first) as usize).and_then(Option::take);
+        while self.queue.pop_front_if(|first| first.is_none()).is_some() {
+            self.first += 1;
+        }
+        queued.or_else(|| self.deferred.remove(&id))
+    }
+
+    /// Lifts the timeout of a request.
+    pub(super) fn defer(&mut self, id: RequestId) {
+        if let Some(pending) = self.remove(id) {
+            self.deferred.insert(id, pending);
+        }
+    }
+
+    /// When the next request times out.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.queue.front()?.as_ref().map(|pending| pending.deadline)
+    }
+
+    /// The oldest request, if it has timed out.
+    pub(super) fn expired(&self, now: Instant) -> Option<RequestId> {
+        (self.poll_timeout()? <= now).then_some(RequestId(self.first))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::SERVICES;
+
+    #[test]
+    fn requests_are_answered_in_any_order_or_time_out() {
+        let mut waiting = Waiting::default();
+        let start = Instant::from_millis(1);
+        let question = |number| Question::new(ClientId(1), number);
+        let is_of = |pending, number| matches!(pending, Some(Pending { asker: Asker::Client(it), .. }) if it == question(number));
+        let ids = [1, 2, 3].map(|number| {
+            waiting.add(
+                SERVICES[0],
+                Asker::Client(question(number)),
+                start + Duration::from_millis(number),
+            )
+        });
+        assert!(is_of(waiting.remove(ids[1]), 2));
+        assert!(waiting.remove(ids[1]).is_none(), "each is answered once");
+        let first = waiting.poll_timeout().expect("two are pending");
+        assert_eq!([waiting.expired(start), waiting.expired(first)], [None, Some(ids[0])]);
+        assert!(is_of(waiting.remove(ids[0]), 1));
+        assert_eq!(waiting.poll_timeout(), Some(first + Duration::from_millis(2)));
+        waiting.defer(ids[2]);
+        assert!(waiting.poll_timeout().is_none() && waiting.remove(ids[0]).is_none());
+        assert!(waiting.get_mut(ids[2]).is_some() && is_of(waiting.remove(ids[2]), 3));
+    }
+}

@@ -1,0 +1,111 @@
+//! Shows and changes the members and the leader of the cluster.
+
+mod metrics;
+mod views;
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+
+use base::{Instant, NodeId};
+use shell::Report;
+use wire::ServiceId;
+
+use crate::commands::parse;
+use crate::metrics::Page;
+use crate::node::View;
+use crate::service::{
+    Definition, Effect, Operation, Request, RequestId, Response, Route, Service, ShellCommand,
+};
+
+/// Everything that leads to the service.
+pub(crate) const DEFINITION: Definition = Definition {
+    name: "members",
+    messages: ServiceId::MEMBERS,
+    ports: &[],
+    machine: None,
+    redis: &[],
+    shell: SHELL,
+    routes: &[
+        Route::page("/v1/raft/status", "status"),
+        Route::page("/v1/raft/elections", "elections"),
+    ],
+    absence: "",
+    start: |_| Ok(Some(Box::new(Cluster::default()))),
+};
+
+const SHELL: &[ShellCommand] = &[
+    ShellCommand::new("raft status", "", "status", "role, term, leader, log indexes and followers"),
+    ShellCommand::new("raft nodes", "", "nodes", "cluster members"),
+    ShellCommand::new("raft elections", "", "elections", "recent elections"),
+    ShellCommand::new(
+        "raft replication",
+        "",
+        "replication",
+        "replication progress of each follower (on the leader)",
+    ),
+    ShellCommand::new("raft snapshots", "", "snapshots", "latest snapshot and remaining log"),
+    ShellCommand::new("raft transfer", "[NODE]", "transfer", "transfer leadership (on the leader)"),
+    ShellCommand::new(
+        "raft trace",
+        "on|off",
+        "trace",
+        "print each Raft state transition to this console, as JSON",
+    ),
+    ShellCommand::new(
+        "raft remove",
+        "NODE",
+        "remove",
+        "remove a member; its number cannot be reused",
+    ),
+];
+
+#[derive(Default)]
+struct Cluster {
+    effects: VecDeque<Effect>,
+}
+
+impl Service for Cluster {
+    fn handle_request(&mut self, id: RequestId, request: Request, _: Instant) {
+        let node = |word| parse(word).and_then(NodeId::new);
+        let operation = match (request.command, request.arguments.first().map(|word| &word[..])) {
+            ("transfer", None) => Some(Operation::Transfer(None)),
+            ("transfer", Some(word)) => node(word).map(|to| Operation::Transfer(Some(to))),
+            ("remove", Some(word)) => node(word).map(Operation::Remove),
+            ("trace", Some(word @ (b"on" | b"off"))) => Some(Operation::Trace(word == b"on")),
+            (_, Some(_)) => None,
+            (_, None) => return self.effects.push_back(Effect::Inspect(id, request, report)),
+        };
+        self.effects.push_back(match operation {
+            Some(operation) => Effect::Administer(id, operation),
+            None => Effect::Respond(id, Response::Usage),
+        });
+    }
+
+    fn poll_effect(&mut self, _: Instant) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
+        metrics::write(page, view);
+    }
+}
+
+fn report(request: &Request, view: &View<'_>) -> Response {
+    let (Some(raft), Some(links), Some(members)) = (view.raft, view.links, view.members) else {
+        return Response::Declined("this node is still reading its disk".into());
+    };
+    Response::Report(match request.command {
+        "status" => {
+            Report::Record(views::status(raft, members, links, view.snapshot_activity, view.now))
+        }
+        "nodes" => Report::Listing(views::nodes(raft, links, view.now)),
+        "elections" => Report::Listing(views::elections(raft)),
+        "replication" if raft.leader() != Some(view.settings.id) => {
+            let text = "only the leader knows this; 'raft status' shows which node that is";
+            return Response::Declined(text.into());
+        }
+        "replication" => Report::Listing(views::replication(raft, view.now)),
+        "snapshots" => Report::Record(views::snapshots(view)),
+        _ => return Response::Usage,
+    })
+}

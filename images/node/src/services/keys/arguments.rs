@@ -1,0 +1,133 @@
+//! The arguments of requests: where HTTP clients put them, and what they mean. An empty argument was not given.
+
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use base::{Duration, LogIndex, limits};
+use bytes::Bytes;
+use kv::command::{Expiry, SetCondition};
+use net::http::{self, Request};
+
+use crate::commands::parse;
+use crate::service::{ErrorCode, ServiceError};
+
+type Arguments = Result<Vec<Bytes>, ServiceError>;
+
+/// A hundred years.
+const TTL_MAX_SECONDS: u64 = 100 * 365 * 86_400;
+
+fn invalid(text: core::fmt::Arguments<'_>) -> ServiceError {
+    ServiceError::of(ErrorCode::Invalid, text)
+}
+
+/// Prefix, cursor and limit.
+pub(super) fn of_list(request: &Request, _: &str) -> Arguments {
+    parameters(request, &["prefix", "cursor", "limit"])
+}
+
+/// Key, version and timeout.
+pub(super) fn of_read(request: &Request, key: &str) -> Arguments {
+    with_key(request, key, &["wait", "timeout"])
+}
+
+/// Key, time to live, condition and value.
+pub(super) fn of_put(request: &Request, key: &str) -> Arguments {
+    if request.field("content-range").is_some() {
+        return Err(invalid(format_args!("Content-Range is not supported; send the whole value")));
+    }
+    let mut arguments = with_key(request, key, &["ttl"])?;
+    arguments.extend([expected_version(request)?, request.content.clone()]);
+    Ok(arguments)
+}
+
+/// Key and condition.
+pub(super) fn of_delete(request: &Request, key: &str) -> Arguments {
+    let mut arguments = with_key(request, key, &[])?;
+    arguments.push(expected_version(request)?);
+    Ok(arguments)
+}
+
+fn with_key(request: &Request, key: &str, names: &[&str]) -> Arguments {
+    let most = limits::KEY_MAX_BYTES;
+    if key.is_empty() || key.len() > most {
+        return Err(invalid(format_args!(
+            "a key has 1 to {most} bytes; GET /v1/kv lists the keys"
+        )));
+    }
+    let mut arguments = parameters(request, names)?;
+    arguments.insert(0, Bytes::copy_from_slice(key.as_bytes()));
+    Ok(arguments)
+}
+
+/// The values of these parameters. Others are an error: a misspelled `ttl` would keep a lock forever.
+fn parameters(request: &Request, names: &[&str]) -> Arguments {
+    let mut values = vec![Bytes::new(); names.len()];
+    for (name, value) in request.parameters() {
+        let Some(place) = names.iter().position(|known| *known == name) else {
+            let known = if names.is_empty() { "none".into() } else { names.join(", ") };
+            return Err(invalid(format_args!("unknown query parameter; supported here: {known}")));
+        };
+        // An empty number is usually a variable that was not set.
+        let value = value.filter(|value| !value.is_empty() || matches!(name, "prefix" | "cursor"));
+        let value = value
+            .ok_or_else(|| invalid(format_args!("{name} is empty or has an invalid escape")))?;
+        values[place] = value.into();
+    }
+    Ok(values)
+}
+
+/// The condition of a write: a version, which is 0 if the key must not exist, or `*` if it must.
+fn expected_version(request: &Request) -> Result<Bytes, ServiceError> {
+    let (same, other) = (request.field("if-match"), request.field("if-none-match"));
+    let expected = match (same.as_deref(), other.as_deref()) {
+        (None, None) => Some(Bytes::new()),
+        (None, Some("*")) => Some("0".into()),
+        (Some("*"), None) => Some("*".into()),
+        (Some(tag), None) => http::version_of(tag).map(|version| version.to_string().into()),
+        (_, Some(_)) => None,
+    };
+    let text = "a write takes one of If-Match: \"VERSION\", If-Match: * and If-None-Match: *";
+    expected.ok_or(ServiceError::new(ErrorCode::Invalid, text))
+}
+
+pub(super) fn condition(expected: &[u8]) -> SetCondition {
+    match parse(expected) {
+        Some(version) => SetCondition::Version(LogIndex(version)),
+        None if expected.is_empty() => SetCondition::Always,
+        None => SetCondition::Present,
+    }
+}
+
+pub(super) fn expiry(ttl: &[u8]) -> Result<Expiry, ServiceError> {
+    let seconds = number("ttl", ttl, 1..=TTL_MAX_SECONDS)?;
+    Ok(seconds.map_or(Expiry::Never, |seconds| Expiry::After(seconds * 1_000)))
+}
+
+/// The version that the client has, and how long it waits for another one.
+pub(super) fn long_poll(
+    wait: &[u8],
+    timeout: &[u8],
+) -> Result<Option<(LogIndex, Duration)>, ServiceError> {
+    let seconds = number("timeout", timeout, 0..=limits::LONG_POLL_MAX_SECONDS)?;
+    let span = Duration::from_secs(seconds.unwrap_or(limits::LONG_POLL_SECONDS));
+    Ok(number("wait", wait, 0..=u64::MAX)?.map(|version| (LogIndex(version), span)))
+}
+
+/// A number, if it was given. It may be in quotes, like an `ETag`.
+pub(super) fn number(
+    name: &str,
+    word: &[u8],
+    range: RangeInclusive<u64>,
+) -> Result<Option<u64>, ServiceError> {
+    match str::from_utf8(word).ok().and_then(http::version_of) {
+        _ if word.is_empty() => Ok(None),
+        Some(number) if range.contains(&number) => Ok(Some(number)),
+        _ => Err(invalid(format_args!(
+            "{name} must be a number from {} to {}",
+            range.start(),
+            range.end()
+        ))),
+    }
+}

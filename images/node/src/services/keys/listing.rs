@@ -1,0 +1,40 @@
+//! Pages of the keys with a prefix.
+
+use base::limits;
+use kv::KvMachine;
+use shell::{Listing, Record, Report, Value};
+
+use super::arguments::number;
+use crate::node::View;
+use crate::service::{Request, Response};
+
+/// Approximate size of a key's JSON object, without the key.
+const ROW_BYTES: usize = 40;
+
+/// The response to `GET /v1/kv`.
+pub(super) fn page(request: &Request, view: &View<'_>) -> Response {
+    let [prefix, cursor, limit] = &request.arguments[..] else { return Response::Usage };
+    let limit = number("limit", limit, 1..=limits::PAGE_KEYS_MAX);
+    match (number("cursor", cursor, 0..=u64::MAX), limit) {
+        (Err(error), _) | (_, Err(error)) => Response::Error(error),
+        _ if view.data.is_restoring() => Response::RESTORING,
+        (Ok(cursor), Ok(limit)) => {
+            let limit = limit.unwrap_or(limits::PAGE_KEYS) as usize;
+            Response::Report(Report::Record(list(view.data, prefix, cursor.unwrap_or(0), limit)))
+        }
+    }
+}
+
+fn list(data: &KvMachine, prefix: &[u8], cursor: u64, limit: usize) -> Record {
+    let mut keys = Listing::new(&["key", "version", "bytes"]);
+    let (mut count, mut bytes) = (0, 0);
+    let next = data.keys_with_prefix(prefix, cursor, &mut |key| {
+        // Other keys have no path.
+        if let (Ok(text), Some(length)) = (str::from_utf8(key), data.value_length(key)) {
+            keys.push([Value::text(text), data.version(key).0.into(), length.into()]);
+            (count, bytes) = (count + 1, bytes + key.len() + ROW_BYTES);
+        }
+        count >= limit || bytes >= limits::PAGE_KEYS_MAX_BYTES
+    });
+    Record::default().with("keys", Value::Listing(keys)).with("cursor", (next != 0).then_some(next))
+}

@@ -1,0 +1,184 @@
+//! The key-value store for HTTP clients and the shell. Redis clients talk to `apps/kv` directly.
+
+mod arguments;
+mod listing;
+mod metrics;
+#[cfg(test)]
+mod tests;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use base::Instant;
+use bytes::Bytes;
+use kv::Reply;
+use kv::command::{Command, Read};
+use kv::service::versions;
+use wire::ServiceId;
+
+use crate::metrics::Page;
+use crate::node::View;
+use crate::service::{
+    Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response, Route, Service,
+    ServiceError, ShellCommand, Ticket,
+};
+
+/// Everything that leads to the service.
+pub(crate) const DEFINITION: Definition = Definition {
+    name: "kv",
+    messages: ServiceId::KV,
+    ports: &[],
+    machine: None,
+    redis: &[],
+    shell: &[
+        ShellCommand::new("kv get", "KEY", "get", "read a value"),
+        ShellCommand::new("kv set", "KEY VALUE", "set", "write a value"),
+    ],
+    routes: &[
+        Route { method: "GET", path: "/v1/kv", command: "list", arguments: arguments::of_list },
+        Route { method: "GET", path: "/v1/kv/KEY", command: "read", arguments: arguments::of_read },
+        Route { method: "PUT", path: "/v1/kv/KEY", command: "put", arguments: arguments::of_put },
+        Route {
+            method: "DELETE",
+            path: "/v1/kv/KEY",
+            command: "delete",
+            arguments: arguments::of_delete,
+        },
+    ],
+    absence: "",
+    start: |_| Ok(Some(Box::new(Keys::default()))),
+};
+
+const NO_KEY: Response = Response::Nothing("no such key");
+const CONDITION_FAILED: Response = Response::error(
+    ErrorCode::Precondition,
+    "the condition does not hold, so nothing was changed; read the key again",
+);
+
+#[derive(Default)]
+struct Keys {
+    pending: BTreeMap<RequestId, Pending>,
+    /// When long polls end.
+    deadlines: BTreeSet<(Instant, RequestId)>,
+    effects: VecDeque<Effect>,
+}
+
+/// A request that waits for the store.
+enum Pending {
+    Shell,
+    List(Request),
+    Read { key: Bytes, until: Option<Instant> },
+    Put,
+    Delete { is_conditional: bool },
+}
+
+/// Any read ends when this node has all earlier writes; this one is the cheapest.
+const CATCH_UP: Command = Command::Read(Read::DbSize);
+
+/// The command of the store for a request, and what to remember about it.
+fn translate(mut request: Request, now: Instant) -> Result<(Command, Pending), ServiceError> {
+    Ok(match (request.command, &request.arguments[..]) {
+        ("list", _) => (CATCH_UP, Pending::List(request)),
+        ("read", [key, wait, timeout]) => {
+            let (command, until) = match arguments::long_poll(wait, timeout)? {
+                Some((version, span)) => (versions::wait(key.clone(), version), Some(now + span)),
+                None => (CATCH_UP, None),
+            };
+            (command, Pending::Read { key: key.clone(), until })
+        }
+        ("put", [key, ttl, condition, value]) => {
+            let (condition, expiry) = (arguments::condition(condition), arguments::expiry(ttl)?);
+            (versions::set(key.clone(), value.clone(), condition, expiry), Pending::Put)
+        }
+        ("delete", [key, condition]) => {
+            let command = versions::delete(key.clone(), arguments::condition(condition));
+            (command, Pending::Delete { is_conditional: !condition.is_empty() })
+        }
+        (name, _) => {
+            request.arguments.insert(0, name.into());
+            match Command::parse(&request.arguments).map_err(|error| error.reply()) {
+                Ok(command) => (command, Pending::Shell),
+                Err(Reply::Error(error)) => return Err(ServiceError::of_redis(&error)),
+                Err(_) => unreachable!("the reply to an invalid command is an error"),
+            }
+        }
+    })
+}
+
+impl Keys {
+    fn end(&mut self, id: RequestId) -> Option<Pending> {
+        let pending = self.pending.remove(&id)?;
+        if let Pending::Read { until: Some(until), .. } = pending {
+            self.deadlines.remove(&(until, id));
+        }
+        Some(pending)
+    }
+}
+
+impl Service for Keys {
+    fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
+        let (command, pending) = match translate(request, now) {
+            Ok(translated) => translated,
+            Err(error) => {
+                return self.effects.push_back(Effect::Respond(id, Response::Error(error)));
+            }
+        };
+        if let Pending::Read { until: Some(until), .. } = pending {
+            self.deadlines.insert((until, id));
+            self.effects.push_back(Effect::Defer(id));
+        }
+        self.pending.insert(id, pending);
+        self.effects.push_back(Effect::Execute(id, Box::new(command)));
+    }
+
+    fn handle_cancel(&mut self, id: RequestId) {
+        self.end(id);
+    }
+
+    fn handle_outcome(&mut self, Ticket(ticket): Ticket, outcome: Outcome, _: Instant) {
+        let id = RequestId(ticket);
+        let Some(pending) = self.end(id) else { return };
+        let response = match (pending, outcome) {
+            (_, Outcome::Failed(error)) => Response::Error(error),
+            (Pending::List(request), _) => {
+                return self.effects.push_back(Effect::Inspect(id, request, listing::page));
+            }
+            (Pending::Read { key, .. }, _) => Response::Stored(key),
+            (Pending::Put, Outcome::Executed(Reply::Integer(version))) => {
+                Response::Version(version.cast_unsigned())
+            }
+            (_, Outcome::Executed(Reply::Ok | Reply::Integer(1))) => Response::Data("OK".into()),
+            (_, Outcome::Executed(Reply::Bulk(value))) => Response::Data(value),
+            (Pending::Put | Pending::Delete { is_conditional: true }, _) => CONDITION_FAILED,
+            (Pending::Shell | Pending::Delete { is_conditional: false }, _) => NO_KEY,
+        };
+        self.effects.push_back(Effect::Respond(id, response));
+    }
+
+    /// A long poll ends with an ordinary read, so that a node that is cut off does not report "no change".
+    fn handle_timeout(&mut self, now: Instant) {
+        if let Some(due) = self.deadlines.first().copied().filter(|(until, _)| *until <= now) {
+            self.deadlines.remove(&due);
+            self.effects.push_back(Effect::Execute(due.1, Box::new(CATCH_UP)));
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(until, _)| *until)
+    }
+
+    fn poll_effect(&mut self, _: Instant) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
+        if let Some(status) = view.kv {
+            metrics::write(page, status);
+        }
+        page.gauge(
+            "coterie_kv_long_polls",
+            "HTTP requests that wait for a change.",
+            self.deadlines.len(),
+        );
+    }
+}

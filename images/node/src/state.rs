@@ -1,0 +1,116 @@
+//! The replicated state that all services build on: the sessions, the clock and the settings of the cluster, and
+//! the key-value data.
+//!
+//! It is restored from a snapshot while the disk is read, and takes commands after that.
+
+use base::Instant;
+use kv::machine::{RestoreError, Restored};
+use kv::service::Output;
+use kv::{KvMachine, KvService};
+
+/// See the module documentation. Invariant: exactly one of the fields is set.
+#[derive(Debug)]
+pub(crate) struct State {
+    loading: Option<KvMachine>,
+    serving: Option<KvService>,
+}
+
+/// Calls a method that the state has in both phases.
+macro_rules! in_any_phase {
+    ($state:ident.$method:ident($($argument:expr),*)) => {
+        match (&mut $state.serving, &mut $state.loading) {
+            (Some(serving), _) => serving.$method($($argument),*),
+            (None, loading) => loading.as_mut().expect("it is in one phase").$method($($argument),*),
+        }
+    };
+}
+
+impl State {
+    pub(crate) fn new(machine: KvMachine) -> State {
+        State { loading: Some(machine), serving: None }
+    }
+
+    /// The disk has been read.
+    pub(crate) fn begin_serving(&mut self, start: impl FnOnce(KvMachine) -> KvService) {
+        if let Some(machine) = self.loading.take() {
+            self.serving = Some(start(machine));
+        }
+    }
+
+    /// Whether the disk has been read.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.serving.is_some()
+    }
+
+    /// What takes commands, once the disk has been read.
+    pub(crate) fn serving(&self) -> Option<&KvService> {
+        self.serving.as_ref()
+    }
+
+    /// See [`State::serving`].
+    pub(crate) fn serving_mut(&mut self) -> Option<&mut KvService> {
+        self.serving.as_mut()
+    }
+
+    /// The data.
+    pub(crate) fn machine(&self) -> &KvMachine {
+        self.serving()
+            .map(KvService::machine)
+            .or(self.loading.as_ref())
+            .expect("it is in one phase")
+    }
+
+    /// Handles deadlines; returns whether one has passed.
+    pub(crate) fn handle_timeout(&mut self, now: Instant) -> bool {
+        let is_due = self.poll_timeout().is_some_and(|at| at <= now);
+        if is_due && let Some(serving) = &mut self.serving {
+            serving.handle_timeout(now);
+        }
+        is_due
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.serving()?.poll_timeout()
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        self.serving_mut()?.poll_output()
+    }
+
+    /// Frees some memory that is no longer needed. Returns whether there is more.
+    pub(crate) fn tidy(&mut self) -> bool {
+        if let Some(machine) = &mut self.loading {
+            machine.tidy();
+            return machine.is_untidy();
+        }
+        self.serving_mut().is_some_and(KvService::tidy)
+    }
+
+    /// Discards the state; the parts of a snapshot follow.
+    pub(crate) fn begin_restore(&mut self) {
+        in_any_phase!(self.begin_restore());
+    }
+
+    /// Restores the next part of a snapshot.
+    pub(crate) fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
+        in_any_phase!(self.restore(bytes))
+    }
+
+    /// Returns to the initial state.
+    pub(crate) fn abandon_restore(&mut self) {
+        in_any_phase!(self.abandon_restore());
+    }
+
+    /// All parts of the snapshot are restored.
+    pub(crate) fn finish_restore(&mut self, now: Instant) -> Result<Restored, RestoreError> {
+        match &mut self.serving {
+            Some(serving) => serving.finish_restore(now),
+            None => self.loading.as_mut().expect("it is in one phase").finish_restore(),
+        }
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        assert_ne!(self.loading.is_some(), self.serving.is_some());
+        self.serving.iter().for_each(KvService::check_invariants);
+    }
+}

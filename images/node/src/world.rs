@@ -1,0 +1,171 @@
+//! For tests: a whole node, and clients over TCP.
+
+use base::{Duration, Instant, NodeId};
+use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac};
+use net::host::{Capacity, Config, ConnectionId, HostStack};
+use pool::{Frame, PAGE_BYTES, Pool};
+
+use crate::clients::HTTP_PORT;
+use crate::node::{Hardware, Node};
+use crate::output::{Card, Output};
+use crate::services::ledger::tests::Disk;
+use crate::settings::Settings;
+
+/// 128 MiB.
+const DISK_SECTORS: u64 = 256 * 1024;
+/// A response is complete when nothing has followed for this many milliseconds.
+const SILENCE_MS: usize = 100;
+
+/// A node that leads alone, and a machine with clients.
+pub(crate) struct World {
+    pub(crate) node: Node,
+    disk: Disk,
+    packets: Pool,
+    pub(crate) machine: HostStack,
+    now: Instant,
+}
+
+fn id(number: u16) -> NodeId {
+    NodeId::new(number).expect("it is a node's number")
+}
+
+impl World {
+    pub(crate) fn start() -> World {
+        let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes";
+        let settings = Settings::parse(line).expect("the settings are good");
+        let (raft, packets) = (settings.consensus(), Pool::on_heap(4_096, PAGE_BYTES));
+        let hardware = Hardware {
+            packets: packets.clone(),
+            blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
+            disk_sectors: DISK_SECTORS,
+            memory_bytes: 48 << 20,
+            region: None,
+            ledger: None,
+            has_continuous_clock: false,
+        };
+        let now = Instant::from_millis(1);
+        let node = Node::new(settings, raft, hardware, 1, now).expect("the settings work");
+        let config = Config {
+            mac: cluster_mac(id(2)),
+            address: cluster_ip(id(2)),
+            prefix: CLUSTER_PREFIX,
+            gateway: None,
+            ports: Vec::new(),
+            mtu: 1500,
+        };
+        let mut machine = HostStack::new(config, packets.clone(), 2, now);
+        machine.set_capacity(Capacity { connections: 5_000, large: 10_000 });
+        let mut world = World { node, disk: Disk::default(), packets, machine, now };
+        world.pass_ms(1_000);
+        world
+    }
+
+    fn copy(&self, frame: &Frame) -> Frame {
+        let mut copy = self.packets.allocate_frame().expect("the pool suffices");
+        copy.append_copy(frame);
+        copy
+    }
+
+    /// A millisecond passes.
+    fn step(&mut self) {
+        self.now += Duration::from_millis(1);
+        self.node.handle_timeout(self.now);
+        while let Some(output) = self.node.poll_output(self.now) {
+            match output {
+                Output::Disk(request) => {
+                    self.disk.requests.push_back(request);
+                    let completion = self.disk.finish().expect("there is a request");
+                    self.node.handle_completion(completion, self.now);
+                }
+                Output::Transmit(Card::Cluster, frame) => {
+                    self.machine.handle_frame(self.copy(&frame), self.now);
+                }
+                _ => {}
+            }
+        }
+        self.machine.poll(self.now);
+        self.machine.set_room(|_| 32);
+        self.machine.flush(self.now);
+        while let Some(frame) = self.machine.poll_transmit() {
+            self.node.handle_frame(Card::Cluster, self.copy(&frame), self.now);
+        }
+        self.node.handle_turn(1, Duration::from_micros(100));
+    }
+
+    pub(crate) fn pass_ms(&mut self, count: usize) {
+        (0..count).for_each(|_| self.step());
+        self.node.check_invariants();
+    }
+
+    /// Connects an HTTP client.
+    pub(crate) fn connect(&mut self) -> ConnectionId {
+        self.connect_many(HTTP_PORT, 1)[0]
+    }
+
+    /// Connects several clients at once.
+    pub(crate) fn connect_many(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
+        let address = (cluster_ip(id(1)), port).into();
+        let connections =
+            (0..count).map(|_| self.machine.connect(address).expect("there is room")).collect();
+        self.pass_ms(10 + count / 4);
+        connections
+    }
+
+    /// Sends text on a connection. Returns everything that the node sends until it is silent.
+    pub(crate) fn send(&mut self, connection: ConnectionId, text: &str) -> String {
+        self.send_all(&[connection], text).remove(0)
+    }
+
+    /// Like [`World::send`], on several connections at once.
+    pub(crate) fn send_all(&mut self, connections: &[ConnectionId], text: &str) -> Vec<String> {
+        let mut clients = vec![(text.as_bytes(), Vec::new()); connections.len()];
+        let mut silence = 0;
+        while silence < SILENCE_MS {
+            silence += 1;
+            for (connection, (unsent, received)) in connections.iter().zip(&mut clients) {
+                let (sent, before) = (self.machine.send(*connection, unsent), received.len());
+                *unsent = &unsent[sent..];
+                self.machine.receive(*connection, |bytes| {
+                    received.extend_from_slice(bytes);
+                    bytes.len()
+                });
+                if sent > 0 || received.len() > before {
+                    silence = 0;
+                }
+            }
+            self.step();
+        }
+        assert!(clients.iter().all(|(unsent, _)| unsent.is_empty()), "the node takes everything");
+        clients
+            .into_iter()
+            .map(|(_, bytes)| String::from_utf8(bytes).expect("it is text"))
+            .collect()
+    }
+
+    /// The value of a metric without labels.
+    pub(crate) fn metric(&mut self, name: &str) -> usize {
+        let (_, page) = self.request("GET", "/metrics");
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.and_then(|value| value.parse().ok()).expect("the metric is a number")
+    }
+
+    /// Sends a request on a new connection. Returns the header and the body of the response.
+    pub(crate) fn request(&mut self, method: &str, path: &str) -> (String, String) {
+        let connection = self.connect();
+        let response =
+            self.send(connection, &format!("{method} {path} HTTP/1.1\r\nHost: node\r\n\r\n"));
+        self.machine.abort(connection);
+        let (header, body) = response.split_once("\r\n\r\n").expect("a response has a header");
+        (header.into(), body.into())
+    }
+
+    /// Whether the node has closed its side of the connection.
+    pub(crate) fn is_closed(&self, connection: ConnectionId) -> bool {
+        self.machine.is_finished(connection)
+    }
+}
+
+/// The status codes of several responses.
+pub(crate) fn statuses(text: &str) -> Vec<&str> {
+    text.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect()
+}
