@@ -52,8 +52,19 @@ pub fn survives(world: &mut World) -> anyhow::Result<Ending> {
     let since = clock::now();
     append_again(&cluster, 3, "after the power failure", &mut entries, since)?;
     check(&cluster, &NODES, &entries)?;
+    fast_path_returns(&cluster, &mut entries)?;
     refusals(&cluster)?;
     Ok(Ending::Good)
+}
+
+/// The fast path needs prompt votes of all four, which a node that has just started may not give.
+fn fast_path_returns(cluster: &Cluster, entries: &mut Vec<String>) -> anyhow::Result<()> {
+    clock::wait("a decision takes the fast path", AGAIN_WITHIN, || {
+        append(&mut cluster.redis(2)?, "with all four", entries)?;
+        let status: Value =
+            serde_json::from_str(&cluster.run(&["sh", "2", "bft status --json"])?)?;
+        Ok(status["decided_fast"].as_u64() > Some(0))
+    })
 }
 
 /// Appends an entry, which must get the next position.
@@ -151,7 +162,6 @@ fn refusals(cluster: &Cluster) -> anyhow::Result<()> {
     let status = cluster.run(&["sh", "2", "bft status --json"])?;
     let status: Value = serde_json::from_str(&status)?;
     anyhow::ensure!(status["quorum"] == 3 && status["bad_signatures"] == 0, "{status}");
-    anyhow::ensure!(status["decided_fast"].as_u64() > Some(0), "{status}");
     // Only the image of the story 'liars' contains nodes that can lie.
     cluster.run_in_vain(&["sh", "2", "bft adversary silent"])?;
     cluster.run(&["sh", "2", "bft views"])?;

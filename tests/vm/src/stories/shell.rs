@@ -4,9 +4,9 @@ use anyhow::Context;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::machine;
 use crate::session::Session;
 use crate::stories::{Ending, World};
+use crate::{client, clock, machine};
 
 const LEFT: &[u8] = b"\x1b[D";
 const UP: &[u8] = b"\x1b[A";
@@ -54,12 +54,16 @@ fn of_specifications(cluster: &Cluster, leader: u16) -> anyhow::Result<()> {
     let leader_word = leader.to_string();
     cluster.run(&["sh", &leader_word, "raft trace on"])?;
     cluster.write(leader, "traced", "yes")?;
-    cluster.run(&["sh", &leader_word, "raft trace off"])?;
     let traced = || -> anyhow::Result<Vec<String>> {
         let said = machine::said(&cluster.folder(), leader)?;
         let starts = said.lines().filter_map(|line| Some(&line[line.find("{\"event\":")?..]));
         Ok(starts.map(str::to_owned).collect())
     };
+    // QEMU may garble its log while a client is attached, so the next one waits for this line.
+    clock::wait("the commit is traced", client::TIMEOUT, || {
+        Ok(traced()?.iter().any(|line| line.contains("\"Commit\"") && line.contains("\"trace\"}")))
+    })?;
+    cluster.run(&["sh", &leader_word, "raft trace off"])?;
     let lines = traced()?;
     let (mut names, mut garbled) = (Vec::new(), 0);
     for line in &lines {
