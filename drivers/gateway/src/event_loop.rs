@@ -11,7 +11,7 @@ use vswitch::clock::Clock;
 use crate::peer::{Peer, Shared};
 use crate::poller::{Poller, Token};
 use crate::uplink::{Outbox, Port, Uplink};
-use crate::{Node, Station, frames, log};
+use crate::{Log, Node, Station, frames};
 
 /// The wait for a switch whose socket is full. That is rare, whereas `epoll` would report each of its reads.
 const SEND_AGAIN_AFTER: Duration = Duration::from_millis(1);
@@ -94,7 +94,11 @@ impl Gateway {
     ///
     /// # Errors
     /// If the process is out of descriptors.
-    pub fn new(station: Station, connections_max: usize) -> io::Result<(Gateway, Handle)> {
+    pub fn new(
+        station: Station,
+        connections_max: usize,
+        log: Log,
+    ) -> io::Result<(Gateway, Handle)> {
         let poller = Poller::new()?;
         let waker = Arc::new(EventFd::new(EFD_NONBLOCK | EFD_CLOEXEC)?);
         poller.add(&waker, Token::Commands)?;
@@ -105,7 +109,7 @@ impl Gateway {
             connections_max,
             uplink: None,
             peers: BTreeMap::new(),
-            shared: Shared { poller, outbox, allowed, room: 0, now: Duration::ZERO },
+            shared: Shared { poller, outbox, allowed, room: 0, log, now: Duration::ZERO },
             clock: Clock::start(),
             requests,
             _waker: waker.clone(),
@@ -125,7 +129,7 @@ impl Gateway {
             let received = self.receive();
             self.peers.values_mut().for_each(|peer| peer.work(&mut self.shared));
             if let Err(error) = received.and_then(|()| self.send()) {
-                log(format_args!("lost the network: {error}"));
+                (self.shared.log)(&format!("the gateway has lost the network: {error}"));
                 self.uplink = None;
             }
             // Last, so that the final replies of a node reach its clients before it is detached.
@@ -133,7 +137,7 @@ impl Gateway {
                 match command {
                     Command::Plug(port) => self.plug(port)?,
                     Command::Attach(node) => {
-                        self.peers.insert(node.id, Peer::new(self.station, node, self.shared.now));
+                        self.peers.insert(node.id, Peer::new(self.station, node, &self.shared));
                     }
                     Command::Detach(id) => drop(self.peers.remove(&id)),
                     Command::Allow(ports) => {

@@ -54,8 +54,5 @@ pub struct Node {
     pub forwards: Vec<Forward>,
 }
 
-/// Logs a line. Unlike `eprintln!`, it does not panic when the disk is full.
-fn log(text: std::fmt::Arguments<'_>) {
-    use std::io::Write;
-    let _ = writeln!(std::io::stderr(), "gateway: {text}");
-}
+/// Writes a line to the log.
+pub type Log = fn(&str);

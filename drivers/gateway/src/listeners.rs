@@ -9,7 +9,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::poller::{Poller, Token};
 use crate::uplink::unless_blocked;
-use crate::{Forward, log};
+use crate::{Forward, Log};
 
 /// Linux reduces this to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
@@ -27,14 +27,15 @@ pub(crate) struct Listeners {
     pub(crate) is_readable: bool,
     /// When to call [`Listeners::open`] again.
     pub(crate) retry_at: Option<Duration>,
+    log: Log,
     log_at: Duration,
 }
 
 impl Listeners {
     /// The ports stay closed until [`Listeners::open`].
-    pub(crate) fn new(node: u16, unbound: Vec<Forward>) -> Listeners {
+    pub(crate) fn new(node: u16, unbound: Vec<Forward>, log: Log) -> Listeners {
         let (bound, log_at) = (VecDeque::new(), Duration::ZERO);
-        Listeners { node, unbound, bound, is_readable: false, retry_at: None, log_at }
+        Listeners { node, unbound, bound, is_readable: false, retry_at: None, log, log_at }
     }
 
     /// Listens on the ports that are still closed.
@@ -85,7 +86,7 @@ impl Listeners {
     pub(crate) fn complain(&mut self, text: std::fmt::Arguments<'_>, now: Duration) {
         if self.log_at <= now {
             self.log_at = now + LOG_EVERY;
-            log(format_args!("node {}: {text}", self.node));
+            (self.log)(&format!("node {}: {text}", self.node));
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::pacer::Backoff;
 use crate::poller::{Poller, Token};
 use crate::stack::Stack;
 use crate::uplink::Outbox;
-use crate::{Node, Station};
+use crate::{Log, Node, Station};
 
 /// Further clients wait in the kernel's backlog, so those of a paused node use up no descriptors.
 const HANDSHAKES_MAX: usize = 64;
@@ -33,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) allowed: BTreeSet<u16>,
     /// How many more connections the process has descriptors for.
     pub(crate) room: usize,
+    pub(crate) log: Log,
     /// When this iteration of the loop began.
     pub(crate) now: Duration,
 }
@@ -57,15 +58,15 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub(crate) fn new(own: Station, node: Node, now: Duration) -> Peer {
+    pub(crate) fn new(own: Station, node: Node, shared: &Shared) -> Peer {
         // The node may still have connections of an earlier gateway, whose numbers should not be reused.
         let seed = RandomState::new().hash_one(node.id);
         Peer {
             id: node.id,
             stack: Stack::new(own, node.station, seed),
-            listeners: Listeners::new(node.id, node.forwards),
+            listeners: Listeners::new(node.id, node.forwards, shared.log),
             is_up: false,
-            probes: Some(Backoff::new(now)),
+            probes: Some(Backoff::new(shared.now)),
             connections: BTreeMap::new(),
             touched: BTreeSet::new(),
             sending: VecDeque::new(),

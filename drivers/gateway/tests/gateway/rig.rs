@@ -115,7 +115,8 @@ fn bound() -> Socket {
 }
 
 fn start(station: Station) -> Handle {
-    let (gateway, handle) = Gateway::new(station, CONNECTIONS_MAX).unwrap();
+    let (gateway, handle) =
+        Gateway::new(station, CONNECTIONS_MAX, |line| println!("{line}")).unwrap();
     thread::spawn(|| gateway.run().unwrap());
     handle
 }

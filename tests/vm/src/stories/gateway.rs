@@ -9,7 +9,7 @@ use anyhow::ensure;
 
 use crate::cluster::Cluster;
 use crate::stories::{Ending, World};
-use crate::{client, clock, leftovers};
+use crate::{client, clock, leftovers, machine};
 
 /// Less than the timeouts that would otherwise end a connection.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -40,6 +40,8 @@ pub fn connections(world: &mut World) -> anyhow::Result<Ending> {
     clock::wait("node 1 answers", client::TIMEOUT, || {
         ping(&[connect(&cluster, 1)?], || Ok(())).map(|()| true)
     })?;
+    let starts = machine::said(&cluster.folder(), 1)?.matches("the machine starts").count();
+    ensure!(starts >= 2, "the log has no date for the reboot");
     log_is_bounded(&cluster)?;
     allowed_ports_are_kept(&cluster)?;
     Ok(Ending::Good)

@@ -40,7 +40,7 @@ enum Event {
 pub fn main() -> anyhow::Result<ExitCode> {
     let files = usize::try_from(process::raise_file_limit()?)?;
     let connections_max = files - RESERVED_FILES.min(files / 2);
-    let (gateway, handle) = Gateway::new(network::GATEWAY, connections_max)?;
+    let (gateway, handle) = Gateway::new(network::GATEWAY, connections_max, log)?;
     let (sender, events) = mpsc::channel();
     let supervisor = Supervisor {
         description: load()?,
@@ -124,7 +124,11 @@ impl Supervisor {
                 // The command may have been interrupted.
                 let _ = send(&socket, &reply);
             }
-            Event::Rebooted(node) => self.attach(node),
+            Event::Rebooted(node) => {
+                // The node's clock starts again, and `logs` derives dates from it. The disk may be full.
+                let _ = serial_log::note_start(node);
+                self.attach(node);
+            }
             Event::Ended(node) => {
                 self.gateway.detach(node);
                 self.machines.remove(&node);
