@@ -33,6 +33,7 @@ mod reads;
 mod relay;
 mod reply;
 mod session;
+mod sorted;
 mod table;
 mod writes;
 

@@ -58,6 +58,7 @@ impl<S: Copy + Ord> Reads<S> {
     }
 
     /// Adds a read to the next round.
+    #[inline(never)]
     pub fn add(&mut self, ticket: Ticket<S>) {
         self.collecting.insert(ticket);
     }
@@ -104,8 +105,8 @@ impl<S: Copy + Ord> Reads<S> {
     /// `begin_at`.
     pub fn restart(&mut self, begin_at: Instant) {
         self.begin_at = begin_at;
-        if let Some(mut round) = self.round.take() {
-            self.collecting.append(&mut round.tickets);
+        if let Some(round) = self.round.take() {
+            round.tickets.into_iter().for_each(|ticket| self.add(ticket));
         }
     }
 

@@ -4,11 +4,10 @@
 //! after these were written to all disks. So this data can be discarded at any time, and is cleared at the
 //! start of each term.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-
 use base::NodeId;
 
 use crate::entry::{Request, RequestId};
+use crate::sorted::SortedMap;
 use crate::table::Sessions;
 
 /// What to do with a forwarded request.
@@ -25,36 +24,36 @@ pub(crate) enum Advice {
 /// The forwarded writes in this leader's log, by origin.
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
-    origins: BTreeMap<NodeId, Origin>,
+    origins: SortedMap<NodeId, Origin>,
 }
 
 #[derive(Debug, Default)]
 struct Origin {
     epoch: u64,
     /// The sequence numbers proposed in this term. Invariant: they are within the window of the origin.
-    proposed: BTreeSet<u64>,
+    proposed: SortedMap<u64, ()>,
 }
 
 impl Relay {
     /// Decides what to do with `request`. If the result is [`Advice::Propose`], it is recorded as proposed.
     pub fn admit(&mut self, request: &Request, sessions: &Sessions) -> Advice {
         let id = request.id;
-        let origin = self.origins.entry(id.origin).or_default();
+        let origin = self.origins.get_or_default(id.origin);
         if id.epoch > origin.epoch {
-            *origin = Origin { epoch: id.epoch, proposed: BTreeSet::new() };
+            *origin = Origin { epoch: id.epoch, proposed: SortedMap::default() };
         }
         if id.epoch < origin.epoch || sessions.is_settled(id) {
             return Advice::Ignore;
         }
-        origin.proposed = origin.proposed.split_off(&request.low_water);
+        while origin.proposed.pop_below(request.low_water).is_some() {}
         let before = RequestId { sequence: request.after, ..id };
         let in_order = request.after < request.low_water
-            || origin.proposed.contains(&request.after)
+            || origin.proposed.contains_key(&request.after)
             || sessions.is_settled(before);
         if !in_order {
             return Advice::OutOfOrder;
         }
-        if origin.proposed.insert(id.sequence) { Advice::Propose } else { Advice::Ignore }
+        if origin.proposed.insert(id.sequence, ()) { Advice::Propose } else { Advice::Ignore }
     }
 
     /// Allows a request to be proposed again, because it was not added to the log or had no effect.

@@ -11,14 +11,13 @@
 //! **Why the writes of a client keep their order.** Each write names the previous one (`after`), and is
 //! rejected until that one is settled. The origin then retries it.
 
-use alloc::collections::BTreeMap;
-
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits;
 use siphasher::sip::SipHasher24;
 
 use crate::entry::{Request, RequestId};
 use crate::reply::{self, Reply};
+use crate::sorted::SortedMap;
 
 // The first release uses this size to count the memory of sessions. All later releases must do the same,
 // because the result determines whether a write fits.
@@ -50,7 +49,7 @@ pub struct Session {
     /// The executed writes from `low_water` on, with their replies. `None` if a reply was not stored.
     /// Invariant: the sequence numbers are within [`limits::KV_WRITES_IN_FLIGHT_MAX`] of each other, which
     /// also limits their number.
-    executed: BTreeMap<u64, Option<Reply>>,
+    executed: SortedMap<u64, Option<Reply>>,
     /// Invariant: the total size of the replies, at most [`limits::KV_SESSION_REPLIES_MAX_BYTES`].
     reply_bytes: usize,
 }
@@ -114,7 +113,7 @@ impl Session {
     /// `epoch:8 low_water:8 count:4 { sequence:8 reply }…`.
     pub fn encode(&self, writer: &mut Writer<'_>) {
         writer.u64(self.epoch).u64(self.low_water).u32(self.executed.len() as u32);
-        for (sequence, reply) in &self.executed {
+        for (sequence, reply) in self.executed.iter() {
             writer.u64(*sequence);
             reply::encode(reply.as_ref(), writer);
         }
@@ -174,9 +173,8 @@ impl Session {
             return;
         }
         self.low_water = low_water;
-        let kept = self.executed.split_off(&low_water);
-        let dropped = core::mem::replace(&mut self.executed, kept);
-        let bytes: usize = dropped.values().flatten().map(Reply::size_bytes).sum();
-        self.reply_bytes -= bytes;
+        while let Some(reply) = self.executed.pop_below(low_water) {
+            self.reply_bytes -= reply.as_ref().map_or(0, Reply::size_bytes);
+        }
     }
 }

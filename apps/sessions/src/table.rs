@@ -12,7 +12,6 @@
 //! }
 //! ```
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::NodeId;
@@ -22,6 +21,7 @@ use siphasher::sip::SipHasher24;
 use crate::entry::{Request, RequestId, Stamp};
 use crate::reply::Reply;
 use crate::session::{Session, Verdict};
+use crate::sorted::SortedMap;
 
 /// The cluster's clock and all sessions.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,7 @@ pub struct Sessions {
     /// Added to `clock_ms`, this gives the time since 1970 on the wall clock of the leader that proposed the
     /// entry.
     clock_offset_ms: i64,
-    sessions: BTreeMap<NodeId, Session>,
+    sessions: SortedMap<NodeId, Session>,
 }
 
 impl Sessions {
@@ -55,13 +55,13 @@ impl Sessions {
 
     /// Decides what to do with a committed request.
     pub fn check(&mut self, request: &Request) -> Verdict {
-        self.sessions.entry(request.id.origin).or_default().check(request)
+        self.sessions.get_or_default(request.id.origin).check(request)
     }
 
     /// Records that a write was executed. Stores its reply if there is room for this many bytes, and only
     /// then calls `reply`.
     pub fn record(&mut self, id: RequestId, reply_bytes: usize, reply: impl FnOnce() -> Reply) {
-        self.sessions.entry(id.origin).or_default().record(id.sequence, reply_bytes, reply);
+        self.sessions.get_or_default(id.origin).record(id.sequence, reply_bytes, reply);
     }
 
     /// Whether a write is settled: it was executed or abandoned, and need not be sent again.
@@ -91,7 +91,7 @@ impl Sessions {
 
     /// Whether there are no sessions.
     pub fn is_empty(&self) -> bool {
-        self.sessions.is_empty()
+        self.len() == 0
     }
 
     /// The sessions with their origins, in ascending order of the origins, for a snapshot.
@@ -106,7 +106,7 @@ impl Sessions {
     pub fn decode_session(&mut self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         let origin = reader.node_id()?;
         let session = Session::decode(reader)?;
-        if self.sessions.last_key_value().is_some_and(|(last, _)| *last >= origin) {
+        if self.sessions.keys().next_back().is_some_and(|last| *last >= origin) {
             return Err(DecodeError);
         }
         self.sessions.insert(origin, session);

@@ -4,7 +4,7 @@
 //! another write. Writes complete in any order. The low-water mark is the lowest pending sequence number, and
 //! new sequence numbers stay within a window above it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use base::{Instant, limits};
@@ -12,6 +12,7 @@ use base::{Instant, limits};
 use crate::coordinator::Ticket;
 use crate::draft::Draft;
 use crate::entry::StateMachine;
+use crate::sorted::SortedMap;
 
 /// The progress of a write's latest attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,7 +50,7 @@ pub(crate) struct Writes<S> {
     next: u64,
     /// Invariant: all sequence numbers are within [`limits::KV_WRITES_IN_FLIGHT_MAX`] of each other and of
     /// `next`.
-    pending: BTreeMap<u64, Pending<S>>,
+    pending: SortedMap<u64, Pending<S>>,
     /// The pending writes by stream, to find the previous write of a stream.
     by_stream: BTreeSet<(S, u64)>,
     /// The pending writes by `act_at`, then by sequence number.
@@ -63,7 +64,7 @@ impl<S: Copy + Ord> Writes<S> {
     pub fn new() -> Writes<S> {
         Writes {
             next: 1,
-            pending: BTreeMap::new(),
+            pending: SortedMap::default(),
             by_stream: BTreeSet::new(),
             agenda: BTreeSet::new(),
             bytes: 0,
@@ -174,7 +175,7 @@ impl<S: Copy + Ord> Writes<S> {
     /// sequence numbers.
     pub fn resend_all(&mut self, now: Instant) {
         self.agenda.clear();
-        for (&sequence, pending) in &mut self.pending {
+        for (&sequence, pending) in self.pending.iter_mut() {
             pending.stage = Stage::Waiting;
             pending.act_at = now.min(pending.deadline);
             self.agenda.insert((pending.act_at, sequence));
@@ -204,7 +205,7 @@ impl<S: Copy + Ord> Writes<S> {
         );
         assert_eq!(self.agenda.len(), self.pending.len(), "something is due for every write");
         assert_eq!(self.by_stream.len(), self.pending.len(), "every write is in its stream");
-        for (&sequence, pending) in &self.pending {
+        for (&sequence, pending) in self.pending.iter() {
             assert!(self.agenda.contains(&(pending.act_at, sequence)), "the agenda is right");
             assert!(pending.act_at <= pending.deadline, "no deadline is missed");
             assert!(
