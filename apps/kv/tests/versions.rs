@@ -174,3 +174,12 @@ fn thousands_wait_and_some_leave() {
         assert_eq!(cluster.reply(2, client).is_some(), client >= 100);
     }
 }
+
+#[test]
+fn the_setting_for_notifications_is_in_snapshots() {
+    let cluster = &mut upgraded();
+    assert_eq!(cluster.ask(2, 1, "CONFIG SET notify-keyspace-events KEA"), Reply::Ok);
+    cluster.restart(3);
+    cluster.catch_up(3);
+    assert_eq!(cluster.node(3).service.machine().notifications().letters(), b"AKE");
+}

@@ -22,6 +22,10 @@ pub enum Reply {
     Bulk(Bytes),
     /// No value.
     Nil,
+    /// No list of replies: a transaction was not executed.
+    NilArray,
+    /// Several replies without an order.
+    Set(Vec<Reply>),
     /// Several replies.
     Array(Vec<Reply>),
     /// Names, each followed by its value.
@@ -51,11 +55,16 @@ impl Reply {
     /// The approximate size in memory, in bytes.
     pub fn size_bytes(&self) -> usize {
         match self {
-            Reply::Ok | Reply::Simple(_) | Reply::Integer(_) | Reply::Nil => size_of::<Reply>(),
+            Reply::Ok | Reply::Simple(_) | Reply::Integer(_) | Reply::Nil | Reply::NilArray => {
+                size_of::<Reply>()
+            }
             Reply::Error(bytes) | Reply::Bulk(bytes) | Reply::Text(bytes) => {
                 size_of::<Reply>() + bytes.len()
             }
-            Reply::Array(replies) | Reply::Map(replies) | Reply::Push(replies) => {
+            Reply::Array(replies)
+            | Reply::Set(replies)
+            | Reply::Map(replies)
+            | Reply::Push(replies) => {
                 size_of::<Reply>() + replies.iter().map(Reply::size_bytes).sum::<usize>()
             }
         }
@@ -65,7 +74,12 @@ impl Reply {
     pub(crate) fn is_storable(&self) -> bool {
         matches!(
             self,
-            Reply::Ok | Reply::Nil | Reply::Integer(_) | Reply::Bulk(_) | Reply::Error(_)
+            Reply::Ok
+                | Reply::Nil
+                | Reply::NilArray
+                | Reply::Integer(_)
+                | Reply::Bulk(_)
+                | Reply::Error(_)
         )
     }
 }
@@ -85,6 +99,7 @@ pub(crate) fn encode(reply: Option<&Reply>, writer: &mut Writer<'_>) {
         Some(Reply::Integer(number)) => writer.u8(3).u64(number.cast_unsigned()),
         Some(Reply::Bulk(data)) => writer.u8(4).u32(data.len() as u32).bytes(data),
         Some(Reply::Error(text)) => writer.u8(5).u32(text.len() as u32).bytes(text),
+        Some(Reply::NilArray) => writer.u8(6),
         None | Some(_) => writer.u8(0),
     };
 }
@@ -98,6 +113,7 @@ pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Option<Reply>, DecodeErr
         3 => Reply::Integer(reader.u64()?.cast_signed()),
         4 => Reply::Bulk(text(reader)?),
         5 => Reply::Error(text(reader)?),
+        6 => Reply::NilArray,
         _ => return Err(DecodeError),
     };
     Ok(Some(reply))

@@ -255,10 +255,11 @@ fn plain(reply: &Reply) -> String {
         Reply::Error(text) => alloc::format!("error: {}", String::from_utf8_lossy(text)),
         Reply::Integer(value) => alloc::format!("{value}"),
         Reply::Bulk(value) | Reply::Text(value) => String::from_utf8_lossy(value).into_owned(),
-        Reply::Nil => "(nil)".into(),
-        Reply::Array(replies) | Reply::Map(replies) | Reply::Push(replies) => {
-            replies.iter().map(plain).collect::<Vec<_>>().join("\n")
-        }
+        Reply::Nil | Reply::NilArray => "(nil)".into(),
+        Reply::Array(replies)
+        | Reply::Set(replies)
+        | Reply::Map(replies)
+        | Reply::Push(replies) => replies.iter().map(plain).collect::<Vec<_>>().join("\n"),
     }
 }
 
@@ -271,10 +272,11 @@ fn json(reply: &Reply) -> serde_json::Value {
         Reply::Bulk(value) | Reply::Text(value) => {
             String::from_utf8_lossy(value).into_owned().into()
         }
-        Reply::Nil => serde_json::Value::Null,
-        Reply::Array(replies) | Reply::Map(replies) | Reply::Push(replies) => {
-            replies.iter().map(json).collect()
-        }
+        Reply::Nil | Reply::NilArray => serde_json::Value::Null,
+        Reply::Array(replies)
+        | Reply::Set(replies)
+        | Reply::Map(replies)
+        | Reply::Push(replies) => replies.iter().map(json).collect(),
     }
 }
 

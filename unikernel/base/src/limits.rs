@@ -264,8 +264,15 @@ pub const KEY_MAX_BYTES: usize = 1024;
 /// Maximum size of a value.
 pub const VALUE_MAX_BYTES: usize = 1024 * 1024;
 
-/// Maximum number of words in a command (`MSET` with 511 pairs, `DEL` of 1023 keys).
-pub const COMMAND_WORDS_MAX: usize = 1024;
+/// Maximum number of words in a command of the first release.
+pub const KV_FIRST_RELEASE_WORDS_MAX: usize = 1024;
+
+/// Each further word counts this much toward [`KV_COMMAND_MAX_BYTES`]: the memory that refers to it.
+pub const KV_WORD_BYTES: usize = 32;
+
+/// Number of empty words in a command of maximum size.
+pub const COMMAND_WORDS_MAX: usize =
+    KV_FIRST_RELEASE_WORDS_MAX + KV_COMMAND_MAX_BYTES / KV_WORD_BYTES;
 
 /// Maximum size of all keys and values, overhead included, as counted by the first release. It applies until
 /// the cluster has agreed on a limit that fits the memory of its members.
@@ -275,7 +282,7 @@ pub const KV_FIRST_RELEASE_MAX_BYTES: usize = 16 * 1024 * 1024;
 pub const KV_WRITES_IN_FLIGHT_MAX: usize = 1024;
 
 /// Time limit for answering a client, with or without a quorum. Many clients give up after three seconds.
-pub const KV_ANSWER_WITHIN_MS: u64 = 2_800;
+pub const KV_ANSWER_WITHIN_MS: u64 = 2_650;
 
 // A request survives an election or two before the client sees an error.
 const _: () = assert!(KV_ANSWER_WITHIN_MS >= 4 * ELECTION_TIMEOUT_MAX_MS);
@@ -342,6 +349,15 @@ pub const KV_SESSION_REPLIES_MAX_BYTES: usize = 64 * 1024;
 /// `KEYS` is rejected in a database with more keys than this; `SCAN` is not.
 pub const KV_KEYS_LISTED_MAX: usize = 10_000;
 
+/// `CLIENT LIST` ends with the line that reaches this length.
+pub const KV_CLIENT_LIST_MAX_BYTES: usize = 256 * 1024;
+
+/// Maximum number of channels and patterns of one client.
+pub const KV_SUBSCRIPTIONS_MAX: usize = 8192;
+
+/// Maximum work of a transaction, in lookups of a key. No node does anything else meanwhile.
+pub const KV_TRANSACTION_COST_MAX: usize = 200_000;
+
 /// Maximum number of keys that one `SCAN` visits, whatever its `COUNT`.
 pub const KV_SCAN_COUNT_MAX: usize = 1_000;
 
@@ -351,7 +367,8 @@ pub const KV_PATTERN_STEPS_MAX: u64 = 4_000_000;
 // A log entry holds a command of maximum size, with a length in front of each word and the header of the
 // entry.
 const _: () =
-    assert!(ENTRY_PAYLOAD_MAX_BYTES >= KV_COMMAND_MAX_BYTES + 4 * COMMAND_WORDS_MAX + 128);
+    assert!(ENTRY_PAYLOAD_MAX_BYTES >= KV_COMMAND_MAX_BYTES + 4 * KV_FIRST_RELEASE_WORDS_MAX + 128);
+const _: () = assert!(COMMAND_WORDS_MAX <= u16::MAX as usize);
 const _: () = assert!(KV_WRITES_IN_FLIGHT_MAX_BYTES >= 2 * ENTRY_PAYLOAD_MAX_BYTES);
 const _: () = assert!(KV_WRITES_IN_FLIGHT_MAX_BYTES <= UNCOMMITTED_MAX_BYTES);
 const _: () = assert!(KV_PIPELINE_MAX <= KV_WRITES_IN_FLIGHT_MAX);

@@ -10,7 +10,8 @@ use base::limits;
 use bytes::Bytes;
 
 use super::{
-    Decimal, ExpireCondition, Expiry, Set, SetAnswer, SetCondition, Transaction, Transfer, Write,
+    Decimal, ExpireCondition, Expiry, Notifications, Set, SetAnswer, SetCondition, Transaction,
+    Transfer, Write,
 };
 
 const SET: u8 = 1;
@@ -32,6 +33,7 @@ const SET_RANGE: u8 = 15;
 const SET_BIT: u8 = 16;
 const ADD_DECIMAL: u8 = 17;
 const TRANSACTION: u8 = 18;
+const NOTIFY: u8 = 19;
 
 impl Write {
     /// Whether an encoded write can only reduce memory usage: it deletes keys, or sets a deadline for that.
@@ -50,11 +52,11 @@ impl Write {
                 ) && !matches!(set.expiry, Expiry::At(_))
                     && matches!(set.answer, SetAnswer::Done | SetAnswer::Previous)
             }
+            Write::Del(keys) => keys.len() < limits::KV_FIRST_RELEASE_WORDS_MAX,
+            Write::MSet(pairs) => 2 * pairs.len() < limits::KV_FIRST_RELEASE_WORDS_MAX,
             Write::GetDel(_)
-            | Write::Del(_)
             | Write::Add { .. }
             | Write::Append { .. }
-            | Write::MSet(_)
             | Write::Expire { .. }
             | Write::Persist(_)
             | Write::Flush => true,
@@ -66,6 +68,7 @@ impl Write {
             | Write::SetRange { .. }
             | Write::SetBit { .. }
             | Write::AddDecimal { .. }
+            | Write::Notify(_)
             | Write::Transaction(_) => false,
         };
         u32::from(!is_old)
@@ -89,6 +92,7 @@ impl Write {
                 10 + longest(key)
             }
             Write::Flush => 1,
+            Write::Notify(_) => 3,
             Write::Transaction(transaction) => 1 + transaction.encoded_length(),
             Write::DelIf { key, condition } => 1 + longest(key) + condition_length(condition),
             Write::Transfer { from, to, .. } => 2 + longest(from) + longest(to),
@@ -144,6 +148,9 @@ impl Write {
             }
             Write::Flush => {
                 writer.u8(FLUSH);
+            }
+            Write::Notify(classes) => {
+                writer.u8(NOTIFY).u16(classes.0);
             }
             Write::Transaction(transaction) => transaction.encode(writer.u8(TRANSACTION)),
             Write::DelIf { key, condition } => {
@@ -211,6 +218,7 @@ impl Write {
             },
             PERSIST => Write::Persist(key(&mut reader, bytes)?),
             FLUSH => Write::Flush,
+            NOTIFY => Write::Notify(Notifications(reader.u16()?)),
             TRANSACTION => Write::Transaction(Transaction::decode(&mut reader, bytes)?),
             tag => decode_new(tag, &mut reader, bytes)?,
         };
@@ -266,11 +274,13 @@ fn decode_new(tag: u8, reader: &mut Reader<'_>, bytes: &Bytes) -> Result<Write, 
     })
 }
 
+#[inline(never)]
 fn key(reader: &mut Reader<'_>, source: &Bytes) -> Result<Bytes, DecodeError> {
     Ok(source.slice_ref(reader.length_prefixed(limits::KEY_MAX_BYTES)?))
 }
 
-fn value(reader: &mut Reader<'_>, source: &Bytes) -> Result<Bytes, DecodeError> {
+#[inline(never)]
+pub(super) fn value(reader: &mut Reader<'_>, source: &Bytes) -> Result<Bytes, DecodeError> {
     Ok(source.slice_ref(reader.length_prefixed(limits::VALUE_MAX_BYTES)?))
 }
 
@@ -282,7 +292,7 @@ fn encode_count(count: usize, writer: &mut Writer<'_>) {
     writer.u16(u16::try_from(count).expect("a command has at most COMMAND_WORDS_MAX words"));
 }
 
-fn several<T>(
+pub(super) fn several<T>(
     reader: &mut Reader<'_>,
     source: &Bytes,
     one: fn(&mut Reader<'_>, &Bytes) -> Result<T, DecodeError>,
@@ -291,7 +301,11 @@ fn several<T>(
     if count == 0 || count > limits::COMMAND_WORDS_MAX {
         return Err(DecodeError);
     }
-    (0..count).map(|_| one(reader, source)).collect()
+    let mut all = Vec::with_capacity(count);
+    for _ in 0..count {
+        all.push(one(reader, source)?);
+    }
+    Ok(all)
 }
 
 fn condition_length(condition: &SetCondition) -> usize {

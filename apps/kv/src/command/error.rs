@@ -85,18 +85,35 @@ pub enum CommandError {
     ClientType(Bytes),
     /// A client name with a character that is not printable ASCII, or with a space.
     ClientName,
-    /// `CONFIG` with a subcommand that changes something. Settings are read-only.
+    /// `CONFIG` with a subcommand that changes a read-only setting.
     ConfigReadOnly,
+    /// `notify-keyspace-events` with an unknown letter.
+    EventClass,
     /// A key is longer than [`limits::KEY_MAX_BYTES`].
     KeyTooLong,
     /// A value is longer than [`limits::VALUE_MAX_BYTES`].
     ValueTooLong,
-    /// The command is longer than [`limits::KV_COMMAND_MAX_BYTES`], or has more than
-    /// [`limits::COMMAND_WORDS_MAX`] words.
+    /// The command is longer than [`limits::KV_COMMAND_MAX_BYTES`].
     CommandTooLong,
 }
 
 impl CommandError {
+    /// Whether the error discards the transaction that contains the command with these words. Redis only
+    /// checks the name and the number of words before it executes a command.
+    pub(crate) fn aborts_transaction(&self, words: &[Bytes]) -> bool {
+        match self {
+            CommandError::Arity(name) => {
+                super::find(name.as_bytes(), &[]).is_none_or(|spec| !spec.accepts(words.len()))
+            }
+            CommandError::Unknown { .. } | CommandError::UnknownSubcommand { .. } => true,
+            // Redis has no such limits, so the client does not expect the command to fail.
+            CommandError::KeyTooLong
+            | CommandError::ValueTooLong
+            | CommandError::CommandTooLong => true,
+            _ => false,
+        }
+    }
+
     /// The error as a reply to the client.
     pub fn reply(&self) -> Reply {
         match self {
@@ -168,11 +185,21 @@ impl CommandError {
                 "ERR Client names cannot contain spaces, newlines or special characters.",
             ),
             CommandError::ConfigReadOnly => Reply::error(
-                "ERR settings come with the image and its command line: CONFIG can only GET",
+                "ERR settings come with the image and its command line: CONFIG can only GET, and SET \
+                 notify-keyspace-events",
+            ),
+            CommandError::EventClass => Reply::error(
+                "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid \
+                 event class character. Use 'Ag$lshzxeKEtmdn'.",
             ),
             CommandError::KeyTooLong => too_long("key", limits::KEY_MAX_BYTES),
             CommandError::ValueTooLong => too_long("value", limits::VALUE_MAX_BYTES),
-            CommandError::CommandTooLong => too_long("command", limits::KV_COMMAND_MAX_BYTES),
+            CommandError::CommandTooLong => Reply::Error(Bytes::from(format!(
+                "ERR a command may have at most {} bytes, including {} for each word after the first {}",
+                limits::KV_COMMAND_MAX_BYTES,
+                limits::KV_WORD_BYTES,
+                limits::KV_FIRST_RELEASE_WORDS_MAX
+            ))),
         }
     }
 }
@@ -213,8 +240,13 @@ fn echo(before: &str, words: &[u8], behind: &str) -> Reply {
 }
 
 fn unknown(name: &[u8], arguments: &[Bytes]) -> Reply {
-    if OTHER_TYPES.split(' ').any(|other| name.eq_ignore_ascii_case(other.as_bytes())) {
-        return echo("ERR unknown command '", name, "': only strings are supported");
+    if OTHER_TYPES
+        .as_bytes()
+        .split(|byte| *byte == b' ')
+        .any(|other| name.eq_ignore_ascii_case(other))
+    {
+        let why = "': only strings are supported; lists, hashes, sets and scripts are out of scope";
+        return echo("ERR unknown command '", name, why);
     }
     let mut listed = Vec::new();
     for argument in arguments {

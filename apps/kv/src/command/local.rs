@@ -1,12 +1,17 @@
 //! Parsers for commands that concern the connection or the node, and for their subcommands.
 
-use alloc::vec::Vec;
-
+use base::limits;
 use bytes::Bytes;
 
-use super::parse::integer;
-use super::{CommandError, Kill, Local, PubSub};
+use super::parse::{integer, lower};
+use super::{ClientFilter, Command, CommandError, Local, Notifications, PubSub, Write};
 use crate::resp::{Protocol, parse_i64, parse_u64};
+
+const CLIENT_HELP: &[&str] =
+    &["CLIENT ID | INFO | LIST | KILL | GETNAME | SETNAME | SETINFO | NO-EVICT | NO-TOUCH"];
+const COMMAND_HELP: &[&str] = &["COMMAND [COUNT | LIST | INFO | DOCS | GETKEYS]"];
+const CONFIG_HELP: &[&str] = &["CONFIG GET <pattern> | SET notify-keyspace-events <classes>"];
+const PUBSUB_HELP: &[&str] = &["PUBSUB CHANNELS | NUMSUB | NUMPAT"];
 
 pub(super) fn ping(args: &[Bytes]) -> Result<Local, CommandError> {
     match args {
@@ -59,29 +64,41 @@ pub(super) fn command(args: &[Bytes]) -> Result<Local, CommandError> {
     let Some((name, rest)) = args.split_first() else {
         return Ok(Local::Commands);
     };
-    match &name.to_ascii_lowercase()[..] {
+    match &lower(name)[..] {
         b"count" => exact(rest, 0, "command|count").map(|()| Local::CommandCount),
         b"list" if rest.is_empty() => Ok(Local::CommandList),
         b"list" => Err(CommandError::Syntax),
+        b"help" => Ok(Local::Help(COMMAND_HELP)),
+        b"getkeys" if rest.is_empty() => Err(CommandError::Arity("command|getkeys")),
+        b"getkeys" => Ok(Local::CommandKeys(rest.to_vec())),
+        // A description is a hundred times as long as a name, and there are far fewer commands.
+        _ if rest.len() > limits::KV_FIRST_RELEASE_WORDS_MAX => Err(CommandError::Arity("command")),
         b"info" => Ok(Local::CommandInfo(rest.to_vec())),
         b"docs" => Ok(Local::CommandDocs(rest.to_vec())),
         _ => Err(CommandError::UnknownSubcommand { command: "command", name: name.clone() }),
     }
 }
 
-pub(super) fn config(name: &Bytes, args: &[Bytes]) -> Result<Local, CommandError> {
-    match &name.to_ascii_lowercase()[..] {
+pub(super) fn config(name: &Bytes, args: &[Bytes]) -> Result<Command, CommandError> {
+    match &lower(name)[..] {
         b"get" if args.is_empty() => Err(CommandError::Arity("config|get")),
-        b"get" => Ok(Local::ConfigGet(args.to_vec())),
+        b"get" => Ok(Local::ConfigGet(args.to_vec()).into()),
+        b"help" => Ok(Local::Help(CONFIG_HELP).into()),
+        b"set" if args.len() < 2 => Err(CommandError::Arity("config|set")),
+        b"set" if args.len() % 2 == 1 => Err(CommandError::Syntax),
+        b"set" if args.len() == 2 && lower(&args[0]) == Notifications::NAME.as_bytes() => {
+            Ok(Write::Notify(Notifications::parse(&args[1])?).into())
+        }
         b"set" | b"resetstat" | b"rewrite" => Err(CommandError::ConfigReadOnly),
         _ => Err(CommandError::UnknownSubcommand { command: "config", name: name.clone() }),
     }
 }
 
 pub(super) fn client(name: &Bytes, args: &[Bytes]) -> Result<Local, CommandError> {
-    match &name.to_ascii_lowercase()[..] {
+    match &lower(name)[..] {
         b"id" => exact(args, 0, "client|id").map(|()| Local::ClientId),
         b"info" => exact(args, 0, "client|info").map(|()| Local::ClientInfo),
+        b"help" => Ok(Local::Help(CLIENT_HELP)),
         b"list" => client_list(args),
         b"kill" => client_kill(args),
         b"getname" => exact(args, 0, "client|getname").map(|()| Local::ClientGetName),
@@ -92,7 +109,7 @@ pub(super) fn client(name: &Bytes, args: &[Bytes]) -> Result<Local, CommandError
         b"setinfo" => {
             exact(args, 2, "client|setinfo")?;
             let value = client_name(&args[1])?;
-            match &args[0].to_ascii_lowercase()[..] {
+            match &lower(&args[0])[..] {
                 b"lib-name" => Ok(Local::ClientSetLibrary(value)),
                 b"lib-ver" => Ok(Local::ClientSetLibraryVersion(value)),
                 _ => Err(CommandError::UnrecognizedOption(args[0].clone())),
@@ -104,27 +121,35 @@ pub(super) fn client(name: &Bytes, args: &[Bytes]) -> Result<Local, CommandError
     }
 }
 
-/// `CLIENT LIST [TYPE type] [ID id [id …]]`. All clients have the type `normal`.
+/// `CLIENT LIST [TYPE type | ID id [id …]]`.
 fn client_list(args: &[Bytes]) -> Result<Local, CommandError> {
+    let mut filter = ClientFilter::default();
     match args {
-        [] => Ok(Local::ClientList(None)),
+        [] => {}
         [option, ids @ ..] if option.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
-            let ids = ids.iter().map(|id| parse_u64(id).ok_or(CommandError::ClientId));
-            ids.collect::<Result<_, _>>().map(|ids| Local::ClientList(Some(ids)))
+            ids.iter().try_for_each(|id| filter.add_id(id))?;
         }
-        [option, kind] if option.eq_ignore_ascii_case(b"type") => {
-            is_normal(kind).map(|is_normal| Local::ClientList((!is_normal).then(Vec::new)))
-        }
-        _ => Err(CommandError::Syntax),
+        [option, kind] if option.eq_ignore_ascii_case(b"type") => filter.set_type(kind)?,
+        _ => return Err(CommandError::Syntax),
     }
+    Ok(Local::ClientList(filter))
 }
 
-/// Whether this is the type of all clients.
-fn is_normal(kind: &Bytes) -> Result<bool, CommandError> {
-    match &kind.to_ascii_lowercase()[..] {
-        b"normal" => Ok(true),
-        b"master" | b"replica" | b"slave" | b"pubsub" => Ok(false),
-        _ => Err(CommandError::ClientType(kind.clone())),
+impl ClientFilter {
+    fn add_id(&mut self, id: &[u8]) -> Result<(), CommandError> {
+        self.ids.get_or_insert_default().push(parse_u64(id).ok_or(CommandError::ClientId)?);
+        Ok(())
+    }
+
+    fn set_type(&mut self, kind: &Bytes) -> Result<(), CommandError> {
+        match &lower(kind)[..] {
+            b"normal" => self.is_subscriber = Some(false),
+            b"pubsub" => self.is_subscriber = Some(true),
+            // No client has these types, or an empty address.
+            b"master" | b"replica" | b"slave" => self.address = Some(Bytes::new()),
+            _ => return Err(CommandError::ClientType(kind.clone())),
+        }
+        Ok(())
     }
 }
 
@@ -132,17 +157,20 @@ fn is_normal(kind: &Bytes) -> Result<bool, CommandError> {
 fn client_kill(args: &[Bytes]) -> Result<Local, CommandError> {
     if let [address] = args {
         let address = Some(address.clone());
-        return Ok(Local::ClientKill(Kill { address, is_old: true, ..Kill::default() }));
+        return Ok(Local::ClientKill(ClientFilter {
+            address,
+            is_old: true,
+            ..ClientFilter::default()
+        }));
     }
     let (options, []) = args.as_chunks::<2>() else { return Err(CommandError::Syntax) };
-    let mut kill = Kill { skips_me: true, ..Kill::default() };
+    let mut kill = ClientFilter { skips_me: true, ..ClientFilter::default() };
     for [option, value] in options {
-        match &option.to_ascii_lowercase()[..] {
-            b"id" => kill.id = Some(parse_u64(value).ok_or(CommandError::ClientId)?),
-            b"addr" => kill.address = Some(value.clone()),
+        match &lower(option)[..] {
+            b"id" => kill.add_id(value)?,
+            b"addr" => kill.address = kill.address.or(Some(value.clone())),
             b"user" if &value[..] == b"default" => {}
-            // No client has ID 0.
-            b"type" => kill.id = if is_normal(value)? { kill.id } else { Some(0) },
+            b"type" => kill.set_type(value)?,
             b"skipme" if value.eq_ignore_ascii_case(b"yes") => kill.skips_me = true,
             b"skipme" if value.eq_ignore_ascii_case(b"no") => kill.skips_me = false,
             _ => return Err(CommandError::Syntax),
@@ -152,9 +180,13 @@ fn client_kill(args: &[Bytes]) -> Result<Local, CommandError> {
 }
 
 pub(super) fn pubsub(name: &Bytes, args: &[Bytes]) -> Result<Local, CommandError> {
-    let question = match &name.to_ascii_lowercase()[..] {
+    let question = match &lower(name)[..] {
         b"channels" if args.len() > 1 => return Err(CommandError::Arity("pubsub|channels")),
         b"channels" => PubSub::Channels(args.first().cloned()),
+        b"help" => return Ok(Local::Help(PUBSUB_HELP)),
+        b"numsub" if args.len() > limits::KV_SUBSCRIPTIONS_MAX => {
+            return Err(CommandError::Arity("pubsub|numsub"));
+        }
         b"numsub" => PubSub::Subscribers(args.to_vec()),
         b"numpat" => exact(args, 0, "pubsub|numpat").map(|()| PubSub::Patterns)?,
         _ => {

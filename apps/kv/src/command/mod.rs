@@ -8,6 +8,7 @@ mod codec;
 mod decimal;
 mod error;
 mod local;
+mod notifications;
 mod object;
 mod options;
 mod parse;
@@ -26,7 +27,9 @@ use crate::resp::Protocol;
 pub use decimal::{Decimal, DecimalError};
 pub use error::CommandError;
 pub(crate) use error::{NOT_INTEGER, STRING_TOO_LONG};
+pub use notifications::Notifications;
 pub use object::ObjectField;
+pub(crate) use parse::{fits, lower};
 pub use range::{BitRange, Range};
 pub use table::{Keys, OtherTables, Spec, TABLE, find};
 pub use transaction::Transaction;
@@ -93,6 +96,8 @@ pub enum Write {
     Flush,
     /// `EXEC`.
     Transaction(Transaction),
+    /// `CONFIG SET notify-keyspace-events`.
+    Notify(Notifications),
     /// `MSETNX` of at least one pair.
     MSetNx(Vec<(Bytes, Bytes)>),
     /// `DELEX` with a condition, and `DELIFEQ`.
@@ -375,11 +380,13 @@ pub enum PubSub {
     Patterns,
 }
 
-/// The arguments of `CLIENT KILL`. A client must match all of them.
+/// The arguments of `CLIENT LIST` and `CLIENT KILL`. A client must match all of them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Kill {
-    /// The client's ID.
-    pub id: Option<u64>,
+pub struct ClientFilter {
+    /// The client has one of these IDs.
+    pub ids: Option<Vec<u64>>,
+    /// Whether the client has subscriptions.
+    pub is_subscriber: Option<bool>,
     /// The client's address and port.
     pub address: Option<Bytes>,
     /// Whether to spare the client that sends the command.
@@ -433,6 +440,8 @@ pub enum Local {
     CommandInfo(Vec<Bytes>),
     /// `COMMAND DOCS` for these commands, or for all if empty.
     CommandDocs(Vec<Bytes>),
+    /// `COMMAND GETKEYS` for the command with these words.
+    CommandKeys(Vec<Bytes>),
     /// `CONFIG GET` for the settings that match one of these patterns.
     ConfigGet(Vec<Bytes>),
     /// `INFO` for these sections, or for all if empty.
@@ -443,8 +452,8 @@ pub enum Local {
     ClientId,
     /// `CLIENT INFO`.
     ClientInfo,
-    /// `CLIENT LIST`: these clients, or all.
-    ClientList(Option<Vec<u64>>),
+    /// `CLIENT LIST`.
+    ClientList(ClientFilter),
     /// `CLIENT GETNAME`.
     ClientGetName,
     /// `CLIENT SETNAME`.
@@ -454,7 +463,7 @@ pub enum Local {
     /// `CLIENT SETINFO LIB-VER`.
     ClientSetLibraryVersion(Bytes),
     /// `CLIENT KILL`.
-    ClientKill(Kill),
+    ClientKill(ClientFilter),
     /// `CLIENT NO-EVICT`, `CLIENT NO-TOUCH`, and `AUTH` for the user `default`: accepted, but without effect.
     ClientAccepted,
 }

@@ -37,11 +37,17 @@ impl Command {
             return Err(CommandError::Arity(spec.name));
         }
         let total: usize = words.iter().map(Bytes::len).sum();
-        if total > limits::KV_COMMAND_MAX_BYTES || words.len() > limits::COMMAND_WORDS_MAX {
+        if !fits(words.len(), total) {
             return Err(CommandError::CommandTooLong);
         }
         build(spec, args)
     }
+}
+
+/// Whether a command may have this many words, with this many bytes in all of them.
+pub(crate) fn fits(words: usize, bytes: usize) -> bool {
+    let further = words.saturating_sub(limits::KV_FIRST_RELEASE_WORDS_MAX);
+    bytes + further * limits::KV_WORD_BYTES <= limits::KV_COMMAND_MAX_BYTES
 }
 
 /// Builds the command. The table guarantees the minimum number of words, so these can be indexed.
@@ -53,7 +59,7 @@ fn build(spec: &'static Spec, args: &[Bytes]) -> Result<Command, CommandError> {
         Name::BitPos => strings::bit_pos(args)?.into(),
         Name::Client => local::client(&args[0], &args[1..])?.into(),
         Name::Command => local::command(args)?.into(),
-        Name::Config => local::config(&args[0], &args[1..])?.into(),
+        Name::Config => local::config(&args[0], &args[1..])?,
         Name::Copy => options::copy(args)?.into(),
         Name::DbSize => Read::DbSize.into(),
         Name::Decr => Write::Add { key: key(&args[0])?, delta: -1 }.into(),
@@ -135,6 +141,7 @@ fn subscription(args: &[Bytes], is_pattern: bool, is_added: bool) -> Result<Comm
 }
 
 /// A key, or a pattern for keys, which has the same limit.
+#[inline(never)]
 pub(super) fn key(word: &Bytes) -> Result<Bytes, CommandError> {
     if word.len() > limits::KEY_MAX_BYTES {
         return Err(CommandError::KeyTooLong);
@@ -142,6 +149,7 @@ pub(super) fn key(word: &Bytes) -> Result<Bytes, CommandError> {
     Ok(word.clone())
 }
 
+#[inline(never)]
 pub(super) fn value(word: &Bytes) -> Result<Bytes, CommandError> {
     if word.len() > limits::VALUE_MAX_BYTES {
         return Err(CommandError::ValueTooLong);
@@ -149,12 +157,22 @@ pub(super) fn value(word: &Bytes) -> Result<Bytes, CommandError> {
     Ok(word.clone())
 }
 
+#[inline(never)]
 pub(super) fn integer(word: &Bytes) -> Result<i64, CommandError> {
     parse_i64(word).ok_or(CommandError::NotInteger)
 }
 
+/// A word in lower case.
+#[inline(never)]
+pub(crate) fn lower(word: &[u8]) -> Vec<u8> {
+    word.to_ascii_lowercase()
+}
+
 fn keys(words: &[Bytes]) -> Result<Vec<Bytes>, CommandError> {
-    words.iter().map(key).collect()
+    if words.iter().any(|word| word.len() > limits::KEY_MAX_BYTES) {
+        return Err(CommandError::KeyTooLong);
+    }
+    Ok(words.to_vec())
 }
 
 fn transfer(args: &[Bytes], mode: Transfer) -> Result<Write, CommandError> {
@@ -165,7 +183,11 @@ fn pairs(words: &[Bytes], command: &'static str) -> Result<Vec<(Bytes, Bytes)>, 
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(CommandError::Arity(command));
     };
-    pairs.iter().map(|[name, text]| Ok((key(name)?, value(text)?))).collect()
+    let mut checked = Vec::with_capacity(pairs.len());
+    for [name, text] in pairs {
+        checked.push((key(name)?, value(text)?));
+    }
+    Ok(checked)
 }
 
 impl From<Write> for Command {

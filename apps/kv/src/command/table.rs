@@ -246,7 +246,7 @@ const TRANSACTION: &[&str] = &["noscript", "loading", "stale", "fast", "allow_bu
 
 /// All commands of the store, sorted by name.
 #[rustfmt::skip]
-pub const TABLE: &[Spec] = &[
+pub static TABLE: &[Spec] = &[
     row(Name::Append, "append", 3, GROW, Keys::First,
         ("string", "2.0.0", "Append a value to a key")),
     row(Name::Auth, "auth", -2, CONNECTION, Keys::None,

@@ -6,22 +6,25 @@
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{LogIndex, limits};
+use base::limits;
 use bytes::Bytes;
 
-use super::Write;
+use super::{Command, CommandError, Write, codec};
 
 /// Numbers have at most this many digits, point and sign included.
 const NUMBER_MAX_BYTES: usize = 64;
 
-/// Commands that are executed together, without any other command in between.
+/// Integers have at most this many.
+const INTEGER_MAX_BYTES: usize = 20;
+
+/// Commands that are executed together, without any other command in between. They stay encoded until they
+/// are executed, because short commands would take ten times as much memory otherwise.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transaction {
-    /// The watched keys, with the log entry that last modified each; 0 if the key did not exist. If one has
-    /// changed since, nothing is executed.
-    pub watched: Vec<(Bytes, LogIndex)>,
-    /// The words of each command.
-    pub commands: Vec<Vec<Bytes>>,
+    /// The result of [`add_watched`](Self::add_watched). If a key has changed, nothing is executed.
+    pub watched: Bytes,
+    /// The result of [`add_command`](Self::add_command).
+    pub commands: Bytes,
 }
 
 impl Transaction {
@@ -30,43 +33,61 @@ impl Transaction {
         2 + words.iter().map(|word| 4 + word.len()).sum::<usize>()
     }
 
-    /// An upper bound for the encoded length, in bytes.
+    /// Encodes a watched key with its [mark](crate::KvMachine::watch_mark).
+    pub fn add_watched(watched: &mut Vec<u8>, key: &[u8], mark: u64) {
+        Writer::new(watched).length_prefixed(key).u64(mark);
+    }
+
+    /// Encodes a command.
+    pub fn add_command(commands: &mut Vec<u8>, words: &[Bytes]) {
+        let mut writer = Writer::new(commands);
+        writer.u16(words.len() as u16);
+        for word in words {
+            writer.length_prefixed(word);
+        }
+    }
+
+    /// The watched keys with their marks.
+    pub fn watched(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        let mut reader = Reader::new(&self.watched);
+        core::iter::from_fn(move || {
+            Some((reader.length_prefixed(limits::KEY_MAX_BYTES).ok()?, reader.u64().ok()?))
+        })
+    }
+
+    /// The commands, in order.
+    pub fn commands(&self) -> impl Iterator<Item = Result<Command, CommandError>> {
+        self.words().map(|words| Command::parse(&words))
+    }
+
+    fn words(&self) -> impl Iterator<Item = Vec<Bytes>> {
+        let mut reader = Reader::new(&self.commands);
+        core::iter::from_fn(move || codec::several(&mut reader, &self.commands, codec::value).ok())
+    }
+
     pub(super) fn encoded_length(&self) -> usize {
-        let watched = self.watched.iter().map(|(key, _)| 12 + key.len()).sum::<usize>();
-        let commands = self.commands.iter().map(|words| Transaction::length_of(words));
-        4 + watched + commands.sum::<usize>()
+        8 + self.watched.len() + self.commands.len()
     }
 
     pub(super) fn encode(&self, writer: &mut Writer<'_>) {
-        writer.u16(self.watched.len() as u16);
-        for (key, modified) in &self.watched {
-            writer.length_prefixed(key).log_index(*modified);
-        }
-        writer.u16(self.commands.len() as u16);
-        for words in &self.commands {
-            writer.u16(words.len() as u16);
-            words.iter().for_each(|word| {
-                writer.length_prefixed(word);
-            });
-        }
+        writer.length_prefixed(&self.watched).length_prefixed(&self.commands);
     }
 
-    /// Decodes a transaction. Its words share the memory of `source`.
+    /// Decodes a transaction, which shares the memory of `source`.
     pub(super) fn decode(
         reader: &mut Reader<'_>,
         source: &Bytes,
     ) -> Result<Transaction, DecodeError> {
-        let watched = (0..count(reader)?).map(|_| {
-            let key = source.slice_ref(reader.length_prefixed(limits::KEY_MAX_BYTES)?);
-            Ok((key, reader.log_index()?))
-        });
-        let watched = watched.collect::<Result<_, _>>()?;
-        let commands = (0..count(reader)?).map(|_| {
-            let words = count(reader)?;
-            let word = |_| Ok(source.slice_ref(reader.length_prefixed(limits::VALUE_MAX_BYTES)?));
-            (0..words).map(word).collect::<Result<_, _>>()
-        });
-        Ok(Transaction { watched, commands: commands.collect::<Result<_, _>>()? })
+        let mut part =
+            || Ok(source.slice_ref(reader.length_prefixed(limits::KV_COMMAND_MAX_BYTES)?));
+        let transaction = Transaction { watched: part()?, commands: part()? };
+        // Both iterators end early at malformed bytes.
+        let watched: usize = transaction.watched().map(|(key, _)| 12 + key.len()).sum();
+        let words = transaction.words().take(limits::COMMAND_WORDS_MAX);
+        let commands: usize = words.map(|words| Transaction::length_of(&words)).sum();
+        let is_whole =
+            (watched, commands) == (transaction.watched.len(), transaction.commands.len());
+        if is_whole { Ok(transaction) } else { Err(DecodeError) }
     }
 }
 
@@ -89,7 +110,8 @@ impl Write {
             Write::SetBit { key, offset, .. } => {
                 note(key, key, &|length| length.max(*offset as usize / 8 + 1));
             }
-            Write::Add { key, .. } | Write::AddDecimal { key, .. } => {
+            Write::Add { key, .. } => note(key, key, &|_| INTEGER_MAX_BYTES),
+            Write::AddDecimal { key, .. } => {
                 note(key, key, &|_| NUMBER_MAX_BYTES);
             }
             Write::Expire { key, .. }
@@ -101,12 +123,8 @@ impl Write {
             | Write::Del(_)
             | Write::DelIf { .. }
             | Write::Flush
+            | Write::Notify(_)
             | Write::Transaction(_) => {}
         }
     }
-}
-
-fn count(reader: &mut Reader<'_>) -> Result<usize, DecodeError> {
-    let count = usize::from(reader.u16()?);
-    if count <= limits::COMMAND_WORDS_MAX { Ok(count) } else { Err(DecodeError) }
 }

@@ -4,6 +4,8 @@
 
 use alloc::vec::Vec;
 
+use crate::command::Message;
+
 /// Something that has happened to a key, in the order in which one command can cause them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -23,6 +25,24 @@ pub enum Event {
     Del,
 }
 
+/// For each [`Event`], its class in `notify-keyspace-events` and its name.
+pub const EVENTS: [(u8, &str); Event::Del as usize + 1] = [
+    (b'x', "expired"),
+    (b'n', "new"),
+    (b'$', "set"),
+    (b'$', "setrange"),
+    (b'$', "setbit"),
+    (b'$', "append"),
+    (b'$', "incrby"),
+    (b'$', "incrbyfloat"),
+    (b'g', "rename_from"),
+    (b'g', "rename_to"),
+    (b'g', "copy_to"),
+    (b'g', "expire"),
+    (b'g', "persist"),
+    (b'g', "del"),
+];
+
 /// The events of one log entry. They take little more memory than the keys in that entry.
 #[derive(Debug, Default)]
 pub struct Events {
@@ -32,6 +52,8 @@ pub struct Events {
     marks: Vec<(u16, u16)>,
     /// Whether all keys were removed.
     pub is_flushed: bool,
+    /// What a transaction has published, each with the position of its command.
+    pub messages: Vec<(usize, Message)>,
 }
 
 impl Events {

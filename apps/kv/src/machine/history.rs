@@ -11,6 +11,7 @@ use super::KvMachine;
 use super::cells::CellId;
 use super::events::{Event, Events};
 use super::keyspace::tag_of;
+use crate::command::Notifications;
 
 /// Removals are remembered for this many groups of keys, so that their memory is bounded.
 const GROUPS: usize = 1024;
@@ -27,6 +28,8 @@ pub struct History {
     flushed: LogIndex,
     /// For each group, the entry that last removed one of its keys after that. Groups beyond the end have 0.
     removed: Vec<u64>,
+    /// Which changes are published, as last set by a client.
+    pub notifications: Notifications,
 }
 
 impl History {
@@ -40,13 +43,14 @@ impl History {
         self.removed[tag as usize % GROUPS] = index;
     }
 
-    /// Encodes the history for a snapshot: `since:8 flushed:8 count:2 { group:2 removed:8 }…`.
+    /// Encodes the history for a snapshot: `since:8 flushed:8 count:2 { group:2 removed:8 }… notifications:2`.
     pub fn encode(&self, writer: &mut Writer<'_>) {
         let used = (0..).zip(&self.removed).filter(|(_, index)| **index > 0);
         writer.log_index(self.since).log_index(self.flushed).u16(used.clone().count() as u16);
         for (group, index) in used {
             writer.u16(group).u64(*index);
         }
+        writer.u16(self.notifications.0);
     }
 
     /// Decodes what [`encode`](Self::encode) has written.
@@ -56,6 +60,7 @@ impl History {
         for _ in 0..reader.u16()? {
             history.note_removal(reader.u16()?.into(), reader.u64()?);
         }
+        history.notifications = Notifications(reader.u16()?);
         Ok(history)
     }
 }
@@ -98,6 +103,11 @@ impl KvMachine {
         if let Some(events) = &mut self.events {
             events.is_flushed = true;
         }
+    }
+
+    /// The setting `notify-keyspace-events`.
+    pub fn notifications(&self) -> Notifications {
+        self.history.notifications
     }
 
     /// Records events until they are [taken](Self::take_events).

@@ -20,10 +20,10 @@ use crate::hash::{place_of, siphash};
 /// The first release counts this many bytes per item in addition to its key and value.
 const FIRST_RELEASE_OVERHEAD_BYTES: usize = 320;
 
-/// Maximum number of cells that a log entry allocates: for a command of maximum length that consists only of
-/// data, with the maximum number of pairs. An entry is only applied while this many cells are free.
+/// Maximum number of cells that a log entry allocates: enough for any command of the first release.
+/// Writes that need more are refused. An entry is only applied while this many cells are free.
 pub const ENTRY_CELLS_MAX: usize = {
-    let pairs = limits::COMMAND_WORDS_MAX / 2;
+    let pairs = limits::KV_FIRST_RELEASE_WORDS_MAX / 2;
     cells_for(limits::KV_COMMAND_MAX_BYTES) + pairs * (item_cells(0, 0) + 1)
 };
 

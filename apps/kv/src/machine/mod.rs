@@ -49,7 +49,7 @@ pub use answer::{Answer, Field, List, Pinned};
 pub use cells::CELL_BYTES;
 use cells::CONTENT_BYTES;
 use events::Event;
-pub(crate) use events::Events;
+pub(crate) use events::{EVENTS, Events};
 use history::History;
 use keyspace::{ENTRY_CELLS_MAX, Keyspace};
 pub use restore::{Restore, RestoreError};

@@ -11,10 +11,10 @@
 //!   clock (2)      clock 8  time_ms:8  offset_ms:8
 //!   sessions (3)   session 2  origin:2  epoch:8  low_water:8  count:4  { sequence:8  reply }…
 //!   others (257…)  state 10  bytes                  any number of pieces
-//!   store (256)    history 11  since:8  flushed:8  count:2  { group:2  removed:8 }…
+//!   store (256)    history 11  since:8  flushed:8  count:2  { group:2  removed:8 }…  notifications:2
 //!                  item 9  deadline_ms:8  modified:8  key length:4  key  value
 //! end       4  sessions:8  items:8                 once, last
-//! reply     0 (not kept)   1 OK   2 nil   3 integer:8   4 length:4 data   5 length:4 error
+//! reply     0 (not kept)   1 OK   2 nil   3 integer:8   4 length:4 data   5 length:4 error   6 nil array
 //! ```
 //!
 //! Sections 256 and above belong to state machines: 255 plus the ID. `time_ms` is the time of the cluster's

@@ -1,7 +1,6 @@
 //! Execution of transactions.
 
 use alloc::collections::BTreeMap;
-use alloc::format;
 use alloc::vec::Vec;
 
 use base::limits;
@@ -11,47 +10,102 @@ use super::KvMachine;
 use super::answer::{Answer, Field};
 use super::item::item_cells;
 use super::keyspace::ENTRY_CELLS_MAX;
-use crate::command::{Command, CommandError, Local, Transaction, Write};
+use crate::command::{BitPos, Command, Local, Read, Transaction, Write};
 use crate::resp::Reply;
 
-const TOO_LARGE: Reply = Reply::error(
-    "ERR the transaction changes too much data at once, about 1 MiB: divide it into several",
+pub(super) const TOO_LARGE: Reply =
+    Reply::error("ERR too much data is changed at once, about 1 MiB: divide it into several parts");
+const TOO_COSTLY: Reply =
+    Reply::error("ERR the transaction is too much work at once: divide it into several");
+const REPLY_TOO_LONG: Reply = Reply::error(
+    "ERR the replies of a transaction have at most 2 MiB: the command was executed, but its reply is missing",
 );
 const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a transaction");
+/// Copying or counting this many bytes takes about as long as looking a key up.
+const BYTES_PER_LOOKUP: usize = 512;
+/// An entry may only set one table aside, so two flushes must cost too much.
+const FLUSH_COST: usize = limits::KV_TRANSACTION_COST_MAX / 2 + 1;
 
-/// The longest value that a key has during a transaction, and the number of writes to it.
-struct Growth {
-    longest: usize,
-    writes: usize,
+/// The longest value that a key has during a transaction, and the cells for it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Growth {
+    longest: u32,
+    cells: u32,
+}
+
+pub(super) type Growths = BTreeMap<Bytes, Growth>;
+
+/// Upper bounds for what a transaction needs. A snapshot or an unsent reply may need the present value of
+/// every key, so none of these can be freed; all later values of the same key can, unless they are flushed.
+#[derive(Default)]
+struct Needs {
+    keys: Growths,
+    cells: usize,
+    /// A value that is written again exists twice for a moment.
+    cells_twice: usize,
+    /// In lookups of a key.
+    cost: usize,
+}
+
+impl Needs {
+    #[inline(never)]
+    fn longest(&self, machine: &KvMachine, key: &Bytes) -> usize {
+        let known = self.keys.get(key).map(|growth| growth.longest as usize);
+        known.or_else(|| machine.value_length(key)).unwrap_or(0)
+    }
+
+    #[inline(never)]
+    fn add_write(&mut self, machine: &KvMachine, key: &Bytes, length: usize) {
+        let longest = length.max(self.longest(machine, key));
+        let cells = item_cells(key.len(), longest);
+        let growth = Growth { longest: longest as u32, cells: cells as u32 };
+        self.cells += cells;
+        self.cost += 1 + length / BYTES_PER_LOOKUP;
+        if let Some(before) = self.keys.insert(key.clone(), growth) {
+            self.cells -= before.cells as usize;
+            self.cells_twice = self.cells_twice.max(cells);
+        }
+    }
 }
 
 impl KvMachine {
     /// Executes all commands, unless a watched key has changed. The reply contains those of the commands.
     pub(super) fn execute_all(&mut self, transaction: &Transaction) -> Reply {
-        if transaction.watched.iter().any(|(key, modified)| self.watch_mark(key) != modified.0) {
-            return Reply::Nil;
+        if transaction.watched().any(|(key, mark)| self.watch_mark(key) != mark) {
+            return Reply::NilArray;
         }
-        let commands: Vec<_> =
-            transaction.commands.iter().map(|words| Command::parse(words)).collect();
-        if self.cells_for(&commands) > ENTRY_CELLS_MAX {
-            return TOO_LARGE;
-        }
+        let mut replies = match self.admit(transaction) {
+            Ok(count) => Vec::with_capacity(count),
+            Err(refusal) => return refusal,
+        };
         let mut left = limits::KV_REPLY_MAX_BYTES;
-        let replies = commands.into_iter().map(|command| {
+        for command in transaction.commands() {
             let answer = match command {
-                Ok(Command::Write(Write::Transaction(_))) => NOT_ALLOWED.into(),
                 Ok(Command::Write(write)) => self.execute(&write),
                 Ok(Command::Read(read)) => self.read(&read, self.clock_ms()),
-                Ok(Command::Local(Local::Ping(None))) => Reply::Simple("PONG").into(),
-                Ok(Command::Local(Local::Ping(Some(text)) | Local::Echo(text))) => {
-                    Reply::Bulk(text).into()
-                }
-                Ok(Command::Local(_) | Command::Service(_)) => NOT_ALLOWED.into(),
+                Ok(Command::Local(local)) => self.execute_local(local, replies.len()).into(),
+                Ok(Command::Service(_)) => NOT_ALLOWED.into(),
                 Err(error) => error.reply().into(),
             };
-            self.resolve_within(answer, &mut left)
-        });
-        Reply::Array(replies.collect())
+            replies.push(self.resolve_within(answer, &mut left));
+        }
+        Reply::Array(replies)
+    }
+
+    fn execute_local(&mut self, local: Local, position: usize) -> Reply {
+        match local {
+            Local::Ping(None) => Reply::Simple("PONG"),
+            Local::Ping(Some(text)) | Local::Echo(text) => Reply::Bulk(text),
+            Local::Select | Local::Unwatch => Reply::Ok,
+            Local::Publish(message) => {
+                if let Some(events) = &mut self.events {
+                    events.messages.push((position, message));
+                }
+                // The service knows the subscribers, and corrects this.
+                Reply::Integer(0)
+            }
+            _ => NOT_ALLOWED,
+        }
     }
 
     /// Turns an answer into a reply, if its keys and values have at most `left` bytes.
@@ -63,37 +117,36 @@ impl KvMachine {
         let bytes: usize = answer.items().map(|item| self.length_of(item, field)).sum();
         let Some(rest) = left.checked_sub(bytes + answer.size_bytes()) else {
             self.release(answer);
-            return Reply::Error(Bytes::from(format!(
-                "ERR the replies of a transaction have at most {} bytes: the command was executed, but its \
-                 reply is missing",
-                limits::KV_REPLY_MAX_BYTES
-            )));
+            return REPLY_TOO_LONG;
         };
         *left = rest;
         self.resolve(answer)
     }
 
-    /// An upper bound for the cells that the transaction allocates. A snapshot or an unsent reply may need
-    /// the present value of every key, so none of these can be freed; all later values of the same key can.
-    fn cells_for(&self, commands: &[Result<Command, CommandError>]) -> usize {
-        let mut keys = BTreeMap::new();
-        for command in commands {
-            if let Ok(Command::Write(write)) = command {
-                write.lengths(|key, source, length| {
-                    let present = |key| self.visible(key).map_or(0, |item| self.length(item));
-                    let known = keys.get(source).map(|growth: &Growth| growth.longest);
-                    let length = length(known.unwrap_or_else(|| present(source)));
-                    let new = || Growth { longest: present(key), writes: 0 };
-                    let growth = keys.entry(key.clone()).or_insert_with(new);
-                    growth.longest = growth.longest.max(length);
-                    growth.writes += 1;
-                });
+    /// Checks that the transaction fits the memory and the time for one entry. Returns its number of commands.
+    fn admit(&self, transaction: &Transaction) -> Result<usize, Reply> {
+        let (mut needs, mut count) = (Needs::default(), 0);
+        for command in transaction.commands() {
+            count += 1;
+            match &command {
+                Ok(Command::Write(Write::Flush)) => {
+                    needs.keys = Growths::new();
+                    needs.cost += FLUSH_COST;
+                }
+                Ok(Command::Write(write)) => write.lengths(|key, source, length| {
+                    needs.add_write(self, key, length(needs.longest(self, source)));
+                }),
+                Ok(Command::Read(Read::BitCount(key, _) | Read::BitPos(BitPos { key, .. }))) => {
+                    needs.cost += needs.longest(self, key) / BYTES_PER_LOOKUP;
+                }
+                Ok(Command::Read(read)) => needs.cost += read.cost(),
+                _ => {}
+            }
+            if needs.cells + needs.cells_twice > ENTRY_CELLS_MAX {
+                return Err(TOO_LARGE);
             }
         }
-        let cells = |(key, growth): (&Bytes, &Growth)| item_cells(key.len(), growth.longest);
-        // A value that is written again exists twice for a moment.
-        let twice = keys.iter().filter(|(_, growth)| growth.writes > 1).map(cells).max();
-        keys.iter().map(cells).sum::<usize>() + twice.unwrap_or(0)
+        if needs.cost > limits::KV_TRANSACTION_COST_MAX { Err(TOO_COSTLY) } else { Ok(count) }
     }
 }
 
@@ -106,9 +159,20 @@ mod tests {
     use super::*;
 
     fn transaction(lines: &[&str]) -> Transaction {
-        let words =
-            |line: &&str| line.split(' ').map(|word| Bytes::from(word.to_string())).collect();
-        Transaction { watched: vec![], commands: lines.iter().map(words).collect() }
+        let mut commands = Vec::new();
+        for line in lines {
+            let words: Vec<_> = line.split(' ').map(|word| Bytes::from(word.to_string())).collect();
+            Transaction::add_command(&mut commands, &words);
+        }
+        Transaction { watched: Bytes::new(), commands: commands.into() }
+    }
+
+    fn watch_a_and_b(bench: &Bench) -> Bytes {
+        let mut watched = Vec::new();
+        for key in [b"a", b"b"] {
+            Transaction::add_watched(&mut watched, key, bench.machine.watch_mark(key));
+        }
+        watched.into()
     }
 
     /// A state machine of a cluster whose members all know transactions.
@@ -143,22 +207,59 @@ mod tests {
     fn a_watched_key_must_not_have_changed() {
         let mut bench = new_bench();
         bench.at(1, "SET a 1");
-        let watched =
-            |bench: &Bench, key| (Bytes::from_static(key), LogIndex(bench.machine.watch_mark(key)));
-        let keys = vec![watched(&bench, b"a"), watched(&bench, b"b")];
+        let keys = watch_a_and_b(&bench);
         let changes = Transaction { watched: keys, ..transaction(&["INCR a"]) };
         bench.at(1, "SET c 1");
         assert_eq!(execute(&mut bench, changes.clone()), Reply::Array(vec![Reply::Integer(2)]));
-        assert_eq!(execute(&mut bench, changes), Reply::Nil, "it has changed the key itself");
+        assert_eq!(execute(&mut bench, changes), Reply::NilArray, "it has changed the key itself");
         for change in ["SET b 1", "DEL a", "EXPIRE a 9", "FLUSHALL", "MSET a 2 c 3"] {
             let mut bench = new_bench();
             bench.at(1, "SET a 1");
-            let keys = vec![watched(&bench, b"a"), watched(&bench, b"b")];
+            let keys = watch_a_and_b(&bench);
             bench.at(1, change);
             let changes = Transaction { watched: keys, ..transaction(&["SET d 1"]) };
-            assert_eq!(execute(&mut bench, changes), Reply::Nil, "{change}");
+            assert_eq!(execute(&mut bench, changes), Reply::NilArray, "{change}");
             assert_eq!(bench.at(1, "EXISTS d"), Reply::Integer(0));
         }
+    }
+
+    #[test]
+    fn a_key_that_came_and_went_has_changed() {
+        for removal in ["DEL b", "GETDEL b", "RENAME b c", "FLUSHALL", "PEXPIRE b 1"] {
+            let mut bench = new_bench();
+            let changes = Transaction { watched: watch_a_and_b(&bench), ..transaction(&["PING"]) };
+            bench.at(1, "SET b 1");
+            bench.at(1, removal);
+            assert_eq!(
+                bench.write_at(9, &Write::Transaction(changes)),
+                Reply::NilArray,
+                "{removal}"
+            );
+        }
+    }
+
+    /// Flushed values are only freed after the entry, so these would exhaust the cells of every node.
+    #[test]
+    fn flushed_values_count() {
+        let lines = ["SETRANGE a 400000 x", "FLUSHALL"].repeat(100);
+        assert_eq!(execute(&mut new_bench(), transaction(&lines)), TOO_LARGE);
+    }
+
+    #[test]
+    fn work_is_limited() {
+        for line in ["SETRANGE a 400000 x", "LCS a b", "FLUSHALL"] {
+            assert_eq!(execute(&mut new_bench(), transaction(&[line; 1_000])), TOO_COSTLY);
+        }
+    }
+
+    #[test]
+    fn a_truncated_transaction_is_malformed() {
+        let whole = transaction(&["SET a 1", "SET b 1"]);
+        let cut =
+            Transaction { commands: whole.commands.slice(..whole.commands.len() - 1), ..whole };
+        let mut bytes = Vec::new();
+        Write::Transaction(cut).encode(&mut bytes);
+        assert!(Write::decode(&bytes.into()).is_err());
     }
 
     #[test]
@@ -175,7 +276,7 @@ mod tests {
         for lines in [&["PERSIST a", "PERSIST b"][..], &["APPEND a x", "APPEND a x"]] {
             assert_eq!(execute(&mut bench, transaction(lines)), TOO_LARGE, "{lines:?}");
         }
-        let many = vec!["INCR n"; limits::COMMAND_WORDS_MAX];
+        let many = vec!["INCR n"; 20_000];
         let Reply::Array(replies) = execute(&mut bench, transaction(&many)) else { panic!() };
         assert_eq!(replies.last(), Some(&Reply::Integer(many.len() as i64)));
     }

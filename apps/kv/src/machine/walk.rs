@@ -116,8 +116,11 @@ impl Keyspace {
         if !walk.is_abandoned {
             let cells = &self.cells;
             let is_seen = |item: &CellId| cells.modified(*item) <= walk.last;
-            walk.waiting.extend(table.items(cells, bucket).filter(is_seen));
-            walk.waiting.sort_unstable_by(|one, other| compare_places(cells, *other, *one));
+            // A bucket has few items, and the library's sort takes 7 KiB of the image.
+            for item in table.items(cells, bucket).filter(is_seen) {
+                let is_later = |other: &CellId| compare_places(cells, *other, item).is_gt();
+                walk.waiting.insert(walk.waiting.partition_point(is_later), item);
+            }
         }
         self.walk = Some(walk);
     }

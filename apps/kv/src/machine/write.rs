@@ -1,6 +1,5 @@
 //! Execution of writes.
 
-use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
@@ -12,7 +11,8 @@ use super::answer::Answer;
 use super::cells::CellId;
 use super::events::Event;
 use super::item::{NEVER, item_cells};
-use super::keyspace::{Part, first_release_cost};
+use super::keyspace::{ENTRY_CELLS_MAX, Part, first_release_cost};
+use super::transaction::{Growth, Growths, TOO_LARGE};
 use super::{KvMachine, Settings};
 use crate::command::{
     ExpireCondition, Expiry, NOT_INTEGER, STRING_TOO_LONG, Set, SetAnswer, SetCondition, Write,
@@ -68,6 +68,10 @@ impl KvMachine {
                 self.flush();
                 Reply::Ok.into()
             }
+            Write::Notify(classes) => {
+                self.history.notifications = *classes;
+                Reply::Ok.into()
+            }
             Write::Transaction(transaction) => self.execute_all(transaction).into(),
             Write::MSetNx(pairs) => self.set_several_if_absent(pairs).into(),
             Write::DelIf { key, condition } => self.delete_if(key, condition).into(),
@@ -92,6 +96,10 @@ impl KvMachine {
     /// Whether a write would be rejected for lack of memory. This is checked before the write is proposed, on
     /// a node whose state may be behind.
     pub fn lacks_room_for(&self, write: &Write) -> bool {
+        // Looking the keys up is only worth it if the largest entry would not fit.
+        if self.keyspace.data_cells() + ENTRY_CELLS_MAX <= self.settings.store_cells() {
+            return false;
+        }
         match write {
             Write::Set(set) => !self.has_room(&[(&set.key, set.value.len())]),
             Write::Append { key, tail } => {
@@ -111,6 +119,7 @@ impl KvMachine {
             | Write::Expire { .. }
             | Write::Persist(_)
             | Write::Flush
+            | Write::Notify(_)
             | Write::Transaction(_)
             | Write::DelIf { .. }
             | Write::GetEx { .. }
@@ -228,6 +237,10 @@ impl KvMachine {
     }
 
     pub(super) fn set_several(&mut self, pairs: &[(Bytes, Bytes)]) -> Reply {
+        let cells = pairs.iter().map(|(key, value)| item_cells(key.len(), value.len()));
+        if cells.sum::<usize>() > ENTRY_CELLS_MAX {
+            return TOO_LARGE;
+        }
         if !self.has_room(&lengths(pairs)) {
             return OUT_OF_MEMORY;
         }
@@ -336,7 +349,11 @@ impl KvMachine {
 
 /// The length of the last value for each key, because `MSET` may contain a key several times.
 fn lengths(pairs: &[(Bytes, Bytes)]) -> Vec<(&Bytes, usize)> {
-    let last: BTreeMap<&Bytes, usize> =
-        pairs.iter().map(|(key, value)| (key, value.len())).collect();
-    last.into_iter().collect()
+    let (mut seen, mut last) = (Growths::new(), Vec::with_capacity(pairs.len()));
+    for (key, value) in pairs.iter().rev() {
+        if seen.insert(key.clone(), Growth::default()).is_none() {
+            last.push((key, value.len()));
+        }
+    }
+    last
 }

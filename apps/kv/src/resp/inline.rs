@@ -2,10 +2,9 @@
 
 use alloc::vec::Vec;
 
-use base::limits;
 use bytes::Bytes;
 
-use super::parser::{LimitExceeded, Parsed, ProtocolError};
+use super::parser::{Parsed, ProtocolError};
 
 /// Splits a line, without its line end, into words. Quotes work as in Redis: `"…"` supports the escapes `\n`,
 /// `\r`, `\t`, `\b`, `\a` and `\xHH`, and `\` before any other character. `'…'` only supports `\'`. A closing
@@ -18,9 +17,6 @@ pub fn split(line: &[u8]) -> Parsed {
         let Some((word, behind)) = word(rest) else {
             return Parsed::Failed(ProtocolError::UnbalancedQuotes);
         };
-        if words.len() == limits::COMMAND_WORDS_MAX {
-            return Parsed::Refused(LimitExceeded::TooManyWords);
-        }
         words.push(Bytes::from(word));
         rest = behind.trim_ascii_start();
     }
@@ -135,9 +131,9 @@ mod tests {
     }
 
     #[test]
-    fn words_are_counted() {
-        let line = "a ".repeat(limits::COMMAND_WORDS_MAX);
-        assert_eq!(words(&line).map(|words| words.len()), Some(limits::COMMAND_WORDS_MAX));
-        assert_eq!(split((line + "a").as_bytes()), Parsed::Refused(LimitExceeded::TooManyWords));
+    fn only_the_length_limits_the_number_of_words() {
+        let count = base::limits::KV_INLINE_MAX_BYTES / 2;
+        assert!(count <= base::limits::COMMAND_WORDS_MAX);
+        assert_eq!(words(&"a ".repeat(count)).map(|words| words.len()), Some(count));
     }
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::inline;
 use super::number::parse_i64;
+use crate::command;
 
 /// Maximum length of a bulk string in Redis (`proto-max-bulk-len`). A longer one closes the connection.
 const BULK_LENGTH_MAX: i64 = 512 * 1024 * 1024;
@@ -25,6 +26,9 @@ const HEADER_MAX_BYTES: usize = 24;
 /// The buffer for words grows by at least this much, unless the current word is shorter. An announced length
 /// alone allocates nothing.
 const RESERVE_BYTES: usize = 4096;
+
+/// Most commands have at most this many words.
+const FEW_WORDS: usize = 16;
 
 /// The result of parsing a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,8 +44,6 @@ pub enum Parsed {
 /// The limit that a command exceeds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LimitExceeded {
-    /// More than [`limits::COMMAND_WORDS_MAX`] words.
-    TooManyWords,
     /// A word longer than [`limits::VALUE_MAX_BYTES`].
     WordTooLong,
     /// All words together are longer than [`limits::KV_COMMAND_MAX_BYTES`].
@@ -206,9 +208,9 @@ impl Parser {
         self.words_left = usize::try_from(count).unwrap_or(0);
         self.state = if self.words_left == 0 { State::Idle } else { State::Length };
         if self.words_left > limits::COMMAND_WORDS_MAX {
-            self.refuse(LimitExceeded::TooManyWords);
+            self.refuse(LimitExceeded::CommandTooLong);
         } else {
-            self.ends.reserve_exact(self.words_left.min(16));
+            self.ends.reserve_exact(self.words_left.min(FEW_WORDS));
         }
         None
     }
@@ -220,7 +222,7 @@ impl Parser {
         };
         if length > limits::VALUE_MAX_BYTES {
             self.refuse(LimitExceeded::WordTooLong);
-        } else if self.body.len() + length > limits::KV_COMMAND_MAX_BYTES {
+        } else if !command::fits(self.ends.len() + self.words_left, self.body.len() + length) {
             self.refuse(LimitExceeded::CommandTooLong);
         }
         self.state = State::Word { remaining: length + 2 };
@@ -253,11 +255,12 @@ impl Parser {
     }
 
     /// Reserves space for the next `kept` bytes of a word, of which `coming` bytes are missing. The buffer at
-    /// most doubles, and never grows beyond the end of the word.
+    /// most doubles. It only grows beyond the end of the word if many follow, which would each copy it.
     fn reserve(&mut self, kept: usize, coming: usize) {
         if self.body.capacity() - self.body.len() < kept {
             let ahead = self.body.len().max(RESERVE_BYTES).max(kept);
-            self.body.reserve_exact(coming.min(ahead));
+            let spare = if self.words_left > FEW_WORDS { self.body.len() / 8 } else { 0 };
+            self.body.reserve_exact(coming.min(ahead).max(spare));
         }
     }
 

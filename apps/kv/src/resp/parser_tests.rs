@@ -87,13 +87,13 @@ fn words_at_above_and_far_above_the_limit() {
 
 #[test]
 fn the_number_of_words_at_above_and_far_above_the_limit() {
-    let command = |count| encode(&vec![b"w".to_vec(); count]);
+    let command = |count| encode(&vec![vec![]; count]);
     let at = parse(&command(limits::COMMAND_WORDS_MAX), 4096);
     assert!(matches!(&at[..], [Parsed::Words(words)] if words.len() == limits::COMMAND_WORDS_MAX));
     for count in [limits::COMMAND_WORDS_MAX + 1, 20 * limits::COMMAND_WORDS_MAX] {
         let mut bytes = command(count);
         bytes.extend(b"PING\r\n");
-        let expected = [Parsed::Refused(LimitExceeded::TooManyWords), words(&[b"PING"])];
+        let expected = [Parsed::Refused(LimitExceeded::CommandTooLong), words(&[b"PING"])];
         assert_eq!(parse(&bytes, 4096), expected);
     }
 }

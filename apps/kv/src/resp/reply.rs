@@ -2,13 +2,13 @@
 
 use alloc::format;
 use alloc::vec::Vec;
-use core::fmt::{self, Write};
 
 use base::limits;
 use bytes::Bytes;
 use sessions::Reply;
 
 use super::parser::{LimitExceeded, ProtocolError};
+use crate::CommandError;
 
 /// The format of a text in RESP3, which precedes the text.
 const TEXT_FORMAT: &[u8] = b"txt:";
@@ -41,8 +41,9 @@ pub fn encode(reply: &Reply, protocol: Protocol, bytes: &mut Vec<u8>) {
         Reply::Simple(text) => encode_line(b'+', text.as_bytes(), bytes),
         Reply::Error(text) => encode_line(b'-', text, bytes),
         Reply::Integer(number) => encode_header(':', *number, bytes),
-        Reply::Nil if is_new => bytes.extend_from_slice(b"_\r\n"),
+        Reply::Nil | Reply::NilArray if is_new => bytes.extend_from_slice(b"_\r\n"),
         Reply::Nil => bytes.extend_from_slice(b"$-1\r\n"),
+        Reply::NilArray => bytes.extend_from_slice(b"*-1\r\n"),
         Reply::Text(text) if is_new => {
             encode_length('=', text.len() + TEXT_FORMAT.len(), bytes);
             bytes.extend_from_slice(TEXT_FORMAT);
@@ -54,13 +55,17 @@ pub fn encode(reply: &Reply, protocol: Protocol, bytes: &mut Vec<u8>) {
             bytes.extend_from_slice(data);
             bytes.extend_from_slice(b"\r\n");
         }
-        Reply::Map(pairs) if is_new => {
-            encode_length('%', pairs.len() / 2, bytes);
-            pairs.iter().for_each(|reply| encode(reply, protocol, bytes));
-        }
-        Reply::Array(replies) | Reply::Map(replies) | Reply::Push(replies) => {
-            let is_push = is_new && matches!(reply, Reply::Push(_));
-            encode_length(if is_push { '>' } else { '*' }, replies.len(), bytes);
+        Reply::Array(replies)
+        | Reply::Set(replies)
+        | Reply::Map(replies)
+        | Reply::Push(replies) => {
+            let (kind, length) = match reply {
+                Reply::Map(_) if is_new => ('%', replies.len() / 2),
+                Reply::Set(_) if is_new => ('~', replies.len()),
+                Reply::Push(_) if is_new => ('>', replies.len()),
+                _ => ('*', replies.len()),
+            };
+            encode_length(kind, length, bytes);
             replies.iter().for_each(|reply| encode(reply, protocol, bytes));
         }
     }
@@ -71,15 +76,22 @@ pub fn encode_length(kind: char, length: usize, bytes: &mut Vec<u8>) {
     encode_header(kind, i64::try_from(length).unwrap_or(i64::MAX), bytes);
 }
 
+/// Most replies have a header, and `write!` takes several times as long.
+#[inline(never)]
 fn encode_header(kind: char, number: i64, bytes: &mut Vec<u8>) {
-    struct Text<'a>(&'a mut Vec<u8>);
-    impl fmt::Write for Text<'_> {
-        fn write_str(&mut self, text: &str) -> fmt::Result {
-            self.0.extend_from_slice(text.as_bytes());
-            Ok(())
+    let mut line = *b"---------------------\r\n";
+    let (mut start, mut rest) = (line.len() - 2, number.unsigned_abs());
+    loop {
+        start -= 1;
+        line[start] = b'0' + (rest % 10) as u8;
+        rest /= 10;
+        if rest == 0 {
+            break;
         }
     }
-    write!(Text(bytes), "{kind}{number}\r\n").expect("a vector takes all text");
+    start -= 1 + usize::from(number < 0);
+    line[start] = kind as u8;
+    bytes.extend_from_slice(&line[start..]);
 }
 
 /// A line cannot contain line breaks, so CR and LF in an error message become spaces, as in Redis.
@@ -110,20 +122,14 @@ impl From<ProtocolError> for Reply {
 
 impl From<LimitExceeded> for Reply {
     fn from(refusal: LimitExceeded) -> Reply {
-        let text = match refusal {
-            LimitExceeded::TooManyWords => {
-                format!("ERR a command may have at most {} words", limits::COMMAND_WORDS_MAX)
-            }
-            LimitExceeded::WordTooLong => format!(
+        match refusal {
+            LimitExceeded::WordTooLong => Reply::Error(Bytes::from(format!(
                 "ERR a key may have at most {} bytes, a value {}",
                 limits::KEY_MAX_BYTES,
                 limits::VALUE_MAX_BYTES
-            ),
-            LimitExceeded::CommandTooLong => {
-                format!("ERR a command may have at most {} bytes", limits::KV_COMMAND_MAX_BYTES)
-            }
-        };
-        Reply::Error(Bytes::from(text.into_bytes()))
+            ))),
+            LimitExceeded::CommandTooLong => CommandError::CommandTooLong.reply(),
+        }
     }
 }
 
@@ -168,6 +174,8 @@ mod tests {
             (Reply::Text("a\r\n".into()), "$3\r\na\r\n\r\n", "=7\r\ntxt:a\r\n\r\n"),
             (Reply::Map(pair()), "*2\r\n$1\r\na\r\n$-1\r\n", "%1\r\n$1\r\na\r\n_\r\n"),
             (Reply::Push(pair()), "*2\r\n$1\r\na\r\n$-1\r\n", ">2\r\n$1\r\na\r\n_\r\n"),
+            (Reply::NilArray, "*-1\r\n", "_\r\n"),
+            (Reply::Set(vec![]), "*0\r\n", "~0\r\n"),
             (Reply::Map(vec![]), "*0\r\n", "%0\r\n"),
         ] {
             assert_eq!(encoded(&reply, Protocol::Resp2), old);

@@ -6,17 +6,18 @@
 //! pending writes. At most one command waits to be started, and until then the client's next commands are not
 //! accepted.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::{Instant, LogIndex, limits};
+use base::{Instant, limits};
 use bytes::Bytes;
 
-use super::pubsub::Subscriptions;
 use super::replies::Replies;
+use super::subscriptions::Topic;
 use super::transaction::Queue;
-use crate::command::{Message, Read, Subscription};
+use crate::command::{Local, Read};
 use crate::machine::{Answer, Draft};
 use crate::resp::Protocol;
 
@@ -39,11 +40,9 @@ pub enum State {
     Answered(Answer),
     /// The same, and the client gets this answer and all later ones in this protocol.
     Switched(Protocol, Answer),
-    /// A change of the client's subscriptions. It takes effect when all earlier commands are answered, so
-    /// that no message precedes its reply.
-    Subscribing(Subscription),
-    /// A message for a channel. It is sent when all earlier commands are answered: it may announce a write.
-    Publishing(Message),
+    /// A command that is executed when all earlier ones are answered: a message may announce a write, and no
+    /// message may precede the reply to `SUBSCRIBE`.
+    Deferred(Local),
 }
 
 /// How to answer the first pending command.
@@ -53,10 +52,8 @@ pub enum Answerable {
     Answer(Answer),
     /// With this answer, in this protocol from now on.
     Switch(Protocol, Answer),
-    /// By changing the client's subscriptions.
-    Subscribe(Subscription),
-    /// By publishing this message.
-    Publish(Message),
+    /// By executing this command.
+    Local(Local),
     /// By executing this read on this node's state.
     Read(Read),
 }
@@ -95,10 +92,8 @@ pub enum Phase {
 pub struct Client {
     /// How the client is connected.
     pub origin: Origin,
-    /// The name that the client has set. Initially empty.
-    pub name: Bytes,
-    /// The library that the client has reported, and its version. Initially empty.
-    pub library: [Bytes; 2],
+    /// The client's name, its library and the version of that, separated by spaces. Initially empty.
+    pub labels: Box<[u8]>,
     /// The protocol of the reply to the next command.
     pub protocol: Protocol,
     /// When the client connected.
@@ -108,11 +103,13 @@ pub struct Client {
     /// The phase of the client's session.
     pub phase: Phase,
     /// The commands since `MULTI`.
-    pub transaction: Option<Queue>,
-    /// The keys that the client watches, with the log entry that last modified each.
-    pub watched: Vec<(Bytes, LogIndex)>,
+    pub transaction: Option<Box<Queue>>,
+    /// The keys that the client watches, encoded for a transaction.
+    pub watched: Vec<u8>,
     /// The client's subscriptions.
-    pub subscriptions: Subscriptions,
+    pub topics: Vec<Topic>,
+    /// Invariant: memory of the labels, the transaction, the watched keys and the topics, in bytes.
+    pub kept_bytes: usize,
     /// The pending commands, in order.
     pub slots: VecDeque<Slot>,
     /// The number of the first pending command. The others are numbered consecutively.
@@ -133,20 +130,23 @@ pub struct Client {
     pub is_starved: bool,
 }
 
+// A node may have ten thousand idle clients.
+const _: () = assert!(size_of::<Client>() <= 304);
+
 impl Client {
     /// Creates a client that connects at `now`.
     pub fn new(origin: Origin, now: Instant) -> Client {
         Client {
             origin,
-            name: Bytes::new(),
-            library: Default::default(),
+            labels: Box::default(),
             protocol: Protocol::default(),
             opened_at: now,
             active_at: now,
             phase: Phase::Open,
             transaction: None,
             watched: Vec::new(),
-            subscriptions: Subscriptions::default(),
+            topics: Vec::new(),
+            kept_bytes: 0,
             slots: VecDeque::new(),
             first_slot: 0,
             weight: Weight::default(),
@@ -162,19 +162,9 @@ impl Client {
     /// Whether the client's next command would be accepted.
     pub fn wants_input(&self) -> bool {
         self.phase == Phase::Open
-            && !self.is_blocked()
-            && !self.is_reading_watched()
+            && !self.slots.back().is_some_and(|slot| slot.state.holds_input_back())
             && self.slots.len() < limits::KV_PIPELINE_MAX
             && self.weight.held_bytes < limits::KV_HELD_MAX_BYTES
-    }
-
-    /// Whether the last command is a `WATCH` that is not answered. The next transaction depends on the
-    /// answer.
-    fn is_reading_watched(&self) -> bool {
-        matches!(
-            self.slots.back().map(|slot| &slot.state),
-            Some(State::Reading(Read::Watch(_)) | State::Confirmed(Read::Watch(_)))
-        )
     }
 
     /// Whether the last command waits to be started.
@@ -184,13 +174,7 @@ impl Client {
 
     /// Size of the client's input, commands and replies in memory, in bytes.
     pub fn buffered_bytes(&self) -> usize {
-        let watched = self.watched.iter().map(|(key, _)| size_of::<Bytes>() + key.len());
-        self.weight.held_bytes
-            + self.input_bytes
-            + self.replies.size_bytes()
-            + self.transaction.as_ref().map_or(0, |queue| queue.bytes)
-            + watched.sum::<usize>()
-            + self.subscriptions.bytes
+        self.weight.held_bytes + self.input_bytes + self.replies.size_bytes() + self.kept_bytes
     }
 
     /// The number of the next command.
@@ -208,6 +192,10 @@ impl Client {
     pub fn push(&mut self, slot: Slot) -> u64 {
         let number = self.next_slot();
         self.weight = self.weight.plus(slot.state.weight());
+        if self.slots.is_empty() {
+            // Most clients have one command at a time.
+            self.slots = VecDeque::with_capacity(1);
+        }
         self.slots.push_back(slot);
         number
     }
@@ -227,12 +215,14 @@ impl Client {
             slot.state.awaits_only_its_turn() && !must_wait
         })?;
         self.first_slot += 1;
+        if self.slots.is_empty() {
+            self.slots = VecDeque::new();
+        }
         self.weight = self.weight.minus(slot.state.weight());
         match slot.state {
             State::Answered(answer) => Some(Answerable::Answer(answer)),
             State::Switched(protocol, answer) => Some(Answerable::Switch(protocol, answer)),
-            State::Subscribing(change) => Some(Answerable::Subscribe(change)),
-            State::Publishing(message) => Some(Answerable::Publish(message)),
+            State::Deferred(local) => Some(Answerable::Local(local)),
             State::Confirmed(read) => Some(Answerable::Read(read)),
             State::WriteToStart(_)
             | State::ReadToStart(_)
@@ -258,6 +248,13 @@ impl Client {
             self.slots.len() <= limits::KV_PIPELINE_MAX,
             "a client has few unanswered commands"
         );
+        assert!(
+            !self.slots.is_empty() || self.slots.capacity() == 0,
+            "an idle client has no queue"
+        );
+        let topics: usize = self.topics.iter().map(Topic::size_bytes).sum();
+        let queued = self.transaction.as_deref().map_or(0, Queue::size_bytes);
+        assert_eq!(self.kept_bytes, self.labels.len() + queued + self.watched.capacity() + topics);
         let started = self.slots.len().saturating_sub(1);
         assert!(
             self.slots.iter().take(started).all(|slot| !slot.state.is_blocked()),
@@ -296,6 +293,15 @@ impl Weight {
 }
 
 impl State {
+    /// Whether the client's next command must wait, because it would overtake this one or depends on it.
+    fn holds_input_back(&self) -> bool {
+        match self {
+            State::Reading(read) | State::Confirmed(read) => matches!(read, Read::Watch(_)),
+            State::Deferred(local) => !matches!(local, Local::Publish(_)),
+            state => state.is_blocked(),
+        }
+    }
+
     fn is_blocked(&self) -> bool {
         match self {
             State::WriteToStart(_) | State::ReadToStart(_) => true,
@@ -305,19 +311,16 @@ impl State {
             | State::Elsewhere { .. }
             | State::Answered(_)
             | State::Switched(..)
-            | State::Subscribing(_)
-            | State::Publishing(_) => false,
+            | State::Deferred(_) => false,
         }
     }
 
     /// Whether the command can be answered as soon as all earlier ones are. It needs no deadline then.
     pub fn awaits_only_its_turn(&self) -> bool {
         match self {
-            State::Confirmed(_)
-            | State::Answered(_)
-            | State::Switched(..)
-            | State::Subscribing(_)
-            | State::Publishing(_) => true,
+            State::Confirmed(_) | State::Answered(_) | State::Switched(..) | State::Deferred(_) => {
+                true
+            }
             State::WriteToStart(_)
             | State::ReadToStart(_)
             | State::Writing
@@ -330,13 +333,42 @@ impl State {
         let none = Weight::default();
         match self {
             State::WriteToStart(draft) => Weight { held_bytes: draft.length(), ..none },
-            State::ReadToStart(_) | State::Elsewhere { .. } | State::Subscribing(_) => none,
+            State::ReadToStart(read) => Weight { held_bytes: read.size_bytes(), ..none },
             State::Writing => Weight { writes: 1, ..none },
-            State::Reading(_) | State::Confirmed(_) => Weight { reads: 1, ..none },
-            State::Publishing(message) => Weight { held_bytes: message.text.len(), ..none },
+            State::Reading(read) | State::Confirmed(read) => {
+                Weight { reads: 1, held_bytes: read.size_bytes(), ..none }
+            }
+            State::Deferred(local) => Weight { held_bytes: local.size_bytes(), ..none },
+            State::Elsewhere { .. } => none,
             State::Answered(answer) | State::Switched(_, answer) => {
                 Weight { held_bytes: answer.size_bytes(), ..none }
             }
         }
     }
+}
+
+impl Read {
+    /// The memory of a read with many keys, in bytes.
+    fn size_bytes(&self) -> usize {
+        let (Read::Exists(keys) | Read::MGet(keys) | Read::Watch(keys)) = self else { return 0 };
+        size_of_words(keys)
+    }
+}
+
+impl Local {
+    /// The memory of a deferred command, in bytes.
+    #[inline(never)]
+    fn size_bytes(&self) -> usize {
+        match self {
+            Local::Publish(message) => message.channel.len() + message.text.len(),
+            Local::Subscribe(change) => size_of_words(&change.names),
+            Local::ConfigGet(patterns) => size_of_words(patterns),
+            _ => 0,
+        }
+    }
+}
+
+#[inline(never)]
+fn size_of_words(words: &[Bytes]) -> usize {
+    words.iter().map(|word| size_of::<Bytes>() + word.len()).sum()
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use base::{Duration, Instant, LogIndex, limits};
 use bytes::Bytes;
 
-use super::client::{Answerable, Client, Origin, Phase, Slot, State};
+use super::client::{Answerable, Origin, Phase, Slot, State};
 use super::{ClientId, KvService, Output, Question, SubmitError};
 use crate::Mutant;
 use crate::command::{Command, CommandError, Local, Read, ServiceCommand, Write};
@@ -45,8 +45,9 @@ impl KvService {
         self.now = self.now.max(now);
         let state = match command {
             Command::Local(Local::Exec) => self.end_transaction(client),
-            Command::Local(Local::Subscribe(change)) => State::Subscribing(change),
-            Command::Local(Local::Publish(message)) => State::Publishing(message),
+            Command::Local(
+                local @ (Local::Subscribe(_) | Local::Publish(_) | Local::ConfigGet(_)),
+            ) => State::Deferred(local),
             Command::Local(local) => self.answer_local(client, local),
             Command::Read(read) => State::ReadToStart(read),
             Command::Write(write) => self.admit_write(client, &write),
@@ -57,7 +58,7 @@ impl KvService {
         Ok(())
     }
 
-    /// Answers input of a client that is not a valid command.
+    /// Answers input of a client that is not a valid command. Its transaction will not be executed.
     ///
     /// # Errors
     /// As for [`submit`](Self::submit).
@@ -68,6 +69,7 @@ impl KvService {
         now: Instant,
     ) -> Result<(), SubmitError> {
         self.answer_next(client, reply, now)?;
+        self.break_transaction(client);
         self.counters.refused += 1;
         Ok(())
     }
@@ -79,10 +81,8 @@ impl KvService {
         reply: Reply,
         now: Instant,
     ) -> Result<(), SubmitError> {
-        if !self.clients.contains_key(&client) {
-            return Err(SubmitError::UnknownClient);
-        }
-        if !self.wants_input(client) {
+        // Not `self.wants_input`: the command itself may have made memory short.
+        if !self.clients.get(&client).ok_or(SubmitError::UnknownClient)?.wants_input() {
             return Err(SubmitError::NotNow);
         }
         self.enqueue(client, State::Answered(reply.into()));
@@ -101,7 +101,7 @@ impl KvService {
     /// Passes a command to another service. The client's later commands do not wait for it, but their replies
     /// do.
     fn pass_on(&mut self, client: ClientId, command: ServiceCommand) -> State {
-        let number = self.clients.get(&client).map_or(0, Client::next_slot);
+        let number = self.clients.get(&client).map_or(0, |known| known.next_slot());
         let is_write = command.spec.is_write();
         let question = Question::new(client, number);
         self.outputs.push_back(Output::Call { question, command });
@@ -138,13 +138,15 @@ impl KvService {
         let deadline = self.now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
         let has_deadline = !state.awaits_only_its_turn();
         let known = self.clients.get_mut(&client).expect("the caller has found the client");
+        if !core::mem::replace(&mut known.is_listed, true) {
+            self.listed.push_back(client);
+        }
         self.buffered_bytes -= known.buffered_bytes();
         let number = known.push(Slot { deadline, state });
         self.buffered_bytes += known.buffered_bytes();
         if has_deadline {
             self.deadlines.insert((deadline.as_nanos(), client, number));
         }
-        self.list(client);
     }
 
     /// Queues a client that may have a reply to send or a command to start.
@@ -190,24 +192,23 @@ impl KvService {
                     known.replies.switch(protocol);
                     answer
                 }
-                Answerable::Subscribe(change) => {
-                    let mut messages = known.subscribe(&change);
-                    let last = messages.pop().expect("there is a message for each name");
-                    messages.into_iter().for_each(|message| known.replies.push(message.into()));
-                    last.into()
-                }
-                Answerable::Publish(message) => {
+                Answerable::Local(local) => {
                     self.buffered_bytes += known.buffered_bytes();
-                    let reply = self.publish(&message);
-                    known = self.clients.get_mut(&client).expect("publishing removes no client");
+                    let reply = self.execute_local(client, local);
+                    // Messages may exhaust the memory, at the expense of this client.
+                    match self.clients.get_mut(&client) {
+                        Some(still) if still.phase != Phase::Finished => known = still,
+                        Some(_) | None => return,
+                    }
                     self.buffered_bytes -= known.buffered_bytes();
                     reply.into()
                 }
                 Answerable::Read(Read::Watch(keys)) => known.watch(&self.machine, &keys).into(),
                 Answerable::Read(read) => {
                     *budget = budget.saturating_sub(read.cost());
-                    self.counters.reads += 1;
-                    self.machine.read(&read, self.coordinator.now_ms(self.now))
+                    let answer = self.machine.read(&read, self.coordinator.now_ms(self.now));
+                    self.counters.count_read(&read, &answer);
+                    answer
                 }
             };
             match known.origin {
@@ -295,8 +296,7 @@ impl KvService {
             | State::Elsewhere { .. }
             | State::Answered(_)
             | State::Switched(..)
-            | State::Subscribing(_)
-            | State::Publishing(_) => {
+            | State::Deferred(_) => {
                 unreachable!("a client that is blocked has a command that waits to start")
             }
         }
@@ -364,8 +364,7 @@ impl KvService {
                     | State::Confirmed(_)
                     | State::Answered(_)
                     | State::Switched(..)
-                    | State::Subscribing(_)
-                    | State::Publishing(_),
+                    | State::Deferred(_),
                 )
                 | None => {
                     unreachable!("deadlines are kept for commands that wait")

@@ -8,65 +8,96 @@ use bytes::Bytes;
 use crate::command::{self, Keys, OtherTables, Spec, TABLE};
 use crate::resp::Reply;
 
-fn all(others: OtherTables) -> impl Iterator<Item = &'static Spec> {
-    TABLE.iter().chain(others.iter().copied().flatten())
+/// Calls `add` with the command of each name, or with all commands if there are no names.
+#[inline(never)]
+fn collect(
+    names: &[Bytes],
+    others: OtherTables,
+    add: fn(Option<&Spec>, &mut Vec<Reply>),
+) -> Vec<Reply> {
+    let mut replies = Vec::new();
+    for name in names {
+        add(command::find(name, others), &mut replies);
+    }
+    if names.is_empty() {
+        for spec in [TABLE].iter().chain(others).copied().flatten() {
+            add(Some(spec), &mut replies);
+        }
+    }
+    replies
 }
 
 /// `COMMAND COUNT`.
 pub fn count(others: OtherTables) -> Reply {
-    Reply::count(all(others).count())
+    Reply::count(TABLE.len() + others.iter().map(|table| table.len()).sum::<usize>())
 }
 
 /// `COMMAND LIST`.
 pub fn list(others: OtherTables) -> Reply {
-    Reply::Array(all(others).map(|spec| Reply::text(spec.name)).collect())
+    Reply::Array(collect(&[], others, |spec, all| {
+        all.push(spec.map_or(Reply::Nil, |it| Reply::text(it.name)))
+    }))
 }
 
 /// `COMMAND INFO` for these names, with nil for unknown ones. Without names, for all commands.
 pub fn info(names: &[Bytes], others: OtherTables) -> Reply {
-    if names.is_empty() {
-        return Reply::Array(all(others).map(describe).collect());
-    }
-    let one = |name: &Bytes| command::find(name, others).map_or(Reply::Nil, describe);
-    Reply::Array(names.iter().map(one).collect())
+    Reply::Array(collect(names, others, |spec, all| all.push(spec.map_or(Reply::Nil, describe))))
 }
 
 /// `COMMAND DOCS` for these names, omitting unknown ones. Without names, for all commands.
 pub fn docs(names: &[Bytes], others: OtherTables) -> Reply {
-    let specs: Vec<&Spec> = if names.is_empty() {
-        all(others).collect()
-    } else {
-        names.iter().filter_map(|name| command::find(name, others)).collect()
-    };
-    Reply::Map(specs.iter().flat_map(|spec| [Reply::text(spec.name), document(spec)]).collect())
+    Reply::Map(collect(names, others, |spec, all| {
+        if let Some(spec) = spec {
+            let fields = ["summary", spec.summary, "since", spec.since, "group", spec.group];
+            all.push(Reply::text(spec.name));
+            all.push(Reply::Map(fields.map(Reply::text).into()));
+        }
+    }))
 }
 
-/// Name, arity, flags, first key, last key, step; then categories, tips, key specifications, subcommands.
-fn describe(spec: &Spec) -> Reply {
-    let (first, last, step) = match spec.keys {
+/// `COMMAND GETKEYS` for a command of at least one word.
+pub fn keys(words: &[Bytes], others: OtherTables) -> Reply {
+    let Some(spec) = command::find(&words[0], others) else {
+        return Reply::error("ERR Invalid command specified");
+    };
+    // The key of `OBJECT` belongs to its subcommands, which the table does not list.
+    let (first, last, step) =
+        if spec.name == "object" && words.len() == 3 { (2, 2, 1) } else { positions(spec) };
+    if first == 0 {
+        return Reply::error("ERR The command has no key arguments");
+    }
+    if !spec.accepts(words.len()) {
+        return Reply::error("ERR Invalid number of arguments specified for command");
+    }
+    let last = usize::try_from(last).unwrap_or(words.len() - 1);
+    let keys = words[first as usize..=last].chunks(step as usize);
+    Reply::Array(keys.map(|words| Reply::Bulk(words[0].clone())).collect())
+}
+
+/// The first key, the last key, and the step between two.
+fn positions(spec: &Spec) -> (i64, i64, i64) {
+    match spec.keys {
         Keys::None => (0, 0, 0),
         Keys::First => (1, 1, 1),
         Keys::FirstTwo => (1, 2, 1),
         Keys::All => (1, -1, 1),
         Keys::Pairs => (1, -1, 2),
-    };
+    }
+}
+
+/// Name, arity, flags, first key, last key, step; then categories, tips, key specifications, subcommands.
+fn describe(spec: &Spec) -> Reply {
+    let (first, last, step) = positions(spec);
     Reply::Array(vec![
         Reply::text(spec.name),
         Reply::Integer(spec.arity),
-        Reply::Array(spec.flags.iter().copied().map(Reply::Simple).collect()),
+        Reply::Set(spec.flags.iter().copied().map(Reply::Simple).collect()),
         Reply::Integer(first),
         Reply::Integer(last),
         Reply::Integer(step),
-        Reply::Array(vec![]),
-        Reply::Array(vec![]),
-        Reply::Array(vec![]),
-        Reply::Array(vec![]),
+        Reply::Set(vec![]),
+        Reply::Set(vec![]),
+        Reply::Set(vec![]),
+        Reply::Set(vec![]),
     ])
-}
-
-fn document(spec: &Spec) -> Reply {
-    let fields = [("summary", spec.summary), ("since", spec.since), ("group", spec.group)];
-    Reply::Map(
-        fields.iter().flat_map(|(name, text)| [Reply::text(name), Reply::text(text)]).collect(),
-    )
 }

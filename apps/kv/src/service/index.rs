@@ -27,6 +27,16 @@ impl Cursor {
         Cursor { next: (position, ClientId(0), 0), last: position }
     }
 
+    /// Visits the entries from `next` on, up to and including the position `last`.
+    pub fn between(next: Entry, last: u64) -> Cursor {
+        Cursor { next, last }
+    }
+
+    /// Skips the other entries at the position of the last one.
+    pub fn skip_position(&mut self) {
+        self.next = (self.next.0, ClientId(u64::MAX), u64::MAX);
+    }
+
     /// The next entry.
     #[inline(never)]
     pub fn next(&mut self, index: &Index) -> Option<Entry> {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::KvService;
 use super::local::REDIS_VERSION;
+use crate::command::lower;
 use crate::resp::Reply;
 
 /// Facts about the node that the service does not know itself. Unknown values are zero or empty.
@@ -72,6 +73,7 @@ const SECTIONS: &[Section] = &[
     ("persistence", persistence),
     ("stats", stats),
     ("replication", replication),
+    ("cluster", |_| "cluster_enabled:0\r\n".into()),
     ("keyspace", keyspace),
 ];
 
@@ -81,7 +83,7 @@ pub fn render(service: &KvService, wanted: &[Bytes]) -> Reply {
     let is_wanted = |name: &str| {
         wanted.is_empty()
             || wanted.iter().any(|word| {
-                let word = word.to_ascii_lowercase();
+                let word = lower(word);
                 word == name.as_bytes() || matches!(&word[..], b"all" | b"default" | b"everything")
             })
     };
@@ -102,6 +104,9 @@ fn server(service: &KvService) -> String {
     format!(
         "redis_version:{REDIS_VERSION}\r\n\
          redis_mode:standalone\r\n\
+         os:Coterie\r\n\
+         process_id:1\r\n\
+         run_id:{:020}{:020}\r\n\
          coterie_version:{}\r\n\
          node:{}\r\n\
          epoch:{}\r\n\
@@ -110,6 +115,8 @@ fn server(service: &KvService) -> String {
          server_time_usec:{}\r\n\
          uptime_in_seconds:{uptime_secs}\r\n\
          uptime_in_days:{}\r\n",
+        service.coordinator.config().id.get(),
+        service.coordinator.config().epoch,
         service.facts.version,
         service.coordinator.config().id,
         service.coordinator.config().epoch,
@@ -121,7 +128,7 @@ fn server(service: &KvService) -> String {
 }
 
 fn clients(service: &KvService) -> String {
-    let blocked = service.clients.values().filter(|client| client.is_blocked()).count();
+    let blocked = service.waiting.len();
     format!(
         "connected_clients:{}\r\n\
          maxclients:{}\r\n\
@@ -138,10 +145,12 @@ fn clients(service: &KvService) -> String {
 fn memory(service: &KvService) -> String {
     format!(
         "used_memory:{}\r\n\
+         used_memory_human:{}K\r\n\
          maxmemory:{}\r\n\
          maxmemory_policy:noeviction\r\n\
          used_memory_heap:{}\r\n",
         service.machine.memory_bytes(),
+        service.machine.memory_bytes() / 1024,
         service.machine.memory_max_bytes(),
         service.facts.heap_bytes,
     )
@@ -165,6 +174,11 @@ fn stats(service: &KvService) -> String {
     format!(
         "total_connections_received:{}\r\n\
          total_commands_processed:{}\r\n\
+         rejected_connections:{}\r\n\
+         keyspace_hits:{}\r\n\
+         keyspace_misses:{}\r\n\
+         pubsub_channels:{}\r\n\
+         pubsub_patterns:{}\r\n\
          refused_requests:{}\r\n\
          total_reads:{}\r\n\
          read_rounds:{}\r\n\
@@ -177,6 +191,11 @@ fn stats(service: &KvService) -> String {
          evicted_clients:{}\r\n",
         counters.clients_opened,
         counters.commands,
+        service.facts.rejected_connections,
+        counters.hits,
+        counters.misses,
+        service.topics[0],
+        service.topics[1],
         counters.refused,
         counters.reads,
         counters.read_rounds,

@@ -5,8 +5,6 @@
 //! idle client that uses memory is disconnected with an error. When memory is exhausted, so is the client
 //! that uses most.
 
-use alloc::vec::Vec;
-
 use base::{Duration, Instant, limits};
 
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
@@ -20,6 +18,9 @@ const IDLE_MAX: Duration = Duration::from_millis(limits::KV_CLIENT_IDLE_MS);
 const LOOK_EVERY: Duration = Duration::from_millis(limits::KV_CLIENT_IDLE_MS / 5);
 /// Commands of up to this length are received even when memory is short.
 const SHORT_COMMAND_BYTES: usize = 4 * 1024;
+
+/// Exhausted memory is freed beyond the limit by this much, so that the search for clients is rare.
+const SPARE_BYTES: usize = 128 * 1024;
 
 /// The reply to a client that is disconnected.
 const DISCONNECTED: Reply = Reply::error(
@@ -85,9 +86,18 @@ impl KvService {
             || self.machine.orphan_bytes() > values - values / 32
     }
 
-    fn is_out_of_memory(&self) -> bool {
+    /// Whether less than `spare` bytes are left.
+    fn is_out_of_memory(&self, spare: usize) -> bool {
         let ClientMemory { buffers, values } = self.memory.limits;
-        self.buffered_bytes > buffers || self.machine.orphan_bytes() > values
+        self.buffered_bytes + spare > buffers || self.machine.orphan_bytes() + spare > values
+    }
+
+    /// Accounts for a change in the size of something that counts toward [`Client::kept_bytes`].
+    #[inline(never)]
+    pub(super) fn keep(&mut self, id: ClientId, before: usize, after: usize) {
+        self.buffered_bytes = self.buffered_bytes + after - before;
+        let client = self.client(id);
+        client.kept_bytes = client.kept_bytes + after - before;
     }
 
     /// Whether [`submit`](Self::submit) would accept the client's next command now.
@@ -125,30 +135,42 @@ impl KvService {
 
     /// Disconnects clients while memory is short: idle ones, and if memory is exhausted, those that use most.
     pub(super) fn relieve(&mut self) {
-        if !self.is_short_of_memory() {
+        if self.is_short_of_memory() {
+            self.evict();
+        } else {
             self.memory.look_at = None;
-            return;
         }
+    }
+
+    #[cold]
+    fn evict(&mut self) {
         if self.memory.look_at.is_none_or(|at| at <= self.now) {
             self.memory.look_at = Some(self.now + LOOK_EVERY);
-            let is_idle = |client: &Client| {
+            let is_idle = |_, client: &Client| {
                 self.now.since(client.moved_at) >= IDLE_MAX
                     && client.input_bytes + client.replies.size_bytes() >= SHORT_COMMAND_BYTES
             };
-            let idle = self.clients.iter().filter(|(_, client)| is_idle(client));
-            let idle: Vec<ClientId> = idle.map(|(id, _)| *id).collect();
-            idle.into_iter().for_each(|client| self.disconnect(client));
+            for client in self.find_clients(&is_idle) {
+                self.disconnect(client);
+            }
         }
-        while self.is_out_of_memory() {
-            let has_orphans = self.machine.orphan_bytes() > 0;
-            let cost = |client: &Client| {
-                let orphans = has_orphans.then(|| client.replies.orphan_bytes(&self.machine));
-                client.buffered_bytes() + orphans.unwrap_or(0)
-            };
-            let most = self.clients.iter().max_by_key(|(_, client)| cost(client));
-            let Some((&client, _)) = most.filter(|(_, client)| cost(client) > 0) else { return };
-            self.disconnect(client);
+        while self.is_out_of_memory(0) {
+            let costs = self.clients.values().map(|client| self.cost_of(client));
+            let Some(most @ 1..) = costs.max() else { return };
+            // Thousands may use about the same, and a search for each of them would take seconds.
+            for client in self.find_clients(&|_, client| self.cost_of(client) >= most - most / 8) {
+                if self.is_out_of_memory(SPARE_BYTES) {
+                    self.disconnect(client);
+                }
+            }
         }
+    }
+
+    #[inline(never)]
+    fn cost_of(&self, client: &Client) -> usize {
+        let has_orphans = self.machine.orphan_bytes() > 0;
+        client.buffered_bytes()
+            + if has_orphans { client.replies.orphan_bytes(&self.machine) } else { 0 }
     }
 
     /// Discards all commands and replies of a client, and disconnects it with an error. If it is already
@@ -165,12 +187,10 @@ impl KvService {
         known.first_slot += slots.len() as u64;
         (known.weight, known.input_bytes) = (Weight::default(), 0);
         known.replies.clear(&mut self.machine);
-        known.replies.push(DISCONNECTED.into());
         known.phase = Phase::Finished;
         self.buffered_bytes += known.buffered_bytes();
-        if !core::mem::replace(&mut known.is_announced, true) {
-            self.outputs.push_back(Output::Ready { client });
-        }
+        self.reset(client);
+        self.push(client, DISCONNECTED);
         self.outputs.push_back(Output::Close { client });
         self.give_up(client, slots, first);
     }

@@ -12,6 +12,7 @@
 mod client;
 mod client_queue;
 mod commands;
+mod connections;
 mod index;
 mod info;
 mod local;
@@ -23,9 +24,11 @@ mod replicate;
 mod replies;
 mod snapshots;
 mod status;
+mod subscriptions;
 mod transaction;
 pub mod versions;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
@@ -169,7 +172,8 @@ pub struct KvService {
     /// The latest time that was passed in.
     now: Instant,
     started_at: Instant,
-    clients: BTreeMap<ClientId, Client>,
+    /// Boxed, because the nodes of the tree are half empty.
+    clients: BTreeMap<ClientId, Box<Client>>,
     /// Invariant: the number of clients that are not internal.
     connections: usize,
     /// Clients that may have a reply to send or a command to start. Invariant: each client is contained at
@@ -182,6 +186,12 @@ pub struct KvService {
     deadlines: Index,
     /// The commands that wait for a key to change, by the hash of the key.
     waiting: Index,
+    /// The topics of all clients, by their position, with their place in [`Client::topics`].
+    subscribers: Index,
+    /// Invariant: the numbers of distinct channels and of distinct patterns in `subscribers`.
+    topics: [usize; 2],
+    /// Entries up to this one publish nothing.
+    replayed: LogIndex,
     outputs: VecDeque<Output>,
     facts: InfoFacts,
     counters: Counters,
@@ -222,6 +232,9 @@ impl KvService {
             starved: VecDeque::new(),
             deadlines: Index::new(),
             waiting: Index::new(),
+            subscribers: Index::new(),
+            topics: [0; 2],
+            replayed: LogIndex(0),
             outputs: VecDeque::new(),
             facts: InfoFacts::default(),
             counters: Counters::default(),
@@ -241,6 +254,13 @@ impl KvService {
     /// Adds the commands of other services for all clients.
     pub fn with_commands(mut self, others: OtherTables) -> KvService {
         self.other_commands = others;
+        self
+    }
+
+    /// Sets the last entry that the node had when it started. Subscribers may have got the messages of the
+    /// entries up to it before the restart, so they do not get them again.
+    pub fn with_replayed(mut self, last: LogIndex) -> KvService {
+        self.replayed = last;
         self
     }
 
@@ -270,7 +290,7 @@ impl KvService {
 
     fn admit(&mut self, client: ClientId, origin: Origin, now: Instant) {
         self.counters.clients_opened += 1;
-        let before = self.clients.insert(client, Client::new(origin, now));
+        let before = self.clients.insert(client, Box::new(Client::new(origin, now)));
         assert!(before.is_none(), "a client's number is given once");
     }
 
@@ -281,6 +301,7 @@ impl KvService {
     }
 
     fn forget(&mut self, client: ClientId) {
+        self.unsubscribe_all(client);
         let Some(mut gone) = self.clients.remove(&client) else {
             return;
         };
@@ -389,8 +410,8 @@ impl KvService {
     pub fn check_invariants(&self) {
         self.machine.check_invariants();
         self.coordinator.check_invariants();
-        self.clients.values().for_each(Client::check_invariants);
-        let buffered: usize = self.clients.values().map(Client::buffered_bytes).sum();
+        self.clients.values().for_each(|client| client.check_invariants());
+        let buffered: usize = self.clients.values().map(|client| client.buffered_bytes()).sum();
         assert_eq!(self.buffered_bytes, buffered, "what is buffered is the sum over all clients");
         for (_, client, number) in &self.waiting {
             assert_eq!(
@@ -398,6 +419,7 @@ impl KvService {
                 "only the first command of a client waits"
             );
         }
+        self.check_subscribers();
         let listed = self.clients.values().filter(|client| client.is_listed).count();
         assert!(listed <= self.listed.len(), "who says that it is listed is");
     }

@@ -1,25 +1,58 @@
-//! Tells clients what a log entry has done.
+//! Tells clients what a log entry has done. Every node applies every entry, so each tells its own clients.
+
+use bytes::Bytes;
 
 use super::KvService;
 use super::index::Cursor;
 use crate::hash::place_of;
-use crate::machine::Events;
+use crate::machine::{Answer, EVENTS, Events, Outcome};
+use crate::resp::Reply;
 
 impl KvService {
     /// Has the events of the next entry recorded, if a client may be interested.
     pub(super) fn listen(&mut self) {
-        if !self.waiting.is_empty() {
+        if !self.waiting.is_empty() || !self.subscribers.is_empty() {
             self.machine.record_events();
         }
     }
 
     /// Passes the events of an entry to the clients.
-    pub(super) fn notify(&mut self, events: &Events) {
+    #[inline(never)]
+    pub(super) fn notify(&mut self, events: &Events, outcome: &mut Outcome) {
+        let publishes = self.machine.applied() > self.replayed && !self.subscribers.is_empty();
         if events.is_flushed {
             self.wake(Cursor::all());
         }
-        for (key, _) in events.keys() {
+        for (key, mut bits) in events.keys() {
             self.wake(Cursor::at(place_of(key)));
+            while publishes && bits != 0 {
+                self.publish_event(key, EVENTS[bits.trailing_zeros() as usize]);
+                bits &= bits - 1;
+            }
+        }
+        for (position, message) in events.messages.iter().filter(|_| publishes) {
+            // Copied, so that a message does not keep the whole entry in memory.
+            let (channel, text) =
+                (Bytes::copy_from_slice(&message.channel), Bytes::copy_from_slice(&message.text));
+            let receivers = self.deliver(&channel, &text);
+            if let Outcome::Executed(Answer::Reply(Reply::Array(replies))) = outcome {
+                replies[*position] = Reply::count(receivers);
+            }
+        }
+    }
+
+    /// Publishes the keyspace notifications that `notify-keyspace-events` asks for.
+    fn publish_event(&mut self, key: &[u8], (class, name): (u8, &str)) {
+        let (wanted, name) = (self.machine.notifications(), name.as_bytes());
+        for (letter, prefix, subject, text) in
+            [(b'K', b"__keyspace@0__:", key, name), (b'E', b"__keyevent@0__:", name, key)]
+        {
+            if wanted.has(class) && wanted.has(letter) {
+                self.deliver(
+                    &[&prefix[..], subject].concat().into(),
+                    &Bytes::copy_from_slice(text),
+                );
+            }
         }
     }
 }

@@ -195,10 +195,10 @@ impl KvService {
     }
 
     /// Answers the client that waits for an applied entry.
-    pub(super) fn take_applied(&mut self, Applied { request, outcome }: Applied) {
+    pub(super) fn take_applied(&mut self, Applied { request, mut outcome }: Applied) {
         self.coordinator.observe_clock(self.machine.clock_ms(), self.now);
         if let Some(events) = self.machine.take_events() {
-            self.notify(&events);
+            self.notify(&events, &mut outcome);
         }
         let Some(id) = request else { return };
         match outcome {

@@ -133,7 +133,12 @@ impl Replies {
         self.bytes += pending.size_bytes();
         match self.blocks.back_mut().filter(|block| block.len() < BLOCK) {
             Some(block) => block.push_back(pending),
-            None => self.blocks.push_back(VecDeque::from([pending])),
+            None => {
+                if self.blocks.is_empty() {
+                    self.blocks = VecDeque::with_capacity(1);
+                }
+                self.blocks.push_back(VecDeque::from([pending]));
+            }
         }
     }
 
@@ -142,6 +147,10 @@ impl Replies {
         let pending = block.pop_front()?;
         if block.is_empty() {
             self.blocks.pop_front();
+            if self.blocks.is_empty() {
+                // Idle clients must be small.
+                self.blocks = VecDeque::new();
+            }
         }
         self.bytes -= pending.size_bytes();
         self.progress = Progress::default();

@@ -3,7 +3,8 @@
 use base::{LogIndex, NodeId, Term};
 
 use super::{Config, KvService};
-use crate::machine;
+use crate::command::Read;
+use crate::machine::{self, Answer};
 
 /// Event counters since the service was created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -18,6 +19,10 @@ pub struct Counters {
     pub refused: u64,
     /// Reads that were executed.
     pub reads: u64,
+    /// Keys that `GET` and `MGET` have found.
+    pub hits: u64,
+    /// Keys that they have not found.
+    pub misses: u64,
     /// Read-index rounds that were started.
     pub read_rounds: u64,
     /// Commands that were not answered in time.
@@ -30,6 +35,21 @@ pub struct Counters {
     pub malformed_messages: u64,
     /// Clock ticks that were proposed.
     pub ticks: u64,
+}
+
+impl Counters {
+    pub(super) fn count_read(&mut self, read: &Read, answer: &Answer) {
+        self.reads += 1;
+        let (keys, found) = match (read, answer) {
+            (Read::Get(_), _) => (1, usize::from(matches!(answer, Answer::Value(_)))),
+            (Read::MGet(keys), Answer::List(list)) => {
+                (keys.len(), list.items.iter().flatten().count())
+            }
+            _ => return,
+        };
+        self.hits += found as u64;
+        self.misses += (keys - found) as u64;
+    }
 }
 
 /// The status of the service.

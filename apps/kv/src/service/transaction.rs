@@ -1,9 +1,10 @@
 //! `MULTI`, `EXEC`, `DISCARD` and `WATCH`: the transaction that a client is preparing.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 
-use base::{Instant, LogIndex, limits};
+use base::{Instant, limits};
 use bytes::Bytes;
 
 use super::client::{Client, State};
@@ -19,21 +20,17 @@ const EXEC_ALONE: Reply = Reply::error("ERR EXEC without MULTI");
 const DISCARD_ALONE: Reply = Reply::error("ERR DISCARD without MULTI");
 const ABORTED: Reply = Reply::error("EXECABORT Transaction discarded because of previous errors.");
 const WATCH_INSIDE: Reply = Reply::error("ERR WATCH inside MULTI is not allowed");
-const WATCHES_TOO_MANY: Reply = Reply::error("ERR a client can watch at most 1024 keys");
 const TOO_LONG: Reply = Reply::error(
-    "ERR a transaction has at most 1024 commands, and 1 MiB of data: divide it into several",
+    "ERR a transaction has at most 1 MiB of commands and watched keys: divide it into several",
 );
 const NOT_ALLOWED: Reply = Reply::error("ERR the command is not allowed in a transaction");
-const TOO_EARLY: Reply = Reply::error(
-    "ERR transactions are possible when all members of the cluster run the new version",
-);
 
 /// The commands since `MULTI`.
 #[derive(Debug, Default)]
 pub struct Queue {
-    commands: Vec<Vec<Bytes>>,
-    /// Invariant: the encoded length of the commands, at most [`limits::KV_COMMAND_MAX_BYTES`].
-    pub(super) bytes: usize,
+    /// The commands, encoded for a transaction.
+    commands: Vec<u8>,
+    count: usize,
     /// Whether a command was refused. `EXEC` then executes none.
     is_broken: bool,
 }
@@ -52,27 +49,31 @@ impl KvService {
     ) -> Result<(), SubmitError> {
         let known = self.clients.get(&client);
         let is_in_transaction = known.is_some_and(|client| client.transaction.is_some());
-        let is_restricted = known.is_some_and(Client::is_restricted);
-        match self.parse(&words) {
-            Ok(command) if !is_in_transaction && !is_restricted => {
-                self.submit(client, command, now)
+        let is_restricted = known.is_some_and(|client| client.is_restricted());
+        let parsed = self.parse(&words);
+        let reply = match &parsed {
+            Ok(command) if is_restricted && !is_for_subscribers(command) => {
+                only_subscriptions(&words[0])
             }
-            Ok(command) if is_restricted && !is_for_subscribers(&command) => {
-                self.answer_next(client, only_subscriptions(&words[0]), now)
+            Ok(Command::Read(Read::Watch(_))) if is_in_transaction => WATCH_INSIDE,
+            Ok(command) if is_in_transaction && !ends_transaction(command) => {
+                self.add_to_transaction(client, &words, is_for_transactions(command))?
             }
-            Ok(command) if is_in_transaction && !ends_transaction(&command) => {
-                let reply = self.add_to_transaction(client, words, &command);
-                self.answer_next(client, reply, now)
+            Err(error) if is_in_transaction && !error.aborts_transaction(&words) => {
+                self.add_to_transaction(client, &words, true)?
             }
-            Ok(command) => self.submit(client, command, now),
-            Err(error) => {
-                self.break_transaction(client);
-                self.refuse(client, error.reply(), now)
+            _ => {
+                drop(words);
+                return match parsed {
+                    Ok(command) => self.submit(client, command, now),
+                    Err(error) => self.refuse(client, error.reply(), now),
+                };
             }
-        }
+        };
+        self.answer_next(client, reply, now)
     }
 
-    fn break_transaction(&mut self, client: ClientId) {
+    pub(super) fn break_transaction(&mut self, client: ClientId) {
         let known = self.clients.get_mut(&client);
         if let Some(queue) = known.and_then(|client| client.transaction.as_mut()) {
             queue.is_broken = true;
@@ -82,59 +83,48 @@ impl KvService {
     fn add_to_transaction(
         &mut self,
         client: ClientId,
-        words: Vec<Bytes>,
-        command: &Command,
-    ) -> Reply {
-        let length = Transaction::length_of(&words);
-        let known = self.clients.get_mut(&client);
-        let Some(queue) = known.and_then(|client| client.transaction.as_mut()) else {
-            return EXEC_ALONE;
-        };
-        let is_allowed = match command {
-            Command::Write(_) | Command::Read(_) => true,
-            Command::Local(local) => matches!(local, Local::Ping(_) | Local::Echo(_)),
-            Command::Service(_) => false,
-        };
-        let fits = queue.commands.len() < limits::COMMAND_WORDS_MAX
-            && queue.bytes + length <= limits::KV_COMMAND_MAX_BYTES;
-        match (is_allowed, fits) {
-            (true, true) => {
-                queue.commands.push(words);
-                queue.bytes += length;
-                self.buffered_bytes += length;
-                QUEUED
-            }
-            (false, _) => {
-                queue.is_broken = true;
-                NOT_ALLOWED
-            }
-            (true, false) => {
-                queue.is_broken = true;
-                TOO_LONG
-            }
+        words: &[Bytes],
+        is_allowed: bool,
+    ) -> Result<Reply, SubmitError> {
+        let known = self.client(client);
+        if !known.wants_input() {
+            return Err(SubmitError::NotNow);
         }
+        let Some(queue) = &mut known.transaction else { return Ok(EXEC_ALONE) };
+        let (length, before) = (Transaction::length_of(words), queue.size_bytes());
+        // Every node needs memory for the replies, too.
+        let used = known.watched.len() + queue.commands.len() + queue.count * size_of::<Reply>();
+        if !is_allowed || used + length > limits::KV_COMMAND_MAX_BYTES {
+            queue.is_broken = true;
+            return Ok(if is_allowed { TOO_LONG } else { NOT_ALLOWED });
+        }
+        reserve(&mut queue.commands, length);
+        Transaction::add_command(&mut queue.commands, words);
+        queue.count += 1;
+        let after = queue.size_bytes();
+        self.keep(client, before, after);
+        Ok(QUEUED)
     }
 
     /// `MULTI`.
     pub(super) fn begin_transaction(&mut self, client: ClientId) -> Reply {
-        let Some(known) = self.clients.get_mut(&client) else { return Reply::Nil };
-        if known.transaction.is_some() {
+        let transaction = &mut self.client(client).transaction;
+        if transaction.is_some() {
             return NESTED;
         }
-        if self.machine.settings().version == 0 {
-            return TOO_EARLY;
-        }
-        known.transaction = Some(Queue::default());
+        // Even if members do not support transactions yet: `EXEC` is refused then. Clients send the commands
+        // without waiting for this reply, and they must not be executed one by one.
+        *transaction = Some(Box::default());
         Reply::Ok
     }
 
-    /// `DISCARD`, and `RESET`.
+    /// `DISCARD`.
     pub(super) fn discard_transaction(&mut self, client: ClientId) -> Reply {
-        self.unwatch(client);
-        match self.take_transaction(client) {
-            Some(_) => Reply::Ok,
-            None => DISCARD_ALONE,
+        if self.take_transaction(client).is_none() {
+            return DISCARD_ALONE;
         }
+        self.unwatch(client);
+        Reply::Ok
     }
 
     /// `EXEC`.
@@ -142,26 +132,24 @@ impl KvService {
         let Some(queue) = self.take_transaction(client) else {
             return State::Answered(EXEC_ALONE.into());
         };
-        let watched = self.unwatch(client);
+        let watched = self.unwatch(client).into();
         if queue.is_broken {
             return State::Answered(ABORTED.into());
         }
-        let transaction = Transaction { watched, commands: queue.commands };
+        let transaction = Transaction { watched, commands: queue.commands.into() };
         self.admit_write(client, &Write::Transaction(transaction))
     }
 
-    fn take_transaction(&mut self, client: ClientId) -> Option<Queue> {
-        let queue = self.clients.get_mut(&client)?.transaction.take()?;
-        self.buffered_bytes -= queue.bytes;
+    pub(super) fn take_transaction(&mut self, client: ClientId) -> Option<Box<Queue>> {
+        let queue = self.client(client).transaction.take()?;
+        self.keep(client, queue.size_bytes(), 0);
         Some(queue)
     }
 
     /// `UNWATCH`. Returns the keys that were watched.
-    pub(super) fn unwatch(&mut self, client: ClientId) -> Vec<(Bytes, LogIndex)> {
-        let Some(known) = self.clients.get_mut(&client) else { return Vec::new() };
-        self.buffered_bytes -= known.buffered_bytes();
-        let watched = mem::take(&mut known.watched);
-        self.buffered_bytes += known.buffered_bytes();
+    pub(super) fn unwatch(&mut self, client: ClientId) -> Vec<u8> {
+        let watched = mem::take(&mut self.client(client).watched);
+        self.keep(client, watched.capacity(), 0);
         watched
     }
 
@@ -171,7 +159,7 @@ impl KvService {
         let state = known.slot(number).map(|slot| &slot.state);
         if let Some(State::ReadToStart(Read::Watch(_)) | State::Reading(Read::Watch(_))) = state {
             self.buffered_bytes -= known.buffered_bytes();
-            known.watched.push((Bytes::new(), LogIndex(u64::MAX)));
+            known.fail_watch();
             self.buffered_bytes += known.buffered_bytes();
         }
     }
@@ -182,30 +170,62 @@ fn ends_transaction(command: &Command) -> bool {
     matches!(
         command,
         Command::Local(Local::Multi | Local::Exec | Local::Discard | Local::Quit | Local::Reset)
-            | Command::Read(Read::Watch(_))
     )
+}
+
+/// Whether every node can execute the command as a part of a log entry.
+fn is_for_transactions(command: &Command) -> bool {
+    use Local::{Echo, Ping, Publish, Select, Unwatch};
+    match command {
+        Command::Write(_) | Command::Read(_) => true,
+        Command::Local(local) => matches!(local, Ping(_) | Echo(_) | Select | Unwatch | Publish(_)),
+        Command::Service(_) => false,
+    }
+}
+
+/// Makes room for `length` more bytes. Doubling could waste a fifth of the memory for all clients.
+fn reserve(bytes: &mut Vec<u8>, length: usize) {
+    if bytes.capacity() - bytes.len() < length {
+        bytes.reserve_exact(length.max(bytes.len() / 4));
+    }
 }
 
 impl Queue {
     /// Number of commands.
     pub(super) fn len(&self) -> i64 {
-        self.commands.len() as i64
+        self.count as i64
+    }
+
+    /// Memory of the commands, in bytes.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.commands.capacity()
     }
 }
 
 impl Client {
-    /// `WATCH`: remembers when each key was last modified.
+    /// `WATCH`: remembers the mark of each key.
     pub(super) fn watch(&mut self, machine: &KvMachine, keys: &[Bytes]) -> Reply {
-        if self.transaction.is_some() {
-            return WATCH_INSIDE;
+        for key in keys {
+            if self.watched.len() > limits::VALUE_MAX_BYTES {
+                self.fail_watch();
+                return TOO_LONG;
+            }
+            self.add_watched(key, machine.watch_mark(key));
         }
-        if self.watched.len() + keys.len() > limits::COMMAND_WORDS_MAX {
-            return WATCHES_TOO_MANY;
-        }
-        // Copied, so that they do not keep the whole command in memory.
-        let watched =
-            |key: &Bytes| (Bytes::copy_from_slice(key), LogIndex(machine.watch_mark(key)));
-        self.watched.extend(keys.iter().map(watched));
         Reply::Ok
+    }
+
+    /// Replaces the watched keys by a mark that no key has, so that the next transaction is not executed.
+    fn fail_watch(&mut self) {
+        self.watched.clear();
+        self.add_watched(b"", u64::MAX);
+    }
+
+    #[inline(never)]
+    fn add_watched(&mut self, key: &[u8], mark: u64) {
+        self.kept_bytes -= self.watched.capacity();
+        reserve(&mut self.watched, 12 + key.len());
+        Transaction::add_watched(&mut self.watched, key, mark);
+        self.kept_bytes += self.watched.capacity();
     }
 }

@@ -19,12 +19,22 @@ const FORMS: &[&str] = &[
     "BITPOS key bit at",
     "BITPOS key bit at at",
     "BITPOS key bit at at unit",
+    "CLIENT GETNAME",
+    "CLIENT NO-EVICT on",
+    "CLIENT SETNAME value",
+    "COMMAND GETKEYS MSET key value key value",
+    "COMMAND GETKEYS RENAME key key",
+    "COMMAND GETKEYS ECHO key key",
+    "CONFIG GET notify-*",
+    "CONFIG SET notify-keyspace-events classes",
     "COPY key key",
     "COPY key key REPLACE",
     "COPY key key DB 0 REPLACE",
     "DECR key",
     "DECRBY key integer",
     "DEL key key",
+    "DISCARD",
+    "ECHO value",
     "EXISTS key key key",
     "EXPIRE key seconds",
     "EXPIRE key seconds condition",
@@ -67,10 +77,15 @@ const FORMS: &[&str] = &[
     "PEXPIRETIME key",
     "PSETEX key millis value",
     "PTTL key",
+    "PUBLISH key value",
+    "PUBSUB CHANNELS",
+    "PUBSUB NUMPAT",
+    "PUBSUB NUMSUB key key",
     "RANDOMKEY",
     "RENAME key key",
     "RENAMENX key key",
     "SCAN 0 COUNT 1000 MATCH pattern",
+    "SELECT 0",
     "SET key decimal",
     "SET key value",
     "SET key value EX seconds",
@@ -90,6 +105,28 @@ const FORMS: &[&str] = &[
     "TTL key",
     "TYPE key",
     "UNLINK key key",
+    "UNWATCH",
+];
+
+/// Transactions are compared exactly, so they omit forms with these parts: their replies depend on the time,
+/// have no order, or have intended differences.
+const INEXACT: &[&str] = &[
+    "BITCOUNT",
+    "BITPOS",
+    "CLIENT",
+    "COMMAND",
+    "CONFIG",
+    "FLOAT",
+    "GETEX",
+    "KEYS",
+    "LCS",
+    "OBJECT",
+    "PUB",
+    "RANDOMKEY",
+    "SCAN",
+    "TIME",
+    "TTL key",
+    "XAT",
 ];
 
 const VALUES: &[&[u8]] = &[
@@ -170,9 +207,35 @@ impl Generator {
         choices[self.prng.below(choices.len() as u64) as usize]
     }
 
-    /// The next command. Some have a word too many or too few.
-    pub fn command(&mut self) -> Vec<Bytes> {
-        let form = self.pick(FORMS);
+    /// At least `count` commands.
+    pub fn commands(&mut self, count: usize) -> Vec<Vec<Bytes>> {
+        let mut commands = Vec::new();
+        while commands.len() < count {
+            if self.prng.chance(1, 30) {
+                self.transaction(&mut commands);
+            }
+            let form = self.pick(FORMS);
+            commands.push(self.command(form));
+        }
+        commands
+    }
+
+    fn transaction(&mut self, commands: &mut Vec<Vec<Bytes>>) {
+        let watch = self.command("WATCH key key");
+        for (start, count_max) in [(watch, 4), (words("MULTI"), 10)] {
+            commands.push(start);
+            for _ in 0..self.prng.below(count_max) {
+                let form = self.pick(FORMS);
+                if !INEXACT.iter().any(|part| form.contains(part)) {
+                    commands.push(self.command(form));
+                }
+            }
+        }
+        commands.push(words("EXEC"));
+    }
+
+    /// A command of this form. Some have a word too many or too few.
+    fn command(&mut self, form: &str) -> Vec<Bytes> {
         let mut words: Vec<Bytes> = form.split(' ').map(|word| self.word(word)).collect();
         match self.prng.below(60) {
             0 if words.len() > 1 => drop(words.pop()),
@@ -194,6 +257,8 @@ impl Generator {
             "unit" => self.pick(&["BIT", "byte", "BIT", "byte", "foo"]),
             "option" => self.pick(OPTIONS),
             "condition" => self.pick(CONDITIONS),
+            // Not `A` with `n`: Redis 7.0 forgets the `n` in `CONFIG GET` and after a failed `CONFIG SET`.
+            "classes" => self.pick(&["KEA", "nxKE$g", "Eg$", "K$n", "Kgx", "A", "", "Kq"]),
             "pattern" => self.pick(PATTERNS),
             "seconds" | "millis" | "unix" | "unixmillis" => return self.time(kind),
             fixed => return Bytes::copy_from_slice(fixed.as_bytes()),

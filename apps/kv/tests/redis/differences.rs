@@ -71,7 +71,7 @@ const DIFFERENCES: &[Difference] = &[
     Difference {
         _text: "invalid arguments are refused even if the key does not exist",
         explains: |case| {
-            let is_missing = matches!(case.theirs, Reply::Nil | Reply::Integer(-1..=0));
+            let is_missing = matches!(case.theirs, Reply::Nil(_) | Reply::Integer(-1..=0));
             let is_lenient = ["bitcount", "bitpos", "getex"].iter().any(|name| case.is(name));
             is_lenient && case.is_refused() && is_missing
         },
@@ -105,7 +105,7 @@ impl Case {
         let unit_ms = match &self.words[0].to_ascii_lowercase()[..] {
             b"ttl" | b"expiretime" | b"time" => 1_000,
             b"pttl" | b"pexpiretime" => 1,
-            b"keys" | b"scan" => return self.ours.sorted() == self.theirs.sorted(),
+            b"keys" | b"scan" | b"pubsub" => return self.ours.sorted() == self.theirs.sorted(),
             b"randomkey" => {
                 return matches!(self.ours, Reply::Bulk(_))
                     == matches!(self.theirs, Reply::Bulk(_));
@@ -116,6 +116,15 @@ impl Case {
             (Some(ours), Some(theirs)) => ours.abs_diff(theirs) <= TOLERANCE_MS / unit_ms,
             _ => self.ours == self.theirs,
         }
+    }
+
+    /// Whether the command is a `SET` with a deadline in the past. It deletes the key, where Redis sets it and
+    /// lets it expire, so the notifications differ.
+    pub fn sets_expired_key(&self) -> bool {
+        let is_past = |pair: &[Bytes]| {
+            matches!(&pair[0][..], b"EXAT" | b"PXAT") && number(&pair[1]).is_some_and(|at| at < 1e9)
+        };
+        self.is("set") && self.words.windows(2).any(is_past)
     }
 
     /// Whether the difference is intended.

@@ -1,11 +1,13 @@
-//! Compares the store with Redis 7.0: random commands must get the same replies from both.
+//! Compares the store with Redis 7.0: random commands must get the same replies and notifications
+//! from both, in RESP2 and RESP3.
 //!
 //! `REDIS_COMMANDS` is the number of commands, 20,000 by default. A failure is printed as the shortest
 //! sequence that was found. The tests are skipped if Debian's packages `redis-server` and `redis-tools` are
-//! both missing. [`differences`] lists the intended differences.
+//! both missing, unless that variable is set. [`differences`] lists the intended differences.
 
 mod commands;
 mod differences;
+mod peer;
 mod reply;
 mod server;
 mod store;
@@ -16,6 +18,7 @@ use bytes::Bytes;
 
 use commands::Generator;
 use differences::Case;
+use peer::Peer;
 use reply::Reply;
 use server::Server;
 use store::Store;
@@ -30,40 +33,50 @@ const FAILURES_MAX: usize = 10;
 type Words = Vec<Bytes>;
 
 /// Executes commands on two empty stores. Returns the first reply that should not differ, and its position.
-fn first_difference(server: &mut Server, commands: &[Words]) -> Option<(usize, Case)> {
+fn first_difference(
+    server: &mut Server,
+    protocol: u64,
+    commands: &[Words],
+) -> Option<(usize, Case)> {
     let mut store = Store::new();
-    let flush = [Bytes::from_static(b"FLUSHALL")];
-    store.execute(&flush, server::unix_ms());
-    server.execute(&flush);
-    commands.iter().enumerate().find_map(|(at, words)| {
-        let ours = store.execute(words, server::unix_ms());
-        let case = Case { words: words.clone(), ours, theirs: server.execute(words) };
-        if case.is_same() {
-            return None;
-        }
-        if !case.is_intended() {
-            return Some((at, case));
-        }
-        // The values may differ as well. From here on, they must not.
-        if let Some(key) = words.get(1)
-            && let Reply::Bulk(value) = server.execute(&[Bytes::from_static(b"GET"), key.clone()])
-        {
-            let [set, keep_ttl] = [&b"SET"[..], b"KEEPTTL"].map(Bytes::from_static);
-            store.execute(&[set, key.clone(), value.into(), keep_ttl], server::unix_ms());
-        }
-        None
-    })
+    store.prepare(protocol);
+    server.prepare(protocol);
+    commands
+        .iter()
+        .enumerate()
+        .find_map(|(at, words)| Some((at, compare(&mut store, server, words)?)))
+}
+
+/// Executes a command on both stores. Returns the replies or the messages if they should not differ.
+fn compare(store: &mut Store, server: &mut Server, words: &Words) -> Option<Case> {
+    let case =
+        Case { words: words.clone(), ours: store.execute(words), theirs: server.execute(words) };
+    let is_intended = if case.is_same() { case.sets_expired_key() } else { case.is_intended() };
+    // The values may differ as well. From here on, they must not.
+    if is_intended
+        && let Some(key) = words.get(1)
+        && let Reply::Bulk(value) = server.execute(&["GET".into(), key.clone()])
+        && !case.is_same()
+    {
+        store.execute(&["SET".into(), key.clone(), value.into(), "KEEPTTL".into()]);
+    }
+    let (ours, theirs) = (store.messages(), server.messages());
+    match (is_intended, case.is_same()) {
+        (true, _) => None,
+        (false, false) => Some(case),
+        (false, true) => (ours != theirs).then_some(Case { ours, theirs, ..case }),
+    }
 }
 
 /// Removes commands as long as there is still a difference.
-fn shorten(server: &mut Server, mut commands: Vec<Words>) -> Vec<Words> {
+fn shorten(server: &mut Server, protocol: u64, mut commands: Vec<Words>) -> Vec<Words> {
     let mut count = commands.len();
     while count > 0 {
         let mut at = 0;
         while at < commands.len() {
             let mut fewer = commands.clone();
             fewer.drain(at..(at + count).min(commands.len()));
-            match first_difference(server, &fewer) {
+            match first_difference(server, protocol, &fewer) {
                 Some((last, _)) => {
                     fewer.truncate(last + 1);
                     commands = fewer;
@@ -92,14 +105,14 @@ fn random_commands_get_the_replies_of_redis() {
     let mut failures = Vec::new();
     for seed in 0..u64::div_ceil(commands, RUN) {
         let mut generator = Generator::new(seed);
-        let mut commands: Vec<Words> = (0..RUN).map(|_| generator.command()).collect();
+        let (mut commands, protocol) = (generator.commands(RUN as usize), 2 + seed % 2);
         commands.extend(commands::final_reads());
-        if first_difference(&mut server, &commands).is_none() {
+        if first_difference(&mut server, protocol, &commands).is_none() {
             continue;
         }
-        let commands = shorten(&mut server, commands);
+        let commands = shorten(&mut server, protocol, commands);
         let shown: Vec<String> = commands.iter().map(|words| show(words)).collect();
-        let difference = first_difference(&mut server, &commands);
+        let difference = first_difference(&mut server, protocol, &commands);
         let (_, Case { ours, theirs, .. }) =
             difference.expect("only clocks differ between two runs");
         failures.push(format!("{}\n ours: {ours:?}\nredis: {theirs:?}\n", shown.join("\n")));
@@ -114,7 +127,12 @@ fn random_commands_get_the_replies_of_redis() {
 #[test]
 fn the_command_table_is_that_of_redis() {
     let Some(mut server) = Server::start() else { return };
-    let Reply::Array(commands) = store::command_table() else { panic!("COMMAND returns a list") };
+    let mut store = Store::new();
+    store.prepare(3);
+    server.prepare(3);
+    let Reply::Array(commands) = store.execute(&["COMMAND".into()]) else {
+        panic!("COMMAND returns a list")
+    };
     for ours in commands {
         let Reply::Array(fields) = ours else { panic!("{ours:?} describes a command") };
         let Reply::Bulk(name) = &fields[0] else { panic!("{fields:?} begin with a name") };

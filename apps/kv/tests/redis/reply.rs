@@ -3,14 +3,17 @@
 use std::fmt;
 use std::io::BufRead;
 
-/// A reply in RESP2.
+/// A reply in RESP2 or RESP3.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reply {
     Simple(String),
     Error(String),
     Integer(i64),
     Bulk(Vec<u8>),
-    Nil,
+    /// No value, with the first character of its encoding.
+    Nil(char),
+    /// A map, a set or a push message, with the first character of its encoding.
+    Other(char, Vec<Reply>),
     Array(Vec<Reply>),
 }
 
@@ -22,11 +25,17 @@ impl Reply {
         let line = String::from_utf8_lossy(&line);
         let (kind, text) = line.trim_end_matches("\r\n").split_at(1);
         let length = || text.parse::<i64>().expect("a length is a number");
+        let first = char::from(kind.as_bytes()[0]);
         match kind {
             "+" => Reply::Simple(text.into()),
             "-" => Reply::Error(text.into()),
             ":" => Reply::Integer(length()),
-            "$" | "*" if length() < 0 => Reply::Nil,
+            "_" => Reply::Nil(first),
+            "$" | "*" if length() < 0 => Reply::Nil(first),
+            "%" | "~" | ">" => {
+                let count = if kind == "%" { 2 * length() } else { length() };
+                Reply::Other(first, (0..count).map(|_| Reply::read(stream)).collect())
+            }
             "$" => {
                 let mut data = vec![0; length() as usize + 2];
                 stream.read_exact(&mut data).expect("the server sends what it announces");
@@ -58,7 +67,8 @@ impl fmt::Debug for Reply {
             Reply::Error(text) => write!(f, "-{text}"),
             Reply::Integer(number) => write!(f, ":{number}"),
             Reply::Bulk(data) => write!(f, "\"{}\"", data.escape_ascii()),
-            Reply::Nil => write!(f, "nil"),
+            Reply::Nil(kind) => write!(f, "{kind}nil"),
+            Reply::Other(kind, replies) => write!(f, "{kind}{replies:?}"),
             Reply::Array(replies) => f.debug_list().entries(replies).finish(),
         }
     }

@@ -10,8 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bytes::Bytes;
-
+use crate::peer::Peer;
 use crate::reply::Reply;
 
 /// Programs that are a Redis server if they are called `redis-server`. Debian's package `redis-server` only
@@ -26,10 +25,10 @@ struct Process {
     folder: PathBuf,
 }
 
-/// A running Redis server, and a connection to it.
+/// A running Redis server, and two connections to it.
 pub struct Server {
     _process: Process,
-    stream: BufReader<UnixStream>,
+    streams: [BufReader<UnixStream>; 2],
 }
 
 fn redis(program: &str) -> Command {
@@ -48,7 +47,11 @@ impl Server {
     pub fn start() -> Option<Server> {
         static STARTED: AtomicU32 = AtomicU32::new(0);
         let Some(program) = PROGRAMS.iter().find(|program| is_redis_7_0(program)) else {
-            println!("skipped: Redis 7.0 is not installed (apt install redis-server)");
+            assert!(
+                std::env::var_os("REDIS_COMMANDS").is_none(),
+                "Redis 7.0 is not installed: run scripts/setup"
+            );
+            println!("skipped: Redis 7.0 is not installed (run scripts/setup)");
             return None;
         };
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
@@ -62,23 +65,25 @@ impl Server {
         let process = Process { child, folder };
         for _ in 0..START_TRIES {
             if let Ok(stream) = UnixStream::connect(&socket) {
-                return Some(Server { _process: process, stream: BufReader::new(stream) });
+                let second = UnixStream::connect(&socket).expect("Redis listens");
+                return Some(Server {
+                    _process: process,
+                    streams: [stream, second].map(BufReader::new),
+                });
             }
             thread::sleep(Duration::from_millis(20));
         }
         panic!("Redis does not listen on {}", socket.display());
     }
+}
 
-    /// Executes a command.
-    pub fn execute(&mut self, words: &[Bytes]) -> Reply {
-        let mut request = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words {
-            request.extend(format!("${}\r\n", word.len()).into_bytes());
-            request.extend_from_slice(word);
-            request.extend_from_slice(b"\r\n");
-        }
-        self.stream.get_mut().write_all(&request).expect("the server takes commands");
-        Reply::read(&mut self.stream)
+impl Peer for Server {
+    fn send(&mut self, connection: usize, request: &[u8]) {
+        self.streams[connection].get_mut().write_all(request).expect("the server takes commands");
+    }
+
+    fn receive(&mut self, connection: usize) -> Reply {
+        Reply::read(&mut self.streams[connection])
     }
 }
 

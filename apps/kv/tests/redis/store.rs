@@ -1,77 +1,75 @@
-//! The replicated state machine, with a log that has no other clients.
+//! The service of a cluster with one node, behind its connections.
 
-use base::{Instant, LogIndex, NodeId};
-use bytes::Bytes;
-use kv::machine::{Draft, Order, Outcome, PREFIX_BYTES, RequestId, Settings, Stamp, VERSION};
-use kv::service::{ClientId, Config, KvService, Output};
-use kv::{Command, KvMachine};
+use std::collections::VecDeque;
 
+use base::{Instant, LogIndex, NodeId, Term};
+use kv::command::Write;
+use kv::machine::{Draft, Order, PREFIX_BYTES, RequestId, Settings, Stamp, VERSION};
+use kv::service::{ClientId, Config, Output};
+use kv::{Connection, KvService};
+
+use crate::peer::Peer;
 use crate::reply::Reply;
+use crate::server::unix_ms;
 
 /// The cluster's clock is this much ahead of the calendar. No reply may depend on that.
 const AHEAD_MS: u64 = 50_000_000;
 
-/// An empty store that executes the commands of one client.
+/// An empty store with two connections.
 pub struct Store {
-    machine: KvMachine,
-    sequence: u64,
-}
-
-/// The reply as a client reads it.
-fn sent(reply: &kv::Reply) -> Reply {
-    let mut bytes = Vec::new();
-    kv::resp::encode(reply, kv::resp::Protocol::Resp2, &mut bytes);
-    Reply::read(&mut &bytes[..])
+    service: KvService,
+    /// Each with the bytes that it has sent.
+    connections: [(Connection, VecDeque<u8>); 2],
+    started_ms: u64,
 }
 
 impl Store {
     pub fn new() -> Store {
-        let mut machine = KvMachine::new();
-        machine.apply_settings(LogIndex(1), Settings::possible(VERSION, 16 << 20, 64 << 20));
-        Store { machine, sequence: 0 }
-    }
-
-    /// Executes a command at this time since 1970.
-    pub fn execute(&mut self, words: &[Bytes], unix_ms: u64) -> Reply {
-        let time_ms = unix_ms + AHEAD_MS;
-        let answer = match Command::parse(words) {
-            Err(error) => error.reply().into(),
-            Ok(Command::Read(read)) => self.machine.read(&read, time_ms),
-            Ok(Command::Write(write)) => {
-                self.sequence += 1;
-                let id = RequestId {
-                    origin: NodeId::new(1).expect("1 is a node"),
-                    epoch: 1,
-                    sequence: self.sequence,
-                };
-                let order = Order { id, after: 0, low_water: self.sequence };
-                let stamp = Stamp { time_ms, offset_ms: Some(-AHEAD_MS.cast_signed()) };
-                let entry = Draft::from(&write).entry(order, stamp, [0; PREFIX_BYTES]);
-                let index = self.machine.applied().next();
-                match self.machine.apply(index, &entry.slice(PREFIX_BYTES..)).outcome {
-                    Outcome::Executed(answer) => answer,
-                    other => panic!("{write:?} was {other:?}"),
-                }
-            }
-            Ok(other) => panic!("{other:?} is not for the state machine"),
-        };
-        let reply = self.machine.resolve(answer);
-        self.machine.check_invariants();
-        sent(&reply)
+        let (id, now, started_ms) = (NodeId::new(1).unwrap(), Instant::ORIGIN, unix_ms());
+        let mut service = KvService::new(Config { id, epoch: 2 }, started_ms, now);
+        service.handle_settings(LogIndex(1), Settings::possible(VERSION, 16 << 20, 64 << 20), now);
+        let order =
+            Order { id: RequestId { origin: id, epoch: 1, sequence: 1 }, after: 0, low_water: 1 };
+        let stamp =
+            Stamp { time_ms: started_ms + AHEAD_MS, offset_ms: Some(-AHEAD_MS.cast_signed()) };
+        let entry = Draft::from(&Write::Flush).entry(order, stamp, [0; PREFIX_BYTES]);
+        service.handle_applied(LogIndex(2), &entry.slice(PREFIX_BYTES..), now);
+        service.handle_leader(Some(id), Term(1), now);
+        let address = "10.0.2.2:40000".parse().unwrap();
+        let open =
+            |id| (Connection::open(ClientId(id), address, &mut service, now), VecDeque::new());
+        Store { connections: [1, 2].map(open), service, started_ms }
     }
 }
 
-/// The reply to `COMMAND`.
-pub fn command_table() -> Reply {
-    let (client, now) = (ClientId(1), Instant::ORIGIN);
-    let config = Config { id: NodeId::new(1).expect("1 is a node"), epoch: 1 };
-    let mut service = KvService::new(config, 0, now);
-    service.open_internal(client, now);
-    let command = Command::parse(&[Bytes::from_static(b"COMMAND")]).expect("there is COMMAND");
-    service.submit(client, command, now).expect("the client waits for nothing");
-    let reply = std::iter::from_fn(|| service.poll_output()).find_map(|output| match output {
-        Output::Reply { reply, .. } => Some(reply),
-        _ => None,
-    });
-    sent(&reply.expect("COMMAND is answered immediately"))
+impl Peer for Store {
+    fn send(&mut self, connection: usize, request: &[u8]) {
+        let now = Instant::from_millis(unix_ms().saturating_sub(self.started_ms));
+        let service = &mut self.service;
+        assert_eq!(self.connections[connection].0.receive(request, service, now), request.len());
+        while let Some(output) = service.poll_output() {
+            let applied = service.applied();
+            match output {
+                Output::Propose { payload, .. } => {
+                    service.handle_applied(applied.next(), &payload.slice(PREFIX_BYTES..), now);
+                    service.check_invariants();
+                }
+                Output::ReadIndex { context } => service.handle_read_ready(context, applied, now),
+                Output::Ready { .. } | Output::Broadcast { .. } => {}
+                other => panic!("{other:?}"),
+            }
+        }
+        for (connection, sent) in &mut self.connections {
+            // Little room, so that replies are cut at all kinds of places.
+            while let bytes @ [_, ..] = connection.transmit(23, service, now) {
+                sent.extend(bytes);
+                let count = bytes.len();
+                connection.sent(count);
+            }
+        }
+    }
+
+    fn receive(&mut self, connection: usize) -> Reply {
+        Reply::read(&mut self.connections[connection].1)
+    }
 }

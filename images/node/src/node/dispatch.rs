@@ -146,8 +146,10 @@ impl Node {
         let MemoryPlan { clients, replies: values, .. } = self.about.memory;
         let buffers = clients - limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
         let memory = ClientMemory { buffers, values };
+        let last = self.replica.member().map(|member| member.raft.status(now).last_index);
         self.state.begin_serving(|machine| {
             let kv = KvService::with_machine(config, machine, memory, wall_ms, now)
+                .with_replayed(last.unwrap_or_default())
                 .with_prefix(NamedCommand::header(STORE))
                 .with_commands(&services::REDIS);
             #[cfg(feature = "mutants")]

@@ -224,7 +224,7 @@ fn reply(bytes: &[u8]) -> Option<&[u8]> {
             Some(&rest[length + 2..])
         }
         b'*' if number() == -1 => Some(rest),
-        b'*' | b'>' | b'%' => {
+        b'*' | b'~' | b'>' | b'%' => {
             let count = usize::try_from(number()).expect("a count");
             let count = if bytes[0] == b'%' { 2 * count } else { count };
             (0..count).try_fold(rest, |rest, _| reply(rest))

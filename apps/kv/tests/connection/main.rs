@@ -1,10 +1,15 @@
 //! Tests of connections that send fast, read slowly, or use a lot of memory.
 
+mod crowds;
+mod long_commands;
+mod notifications;
+
 use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId, Prng, Term, limits};
 use bytes::Bytes;
 use kv::Connection;
+use kv::machine::{PREFIX_BYTES, Settings};
 use kv::service::{ClientId, Config, KvService, Output};
 
 /// A cluster of one node, and its connections.
@@ -36,6 +41,23 @@ impl Server {
         }
     }
 
+    /// A server whose cluster has agreed on the new formats, with the clients from 1 to `count`.
+    fn upgraded(count: u64) -> Server {
+        let mut server = Server { log_length: 1, ..Server::new() };
+        let settings = Settings { version: 1, store_bytes: 16 << 20 };
+        server.service.handle_settings(LogIndex(1), settings, server.now);
+        (1..=count).for_each(|client| server.open(client));
+        server
+    }
+
+    /// Sends a command for each line. Returns all that the client gets, with spaces for line ends.
+    fn ask(&mut self, client: u64, lines: &str) -> String {
+        let encode = |line: &str| request(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        let bytes: Vec<u8> = lines.lines().flat_map(encode).collect();
+        assert_eq!(self.send(client, &bytes), bytes.len());
+        String::from_utf8(self.read(client, usize::MAX)).unwrap().trim_end().replace("\r\n", " ")
+    }
+
     fn open(&mut self, client: u64) {
         let address = "10.0.2.2:40000".parse().unwrap();
         let client = ClientId(client);
@@ -47,7 +69,10 @@ impl Server {
         loop {
             while let Some(output) = self.service.poll_output() {
                 self.handle(output);
-                self.service.check_invariants();
+                // The check visits every client.
+                if self.connections.len() < 1_000 {
+                    self.service.check_invariants();
+                }
             }
             if self.service.poll_timeout().is_none_or(|at| at > self.now) {
                 return;
@@ -58,8 +83,9 @@ impl Server {
 
     fn handle(&mut self, output: Output) {
         match output {
-            Output::Propose { payload, .. } => {
-                self.proposals.push(payload);
+            Output::Propose { payload, is_first_release, .. } => {
+                self.proposals
+                    .push(payload.slice(if is_first_release { 0 } else { PREFIX_BYTES }..));
                 self.commit();
             }
             Output::ReadIndex { context } => {
@@ -72,7 +98,8 @@ impl Server {
                 self.connections.remove(&client);
                 self.aborted.push(client);
             }
-            Output::Forward { .. } | Output::Broadcast { .. } | Output::Call { .. } => {
+            Output::Broadcast { .. } => {}
+            Output::Forward { .. } | Output::Call { .. } => {
                 panic!("a cluster of one forwards nothing")
             }
         }

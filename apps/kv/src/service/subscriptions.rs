@@ -1,0 +1,163 @@
+//! Which clients have subscribed to which channels and patterns.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use base::limits;
+use bytes::Bytes;
+
+use super::client::Origin;
+use super::index::{Cursor, Entry};
+use super::{ClientId, KvService};
+use crate::command::{PubSub, Subscription};
+use crate::glob::Matcher;
+use crate::hash::place_of;
+use crate::resp::Reply;
+
+/// The first position of patterns in the index. Hashes have 63 bits, so all channels precede it.
+pub(super) const PATTERNS: u64 = 1 << 63;
+const TOO_MANY: Reply = Reply::error("ERR a client can have at most 8192 subscriptions");
+const INTERNAL: Reply = Reply::error("ERR only connections can subscribe: use redis-cli");
+
+/// A channel or a pattern.
+#[derive(Debug)]
+pub struct Topic {
+    pub(super) name: Bytes,
+    /// The hash of the name, plus [`PATTERNS`] for a pattern. It identifies the topic.
+    position: u64,
+}
+
+impl Topic {
+    pub(super) fn is_pattern(&self) -> bool {
+        self.position >= PATTERNS
+    }
+
+    /// The memory of a subscription, in collections that may be half empty.
+    pub(super) fn size_bytes(&self) -> usize {
+        2 * (size_of::<Topic>() + size_of::<Entry>()) + self.name.len()
+    }
+}
+
+impl KvService {
+    /// Changes a client's subscriptions. There is a reply for each name: the last one is returned, and the
+    /// others are queued.
+    pub(super) fn subscribe(&mut self, id: ClientId, change: Subscription) -> Reply {
+        let Subscription { mut names, is_pattern, is_added } = change;
+        let client = self.client(id);
+        if client.origin == Origin::Internal {
+            return INTERNAL;
+        }
+        if names.len() + usize::from(is_added) * client.topics.len() > limits::KV_SUBSCRIPTIONS_MAX
+        {
+            return TOO_MANY;
+        }
+        if names.is_empty() {
+            for topic in client.topics.iter().filter(|topic| topic.is_pattern() == is_pattern) {
+                names.push(topic.name.clone());
+            }
+        }
+        let kind =
+            &(if is_added { "psubscribe" } else { "punsubscribe" })[usize::from(!is_pattern)..];
+        let confirm = |name, count| Reply::Push(vec![Reply::text(kind), name, Reply::count(count)]);
+        let mut reply = confirm(Reply::Nil, client.topics.len());
+        for (at, name) in names.iter().enumerate() {
+            if at > 0 {
+                self.push(id, reply);
+            }
+            let position = place_of(name) + if is_pattern { PATTERNS } else { 0 };
+            let next = Cursor::between((position, id, 0), position).next(&self.subscribers);
+            match (next.filter(|entry| entry.1 == id), is_added) {
+                // Copied, so that the name does not keep the whole command in memory.
+                (None, true) => {
+                    self.add_topic(id, Topic { name: Bytes::copy_from_slice(name), position })
+                }
+                (Some((_, _, place)), false) => self.remove_topic(id, place as usize),
+                (None, false) | (Some(_), true) => {}
+            }
+            reply = confirm(Reply::Bulk(name.clone()), self.client(id).topics.len());
+        }
+        reply
+    }
+
+    fn has_no_subscriber(&self, topic: &Topic) -> bool {
+        Cursor::at(topic.position).next(&self.subscribers).is_none()
+    }
+
+    fn add_topic(&mut self, id: ClientId, topic: Topic) {
+        self.topics[usize::from(topic.is_pattern())] += usize::from(self.has_no_subscriber(&topic));
+        self.keep(id, 0, topic.size_bytes());
+        let place = self.client(id).topics.len() as u64;
+        self.subscribers.insert((topic.position, id, place));
+        self.client(id).topics.push(topic);
+    }
+
+    fn remove_topic(&mut self, id: ClientId, place: usize) {
+        let topics = &mut self.client(id).topics;
+        let topic = topics.swap_remove(place);
+        let (moved, last) = (topics.get(place).map(|moved| moved.position), topics.len());
+        if 4 * last <= topics.capacity() {
+            topics.shrink_to_fit();
+        }
+        self.subscribers.remove(&(topic.position, id, place as u64));
+        if let Some(position) = moved {
+            self.subscribers.remove(&(position, id, last as u64));
+            self.subscribers.insert((position, id, place as u64));
+        }
+        self.topics[usize::from(topic.is_pattern())] -= usize::from(self.has_no_subscriber(&topic));
+        self.keep(id, topic.size_bytes(), 0);
+    }
+
+    /// Removes all subscriptions of a client, without telling it.
+    pub(super) fn unsubscribe_all(&mut self, id: ClientId) {
+        for place in (0..self.clients.get(&id).map_or(0, |client| client.topics.len())).rev() {
+            self.remove_topic(id, place);
+        }
+    }
+
+    /// The name of the topic of an entry in the index.
+    #[inline(never)]
+    pub(super) fn topic_of(&self, (_, id, place): Entry) -> &Bytes {
+        &self.clients[&id].topics[place as usize].name
+    }
+
+    /// `PUBSUB`: the subscriptions on this node.
+    pub(super) fn show_subscriptions(&self, question: &PubSub) -> Reply {
+        let mut replies = Vec::new();
+        match question {
+            PubSub::Channels(pattern) => {
+                let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
+                let mut channels = Cursor::between((0, ClientId(0), 0), PATTERNS - 1);
+                while let Some(entry) = channels.next(&self.subscribers) {
+                    channels.skip_position();
+                    let name = self.topic_of(entry);
+                    if matcher.matches(pattern.as_deref().unwrap_or(b"*"), name) == Ok(true) {
+                        replies.push(Reply::Bulk(name.clone()));
+                    }
+                }
+            }
+            PubSub::Subscribers(names) => {
+                for name in names {
+                    let mut cursor = Cursor::at(place_of(name));
+                    let count = core::iter::from_fn(|| cursor.next(&self.subscribers)).count();
+                    replies.push(Reply::Bulk(name.clone()));
+                    replies.push(Reply::count(count));
+                }
+            }
+            PubSub::Patterns => return Reply::count(self.topics[1]),
+        }
+        Reply::Array(replies)
+    }
+
+    pub(super) fn check_subscribers(&self) {
+        let topics: usize = self.clients.values().map(|client| client.topics.len()).sum();
+        assert_eq!(self.subscribers.len(), topics, "the index has every subscription");
+        let (mut distinct, mut last) = ([0; 2], None);
+        for (position, id, place) in &self.subscribers {
+            let topic = &self.clients[id].topics[*place as usize];
+            assert_eq!(topic.position, *position, "the index knows the place of each topic");
+            distinct[usize::from(topic.is_pattern())] +=
+                usize::from(last.replace(position) != Some(position));
+        }
+        assert_eq!(self.topics, distinct, "topics are counted once");
+    }
+}

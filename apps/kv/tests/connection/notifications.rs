@@ -1,0 +1,45 @@
+//! Messages that come from the log. The comparison with Redis covers the events of all commands.
+
+use base::{Duration, LogIndex};
+
+use crate::Server;
+
+#[test]
+fn expiry_is_published_without_any_command() {
+    let mut server = Server::upgraded(2);
+    server.ask(2, "SUBSCRIBE __keyevent@0__:expired");
+    let replies =
+        server.ask(1, "CONFIG SET notify-keyspace-events Ex\nCONFIG GET notify*\nSET k v PX 50");
+    assert_eq!(replies, "+OK *2 $22 notify-keyspace-events $2 xE +OK");
+    assert_eq!(server.ask(2, ""), "");
+    server.now += Duration::from_millis(100);
+    server.drain();
+    assert_eq!(server.ask(2, ""), "*3 $7 message $22 __keyevent@0__:expired $1 k");
+}
+
+#[test]
+fn a_transaction_publishes_only_if_it_is_executed() {
+    let mut server = Server::upgraded(2);
+    server.ask(2, "SUBSCRIBE news");
+    assert!(server.ask(1, "WATCH k\nSET k 1\nMULTI\nPUBLISH news 1\nEXEC").ends_with("*-1"));
+    assert!(server.ask(1, "MULTI\nSET k 2\nPUBLISH news 2\nEXEC").ends_with("*2 +OK :1"));
+    assert_eq!(server.ask(2, ""), "*3 $7 message $4 news $1 2");
+}
+
+#[test]
+fn replayed_entries_publish_nothing() {
+    let mut server = Server::upgraded(2);
+    server.service = server.service.with_replayed(LogIndex(3));
+    server.ask(2, "SUBSCRIBE __keyevent@0__:set");
+    server.ask(1, "CONFIG SET notify-keyspace-events EA\nSET old 1\nSET new 1");
+    assert_eq!(server.ask(2, ""), "*3 $7 message $18 __keyevent@0__:set $3 new");
+}
+
+#[test]
+fn commands_do_not_overtake_a_subscription() {
+    let mut server = Server::upgraded(1);
+    assert!(
+        server.ask(1, "SET k 1\nSUBSCRIBE a b c\nUNSUBSCRIBE a\nRESET").ends_with("a :2 +RESET")
+    );
+    assert_eq!(server.ask(1, "PUBSUB CHANNELS"), "*0");
+}
