@@ -12,7 +12,7 @@ use smoltcp::socket::tcp::{self, CongestionControl, RecvError, SocketBuffer, Sta
 use socket2::{Domain, Socket, Type};
 use vmm_sys_util::epoll::EventSet;
 
-use crate::frames::Ports;
+use crate::frames::{self, Ports};
 use crate::stack::Stack;
 use crate::uplink::{Outbox, unless_blocked};
 
@@ -144,6 +144,11 @@ impl Connection {
         let is_long = payload_bytes >= LONG_SEGMENT_BYTES;
         let delay = if is_long { LONG_SEGMENT_ACK_DELAY } else { ACK_DELAY };
         self.tcp_mut().set_ack_delay(Some(delay.into()));
+        // A node may shrink its window while data is in flight. If one segment both acknowledges data and
+        // closes the window, smoltcp 0.14 stops its retransmission timer for good. So it gets two.
+        if let Some(ack) = frames::ack_before_zero_window(frame) {
+            stack.receive(&ack, &mut self.sockets, outbox, now);
+        }
         stack.receive(frame, &mut self.sockets, outbox, now);
         // A reset during the handshake makes a passive socket listen again.
         if self.tcp().is_listening() {

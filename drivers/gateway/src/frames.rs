@@ -81,6 +81,27 @@ fn classify_payload(protocol: IpProtocol, payload: &[u8]) -> Option<Content> {
     }
 }
 
+/// For an intact segment that closes the window: only its acknowledgement, with a window of one byte.
+pub(crate) fn ack_before_zero_window(frame: &[u8]) -> Option<Vec<u8>> {
+    let ip = Ipv4Packet::new_checked(frame.get(ETHERNET_HEADER_LEN..)?).ok()?;
+    let tcp = TcpPacket::new_checked(ip.payload()).ok()?;
+    let (from, to) = (ip.src_addr().into(), ip.dst_addr().into());
+    let closes = tcp.window_len() == 0 && !tcp.syn() && !tcp.rst();
+    if !(closes && ip.verify_checksum() && tcp.verify_checksum(&from, &to)) {
+        return None;
+    }
+    let headers_bytes = ip.header_len() + tcp.header_len();
+    let mut ack = frame[..ETHERNET_HEADER_LEN + usize::from(headers_bytes)].to_vec();
+    let mut ip = Ipv4Packet::new_unchecked(&mut ack[ETHERNET_HEADER_LEN..]);
+    ip.set_total_len(headers_bytes.into());
+    ip.fill_checksum();
+    let mut tcp = TcpPacket::new_unchecked(ip.payload_mut());
+    tcp.set_fin(false);
+    tcp.set_window_len(1);
+    tcp.fill_checksum(&from, &to);
+    Some(ack)
+}
+
 /// A unicast ARP message.
 pub(crate) fn arp(operation: ArpOperation, from: Station, to: Station) -> [u8; PADDED_BYTES] {
     let mut frame = empty(EthernetProtocol::Arp, from, to);
@@ -191,6 +212,7 @@ mod tests {
             changes.into_iter().for_each(|(at, byte)| frame[at] = byte);
             frame.resize(length, 1);
             repair_checksums(&mut frame);
+            ack_before_zero_window(&frame);
             if classify(&frame, NODE, OWN).is_some() {
                 prop_assert_eq!(source(&frame), Some(NODE.mac));
                 let mut stack = Stack::new(OWN, NODE, 1);

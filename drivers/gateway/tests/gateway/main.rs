@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use gateway::{Port, WINDOW_FRAMES};
 use rig::{CONNECTIONS_MAX, NODE, Rig, expect, pass};
+use smoltcp::wire::{ETHERNET_HEADER_LEN, IpProtocol, Ipv4Packet, TcpPacket};
 use socket2::SockRef;
 
 /// How long a test watches for something that must not happen.
@@ -122,6 +123,38 @@ fn a_silent_node_gets_a_bounded_burst_and_keeps_its_connections() {
     let segments = lost.iter().filter(|frame| frame.len() > 100).count() as u64;
     assert!(segments <= WINDOW_FRAMES, "{segments} segments");
     pairs.iter().for_each(|(_, server)| expect(server, &data));
+}
+
+/// A copy of a segment from the node, with another window.
+fn with_window(frame: &[u8], window: u16) -> Option<Vec<u8>> {
+    let mut frame = frame.to_vec();
+    let mut ip = Ipv4Packet::new_checked(&mut frame[ETHERNET_HEADER_LEN..]).ok()?;
+    let (from, to) = (ip.src_addr(), ip.dst_addr());
+    (ip.next_header() == IpProtocol::Tcp && from == rig::FAR.ip).then_some(())?;
+    let mut tcp = TcpPacket::new_unchecked(ip.payload_mut());
+    tcp.set_window_len(window);
+    tcp.fill_checksum(&from.into(), &to.into());
+    Some(frame)
+}
+
+#[test]
+fn data_beyond_a_window_that_has_shrunk_is_sent_again() {
+    let rig = Rig::new();
+    let (mut client, server) = rig.pair();
+    // The reply carries the last acknowledgement.
+    pass(&server, &client);
+    let mut segments = 0;
+    rig.filter(move |frame| {
+        if frame.len() > 100 {
+            segments += 1;
+            return if (2..=3).contains(&segments) { Vec::new() } else { vec![frame] };
+        }
+        let updates: Option<_> =
+            [0, 256].iter().map(|window| with_window(&frame, *window)).collect();
+        updates.unwrap_or(vec![frame])
+    });
+    client.write_all(&pattern(4_000)).unwrap();
+    expect(&server, &pattern(4_000));
 }
 
 #[test]

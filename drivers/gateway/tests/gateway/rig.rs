@@ -12,7 +12,8 @@ use gateway::{Forward, Gateway, Handle, Node, Port, Station};
 use socket2::{Domain, Socket, Type};
 
 const NEAR: Station = Station { mac: [2, 0x77, 0, 0, 0, 0], ip: Ipv4Addr::new(10, 77, 0, 0) };
-const FAR: Station = Station { mac: [2, 0x77, 0, 0, 0, 254], ip: Ipv4Addr::new(10, 77, 0, 254) };
+pub const FAR: Station =
+    Station { mac: [2, 0x77, 0, 0, 0, 254], ip: Ipv4Addr::new(10, 77, 0, 254) };
 pub const NODE: u16 = 254;
 pub const CONNECTIONS_MAX: usize = 80;
 const TIMEOUT: Duration = Duration::from_secs(20);
