@@ -39,6 +39,10 @@ pub(crate) fn source(frame: &[u8]) -> Option<[u8; 6]> {
     Some(EthernetFrame::new_checked(frame).ok()?.src_addr().0)
 }
 
+pub(crate) fn is_arp(frame: &[u8]) -> bool {
+    EthernetFrame::new_checked(frame).is_ok_and(|frame| frame.ethertype() == EthernetProtocol::Arp)
+}
+
 /// The content of a frame between these stations; `None` for all other frames.
 pub(crate) fn classify(frame: &[u8], from: Station, to: Station) -> Option<Content> {
     let frame = EthernetFrame::new_checked(frame).ok()?;

@@ -46,11 +46,12 @@ impl Pacer {
     }
 }
 
-/// The schedule of probes for a node that does not answer. The interval is a small fraction of the time
-/// waited so far, so a boot is noticed at once, and a long pause costs little.
+/// The schedule of probes for a node that does not answer. The interval is a fraction of the time waited so
+/// far, so a long pause costs little.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backoff {
     since: Duration,
+    divisor: u32,
     pub(crate) due: Duration,
 }
 
@@ -58,15 +59,21 @@ impl Backoff {
     const INTERVAL_MIN: Duration = Duration::from_millis(10);
     const INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-    pub(crate) fn new(now: Duration) -> Backoff {
-        Backoff { since: now, due: now + Backoff::INTERVAL_MIN }
+    /// Frequent, so that the end of a boot is noticed at once.
+    pub(crate) fn for_boot(now: Duration) -> Backoff {
+        Backoff { since: now, divisor: 32, due: now + Backoff::INTERVAL_MIN }
+    }
+
+    /// Soon rare, because the probes pile up in the ring of a node that is only slow.
+    pub(crate) fn for_room(now: Duration) -> Backoff {
+        Backoff { divisor: 1, ..Backoff::for_boot(now) }
     }
 
     /// Whether to probe now.
     pub(crate) fn fire(&mut self, now: Duration) -> bool {
         let is_due = self.due <= now;
         if is_due {
-            let interval = (now - self.since) / 32;
+            let interval = (now - self.since) / self.divisor;
             self.due = now + interval.clamp(Backoff::INTERVAL_MIN, Backoff::INTERVAL_MAX);
         }
         is_due

@@ -66,7 +66,7 @@ impl Peer {
             stack: Stack::new(own, node.station, seed),
             listeners: Listeners::new(node.id, node.forwards, shared.log),
             is_up: false,
-            probes: Some(Backoff::new(shared.now)),
+            probes: Some(Backoff::for_boot(shared.now)),
             connections: BTreeMap::new(),
             touched: BTreeSet::new(),
             sending: VecDeque::new(),
@@ -99,7 +99,7 @@ impl Peer {
         let now = shared.now;
         match content {
             Content::EchoReply(sequence) => {
-                self.stack.pacer.handle_reply(sequence);
+                self.stack.handle_echo_reply(sequence, &mut shared.outbox);
                 self.probes = None;
             }
             Content::EchoRequest => self.stack.receive_other(frame, &mut shared.outbox, now),
@@ -175,9 +175,9 @@ impl Peer {
     }
 
     fn probe(&mut self, shared: &mut Shared) {
-        if self.is_up && self.sending.is_empty() {
+        if self.is_up && self.stack.pacer.has_room() {
             self.probes = None;
-        } else if self.probes.get_or_insert(Backoff::new(shared.now)).fire(shared.now) {
+        } else if self.probes.get_or_insert(Backoff::for_room(shared.now)).fire(shared.now) {
             match self.is_up {
                 true => self.stack.ping(&mut shared.outbox),
                 false => self.stack.probe(&mut shared.outbox),

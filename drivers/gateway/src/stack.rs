@@ -1,5 +1,6 @@
 //! The smoltcp interface towards one node. Every frame that it sends is counted by the pacer.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use smoltcp::iface::{Config, Context, Interface, PollResult, SocketSet};
@@ -14,11 +15,15 @@ use crate::{Station, frames};
 const MTU: usize = 1500;
 /// smoltcp forgets a neighbour after a minute.
 const REFRESH_NEIGHBOUR_AFTER: Duration = Duration::from_secs(20);
+/// Further replies are dropped, as by a full ring.
+const DEFERRED_MAX: usize = 16_384;
 
 pub(crate) struct Stack {
     pub(crate) own: Station,
     pub(crate) node: Station,
     pub(crate) pacer: Pacer,
+    /// Replies to segments that wait for the pacer. Invariant: it is empty while the pacer has room.
+    deferred: VecDeque<Vec<u8>>,
     interface: Interface,
     refresh_at: Duration,
 }
@@ -27,22 +32,22 @@ impl Stack {
     pub(crate) fn new(own: Station, node: Station, seed: u64) -> Stack {
         let mut config = Config::new(EthernetAddress(own.mac).into());
         config.random_seed = seed;
-        let mut pacer = Pacer::default();
-        let mut device = Device { frame: None, outbox: &mut Outbox::default(), pacer: &mut pacer };
+        let (mut pacer, deferred) = (Pacer::default(), VecDeque::new());
+        let mut device =
+            Device { frame: None, sink: Sink::Wire(&mut Outbox::default(), &mut pacer) };
         let mut interface = Interface::new(config, &mut device, Instant::ZERO);
         interface.update_ip_addrs(|addresses| {
             // It only ever talks to one neighbour, so every address may count as local.
             addresses.push(IpCidr::new(own.ip.into(), 0)).expect("there is room for one address");
         });
-        Stack { own, node, pacer, interface, refresh_at: Duration::ZERO }
+        Stack { own, node, pacer, deferred, interface, refresh_at: Duration::ZERO }
     }
 
     pub(crate) fn context(&mut self) -> &mut Context {
         self.interface.context()
     }
 
-    /// Processes a frame for these sockets. An immediate reply does not wait for the pacer: it comes no
-    /// faster than the node sends.
+    /// Processes a frame for these sockets.
     pub(crate) fn receive(
         &mut self,
         frame: &[u8],
@@ -51,7 +56,12 @@ impl Stack {
         now: Duration,
     ) {
         self.refresh_neighbour(outbox, now);
-        let mut device = Device { frame: Some(frame), outbox, pacer: &mut self.pacer };
+        // ARP never waits, because the node may need it to answer the pacer's pings.
+        let sink = match self.pacer.has_room() || frames::is_arp(frame) {
+            true => Sink::Wire(outbox, &mut self.pacer),
+            false => Sink::Deferred(&mut self.deferred),
+        };
+        let mut device = Device { frame: Some(frame), sink };
         self.interface.poll_ingress_single(instant(now), &mut device, sockets);
         self.ping_if_due(outbox);
     }
@@ -69,7 +79,7 @@ impl Stack {
         now: Duration,
     ) -> bool {
         self.refresh_neighbour(outbox, now);
-        let mut device = Device { frame: None, outbox, pacer: &mut self.pacer };
+        let mut device = Device { frame: None, sink: Sink::Wire(outbox, &mut self.pacer) };
         let result = self.interface.poll_egress(instant(now), &mut device, sockets);
         self.ping_if_due(outbox);
         result == PollResult::SocketStateChanged
@@ -88,6 +98,16 @@ impl Stack {
 
     pub(crate) fn ping(&mut self, outbox: &mut Outbox) {
         outbox.push(&frames::ping(self.pacer.ping(), self.own, self.node));
+    }
+
+    /// The node has answered a ping.
+    pub(crate) fn handle_echo_reply(&mut self, sequence: u16, outbox: &mut Outbox) {
+        self.pacer.handle_reply(sequence);
+        while let Some(frame) = self.deferred.pop_front_if(|_| self.pacer.has_room()) {
+            outbox.push(&frame);
+            self.pacer.note_frame();
+            self.ping_if_due(outbox);
+        }
     }
 
     fn ping_if_due(&mut self, outbox: &mut Outbox) {
@@ -112,29 +132,33 @@ fn instant(now: Duration) -> Instant {
 /// smoltcp's device for one call: it has at most one received frame.
 struct Device<'a> {
     frame: Option<&'a [u8]>,
-    outbox: &'a mut Outbox,
-    pacer: &'a mut Pacer,
+    sink: Sink<'a>,
+}
+
+/// Where its frames go.
+enum Sink<'a> {
+    Wire(&'a mut Outbox, &'a mut Pacer),
+    Deferred(&'a mut VecDeque<Vec<u8>>),
 }
 
 struct RxToken<'a>(&'a [u8]);
-struct TxToken<'a>(&'a mut Outbox, &'a mut Pacer);
 
-impl phy::Device for Device<'_> {
+impl<'d> phy::Device for Device<'d> {
     type RxToken<'a>
         = RxToken<'a>
     where
         Self: 'a;
     type TxToken<'a>
-        = TxToken<'a>
+        = &'a mut Sink<'d>
     where
         Self: 'a;
 
-    fn receive(&mut self, _: Instant) -> Option<(RxToken<'_>, TxToken<'_>)> {
-        Some((RxToken(self.frame.take()?), TxToken(self.outbox, self.pacer)))
+    fn receive(&mut self, _: Instant) -> Option<(RxToken<'_>, &mut Sink<'d>)> {
+        Some((RxToken(self.frame.take()?), &mut self.sink))
     }
 
-    fn transmit(&mut self, _: Instant) -> Option<TxToken<'_>> {
-        Some(TxToken(self.outbox, self.pacer))
+    fn transmit(&mut self, _: Instant) -> Option<&mut Sink<'d>> {
+        Some(&mut self.sink)
     }
 
     fn capabilities(&self) -> DeviceCapabilities {
@@ -151,10 +175,20 @@ impl phy::RxToken for RxToken<'_> {
     }
 }
 
-impl phy::TxToken for TxToken<'_> {
+impl phy::TxToken for &mut Sink<'_> {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, length: usize, fill: F) -> R {
-        let TxToken(outbox, pacer) = self;
-        pacer.note_frame();
-        outbox.push_with(length, fill)
+        match self {
+            Sink::Wire(outbox, pacer) => {
+                pacer.note_frame();
+                outbox.push_with(length, fill)
+            }
+            Sink::Deferred(queue) => {
+                let mut frame = vec![0; length];
+                let result = fill(&mut frame);
+                queue.push_back(frame);
+                queue.truncate(DEFERRED_MAX);
+                result
+            }
+        }
     }
 }

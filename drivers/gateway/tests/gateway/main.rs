@@ -158,6 +158,33 @@ fn data_beyond_a_window_that_has_shrunk_is_sent_again() {
 }
 
 #[test]
+fn replies_to_a_burst_are_paced_and_not_lost() {
+    const COPIES: usize = 300;
+    let rig = Rig::new();
+    let (client, server) = rig.pair();
+    let (sender, replies) = mpsc::channel();
+    // The gateway acknowledges every copy of a segment.
+    let filter = |passes_pings: bool| {
+        let sender = sender.clone();
+        move |frame: Vec<u8>| match (frame[6..12] == rig::FAR.mac, IpProtocol::from(frame[23])) {
+            (true, IpProtocol::Tcp) if !passes_pings => vec![frame; COPIES],
+            (false, IpProtocol::Tcp) => {
+                let _ = sender.send(());
+                vec![frame]
+            }
+            _ => vec![frame; passes_pings.into()],
+        }
+    };
+    rig.filter(filter(false));
+    pass(&server, &client);
+    sleep(A_WHILE);
+    let early = replies.try_iter().count();
+    assert!(early as u64 <= WINDOW_FRAMES, "{early} replies");
+    rig.filter(filter(true));
+    (early..COPIES - 1).for_each(|_| replies.recv_timeout(rig::TIMEOUT).unwrap());
+}
+
+#[test]
 fn a_crowd_is_served_and_then_causes_no_traffic() {
     let rig = Rig::new();
     let clients: Vec<_> = (0..70).map(|_| rig.connect().unwrap()).collect();

@@ -16,7 +16,7 @@ pub const FAR: Station =
     Station { mac: [2, 0x77, 0, 0, 0, 254], ip: Ipv4Addr::new(10, 77, 0, 254) };
 pub const NODE: u16 = 254;
 pub const CONNECTIONS_MAX: usize = 80;
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Turns a frame into the frames that arrive in its place.
 type Filter = Box<dyn FnMut(Vec<u8>) -> Vec<Vec<u8>> + Send>;
