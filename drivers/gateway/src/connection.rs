@@ -238,6 +238,11 @@ impl Connection {
         self.tcp().state() == State::SynSent
     }
 
+    /// Whether only the last acknowledgement or a reset is left to send.
+    pub(crate) fn is_ending(&self) -> bool {
+        !self.tcp().is_open()
+    }
+
     /// Whether nothing is left to do on either side.
     pub(crate) fn is_over(&self) -> bool {
         // A host that still writes may never read, so it is told of a reset without delay.

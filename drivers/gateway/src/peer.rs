@@ -251,7 +251,11 @@ impl Peer {
             }
             Some(_) if !connection.is_queued => {
                 connection.is_queued = true;
-                self.sending.push_back(ports);
+                // When a crowd leaves, the node can forget each client before it hears of many more.
+                match connection.is_ending() {
+                    true => self.sending.push_front(ports),
+                    false => self.sending.push_back(ports),
+                }
             }
             Some(_) | None => {}
         }
