@@ -14,6 +14,7 @@ mod habits;
 mod leases;
 mod ledger;
 mod liars;
+mod libraries;
 mod members;
 mod metrics;
 mod netio;
@@ -115,6 +116,12 @@ pub const ALL: &[Story] = &[
     story("linux", 90, others::linux, "TCP offloads between a machine and a Linux guest"),
     story("clock", 60, clock::rate, "the nodes' clocks run at the right speed"),
     story("serves", 40, serves::every_node, "every node accepts writes, and all nodes read them"),
+    story("redis-py", 120, libraries::redis_py, "this client in a failover and a restart"),
+    story("node-redis", 120, libraries::node_redis, "this client in a failover and a restart"),
+    story("ioredis", 120, libraries::ioredis, "this client in a failover and a restart"),
+    story("hiredis", 120, libraries::hiredis, "this client in a failover and a restart"),
+    story("redis-rs", 60, libraries::redis_rs, "the crate redis in a failover"),
+    story("redis-benchmark", 420, libraries::benchmark, "50 connections in a failover"),
     story("leader-killed", 60, failures::leader_killed, "failover, and the old leader catches up"),
     story(
         "leader-paused",
