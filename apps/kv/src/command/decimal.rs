@@ -12,6 +12,8 @@ const ONE: u128 = 10u128.pow(DECIMALS.unsigned_abs());
 const END: u128 = (1 << 63) * ONE;
 /// Redis does not read longer numbers either.
 const TEXT_MAX_BYTES: usize = 255;
+/// For Redis, a number with more digits before the point is not a number: it exceeds a `long double`.
+const WHOLE_DIGITS_MAX: usize = 4933;
 
 /// A decimal number with 17 decimals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -75,7 +77,12 @@ impl Decimal {
         for digit in given.chain(iter::repeat(0)).take(digits) {
             units = units * 10 + u128::from(digit);
             if units >= END {
-                return Err(DecimalError::TooLarge);
+                let is_float = digits <= WHOLE_DIGITS_MAX + DECIMALS as usize;
+                return Err(if is_float {
+                    DecimalError::TooLarge
+                } else {
+                    DecimalError::Malformed
+                });
             }
         }
         Ok(Decimal::new(is_negative, units))
@@ -177,6 +184,7 @@ mod tests {
             assert_eq!(Decimal::parse(text.as_bytes()), Err(DecimalError::TooLarge), "{text}");
         }
         assert_eq!(Decimal::parse("0".repeat(256).as_bytes()), Err(DecimalError::Malformed));
+        assert_eq!(Decimal::parse(b"1e4933"), Err(DecimalError::Malformed));
         assert_eq!(Decimal::from_bits(1), None, "zero has no sign");
         assert_eq!(Decimal::from_bits(END << 1), None);
     }
