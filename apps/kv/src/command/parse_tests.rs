@@ -77,13 +77,13 @@ fn what_is_not_supported_is_named() {
     for (line, text) in [
         (
             "LPUSH a b",
-            "ERR unknown command 'LPUSH': only strings are supported; lists, hashes, sets and scripts are \
-             out of scope",
+            "ERR unknown command 'LPUSH': only strings are supported; lists, hashes, \
+             sets and scripts are out of scope",
         ),
         (
             "zunionstore",
-            "ERR unknown command 'zunionstore': only strings are supported; lists, hashes, sets and scripts are \
-             out of scope",
+            "ERR unknown command 'zunionstore': only strings are supported; lists, hashes, \
+             sets and scripts are out of scope",
         ),
         ("delex a ifdeq b", "ERR digests are not supported: compare the value with IFEQ or IFNE"),
         ("set a b ifdne c", "ERR digests are not supported: compare the value with IFEQ or IFNE"),

@@ -43,7 +43,8 @@ impl History {
         self.removed[tag as usize % GROUPS] = index;
     }
 
-    /// Encodes the history for a snapshot: `since:8 flushed:8 count:2 { group:2 removed:8 }… notifications:2`.
+    /// Encodes the history for a snapshot:
+    /// `since:8 flushed:8 count:2 { group:2 removed:8 }… notifications:2`.
     pub fn encode(&self, writer: &mut Writer<'_>) {
         let used = (0..).zip(&self.removed).filter(|(_, index)| **index > 0);
         writer.log_index(self.since).log_index(self.flushed).u16(used.clone().count() as u16);

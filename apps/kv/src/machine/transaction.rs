@@ -123,7 +123,7 @@ impl KvMachine {
         self.resolve(answer)
     }
 
-    /// Checks that the transaction fits the memory and the time for one entry. Returns its number of commands.
+    /// Checks that the transaction fits the memory and time of one entry. Returns its number of commands.
     fn admit(&self, transaction: &Transaction) -> Result<usize, Reply> {
         let (mut needs, mut count) = (Needs::default(), 0);
         for command in transaction.commands() {

@@ -233,7 +233,7 @@ impl KvService {
         }
     }
 
-    /// Encodes replies of a client and appends them to `bytes`, until it contains `length` bytes, and no more.
+    /// Appends encoded replies of a client to `bytes`, until it contains `length` bytes, and no more.
     pub fn write_replies(
         &mut self,
         client: ClientId,

@@ -118,8 +118,8 @@ impl Case {
         }
     }
 
-    /// Whether the command is a `SET` with a deadline in the past. It deletes the key, where Redis sets it and
-    /// lets it expire, so the notifications differ.
+    /// Whether the command is a `SET` with a deadline in the past. It deletes the key, where Redis sets it
+    /// and lets it expire, so the notifications differ.
     pub fn sets_expired_key(&self) -> bool {
         let is_past = |pair: &[Bytes]| {
             matches!(&pair[0][..], b"EXAT" | b"PXAT") && number(&pair[1]).is_some_and(|at| at < 1e9)

@@ -43,7 +43,10 @@ pub trait Peer {
     /// What the subscriber has got since the last call.
     fn messages(&mut self) -> Reply {
         self.send(SUBSCRIBER, b"PING\r\n");
-        let is_message = |reply: &Reply| matches!(reply, Reply::Array(parts) | Reply::Other(_, parts) if parts.len() > 2);
+        let is_message = |reply: &Reply| match reply {
+            Reply::Array(parts) | Reply::Other(_, parts) => parts.len() > 2,
+            _ => false,
+        };
         Reply::Array(
             std::iter::repeat_with(|| self.receive(SUBSCRIBER)).take_while(is_message).collect(),
         )
