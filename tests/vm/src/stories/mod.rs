@@ -5,6 +5,7 @@ mod alone;
 mod audit;
 mod captures;
 mod clock;
+mod curl;
 mod damage;
 mod disk;
 mod failures;
@@ -189,6 +190,7 @@ pub const ALL: &[Story] = &[
     story("liars", 240, liars::outvoted, "one Byzantine node of four is outvoted and identified"),
     story("flood", 120, floods::bounded, "a flooding node slows the others only within the bound"),
     story("shell", 60, shell::session, "the shell on the serial port, interactive and scripted"),
+    story("curl", 60, curl::values, "values, compare-and-swap and long polls over HTTP"),
     story("netio", 60, netio::numbers, "network statistics and rate limits in the shell"),
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),
     story("nonsense", 40, nonsense::from_clients, "invalid requests are rejected and harm nobody"),
