@@ -14,8 +14,8 @@ use kv::command::Spec;
 use wire::ServiceId;
 
 use crate::service::{
-    Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response, Service, Stream, StreamId,
-    Ticket,
+    Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response, Service, Stream,
+    StreamId, Ticket,
 };
 
 const PORT: u16 = 7;

@@ -9,9 +9,7 @@ use core::fmt::Write;
 use base::{Instant, NodeId};
 use bytes::Bytes;
 use crypto::Digest;
-use ledger::{
-    AppendError, Archived, Author, Decision, Gateway, Ledger, Request, Unfit, chain,
-};
+use ledger::{AppendError, Archived, Author, Decision, Gateway, Ledger, Request, Unfit, chain};
 use serde_json::json;
 use store::Record;
 

@@ -78,10 +78,16 @@ fn parse_position(word: &[u8]) -> Result<u64, ServiceError> {
     Ok(number.ok_or(NOT_INTEGER)?.max(0).cast_unsigned())
 }
 
-fn signed_entry(entry: &Bytes, client: &[u8], sequence: &[u8], signature: &[u8]) -> Option<SignedEntry> {
+fn signed_entry(
+    entry: &Bytes,
+    client: &[u8],
+    sequence: &[u8],
+    signature: &[u8],
+) -> Option<SignedEntry> {
     let sequence: u64 = core::str::from_utf8(sequence).ok()?.parse().ok()?;
     let signature = Signature(from_hex(signature)?);
-    let signed = SignedEntry { entry: entry.clone(), client: from_hex(client)?, sequence, signature };
+    let signed =
+        SignedEntry { entry: entry.clone(), client: from_hex(client)?, sequence, signature };
     (sequence > 0).then_some(signed)
 }
 
@@ -117,12 +123,18 @@ mod tests {
             let line = format!("a {} {sequence} {}", "7F".repeat(key), "c0".repeat(signature));
             parse("ledger.append", &line)
         };
-        let (entry, client, signature) = (Bytes::from_static(b"a"), [0x7f; 32], Signature([0xc0; 64]));
+        let (entry, client, signature) =
+            (Bytes::from_static(b"a"), [0x7f; 32], Signature([0xc0; 64]));
         let expected = SignedEntry { entry, client, sequence: 5, signature };
         assert_eq!(signed(32, "5", 64), Ok(Command::AppendSigned(Box::new(expected))));
-        for (key, sequence, signature) in
-            [(31, "5", 64), (33, "5", 64), (32, "0", 64), (32, "-1", 64), (32, "x", 64), (32, "5", 63)]
-        {
+        for (key, sequence, signature) in [
+            (31, "5", 64),
+            (33, "5", 64),
+            (32, "0", 64),
+            (32, "-1", 64),
+            (32, "x", 64),
+            (32, "5", 63),
+        ] {
             assert_eq!(signed(key, sequence, signature), Err(BAD_SIGNED_ENTRY));
         }
     }

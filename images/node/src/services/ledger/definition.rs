@@ -9,8 +9,8 @@ use net::http;
 use pool::Pool;
 use wire::ServiceId;
 
-use super::identity::Identity;
 use super::LedgerService;
+use super::identity::Identity;
 use crate::output::Stop;
 use crate::service::{Definition, ErrorCode, Route, ServiceError, ShellCommand, Start, Started};
 
@@ -44,13 +44,23 @@ const SHELL: &[ShellCommand] = &[
     ShellCommand::new("bft status", "", "bft.status", "state of this node's ledger replica"),
     ShellCommand::new("bft views", "", "bft.views", "current view and next primary"),
     ShellCommand::new("bft consensus", "", "bft.consensus", "sequence numbers in progress"),
-    ShellCommand::new("bft checkpoints", "", "bft.checkpoints", "checkpoints kept for other replicas"),
+    ShellCommand::new(
+        "bft checkpoints",
+        "",
+        "bft.checkpoints",
+        "checkpoints kept for other replicas",
+    ),
     ShellCommand::new("bft verify", "[again]", "bft.verify", "verify the ledger on this disk"),
     #[cfg(feature = "adversary")]
     ShellCommand::new("bft adversary", "LIE|off", "bft.adversary", "make this node lie"),
     ShellCommand::new("ledger append", "ENTRY", "ledger.append", "append an entry, for good"),
     ShellCommand::new("ledger get", "POSITION", "ledger.get", "read an entry"),
-    ShellCommand::new("ledger proof", "POSITION", "ledger.proof", "read an entry with its certificate"),
+    ShellCommand::new(
+        "ledger proof",
+        "POSITION",
+        "ledger.proof",
+        "read an entry with its certificate",
+    ),
 ];
 
 /// What the ledger needs from the node's hardware.
@@ -74,7 +84,9 @@ fn entry(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
     let field = |name: &str| request.fields.iter().find(|(field, _)| field == name);
     let signed: Vec<_> = SIGNED_FIELDS.into_iter().filter_map(field).collect();
     if !signed.is_empty() && signed.len() < SIGNED_FIELDS.len() {
-        return error("a signed entry needs Coterie-Client, Coterie-Sequence and Coterie-Signature");
+        return error(
+            "a signed entry needs Coterie-Client, Coterie-Sequence and Coterie-Signature",
+        );
     }
     let signed = signed.into_iter().map(|(_, value)| value.as_bytes());
     Ok([&request.content[..]].into_iter().chain(signed).map(Bytes::copy_from_slice).collect())

@@ -19,16 +19,25 @@ pub(super) fn write(service: &LedgerService, page: &mut Page) {
     let status = bft.status();
     let counters = status.counters;
     page.gauge("coterie_bft_view", "Current view.", status.view);
-    page.gauge("coterie_bft_executed", "Sequence number of the last executed batch.", status.executed);
+    page.gauge(
+        "coterie_bft_executed",
+        "Sequence number of the last executed batch.",
+        status.executed,
+    );
     let help = "Batches decided on the fast path.";
     page.counter("coterie_bft_decided_fast_total", help, counters.decided_fast);
     page.gauge("coterie_bft_stable", "Sequence number of the stable checkpoint.", status.low);
-    let help = "Whether this replica abstains from signing because its record of signatures is damaged.";
+    let help =
+        "Whether this replica abstains from signing because its record of signatures is damaged.";
     page.gauge("coterie_bft_is_abstaining", help, u8::from(status.is_abstaining));
     page.counter("coterie_bft_signed_total", "Statements signed.", counters.signed);
     page.counter("coterie_bft_verified_total", "Signatures verified.", counters.verified);
     let help = "Invalid signatures received.";
     page.counter("coterie_bft_bad_signatures_total", help, counters.bad_signatures);
     page.counter("coterie_bft_views_left_total", "View changes started.", counters.views_left);
-    page.counter("coterie_bft_muted_total", "Messages ignored from peers proven faulty.", counters.muted);
+    page.counter(
+        "coterie_bft_muted_total",
+        "Messages ignored from peers proven faulty.",
+        counters.muted,
+    );
 }

@@ -26,9 +26,9 @@ mod identity;
 mod inbox;
 mod loading;
 mod log;
-mod metrics;
 #[cfg(feature = "adversary")]
 mod lying;
+mod metrics;
 mod region;
 mod remote_entries;
 mod signing;
@@ -55,15 +55,15 @@ use crate::metrics::Page;
 use crate::service::{Effect, Request, RequestId, Response, Service};
 use answers::Asked;
 use command::Command;
-use remote_entries::{RemoteEntries, EntryMessage};
-use history::History;
 pub(crate) use definition::DEFINITION;
 pub use definition::LedgerHardware;
+use history::History;
 pub use identity::{Identity, IdentityError};
 use inbox::Inbox;
 use loading::Loading;
 use log::Log;
 pub use region::{Part, Region};
+use remote_entries::{EntryMessage, RemoteEntries};
 use signing::Signing;
 use verifying::Verification;
 
@@ -345,10 +345,7 @@ impl LedgerService {
             && let Err(error) = self.signed.store.compact(first)
         {
             // Nothing is lost: compaction is tried again when more records are obsolete.
-            self.note(
-                Level::Warn,
-                format!("the signature log could not be compacted: {error:?}"),
-            );
+            self.note(Level::Warn, format!("the signature log could not be compacted: {error:?}"));
         }
     }
 
@@ -374,7 +371,6 @@ impl LedgerService {
     fn note(&mut self, level: Level, text: String) {
         self.outputs.push_back(Effect::Log(level, text));
     }
-
 }
 
 impl Service for LedgerService {

@@ -16,8 +16,8 @@ use base::{Duration, Instant, NodeId, limits};
 use bft::{Quorums, VoterSet};
 use bytes::Bytes;
 
-use super::answers::{Asker, NOT_HERE};
 use super::LedgerService;
+use super::answers::{Asker, NOT_HERE};
 use crate::service::{Effect, RequestId, Response};
 
 const REQUEST: u8 = 0x80;
@@ -39,9 +39,11 @@ impl EntryMessage {
     pub(super) fn decode(content: &Bytes) -> Result<EntryMessage, DecodeError> {
         let mut reader = Reader::new(content);
         let word = match (reader.u8()?, reader.u64()?) {
-            (REQUEST, number) => {
-                EntryMessage::Request { number, position: reader.u64()?, with_proof: reader.bool()? }
-            }
+            (REQUEST, number) => EntryMessage::Request {
+                number,
+                position: reader.u64()?,
+                with_proof: reader.bool()?,
+            },
             (REPLY, number) => {
                 let has_text = reader.bool()?;
                 let text = content.slice_ref(reader.rest());

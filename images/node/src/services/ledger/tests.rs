@@ -1,8 +1,8 @@
 //! Simulates a group of replicas with their disks, which lose unflushed writes in a crash, and the network.
 
-mod remote_entries;
 #[cfg(feature = "adversary")]
 mod flood;
+mod remote_entries;
 mod room;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -200,7 +200,9 @@ impl World {
                         assert!(before.is_none(), "one answer");
                     }
                     Effect::Propose { .. } | Effect::Read(_) => panic!("it has its own log"),
-                    Effect::Inspect(..) | Effect::Administer(..) => panic!("it has its own members"),
+                    Effect::Inspect(..) | Effect::Administer(..) => {
+                        panic!("it has its own members")
+                    }
                     Effect::Defer(_) | Effect::Execute(..) => panic!("it does not use the store"),
                     Effect::Connect { .. } | Effect::Serve(_) => panic!("it has no connections"),
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),

@@ -112,7 +112,9 @@ impl Service for Visits {
             }
             (Outcome::Readable, Wanted::Total) => Response::Integer(self.total.0.cast_signed()),
             (Outcome::Readable, Wanted::Details) => self.details(),
-            (Outcome::Connected(_) | Outcome::Executed(_), _) => unreachable!("it asks for neither"),
+            (Outcome::Connected(_) | Outcome::Executed(_), _) => {
+                unreachable!("it asks for neither")
+            }
             (Outcome::Failed(error), _) => Response::Error(error),
         };
         self.effects.push_back(Effect::Respond(id, response));
