@@ -161,7 +161,9 @@ impl Connection {
     /// Whether there is unread data or room for waiting output, or the end of the connection must be handled.
     pub(super) fn has_news(&self) -> bool {
         let socket = self.socket();
+        // Once the user has closed its side too, the end is handled.
+        let is_ending = !socket.may_recv() && socket.state() != State::LastAck;
         self.phase == Phase::Open
-            && (socket.can_recv() || !socket.may_recv() || self.is_full && socket.can_send())
+            && (socket.can_recv() || is_ending || self.is_full && socket.can_send())
     }
 }

@@ -73,6 +73,7 @@ impl HostStack {
     pub fn close(&mut self, id: ConnectionId) {
         if let Some(connection) = self.changing(id) {
             connection.socket_mut().close();
+            self.note_news(id);
         }
     }
 
@@ -81,6 +82,7 @@ impl HostStack {
         if let Some(connection) = self.changing(id) {
             connection.is_dismissed = true;
             connection.socket_mut().close();
+            self.note_news(id);
         }
     }
 

@@ -112,3 +112,14 @@ fn a_dismissed_client_gets_its_data_and_cannot_keep_the_connection() {
     let socket = world.sockets.get::<Socket>(handles[0]);
     assert_eq!((socket.recv_queue(), socket.state()), (7, State::CloseWait));
 }
+
+#[test]
+fn a_connection_that_both_sides_have_closed_has_no_news() {
+    let (mut world, handles) = crowd(0, 1);
+    world.sockets.get_mut::<Socket>(handles[0]).close();
+    world.carry();
+    world.stack.poll(world.now);
+    assert_eq!(world.stack.with_news().count(), 1);
+    world.stack.close(world.accepted[0]);
+    assert_eq!((world.stack.with_news().count(), world.stack.usage().connections), (0, 1));
+}
