@@ -45,7 +45,7 @@ impl Node {
                         traffic::views::shape(&self.traffic, class),
                     )),
                     Ok(_) => return self.console.answer(&source, "", 0),
-                    Err(error) => Response::Declined(alloc::format!("{error}").into()),
+                    Err(error) => Response::Declined(error.into()),
                 },
                 Outcome::Reboot => return self.leave(&source, "restarting\n", Stop::Restart, now),
                 Outcome::PowerOff => return self.leave(&source, "stopping\n", Stop::PowerOff, now),

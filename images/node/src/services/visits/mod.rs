@@ -10,7 +10,6 @@ mod tests;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::vec::Vec;
 
 use base::codec::DecodeError;
 use base::{Instant, NodeId};
