@@ -7,9 +7,10 @@
 //!
 //! A node starts by reading its disk. Until that is done, it does not respond to anybody; then it joins the
 //! cluster and opens its ports. Modules in reading order: [`Settings`], `node`, `service` (the interface of
-//! services, which are in `services`), `replica` (Raft, the log and the links), `state` (what the log is applied
-//! to), `clients` (TCP connections), `traffic` (queues of the network cards, flows, statistics), `web` and
-//! `metrics` (HTTP), `commands` and `views` (the shell), `raft_trace` (the Raft trace for external checkers).
+//! services, which are in `services`), `replica` (Raft, the log and the links), `state` (what the log is
+//! applied to), `clients` (TCP connections), `traffic` (queues of the network cards, flows, statistics),
+//! `web` and `metrics` (HTTP), `commands` and `views` (the shell), `raft_trace` (the Raft trace for external
+//! checkers).
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 

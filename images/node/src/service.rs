@@ -134,8 +134,8 @@ pub(crate) enum Effect {
     Administer(RequestId, Operation),
     /// Lift the timeout of a request from HTTP or the shell. The service must still respond eventually.
     Defer(RequestId),
-    /// Execute a command of the key-value store for a request, whose number is the ticket of the outcome. It is
-    /// cancelled when the request ends, or executes another one.
+    /// Execute a command of the key-value store for a request, whose number is the ticket of the outcome. It
+    /// is cancelled when the request ends, or executes another one.
     Execute(RequestId, Box<Command>),
     /// Append a command for the service's state machine to the replicated log. All nodes apply it, and
     /// [`Service::handle_outcome`] gets the result within three seconds. Commands of one node are executed in

@@ -1,5 +1,5 @@
-//! The replicated state that all services build on: the sessions, the clock and the settings of the cluster, and
-//! the key-value data.
+//! The replicated state that all services build on: the sessions, the clock and the settings of the cluster,
+//! and the key-value data.
 //!
 //! It is restored from a snapshot while the disk is read, and takes commands after that.
 

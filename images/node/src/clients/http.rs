@@ -1,5 +1,5 @@
-//! An HTTP connection. It has one request in progress; later ones stay in the receive buffer, so responses are
-//! in the order of the requests.
+//! An HTTP connection. It has one request in progress; later ones stay in the receive buffer, so responses
+//! are in the order of the requests.
 //!
 //! Values of up to 1 MiB travel in both directions. So the connection has an account in the store, and shares
 //! the memory and the back pressure of Redis clients.

@@ -105,7 +105,10 @@ mod tests {
         let mut waiting = Waiting::default();
         let start = Instant::from_millis(1);
         let question = |number| Question::new(ClientId(1), number);
-        let is_of = |pending, number| matches!(pending, Some(Pending { asker: Asker::Client(it), .. }) if it == question(number));
+        let is_of = |pending: Option<Pending>, number| {
+            let asker = pending.map(|pending| pending.asker);
+            matches!(asker, Some(Asker::Client(it)) if it == question(number))
+        };
         let ids = [1, 2, 3].map(|number| {
             waiting.add(
                 SERVICES[0],

@@ -17,8 +17,8 @@ use shell::Report;
 pub(crate) enum Response {
     /// Data as a client stored it.
     Data(Bytes),
-    /// The value that this key has in the store, for HTTP routes: it is sent without a copy, and the conditions
-    /// and the range of the request apply.
+    /// The value that this key has in the store, for HTTP routes: it is sent without a copy, and the
+    /// conditions and the range of the request apply.
     Stored(Bytes),
     /// A value was written, and has this version.
     Version(u64),

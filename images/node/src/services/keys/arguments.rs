@@ -1,4 +1,5 @@
-//! The arguments of requests: where HTTP clients put them, and what they mean. An empty argument was not given.
+//! The arguments of requests: where HTTP clients put them, and what they mean. An empty argument was not
+//! given.
 
 use alloc::string::ToString;
 use alloc::vec;
