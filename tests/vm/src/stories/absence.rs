@@ -28,6 +28,12 @@ pub fn comes_back(world: &mut World) -> anyhow::Result<Ending> {
     cluster.order("start", 4)?;
     let last = 2 + MISSED;
     let since = clock::now();
+    // An entry that arrives while the node installs a state has an unknown outcome, and cannot be retried.
+    clock::wait("node 4 installs a state", BACK_WITHIN, || {
+        let status: Value =
+            serde_json::from_str(&cluster.run(&["sh", "4", "bft status --json"])?)?;
+        Ok(status["low_watermark"].as_u64() > Some(0))
+    })?;
     while append(&mut cluster.redis(4)?, last).is_err() {
         anyhow::ensure!(clock::now() - since < BACK_WITHIN, "node 4 appends nothing");
         std::thread::sleep(Duration::from_millis(100));
