@@ -17,6 +17,9 @@ use super::pages::Pages;
 use crate::service::RequestId;
 use crate::web;
 
+/// Approximate memory that the node, a service and the store need to track a request in progress.
+const PENDING_BYTES: usize = 1024;
+
 #[derive(Debug)]
 pub(super) struct HttpClient {
     account: ClientId,
@@ -189,7 +192,7 @@ impl HttpClient {
                 Ok((taken, Some(request))) => {
                     self.phase = Phase::Queued(request);
                     pages.queue.push_back(place);
-                    before + taken
+                    before + taken + PENDING_BYTES
                 }
                 Err(error) => {
                     let response = Response::text(error.status(), &alloc::format!("{error}"));
