@@ -26,6 +26,9 @@ const LONG_SEGMENT_BYTES: usize = 256;
 const LONG_SEGMENT_ACK_DELAY: Duration = Duration::from_millis(1);
 /// Finds connections whose reset by the node was lost. Unanswered probes do not end a connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(300);
+/// The same while the node's window is closed. smoltcp 0.14 does not probe it after a retransmission timeout,
+/// so a lost window update would stall the connection.
+const ZERO_WINDOW_KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// How many segments a connection sends before others have their turn.
 const TURN_SEGMENTS: usize = 8;
 
@@ -146,7 +149,10 @@ impl Connection {
         self.tcp_mut().set_ack_delay(Some(delay.into()));
         // A node may shrink its window while data is in flight. If one segment both acknowledges data and
         // closes the window, smoltcp 0.14 stops its retransmission timer for good. So it gets two.
-        if let Some(ack) = frames::ack_before_zero_window(frame) {
+        let ack = frames::ack_before_zero_window(frame);
+        let keep_alive = if ack.is_some() { ZERO_WINDOW_KEEP_ALIVE } else { KEEP_ALIVE };
+        self.tcp_mut().set_keep_alive(Some(keep_alive.into()));
+        if let Some(ack) = ack {
             stack.receive(&ack, &mut self.sockets, outbox, now);
         }
         stack.receive(frame, &mut self.sockets, outbox, now);

@@ -104,11 +104,15 @@ impl World {
 
     /// Connects several clients at once.
     pub(crate) fn connect_many(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
-        let address = (cluster_ip(id(1)), port).into();
-        let connections =
-            (0..count).map(|_| self.machine.connect(address).expect("there is room")).collect();
+        let connections = self.start_connecting(port, count);
         self.pass_ms(10 + count / 4);
         connections
+    }
+
+    /// The same, without waiting for the handshakes.
+    pub(crate) fn start_connecting(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
+        let address = (cluster_ip(id(1)), port).into();
+        (0..count).map(|_| self.machine.connect(address).expect("there is room")).collect()
     }
 
     /// Sends text on a connection. Returns everything that the node sends until it is silent.

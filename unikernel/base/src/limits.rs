@@ -4,11 +4,9 @@
 //! a count. Tests cover each limit at, above and far above its value.
 
 mod liars;
-
-pub use liars::*;
-
 mod network;
 
+pub use liars::*;
 pub use network::*;
 
 // ---- Cluster ----------------------------------------------------------------------------------

@@ -154,6 +154,22 @@ mod tests {
     }
 
     #[test]
+    fn commands_in_flight_survive_the_loss_of_large_buffers() {
+        let mut world = World::start();
+        let busy = world.connect_many(RESP_PORT, 100);
+        let command = format!("SET a {}\r\n", "x".repeat(2_000));
+        let mut replies = world.send_all(&busy, &command).concat();
+        for _ in 0..9 {
+            world.start_connecting(RESP_PORT, 100);
+            replies += &world.send_all(&busy, &command).concat();
+            world.pass_ms(3_000);
+        }
+        replies += &world.send_all(&busy, "").concat();
+        assert_eq!(replies.matches("+OK\r\n").count(), 1_000);
+        assert_eq!(world.metric("coterie_connections"), 1_001);
+    }
+
+    #[test]
     fn connections_and_large_buffers_share_their_memory() {
         let budget = ConnectionBudget::new(1_024, 40);
         let capacity = |connections, large| budget.capacity(Capacity { connections, large });

@@ -103,3 +103,19 @@ fn allowed_ports_are_kept(cluster: &Cluster) -> anyhow::Result<()> {
     ensure!(listed.trim() == format!("[{kept}]"), "allowed ports: {listed}");
     Ok(())
 }
+
+/// More clients send long commands than a node has large buffers for, so that windows shrink and close.
+pub fn crowd(world: &mut World) -> anyhow::Result<Ending> {
+    const WRITES: usize = 1_500;
+    let cluster = world.boot(&["--nodes", "1"])?;
+    for clients in [200, 600] {
+        let port = cluster.resp_port(1);
+        let options = format!("-p {port} -c {clients} -n {WRITES} -d 2000 -t set,get -q");
+        let output =
+            std::process::Command::new("redis-benchmark").args(options.split(' ')).output()?;
+        anyhow::ensure!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    }
+    let writes = client::metric(cluster.http_port(1), "coterie_kv_writes_total")?;
+    anyhow::ensure!(writes >= 2 * WRITES as u64, "only {writes} writes were executed");
+    Ok(Ending::Good)
+}

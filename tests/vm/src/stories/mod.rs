@@ -198,6 +198,7 @@ pub const ALL: &[Story] = &[
     story("same-number", 60, same_number::impostor, "two machines with the same node number"),
     story("twins", 60, same_number::twin, "the same, when both have started equally often"),
     story("gateway", 60, gateway::connections, "connections survive all but the end of their node"),
+    story("crowd", 60, gateway::crowd, "hundreds of clients with long commands all get replies"),
     story("socket", 60, networks::socket, "--net socket"),
     story("microvm", 60, networks::microvm, "--machine microvm"),
     story("rings", 90, networks::rings, "longer and shorter virtqueues"),

@@ -10,7 +10,7 @@ use super::connection::{Buffers, Connection, SMALL_BYTES};
 use super::{ConnectionId, HostStack};
 
 /// A connection keeps its large buffers for at least this long after it has needed them.
-const BUSY_FOR: Duration = Duration::from_millis(500);
+pub(super) const BUSY_FOR: Duration = Duration::from_millis(500);
 /// Number of connections that are examined in one search for unused buffers.
 const CANDIDATES: usize = 4;
 /// During a handshake, buffers cannot be taken back. So only this many of a burst of clients get large ones.

@@ -269,6 +269,10 @@ impl HostStack {
         if let Some((id, segment)) = id.zip(segment) {
             return self.take_segment(id, &segment);
         }
+        // There will be room when large buffers have been taken back, so the client should try again.
+        if segment.is_some_and(|it| it.is_opening) && self.large.len() > self.capacity.large {
+            return self.device.received.pop_front().is_some();
+        }
         let at = smol_instant(now);
         let result = self.interface.poll_ingress_single(at, &mut self.device, &mut self.no_sockets);
         if result == PollIngressSingleResult::None {
@@ -296,6 +300,9 @@ impl HostStack {
             && let Some(segment) = packet::tcp_segment(&reply.frame)
         {
             connection.translate_outgoing(&mut reply.frame, &segment);
+            // Otherwise it would push data or a window update out of the caller's queue.
+            let port = &mut self.ports[connection.port];
+            port.room = port.room.saturating_sub(1);
         }
         // It has nothing more to send, so it need not wait until its port has room.
         if connection.socket().state() == State::Closed {

@@ -8,6 +8,7 @@ use core::ops::RangeInclusive;
 use base::{Duration, Instant};
 use smoltcp::wire::IpEndpoint;
 
+use super::buffers::BUSY_FOR;
 use super::connection::{Buffers, Connection, Phase};
 use super::{ConnectionId, HostStack};
 use crate::packet;
@@ -120,11 +121,13 @@ impl HostStack {
         is_late && self.connections.len() < self.capacity.connections
     }
 
-    fn add(&mut self, connection: Connection) -> ConnectionId {
+    fn add(&mut self, mut connection: Connection) -> ConnectionId {
         let id = ConnectionId(self.next_connection);
         self.next_connection += 1;
         self.addresses.insert(connection.key, id);
         if connection.buffers == Buffers::Large {
+            // The first request is probably on its way, and would not fit into a smaller window.
+            connection.busy_until = self.now + BUSY_FOR;
             self.large.push_back(id);
         }
         self.connections.insert(id, Box::new(connection));

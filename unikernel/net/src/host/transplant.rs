@@ -22,6 +22,8 @@ pub(super) struct Position {
     pub(super) read: TcpSeqNumber,
     /// … and of the next one that it writes, as the peer counts.
     pub(super) written: TcpSeqNumber,
+    /// The sequence number behind the last data that was sent.
+    sent: TcpSeqNumber,
     /// What is added to the socket's own sequence numbers.
     shift: i32,
     /// The peer's latest window in bytes, as far as a SYN can express it.
@@ -48,10 +50,15 @@ impl Connection {
         }
         // Only a segment with the right number ends these states.
         if matches!(state, State::SynSent | State::SynReceived) {
-            position.written = segment.ack;
+            (position.written, position.sent) = (segment.ack, segment.ack);
         }
         let mut tcp = TcpPacket::new_unchecked(&mut frame[segment.offset..]);
         tcp.set_ack_number(TcpSeqNumber(segment.ack.0.wrapping_sub(position.shift)));
+        // The peer's window has shrunk while more than a probe was in flight. smoltcp 0.14 would stop its
+        // retransmission timer for good.
+        if segment.window == 0 && segment.ack + 1 < position.sent {
+            tcp.set_window_len(1);
+        }
         // The peer may not know yet that the window has shrunk. smoltcp would cut the data short, but still
         // accept the end of the stream behind it.
         if tcp.fin() && tcp.seq_number() + segment.data_bytes > next + room {
@@ -60,13 +67,16 @@ impl Connection {
     }
 
     /// Translates a segment of the socket for the peer.
-    pub(super) fn translate_outgoing(&self, frame: &mut [u8], segment: &Segment) {
-        if self.position.shift == 0 {
-            return;
-        }
+    pub(super) fn translate_outgoing(&mut self, frame: &mut [u8], segment: &Segment) {
         let mut tcp = TcpPacket::new_unchecked(&mut frame[segment.offset..]);
         let before = tcp.seq_number().0;
         let after = before.wrapping_add(self.position.shift);
+        if segment.data_bytes > 0 {
+            self.position.sent = self.position.sent.max(TcpSeqNumber(after) + segment.data_bytes);
+        }
+        if after == before {
+            return;
+        }
         tcp.set_seq_number(TcpSeqNumber(after));
         tcp.set_checksum(updated(tcp.checksum(), before.cast_unsigned(), after.cast_unsigned()));
     }
