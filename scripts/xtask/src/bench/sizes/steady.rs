@@ -22,7 +22,7 @@ const VALUE_BYTES: usize = 1024;
 /// The memory of one value with its key.
 const STORED_BYTES: usize = 1152;
 /// How much of the store is filled, in percent: 1 GiB of values in machines of 2 GiB.
-const FILLED_PERCENT: usize = 70;
+const FILLED_PERCENT: usize = 72;
 const BATCH: usize = 100;
 /// How long to wait for a snapshot to start.
 const BEGINS_WITHIN: Duration = Duration::from_secs(600);
