@@ -202,3 +202,13 @@ fn offload() {
 fn notice() {
     run("notice");
 }
+
+#[test]
+fn traceparent() {
+    run("traceparent");
+}
+
+#[test]
+fn histogram() {
+    run("histogram");
+}

@@ -5,9 +5,11 @@
 
 mod liars;
 mod network;
+mod tracing;
 
 pub use liars::*;
 pub use network::*;
+pub use tracing::*;
 
 // ---- Cluster ----------------------------------------------------------------------------------
 

@@ -10,6 +10,7 @@ mod envelope;
 mod flow;
 mod forward;
 mod header;
+mod histogram;
 mod http;
 mod links;
 mod member;
@@ -23,6 +24,7 @@ mod resp;
 mod settings;
 mod store;
 mod stream;
+mod traceparent;
 mod vhost;
 mod volume;
 
@@ -100,6 +102,8 @@ pub(crate) const ALL: &[Target] = &[
         members::run,
     ),
     target("member", "a member whose peers say anything: it stays sound", 10_000, member::run),
+    target("traceparent", "tracing headers: what is passed on is valid", 50_000, traceparent::run),
+    target("histogram", "another node's latencies: they can be merged", 10_000, histogram::run),
     // images
     target(
         "settings",
