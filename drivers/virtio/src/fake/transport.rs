@@ -64,6 +64,7 @@ struct Registers {
 struct Shared {
     registers: Mutex<Registers>,
     kicks: Vec<AtomicU64>,
+    status_reads: AtomicU64,
     kicked: Bell,
     interrupted: Bell,
 }
@@ -89,6 +90,7 @@ pub fn device(options: FakeOptions) -> (FakeTransport, FakeDevice) {
             resets: 0,
         }),
         kicks: (0..queues).map(|_| AtomicU64::new(0)).collect(),
+        status_reads: AtomicU64::new(0),
         kicked: Bell::default(),
         interrupted: Bell::default(),
     });
@@ -241,6 +243,11 @@ impl virtio_drivers::transport::Transport for FakeTransport {
     }
 
     fn get_status(&self) -> DeviceStatus {
+        // Drivers measure timeouts in reads of this register, which take a microsecond in a machine. Faster
+        // reads would time out whenever the thread that acts as the device is preempted.
+        if self.0.status_reads.fetch_add(1, Ordering::Relaxed) % 1_000 == 999 {
+            std::thread::sleep(core::time::Duration::from_millis(1));
+        }
         self.0.registers().status
     }
 
