@@ -184,7 +184,6 @@ impl Node {
             about: About {
                 settings,
                 packets: hardware.packets,
-                kv: None,
                 machine: MachineReport::default(),
                 memory,
             },

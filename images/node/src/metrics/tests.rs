@@ -81,3 +81,14 @@ fn promtool_has_no_objections() {
         assert!(promtool(&["check", "metrics"], &page()));
     }
 }
+
+#[test]
+fn the_metrics_of_the_store_are_never_stale() {
+    let mut world = World::start();
+    let client = world.connect();
+    let put = "PUT /v1/kv/a HTTP/1.1\r\nHost: node\r\nContent-Length: 1\r\n\r\nv";
+    let get = "GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n";
+    let pages = world.send(client, &[get, put, get].concat());
+    let keys = pages.lines().filter_map(|line| line.strip_prefix("coterie_kv_keys "));
+    assert_eq!(Vec::from_iter(keys), ["0", "1"]);
+}

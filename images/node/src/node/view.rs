@@ -25,8 +25,6 @@ const FACTS_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct About {
     pub(super) settings: Settings,
     pub(super) packets: Pool,
-    /// Updated together with the `INFO` data.
-    pub(super) kv: Option<service::Status>,
     pub(super) machine: MachineReport,
     pub(super) memory: MemoryPlan,
 }
@@ -52,7 +50,7 @@ pub(crate) struct View<'a> {
     pub(crate) raft: Option<&'a RaftNode>,
     pub(crate) links: Option<&'a Links>,
     pub(crate) members: Option<&'a Members>,
-    pub(crate) kv: Option<&'a service::Status>,
+    pub(crate) kv: Option<service::Status>,
     /// The keys and values, as far as this node has applied the log.
     pub(crate) data: &'a KvMachine,
     pub(crate) services: &'a Services,
@@ -78,7 +76,7 @@ impl Node {
             raft: member.map(|member| &member.raft),
             links: member.map(|member| &member.links),
             members: member.map(|member| &member.members),
-            kv: about.kv.as_ref(),
+            kv: state.serving().map(|kv| kv.status()),
             data: state.machine(),
             services,
             store: replica.store(),
@@ -94,10 +92,9 @@ impl Node {
         }
     }
 
-    /// Updates the data for reports if it is too old.
+    /// Updates the data for `INFO` if it is too old.
     pub(super) fn renew_facts(&mut self, now: Instant) {
         if now >= self.facts_due {
-            self.facts_due = now + FACTS_EVERY;
             self.tell_facts(now);
         }
     }
@@ -127,6 +124,6 @@ impl Node {
             log_bytes_max: disk.body_bytes,
             heap_bytes: self.about.machine.heap_bytes,
         });
-        self.about.kv = Some(kv.status());
+        self.facts_due = now + FACTS_EVERY;
     }
 }

@@ -48,7 +48,6 @@ fn over_resp(cluster: &Cluster, bystander: &mut Connection) -> anyhow::Result<()
     // This client disconnects in the middle of an argument.
     client::send_and_leave(port, b"*2\r\n$3\r\nGET\r\n$1000\r\nxxx")?;
     is_unharmed(bystander)?;
-    // The metrics page may be 0.1 s old.
     clock::wait("five refusals are counted", client::TIMEOUT, || Ok(refused()? - before >= 5))?;
     clock::wait("their connections are closed", client::TIMEOUT, || {
         Ok(client::metric(cluster.http_port(1), "coterie_connections")? <= 3)

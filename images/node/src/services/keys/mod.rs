@@ -172,7 +172,7 @@ impl Service for Keys {
     }
 
     fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
-        if let Some(status) = view.kv {
+        if let Some(status) = &view.kv {
             metrics::write(page, status);
         }
         page.gauge(
