@@ -36,8 +36,8 @@ pub struct Exemplar {
     pub latency: Duration,
 }
 
-/// The latencies of one operation. It allocates 19 KiB when it is created, and nothing later. Counts saturate,
-/// because those of other nodes can be arbitrary.
+/// The latencies of one operation. It allocates 19 KiB when it is created, and nothing later. Counts
+/// saturate, because those of other nodes can be arbitrary.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
     counts: Box<[u64]>,

@@ -51,8 +51,8 @@ impl Threshold {
         Some(Threshold(bits << (4 * (DIGITS - digits))))
     }
 
-    /// The threshold whose probability is the product of both. The larger of the two would not do: traces that
-    /// are already sampled have high random values, so it would reject too few of them.
+    /// The threshold whose probability is the product of both. The larger of the two would not do: traces
+    /// that are already sampled have high random values, so it would reject too few of them.
     pub(super) fn thin(self, other: Threshold) -> Threshold {
         let product = u128::from(VALUES - self.0) * u128::from(VALUES - other.0);
         Threshold(VALUES - (product / u128::from(VALUES)).max(1) as u64)
