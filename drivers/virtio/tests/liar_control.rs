@@ -13,6 +13,7 @@ use virtio::fake::{
     allocate,
 };
 use virtio::net::{CardConfig, CardPair, NetConfig, Rss};
+use virtio_drivers::transport::DeviceStatus;
 
 const SEEDS: u64 = 240;
 const STEPS: u64 = 60;
@@ -116,7 +117,11 @@ fn answered<R>(
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Acquire) {
-                if device.with_ring(CONTROL, |ring| ring.available() > 0) == Some(true) {
+                // A card that has corrupted its ring would mistake the garbage for a command.
+                let is_broken = device.status().contains(DeviceStatus::DEVICE_NEEDS_RESET);
+                if !is_broken
+                    && device.with_ring(CONTROL, |ring| ring.available() > 0) == Some(true)
+                {
                     answer(device, draw, is_honest);
                 }
                 thread::yield_now();
