@@ -12,7 +12,7 @@ use base::NodeId;
 use base::codec::{DecodeError, Reader, Writer};
 use bytes::Bytes;
 
-use crate::entry::{PREFIX_BYTES, Request, StateMachine};
+use crate::entry::{PREFIX_BYTES, Request, RequestId, StateMachine};
 
 const REQUEST: u8 = 1;
 const REFUSED: u8 = 2;
@@ -108,6 +108,20 @@ impl Message {
         is_from_origin.then_some(Message::Request { machine, request, encoded }).ok_or(DecodeError)
     }
 
+    /// The write that an encoded message forwards, without decoding the rest.
+    pub fn request_id(bytes: &[u8]) -> Option<RequestId> {
+        let mut reader = Reader::new(match bytes {
+            [REQUEST, request @ ..] => request,
+            [NAMED_REQUEST, rest @ ..] => rest.get(PREFIX_BYTES..)?,
+            _ => return None,
+        });
+        Some(RequestId {
+            origin: reader.node_id().ok()?,
+            epoch: reader.u64().ok()?,
+            sequence: reader.u64().ok()?,
+        })
+    }
+
     fn decode_refused(mut reader: Reader<'_>) -> Result<Message, DecodeError> {
         let (epoch, sequence) = (reader.u64()?, reader.u64()?);
         let refusal = match reader.u8()? {
@@ -126,7 +140,6 @@ impl Message {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::RequestId;
     use proptest::prelude::*;
 
     fn node(number: u16) -> NodeId {
@@ -147,6 +160,7 @@ mod tests {
         ] {
             let bytes = Bytes::from(Message::request(machine, &encoded));
             assert_eq!(bytes, [front, &encoded].concat());
+            assert_eq!(Message::request_id(&bytes), Some(id));
             let (request, encoded) = (request.clone(), encoded.clone());
             let expected = Message::Request { machine, request, encoded };
             assert_eq!(Message::decode(node(3), &bytes), Ok(expected));

@@ -103,7 +103,7 @@ impl<S: Copy + Ord> Writes<S> {
         draft: Draft,
         deadline: Instant,
         now: Instant,
-    ) {
+    ) -> u64 {
         assert!(self.has_room(draft.length()), "the caller asked whether there is room");
         let sequence = self.next;
         self.next += 1;
@@ -114,6 +114,7 @@ impl<S: Copy + Ord> Writes<S> {
         let stage = Stage::Waiting;
         let pending = Pending { ticket, machine, draft, deadline, stage, unresolved: 0, act_at };
         self.pending.insert(sequence, pending);
+        sequence
     }
 
     /// The pending write with this sequence number.

@@ -5,7 +5,6 @@
 //! histograms have the same buckets, so merging them loses nothing.
 
 use alloc::boxed::Box;
-use alloc::vec;
 
 use base::Duration;
 use base::codec::{DecodeError, Reader, Writer};
@@ -36,46 +35,70 @@ pub struct Exemplar {
     pub latency: Duration,
 }
 
-/// The latencies of one operation. It allocates 19 KiB when it is created, and nothing later. Counts
-/// saturate, because those of other nodes can be arbitrary.
+/// The buckets of one power of two.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Octave {
+    counts: [u64; PARTS],
+    /// Each octave has its own, so that frequent latencies do not displace rare ones.
+    exemplar: Option<Exemplar>,
+}
+
+/// The latencies of one operation. It allocates 544 bytes when a power of two first occurs. Counts saturate,
+/// because those of other nodes can be arbitrary.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
-    counts: Box<[u64]>,
-    /// The latest exemplar for each power of two, so that frequent latencies do not displace rare ones.
-    exemplars: Box<[Option<Exemplar>]>,
+    octaves: Box<[Option<Box<Octave>>; BUCKETS / PARTS]>,
     sum_nanos: u128,
 }
 
 impl Default for Histogram {
     fn default() -> Histogram {
-        let exemplars = vec![None; BUCKETS.div_ceil(PARTS)].into();
-        Histogram { counts: vec![0; BUCKETS].into(), exemplars, sum_nanos: 0 }
+        Histogram { octaves: Box::new([const { None }; BUCKETS / PARTS]), sum_nanos: 0 }
     }
 }
 
 impl Histogram {
+    /// The memory of a histogram whose longest latency is a thousand times its shortest.
+    pub const USUAL_BYTES: usize = 11 * size_of::<Octave>();
+
     /// Counts a latency. Pass its trace if that is kept.
+    #[inline(always)]
     pub fn record(&mut self, latency: Duration, trace: Option<TraceId>) {
-        let count = &mut self.counts[bucket_of(latency)];
-        *count = count.saturating_add(1);
-        self.sum_nanos = self.sum_nanos.saturating_add(latency.as_nanos().into());
+        self.add(bucket_of(latency), 1);
+        self.sum_nanos = self.sum_nanos.wrapping_add(latency.as_nanos().into());
         if let Some(trace_id) = trace {
             self.keep(Exemplar { trace_id, latency });
         }
     }
 
+    #[inline(always)]
+    fn add(&mut self, bucket: usize, more: u64) {
+        let count =
+            &mut self.octaves[bucket / PARTS].get_or_insert_with(new_octave).counts[bucket % PARTS];
+        *count = count.saturating_add(more);
+    }
+
     /// Adds the latencies of another histogram.
     pub fn merge(&mut self, other: &Histogram) {
-        for (ours, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *ours = ours.saturating_add(*theirs);
-        }
+        other.buckets().for_each(|bucket| self.add(bucket_of(bucket.low), bucket.count));
         self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
         other.exemplars().for_each(|exemplar| self.keep(exemplar));
     }
 
     /// The number of latencies.
     pub fn count(&self) -> u64 {
-        self.counts.iter().copied().fold(0, u64::saturating_add)
+        self.count_below(Duration::from_nanos(u64::MAX))
+    }
+
+    /// The number of latencies below a bound, which must be a power of two in nanoseconds.
+    pub fn count_below(&self, bound: Duration) -> u64 {
+        let octaves = self.octaves.iter().take((bucket_of(bound) + 1) / PARTS).flatten();
+        octaves.flat_map(|octave| &octave.counts).copied().fold(0, u64::saturating_add)
+    }
+
+    /// Its memory in bytes.
+    pub fn bytes(&self) -> usize {
+        size_of_val(&*self.octaves) + self.octaves.iter().flatten().count() * size_of::<Octave>()
     }
 
     /// The exact sum of all latencies in nanoseconds.
@@ -97,16 +120,27 @@ impl Histogram {
 
     /// The buckets that are not empty, in ascending order.
     pub fn buckets(&self) -> impl Iterator<Item = LatencyBucket> {
-        self.counts.iter().enumerate().filter(|(_, count)| **count > 0).map(|(index, count)| {
-            let low = Duration::from_nanos(start_nanos(index));
-            let high = Duration::from_nanos(start_nanos(index + 1) - 1);
-            LatencyBucket { low, high, count: *count }
-        })
+        let mut next = 0;
+        core::iter::from_fn(move || self.next_bucket(&mut next))
+    }
+
+    /// The first bucket from `next` on that is not empty; advances `next` past it.
+    #[inline(never)]
+    fn next_bucket(&self, next: &mut usize) -> Option<LatencyBucket> {
+        loop {
+            let (index, octave) = (*next, self.octaves.get(*next / PARTS)?);
+            *next += if octave.is_some() { 1 } else { PARTS };
+            if let Some(count @ 1..) = octave.as_ref().map(|octave| octave.counts[index % PARTS]) {
+                let [low, high] =
+                    [start_nanos(index), start_nanos(index + 1) - 1].map(Duration::from_nanos);
+                return Some(LatencyBucket { low, high, count });
+            }
+        }
     }
 
     /// The exemplars, in ascending order of latency.
     pub fn exemplars(&self) -> impl Iterator<Item = Exemplar> {
-        self.exemplars.iter().flatten().copied()
+        self.octaves.iter().filter_map(|octave| octave.as_ref()?.exemplar)
     }
 
     /// Encodes the histogram for another node. Empty buckets take no space.
@@ -124,12 +158,15 @@ impl Histogram {
     /// Decodes the result of [`Histogram::encode`].
     ///
     /// # Errors
-    /// If it is truncated, or contains an unknown bucket or an invalid trace ID.
+    /// If it is truncated, or contains an unknown or empty bucket, or an invalid trace ID.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Histogram, DecodeError> {
         let mut histogram = Histogram { sum_nanos: reader.u128()?, ..Histogram::default() };
         for _ in 0..reader.u16()? {
             let index = usize::from(reader.u16()?);
-            *histogram.counts.get_mut(index).ok_or(DecodeError)? = reader.u64()?;
+            match (index, reader.u64()?) {
+                (BUCKETS.., _) | (_, 0) => return Err(DecodeError),
+                (_, count) => histogram.add(index, count),
+            }
         }
         for _ in 0..reader.u8()? {
             let trace_id = TraceId(reader.u128()?.try_into().map_err(|_| DecodeError)?);
@@ -138,11 +175,18 @@ impl Histogram {
         Ok(histogram)
     }
 
-    fn keep(&mut self, exemplar: Exemplar) {
-        self.exemplars[bucket_of(exemplar.latency) / PARTS] = Some(exemplar);
+    pub(crate) fn keep(&mut self, exemplar: Exemplar) {
+        self.octaves[bucket_of(exemplar.latency) / PARTS].get_or_insert_with(new_octave).exemplar =
+            Some(exemplar);
     }
 }
 
+#[cold]
+fn new_octave() -> Box<Octave> {
+    Box::new(Octave { counts: [0; PARTS], exemplar: None })
+}
+
+#[inline(always)]
 const fn bucket_of(latency: Duration) -> usize {
     let nanos = latency.as_nanos();
     let nanos = if nanos > TRACE_LATENCY_MAX_NANOS { TRACE_LATENCY_MAX_NANOS } else { nanos };

@@ -16,6 +16,16 @@ pub struct TraceId(pub NonZeroU128);
 pub struct SpanId(pub NonZeroU64);
 
 impl TraceId {
+    /// The ID in these 16 bytes, as in OTLP.
+    pub fn from_bytes(bytes: &[u8]) -> Option<TraceId> {
+        NonZeroU128::new(u128::from_be_bytes(bytes.try_into().ok()?)).map(TraceId)
+    }
+
+    /// The reverse of [`TraceId::from_bytes`].
+    pub fn to_bytes(self) -> [u8; 16] {
+        self.0.get().to_be_bytes()
+    }
+
     /// A new ID. All bits are random, because sampling depends on them.
     pub fn random(prng: &mut Prng) -> TraceId {
         let bits = u128::from(prng.next_u64()) << 64 | u128::from(prng.next_u64());
@@ -29,6 +39,24 @@ impl TraceId {
 }
 
 impl SpanId {
+    /// The ID in these 8 bytes, as in OTLP.
+    pub fn from_bytes(bytes: &[u8]) -> Option<SpanId> {
+        NonZeroU64::new(u64::from_be_bytes(bytes.try_into().ok()?)).map(SpanId)
+    }
+
+    /// The reverse of [`SpanId::from_bytes`].
+    pub fn to_bytes(self) -> [u8; 8] {
+        self.0.get().to_be_bytes()
+    }
+
+    /// The ID of a related span. Nodes that know this ID and the label get the same result, so they can refer
+    /// to each other's spans without a message.
+    pub fn derive(self, label: u64) -> SpanId {
+        let mixed =
+            self.0.get().rotate_left(29).wrapping_add(label).wrapping_mul(0xd6e8_feb8_6659_fd93);
+        SpanId(NonZeroU64::new(mixed ^ mixed >> 32).unwrap_or(NonZeroU64::MIN))
+    }
+
     /// A new ID.
     pub fn random(prng: &mut Prng) -> SpanId {
         SpanId(NonZeroU64::new(prng.next_u64()).unwrap_or(NonZeroU64::MIN))

@@ -93,6 +93,10 @@ impl Peer {
     }
 
     pub(crate) fn handle_frame(&mut self, frame: &[u8], shared: &mut Shared) {
+        let unix_nanos = || vswitch::clock::since_1970().as_nanos() as u64;
+        if let Some(reply) = notice::time::answer(self.stack.own.mac, frame, unix_nanos) {
+            return shared.outbox.push(&reply);
+        }
         let Some(content) = frames::classify(frame, self.stack.node, self.stack.own) else {
             return;
         };

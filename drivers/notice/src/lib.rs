@@ -13,6 +13,8 @@
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
+pub mod time;
+
 /// Size of a notice: the minimum size of an Ethernet frame, without its checksum.
 pub const NOTICE_BYTES: usize = 60;
 
@@ -39,27 +41,37 @@ mod field {
 
 /// Creates the notice that this station has lost its link.
 pub fn link_lost(station: [u8; 6]) -> [u8; NOTICE_BYTES] {
-    let mut frame = [0; NOTICE_BYTES];
-    frame[field::DESTINATION].copy_from_slice(&BROADCAST);
-    frame[field::SOURCE].copy_from_slice(&SWITCH_ADDRESS);
-    frame[field::ETHER_TYPE].copy_from_slice(&ETHER_TYPE);
-    frame[field::MAGIC].copy_from_slice(&MAGIC);
-    frame[field::VERSION] = VERSION;
-    frame[field::KIND] = LINK_LOST;
+    let mut frame = new_frame(&SWITCH_ADDRESS, &BROADCAST, LINK_LOST);
     frame[field::STATION].copy_from_slice(&station);
     frame
 }
 
 /// The station in a notice; `None` if the frame is not one.
 pub fn parse(frame: &[u8]) -> Option<[u8; 6]> {
-    let frame = frame.first_chunk::<NOTICE_BYTES>()?;
-    let is_notice = frame[field::DESTINATION] == BROADCAST
-        && frame[field::SOURCE] == SWITCH_ADDRESS
-        && frame[field::ETHER_TYPE] == ETHER_TYPE
-        && frame[field::MAGIC] == MAGIC
-        && frame[field::VERSION] == VERSION
-        && frame[field::KIND] == LINK_LOST;
+    let frame = of_kind(frame, LINK_LOST)?;
+    let is_notice =
+        frame[field::DESTINATION] == BROADCAST && frame[field::SOURCE] == SWITCH_ADDRESS;
     is_notice.then(|| frame[field::STATION].try_into().expect("an address has six bytes"))
+}
+
+fn new_frame(from: &[u8], to: &[u8], kind: u8) -> [u8; NOTICE_BYTES] {
+    let mut frame = [0; NOTICE_BYTES];
+    frame[field::DESTINATION].copy_from_slice(to);
+    frame[field::SOURCE].copy_from_slice(from);
+    frame[field::ETHER_TYPE].copy_from_slice(&ETHER_TYPE);
+    frame[field::MAGIC].copy_from_slice(&MAGIC);
+    frame[field::VERSION] = VERSION;
+    frame[field::KIND] = kind;
+    frame
+}
+
+fn of_kind(frame: &[u8], kind: u8) -> Option<&[u8; NOTICE_BYTES]> {
+    frame.first_chunk::<NOTICE_BYTES>().filter(|frame| {
+        frame[field::ETHER_TYPE] == ETHER_TYPE
+            && frame[field::MAGIC] == MAGIC
+            && frame[field::VERSION] == VERSION
+            && frame[field::KIND] == kind
+    })
 }
 
 #[cfg(test)]

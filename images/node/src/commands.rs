@@ -148,6 +148,17 @@ pub(crate) enum Outcome {
     Usage,
 }
 
+/// The name of a command's span, if it has one: `shell` and its first word.
+pub(crate) fn operation(id: CommandId) -> Option<String> {
+    let path = match id {
+        CommandId::Service { service, row } => service.is_traced().then_some(row.path)?,
+        CommandId::Net | CommandId::Netio(_) | CommandId::NetioShape => "netio",
+        CommandId::Disk | CommandId::Log | CommandId::Memory => "node",
+        CommandId::Reboot | CommandId::PowerOff => return None,
+    };
+    Some(alloc::format!("shell {}", path.split(' ').next()?))
+}
+
 /// Executes a command.
 pub(crate) fn execute(
     id: CommandId,
@@ -236,6 +247,8 @@ pub(crate) fn show(id: CommandId, response: Response, is_json: bool) -> (String,
     let (text, status) = match response {
         Response::Report(report) if is_json => (report.to_json(), 0),
         Response::Report(report) => return (report.to_text(), 0),
+        Response::Document { json, .. } if is_json => (json, 0),
+        Response::Document { text, .. } => return (text, 0),
         Response::Done(text) => (text.into_owned(), 0),
         Response::Declined(text) => (alloc::format!("error: {text}"), 1),
         Response::Usage => (COMMANDS.usage(|command| command == id), 2),

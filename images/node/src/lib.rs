@@ -10,7 +10,7 @@
 //! services, which are in `services`), `replica` (Raft, the log and the links), `state` (what the log is
 //! applied to), `clients` (TCP connections), `traffic` (queues of the network cards, flows, statistics),
 //! `web` and `metrics` (HTTP), `commands` and `views` (the shell), `raft_trace` (the Raft trace for external
-//! checkers).
+//! checkers), `telemetry` (distributed tracing).
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
@@ -32,6 +32,7 @@ mod service;
 mod services;
 mod settings;
 mod state;
+mod telemetry;
 mod traffic;
 mod views;
 mod web;
@@ -40,9 +41,12 @@ mod world;
 
 pub use clients::{HTTP_PORT, RESP_PORT};
 pub use journal::{Journal, Level, Line};
-pub use node::{Hardware, MachineReport, Node};
+pub use node::{FinishedSpans, Hardware, MachineReport, Node};
 pub use output::{Card, Output, RequestId, Stop};
 pub use replica::SnapshotCounts;
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
-pub use settings::{Beginning, Outside, Reads, Settings, SettingsError};
+pub use settings::{
+    Beginning, Collector, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
+};
+pub use telemetry::Instruments;
 pub use traffic::CardReport;

@@ -14,12 +14,13 @@ use shell::{Listing, Record, Value};
 use crate::clients::ConnectionBudget;
 use crate::node::View;
 use crate::services::ledger;
+use crate::telemetry::TraceBudget;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 /// Approximate heap size of a machine with 64 MiB. Memory above this is divided proportionally.
-const SMALL_BYTES: usize = 54 * MIB;
+const SMALL_BYTES: usize = 55 * MIB;
 /// For the node itself: its tables, its log, and data in transit between components.
 const NODE_BYTES: usize = MIB;
 /// Enough for a value of 10 MB and some free space, so that no client has to be disconnected.
@@ -33,6 +34,10 @@ const BYTES_PER_CONNECTION: usize = 20 * KIB;
 const CONNECTIONS_PER_LARGE: usize = 100;
 /// … in addition to these.
 const LARGE_MIN: usize = 28;
+/// Tracing gets its minimum once more for this much additional memory …
+const BYTES_PER_TRACE_SCALE: usize = 128 * MIB;
+/// … up to this multiple, which bounds the time of a search.
+const TRACE_SCALE_MAX: usize = 8;
 /// The hash table takes one Nth of the store's share.
 const TABLE_PART: usize = 45;
 
@@ -57,6 +62,8 @@ pub(crate) struct MemoryPlan {
     pub(crate) ledger: usize,
     /// Other services, and responses to HTTP clients.
     pub(crate) services: usize,
+    /// Spans, histograms and the flight recorder.
+    pub(crate) tracing: TraceBudget,
 }
 
 impl MemoryPlan {
@@ -80,7 +87,8 @@ impl MemoryPlan {
             ),
             links: 2_560 * KIB + more / 64,
             ledger: 1_280 * KIB + more / 64,
-            services: 512 * KIB + more / 32,
+            services: 512 * KIB + more / 48,
+            tracing: TraceBudget::new((1 + more / BYTES_PER_TRACE_SCALE).min(TRACE_SCALE_MAX)),
         };
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
         plan.store = rest - rest / TABLE_PART;
@@ -104,8 +112,17 @@ impl MemoryPlan {
             links,
             ledger,
             services,
+            tracing,
         } = self;
-        store + log + snapshots + clients + connections.bytes + links + ledger + services
+        store
+            + log
+            + snapshots
+            + clients
+            + connections.bytes
+            + links
+            + ledger
+            + services
+            + tracing.bytes()
     }
 
     /// Limits the memory of consensus to the budget of the log, and messages in flight to the budget of the
@@ -138,7 +155,7 @@ pub(crate) struct Share {
 const LEDGER: &str = ledger::DEFINITION.name;
 
 /// Budget and usage of all components.
-pub(crate) fn shares(view: &View<'_>) -> [Share; 7] {
+pub(crate) fn shares(view: &View<'_>) -> [Share; 8] {
     let plan = view.memory;
     let share = |component, budget, used| Share { component, budget, used };
     let log = view.raft.map_or(0, |raft| raft.status(view.now).cached_bytes);
@@ -160,6 +177,7 @@ pub(crate) fn shares(view: &View<'_>) -> [Share; 7] {
             plan.services,
             view.clients.http_bytes + service_bytes(|name| name != LEDGER),
         ),
+        share("tracing", plan.tracing.bytes(), plan.tracing.bytes()),
     ]
 }
 
@@ -196,8 +214,8 @@ mod tests {
     #[test]
     fn a_larger_machine_holds_more() {
         let data = |mib: usize| MemoryPlan::of(mib * MIB).expect("it is enough").data_bytes() / MIB;
-        assert!(data(54) >= 22, "a machine of 64 MiB: {}", data(54));
-        assert!(data(244) >= 155, "256 MiB: {}", data(244));
+        assert!(data(55) >= 22, "a machine of 64 MiB: {}", data(55));
+        assert!(data(245) >= 155, "256 MiB: {}", data(245));
         assert!(data(1_930) >= 1_450, "2 GiB: {}", data(1_930));
     }
 
@@ -205,6 +223,6 @@ mod tests {
     fn a_larger_machine_has_more_connections() {
         let clients =
             |mib: usize| MemoryPlan::of(mib * MIB).expect("it is enough").connections.clients;
-        assert_eq!([54, 244, 64_000].map(clients), [1_024, 10_752, 16_384]);
+        assert_eq!([55, 245, 64_000].map(clients), [1_024, 10_752, 16_384]);
     }
 }

@@ -1,4 +1,4 @@
-//! The node's metrics in the text format of Prometheus (version 0.0.4).
+//! The node's metrics in the text format of Prometheus (version 0.0.4), or as OpenMetrics.
 
 mod page;
 
@@ -10,11 +10,11 @@ use crate::memory::{self, Share};
 use crate::node::View;
 use crate::output::Card;
 use crate::traffic::views::{CARDS, CLASS_FIGURES, FIGURES, drops};
-pub(crate) use page::Page;
+pub(crate) use page::{Format, Page, Seconds};
 
 /// All metrics as text.
-pub(crate) fn text(view: &View<'_>) -> String {
-    let mut page = Page::default();
+pub(crate) fn text(view: &View<'_>, format: Format) -> String {
+    let mut page = Page::new(format);
     node(&mut page, view);
     for (_, service) in view.services.running() {
         service.write_metrics(&mut page, view);
@@ -35,6 +35,11 @@ fn node(page: &mut Page, view: &View<'_>) {
     let uptime = view.now.as_millis();
     let seconds = alloc::format!("{}.{:03}", uptime / 1_000, uptime % 1_000);
     page.gauge("coterie_uptime_seconds", "Time since the image was started.", seconds);
+    page.counter(
+        "coterie_busy_seconds_total",
+        "Time in which the event loop has worked.",
+        Seconds(view.traffic.busy.as_nanos()),
+    );
     page.gauge("coterie_heap_bytes", "Heap memory in use.", view.machine.heap_bytes);
     let help = "Heap size.";
     page.gauge("coterie_heap_capacity_bytes", help, view.machine.heap_capacity_bytes);

@@ -21,6 +21,7 @@ use crate::service::{RequestId, Services};
 use crate::services::ledger::{LedgerHardware, Region};
 use crate::settings::Settings;
 use crate::state::State;
+use crate::telemetry::{Instruments, Probe};
 use crate::traffic::Traffic;
 
 mod administration;
@@ -30,6 +31,7 @@ mod console;
 mod dispatch;
 mod executing;
 mod leaving;
+mod observing;
 mod proposals;
 mod requests;
 mod serving;
@@ -43,6 +45,7 @@ mod waiting;
 use applying::Incoming;
 use executing::Issuer;
 use leaving::Leaving;
+pub use observing::FinishedSpans;
 use view::About;
 pub use view::MachineReport;
 pub(crate) use view::View;
@@ -65,6 +68,8 @@ pub struct Hardware {
     pub ledger: Option<LedgerHardware>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
     pub has_continuous_clock: bool,
+    /// What the machine offers for tracing, unless it is simulated.
+    pub instruments: Option<Instruments>,
 }
 
 /// Error message for lease reads on a machine without a continuous clock.
@@ -85,6 +90,7 @@ pub struct Node {
     waiting: Waiting,
     clients: Clients,
     traffic: Traffic,
+    probe: Probe,
     journal: Journal,
     outputs: VecDeque<Output>,
     console: Console,
@@ -154,6 +160,7 @@ impl Node {
             .map_err(|error| Stop::Disk(alloc::format!("{error}")))?;
         raft.validate().map_err(|error| Stop::Settings(alloc::format!("{error}")))?;
         let faults = Faults::default();
+        let probe = Probe::new(&settings, &memory.tracing, hardware.instruments, !seed, now);
         let config = replica::Config {
             raft,
             beginning: settings.beginning.clone(),
@@ -164,13 +171,14 @@ impl Node {
             data_bytes: memory.data_bytes() as u64,
             links_bytes: memory.links,
             faults: faults.clone(),
+            probe: probe.clone(),
         };
         let mut journal = Journal::default();
         note_purpose(&mut journal, now);
         let clients = Clients::new(&settings, &hardware.packets, &memory, prng.next_u64(), now);
         let prompt = alloc::format!("node{}> ", settings.id);
         let traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
-        let services = Services::start(&settings, &mut hardware, &mut prng)?;
+        let services = Services::start(&settings, &mut hardware, &memory, &probe, &mut prng)?;
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
             replica: Replica::new(config, store, hardware.packets.clone(), now),
@@ -187,6 +195,7 @@ impl Node {
                 machine: MachineReport::default(),
                 memory,
             },
+            probe,
             journal,
             outputs: VecDeque::new(),
             executing: BTreeMap::new(),
@@ -224,8 +233,10 @@ impl Node {
         self.is_settled = false;
         match card {
             Card::Cluster => {
-                if let Some(frame) = self.replica.handle_frame(frame, now) {
-                    self.clients.handle_frame(card, frame, now);
+                let Some(frame) = self.replica.handle_frame(frame, now) else { return };
+                match notice::time::parse_reply(&frame) {
+                    Some(reply) => self.probe.get().handle_time_reply(reply),
+                    None => self.clients.handle_frame(card, frame, now),
                 }
             }
             Card::Outside => self.clients.handle_frame(card, frame, now),
@@ -267,8 +278,11 @@ impl Node {
         let is_open = |card: &Card| !self.traffic.is_congested(*card);
         let clients = is_serving.then(|| self.clients.poll_timeout(is_open, now)).flatten();
         let leaving = self.leaving.as_ref().map(Leaving::until);
-        let services =
-            Instant::earliest([self.services.poll_timeout(), self.waiting.poll_timeout()]);
+        let services = Instant::earliest([
+            self.services.poll_timeout(),
+            self.waiting.poll_timeout(),
+            self.probe.get().poll_timeout(),
+        ]);
         let traffic = self.traffic.poll_timeout();
         let work =
             (self.has_moved && is_serving || self.has_state_to_advance()).then_some(self.called);
@@ -294,6 +308,9 @@ impl Node {
             return Some(output);
         }
         let (card, frame) = self.traffic.poll_transmit(now)?;
+        if let Some((peer, since)) = self.traffic.take_delay() {
+            self.probe.get().frame_delayed(peer, since);
+        }
         // Room has become free, which a network stack may be waiting for.
         self.is_settled &= !self.clients.are_short_of_room();
         Some(Output::Transmit(card, frame))
@@ -301,6 +318,7 @@ impl Node {
 
     /// Processes all pending inputs: passes the outputs of each service to the next, until none has any left.
     fn work(&mut self, now: Instant) {
+        self.probe.get().begin_turn(now);
         self.serve_clients(now);
         self.advance_snapshot(now);
         self.advance_state(now);
@@ -323,6 +341,7 @@ impl Node {
         }
         let is_idle = !self.has_moved && self.clients.are_at_rest(now);
         self.serve_clients(now);
+        self.observe_turn(now);
         self.fetch_from_links(now);
         self.is_settled = is_idle
             && !self.has_moved

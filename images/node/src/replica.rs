@@ -23,12 +23,13 @@ use net::links::{self, Disposition, Links, Urgency};
 use pool::{Frame, Pool};
 use raft::{Encoder, FetchId, LogEntry, Payload, RaftNode, ReadError, Ticket, TransferError};
 use store::{Record, Store};
-use wire::{FrameError, Lane, ServiceId, TraceContext};
+use wire::{FrameError, Lane, ServiceId};
 
 use crate::budget::Budget;
 use crate::journal::Level;
 use crate::members::{Members, RemovalError};
 use crate::settings::Beginning;
+use crate::telemetry::{Activity, Probe, Step};
 use loading::Loading;
 use repairing::Scrubber;
 pub(crate) use restoring::{Progress, Restoring, Then};
@@ -57,6 +58,7 @@ pub(crate) struct Config {
     pub(crate) links_bytes: usize,
     /// Injects allocation failures in tests.
     pub(crate) faults: Faults,
+    pub(crate) probe: Probe,
 }
 
 /// Outputs of the replica.
@@ -229,6 +231,7 @@ impl Replica {
     }
 
     pub(crate) fn read_index(&mut self, context: u64, now: Instant) -> Result<(), ReadError> {
+        self.config.probe.get().read_step(Step::ReadAsked, self.config.raft.id, context);
         match &mut self.member {
             Some(member) => member.raft.read_index(context, now),
             None => Err(ReadError::NoLeader),
@@ -305,10 +308,16 @@ impl Replica {
 
     fn take_from_store(&mut self, output: store::Output, now: Instant) {
         match output {
-            store::Output::Request(request) => self.outputs.push_back(ReplicaOutput::Disk(request)),
+            store::Output::Request(request) => {
+                if request.operation == block::Operation::Flush {
+                    self.config.probe.get().flushing();
+                }
+                self.outputs.push_back(ReplicaOutput::Disk(request));
+            }
             store::Output::Recovered(recovered) => self.load(recovered, now),
             store::Output::Persisted(ticket) => {
                 self.snapshots.ticket_durable = ticket;
+                self.config.probe.get().durable(ticket);
                 if let Some(member) = &mut self.member {
                     member.raft.handle_persisted(Ticket(ticket), now);
                 }
@@ -356,9 +365,15 @@ impl Replica {
     }
 
     fn take_message(&mut self, message: links::Message, now: Instant) {
-        let links::Message { from, service, content, .. } = message;
+        let links::Message { from, service, trace, mut content } = message;
+        let span = self.config.probe.get().open_envelope(from, trace, &mut content);
         match service {
-            ServiceId::KV => self.outputs.push_back(ReplicaOutput::Message { from, content }),
+            ServiceId::KV => {
+                if let Some(span) = span {
+                    self.config.probe.get().forwarded(from, span, &content);
+                }
+                self.outputs.push_back(ReplicaOutput::Message { from, content });
+            }
             ServiceId::MEMBERS => self.take_word_of_members(from, &content, now),
             ServiceId::RAFT => match (raft::Message::decode(&content), &mut self.member) {
                 (Ok(_), Some(member)) if member.raft.is_stranger(from) => {
@@ -369,6 +384,7 @@ impl Replica {
                     if let Tracing::On(transitions) = &mut self.tracing {
                         transitions.received(from, &message, now);
                     }
+                    self.config.probe.get().receiving(from, &message, span, &member.raft);
                     member.raft.handle_message(from, message, now);
                 }
                 (Ok(_), None) => {}
@@ -406,12 +422,18 @@ impl Replica {
             // Ignored: a snapshot is reported as installed only when the services have restored it.
             raft::Output::RestoreState { .. } => {}
             raft::Output::ReadReady { context, index } => {
+                self.config.probe.get().read_step(Step::ReadAnswered, self.config.raft.id, context);
                 self.outputs.push_back(ReplicaOutput::ReadReady { context, index });
             }
             raft::Output::ReadFailed { context } => {
                 self.outputs.push_back(ReplicaOutput::ReadFailed { context });
             }
             raft::Output::Event(event) => {
+                if let (raft::Event::Standing { .. }, Some(Member { leader: None, .. })) =
+                    (event, &self.member)
+                {
+                    self.config.probe.get().begin(Activity::Election);
+                }
                 let text = alloc::format!("{event}");
                 self.outputs.push_back(ReplicaOutput::Note(Level::Info, "raft", text));
             }
@@ -424,6 +446,9 @@ impl Replica {
             && member.leader != member.raft.leader()
         {
             member.leader = member.raft.leader();
+            if let Some(leader) = member.leader {
+                self.config.probe.get().leader_elected(leader, member.raft.term());
+            }
             self.outputs.push_back(ReplicaOutput::LeaderChanged);
         }
     }
@@ -433,7 +458,8 @@ impl Replica {
         if let Tracing::On(transitions) = &mut self.tracing {
             transitions.sent(to, message, now);
         }
-        let (trace, bytes) = (TraceContext::default(), member.encoder.encode(message));
+        let (trace, bytes) =
+            (self.config.probe.get().sending(to, message), member.encoder.encode(message));
         // Raft tolerates lost messages.
         let _ = match message {
             // A lost heartbeat is replaced by the next one, which contains the same information.

@@ -24,10 +24,12 @@ use net::http;
 use wire::ServiceId;
 
 use crate::journal::Level;
+use crate::memory::MemoryPlan;
 use crate::metrics::Page;
 use crate::node::{Hardware, View};
 use crate::output::Stop;
 use crate::settings::Settings;
+use crate::telemetry::Probe;
 pub(crate) use response::{ErrorCode, Response, ServiceError};
 pub(crate) use running::Services;
 pub(crate) use state_machine::{MachineDefinition, Outcome, Position, StateMachine, Ticket};
@@ -147,6 +149,10 @@ pub(crate) enum Effect {
     Connect { ticket: Ticket, to: SocketAddr },
     /// Call [`Service::handle_stream`] soon, because there is something to send.
     Serve(StreamId),
+    /// Tell tracing what work a request has caused on other nodes. It must precede the response.
+    Describe(RequestId, trace::Subject),
+    /// Collect the node's metrics. [`Service::handle_outcome`] follows.
+    Metrics(Ticket),
     /// Write a line to the node's log.
     Log(Level, String),
 }
@@ -194,8 +200,18 @@ pub(crate) struct Start<'a> {
     pub(crate) settings: &'a Settings,
     /// Each service takes its own part of the hardware.
     pub(crate) hardware: &'a mut Hardware,
+    pub(crate) memory: &'a MemoryPlan,
+    /// For spans beyond the one that the node makes of each request.
+    pub(crate) probe: &'a Probe,
     /// Seed of all randomness in the service.
     pub(crate) seed: u64,
+}
+
+impl Definition {
+    /// Whether its requests get spans. Looking at traces must not displace them.
+    pub(crate) fn is_traced(&self) -> bool {
+        self.messages != crate::telemetry::MESSAGES
+    }
 }
 
 impl PartialEq for Definition {
@@ -211,7 +227,7 @@ impl Eq for Definition {}
 pub(crate) struct ShellCommand {
     /// Its words, such as `ledger append`.
     pub(crate) path: &'static str,
-    /// Its arguments as shown by the help; `[WORD]` is optional.
+    /// Its arguments as shown by the help; `[WORD]` is optional, and `...` repeats the last one.
     pub(crate) arguments: &'static str,
     /// What it does.
     pub(crate) summary: &'static str,
@@ -234,7 +250,8 @@ impl ShellCommand {
     pub(crate) fn accepts(&self, count: usize) -> bool {
         let all = self.arguments.split_whitespace().count();
         let optional = self.arguments.split_whitespace().filter(|word| word.starts_with('['));
-        (all - optional.count()..=all).contains(&count)
+        let most = if self.arguments.ends_with("...") { usize::MAX } else { all };
+        (all - optional.count()..=most).contains(&count)
     }
 }
 

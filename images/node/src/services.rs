@@ -19,16 +19,17 @@ services![
     cluster,
     keys,
     ledger,
+    trace,
     #[cfg(any(test, feature = "example"))]
     visits,
     #[cfg(any(test, feature = "example"))]
     echo
 ];
 
-/// The version of the cluster that this image supports: the newest one that introduced a format or a state
-/// machine.
+/// The version of the cluster that this image supports: the newest one that introduced a format, a message or
+/// a state machine.
 pub(crate) const VERSION: u32 = {
-    let (mut newest, mut service) = (kv::machine::VERSION, 0);
+    let (mut newest, mut service) = (crate::telemetry::VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

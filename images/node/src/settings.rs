@@ -16,8 +16,13 @@
 //! | `coterie.path=kernel`, `userspace` or `dpdk` | how frames travel between the nodes | unknown |
 //! | `coterie.snapshot=N` | entries between snapshots, unless space is short | 100000 |
 //! | `coterie.wall_ms=N` | the time at launch in ms since 1970, for machines without a real-time clock | 0 |
+//! | `coterie.trace=N/s`, `P%` or `off` | how many requests of each operation are sampled | `5/s` |
+//! | `coterie.otlp=URL` | the collector of spans, metrics and log lines | none |
+//! | `coterie.otlp_encoding=protobuf` or `json` | how they are sent | `protobuf` |
 //!
 //! Unknown words are errors: silently ignoring a misspelt setting would be worse than refusing to start.
+
+mod tracing;
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -25,6 +30,10 @@ use core::fmt;
 
 use base::{ClusterId, NodeId, limits};
 use netio::ZeroCopyPath;
+use trace::otlp::Encoding;
+
+pub(crate) use tracing::decimal;
+pub use tracing::{Collector, Sampling, Tracing};
 
 /// The settings of one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +65,8 @@ pub struct Settings {
     pub snapshot_entries: u64,
     /// The time at launch in milliseconds since 1970; 0 if unknown.
     pub wall_ms: u64,
+    /// Sampling and export.
+    pub tracing: Tracing,
 }
 
 /// How a node becomes a member. This only matters until its disk contains a configuration.
@@ -170,6 +181,9 @@ struct Found {
     ring_size: Option<u16>,
     snapshot_entries: Option<u64>,
     wall_ms: Option<u64>,
+    sampling: Option<Sampling>,
+    collector: Option<Collector>,
+    encoding: Option<Encoding>,
 }
 
 impl Settings {
@@ -270,6 +284,21 @@ impl Found {
                     bad("a number of milliseconds since 1970")
                 })
             }
+            "coterie.trace" => {
+                set(&mut self.sampling, "coterie.trace", Sampling::parse(value), || {
+                    bad(Sampling::SYNTAX)
+                })
+            }
+            "coterie.otlp" => {
+                set(&mut self.collector, "coterie.otlp", Collector::parse(value), || {
+                    bad(Collector::SYNTAX)
+                })
+            }
+            "coterie.otlp_encoding" => {
+                set(&mut self.encoding, "coterie.otlp_encoding", parse_encoding(value), || {
+                    bad("protobuf or json")
+                })
+            }
             _ => Err(unknown()),
         }
     }
@@ -301,6 +330,11 @@ impl Found {
             ring_size: self.ring_size.unwrap_or(limits::RING_SIZE),
             snapshot_entries: self.snapshot_entries.unwrap_or(limits::SNAPSHOT_ENTRIES),
             wall_ms: self.wall_ms.unwrap_or(0),
+            tracing: Tracing {
+                sampling: self.sampling.unwrap_or_default(),
+                collector: self.collector,
+                encoding: self.encoding.unwrap_or_default(),
+            },
         })
     }
 }
@@ -377,6 +411,14 @@ fn parse_services(value: &str) -> Option<bool> {
     match value {
         "raft" => Some(false),
         "raft,bft" | "bft,raft" => Some(true),
+        _ => None,
+    }
+}
+
+fn parse_encoding(value: &str) -> Option<Encoding> {
+    match value {
+        "protobuf" => Some(Encoding::Protobuf),
+        "json" => Some(Encoding::Json),
         _ => None,
     }
 }

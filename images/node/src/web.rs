@@ -9,6 +9,7 @@ use crate::metrics;
 use crate::node::View;
 use crate::service::{self, Definition, Route};
 use crate::services::SERVICES;
+use crate::telemetry::{HTTP, ROUTINE_HTTP};
 
 /// A request to a service of the node.
 pub(crate) type ServiceRequest = (&'static Definition, service::Request);
@@ -34,7 +35,7 @@ pub(crate) fn answer(request: &Request, view: &View<'_>) -> Answer {
                 Err(error) => Answer::Page(error.to_http()),
             }
         }
-        Ok(Handler::Page(page)) => Answer::Page(page(view)),
+        Ok(Handler::Page(page)) => Answer::Page(page(request, view)),
         Err(response) => Answer::Page(response),
     }
 }
@@ -42,6 +43,20 @@ pub(crate) fn answer(request: &Request, view: &View<'_>) -> Answer {
 /// The response to a request that is refused whatever its body is.
 pub(crate) fn refusal(request: &Request) -> Option<Response> {
     find(request).err()
+}
+
+/// The name and the kind of a request's span, if it has one. Names never contain what a client has chosen.
+pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> {
+    let (method, path, is_routine) = match find(request) {
+        Ok(Handler::Service(service, ..)) if !service.is_traced() => return None,
+        Ok(Handler::Service(_, route, _)) => {
+            let has_argument = route.path.ends_with(|letter: char| letter.is_ascii_uppercase());
+            (route.method, route.path, route.method == "GET" && !has_argument)
+        }
+        Ok(Handler::Page(_)) => ("GET", request.path.as_str(), true),
+        Err(_) => return Some(("HTTP".into(), ROUTINE_HTTP)),
+    };
+    Some((alloc::format!("{method} {path}"), if is_routine { ROUTINE_HTTP } else { HTTP }))
 }
 
 /// What handles a request.
@@ -82,7 +97,7 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
     }
     methods += "OPTIONS";
     let response = if request.method == "OPTIONS" {
-        Response { content: String::new(), ..Response::text(200, "") }
+        Response { content: alloc::vec::Vec::new(), ..Response::text(200, "") }
     } else {
         let text = alloc::format!("method not allowed; this path supports {methods}");
         Response::text(405, &text)
@@ -91,13 +106,13 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
 }
 
 /// A page of the node itself.
-type Page = fn(&View<'_>) -> Response;
+type Page = fn(&Request, &View<'_>) -> Response;
 
 /// The node's own pages, beside the list of all of them.
 const PAGES: [(&str, Page); 2] = [("/healthz", health), ("/metrics", metrics_page)];
 
 /// All paths that can be read.
-fn index(view: &View<'_>) -> Response {
+fn index(_: &Request, view: &View<'_>) -> Response {
     let mut text = alloc::format!("Coterie node {}:", view.settings.id);
     let routes = SERVICES.iter().flat_map(|service| service.routes);
     let paths = routes.filter(|route| route.method == "GET").map(|route| route.path);
@@ -108,7 +123,7 @@ fn index(view: &View<'_>) -> Response {
 }
 
 /// A node is healthy if it knows a leader and has applied all entries that it knows to be committed.
-fn health(view: &View<'_>) -> Response {
+fn health(_: &Request, view: &View<'_>) -> Response {
     let standing = |raft| view.members.map(|members| members.standing(raft));
     match view.raft {
         None => Response::text(503, "this node is reading its disk"),
@@ -126,13 +141,10 @@ fn health(view: &View<'_>) -> Response {
     }
 }
 
-fn metrics_page(view: &View<'_>) -> Response {
-    Response {
-        status: 200,
-        content_type: "text/plain; version=0.0.4; charset=utf-8",
-        content: metrics::text(view),
-        fields: "".into(),
-    }
+fn metrics_page(request: &Request, view: &View<'_>) -> Response {
+    let format = metrics::Format::accepted(&request.field("accept").unwrap_or_default());
+    let content = metrics::text(view, format).into_bytes();
+    Response { status: 200, content_type: format.content_type(), content, fields: "".into() }
 }
 
 #[cfg(test)]

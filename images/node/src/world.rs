@@ -11,6 +11,8 @@ use crate::output::{Card, Output};
 use crate::services::ledger::tests::Disk;
 use crate::settings::Settings;
 
+/// The port on which the machine with the clients listens.
+pub(crate) const COLLECTOR_PORT: u16 = 4318;
 /// 128 MiB.
 const DISK_SECTORS: u64 = 256 * 1024;
 /// A response is complete when nothing has followed for this many milliseconds.
@@ -31,10 +33,17 @@ fn id(number: u16) -> NodeId {
 
 impl World {
     pub(crate) fn start() -> World {
+        World::with("")
+    }
+
+    /// Starts the node with further settings.
+    pub(crate) fn with(settings: &str) -> World {
         let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes";
-        let settings = Settings::parse(line).expect("the settings are good");
+        let settings =
+            Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
         let (raft, packets) = (settings.consensus(), Pool::on_heap(4_096, PAGE_BYTES));
         let hardware = Hardware {
+            instruments: None,
             packets: packets.clone(),
             blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
             disk_sectors: DISK_SECTORS,
@@ -50,7 +59,7 @@ impl World {
             address: cluster_ip(id(2)),
             prefix: CLUSTER_PREFIX,
             gateway: None,
-            ports: Vec::new(),
+            ports: vec![COLLECTOR_PORT],
             mtu: 1500,
         };
         let mut machine = HostStack::new(config, packets.clone(), 2, now);
@@ -67,7 +76,7 @@ impl World {
     }
 
     /// A millisecond passes.
-    fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         self.now += Duration::from_millis(1);
         self.node.handle_timeout(self.now);
         while let Some(output) = self.node.poll_output(self.now) {

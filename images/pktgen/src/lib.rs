@@ -30,6 +30,7 @@ pub mod recall;
 pub mod rfc2544;
 pub mod search;
 pub mod settings;
+pub mod span_cost;
 pub mod station;
 pub mod tcp;
 pub mod team;

@@ -33,7 +33,7 @@ fn station(offloading: Offloading) -> Station {
 fn ask(station: &mut Station, text: &str, now: Instant) -> (String, u8) {
     let mut console = commands::console();
     let line = Line { source: Source::Program("t".into()), text: text.into() };
-    let is_over = commands::execute(&line, &mut console, station, now);
+    let is_over = commands::execute(&line, &mut console, station, || now);
     assert_eq!(is_over, text == "poweroff");
     let output = String::from_utf8(console.poll_output().expect("an answer")).expect("text");
     let (answer, status) = output.strip_prefix("\x02t\r\n").unwrap().split_once('\x03').unwrap();

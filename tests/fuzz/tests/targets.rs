@@ -212,3 +212,8 @@ fn traceparent() {
 fn histogram() {
     run("histogram");
 }
+
+#[test]
+fn otlp() {
+    run("otlp");
+}

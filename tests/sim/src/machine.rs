@@ -1,7 +1,7 @@
 //! A simulated machine: its disk, which survives power failures, and its node, which does not.
 
 use base::{ClusterId, Instant, NodeId, Prng};
-use node::{Beginning, Hardware, Node, Reads, Region, Settings};
+use node::{Beginning, Hardware, Node, Reads, Region, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
 
 use crate::bug::Bug;
@@ -136,6 +136,7 @@ impl Machine {
             self.counts.note(Kind::Restarts);
         }
         let settings = Settings {
+            tracing: Tracing { sampling: Sampling(Some(trace::Policy::ALL)), ..Tracing::default() },
             id: self.id,
             cluster: ClusterId(1),
             beginning: self.beginning.clone(),
@@ -151,6 +152,7 @@ impl Machine {
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
         };
         let hardware = Hardware {
+            instruments: None,
             packets: self.packets.clone(),
             blocks: self.blocks.clone(),
             disk_sectors: self.disk.capacity_sectors(),

@@ -28,6 +28,8 @@ Usage: sim [--seed N | --seeds N..M] [options]
   --trace            with --seed: print every event
   --ndjson FILE      with --seed: write every step of Raft on all nodes to FILE, one JSON object per line,
                      to be checked against a specification (images/node/src/raft_trace.rs)
+  --spans FILE       with --seed: write the spans of all nodes to FILE: for the Perfetto viewer if its name
+                     contains 'perfetto', otherwise as OTLP/JSON
   --verbose          print a line for every seed
   --json             with --seeds: print only one flat JSON object with all figures
   --keep-going       continue after a failure, and list all seeds that fail
@@ -44,6 +46,7 @@ struct Arguments {
     seeds: Range<u64>,
     options: Options,
     ndjson: Option<PathBuf>,
+    spans: Option<PathBuf>,
     liars: bool,
     bug: Option<String>,
     jobs: usize,
@@ -71,6 +74,7 @@ fn parse() -> Result<Arguments> {
         seeds: 0..100,
         options: Options::default(),
         ndjson: None,
+        spans: None,
         liars: false,
         bug: None,
         jobs: cores,
@@ -98,6 +102,10 @@ fn parse() -> Result<Arguments> {
                 found.ndjson = Some(arguments.value()?.into());
                 found.options.keeps_transitions = true;
             }
+            lexopt::Arg::Long("spans") => {
+                found.spans = Some(arguments.value()?.into());
+                found.options.keeps_spans = true;
+            }
             lexopt::Arg::Long("verbose") => found.is_verbose = true,
             lexopt::Arg::Long("json") => found.is_json = true,
             lexopt::Arg::Long("keep-going") => found.wants_all = true,
@@ -109,9 +117,10 @@ fn parse() -> Result<Arguments> {
     if let Some(name) = found.bug.as_deref().filter(|_| !found.liars) {
         found.options.bug = Some(parse_bug(name)?);
     }
-    let wants_one = found.options.keeps_lines || found.options.keeps_transitions;
+    let wants_one =
+        found.options.keeps_lines || found.options.keeps_transitions || found.options.keeps_spans;
     if wants_one && found.seed.is_none() && !found.wants_help {
-        bail!("--trace and --ndjson go with --seed");
+        bail!("--trace, --ndjson and --spans go with --seed");
     }
     Ok(found)
 }
@@ -158,7 +167,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         return run_liars(arguments);
     }
     match arguments.seed {
-        Some(seed) => run_one(seed, &arguments.options, arguments.ndjson.as_deref()),
+        Some(seed) => run_one(seed, arguments),
         None => Ok(run_many(arguments)),
     }
 }
@@ -186,15 +195,19 @@ fn run_liars(arguments: &Arguments) -> Result<bool> {
     Ok(totals.failed.is_empty())
 }
 
-fn run_one(seed: u64, options: &Options, ndjson: Option<&Path>) -> Result<bool> {
+fn run_one(seed: u64, arguments: &Arguments) -> Result<bool> {
+    let Arguments { options, ndjson, .. } = arguments;
     let result = runner::run(seed, options);
-    let (lines, transitions) = match &result {
-        Ok(success) => (&success.lines, &success.transitions),
-        Err(failure) => (&failure.lines, &failure.transitions),
+    let (lines, transitions, spans) = match &result {
+        Ok(success) => (&success.lines, &success.transitions, &success.spans),
+        Err(failure) => (&failure.lines, &failure.transitions, &failure.spans),
     };
     if let Some(path) = ndjson {
         let text: String = transitions.iter().flat_map(|line| [line.as_str(), "\n"]).collect();
         std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    if let Some(path) = &arguments.spans {
+        write_spans(path, spans)?;
     }
     lines.iter().for_each(|line| println!("{line}"));
     Ok(match result {
@@ -218,6 +231,15 @@ fn run_one(seed: u64, options: &Options, ndjson: Option<&Path>) -> Result<bool> 
             false
         }
     })
+}
+
+fn write_spans(path: &Path, batch: &[u8]) -> Result<()> {
+    let json =
+        match path.file_name().is_some_and(|name| name.to_string_lossy().contains("perfetto")) {
+            true => trace::to_perfetto(trace::Span::decode_all(batch)),
+            false => trace::otlp::to_json(trace::otlp::Signal::Traces, batch),
+        };
+    std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Runs many seeds. With `--json`, only the figures are printed to standard output.

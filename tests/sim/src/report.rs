@@ -186,7 +186,7 @@ mod tests {
         let summary = Summary { simulated, ..Summary::default() };
         let (lines, transitions) = (Vec::new(), Vec::new());
         let profile = Profile::Calm;
-        let success = Success { profile, nodes, summary, lines, transitions };
+        let success = Success { profile, nodes, summary, lines, transitions, spans: Vec::new() };
         let took = Duration::from_millis(took_ms);
         Ran { seed, result: Ok(success), took, worked: took / 2 }
     }

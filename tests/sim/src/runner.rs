@@ -24,6 +24,8 @@ pub struct Options {
     pub keeps_lines: bool,
     /// Whether to record each step of Raft.
     pub keeps_transitions: bool,
+    /// Whether to keep the spans of all nodes.
+    pub keeps_spans: bool,
 }
 
 /// A successful run.
@@ -39,6 +41,8 @@ pub struct Success {
     pub lines: Vec<String>,
     /// The steps of Raft, if they were recorded.
     pub transitions: Vec<String>,
+    /// The spans as an OTLP batch, if they were kept.
+    pub spans: Vec<u8>,
 }
 
 /// A finished run.
@@ -71,6 +75,8 @@ pub struct Failure {
     pub lines: Vec<String>,
     /// The steps of Raft, if they were recorded.
     pub transitions: Vec<String>,
+    /// The spans as an OTLP batch, if they were kept.
+    pub spans: Vec<u8>,
 }
 
 impl fmt::Display for Failure {
@@ -91,17 +97,19 @@ pub fn run(seed: u64, options: &Options) -> Result<Success, Box<Failure>> {
     let plan = Plan::with_profile(seed, options.profile);
     let trace = Trace::new(options.keeps_lines).with_transitions(options.keeps_transitions);
     let mut world = World::of_seed(seed, plan.clone(), options.bug, trace);
+    world.spans.batch = options.keeps_spans.then(Vec::new);
     let ran = swarm::caught(|| world.run());
+    let spans = world.spans.batch.take().unwrap_or_default();
     let lines = world.trace().lines().to_vec();
     let transitions = world.trace().transitions().to_vec();
     match ran {
         Ok(summary) => {
             let (profile, nodes) = (plan.profile, plan.nodes);
-            Ok(Success { profile, nodes, summary, lines, transitions })
+            Ok(Success { profile, nodes, summary, lines, transitions, spans })
         }
         Err(violated) => {
             let (at, steps) = (world.now(), world.steps());
-            Err(Box::new(Failure { seed, plan, violated, at, steps, lines, transitions }))
+            Err(Box::new(Failure { seed, plan, violated, at, steps, lines, transitions, spans }))
         }
     }
 }

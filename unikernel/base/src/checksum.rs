@@ -2,13 +2,19 @@
 //!
 //! It detects accidental corruption, not tampering.
 
-use crc::{CRC_32_ISCSI, Crc, Digest, Table};
+use crc::{CRC_32_ISCSI, CRC_32_ISO_HDLC, Crc, Digest, Table};
 
 const CRC32C: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 static ENGINE: Crc<u32, Table<16>> = CRC32C;
 
 /// The CRC-32C of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
+    ENGINE.checksum(bytes)
+}
+
+/// The CRC-32 of `bytes`, as used by gzip.
+pub fn crc32(bytes: &[u8]) -> u32 {
+    static ENGINE: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
     ENGINE.checksum(bytes)
 }
 

@@ -15,6 +15,7 @@ extern crate alloc;
 extern crate hermit;
 
 mod apic;
+pub mod backtrace;
 pub mod boot;
 mod calibration;
 pub mod clock;

@@ -27,8 +27,8 @@ const ARENA_PART: u64 = 8;
 /// needs 4 MiB more, half of them for an allocator that is not used here.
 const KERNEL_BYTES: u64 = (8 << 20) + (64 << 10);
 
-/// The contiguous rest of the kernel's part when its first task runs.
-const KERNEL_REST_BYTES: usize = 4 << 20;
+/// What is left of the kernel's part when its first task runs: after its allocator, and after its stacks.
+const KERNEL_REST_BYTES: [usize; 2] = [4 << 20, 640 << 10];
 
 /// Memory of the kernel's unused allocator, without its own data.
 const KERNEL_HEAP_BYTES: usize = (2 << 20) - (32 << 10);
@@ -86,12 +86,14 @@ pub fn give_rest_to_heap(arena: Option<Region>) {
         unsafe { give_to_heap(start, start + region.length() as u64) };
         core::mem::forget(region);
     }
-    let mut mapped = core::ptr::null_mut();
-    // SAFETY: the kernel writes an address to where it is told, and takes no other memory than its own.
-    let status = unsafe { sys_mmap(KERNEL_REST_BYTES, PROTECTION_READ, &mut mapped) };
-    if status == 0 {
-        // SAFETY: the kernel gives these pages to nobody else.
-        unsafe { give_mapped_to_heap(mapped, KERNEL_REST_BYTES) };
+    for bytes in KERNEL_REST_BYTES {
+        let mut mapped = core::ptr::null_mut();
+        // SAFETY: the kernel writes an address to where it is told, and takes no other memory than its own.
+        let status = unsafe { sys_mmap(bytes, PROTECTION_READ, &mut mapped) };
+        if status == 0 {
+            // SAFETY: the kernel gives these pages to nobody else.
+            unsafe { give_mapped_to_heap(mapped, bytes) };
+        }
     }
     let layout = Layout::from_size_align(KERNEL_HEAP_BYTES, PAGE_BYTES);
     // SAFETY: the size is not zero.

@@ -27,10 +27,18 @@ impl Command {
     /// # Errors
     /// As for [`Command::parse`].
     pub fn parse_among(words: &[Bytes], others: OtherTables) -> Result<Command, CommandError> {
+        Command::parse_as(words.first().and_then(|name| table::find(name, others)), words)
+    }
+
+    /// Parses a command whose name was looked up already.
+    pub(crate) fn parse_as(
+        spec: Option<&'static Spec>,
+        words: &[Bytes],
+    ) -> Result<Command, CommandError> {
         let Some((name, args)) = words.split_first() else {
             return Err(CommandError::Syntax);
         };
-        let Some(spec) = table::find(name, others) else {
+        let Some(spec) = spec else {
             return Err(CommandError::Unknown { name: name.clone(), arguments: args.to_vec() });
         };
         if !spec.accepts(words.len()) {

@@ -60,6 +60,11 @@ impl From<Reply> for Answer {
 }
 
 impl Answer {
+    /// The text of the error, if it is one.
+    pub(crate) fn error(&self) -> Option<&[u8]> {
+        if let Answer::Reply(Reply::Error(text)) = self { Some(text) } else { None }
+    }
+
     /// Memory used by the answer, in bytes, without the items.
     pub fn size_bytes(&self) -> usize {
         match self {

@@ -14,6 +14,7 @@ use core::net::SocketAddr;
 use base::{Instant, limits};
 use bytes::Bytes;
 
+use super::Token;
 use super::replies::Replies;
 use super::subscriptions::Topic;
 use super::transaction::Queue;
@@ -65,6 +66,8 @@ pub struct Slot {
     pub deadline: Instant,
     /// The progress of the command.
     pub state: State,
+    /// The observer's name for it.
+    pub token: Token,
 }
 
 /// How a client is connected.
@@ -209,7 +212,7 @@ impl Client {
     }
 
     /// Removes the first command, if it can be answered now. Reads cannot be executed during a restore.
-    pub fn pop_if_answerable(&mut self, is_restoring: bool) -> Option<Answerable> {
+    pub fn pop_if_answerable(&mut self, is_restoring: bool) -> Option<(Token, Answerable)> {
         let slot = self.slots.pop_front_if(|slot| {
             let must_wait = is_restoring && matches!(slot.state, State::Confirmed(_));
             slot.state.awaits_only_its_turn() && !must_wait
@@ -219,17 +222,18 @@ impl Client {
             self.slots = VecDeque::new();
         }
         self.weight = self.weight.minus(slot.state.weight());
-        match slot.state {
-            State::Answered(answer) => Some(Answerable::Answer(answer)),
-            State::Switched(protocol, answer) => Some(Answerable::Switch(protocol, answer)),
-            State::Deferred(local) => Some(Answerable::Local(local)),
-            State::Confirmed(read) => Some(Answerable::Read(read)),
+        let answerable = match slot.state {
+            State::Answered(answer) => Answerable::Answer(answer),
+            State::Switched(protocol, answer) => Answerable::Switch(protocol, answer),
+            State::Deferred(local) => Answerable::Local(local),
+            State::Confirmed(read) => Answerable::Read(read),
             State::WriteToStart(_)
             | State::ReadToStart(_)
             | State::Writing
             | State::Reading(_)
             | State::Elsewhere { .. } => unreachable!("these are not answerable"),
-        }
+        };
+        Some((slot.token, answerable))
     }
 
     /// Checks all invariants.

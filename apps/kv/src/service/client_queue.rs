@@ -6,7 +6,7 @@ use base::{Duration, Instant, LogIndex, limits};
 use bytes::Bytes;
 
 use super::client::{Answerable, Origin, Phase, Slot, State};
-use super::{ClientId, KvService, Output, Question, SubmitError};
+use super::{ClientId, KvService, Output, Question, SubmitError, Token};
 use crate::Mutant;
 use crate::command::{Command, CommandError, Local, Read, ServiceCommand, Write};
 use crate::machine::{Answer, Draft, OUT_OF_MEMORY};
@@ -36,6 +36,20 @@ impl KvService {
         command: Command,
         now: Instant,
     ) -> Result<(), SubmitError> {
+        self.submit_observed(client, command, Token::NONE, now)
+    }
+
+    /// Like [`submit`](Self::submit), for a command that the observer knows.
+    ///
+    /// # Errors
+    /// As for [`submit`](Self::submit).
+    pub fn submit_observed(
+        &mut self,
+        client: ClientId,
+        command: Command,
+        token: Token,
+        now: Instant,
+    ) -> Result<(), SubmitError> {
         let known = self.clients.get_mut(&client).ok_or(SubmitError::UnknownClient)?;
         if !known.wants_input() {
             return Err(SubmitError::NotNow);
@@ -53,7 +67,7 @@ impl KvService {
             Command::Write(write) => self.admit_write(client, &write),
             Command::Service(command) => self.pass_on(client, command),
         };
-        self.enqueue(client, state);
+        self.enqueue(client, state, token);
         self.settle_down(now);
         Ok(())
     }
@@ -85,7 +99,7 @@ impl KvService {
         if !self.clients.get(&client).ok_or(SubmitError::UnknownClient)?.wants_input() {
             return Err(SubmitError::NotNow);
         }
-        self.enqueue(client, State::Answered(reply.into()));
+        self.enqueue(client, State::Answered(reply.into()), Token::NONE);
         self.settle_down(now);
         Ok(())
     }
@@ -113,7 +127,7 @@ impl KvService {
     pub fn handle_call_reply(&mut self, question: Question, reply: Reply, now: Instant) {
         let Question { client, number } = question;
         let slot = self.clients.get_mut(&client).and_then(|client| client.slot(number));
-        if let Some(Slot { deadline, state: State::Elsewhere { .. } }) = slot {
+        if let Some(Slot { deadline, state: State::Elsewhere { .. }, .. }) = slot {
             self.deadlines.remove(&(deadline.as_nanos(), client, number));
             self.answer(client, number, reply.into());
         }
@@ -134,7 +148,7 @@ impl KvService {
         State::WriteToStart(Draft::from(write))
     }
 
-    fn enqueue(&mut self, client: ClientId, state: State) {
+    fn enqueue(&mut self, client: ClientId, state: State, token: Token) {
         let deadline = self.now + Duration::from_millis(limits::KV_ANSWER_WITHIN_MS);
         let has_deadline = !state.awaits_only_its_turn();
         let known = self.clients.get_mut(&client).expect("the caller has found the client");
@@ -142,7 +156,7 @@ impl KvService {
             self.listed.push_back(client);
         }
         self.buffered_bytes -= known.buffered_bytes();
-        let number = known.push(Slot { deadline, state });
+        let number = known.push(Slot { deadline, state, token });
         self.buffered_bytes += known.buffered_bytes();
         if has_deadline {
             self.deadlines.insert((deadline.as_nanos(), client, number));
@@ -184,7 +198,7 @@ impl KvService {
         self.buffered_bytes -= known.buffered_bytes();
         while *budget > 0
             && !known.waits_for_change(client, &self.machine, &mut self.waiting)
-            && let Some(state) = known.pop_if_answerable(is_restoring)
+            && let Some((token, state)) = known.pop_if_answerable(is_restoring)
         {
             let answer = match state {
                 Answerable::Answer(answer) => answer,
@@ -198,7 +212,7 @@ impl KvService {
                     // Messages may exhaust the memory, at the expense of this client.
                     match self.clients.get_mut(&client) {
                         Some(still) if still.phase != Phase::Finished => known = still,
-                        Some(_) | None => return,
+                        Some(_) | None => return self.observation.cancel(token),
                     }
                     self.buffered_bytes -= known.buffered_bytes();
                     reply.into()
@@ -212,7 +226,11 @@ impl KvService {
                 }
             };
             match known.origin {
-                Origin::Connection(_) => known.replies.push(answer),
+                Origin::Connection(_) => {
+                    self.observation
+                        .tell(token, |observer| observer.answered(token, answer.error()));
+                    known.replies.push(answer);
+                }
                 Origin::Internal => {
                     let reply = self.machine.resolve(answer);
                     self.outputs.push_back(Output::Reply { client, reply });
@@ -266,7 +284,7 @@ impl KvService {
         };
         let number = known.next_slot() - 1;
         let slot = known.slots.back().expect("a client that is blocked has a command");
-        let deadline = slot.deadline;
+        let Slot { deadline, token, .. } = *slot;
         match &slot.state {
             State::WriteToStart(_) if known.weight.reads > 0 => {}
             State::WriteToStart(draft) if !self.coordinator.has_room(draft.length()) => {
@@ -280,7 +298,9 @@ impl KvService {
                 self.deadlines.remove(&(deadline.as_nanos(), client, number));
                 let before = self.set_state(client, number, State::Writing);
                 if let Some(State::WriteToStart(draft)) = before {
-                    self.start_write(place, draft, deadline);
+                    let sequence = self.start_write(place, draft, deadline);
+                    self.observation
+                        .tell(token, |observer| observer.write_started(token, sequence));
                 }
                 self.feed_starved();
             }
@@ -288,6 +308,7 @@ impl KvService {
             State::ReadToStart(read) => {
                 let read = read.clone();
                 self.start_read(client, number);
+                self.observation.tell(token, |observer| observer.read_started(token));
                 self.set_state(client, number, State::Reading(read));
             }
             State::Writing
@@ -310,15 +331,18 @@ impl KvService {
         before
     }
 
-    /// Sets the answer to a command. If the command is no longer pending, the answer is released.
-    pub(super) fn answer(&mut self, client: ClientId, number: u64, answer: Answer) {
-        let is_known =
-            self.clients.get_mut(&client).is_some_and(|known| known.slot(number).is_some());
-        if !is_known {
-            return self.machine.release(answer);
-        }
+    /// Sets the answer to a command, and returns its token. If the command is no longer pending, the answer
+    /// is released.
+    pub(super) fn answer(&mut self, client: ClientId, number: u64, answer: Answer) -> Token {
+        let Some(&mut Slot { token, .. }) =
+            self.clients.get_mut(&client).and_then(|known| known.slot(number))
+        else {
+            self.machine.release(answer);
+            return Token::NONE;
+        };
         self.set_state(client, number, State::Answered(answer));
         self.list(client);
+        token
     }
 
     /// Marks the reads that may be executed. This happens when all earlier commands of the client are
@@ -335,7 +359,7 @@ impl KvService {
 
     pub(super) fn confirm(&mut self, client: ClientId, number: u64) {
         let slot = self.clients.get_mut(&client).and_then(|client| client.slot(number));
-        let Some(Slot { deadline, state: State::Reading(read) }) = slot else {
+        let Some(Slot { deadline, state: State::Reading(read), .. }) = slot else {
             return;
         };
         let (deadline, read) = (*deadline, read.clone());

@@ -183,7 +183,8 @@ impl KvService {
         }
         self.counters.evicted += 1;
         self.buffered_bytes -= known.buffered_bytes();
-        let (slots, first) = (core::mem::take(&mut known.slots), known.first_slot);
+        let (origin, slots, first) =
+            (known.origin, core::mem::take(&mut known.slots), known.first_slot);
         known.first_slot += slots.len() as u64;
         (known.weight, known.input_bytes) = (Weight::default(), 0);
         known.replies.clear(&mut self.machine);
@@ -192,17 +193,21 @@ impl KvService {
         self.reset(client);
         self.push(client, DISCONNECTED);
         self.outputs.push_back(Output::Close { client });
-        self.give_up(client, slots, first);
+        self.give_up(client, origin, slots, first);
     }
 
     /// Cancels commands of a client, which are numbered from `first` on.
     pub(super) fn give_up(
         &mut self,
         client: ClientId,
+        origin: Origin,
         slots: impl IntoIterator<Item = Slot>,
         first: u64,
     ) {
         for (slot, number) in slots.into_iter().zip(first..) {
+            if origin != Origin::Internal {
+                self.observation.cancel(slot.token);
+            }
             self.deadlines.remove(&(slot.deadline.as_nanos(), client, number));
             self.cancel_read(client, number);
             if let State::Confirmed(Read::Changed(key, _)) = &slot.state {

@@ -19,6 +19,7 @@ mod local;
 mod memory;
 mod named;
 mod notify;
+mod observer;
 mod pubsub;
 mod replicate;
 mod replies;
@@ -50,6 +51,8 @@ pub use memory::ClientMemory;
 use memory::Memory;
 use named::Named;
 pub use named::{Completion, Ticket};
+use observer::Observation;
+pub use observer::{Observer, Token};
 use replicate::Stream;
 pub use status::{Counters, Status};
 
@@ -198,6 +201,7 @@ pub struct KvService {
     /// Invariant: the sum of the buffered bytes of all clients.
     buffered_bytes: usize,
     memory: Memory,
+    observation: Observation,
 }
 
 impl KvService {
@@ -240,6 +244,7 @@ impl KvService {
             counters: Counters::default(),
             buffered_bytes: 0,
             memory: Memory::new(memory),
+            observation: Observation::default(),
         }
     }
 
@@ -308,7 +313,8 @@ impl KvService {
         self.buffered_bytes -= gone.buffered_bytes();
         self.connections -= usize::from(gone.origin != Origin::Internal);
         gone.replies.release(&mut self.machine);
-        self.give_up(client, gone.slots, gone.first_slot);
+        self.give_up(client, gone.origin, gone.slots, gone.first_slot);
+        self.observation.0.iter().for_each(|observer| observer.closed(client));
     }
 
     /// The client will send no more commands. Its connection closes after the last reply.

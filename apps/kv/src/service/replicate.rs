@@ -114,15 +114,15 @@ impl KvService {
         self.settle_down(now);
     }
 
-    /// Passes a client's write to the coordinator, which must have room for it.
+    /// Passes a client's write to the coordinator, which must have room for it. Returns its sequence number.
     pub(super) fn start_write(
         &mut self,
         (client, number): (ClientId, u64),
         draft: Draft,
         deadline: Instant,
-    ) {
+    ) -> u64 {
         let (ticket, machine) = (ticket(client, number), StateMachine::Default);
-        self.coordinator.submit_write(ticket, machine, draft, deadline, self.now);
+        self.coordinator.submit_write(ticket, machine, draft, deadline, self.now)
     }
 
     /// Passes a client's read to the coordinator, which waits until this node's state is recent enough.
@@ -222,7 +222,11 @@ impl KvService {
             return self.machine.release(answer);
         };
         match Asker::from(ticket) {
-            Asker::Client(client, number) => self.answer(client, number, answer),
+            Asker::Client(client, number) => {
+                let token = self.answer(client, number, answer);
+                self.observation
+                    .tell(token, |observer| observer.write_applied(token, self.machine.applied()));
+            }
             Asker::Named(ticket) => {
                 let reply = self.machine.resolve(answer);
                 self.named.complete(ticket, Ok(reply));

@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::client::{Client, State};
 use super::pubsub::{is_for_subscribers, only_subscriptions};
-use super::{ClientId, KvService, SubmitError};
+use super::{ClientId, KvService, SubmitError, Token};
 use crate::KvMachine;
-use crate::command::{Command, Local, Read, Transaction, Write};
+use crate::command::{Command, Local, Read, Transaction, Write, find};
 use crate::resp::Reply;
 
 const QUEUED: Reply = Reply::Simple("QUEUED");
@@ -50,7 +50,8 @@ impl KvService {
         let known = self.clients.get(&client);
         let is_in_transaction = known.is_some_and(|client| client.transaction.is_some());
         let is_restricted = known.is_some_and(|client| client.is_restricted());
-        let parsed = self.parse(&words);
+        let spec = words.first().and_then(|name| find(name, self.other_commands));
+        let parsed = Command::parse_as(spec, &words);
         let reply = match &parsed {
             Ok(command) if is_restricted && !is_for_subscribers(command) => {
                 only_subscriptions(&words[0])
@@ -63,9 +64,17 @@ impl KvService {
                 self.add_to_transaction(client, &words, true)?
             }
             _ => {
+                let token = match (&self.observation.0, spec, &parsed) {
+                    (Some(observer), Some(spec), Ok(_)) => {
+                        observer.received(client, spec, &words[1..])
+                    }
+                    _ => Token::NONE,
+                };
                 drop(words);
                 return match parsed {
-                    Ok(command) => self.submit(client, command, now),
+                    Ok(command) => self
+                        .submit_observed(client, command, token, now)
+                        .inspect_err(|_| self.observation.cancel(token)),
                     Err(error) => self.refuse(client, error.reply(), now),
                 };
             }

@@ -192,7 +192,7 @@ impl<S: Copy + Ord> Coordinator<S> {
         self.writes.has_room(bytes)
     }
 
-    /// Submits a write, which is abandoned at `deadline`.
+    /// Submits a write, which is abandoned at `deadline`. Returns its sequence number.
     ///
     /// # Panics
     /// If there is no [room](Self::has_room) for it.
@@ -203,8 +203,8 @@ impl<S: Copy + Ord> Coordinator<S> {
         draft: Draft,
         deadline: Instant,
         now: Instant,
-    ) {
-        self.writes.start(ticket, machine, draft, deadline, now);
+    ) -> u64 {
+        self.writes.start(ticket, machine, draft, deadline, now)
     }
 
     /// Submits a read. [`take_answerable`](Self::take_answerable) returns it when it may be executed.

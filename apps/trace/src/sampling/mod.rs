@@ -14,7 +14,7 @@ use core::num::NonZeroU32;
 
 use base::{Instant, Prng, limits};
 
-use crate::{SamplingDecision, SpanContext, SpanId, TraceId};
+use crate::{SamplingDecision, SpanContext, SpanId};
 use rate::AdaptiveThreshold;
 pub use threshold::{Randomness, Threshold};
 
@@ -25,6 +25,11 @@ pub enum Policy {
     Fixed(Threshold),
     /// About this many traces per second, and up to as many errors and as many slow requests.
     PerSecond(NonZeroU32),
+}
+
+impl Policy {
+    /// Keeps every trace.
+    pub const ALL: Policy = Policy::Fixed(Threshold::ALWAYS);
 }
 
 /// How a request ended.
@@ -47,7 +52,21 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    fn decide(&self, randomness: Randomness) -> SamplingDecision {
+    pub(crate) const ALWAYS: Thresholds = Thresholds::fixed(Threshold::ALWAYS);
+
+    const fn fixed(threshold: Threshold) -> Thresholds {
+        Thresholds { normal: threshold, slow: threshold, error: threshold }
+    }
+
+    /// The threshold of a trace that is sampled from its start.
+    #[inline]
+    pub fn normal(&self) -> Threshold {
+        self.normal
+    }
+
+    /// The decision at the start of a trace with this random value.
+    #[inline]
+    pub fn decide(&self, randomness: Randomness) -> SamplingDecision {
         if self.normal.keeps(randomness) {
             SamplingDecision::Sampled
         } else if self.slow.min(self.error).keeps(randomness) {
@@ -85,28 +104,29 @@ impl Sampler {
         }
     }
 
-    /// Starts a trace. Pass both results to [`Sampler::end_root`], whatever the decision is.
-    pub fn start_root(&mut self, prng: &mut Prng, now: Instant) -> (SpanContext, Thresholds) {
-        let thresholds = self.thresholds(now);
+    /// Whether a trace with this random value is rejected, whenever it starts and however it ends.
+    #[inline]
+    pub(crate) fn always_rejects(&self, randomness: Randomness) -> bool {
+        matches!(self.policy, Policy::Fixed(fixed) if !fixed.keeps(randomness))
+    }
+
+    /// Counts a new trace, and returns its thresholds.
+    #[inline(always)]
+    pub fn start_root(&mut self, now: Instant) -> Thresholds {
+        if let Policy::Fixed(fixed) = self.policy {
+            return Thresholds::fixed(fixed);
+        }
+        let normal = self.all.get(now);
         self.all.count(now);
-        let trace_id = TraceId::random(prng);
-        let decision = thresholds.decide(Randomness::of(trace_id));
-        let context = SpanContext {
-            trace_id,
-            span_id: SpanId::random(prng),
-            has_random_id: true,
-            explicit_randomness: None,
-            decision,
-            threshold: (decision == SamplingDecision::Sampled).then_some(thresholds.normal),
-        };
-        (context, thresholds)
+        let (slow, error) = (self.slow.get(now).min(normal), self.errors.get(now).min(normal));
+        Thresholds { normal, slow, error }
     }
 
     /// Returns the final threshold of the root span, or `None` if the trace is not kept. This never reverses
-    /// a decision of [`Sampler::start_root`].
+    /// a decision of [`Thresholds::decide`]. It need not be called for a normal outcome.
     pub fn end_root(
         &mut self,
-        root: &SpanContext,
+        randomness: Randomness,
         thresholds: Thresholds,
         outcome: Outcome,
         now: Instant,
@@ -122,7 +142,7 @@ impl Sampler {
                 thresholds.error
             }
         };
-        threshold.keeps(root.randomness()).then_some(threshold)
+        threshold.keeps(randomness).then_some(threshold)
     }
 
     /// Continues a client's trace with the client's decision. Above
@@ -146,14 +166,5 @@ impl Sampler {
             }
         }
         child
-    }
-
-    fn thresholds(&mut self, now: Instant) -> Thresholds {
-        if let Policy::Fixed(fixed) = self.policy {
-            return Thresholds { normal: fixed, slow: fixed, error: fixed };
-        }
-        let normal = self.all.get(now);
-        let (slow, error) = (self.slow.get(now).min(normal), self.errors.get(now).min(normal));
-        Thresholds { normal, slow, error }
     }
 }

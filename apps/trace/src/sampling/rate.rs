@@ -29,14 +29,20 @@ impl AdaptiveThreshold {
     }
 
     /// The current threshold.
+    #[inline(always)]
     pub(super) fn get(&mut self, now: Instant) -> Threshold {
-        self.advance(now);
+        if now >= self.window_end {
+            self.advance(now);
+        }
         self.threshold
     }
 
     /// Counts a request.
+    #[inline(always)]
     pub(super) fn count(&mut self, now: Instant) {
-        self.advance(now);
+        if now >= self.window_end {
+            self.advance(now);
+        }
         self.seen += 1;
         // Reacting within the window makes the cost of a burst logarithmic in its size.
         if self.seen >= 2 * self.expected {
@@ -44,18 +50,17 @@ impl AdaptiveThreshold {
         }
     }
 
-    /// Starts a new window when it is due. The probability at most doubles per window, so that a short pause
+    /// Starts a new window. The probability at most doubles per window, so that a short pause
     /// under load does not cause a flood of traces.
+    #[cold]
     fn advance(&mut self, now: Instant) {
-        if now < self.window_end {
-            return;
-        }
         let idle_windows = now.since(self.window_end).as_nanos() / WINDOW.as_nanos();
         self.expect(self.seen.max(self.expected / 2) >> idle_windows.min(63));
         self.seen = 0;
         self.window_end = now + WINDOW;
     }
 
+    #[cold]
     fn expect(&mut self, requests: u64) {
         self.expected = requests.max(self.target);
         self.threshold = Threshold::from_ratio(self.target, self.expected);

@@ -21,7 +21,18 @@ pub struct Threshold(u64);
 impl Randomness {
     /// The low 56 bits of a trace ID.
     pub fn of(id: TraceId) -> Randomness {
-        Randomness(id.0.get() as u64 % VALUES)
+        Randomness::from_bits(id.0.get() as u64)
+    }
+
+    /// The low 56 bits of a number.
+    #[inline]
+    pub fn from_bits(bits: u64) -> Randomness {
+        Randomness(bits % VALUES)
+    }
+
+    /// The value as a number.
+    pub fn to_bits(self) -> u64 {
+        self.0
     }
 
     /// Parses exactly 14 lowercase hexadecimal digits.
@@ -33,6 +44,30 @@ impl Randomness {
 impl Threshold {
     /// Keeps everything.
     pub const ALWAYS: Threshold = Threshold(0);
+
+    /// The threshold in the low 56 bits of a number.
+    pub fn from_bits(bits: u64) -> Threshold {
+        Threshold(bits % VALUES)
+    }
+
+    /// The threshold as a number.
+    pub fn to_bits(self) -> u64 {
+        self.0
+    }
+
+    /// The share of traces that it keeps, in millionths.
+    pub fn probability_millionths(self) -> u64 {
+        ((u128::from(VALUES - self.0) * 1_000_000 + u128::from(VALUES / 2)) / u128::from(VALUES))
+            as u64
+    }
+
+    /// Its hexadecimal digits without trailing zeros.
+    pub(crate) fn digits(self) -> impl Iterator<Item = u8> {
+        let zeros = (self.0.trailing_zeros() as usize / 4).min(DIGITS - 1);
+        (zeros..DIGITS)
+            .rev()
+            .map(move |place| b"0123456789abcdef"[(self.0 >> (4 * place)) as usize % 16])
+    }
 
     /// Keeps `kept` of `total` traces. A probability of zero cannot be expressed, and becomes 2⁻⁵⁶.
     pub fn from_ratio(kept: u64, total: u64) -> Threshold {
@@ -59,6 +94,7 @@ impl Threshold {
     }
 
     /// Whether a trace with this random value is kept.
+    #[inline]
     pub fn keeps(self, randomness: Randomness) -> bool {
         randomness.0 >= self.0
     }
@@ -78,7 +114,6 @@ impl fmt::Display for Randomness {
 
 impl fmt::Display for Threshold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let zeros = (self.0.trailing_zeros() as usize / 4).min(DIGITS - 1);
-        write!(f, "{:0digits$x}", self.0 >> (4 * zeros), digits = DIGITS - zeros)
+        self.digits().try_for_each(|digit| fmt::Write::write_char(f, digit.into()))
     }
 }

@@ -13,13 +13,13 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
-use node::{Hardware, Identity, LedgerHardware, Node, Region, Settings, SettingsError, Stop};
+use node::{Hardware, Identity, Instruments, LedgerHardware, Node, Region, Settings, SettingsError, Stop};
 use platform::clock::Clock;
 use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
 use platform::power::{self, Exit};
 use platform::serial::Serial;
-use platform::{boot, entropy, firmware, memory};
+use platform::{backtrace, boot, entropy, firmware, memory};
 use pool::{PAGE_BYTES, Pool};
 use virtio::transport::Transport;
 
@@ -42,6 +42,8 @@ const KEYS_FILE: &str = "opt/coterie/keys";
 extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) {
     // SAFETY: this is the first statement of the first task.
     let mut interrupts = unsafe { Interrupts::install() };
+    // SAFETY: this function never returns, and there is no other task.
+    unsafe { backtrace::enable() };
     let clock = Clock::new();
     let settings = boot::command_line()
         .ok_or(SettingsError::Unreadable)
@@ -121,6 +123,7 @@ fn start<T: Transport>(
         disk_sectors: all_sectors,
         region,
         has_continuous_clock: clock.is_continuous(),
+        instruments: Some(Instruments { clock: || Clock::new().now(), backtrace: backtrace::capture }),
     };
     let node = Node::new(settings, raft, hardware, entropy::random_u64(), clock.now());
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a

@@ -84,9 +84,7 @@ pub fn run<T: Transport>(
         let sent = give_output(&node, &mut devices, &mut serial, &mut waiting);
         let took = clock.now().since(now);
         burst = if took > TURN_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
-        if received + sent > 0 {
-            node.handle_turn((received + sent) as u64, took);
-        }
+        node.handle_turn((received + sent) as u64, took);
         if now >= check_at || changes != interrupts::changes() || is_changed(&devices) {
             check_at = now + CHECK_EVERY;
             changes = interrupts::changes();

@@ -88,20 +88,25 @@ impl HttpClient {
         self.respond(&response.encode(keep_alive, request.method == "HEAD"), 0, keep_alive);
     }
 
-    /// Responds to the waiting request with the current value of a key.
-    pub(super) fn answer_stored(&mut self, key: &[u8], kv: &mut KvService) {
-        let Phase::Waiting(request, _) = &self.phase else { return };
+    /// Responds to the waiting request with the current value of a key. Returns the status code.
+    pub(super) fn answer_stored(&mut self, key: &[u8], kv: &mut KvService) -> Option<u16> {
+        let Phase::Waiting(request, _) = &self.phase else { return None };
         let Some(length) = kv.machine().value_length(key) else {
-            return self.answer(&Response::text(404, "no such key"));
+            self.answer(&Response::text(404, "no such key"));
+            return Some(404);
         };
         let Selection { response, part } = request.select(kv.machine().version(key).0, length);
-        let Some(part) = part else { return self.answer(&response) };
+        let Some(part) = part else {
+            self.answer(&response);
+            return Some(response.status);
+        };
         let header = response.encode_header(part.len(), request.keep_alive);
         let lent = if request.method == "HEAD" { 0 } else { part.len() };
         if lent > 0 {
             kv.lend(self.account, key, part);
         }
         self.respond(&header, lent, request.keep_alive);
+        Some(response.status)
     }
 
     fn respond(&mut self, bytes: &[u8], lent: usize, keep_alive: bool) {

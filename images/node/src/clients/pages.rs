@@ -19,6 +19,8 @@ use crate::service::RequestId;
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// A response up to this size is always sent: it may be the only record of a write.
 const SHORT_BYTES: usize = 1024;
+/// The status code that proxies log for a client that has left.
+const CLIENT_GONE: u16 = 499;
 
 /// The state that all HTTP clients share.
 #[derive(Debug, Default)]
@@ -92,9 +94,13 @@ impl Clients {
         self.answer_with(place, &mut |client| client.answer(&response));
     }
 
-    /// Sends the value of a key to an HTTP client, directly from the store.
-    pub(crate) fn answer_stored(&mut self, place: Place, key: &[u8], kv: &mut KvService) {
-        self.answer_with(place, &mut |client| client.answer_stored(key, kv));
+    /// Sends the value of a key to an HTTP client, directly from the store. Returns the status code.
+    pub(crate) fn answer_stored(&mut self, place: Place, key: &[u8], kv: &mut KvService) -> u16 {
+        let mut status = CLIENT_GONE;
+        self.answer_with(place, &mut |client| {
+            status = client.answer_stored(key, kv).unwrap_or(CLIENT_GONE)
+        });
+        status
     }
 
     fn answer_with(&mut self, place: Place, answer: &mut dyn FnMut(&mut HttpClient)) {

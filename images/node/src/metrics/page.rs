@@ -3,29 +3,74 @@
 use alloc::string::String;
 use core::fmt::{self, Display, Write};
 
+use base::Duration;
+use trace::Histogram;
+
 use crate::traffic::Latencies;
+
+/// The bounds of buckets with exemplars, as powers of two in nanoseconds: from 66 us to 4.3 s.
+const BOUNDS: [u32; 13] = [16, 18, 19, 20, 21, 22, 23, 24, 25, 26, 28, 30, 32];
+
+/// A dialect of the text format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Format {
+    #[default]
+    Prometheus,
+    /// It has exemplars.
+    OpenMetrics,
+}
+
+impl Format {
+    /// The format for a request with this `Accept` field.
+    pub(crate) fn accepted(field: &str) -> Format {
+        let is_wanted = |range: &str| {
+            let (name, parameters) = range.split_once(';').unwrap_or((range, ""));
+            name.trim_ascii().eq_ignore_ascii_case("application/openmetrics-text")
+                && !parameters.ends_with("q=0")
+        };
+        if field.split(',').any(is_wanted) { Format::OpenMetrics } else { Format::Prometheus }
+    }
+
+    pub(crate) fn content_type(self) -> &'static str {
+        match self {
+            Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
+            Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+        }
+    }
+}
 
 /// The metrics written so far; see the module documentation.
 #[derive(Debug, Default)]
-pub(crate) struct Page(String);
+pub(crate) struct Page {
+    text: String,
+    format: Format,
+}
 
 impl Page {
+    pub(crate) fn new(format: Format) -> Page {
+        Page { text: String::new(), format }
+    }
+
     /// The text of the page.
     pub(crate) fn into_text(self) -> String {
-        self.0
+        self.text + if self.format == Format::OpenMetrics { "# EOF\n" } else { "" }
     }
 
     /// Starts a metric with its name, type and help text. Its samples follow.
     pub(crate) fn metric(&mut self, name: &str, kind: &str, help: &str) {
+        let family = name
+            .strip_suffix("_total")
+            .filter(|_| self.format == Format::OpenMetrics && kind == "counter");
+        let name = family.unwrap_or(name);
         // Writing to a string does not fail, here and below.
-        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        let _ = write!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
 
     /// Adds a sample of the last metric. `labels` has the form `card="cluster"`, or is empty.
     pub(crate) fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
         let _ = match labels {
-            "" => writeln!(self.0, "{name} {value}"),
-            _ => writeln!(self.0, "{name}{{{labels}}} {value}"),
+            "" => writeln!(self.text, "{name} {value}"),
+            _ => writeln!(self.text, "{name}{{{labels}}} {value}"),
         };
     }
 
@@ -54,6 +99,40 @@ impl Page {
         self.totals(name, labels, latencies);
     }
 
+    /// The same for the latencies of an operation. In OpenMetrics, a bucket names one of its traces.
+    pub(crate) fn histogram_with_exemplars(
+        &mut self,
+        name: &str,
+        labels: &str,
+        histogram: &Histogram,
+    ) {
+        let mut low = Duration::ZERO;
+        for bound in BOUNDS.into_iter().map(|power| 1 << power).chain([u64::MAX]) {
+            let high = Duration::from_nanos(bound);
+            let bound: &dyn Display = if bound == u64::MAX { &"+Inf" } else { &Seconds(bound) };
+            let _ = write!(
+                self.text,
+                "{name}_bucket{{{labels},le=\"{bound}\"}} {}",
+                histogram.count_below(high)
+            );
+            if self.format == Format::OpenMetrics
+                && let Some(found) =
+                    histogram.exemplars().find(|it| (low..high).contains(&it.latency))
+            {
+                let _ = write!(
+                    self.text,
+                    " # {{trace_id=\"{}\"}} {}",
+                    found.trace_id,
+                    Seconds(found.latency.as_nanos())
+                );
+            }
+            self.text.push('\n');
+            low = high;
+        }
+        self.sample(&alloc::format!("{name}_sum"), labels, Seconds(histogram.sum_nanos() as u64));
+        self.sample(&alloc::format!("{name}_count"), labels, histogram.count());
+    }
+
     fn totals(&mut self, name: &str, labels: &str, latencies: &Latencies) {
         self.sample(&alloc::format!("{name}_sum"), labels, Seconds(latencies.sum_ns()));
         self.sample(&alloc::format!("{name}_count"), labels, latencies.count());
@@ -73,7 +152,7 @@ fn with(labels: &str, name: &str, value: impl Display) -> String {
 }
 
 /// Nanoseconds that are shown as seconds, without trailing zeros.
-struct Seconds(u64);
+pub(crate) struct Seconds(pub(crate) u64);
 
 impl Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

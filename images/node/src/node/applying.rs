@@ -36,6 +36,7 @@ pub(super) struct Incoming {
 impl Node {
     /// Queues committed entries.
     pub(super) fn take_committed(&mut self, entries: Vec<LogEntry>, now: Instant) {
+        self.probe.get().committed(&entries);
         self.incoming.entries.extend(entries);
         self.apply(now);
     }
@@ -120,6 +121,7 @@ impl Node {
     /// Applies some of the committed entries, as long as there is enough memory.
     fn apply(&mut self, now: Instant) {
         let mut left = APPLIED_AT_ONCE_MAX;
+        let first = self.incoming.entries.front().map(|entry| entry.index);
         while left > 0
             && !self.incoming.entries.is_empty()
             && self.state.serving().is_some_and(KvService::can_apply)
@@ -133,6 +135,9 @@ impl Node {
             if self.incoming.entries.is_empty() {
                 self.replica.applied(index);
             }
+        }
+        if let Some(first) = first.filter(|_| left < APPLIED_AT_ONCE_MAX) {
+            self.probe.get().applied(first, APPLIED_AT_ONCE_MAX - left);
         }
         self.check_memory();
     }

@@ -7,7 +7,7 @@ use super::{Asker, Node};
 use crate::commands::{self, COMMANDS, Outcome};
 use crate::output::{Output, Stop};
 use crate::service::Response;
-use crate::traffic;
+use crate::{telemetry, traffic};
 
 impl Node {
     /// Handles input from the serial line.
@@ -30,7 +30,9 @@ impl Node {
             }
             Match::Command { id, arguments, is_json } => (id, arguments, is_json),
         };
-        self.renew_facts(now);
+        let span = commands::operation(id)
+            .map(|name| self.probe.get().start_request(&name, telemetry::SHELL, None));
+        let span = span.unwrap_or_default();
         let counts = self.clients.counts();
         let response =
             match commands::execute(id, arguments, &self.view(&counts, now), &self.journal) {
@@ -38,24 +40,25 @@ impl Node {
                 Outcome::Usage => Response::Usage,
                 Outcome::Request(service, request) => {
                     let asker = Asker::Console { command: id, source, is_json };
-                    return self.request(service, asker, request, now);
+                    return self.request(service, asker, span, request, now);
                 }
                 Outcome::Shape(class, mbit) => match self.traffic.shape(class, mbit, now) {
                     Ok(class) if is_json => Response::Report(Report::Record(
                         traffic::views::shape(&self.traffic, class),
                     )),
-                    Ok(_) => return self.console.answer(&source, "", 0),
+                    Ok(_) => return self.answer_console(&source, span, "", 0),
                     Err(error) => Response::Declined(error.into()),
                 },
                 Outcome::Reboot => return self.leave(&source, "restarting\n", Stop::Restart, now),
                 Outcome::PowerOff => return self.leave(&source, "stopping\n", Stop::PowerOff, now),
             };
         let (text, status) = commands::show(id, response, is_json);
-        self.console.answer(&source, &text, status);
+        self.answer_console(&source, span, &text, status);
     }
 
     pub(super) fn show_console(&mut self) {
         while let Some(line) = self.journal.next_unprinted() {
+            self.probe.get().log(line);
             self.console.print_log(&alloc::format!("{line}"));
         }
         if let Some(bytes) = self.console.poll_output() {

@@ -26,12 +26,17 @@ impl Node {
                     true => self.replica.propose(payload),
                     false => self.replica.propose_named(payload),
                 };
-                if let Err(error) = proposed {
-                    self.refuse_proposal(error, proposal, now);
+                match (proposed, proposal) {
+                    (Ok((index, term)), Proposal::Request(id)) => {
+                        self.probe.get().proposed(id, index, term)
+                    }
+                    (Ok(_), Proposal::Tick) => {}
+                    (Err(error), _) => self.refuse_proposal(error, proposal, now),
                 }
             }
-            service::Output::Forward { to, bytes } => {
-                self.replica.send_kv(to, bytes.into(), now);
+            service::Output::Forward { to, mut bytes } => {
+                let trace = self.probe.get().forwarding(to, &mut bytes);
+                self.replica.send_kv(to, trace, bytes.into(), now);
             }
             service::Output::Broadcast { bytes } => self.replica.broadcast_kv(&bytes, now),
             service::Output::ReadIndex { context } => {
@@ -45,7 +50,18 @@ impl Node {
                 let ServiceCommand { spec, arguments } = command;
                 let request = Request { command: spec.name, arguments };
                 if let Some(service) = services::of_redis(spec) {
-                    self.request(service, Asker::Client(question), request, now);
+                    let token = self
+                        .state
+                        .serving_mut()
+                        .map(|kv| kv.token_of(question))
+                        .unwrap_or_default();
+                    self.request(
+                        service,
+                        Asker::Client(question),
+                        trace::SpanHandle(token.0),
+                        request,
+                        now,
+                    );
                 }
             }
             service::Output::Reply { client, reply } => self.finish_executing(client, reply, now),
@@ -99,6 +115,7 @@ impl Node {
                 }
             }
             ReplicaOutput::Contacts(nodes) => {
+                self.probe.get().set_peers(&nodes);
                 self.services.handle_peers(&nodes);
                 self.clients.set_peers(nodes.into_iter());
             }
@@ -142,6 +159,7 @@ impl Node {
     /// The disk has been read and the data restored: starts the key-value service.
     fn begin_service(&mut self, epoch: u64, now: Instant) {
         let config = service::Config { id: self.about.settings.id, epoch };
+        self.probe.get().set_epoch(epoch);
         let wall_ms = self.about.settings.wall_ms;
         let MemoryPlan { clients, replies: values, .. } = self.about.memory;
         let buffers = clients - limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
@@ -151,6 +169,7 @@ impl Node {
             let kv = KvService::with_machine(config, machine, memory, wall_ms, now)
                 .with_replayed(last.unwrap_or_default())
                 .with_prefix(NamedCommand::header(STORE))
+                .with_observer(alloc::boxed::Box::new(self.probe.clone()))
                 .with_commands(&services::REDIS);
             #[cfg(feature = "mutants")]
             let kv = kv.with(self.kv_mutant);

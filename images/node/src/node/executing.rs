@@ -6,7 +6,7 @@ use base::Instant;
 use bytes::Bytes;
 use kv::Reply;
 use kv::command::Command;
-use kv::service::ClientId;
+use kv::service::{ClientId, Observer, Token};
 
 use super::{Asker, Node};
 use crate::output::{self, Output};
@@ -23,7 +23,7 @@ pub(super) const EVICTED: Reply = Reply::error(
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Issuer {
     /// The caller of [`Node::execute`].
-    Caller,
+    Caller(Token),
     /// The service of this request.
     Request(RequestId),
 }
@@ -35,9 +35,11 @@ impl Node {
         self.is_settled = false;
         self.renew_facts(now);
         let client = self.open_client(now);
-        self.executing.insert(client, Issuer::Caller);
+        let spec = words.first().and_then(|name| kv::command::find(name, &services::REDIS));
+        let token = spec.map_or(Token::NONE, |spec| self.probe.received(client, spec, &words[1..]));
+        self.executing.insert(client, Issuer::Caller(token));
         match Command::parse_among(&words, &services::REDIS) {
-            Ok(command) => self.submit(client, command, now),
+            Ok(command) => self.submit(client, command, token, now),
             Err(error) => self.finish_executing(client, error.reply(), now),
         }
         output::RequestId(client.0)
@@ -46,6 +48,7 @@ impl Node {
     /// Executes a command for a request, in place of its previous one.
     pub(super) fn execute_for(&mut self, id: RequestId, command: Command, now: Instant) {
         let Some(pending) = self.waiting.get_mut(id) else { return };
+        let token = Token(pending.span.0);
         // The memory of the body passes to the write, without a moment in which another client could take it.
         let account = match (&pending.asker, &command) {
             (Asker::Page(place), Command::Write(_)) => self.clients.account(*place),
@@ -57,7 +60,7 @@ impl Node {
             self.stop_executing(previous, now);
         }
         self.executing.insert(client, Issuer::Request(id));
-        self.submit(client, command, now);
+        self.submit(client, command, token, now);
     }
 
     fn open_client(&mut self, now: Instant) -> ClientId {
@@ -68,12 +71,12 @@ impl Node {
         client
     }
 
-    fn submit(&mut self, client: ClientId, command: Command, now: Instant) {
+    fn submit(&mut self, client: ClientId, command: Command, token: Token, now: Instant) {
         let Some(kv) = self.state.serving_mut() else {
             return self.finish_executing(client, READING_DISK, now);
         };
         kv.handle_input_buffered(client, 0, now);
-        if kv.submit(client, command, now).is_err() {
+        if kv.submit_observed(client, command, token, now).is_err() {
             self.finish_executing(client, EVICTED, now);
         }
     }
@@ -81,7 +84,11 @@ impl Node {
     /// Passes a reply to whoever waits for it.
     pub(super) fn finish_executing(&mut self, client: ClientId, reply: Reply, now: Instant) {
         match self.stop_executing(client, now) {
-            Some(Issuer::Caller) => {
+            Some(Issuer::Caller(token)) => {
+                self.probe.answered(
+                    token,
+                    if let Reply::Error(text) = &reply { Some(text) } else { None },
+                );
                 self.outputs.push_back(Output::Answer(output::RequestId(client.0), reply))
             }
             Some(Issuer::Request(id)) => {

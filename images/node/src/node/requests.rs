@@ -1,11 +1,12 @@
 //! Requests from clients of all protocols to services, and the responses.
 
 use base::Instant;
+use trace::SpanHandle;
 
 use super::{Asker, Node};
-use crate::commands;
 use crate::output::Output;
-use crate::service::{Definition, Effect, ErrorCode, Request, RequestId, Response};
+use crate::service::{Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response};
+use crate::{commands, metrics};
 
 const NO_ANSWER: Response = Response::error(
     ErrorCode::Unknown,
@@ -18,10 +19,11 @@ impl Node {
         &mut self,
         service: &'static Definition,
         asker: Asker,
+        span: SpanHandle,
         request: Request,
         now: Instant,
     ) {
-        let id = self.waiting.add(service, asker, now);
+        let id = self.waiting.add(service, asker, span, now);
         if !self.services.handle_request(service, id, request, now) {
             self.respond(id, Response::error(ErrorCode::Absent, service.absence), now);
         }
@@ -52,6 +54,18 @@ impl Node {
             Effect::Serve(stream) => {
                 self.clients.serve_stream(stream);
                 self.has_moved = true;
+            }
+            Effect::Describe(id, subject) => {
+                if let Some(pending) = self.waiting.get_mut(id) {
+                    self.probe.get().describe(pending.span, subject);
+                }
+            }
+            Effect::Metrics(ticket) => {
+                let page = metrics::text(
+                    &self.view(&self.clients.counts(), now),
+                    metrics::Format::Prometheus,
+                );
+                self.services.handle_outcome(service, ticket, Outcome::Metrics(page), now);
             }
             Effect::Log(level, text) => {
                 self.journal.note(now, level, service.name, format_args!("{text}"));
@@ -97,12 +111,15 @@ impl Node {
             (Asker::Page(place), Response::Stored(key), Some(kv))
                 if !kv.machine().is_restoring() =>
             {
-                self.clients.answer_stored(place, &key, kv);
+                let status = self.clients.answer_stored(place, &key, kv);
+                self.probe.get().end_http(pending.span, status, &[]);
             }
-            (Asker::Page(place), response, _) => self.clients.answer(place, response.to_http()),
+            (Asker::Page(place), response, _) => {
+                self.answer_page(place, pending.span, response.to_http())
+            }
             (Asker::Console { command, source, is_json }, response, _) => {
                 let (text, status) = commands::show(command, response, is_json);
-                self.console.answer(&source, &text, status);
+                self.answer_console(&source, pending.span, &text, status);
             }
         }
     }

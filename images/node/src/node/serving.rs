@@ -34,13 +34,14 @@ impl Node {
             let Some(kv) = self.state.serving_mut() else { return };
             let Some((place, request)) = self.clients.poll_request(kv, now) else { return };
             self.has_moved = true;
+            let span = self.start_http_span(&request);
             match web::answer(&request, &self.view(&self.clients.counts(), now)) {
                 Answer::Page(response) if response.content.len() >= LONG_PAGE_BYTES => {
-                    return self.clients.answer(place, response);
+                    return self.answer_page(place, span, response);
                 }
-                Answer::Page(response) => self.clients.answer(place, response),
+                Answer::Page(response) => self.answer_page(place, span, response),
                 Answer::Request((service, request)) => {
-                    self.request(service, Asker::Page(place), request, now)
+                    self.request(service, Asker::Page(place), span, request, now)
                 }
             }
         }

@@ -15,6 +15,20 @@ use crate::settings::Settings;
 /// 16 MiB.
 const DISK_SECTORS: u64 = 32 * 1024;
 
+impl Node {
+    /// Handles a message of tracing as if a link had delivered it.
+    pub(crate) fn handle_trace_message(
+        &mut self,
+        from: base::NodeId,
+        field: wire::TraceContext,
+        mut content: bytes::Bytes,
+        now: Instant,
+    ) {
+        self.probe.get().open_envelope(from, field, &mut content);
+        self.services.handle_message(crate::telemetry::MESSAGES, from, content, now);
+    }
+}
+
 fn start(settings: &str, has_continuous_clock: bool) -> Result<Node, Stop> {
     start_in("1,2,3", settings, has_continuous_clock)
 }
@@ -25,6 +39,7 @@ fn start_in(peers: &str, settings: &str, has_continuous_clock: bool) -> Result<N
         alloc::format!("coterie.id=1 coterie.cluster=1 coterie.peers={peers} coterie.format=yes ");
     let settings = Settings::parse(&(line + settings)).expect("the settings are good");
     let hardware = Hardware {
+        instruments: None,
         packets: Pool::on_heap(8, PAGE_BYTES),
         blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
         disk_sectors: DISK_SECTORS,

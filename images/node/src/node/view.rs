@@ -94,13 +94,9 @@ impl Node {
 
     /// Updates the data for `INFO` if it is too old.
     pub(super) fn renew_facts(&mut self, now: Instant) {
-        if now >= self.facts_due {
-            self.tell_facts(now);
+        if now < self.facts_due {
+            return;
         }
-    }
-
-    /// Updates the data that the key-value service shows in `INFO`.
-    fn tell_facts(&mut self, now: Instant) {
         let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member()) else {
             return;
         };

@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use base::{Duration, Instant, limits};
 use kv::service::{ClientId, Question};
 use shell::Source;
+use trace::SpanHandle;
 
 use crate::clients::Place;
 use crate::commands::CommandId;
@@ -29,6 +30,7 @@ pub(super) enum Asker {
 pub(super) struct Pending {
     pub(super) service: &'static Definition,
     pub(super) asker: Asker,
+    pub(super) span: SpanHandle,
     /// The client of the store that executes a command for it.
     pub(super) executor: Option<ClientId>,
     deadline: Instant,
@@ -51,12 +53,14 @@ impl Waiting {
         &mut self,
         service: &'static Definition,
         asker: Asker,
+        span: SpanHandle,
         now: Instant,
     ) -> RequestId {
         let id = RequestId(self.first + self.queue.len() as u64);
         self.queue.push_back(Some(Pending {
             service,
             asker,
+            span,
             executor: None,
             deadline: now + ANSWER_WITHIN,
         }));
@@ -113,6 +117,7 @@ mod tests {
             waiting.add(
                 SERVICES[0],
                 Asker::Client(question(number)),
+                SpanHandle::NONE,
                 start + Duration::from_millis(number),
             )
         });

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use base::{LogIndex, Term};
 use bytes::Bytes;
 use raft::{LogEntry, ProposeError};
 use store::Record;
@@ -22,17 +23,20 @@ const ROOM_SPARED: u64 = 2;
 const RECORD_BYTES: usize = 64;
 
 impl Replica {
-    pub(crate) fn propose(&mut self, command: Bytes) -> Result<(), ProposeError> {
+    pub(crate) fn propose(&mut self, command: Bytes) -> Result<(LogIndex, Term), ProposeError> {
         match &mut self.member {
-            Some(member) => member.raft.propose(command).map(|_| ()),
+            Some(member) => member.raft.propose(command),
             None => Err(ProposeError::NotLeader { leader: None }),
         }
     }
 
     /// Like [`Replica::propose`], for a command that starts with the header of its state machine.
-    pub(crate) fn propose_named(&mut self, command: Bytes) -> Result<(), ProposeError> {
+    pub(crate) fn propose_named(
+        &mut self,
+        command: Bytes,
+    ) -> Result<(LogIndex, Term), ProposeError> {
         match &mut self.member {
-            Some(member) => member.raft.propose_named(command).map(|_| ()),
+            Some(member) => member.raft.propose_named(command),
             None => Err(ProposeError::NotLeader { leader: None }),
         }
     }
@@ -55,6 +59,7 @@ impl Replica {
     }
 
     pub(super) fn persist(&mut self, persist: raft::Persist) {
+        self.config.probe.get().appending(persist.ticket.0, &persist.entries);
         let hard_state =
             persist.hard_state.map(|state| store::HardState { term: state.term, vote: state.vote });
         let records: Vec<Record> = persist.entries.into_iter().map(record_of).collect();

@@ -17,9 +17,14 @@ const SERVICE_QUEUE_MAX_BYTES: usize = 256 * 1024;
 
 impl Replica {
     /// Sends a message to a peer's key-value service. It may be lost.
-    pub(crate) fn send_kv(&mut self, to: NodeId, content: Bytes, now: Instant) {
+    pub(crate) fn send_kv(
+        &mut self,
+        to: NodeId,
+        trace: TraceContext,
+        content: Bytes,
+        now: Instant,
+    ) {
         if let Some(member) = &mut self.member {
-            let trace = TraceContext::default();
             // If the queue is full, the message is lost and its sender retries.
             let _ = member.links.send(to, ServiceId::KV, Lane::Bulk, trace, content, now);
         }
@@ -31,7 +36,30 @@ impl Replica {
         let (own, members) = (self.config.raft.id, member.raft.configuration().members());
         let others: Vec<NodeId> = members.filter(|to| *to != own).collect();
         for to in others {
-            self.send_kv(to, content.clone(), now);
+            self.send_kv(to, TraceContext::default(), content.clone(), now);
+        }
+    }
+
+    /// Sends a message behind the entries of the log, to those nodes whose link is not backed up.
+    pub(crate) fn broadcast_expendable(
+        &mut self,
+        service: ServiceId,
+        nodes: &[NodeId],
+        content: &Bytes,
+        now: Instant,
+    ) {
+        let Some(member) = &mut self.member else { return };
+        for &to in nodes {
+            if member.links.queued_bytes(to) <= SERVICE_QUEUE_MAX_BYTES {
+                let _ = member.links.send(
+                    to,
+                    service,
+                    Lane::Bulk,
+                    TraceContext::default(),
+                    content.clone(),
+                    now,
+                );
+            }
         }
     }
 

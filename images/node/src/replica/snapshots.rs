@@ -21,6 +21,7 @@ use super::receiving::Receiving;
 use super::restoring::{QUESTION, Restoring, Then};
 use super::{Replica, ReplicaOutput};
 use crate::journal::Level;
+use crate::telemetry;
 
 /// Delay after a failed snapshot.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -84,6 +85,8 @@ pub(crate) struct Snapshots {
     pub(super) is_compaction_due: bool,
     pub(super) ticket_issued: u64,
     pub(super) ticket_durable: u64,
+    /// The activity that has a span, and the number of completed ones at its start.
+    observed: Option<(telemetry::Activity, u64)>,
 }
 
 impl Snapshots {
@@ -162,6 +165,31 @@ impl Snapshots {
 impl Replica {
     pub(crate) fn snapshots(&self) -> &Snapshots {
         &self.snapshots
+    }
+
+    /// Starts and ends the spans of snapshots.
+    pub(crate) fn observe_snapshots(&mut self) {
+        let Snapshots { activity, counts, observed, newest, .. } = &mut self.snapshots;
+        let completed = counts.taken + counts.installed;
+        let current = match activity {
+            Activity::Idle => None,
+            Activity::Taking { .. } => Some(telemetry::Activity::SnapshotWrite),
+            Activity::Receiving(_) | Activity::Installing { .. } => {
+                Some(telemetry::Activity::SnapshotInstall)
+            }
+        };
+        if let Some((ended, before)) = observed.take_if(|(activity, _)| Some(*activity) != current)
+        {
+            let index = [trace::Annotation::Integer(&"raft.index", newest.0.cast_signed())];
+            self.config.probe.get().finish(
+                ended,
+                if completed > before { Ok(&index) } else { Err("see the node's log") },
+            );
+        }
+        if let (None, Some(started)) = (*observed, current) {
+            self.config.probe.get().begin(started);
+            *observed = Some((started, completed));
+        }
     }
 
     /// Starts a snapshot of the state at `index`, and returns the configuration there; `None` if that is not

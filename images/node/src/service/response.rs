@@ -1,6 +1,7 @@
 //! Responses of services, and their translation into each protocol.
 
 use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -38,6 +39,10 @@ pub(crate) enum Response {
     Nothing(&'static str),
     /// A report for people and programs.
     Report(Report),
+    /// The same, if it is not a table: complete lines for people, and JSON for programs.
+    Document { text: String, json: String },
+    /// For a route whose protocol prescribes the response.
+    Http(Box<http::Response>),
     /// The request failed.
     Error(ServiceError),
 }
@@ -157,6 +162,8 @@ impl Response {
             Response::Declined(text) => Reply::Error(format!("ERR {text}").into()),
             Response::Usage => USAGE.into_redis(),
             Response::Stored(_) => Response::RESTORING.into_redis(),
+            Response::Document { json, .. } => Reply::Bulk(json.into()),
+            Response::Http(response) => Reply::Bulk(response.content.into()),
             Response::Nothing(_) => Reply::Nil,
             Response::Report(report) => Reply::Bulk(report.to_json().into()),
             Response::Error(ServiceError { code, text }) => {
@@ -180,6 +187,8 @@ impl Response {
                 fields: format!("ETag: \"{version}\"\r\n").into(),
                 ..http::Response::json(format!("{{\"version\":{version}}}"))
             },
+            Response::Document { json, .. } => http::Response::json(json.clone()),
+            Response::Http(response) => (**response).clone(),
             Response::Done(text) => http::Response::text(200, text),
             Response::Declined(text) => http::Response::text(409, text),
             Response::Usage => USAGE.to_http(),
@@ -198,7 +207,10 @@ impl Response {
             Response::Integer(number) => (*number).into(),
             Response::Version(version) => (*version).into(),
             Response::Done(text) | Response::Declined(text) => text.as_ref().into(),
-            Response::Nothing(_) | Response::Stored(_) | Response::Usage => Value::Null,
+            Response::Nothing(_) | Response::Stored(_) | Response::Usage | Response::Http(_) => {
+                Value::Null
+            }
+            Response::Document { json, .. } => json.as_str().into(),
             Response::Report(report) => report.to_json().into(),
             Response::Error(error) => error.text.as_ref().into(),
         }
@@ -214,7 +226,10 @@ mod tests {
         let values = Vec::from([Response::Integer(7), Response::Data(Bytes::from_static(b"ab"))]);
         let receipt = Response::Fields { names: &["seq", "digest"], values };
         let page = receipt.to_http();
-        assert_eq!((page.status, page.content.as_str()), (200, "{\"digest\":\"ab\",\"seq\":7}\n"));
+        assert_eq!(
+            (page.status, str::from_utf8(&page.content).unwrap()),
+            (200, "{\"digest\":\"ab\",\"seq\":7}\n")
+        );
         let parts = Vec::from([Reply::Integer(7), Reply::text("ab")]);
         assert_eq!(receipt.into_redis(), Reply::Array(parts));
     }

@@ -17,10 +17,12 @@ use super::{
     Definition, Effect, MachineDefinition, Outcome, Position, Request, RequestId, Service, Start,
     StateMachine, Stream, StreamId, Ticket,
 };
+use crate::memory::MemoryPlan;
 use crate::node::Hardware;
 use crate::output::Stop;
 use crate::services::SERVICES;
 use crate::settings::Settings;
+use crate::telemetry::Probe;
 
 /// The running services, indexed as in [`SERVICES`].
 pub(crate) struct Services(Vec<Option<Box<dyn Service>>>);
@@ -40,10 +42,12 @@ impl Services {
     pub(crate) fn start(
         settings: &Settings,
         hardware: &mut Hardware,
+        memory: &MemoryPlan,
+        probe: &Probe,
         prng: &mut Prng,
     ) -> Result<Services, Stop> {
         let start = |definition: &&Definition| {
-            (definition.start)(Start { settings, hardware, seed: prng.next_u64() })
+            (definition.start)(Start { settings, hardware, memory, probe, seed: prng.next_u64() })
         };
         SERVICES.iter().map(start).collect::<Result<_, _>>().map(Services)
     }

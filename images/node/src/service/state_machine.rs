@@ -60,6 +60,8 @@ pub(crate) enum Outcome {
     Executed(Reply),
     /// The connection is established.
     Connected(StreamId),
+    /// The node's metrics in the text format of Prometheus.
+    Metrics(alloc::string::String),
     /// There is no result. If the code is `Unknown`, the command may have been executed.
     Failed(ServiceError),
 }

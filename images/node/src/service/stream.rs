@@ -32,6 +32,11 @@ impl<'a> Stream<'a> {
         self.stack.receive(self.id.1, take);
     }
 
+    /// The number of bytes that can be received.
+    pub(crate) fn readable(&self) -> usize {
+        self.stack.readable(self.id.1)
+    }
+
     /// Queues as much of `bytes` as fits, and returns the number of bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> usize {
         self.stack.send(self.id.1, bytes)

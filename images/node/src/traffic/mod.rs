@@ -12,7 +12,7 @@ mod tests;
 pub(crate) mod views;
 
 use base::{Duration, Instant, NodeId};
-use net::addresses::{cluster_mac, outside_mac};
+use net::addresses::{cluster_mac, node_of_mac, outside_mac};
 use net::links::Urgency;
 use netio::{CardOffloads, Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket};
 use pool::Frame;
@@ -72,6 +72,10 @@ pub(crate) struct Traffic {
     costs: Latencies,
     /// Durations of the turns of the event loop.
     turns: Latencies,
+    /// The total of all turns, including those without frames.
+    pub(crate) busy: Duration,
+    /// If the last frame was of the log's class and had to wait: its recipient, and when it was queued.
+    delay: Option<(NodeId, Instant)>,
 }
 
 impl Traffic {
@@ -83,6 +87,8 @@ impl Traffic {
             flows: FlowTable::new(hash_key, netio::limits::FLOW_IDLE_NS),
             costs: Latencies::new(),
             turns: Latencies::new(),
+            busy: Duration::ZERO,
+            delay: None,
         }
     }
 
@@ -165,10 +171,21 @@ impl Traffic {
         for card in [Card::Cluster, Card::Outside] {
             if let Some(packet) = self.gate_mut(card).take(now) {
                 self.note_flow(packet.flow.as_ref(), packet.frame.len(), now);
+                if packet.since_ns < now.as_nanos()
+                    && packet.class == plan::class_of_link(Urgency::Bulk)
+                {
+                    let peer = packet.frame.first_chunk().copied().and_then(node_of_mac);
+                    self.delay = peer.map(|peer| (peer, Instant::from_nanos(packet.since_ns)));
+                }
                 return Some((card, packet.frame));
             }
         }
         None
+    }
+
+    /// The recipient of the last frame and since when it has waited, if it was a delayed one of the log.
+    pub(crate) fn take_delay(&mut self) -> Option<(NodeId, Instant)> {
+        self.delay.take()
     }
 
     /// When [`Traffic::poll_transmit`] will have a frame that is only delayed by rate limiting.
@@ -195,6 +212,7 @@ impl Traffic {
 
     /// Records how many frames a turn of the event loop has processed, and how long it took.
     pub(crate) fn handle_turn(&mut self, frames: u64, span: Duration) {
+        self.busy = self.busy + span;
         if let Some(each) = span.as_nanos().checked_div(frames) {
             self.costs.record(each);
             self.turns.record(span.as_nanos());

@@ -47,7 +47,7 @@ impl Terminal {
         let count = self.serial.read(&mut bytes);
         self.console.handle_bytes(&bytes[..count]);
         while let Some(line) = self.console.poll_line() {
-            let is_over = commands::execute(&line, &mut self.console, station, clock.now());
+            let is_over = commands::execute(&line, &mut self.console, station, move || clock.now());
             self.send();
             if is_over {
                 self.serial.write_all(&self.unsent);

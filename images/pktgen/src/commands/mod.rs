@@ -33,6 +33,7 @@ enum CommandId {
     Pairs,
     Stats,
     Result,
+    Spans,
     PowerOff,
 }
 
@@ -104,6 +105,7 @@ const COMMANDS: CommandTable<CommandId> = CommandTable::new(&[
     Command::new("pairs", CommandId::Pairs, "", "the same counters for each queue pair"),
     Command::new("stats", CommandId::Stats, "", "counters of the card: drops, kicks, polls"),
     Command::new("result", CommandId::Result, "", "result of the last measurement"),
+    Command::new("spans", CommandId::Spans, "", "measure the nanoseconds per span of the tracer"),
     Command::new("poweroff", CommandId::PowerOff, "", "shut down the machine"),
 ]);
 
@@ -114,13 +116,18 @@ pub fn console() -> Console {
 
 /// Executes a command line. Returns true if the machine must be shut down.
 #[must_use]
-pub fn execute(line: &Line, console: &mut Console, station: &mut Station, now: Instant) -> bool {
+pub fn execute(
+    line: &Line,
+    console: &mut Console,
+    station: &mut Station,
+    clock: impl Fn() -> Instant + Copy,
+) -> bool {
     let (id, answer, status) = match COMMANDS.find(&line.text) {
         Match::Blank => (None, Ok(String::new()), 0),
         Match::Help(text) => (None, Ok(text), 0),
         Match::Unknown(text) => (None, Err(text), 2),
         Match::Command { id, arguments, is_json } => {
-            let answer = perform(id, &arguments, station, now).map(|report| match is_json {
+            let answer = perform(id, &arguments, station, clock).map(|report| match is_json {
                 true => report.to_json() + "\n",
                 false => report.to_text(),
             });
@@ -138,11 +145,13 @@ fn perform(
     id: CommandId,
     arguments: &[Vec<u8>],
     station: &mut Station,
-    now: Instant,
+    clock: impl Fn() -> Instant + Copy,
 ) -> Result<Report, String> {
+    let now = clock();
     let mut words = Words::new(arguments)?;
     let began = || Report::Text("Started. 'result' shows the outcome.\n".into());
     let report = match id {
+        CommandId::Spans => words.end().map(|()| crate::span_cost::report(clock))?,
         CommandId::Generate => {
             let plan = words.plan()?;
             words.end()?;

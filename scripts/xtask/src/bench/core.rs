@@ -42,18 +42,7 @@ const FIGURES: [(&str, &str, Option<Target>); 22] = [
 /// # Errors
 /// If the program cannot be built, or fails.
 pub fn measure() -> anyhow::Result<Figures> {
-    let root = image::root()?;
-    eprintln!("building tests/bench; this takes a minute or two the first time");
-    let output = Command::new("cargo")
-        .args(["run", "--quiet", "--release", "--manifest-path"])
-        .arg(root.join("tests/bench/Cargo.toml"))
-        .arg("--target-dir")
-        .arg(root.join("target/core-bench"))
-        .stderr(Stdio::inherit())
-        .output()?;
-    anyhow::ensure!(output.status.success(), "tests/bench failed ({})", output.status);
-    let printed: Value =
-        serde_json::from_slice(&output.stdout).context("invalid output of tests/bench")?;
+    let printed = run(&[])?;
     let mut figures = Figures::default();
     conditions::note(&mut figures);
     figures.condition("core", "3 members in memory, one thread, 16 bytes, medians of 5");
@@ -61,4 +50,20 @@ pub fn measure() -> anyhow::Result<Figures> {
         .condition("bft", "32 replicas in memory, one thread, one request at a time, 64 of them");
     figures.add_printed(&printed, &FIGURES).context("tests/bench")?;
     Ok(figures)
+}
+
+/// Runs a program of `tests/bench`, and returns what it prints.
+pub(super) fn run(options: &[&str]) -> anyhow::Result<Value> {
+    let root = image::root()?;
+    eprintln!("building tests/bench; this takes a minute or two the first time");
+    let output = Command::new("cargo")
+        .args(["run", "--quiet", "--release", "--manifest-path"])
+        .arg(root.join("tests/bench/Cargo.toml"))
+        .arg("--target-dir")
+        .arg(root.join("target/core-bench"))
+        .args(options)
+        .stderr(Stdio::inherit())
+        .output()?;
+    anyhow::ensure!(output.status.success(), "tests/bench failed ({})", output.status);
+    serde_json::from_slice(&output.stdout).context("invalid output of tests/bench")
 }

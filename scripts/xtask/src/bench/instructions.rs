@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use super::figures::{Figures, Target};
-use super::{load, machines};
+use super::{load, machines, tracing};
 use crate::cluster::client;
 use crate::cluster::state::{Description, Services};
 use crate::cluster::up::{AccelOption, Options};
@@ -47,6 +47,7 @@ pub fn measure(is_quick: bool, against: Option<PathBuf>) -> anyhow::Result<Figur
         let own = costs(None, commands)?;
         figures.add("instructions_per_set", own.set, "", None);
         figures.add("instructions_per_ledger_entry", own.entry, "", None);
+        measure_tracing(figures, is_quick)?;
         let Some(image) = against else { return Ok(()) };
         figures.condition("other image", image.display());
         let other = costs(Some(&image), commands)?;
@@ -65,13 +66,34 @@ pub fn measure(is_quick: bool, against: Option<PathBuf>) -> anyhow::Result<Figur
     })
 }
 
+/// What tracing adds to a write. The difference is smaller than the noise of the other figures, so it is
+/// measured in turns on one node, with one batch of commands at a time, and without the time in which the
+/// node waits.
+pub(super) fn measure_tracing(figures: &mut Figures, is_quick: bool) -> anyhow::Result<()> {
+    eprintln!("counting instructions with and without tracing");
+    let (description, pairs) = (boot(None)?, if is_quick { 6 } else { 30 });
+    figures.condition(
+        "tracing",
+        format!("one node, 1 % sampled or off, {pairs} pairs of {KEYS} SETs, {PIPELINE} at a time"),
+    );
+    let mut connection = load::connect(description.resp_port(1), 1)?;
+    let [on, off, ratio] = tracing::alternate(&description, pairs, || {
+        let before = nanos(&description, "coterie_busy_seconds_total ")?;
+        let commands = load::execute(&mut connection, KEYS, PIPELINE, set)?;
+        Ok((nanos(&description, "coterie_busy_seconds_total ")? - before) / commands as f64)
+    })?;
+    figures.add("instructions_per_set_traced", on, "", None);
+    figures.add("instructions_per_set_untraced", off, "", None);
+    figures.add("tracing_more_percent", 100.0 * (ratio - 1.0), "%", Some(Target::AtMost(2.0)));
+    Ok(())
+}
+
+fn set(number: usize) -> redis::Cmd {
+    redis::Cmd::set(format!("key:{}", number % KEYS), VALUE)
+}
+
 fn costs(image: Option<&Path>, commands: usize) -> anyhow::Result<Costs> {
     let description = boot(image)?;
-    let set = |at: usize| {
-        let mut command = redis::cmd("SET");
-        command.arg(format!("key:{}", at % KEYS)).arg(VALUE);
-        command
-    };
     let append = |at: usize| {
         let mut command = redis::cmd("LEDGER.APPEND");
         command.arg(format!("entry {at}"));
@@ -113,15 +135,14 @@ fn count(
     command: impl Fn(usize) -> redis::Cmd + Sync,
 ) -> anyhow::Result<f64> {
     let mut connections = load::connect(description.resp_port(1), CONNECTIONS)?;
-    let before = uptime_ns(description)?;
+    let before = nanos(description, "coterie_uptime_seconds ")?;
     let commands = load::execute(&mut connections, commands, PIPELINE, command)?;
-    Ok((uptime_ns(description)? - before) / commands as f64)
+    Ok((nanos(description, "coterie_uptime_seconds ")? - before) / commands as f64)
 }
 
-/// The node's uptime by its own clock.
-fn uptime_ns(description: &Description) -> anyhow::Result<f64> {
+/// The time in the line of the node's metrics that starts like this.
+fn nanos(description: &Description, start: &str) -> anyhow::Result<f64> {
     let text = client::text(description.http_port(1), "/metrics")?;
-    let uptime = text.lines().find_map(|line| line.strip_prefix("coterie_uptime_seconds "));
-    let seconds: f64 = uptime.context("no uptime in the node's metrics")?.parse()?;
-    Ok(seconds * 1e9)
+    let value = text.lines().find_map(|line| line.strip_prefix(start));
+    Ok(value.with_context(|| format!("the node lacks the metric {start}"))?.parse::<f64>()? * 1e9)
 }

@@ -17,6 +17,7 @@ mod sim;
 mod sizes;
 mod soak;
 mod speed;
+mod tracing;
 mod turns;
 
 use std::ffi::OsString;
@@ -77,6 +78,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("raft") => raft::measure(is_quick)?,
         Some("instructions") => instructions::measure(is_quick, against)?,
         Some("speed") => speed::measure(is_quick, against)?,
+        Some("trace") => tracing::measure(is_quick, against)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
@@ -102,7 +104,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" => Some(Image::Release),
-        "clients" | "sizes" | "latency" => Some(Image::Release),
+        "clients" | "sizes" | "latency" | "trace" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),
         "net" | "rss" => Some(Image::Release),

@@ -40,12 +40,26 @@ pub fn page(port: u16, path: &str) -> anyhow::Result<Value> {
 /// # Errors
 /// If the request fails or takes more than two seconds.
 pub fn text(port: u16, path: &str) -> anyhow::Result<String> {
-    let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(2))).build();
+    let config = ureq::Agent::config_builder()
+        .timeout_global(Some(Duration::from_secs(2)))
+        .http_status_as_error(false)
+        .build();
     let response = ureq::Agent::new_with_config(config)
         .get(format!("http://127.0.0.1:{port}{path}"))
         .call()
         .context("no answer on the node's HTTP port")?;
-    Ok(response.into_body().read_to_string()?)
+    let (status, text) = (response.status(), response.into_body().read_to_string()?);
+    anyhow::ensure!(status.is_success(), "{}", text.trim_end());
+    Ok(text)
+}
+
+/// Sends a document to the HTTP port of a node.
+///
+/// # Errors
+/// If the request fails or takes more than two seconds.
+pub fn put(port: u16, path: &str, body: &str) -> anyhow::Result<()> {
+    let request = ureq::put(format!("http://127.0.0.1:{port}{path}")).config();
+    Ok(request.timeout_global(Some(Duration::from_secs(2))).build().send(body).map(drop)?)
 }
 
 /// The Raft status of a node.

@@ -1,5 +1,7 @@
 //! The command line of `scripts/cluster`.
 
+mod values;
+
 use std::ffi::OsString;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
@@ -7,9 +9,13 @@ use std::path::PathBuf;
 use lexopt::prelude::*;
 use vswitch::control::Request;
 
-use super::state::{Clients, Machine, Net, Reads, Services};
-use super::up::{AccelOption, Options};
-use super::{absolute, config};
+use super::traces::{Format, Query};
+use super::up::Options;
+use super::{absolute, config, tracing};
+use values::{
+    parse_accel, parse_clients, parse_format, parse_groups, parse_machine, parse_net,
+    parse_probability, parse_reads, parse_services,
+};
 
 /// scripts/cluster prints the same file, so that its help needs no build.
 pub(super) const HELP: &str = include_str!("help.txt");
@@ -22,6 +28,7 @@ const USAGE: &str = "\
   list
   add [--json]
   remove NODE [--keep-disk]
+  trace [ID] [--json] [--format NAME] [--output FILE]
   start NODE
   stop NODE
   kill NODE
@@ -71,6 +78,7 @@ pub(super) enum Action {
     Allow { port: u16 },
     Deny { port: u16 },
     Allowed { is_json: bool },
+    Trace(Query),
 }
 
 /// The positional arguments and options of one command.
@@ -80,6 +88,7 @@ struct Arguments {
     /// The names of the options that were given.
     options: Vec<String>,
     up: Options,
+    trace: Query,
     config: Option<PathBuf>,
     wipe: bool,
     is_json: bool,
@@ -159,6 +168,16 @@ impl Arguments {
             "image" => {
                 self.up.image = Some(absolute(&PathBuf::from(parser.value()?))?);
             }
+            "trace" => {
+                self.up.trace =
+                    Some(parser.value()?.parse_with(|text| tracing::check_sampling(text.into()))?)
+            }
+            "otlp" => {
+                self.up.otlp =
+                    Some(parser.value()?.parse_with(|text| tracing::check_collector(text.into()))?)
+            }
+            "format" => self.trace.format = parser.value()?.parse_with(parse_format)?,
+            "output" => self.trace.output = Some(parser.value()?.into()),
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
             "keep-disk" => self.keeps_disk = true,
@@ -219,6 +238,7 @@ impl Arguments {
                 let [port, file] = self.exactly(command)?;
                 Action::Fault(Request::Capture { port, file: absolute(&PathBuf::from(file))? })
             }
+            "trace" => Action::Trace(self.trace_query()?),
             "allow" => Action::Allow { port: self.port(command)? },
             "deny" => Action::Deny { port: self.port(command)? },
             "shell" | "logs" | "kill" | "stop" | "start" | "pause" | "resume" | "remove" => {
@@ -239,6 +259,24 @@ impl Arguments {
             }
         }
         Ok(action)
+    }
+
+    fn trace_query(mut self) -> anyhow::Result<Query> {
+        if !self.values.is_empty() {
+            let [text] = self.exactly("trace")?;
+            let invalid = || {
+                usage_error(format!("invalid trace ID '{text}': expected 32 hexadecimal digits"))
+            };
+            self.trace.id = Some(
+                trace::TraceId::parse(text.to_ascii_lowercase().as_bytes()).ok_or_else(invalid)?,
+            );
+        }
+        if self.is_json && self.trace.format == Format::Text {
+            self.trace.format = Format::Json;
+        }
+        let file =
+            self.trace.output.take().or(self.trace.default_output()).filter(|file| file != "-");
+        Ok(Query { output: file.as_deref().map(absolute).transpose()?, ..self.trace })
     }
 
     fn of_node(&self, command: &str, node: String) -> Action {
@@ -288,7 +326,8 @@ impl Arguments {
 fn commands_with(option: &str) -> &'static [&'static str] {
     match option {
         "wipe" => &["down"],
-        "json" => &["status", "net", "add", "allowed"],
+        "json" => &["status", "net", "add", "allowed", "trace"],
+        "format" | "output" => &["trace"],
         "check" => &["status"],
         "keep-disk" => &["remove"],
         "follow" => &["logs"],
@@ -310,83 +349,11 @@ fn usage_error(text: String) -> anyhow::Error {
     lexopt::Error::Custom(text.into()).into()
 }
 
-fn parse_groups(text: &str) -> Vec<Vec<String>> {
-    let group = |group: &str| {
-        let names = group.split(',').map(str::trim).filter(|name| !name.is_empty());
-        names.map(String::from).collect()
-    };
-    text.split('|').map(group).collect()
-}
-
-/// A probability, such as `0.05` or `5%`, in thousandths.
-fn parse_probability(text: &str) -> Result<u16, String> {
-    let invalid = || "expected a probability from 0 to 1, or from 0% to 100%".to_string();
-    let probability: f64 = match text.strip_suffix('%') {
-        Some(percent) => percent.parse::<f64>().map_err(|_| invalid())? / 100.0,
-        None => text.parse().map_err(|_| invalid())?,
-    };
-    if !(0.0..=1.0).contains(&probability) {
-        return Err(invalid());
-    }
-    // Between 0 and 1000.
-    Ok((probability * 1_000.0).round() as u16)
-}
-
-fn parse_net(text: &str) -> Result<Net, String> {
-    match text {
-        "switch" => Ok(Net::Switch),
-        "socket" => Ok(Net::Socket),
-        "bridge" => Ok(Net::Bridge),
-        "ovs" => Ok(Net::Ovs),
-        _ => Err("expected switch, socket, bridge or ovs".into()),
-    }
-}
-
-fn parse_clients(text: &str) -> Result<Clients, String> {
-    match text {
-        "gateway" => Ok(Clients::Gateway),
-        "user" => Ok(Clients::User),
-        _ => Err("expected gateway or user".into()),
-    }
-}
-
-fn parse_services(text: &str) -> Result<Services, String> {
-    match text {
-        "raft" => Ok(Services::Raft),
-        "bft" => Ok(Services::Bft),
-        "both" => Ok(Services::Both),
-        _ => Err("expected raft, bft or both".into()),
-    }
-}
-
-fn parse_accel(text: &str) -> Result<AccelOption, String> {
-    match text {
-        "auto" => Ok(AccelOption::Auto),
-        "kvm" => Ok(AccelOption::Kvm),
-        "tcg" => Ok(AccelOption::Tcg),
-        _ => Err("expected auto, kvm or tcg".into()),
-    }
-}
-
-fn parse_reads(text: &str) -> Result<Reads, String> {
-    match text {
-        "index" => Ok(Reads::Index),
-        "lease" => Ok(Reads::Lease),
-        _ => Err("expected index or lease".into()),
-    }
-}
-
-fn parse_machine(text: &str) -> Result<Machine, String> {
-    match text {
-        "q35" => Ok(Machine::Q35),
-        "microvm" => Ok(Machine::Microvm),
-        _ => Err("expected q35 or microvm".into()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::state::{Net, Reads, Services};
+    use crate::cluster::up::AccelOption;
 
     fn action(line: &str) -> anyhow::Result<Action> {
         parse(line.split(' ').map(OsString::from).collect()).map(|invocation| invocation.action)

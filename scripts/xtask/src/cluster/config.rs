@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-use super::absolute;
 use super::up::{self, Options};
+use super::{absolute, tracing};
 use crate::toml_file;
 
 /// Reads a file. Paths in it are relative to the file.
@@ -50,6 +50,14 @@ pub(super) fn port_base<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16
 
 pub(super) fn ring_size<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
     checked(from, up::check_ring_size)
+}
+
+pub(super) fn sampling<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    checked(from, tracing::check_sampling)
+}
+
+pub(super) fn collector<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    checked(from, tracing::check_collector)
 }
 
 /// Checks a value while its line is known.

@@ -174,9 +174,10 @@ fn settings(description: &Description, node: u16, format: Format, contact: Optio
     };
     format!(
         "coterie.id={node} coterie.cluster={} {beginning} {format}{reads}{services}{ring}coterie.path={path} \
-         coterie.wall_ms={} {}",
+         coterie.wall_ms={} {}{}",
         description.id,
         clock::since_1970().as_millis(),
+        super::tracing::settings(description),
         description.append
     )
 }

@@ -24,6 +24,8 @@ pub mod state;
 pub mod status;
 mod strays;
 pub mod supervisor;
+mod traces;
+mod tracing;
 pub mod up;
 
 use std::ffi::OsString;
@@ -91,6 +93,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Allow { port } => allowed::allow(folder, port)?,
         Action::Deny { port } => allowed::deny(folder, port)?,
         Action::Allowed { is_json } => allowed::list(&enter(&folder)?, is_json)?,
+        Action::Trace(query) => traces::show(&enter(&folder)?, &query)?,
         Action::Net { is_json } => net(&enter(&folder)?, is_json)?,
     }
     Ok(ExitCode::SUCCESS)

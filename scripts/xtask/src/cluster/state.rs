@@ -149,6 +149,10 @@ pub struct Description {
     /// Whether their clocks count instructions, one nanosecond each, for benchmarks.
     #[serde(default)]
     pub counts_instructions: bool,
+    /// Their sampling of traces, unless it is the default.
+    pub trace: Option<String>,
+    /// The URL of their collector, as they see it.
+    pub otlp: Option<String>,
     /// Additional kernel parameters.
     #[serde(default)]
     pub append: String,
@@ -386,6 +390,8 @@ impl Description {
             services: Services::Both,
             has_keys: false,
             counts_instructions: false,
+            trace: None,
+            otlp: None,
             append: String::new(),
             disk_dir: None,
         }

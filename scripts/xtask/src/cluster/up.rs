@@ -11,7 +11,9 @@ use serde::Deserialize;
 
 use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
-use super::{accel, config, disks, keys, launch, moved, paused, ports, status, supervisor};
+use super::{
+    accel, config, disks, keys, launch, moved, paused, ports, status, supervisor, tracing,
+};
 use crate::{image, interrupt, script};
 
 /// The maximum number of nodes in a cluster.
@@ -60,6 +62,12 @@ pub struct Options {
     /// Whether their devices use packed virtqueues.
     #[serde(rename = "packed")]
     pub is_packed: Option<bool>,
+    /// The sampling of traces.
+    #[serde(deserialize_with = "config::sampling")]
+    pub trace: Option<String>,
+    /// The URL of a collector as the nodes see it, or `off`.
+    #[serde(deserialize_with = "config::collector")]
+    pub otlp: Option<String>,
     /// Additional kernel parameters.
     pub append: Option<String>,
 }
@@ -97,6 +105,8 @@ impl Options {
             reads: self.reads.or(others.reads),
             ring_size: self.ring_size.or(others.ring_size),
             is_packed: self.is_packed.or(others.is_packed),
+            trace: self.trace.or(others.trace),
+            otlp: self.otlp.or(others.otlp),
             append: self.append.or(others.append),
         }
     }
@@ -158,7 +168,7 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     folder.lock()?;
     let known = folder.load()?;
     let description = match &known {
-        Some(known) => reconfigure(&folder, known.clone(), options)?,
+        Some(known) => tracing::configure(reconfigure(&folder, known.clone(), options)?, options)?,
         None => create(&folder, options)?,
     };
     folder.enter()?;
@@ -210,7 +220,8 @@ fn change_stopped(
     is_stopped: bool,
 ) -> anyhow::Result<()> {
     let (moves, grows) = (known.port_base != new.port_base, known.disk_mib != new.disk_mib);
-    let reroutes = known.clients != new.clients;
+    let retraces = (&known.trace, &known.otlp) != (&new.trace, &new.otlp);
+    let reroutes = known.clients != new.clients || retraces;
     anyhow::ensure!(
         is_stopped || !(moves || grows || reroutes),
         "stop the cluster with '{}' before changing {}",
@@ -219,16 +230,19 @@ fn change_stopped(
             "its ports"
         } else if grows {
             "the disk size"
+        } else if retraces {
+            "--trace or --otlp"
         } else {
             "--clients"
         }
     );
     if reroutes {
-        // A supervisor decides at its start whether it runs a gateway.
+        // A supervisor decides at its start whether it runs a gateway, and reads the allowed ports.
         supervisor::stop()?;
     }
     if moves || reroutes {
         (known.port_base, known.clients) = (new.port_base, new.clients);
+        (known.otlp, known.allowed_ports) = (new.otlp.clone(), new.allowed_ports.clone());
         folder.save(&known)?;
     }
     if grows { enlarge_disks(folder, known, new.disk_mib) } else { Ok(()) }
@@ -390,9 +404,12 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
         services,
         has_keys,
         counts_instructions: false,
+        trace: None,
+        otlp: None,
         append: options.append.clone().unwrap_or_default(),
         disk_dir: options.disk_dir.clone(),
     };
+    let description = tracing::configure(description, options)?;
     if description.has_keys {
         keys::make(folder.path(), &description.id, nodes)?;
     }

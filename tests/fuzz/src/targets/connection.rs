@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use bytes::Bytes;
-use kv::{Connection, Reply};
 use kv::resp::{Parsed, Parser};
 use kv::service::{ClientId, Config, KvService, Output};
+use kv::{Connection, Reply};
 
 use crate::input::Input;
 

@@ -42,7 +42,9 @@ fn parse(bytes: &[u8], length: usize) -> (Vec<Request>, Option<RequestError>) {
 
 fn check(request: &Request) {
     assert!(request.content.len() <= request.content_max_bytes());
-    assert!(request.select(7, 100).part.is_none_or(|part| part.start < part.end && part.end <= 100));
+    assert!(
+        request.select(7, 100).part.is_none_or(|part| part.start < part.end && part.end <= 100)
+    );
     assert!(request.parameters().all(|(name, _)| !name.contains(['&', '='])));
     assert!(request.path.starts_with('/') || request.path == "*");
     assert!(!request.method.is_empty() && request.method.is_ascii());

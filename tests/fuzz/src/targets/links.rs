@@ -23,7 +23,8 @@ pub(super) fn run(bytes: &[u8]) {
     let pool = Pool::on_heap(BUFFERS, PAGE_BYTES);
     let peers = vec![node(1), node(2), node(3)];
     let (cluster, memory_bytes) = (CLUSTER, 1 << 20);
-    let config = Config { id: node(1), cluster, peers, epoch: 2, nonce: 7, mtu: 1500, memory_bytes };
+    let config =
+        Config { id: node(1), cluster, peers, epoch: 2, nonce: 7, mtu: 1500, memory_bytes };
     let mut links = Links::new(config, pool.clone());
     let mut now = Instant::ORIGIN;
     for _ in 0..STEPS_MAX {

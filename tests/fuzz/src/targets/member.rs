@@ -2,9 +2,7 @@
 
 use base::{Duration, Instant, LogIndex, NodeId};
 use bytes::Bytes;
-use raft::{
-    Config, LogEntry, Message, Output, RaftNode, Restored, StateMachineId, TermRuns,
-};
+use raft::{Config, LogEntry, Message, Output, RaftNode, Restored, StateMachineId, TermRuns};
 
 use crate::input::Input;
 

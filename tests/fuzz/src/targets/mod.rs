@@ -18,6 +18,7 @@ mod members;
 mod node;
 mod notice;
 mod offload;
+mod otlp;
 mod pci;
 mod raft;
 mod resp;
@@ -104,6 +105,7 @@ pub(crate) const ALL: &[Target] = &[
     target("member", "a member whose peers say anything: it stays sound", 10_000, member::run),
     target("traceparent", "tracing headers: what is passed on is valid", 50_000, traceparent::run),
     target("histogram", "another node's latencies: they can be merged", 10_000, histogram::run),
+    target("otlp", "imported spans, and responses of a collector", 20_000, otlp::run),
     // images
     target(
         "settings",

@@ -1,7 +1,7 @@
 //! A whole node that leads alone: keys on its console, frames at both cards, clients over TCP, time.
 
 use base::{Duration, Instant};
-use node::{HTTP_PORT, Hardware, Node, Output, Card, RESP_PORT, Settings, Stop};
+use node::{Card, HTTP_PORT, Hardware, Node, Output, RESP_PORT, Settings, Stop};
 use pool::{PAGE_BYTES, Pool};
 
 use super::console::check_output;
@@ -60,6 +60,7 @@ impl World {
         let packets = Pool::on_heap(PACKETS, PAGE_BYTES);
         let blocks = Pool::on_heap(BLOCKS, 4 * PAGE_BYTES);
         let hardware = Hardware {
+            instruments: None,
             packets: packets.clone(),
             blocks,
             disk_sectors: SECTORS,

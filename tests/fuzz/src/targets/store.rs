@@ -123,8 +123,15 @@ impl Machine {
         let cluster = ClusterId(7);
         let (capacity_sectors, may_format) = (SECTORS, true);
         let (wanted_kinds, has_snapshots, others) = (&[2], true, Vec::new());
-        let config =
-            Config { cluster, node, capacity_sectors, wanted_kinds, may_format, has_snapshots, others };
+        let config = Config {
+            cluster,
+            node,
+            capacity_sectors,
+            wanted_kinds,
+            may_format,
+            has_snapshots,
+            others,
+        };
         let pool = Pool::on_heap(BUFFERS, 4 * PAGE_BYTES);
         let store = Store::new(config, pool.clone()).expect("the disk is large enough");
         let (recovered, failed, reads, damaged) = (None, None, Vec::new(), None);

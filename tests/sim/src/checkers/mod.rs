@@ -17,6 +17,7 @@
 
 mod commits;
 mod logs;
+mod spans;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +25,7 @@ use base::{LogIndex, NodeId, Term};
 
 use commits::Commits;
 use logs::Logs;
+pub use spans::Spans;
 
 /// The terms of a node's log: the first index of each run of entries with the same term, as in
 /// `raft::TermRuns`.

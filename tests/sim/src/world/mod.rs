@@ -15,7 +15,7 @@ use base::{Duration, Instant, LogIndex, NodeId, Prng, Term};
 use node::Node;
 
 use crate::bug::Bug;
-use crate::checkers::Checkers;
+use crate::checkers::{Checkers, Spans};
 use crate::clients::Clients;
 use crate::counts::{Counts, Kind};
 use crate::machine::Machine;
@@ -70,6 +70,8 @@ pub struct World {
     network: Network,
     clients: Clients,
     checkers: Checkers,
+    /// The spans of all nodes.
+    pub spans: Spans,
     queue: Queue,
     /// Events for paused nodes, in order.
     held: Vec<(NodeId, Event)>,
@@ -106,6 +108,7 @@ impl World {
             network: Network::new(plan.weather.clone(), prng.next_u64()),
             clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
             checkers: Checkers::default(),
+            spans: Spans::default(),
             machines,
             gone: BTreeSet::new(),
             queue: Queue::default(),
@@ -141,6 +144,7 @@ impl World {
     /// # Panics
     /// If a property is violated. The message names the property, and the seed reproduces the run.
     pub fn run(&mut self) -> Summary {
+        self.spans.keep_trees();
         self.make_trouble();
         self.recover();
         self.summary()

@@ -34,6 +34,28 @@ impl World {
         self.check_liveness();
         self.clients.check();
         self.check_ledger();
+        self.check_spans();
+    }
+
+    /// Checks the traces, after all spans have ended.
+    fn check_spans(&mut self) {
+        // Nodes tell each other about traces only when the cluster has agreed on its version.
+        let has_agreed = |kv: &kv::KvService| kv.machine().settings().version > 0;
+        if self.present().filter_map(|machine| machine.node.as_ref()?.kv()).all(has_agreed)
+            && let Some(id) = self.ids().last()
+        {
+            self.ask(id);
+            self.spans.note_undisturbed();
+        }
+        let open = |world: &World| {
+            world
+                .present()
+                .flat_map(|machine| &machine.node)
+                .find_map(|node| node.open_traces().pop())
+        };
+        self.run_while(RECOVERY, |world| open(world).is_some());
+        assert_eq!(open(self).map(|id| id.to_string()), None, "spans: a trace never ends");
+        self.spans.check_trees(self.present().count());
     }
 
     /// Checks that every acknowledged entry of the ledger is at its position on every node.

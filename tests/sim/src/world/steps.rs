@@ -189,6 +189,9 @@ impl World {
         if !self.machine(id).is_on() {
             return;
         }
+        self.collect_spans(id);
+        let open = self.node_mut(id).map(|node| node.open_traces());
+        self.spans.note_crash(id, open.unwrap_or_default());
         self.machine_mut(id).crash();
         self.resume(id);
         self.trace.mix(self.now, CRASH, id, &[]);
@@ -238,8 +241,15 @@ impl World {
         if has_answered {
             self.react(Moment::Answered, id);
         }
+        self.collect_spans(id);
         self.look(id);
         self.schedule_wake(id);
+    }
+
+    fn collect_spans(&mut self, id: NodeId) {
+        if let Some(finished) = self.node_mut(id).map(Node::collect_spans) {
+            self.spans.collect(id, &finished);
+        }
     }
 
     fn take_answer(&mut self, id: NodeId, request: node::RequestId, reply: kv::Reply) {
@@ -293,6 +303,7 @@ impl World {
             agree(raft.configuration()) || agree(raft.final_configuration())
         };
         let news = self.checkers.look(&look, content, || kv.machine().digest(), has_quorum);
+        self.spans.look(&look, has_quorum);
         self.take_news(id, news);
     }
 

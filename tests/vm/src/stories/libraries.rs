@@ -15,7 +15,7 @@ use crate::stories::{Ending, World};
 use crate::{client, clock};
 
 /// The exit status of `tests/vm/clients/run` if the host lacks something.
-const LACKING: i32 = 77;
+pub(super) const LACKING: i32 = 77;
 /// A client counts as working after this many replies.
 const REPLIES: u64 = 20;
 /// Requests for each command of `redis-benchmark`. Its default of 100,000 takes minutes without KVM.

@@ -30,6 +30,7 @@ mod serves;
 mod shell;
 mod sizes;
 mod snapshots;
+mod tracing;
 mod upgrade;
 
 use std::time::Duration;
@@ -123,6 +124,19 @@ pub const ALL: &[Story] = &[
     story("hiredis", 120, libraries::hiredis, "this client in a failover and a restart"),
     story("redis-rs", 60, libraries::redis_rs, "the crate redis in a failover"),
     story("redis-benchmark", 420, libraries::benchmark, "50 connections in a failover"),
+    story(
+        "trace-error",
+        60,
+        tracing::error,
+        "a failed request is traced afterwards, with its stack",
+    ),
+    story("otel-sdk", 240, tracing::sdk, "OpenTelemetry's SDK and messages, through nginx"),
+    story(
+        "collector",
+        240,
+        tracing::collector,
+        "export to rotel under load, while a node is killed",
+    ),
     story("leader-killed", 60, failures::leader_killed, "failover, and the old leader catches up"),
     story(
         "leader-paused",

@@ -20,3 +20,30 @@ pub const TRACE_LATENCY_MAX_NANOS: u64 = (1 << 40) - 1;
 
 /// Maximum difference between the clock rates of two nodes for which the error of an offset is correct.
 pub const TRACE_CLOCK_DRIFT_PPM: u64 = 1_000;
+
+/// How many spans can be live on the smallest node.
+pub const TRACE_LIVE_SPANS_MIN: usize = 1_024;
+
+/// Maximum number of attributes and events that are added to a live span.
+pub const TRACE_ANNOTATIONS_MAX: usize = 4;
+
+/// Maximum length of the message of an error in a span, and of a name in a search.
+pub const TRACE_MESSAGE_MAX_BYTES: usize = 256;
+
+/// Maximum number of addresses in a stack trace.
+pub const TRACE_STACK_FRAMES_MAX: usize = 8;
+
+/// Maximum size of an encoded span, and of the description of its source.
+pub const TRACE_SPAN_MAX_BYTES: usize = 8 * 1_024;
+
+/// How many traces per second and operation are kept by triggers, on each node.
+pub const TRACE_TRIGGERS_PER_SECOND: u32 = 10;
+
+/// Maximum size of an imported batch of spans, before and after decompression.
+pub const TRACE_IMPORT_MAX_BYTES: usize = 512 * 1_024;
+
+/// Maximum number of traces in the result of a search.
+pub const TRACE_SEARCH_MAX: usize = 100;
+
+const _: () = assert!(TRACE_SPAN_MAX_BYTES <= u16::MAX as usize);
+const _: () = assert!(8 * TRACE_MESSAGE_MAX_BYTES <= TRACE_SPAN_MAX_BYTES / 2);

@@ -2,7 +2,6 @@
 //! number.
 
 use alloc::format;
-use alloc::string::String;
 use core::ops::Range;
 
 use super::{Request, Response};
@@ -77,7 +76,7 @@ impl Request {
 
 fn header(status: u16) -> Response {
     let content_type = "application/octet-stream";
-    Response { status, content_type, content: String::new(), fields: "".into() }
+    Response { status, content_type, content: alloc::vec::Vec::new(), fields: "".into() }
 }
 
 /// A decimal number without a sign. One that is too large becomes the largest.

@@ -7,6 +7,19 @@ use bytes::Bytes;
 
 use super::{FIELDS_MAX, Request, RequestError};
 
+/// Fields whose names start like this are passed on.
+const KEPT: [&str; 9] = [
+    "coterie-",
+    "if-",
+    "range",
+    "content-range",
+    "content-type",
+    "content-encoding",
+    "accept",
+    "trace",
+    "baggage",
+];
+
 /// The header of a request.
 pub(super) struct Head {
     /// The request, without its body.
@@ -60,11 +73,11 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<Head>, RequestError> {
 }
 
 /// The header fields of a request.
-struct Fields<'a>(&'a [httparse::Header<'a>]);
+pub(super) struct Fields<'a>(pub(super) &'a [httparse::Header<'a>]);
 
 impl<'a> Fields<'a> {
     /// The values of all fields with this name.
-    fn values(&self, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
+    pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
         let fields = self.0.iter().filter(move |field| field.name.eq_ignore_ascii_case(name));
         fields.map(|field| field.value)
     }
@@ -76,7 +89,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Whether a list has this element, in any letter case.
-    fn lists(&self, name: &'static str, element: &str) -> bool {
+    pub(super) fn lists(&self, name: &'static str, element: &str) -> bool {
         self.elements(name).any(|other| other.eq_ignore_ascii_case(element.as_bytes()))
     }
 
@@ -84,9 +97,7 @@ impl<'a> Fields<'a> {
     fn own(&self) -> Vec<(String, String)> {
         let own = self.0.iter().filter_map(|field| {
             let name = field.name.to_ascii_lowercase();
-            let is_kept = ["coterie-", "if-", "range", "content-range"]
-                .iter()
-                .any(|start| name.starts_with(start));
+            let is_kept = KEPT.iter().any(|start| name.starts_with(start));
             is_kept.then(|| (name, String::from_utf8_lossy(field.value.trim_ascii()).into_owned()))
         });
         own.collect()
@@ -94,7 +105,7 @@ impl<'a> Fields<'a> {
 
     /// How the end of the body is found. What two recipients could understand differently is an error,
     /// because it allows request smuggling (RFC 9112, section 6.3).
-    fn body(&self, is_old: bool, max_bytes: usize) -> Result<Body, RequestError> {
+    pub(super) fn body(&self, is_old: bool, max_bytes: usize) -> Result<Body, RequestError> {
         let mut lengths = self.values("content-length");
         let (length, has_more) = (lengths.next(), lengths.next().is_some());
         if self.values("transfer-encoding").next().is_some() {

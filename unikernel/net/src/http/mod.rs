@@ -1,9 +1,11 @@
 //! HTTP/1.1 for servers (RFC 9112): parsing of requests, and encoding of responses. Routing is up to the
-//! caller.
+//! caller. Clients can parse short responses.
 
 mod conditions;
+mod gzip;
 mod head;
 mod parser;
+mod reply;
 mod response;
 #[cfg(test)]
 mod tests;
@@ -15,14 +17,17 @@ use core::fmt;
 use base::limits;
 use bytes::Bytes;
 pub use conditions::{Selection, version_of};
+pub use gzip::{GzipError, gunzip};
 pub use parser::Parser;
+pub use reply::{REPLY_MAX_BYTES, Reply};
 pub use response::{CONTINUE, Response};
 
-/// Maximum size of the request line and the header fields, and of the trailer fields of a chunked body.
-const HEAD_MAX_BYTES: usize = 8 * 1024;
+/// Maximum size of the request line and the header fields, and of the trailer fields of a chunked body. W3C
+/// Baggage alone may have 8 KiB.
+const HEAD_MAX_BYTES: usize = 16 * 1024;
 /// Maximum number of header fields.
 const FIELDS_MAX: usize = 64;
-/// Maximum size of a request body, except for `PUT`.
+/// Maximum size of a request body, except for `PUT` and for spans.
 pub const CONTENT_MAX_BYTES: usize = 64 * 1024;
 /// Maximum size of the body of a `PUT`, which stores a value.
 pub const PUT_MAX_BYTES: usize = limits::VALUE_MAX_BYTES;
@@ -38,7 +43,7 @@ pub struct Request {
     pub query: Option<String>,
     /// The body, without transfer coding.
     pub content: Bytes,
-    /// The header fields `range`, `content-range`, `if-…` and `coterie-…`, with their names in lower case.
+    /// The header fields that services and tracing use, with their names in lower case.
     pub fields: Vec<(String, String)>,
     /// Whether the connection stays open after the response.
     pub keep_alive: bool,
@@ -63,7 +68,12 @@ impl Request {
 
     /// Maximum size of the body for the request's method.
     pub fn content_max_bytes(&self) -> usize {
-        if self.method == "PUT" { PUT_MAX_BYTES } else { CONTENT_MAX_BYTES }
+        match (self.method.as_str(), self.path.as_str()) {
+            ("PUT", _) => PUT_MAX_BYTES,
+            // OTLP defines this path.
+            ("POST", "/v1/traces") => limits::TRACE_IMPORT_MAX_BYTES,
+            _ => CONTENT_MAX_BYTES,
+        }
     }
 }
 
@@ -126,7 +136,8 @@ impl fmt::Display for RequestError {
             RequestError::ContentTooLong => {
                 return write!(
                     f,
-                    "request body too large: at most {CONTENT_MAX_BYTES} bytes, or {PUT_MAX_BYTES} for PUT"
+                    "request body too large: at most {CONTENT_MAX_BYTES} bytes, or {PUT_MAX_BYTES} for PUT, \
+                     or {} for spans", limits::TRACE_IMPORT_MAX_BYTES
                 );
             }
             RequestError::TransferCoding => "unsupported transfer coding; use chunked, or Content-Length",

@@ -16,7 +16,7 @@ pub struct Response {
     /// The media type of the body.
     pub content_type: &'static str,
     /// The body.
-    pub content: String,
+    pub content: Vec<u8>,
     /// Further header fields, each terminated by CRLF, for instance the allowed methods.
     pub fields: Cow<'static, str>,
 }
@@ -24,13 +24,13 @@ pub struct Response {
 impl Response {
     /// A plain-text response; a line feed is appended to the text.
     pub fn text(status: u16, text: &str) -> Response {
-        let content = alloc::format!("{text}\n");
+        let content = alloc::format!("{text}\n").into_bytes();
         Response { status, content_type: "text/plain; charset=utf-8", content, fields: "".into() }
     }
 
     /// A successful response with a JSON document; a line feed is appended to it.
     pub fn json(document: String) -> Response {
-        let content = document + "\n";
+        let content = (document + "\n").into_bytes();
         Response { status: 200, content_type: "application/json", content, fields: "".into() }
     }
 
@@ -38,7 +38,7 @@ impl Response {
     pub fn encode(&self, keep_alive: bool, is_head: bool) -> Vec<u8> {
         let mut bytes = self.encode_header(self.content.len(), keep_alive);
         if !is_head {
-            bytes.extend_from_slice(self.content.as_bytes());
+            bytes.extend_from_slice(&self.content);
         }
         bytes
     }
@@ -68,6 +68,7 @@ fn reason(status: u16) -> &'static str {
         409 => "Conflict",
         412 => "Precondition Failed",
         413 => "Content Too Large",
+        415 => "Unsupported Media Type",
         416 => "Range Not Satisfiable",
         431 => "Request Header Fields Too Large",
         501 => "Not Implemented",

@@ -186,7 +186,10 @@ fn malformed_chunks_are_refused() {
     assert_eq!(status(chunked("10001\r\n")), 413);
     assert_eq!(status(chunked("fffffffffffffffff\r\n")), 413);
     assert_eq!(status(chunked("1\r\na\r\n10000\r\n")), 413);
-    assert_eq!(status(chunked(&("0\r\n".to_string() + &"a: b\r\n".repeat(2000)))), 431);
+    assert_eq!(
+        status(chunked(&("0\r\n".to_string() + &"a: b\r\n".repeat(HEAD_MAX_BYTES / 6 + 1)))),
+        431
+    );
 }
 
 #[test]

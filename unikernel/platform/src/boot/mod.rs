@@ -32,6 +32,9 @@ unsafe extern "C" {
 /// Maximum length of the kernel command line; a longer one is rejected at boot.
 pub const COMMAND_LINE_MAX_BYTES: usize = 2048;
 
+/// Conventional memory, between the start code of further processors and the data of the firmware.
+const LOW_MEMORY: core::ops::Range<u64> = 0x1_0000..0x9_f000;
+
 /// The first COM port, where the kernel reports its own errors.
 const COM1: u16 = 0x3f8;
 
@@ -92,6 +95,14 @@ unsafe extern "C" fn pvh_main(start_info: &'static StartInfo) -> ! {
         }
     }
     tree.finish();
+    if let Some(low) = start_info.usable_memory().find(|range| range.contains(LOW_MEMORY.start))
+        && low.end() >= LOW_MEMORY.end
+        && low.end() <= image.start
+        && !LOW_MEMORY.contains(&(core::ptr::from_ref(start_info).expose_provenance() as u64))
+    {
+        // SAFETY: it is RAM of which the kernel does not hear, and the hypervisor's data has been read.
+        unsafe { memory::give_to_heap(LOW_MEMORY.start, LOW_MEMORY.end) };
+    }
 
     handover.boot_info = Some(RawBootInfo::from(BootInfo {
         hardware_info: HardwareInfo {

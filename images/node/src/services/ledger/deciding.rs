@@ -18,6 +18,7 @@ use super::signing::encode;
 use super::{Damage, LedgerService};
 use crate::journal::Level;
 use crate::service::{Effect, ErrorCode, Response};
+use crate::telemetry::{self, Step};
 
 /// Reply for in-flight entries when this replica's state was replaced by that of another one.
 const UNKNOWN_OUTCOME: Response = Response::error(
@@ -37,6 +38,7 @@ const REPEATED: Response = Response::error(
 
 impl LedgerService {
     pub(super) fn take_from_bft(&mut self, output: Output, now: Instant) {
+        self.observation.output(&output);
         match output {
             #[cfg(feature = "adversary")]
             Output::Send { to, message } if self.lying.is_on() => self.lie(to, &message, now),
@@ -47,6 +49,7 @@ impl LedgerService {
             Output::Persist(persist) => self.persist(persist, now),
             Output::Apply { sequence, batch, certificate } => {
                 self.execute(sequence, batch, certificate);
+                self.observation.step(Step::Executed, sequence);
             }
             Output::TakeCheckpoint { sequence } => {
                 let Some(replica) = &mut self.replica else { return };
@@ -185,6 +188,8 @@ impl LedgerService {
                     Response::Integer(view.0.cast_signed()),
                 ]);
                 let response = Response::Fields { names: &["seq", "digest", "view"], values };
+                self.outputs
+                    .push_back(Effect::Describe(receipt.client, telemetry::decision(sequence.0)));
                 self.outputs.push_back(Effect::Respond(receipt.client, response));
             }
         }

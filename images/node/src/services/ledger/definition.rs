@@ -96,10 +96,12 @@ fn entry(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
 const NO_PARTITION: &str = "the disk has no partition for the ledger";
 
 fn start(start: Start<'_>) -> Started {
-    let Start { settings, hardware, seed } = start;
+    let Start { settings, hardware, seed, probe, .. } = start;
     let Some(LedgerHardware { identity, blocks }) = hardware.ledger.take() else { return Ok(None) };
     let region = hardware.region.ok_or_else(|| Stop::Disk(NO_PARTITION.into()))?;
     let disk = (region, blocks, settings.may_format);
     let service = LedgerService::new((settings.id, settings.cluster), identity, disk, seed);
-    Ok(Some(Box::new(service.map_err(Stop::Settings)?)))
+    let mut service = Box::new(service.map_err(Stop::Settings)?);
+    service.observation.0 = Some(probe.clone());
+    Ok(Some(service))
 }

@@ -29,6 +29,7 @@ mod log;
 #[cfg(feature = "adversary")]
 mod lying;
 mod metrics;
+mod observing;
 mod region;
 mod remote_entries;
 mod signing;
@@ -107,6 +108,7 @@ pub(crate) struct LedgerService {
     encoded: Option<(Message, Bytes)>,
     #[cfg(feature = "adversary")]
     lying: lying::Lying,
+    observation: observing::Observation,
     outputs: VecDeque<Effect>,
 }
 
@@ -224,6 +226,7 @@ impl LedgerService {
             encoded: None,
             #[cfg(feature = "adversary")]
             lying,
+            observation: Default::default(),
             outputs: VecDeque::new(),
         })
     }

@@ -204,7 +204,10 @@ impl World {
                         panic!("it has its own members")
                     }
                     Effect::Defer(_) | Effect::Execute(..) => panic!("it does not use the store"),
-                    Effect::Connect { .. } | Effect::Serve(_) => panic!("it has no connections"),
+                    Effect::Connect { .. } | Effect::Metrics(_) | Effect::Serve(_) => {
+                        panic!("it has no connections")
+                    }
+                    Effect::Describe(..) => {}
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                 }
             }

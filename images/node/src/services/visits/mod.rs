@@ -31,7 +31,7 @@ pub(crate) const DEFINITION: Definition = Definition {
     name: "visits",
     messages: ServiceId::new(200),
     ports: &[],
-    machine: Some(MachineDefinition { id: VISITS, since: 2 }),
+    machine: Some(MachineDefinition { id: VISITS, since: 3 }),
     redis: &[
         Spec::of_service("visits.add", 1, true, ("visits", "Count a visit")),
         Spec::of_service("visits.get", 1, false, ("visits", "Get the number of visits")),
@@ -111,7 +111,7 @@ impl Service for Visits {
             }
             (Outcome::Readable, Wanted::Total) => Response::Integer(self.total.0.cast_signed()),
             (Outcome::Readable, Wanted::Details) => self.details(),
-            (Outcome::Connected(_) | Outcome::Executed(_), _) => {
+            (Outcome::Connected(_) | Outcome::Metrics(_) | Outcome::Executed(_), _) => {
                 unreachable!("it asks for neither")
             }
             (Outcome::Failed(error), _) => Response::Error(error),

@@ -34,7 +34,7 @@ fn add(visits: &mut Visits) -> Response {
 
 fn show(visits: &mut Visits) -> String {
     let Effect::Read(ticket) = ask(visits, "visits.show") else { panic!() };
-    respond(visits, ticket, Outcome::Readable).to_http().content
+    String::from_utf8(respond(visits, ticket, Outcome::Readable).to_http().content).unwrap()
 }
 
 #[test]

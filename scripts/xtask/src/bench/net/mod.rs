@@ -177,3 +177,8 @@ fn instructions(figures: &mut Figures) -> anyhow::Result<()> {
     figures.add("packet_instructions_p99", p99, "", None);
     Ok(())
 }
+
+/// Boots a packet generator, and returns its answer to a command.
+pub(super) fn ask_guest(command: &str) -> anyhow::Result<serde_json::Value> {
+    Rig::with_machines(1, Pace::Free, Backend::VhostUser)?.ask(1, command)
+}

@@ -2,9 +2,26 @@
 
 use base::limits::TRACE_REQUESTED_PER_SECOND;
 use base::{Duration, Instant, Prng};
-use trace::{Outcome, Policy, Randomness, Sampler, SamplingDecision, SpanContext, Threshold};
+use trace::{
+    Outcome, Policy, Randomness, Sampler, SamplingDecision, SpanContext, SpanId, Threshold,
+    Thresholds, TraceId,
+};
 
 const START: Instant = Instant::from_nanos(0);
+
+fn start_root(sampler: &mut Sampler, prng: &mut Prng, now: Instant) -> (SpanContext, Thresholds) {
+    let (thresholds, trace_id) = (sampler.start_root(now), TraceId::random(prng));
+    let decision = thresholds.decide(Randomness::of(trace_id));
+    let context = SpanContext {
+        trace_id,
+        span_id: SpanId::random(prng),
+        has_random_id: true,
+        explicit_randomness: None,
+        decision,
+        threshold: (decision == SamplingDecision::Sampled).then_some(thresholds.normal()),
+    };
+    (context, thresholds)
+}
 
 #[derive(Clone, Copy, Default, Debug)]
 struct Tally {
@@ -48,14 +65,14 @@ impl Load {
     /// thresholds change while they run.
     fn second(&mut self, requests: u64) -> u64 {
         let before = self.children.kept;
-        let start = |_| self.sampler.start_root(&mut self.prng, self.now);
+        let start = |_| start_root(&mut self.sampler, &mut self.prng, self.now);
         for (root, thresholds) in (0..requests).map(start).collect::<Vec<_>>() {
             let outcome = match self.prng.below(1_000) {
                 0 => Outcome::Error,
                 1..=10 => Outcome::Slow,
                 _ => Outcome::Normal,
             };
-            let kept = self.sampler.end_root(&root, thresholds, outcome, self.now);
+            let kept = self.sampler.end_root(root.randomness(), thresholds, outcome, self.now);
             if root.decision != SamplingDecision::DeferredToServer {
                 assert_eq!(kept.is_some(), root.is_sampled());
             }
@@ -127,7 +144,7 @@ fn a_client_is_followed_up_to_a_rate_and_then_sampled_consistently() {
             let mut sampled = 0;
             tally = Tally::default();
             while sampled < requested {
-                let (parent, _) = client.start_root(&mut load.prng, now);
+                let (parent, _) = start_root(&mut client, &mut load.prng, now);
                 let child = load.sampler.start_child(&parent, &mut load.prng, now);
                 assert!(
                     !child.is_sampled()
@@ -146,7 +163,7 @@ fn a_client_is_followed_up_to_a_rate_and_then_sampled_consistently() {
 #[test]
 fn no_threshold_is_invented_for_a_parent_without_one() {
     let mut load = Load::new(1);
-    let (root, _) = load.sampler.start_root(&mut load.prng, START);
+    let (root, _) = start_root(&mut load.sampler, &mut load.prng, START);
     let parent = SpanContext { threshold: None, ..root };
     let child = load.sampler.start_child(&parent, &mut load.prng, START);
     assert_eq!((child.is_sampled(), child.threshold), (true, None));

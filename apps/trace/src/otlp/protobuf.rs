@@ -1,0 +1,161 @@
+//! The wire format of Protocol Buffers, read and written in place.
+//!
+//! Generated types would allocate for every span, and could not convert to OTLP's JSON.
+
+use alloc::vec::Vec;
+
+pub(super) const VARINT: u8 = 0;
+pub(super) const FIXED64: u8 = 1;
+pub(super) const DELIMITED: u8 = 2;
+pub(super) const FIXED32: u8 = 5;
+
+/// Appends fields to a message.
+#[derive(Debug)]
+pub(crate) struct Encoder<'a>(pub(crate) &'a mut Vec<u8>);
+
+impl Encoder<'_> {
+    fn varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.0.push(value as u8 | 0x80);
+            value >>= 7;
+        }
+        self.0.push(value as u8);
+    }
+
+    fn tag(&mut self, field: u8, wire_type: u8) {
+        self.varint(u64::from(field) << 3 | u64::from(wire_type));
+    }
+
+    pub(crate) fn integer(&mut self, field: u8, value: u64) -> &mut Self {
+        self.tag(field, VARINT);
+        self.varint(value);
+        self
+    }
+
+    pub(crate) fn fixed32(&mut self, field: u8, value: u32) -> &mut Self {
+        self.tag(field, FIXED32);
+        self.raw(&value.to_le_bytes())
+    }
+
+    pub(crate) fn fixed64(&mut self, field: u8, value: u64) -> &mut Self {
+        self.tag(field, FIXED64);
+        self.raw(&value.to_le_bytes())
+    }
+
+    pub(crate) fn bytes(&mut self, field: u8, bytes: &[u8]) -> &mut Self {
+        self.tag(field, DELIMITED);
+        self.varint(bytes.len() as u64);
+        self.raw(bytes)
+    }
+
+    pub(crate) fn text(&mut self, field: u8, text: &str) -> &mut Self {
+        self.bytes(field, text.as_bytes())
+    }
+
+    /// Appends bytes that are already encoded.
+    pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+        self.0.extend_from_slice(bytes);
+        self
+    }
+
+    /// Starts a nested message or a string. Pass the result to [`Encoder::close`].
+    pub(crate) fn open(&mut self, field: u8) -> usize {
+        self.tag(field, DELIMITED);
+        self.0.push(0);
+        self.0.len()
+    }
+
+    /// Fills in the length. Most lengths fit the one byte that was reserved; otherwise the content moves.
+    pub(crate) fn close(&mut self, mut start: usize) -> &mut Self {
+        let mut length = self.0.len() - start;
+        while length >= 0x80 {
+            self.0.insert(start - 1, length as u8 | 0x80);
+            (start, length) = (start + 1, length >> 7);
+        }
+        self.0[start - 1] = length as u8;
+        self
+    }
+}
+
+impl core::fmt::Write for Encoder<'_> {
+    fn write_str(&mut self, text: &str) -> core::fmt::Result {
+        self.raw(text.as_bytes());
+        Ok(())
+    }
+}
+
+/// A field of a message. The default is what an absent field means.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Field<'a> {
+    pub(crate) number: u64,
+    pub(crate) wire_type: u8,
+    /// The value, unless the field is delimited.
+    pub(crate) bits: u64,
+    /// The content, if it is.
+    pub(crate) bytes: &'a [u8],
+}
+
+impl<'a> Field<'a> {
+    /// The content as text; empty if it is not UTF-8.
+    pub(crate) fn text(self) -> &'a str {
+        core::str::from_utf8(self.bytes).unwrap_or_default()
+    }
+
+    pub(crate) fn message(self) -> Message<'a> {
+        Message(self.bytes)
+    }
+}
+
+/// The fields of a message. Iteration stops in front of a malformed one, so that bytes remain.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Message<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Message<'a> {
+    /// A field that is not repeated. If it occurs several times, the last one counts.
+    #[inline(never)]
+    pub(crate) fn get(&self, number: u8) -> Field<'a> {
+        self.all(number).last().unwrap_or_default()
+    }
+
+    /// All values of a repeated field.
+    pub(crate) fn all(&self, number: u8) -> impl Iterator<Item = Field<'a>> + use<'a> {
+        self.clone().filter(move |field| field.number == u64::from(number))
+    }
+}
+
+impl<'a> Iterator for Message<'a> {
+    type Item = Field<'a>;
+
+    #[inline(never)]
+    fn next(&mut self) -> Option<Field<'a>> {
+        let mut rest = self.0;
+        let tag = varint(&mut rest).filter(|tag| (8..=u32::MAX.into()).contains(tag))?;
+        let mut field = Field { number: tag >> 3, wire_type: tag as u8 & 7, ..Field::default() };
+        match field.wire_type {
+            VARINT => field.bits = varint(&mut rest)?,
+            FIXED64 => field.bits = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
+            FIXED32 => {
+                field.bits = u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into()
+            }
+            DELIMITED => {
+                let length = usize::try_from(varint(&mut rest)?).ok()?;
+                field.bytes = rest.split_off(..length)?;
+            }
+            _ => return None,
+        }
+        self.0 = rest;
+        Some(field)
+    }
+}
+
+fn varint(bytes: &mut &[u8]) -> Option<u64> {
+    let (mut value, mut shift) = (0, 0);
+    loop {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f).checked_shl(shift)?;
+        if byte < 0x80 {
+            return Some(value);
+        }
+        shift += 7;
+    }
+}

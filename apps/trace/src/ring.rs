@@ -1,0 +1,57 @@
+//! A ring that overwrites its oldest items.
+
+use alloc::vec::Vec;
+
+/// The latest items, in memory that is allocated once.
+#[derive(Debug)]
+pub struct Ring<T> {
+    items: Vec<T>,
+    /// The place of the newest item, plus one.
+    next: usize,
+}
+
+impl<T> Ring<T> {
+    /// A ring with this much memory, but for at least one item.
+    pub fn with_bytes(bytes: usize) -> Ring<T> {
+        Ring { items: Vec::with_capacity((bytes / size_of::<T>()).max(1)), next: 0 }
+    }
+
+    /// Adds an item.
+    #[inline(always)]
+    pub fn push(&mut self, item: T) {
+        let place = if self.next == self.items.capacity() { 0 } else { self.next };
+        match self.items.get_mut(place) {
+            Some(oldest) => *oldest = item,
+            None => self.items.push(item),
+        }
+        self.next = place + 1;
+    }
+
+    /// The item that this many others have followed: 0 is the newest.
+    #[inline]
+    pub fn get(&self, age: usize) -> Option<&T> {
+        self.items.get(self.place(age)?)
+    }
+
+    /// See [`Ring::get`].
+    #[inline]
+    pub fn get_mut(&mut self, age: usize) -> Option<&mut T> {
+        self.place(age).and_then(|place| self.items.get_mut(place))
+    }
+
+    #[inline]
+    fn place(&self, age: usize) -> Option<usize> {
+        let lap = if age < self.next { 0 } else { self.items.len() };
+        (age < self.items.len()).then(|| self.next + lap - age - 1)
+    }
+
+    /// All items, newest first.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        (0..).map_while(|age| self.get(age))
+    }
+
+    /// The item that the next one overwrites; `None` while there is room.
+    pub fn oldest_if_full(&self) -> Option<&T> {
+        self.get(self.items.capacity() - 1)
+    }
+}

@@ -1,0 +1,183 @@
+//! The live spans.
+
+use alloc::vec::Vec;
+use core::num::{NonZeroU64, NonZeroU128};
+
+use base::limits::TRACE_ANNOTATIONS_MAX;
+use base::{Duration, Instant};
+
+use super::record::{Record, State, Trigger};
+use super::{OperationId, Subject};
+use crate::{
+    Annotation, Randomness, SamplingDecision, SpanContext, SpanId, Threshold, Thresholds, TraceId,
+};
+
+/// Refers to a live span. After its end, all calls with the handle do nothing.
+///
+/// The low 16 bits are its slot, and the others the slot's generation. A request for which no slot was free
+/// has its operation and start time in the handle instead, so that its latency still counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SpanHandle(pub u64);
+
+/// The slot numbers from here on stand for operations.
+const SLOTS_MAX: u16 = 0xff00;
+const GENERATION: u64 = 1 << 16;
+
+impl SpanHandle {
+    /// Refers to no span.
+    pub const NONE: SpanHandle = SpanHandle(0);
+
+    pub(super) fn without_slot(operation: OperationId, start: Instant) -> SpanHandle {
+        SpanHandle(start.as_nanos() << 16 | u64::from(SLOTS_MAX) | u64::from(operation.0))
+    }
+
+    /// The operation and the latency of a request without a slot.
+    pub(super) fn latency(self, end: Instant) -> Option<(OperationId, Duration)> {
+        let operation = (self.0 as u16).checked_sub(SLOTS_MAX)?;
+        let nanos = (end.as_nanos() << 16).wrapping_sub(self.0 >> 16 << 16) >> 16;
+        Some((OperationId(operation as u8), Duration::from_nanos(nanos)))
+    }
+
+    #[inline(always)]
+    pub(super) fn index(self) -> u16 {
+        self.0 as u16
+    }
+}
+
+/// A live span, or one that has ended and is not stored yet.
+#[derive(Clone, Debug)]
+pub(super) struct Slot {
+    pub(super) record: Record,
+    /// The only handle that refers to it.
+    pub(super) handle: SpanHandle,
+    pub(super) decision: SamplingDecision,
+    pub(super) has_random_id: bool,
+    pub(super) trigger: Option<Trigger>,
+    /// The number of annotations, including those that did not fit.
+    pub(super) annotated: u8,
+    pub(super) explicit_randomness: Option<Randomness>,
+    /// The threshold that descendants inherit.
+    pub(super) threshold: Option<Threshold>,
+    /// For a root: the thresholds at its start.
+    pub(super) thresholds: Thresholds,
+    pub(super) annotations: [Annotation; TRACE_ANNOTATIONS_MAX],
+}
+
+impl Slot {
+    /// An unsampled span with this record.
+    pub(super) fn of(record: Record) -> Slot {
+        Slot {
+            record,
+            handle: SpanHandle::NONE,
+            decision: SamplingDecision::NotSampled,
+            has_random_id: false,
+            trigger: None,
+            annotated: 0,
+            explicit_randomness: None,
+            threshold: None,
+            thresholds: Thresholds::ALWAYS,
+            annotations: [Annotation::Integer(&"", 0); TRACE_ANNOTATIONS_MAX],
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn context(&self) -> SpanContext {
+        let Slot { has_random_id, explicit_randomness, decision, threshold, .. } = *self;
+        let Record { trace_id, span_id, .. } = self.record;
+        SpanContext { trace_id, span_id, has_random_id, explicit_randomness, decision, threshold }
+    }
+
+    #[inline(always)]
+    pub(super) fn invalidate_handle(&mut self) {
+        self.handle.0 = self.handle.0.wrapping_add(GENERATION);
+    }
+}
+
+/// A fixed number of slots. They are initialized when they are first needed.
+#[derive(Debug)]
+pub(super) struct Slab {
+    slots: Vec<Slot>,
+    free: Vec<u16>,
+}
+
+impl Slab {
+    pub(super) fn new(capacity: usize) -> Slab {
+        let capacity = capacity.min(SLOTS_MAX.into());
+        Slab { slots: Vec::with_capacity(capacity), free: Vec::with_capacity(capacity) }
+    }
+
+    /// Starts a span of an operation in a free slot.
+    #[inline(always)]
+    pub(super) fn insert(
+        &mut self,
+        context: &SpanContext,
+        operation: OperationId,
+        start: Instant,
+    ) -> Option<&mut Slot> {
+        let index = self.free.pop().or_else(|| self.grow())?;
+        let slot = self.at(index);
+        let record = &mut slot.record;
+        (record.trace_id, record.span_id, record.parent) =
+            (context.trace_id, context.span_id, None);
+        (record.start, record.subject, record.operation) = (start, Subject::default(), operation);
+        (record.relation, record.state) = (None, State::Succeeded);
+        (slot.decision, slot.has_random_id, slot.trigger, slot.annotated) =
+            (context.decision, context.has_random_id, None, 0);
+        (slot.explicit_randomness, slot.threshold) =
+            (context.explicit_randomness, context.threshold);
+        Some(slot)
+    }
+
+    #[cold]
+    fn grow(&mut self) -> Option<u16> {
+        let index = (self.slots.len() < self.slots.capacity()).then_some(self.slots.len() as u16)?;
+        let record = Record {
+            trace_id: TraceId(NonZeroU128::MIN),
+            span_id: SpanId(NonZeroU64::MIN),
+            parent: None,
+            start: Instant::ORIGIN,
+            end: Instant::ORIGIN,
+            subject: Subject::default(),
+            operation: OperationId::OTHER,
+            relation: None,
+            state: State::Succeeded,
+        };
+        self.slots
+            .push(Slot { handle: SpanHandle(GENERATION | u64::from(index)), ..Slot::of(record) });
+        Some(index)
+    }
+
+    #[inline(always)]
+    pub(super) fn get(&self, handle: SpanHandle) -> Option<&Slot> {
+        self.slots.get(usize::from(handle.index())).filter(|slot| slot.handle == handle)
+    }
+
+    #[inline(always)]
+    pub(super) fn get_mut(&mut self, handle: SpanHandle) -> Option<&mut Slot> {
+        self.slots.get_mut(usize::from(handle.index())).filter(|slot| slot.handle == handle)
+    }
+
+    #[inline(always)]
+    pub(super) fn at(&mut self, index: u16) -> &mut Slot {
+        &mut self.slots[usize::from(index)]
+    }
+
+    /// Frees a slot whose handle was invalidated.
+    #[inline(always)]
+    pub(super) fn release(&mut self, index: u16) {
+        self.free.push(index);
+    }
+
+    /// The traces of the slots in use.
+    pub(super) fn traces(&self) -> impl Iterator<Item = TraceId> {
+        self.slots
+            .iter()
+            .filter(|slot| !self.free.contains(&slot.handle.index()))
+            .map(|slot| slot.record.trace_id)
+    }
+
+    /// The number of slots in use.
+    pub(super) fn used(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+}

@@ -1,0 +1,159 @@
+//! `trace`: lists the latest traces, draws one, or writes a file for another program.
+
+use std::io::{Write, stdout};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Context;
+use base::Duration;
+use serde_json::Value;
+use trace::otlp::{self, Signal};
+use trace::{Span, TraceId, printable};
+
+use super::state::Description;
+use super::{client, is_running};
+use crate::script;
+
+/// The option `--format`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Format {
+    #[default]
+    Text,
+    Json,
+    Perfetto,
+    Otlp,
+}
+
+/// The arguments of the command.
+#[derive(Debug, Default)]
+pub(super) struct Query {
+    /// Without an ID, the latest traces are meant.
+    pub(super) id: Option<TraceId>,
+    pub(super) format: Format,
+    /// Without a file, the result is printed.
+    pub(super) output: Option<PathBuf>,
+}
+
+impl Query {
+    /// The file for formats that are not meant for the terminal.
+    pub(super) fn default_output(&self) -> Option<PathBuf> {
+        let name = self.id.map_or("traces".into(), |id| id.to_string());
+        match self.format {
+            Format::Text | Format::Json => None,
+            Format::Perfetto => Some(format!("{name}.perfetto.json").into()),
+            Format::Otlp => Some(format!("{name}.otlp.json").into()),
+        }
+    }
+}
+
+pub(super) fn show(description: &Description, query: &Query) -> anyhow::Result<()> {
+    let mut ports = description
+        .node_numbers()
+        .filter(|node| is_running(*node))
+        .map(|node| description.http_port(node));
+    let port =
+        ports.find(|port| client::text(*port, "/v1/tracing").is_ok()).with_context(|| {
+            format!("no node with tracing answers; see '{}'", script::on_this_cluster("status"))
+        })?;
+    let text = match (query.format, query.id) {
+        (Format::Text, None) => list(&client::page(port, "/v1/traces")?),
+        (Format::Text, Some(id)) => symbolize(
+            &client::text(port, &format!("/v1/traces/{id}?format=text"))?,
+            &description.image,
+        ),
+        (Format::Json, None) => client::text(port, "/v1/traces")?,
+        (Format::Json, Some(id)) => client::text(port, &format!("/v1/traces/{id}"))?,
+        (Format::Perfetto, id) => trace::to_perfetto(Span::decode_all(&fetch(port, id)?)) + "\n",
+        (Format::Otlp, id) => otlp::to_json(Signal::Traces, &fetch(port, id)?) + "\n",
+    };
+    let Some(file) = &query.output else { return Ok(write!(stdout(), "{text}")?) };
+    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
+    Ok(writeln!(stdout(), "wrote {}", file.display())?)
+}
+
+/// The spans of a trace, or of the latest ones.
+fn fetch(port: u16, id: Option<TraceId>) -> anyhow::Result<Vec<u8>> {
+    let spans_of = |id: &str| {
+        let json = client::text(port, &format!("/v1/traces/{id}?format=otlp"))?;
+        otlp::from_json(json.as_bytes()).map_err(anyhow::Error::msg)
+    };
+    let found = client::page(port, "/v1/traces")?;
+    eprint!("{}", missing(&found));
+    if let Some(id) = id {
+        return spans_of(&id.to_string());
+    }
+    let mut batch = Vec::new();
+    for id in
+        found["traces"].as_array().into_iter().flatten().filter_map(|it| it["trace_id"].as_str())
+    {
+        // It may have been overwritten since it was listed.
+        batch.extend(
+            spans_of(id)
+                .inspect_err(|error| eprintln!("skipped {id}: {error}"))
+                .unwrap_or_default(),
+        );
+    }
+    Ok(batch)
+}
+
+fn missing(found: &Value) -> String {
+    let nodes = found["missing_nodes"].as_array().into_iter().flatten();
+    nodes.map(|node| format!("missing: no answer from node {node}\n")).collect()
+}
+
+fn list(found: &Value) -> String {
+    let line = |[id, operation, node, time, age, flag]: [&str; 6]| {
+        let line = format!(
+            "{id:32}  {:18}  {node:>4}  {time:>7}  {age:>7}  {flag}",
+            printable(operation, 18)
+        );
+        format!("{}\n", line.trim_end())
+    };
+    let mut text = line(["TRACE", "OPERATION", "NODE", "TIME", "AGE", ""]);
+    for trace in found["traces"].as_array().into_iter().flatten() {
+        let [id, operation] =
+            ["trace_id", "operation"].map(|key| trace[key].as_str().unwrap_or_default());
+        let time = Duration::from_nanos(trace["duration_ns"].as_u64().unwrap_or(0)).to_string();
+        let age = Duration::from_millis(trace["age_ms"].as_u64().unwrap_or(0)).to_string();
+        let node = trace["node"].as_u64().map_or("-".into(), |node| node.to_string());
+        text += &line([
+            id,
+            operation,
+            &node,
+            &time,
+            &age,
+            if trace["error"] == true { "!" } else { "" },
+        ]);
+    }
+    text + &missing(found)
+}
+
+/// Replaces the addresses in stack traces by functions and lines, if the symbols of the image are beside it.
+fn symbolize(tree: &str, image: &Path) -> String {
+    let address_in =
+        |line: &str| u64::from_str_radix(line.trim_start().strip_prefix("at 0x")?, 16).ok();
+    let addresses: Vec<u64> = tree.lines().filter_map(address_in).collect();
+    if addresses.is_empty() {
+        return tree.into();
+    }
+    let symbols = image.with_added_extension("debug");
+    // A return address follows its call.
+    let calls = addresses.iter().map(|address| format!("{:#x}", address.saturating_sub(1)));
+    let output = Command::new("addr2line")
+        .args(["-C", "-f", "-s", "-p", "-e"])
+        .arg(&symbols)
+        .args(calls)
+        .output();
+    let Some(output) = output.ok().filter(|output| output.status.success()) else {
+        eprintln!("stack traces need addr2line and {}", symbols.display());
+        return tree.into();
+    };
+    let places = String::from_utf8_lossy(&output.stdout);
+    let mut places = places.lines();
+    let replace =
+        |line: &str| match (line.split_once("0x"), address_in(line).and_then(|_| places.next())) {
+            (Some((front, _)), Some(place)) => format!("{front}{}\n", place.replace(" at ", ", ")),
+            _ => format!("{line}\n"),
+        };
+    tree.lines().map(replace).collect()
+}
