@@ -64,11 +64,17 @@ impl Histogram {
     /// Counts a latency. Pass its trace if that is kept.
     #[inline(always)]
     pub fn record(&mut self, latency: Duration, trace: Option<TraceId>) {
-        self.add(bucket_of(latency), 1);
-        self.sum_nanos = self.sum_nanos.wrapping_add(latency.as_nanos().into());
+        self.record_times(latency, 1);
         if let Some(trace_id) = trace {
             self.keep(Exemplar { trace_id, latency });
         }
+    }
+
+    #[inline(always)]
+    pub(crate) fn record_times(&mut self, latency: Duration, times: u64) {
+        self.add(bucket_of(latency), times);
+        self.sum_nanos =
+            self.sum_nanos.wrapping_add(u128::from(latency.as_nanos()) * u128::from(times));
     }
 
     #[inline(always)]

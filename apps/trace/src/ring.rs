@@ -10,7 +10,7 @@ pub struct Ring<T> {
     next: usize,
 }
 
-impl<T> Ring<T> {
+impl<T: Copy> Ring<T> {
     /// A ring with this much memory, but for at least one item.
     pub fn with_bytes(bytes: usize) -> Ring<T> {
         Ring { items: Vec::with_capacity((bytes / size_of::<T>()).max(1)), next: 0 }
@@ -18,13 +18,27 @@ impl<T> Ring<T> {
 
     /// Adds an item.
     #[inline(always)]
-    pub fn push(&mut self, item: T) {
-        let place = if self.next == self.items.capacity() { 0 } else { self.next };
-        match self.items.get_mut(place) {
-            Some(oldest) => *oldest = item,
-            None => self.items.push(item),
+    pub fn push(&mut self, item: &T) {
+        match self.items.get_mut(self.next) {
+            Some(oldest) => *oldest = *item,
+            None => self.grow_or_wrap(item),
         }
-        self.next = place + 1;
+        self.next += 1;
+    }
+
+    #[cold]
+    fn grow_or_wrap(&mut self, item: &T) {
+        if self.items.len() < self.items.capacity() {
+            self.items.push(*item);
+        } else {
+            (self.items[0], self.next) = (*item, 0);
+        }
+    }
+
+    /// The last item that was added.
+    #[inline(always)]
+    pub fn newest_mut(&mut self) -> Option<&mut T> {
+        self.items.get_mut(self.next.wrapping_sub(1))
     }
 
     /// The item that this many others have followed: 0 is the newest.
@@ -47,7 +61,8 @@ impl<T> Ring<T> {
 
     /// All items, newest first.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        (0..).map_while(|age| self.get(age))
+        let (newer, older) = self.items.split_at(self.next);
+        older.iter().chain(newer).rev()
     }
 
     /// The item that the next one overwrites; `None` while there is room.

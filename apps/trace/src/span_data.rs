@@ -5,7 +5,7 @@ use core::fmt::Write;
 use base::Instant;
 use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_STACK_FRAMES_MAX};
 
-use crate::otlp::protobuf::Encoder;
+use crate::otlp::protobuf::{DELIMITED, Encoder, FIXED64, VARINT, short_tag};
 use crate::otlp::schema::{any_value, event, link, span, status};
 use crate::{SpanContext, SpanId, keys};
 
@@ -85,14 +85,10 @@ impl SpanData<'_> {
     pub(crate) fn encode(&self, fields: &mut Encoder<'_>, offset: i64) {
         let unix = |at: Instant| at.as_nanos().saturating_add_signed(offset);
         let (trace_id, end) = (self.context.trace_id.to_bytes(), unix(self.end.max(self.start)));
-        fields
-            .bytes(span::TRACE_ID, &trace_id)
-            .bytes(span::SPAN_ID, &self.context.span_id.to_bytes());
-        fields.text(span::NAME, self.name).integer(span::KIND, self.kind as u64);
-        fields.fixed64(span::START, unix(self.start)).fixed64(span::END, end);
+        fields.array(self.fixed_fields(unix(self.start), end)).text(span::NAME, self.name);
         self.encode_sampling(fields);
         if let Some(parent) = self.parent.map(SpanId::to_bytes) {
-            fields.bytes(span::PARENT, &parent);
+            fields.array([short_tag(span::PARENT, DELIMITED), 8]).array(parent);
             if self.relation == Relation::FollowsFrom {
                 let start = fields.open(span::LINKS);
                 fields.bytes(link::TRACE_ID, &trace_id).bytes(link::SPAN_ID, &parent);
@@ -107,15 +103,34 @@ impl SpanData<'_> {
         }
     }
 
+    /// The fields that have the same size in every span.
+    fn fixed_fields(&self, start: u64, end: u64) -> [u8; 48] {
+        let mut bytes = [0; 48];
+        (bytes[0], bytes[1]) = (short_tag(span::TRACE_ID, DELIMITED), 16);
+        bytes[2..18].copy_from_slice(&self.context.trace_id.to_bytes());
+        (bytes[18], bytes[19]) = (short_tag(span::SPAN_ID, DELIMITED), 8);
+        bytes[20..28].copy_from_slice(&self.context.span_id.to_bytes());
+        (bytes[28], bytes[29]) = (short_tag(span::KIND, VARINT), self.kind as u8);
+        (bytes[30], bytes[39]) = (short_tag(span::START, FIXED64), short_tag(span::END, FIXED64));
+        bytes[31..39].copy_from_slice(&start.to_le_bytes());
+        bytes[40..].copy_from_slice(&end.to_le_bytes());
+        bytes
+    }
+
     fn encode_sampling(&self, fields: &mut Encoder<'_>) {
         let Some(threshold) = self.context.threshold else { return };
-        let start = fields.open(span::TRACE_STATE);
-        fields.raw(b"ot=th:").0.extend(threshold.digits());
+        let ((digits, count), start) = (threshold.digits(), fields.0.len() + 2);
+        let (tag, length) = (short_tag(span::TRACE_STATE, DELIMITED), 6 + count);
+        fields
+            .array([tag, length as u8, b'o', b't', b'=', b't', b'h', b':'])
+            .array(digits)
+            .0
+            .truncate(start + length);
         if let Some(randomness) = self.context.explicit_randomness {
             // Writing to a vector does not fail.
             let _ = write!(fields, ";rv:{randomness}");
+            fields.close(start);
         }
-        fields.close(start);
     }
 }
 

@@ -135,13 +135,17 @@ impl SpanStore {
     /// Adds the spans of a [valid](otlp::is_valid) batch. Returns how many were rejected, because they lack
     /// an ID, or they or their source exceed [`TRACE_SPAN_MAX_BYTES`].
     pub fn import(&mut self, batch: &[u8]) -> u64 {
-        let mut rejected = 0;
+        let (mut rejected, mut last) = (0, None);
         otlp::for_each_span(batch, &mut |resource, scope, fields| {
             let fits = fields.len().max(resource.len() + scope.len()) <= TRACE_SPAN_MAX_BYTES;
             let Some(span) = Span::decode(resource, fields).filter(|_| fits) else {
                 return rejected += 1;
             };
-            let source = self.intern(resource, scope);
+            // Comparing the source would take longer than storing the span.
+            let place = [resource, scope].map(core::ptr::from_ref);
+            last.take_if(|(known, _)| *known != place);
+            let source =
+                last.get_or_insert_with(|| (place, self.intern(resource, scope))).1.clone();
             self.push(
                 Label {
                     source,

@@ -123,9 +123,12 @@ pub(crate) struct Telemetry {
     last_queued: Instant,
     commands: commands::Commands,
     /// Requests that end when their replies are sent.
-    answered: Vec<SpanHandle>,
+    answered: [SpanHandle; requests::ANSWERED_MAX],
+    answered_count: usize,
     /// The sampled writes in progress, by ascending sequence number.
     sampled_writes: VecDeque<(u64, SpanHandle)>,
+    /// For each of them, the bit of its sequence number modulo 64. It saves most searches.
+    sampled_bits: u64,
     /// Sampled writes that other nodes have forwarded in this turn, by their key.
     forwarded: Vec<(u32, stages::Origin)>,
     watches: entries::Watches,
@@ -179,8 +182,10 @@ impl Probe {
             marks: Ring::with_bytes(budget.marks_bytes),
             last_queued: Instant::ORIGIN,
             commands: Default::default(),
-            answered: Vec::with_capacity(requests::ANSWERED_MAX),
+            answered: [SpanHandle::NONE; requests::ANSWERED_MAX],
+            answered_count: 0,
             sampled_writes: VecDeque::new(),
+            sampled_bits: 0,
             forwarded: Vec::new(),
             watches: entries::Watches::new(budget.watches),
             decisions: Default::default(),
@@ -252,7 +257,7 @@ impl Telemetry {
     }
 
     /// The time, as precisely as it is known.
-    fn now(&self) -> Instant {
+    pub(crate) fn now(&self) -> Instant {
         self.instruments.map_or(self.turn, |instruments| (instruments.clock)())
     }
 }

@@ -14,8 +14,12 @@ use trace::{
 /// The number of spans that are timed together.
 pub const SPANS: u64 = 1_000;
 
+/// The number of requests that arrive and are answered together.
+pub const TURN: usize = 8;
+
 /// The names of the results of [`SpanCost::round`].
-pub const CASES: [&str; 6] = ["sampled", "attributes", "unsampled", "recorded", "storing", "clock"];
+pub const CASES: [&str; 7] =
+    ["sampled", "attributes", "unsampled", "recorded", "batched", "storing", "clock"];
 
 /// Tracers that sample everything, nothing without a recorder, and nothing with one.
 #[derive(Debug)]
@@ -51,7 +55,8 @@ impl Default for SpanCost {
 impl SpanCost {
     /// The nanoseconds for [`SPANS`] times each of the [`CASES`]: a child in a sampled trace; the same with
     /// four attributes; an unsampled request with the recorder off; the same with the recorder and its
-    /// histogram; encoding and storing a child later; and reading the clock twice.
+    /// histogram; the same as a node does it, with [`TURN`] requests between two readings of the clock;
+    /// encoding and storing a child later; and reading the clock twice.
     pub fn round(&mut self, now: impl Fn() -> Instant + Copy) -> [u64; CASES.len()] {
         let [(tracer, operation), off, on] = &mut self.0;
         let root = tracer.start_root(*operation, now);
@@ -77,12 +82,20 @@ impl SpanCost {
                 tracer.end(black_box(span), now);
             })
         });
+        let (tracer, operation) = &mut self.0[2];
+        let turns = time(now, || {
+            let (arrived, mut spans) = (now(), [trace::SpanHandle::NONE; TURN]);
+            spans.fill_with(|| tracer.start_root(*operation, || arrived));
+            tracer.end_all(black_box(&spans), now());
+        });
+        let batched = turns / TURN as u64;
         self.0.iter_mut().for_each(|(tracer, _)| while tracer.poll_kept().is_some() {});
         [
             sampled,
             attributes,
             unsampled,
             recorded,
+            batched,
             storing,
             time(now, || _ = black_box([now(), now()])),
         ]

@@ -106,7 +106,7 @@ fn main() {
             figures.insert(format!("{library}_{case}_ns"), (*nanos as f64 / SPANS as f64).into());
         }
     }
-    figures.insert("allocations_per_4000_spans".into(), medians(&mut allocations)[0].into());
+    figures.insert("allocations_per_round".into(), medians(&mut allocations)[0].into());
     figures.insert("p999_error_percent".into(), histogram_error().into());
     println!("{}", serde_json::Value::Object(figures));
 }

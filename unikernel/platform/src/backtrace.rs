@@ -1,4 +1,5 @@
-//! Stack traces, from the frame pointers with which the images are built.
+//! Stack traces, from frame pointers. Only some crates have them (see `images/Cargo.toml`), so these
+//! functions are inlined into their callers.
 
 use core::arch::asm;
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -24,7 +25,7 @@ pub unsafe fn enable() {
 }
 
 /// Fills in the return addresses of the callers, innermost first, and returns their number.
-#[inline(never)]
+#[inline(always)]
 pub fn capture(addresses: &mut [u64]) -> usize {
     let (mut frame, mut count) = (frame_pointer(), 0);
     let stack = frame..OUTERMOST.load(Ordering::Relaxed);

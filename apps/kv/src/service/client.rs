@@ -11,7 +11,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::{Instant, limits};
+use base::{Instant, LogIndex, limits};
 use bytes::Bytes;
 
 use super::Token;
@@ -68,6 +68,8 @@ pub struct Slot {
     pub state: State,
     /// The observer's name for it.
     pub token: Token,
+    /// The entry that has executed it, or 0.
+    pub entry: LogIndex,
 }
 
 /// How a client is connected.
@@ -212,7 +214,10 @@ impl Client {
     }
 
     /// Removes the first command, if it can be answered now. Reads cannot be executed during a restore.
-    pub fn pop_if_answerable(&mut self, is_restoring: bool) -> Option<(Token, Answerable)> {
+    pub fn pop_if_answerable(
+        &mut self,
+        is_restoring: bool,
+    ) -> Option<(Token, LogIndex, Answerable)> {
         let slot = self.slots.pop_front_if(|slot| {
             let must_wait = is_restoring && matches!(slot.state, State::Confirmed(_));
             slot.state.awaits_only_its_turn() && !must_wait
@@ -233,7 +238,7 @@ impl Client {
             | State::Reading(_)
             | State::Elsewhere { .. } => unreachable!("these are not answerable"),
         };
-        Some((slot.token, answerable))
+        Some((slot.token, slot.entry, answerable))
     }
 
     /// Checks all invariants.

@@ -156,7 +156,7 @@ impl KvService {
             self.listed.push_back(client);
         }
         self.buffered_bytes -= known.buffered_bytes();
-        let number = known.push(Slot { deadline, state, token });
+        let number = known.push(Slot { deadline, state, token, entry: LogIndex(0) });
         self.buffered_bytes += known.buffered_bytes();
         if has_deadline {
             self.deadlines.insert((deadline.as_nanos(), client, number));
@@ -198,7 +198,7 @@ impl KvService {
         self.buffered_bytes -= known.buffered_bytes();
         while *budget > 0
             && !known.waits_for_change(client, &self.machine, &mut self.waiting)
-            && let Some((token, state)) = known.pop_if_answerable(is_restoring)
+            && let Some((token, entry, state)) = known.pop_if_answerable(is_restoring)
         {
             let answer = match state {
                 Answerable::Answer(answer) => answer,
@@ -227,11 +227,14 @@ impl KvService {
             };
             match known.origin {
                 Origin::Connection(_) => {
-                    self.observation
-                        .tell(token, |observer| observer.answered(token, answer.error()));
+                    self.observation.tell(token, |observer| match answer.error() {
+                        None => observer.succeeded(token, entry),
+                        Some(error) => observer.failed(token, entry, error),
+                    });
                     known.replies.push(answer);
                 }
                 Origin::Internal => {
+                    self.observation.tell(token, |observer| observer.executed(token, entry));
                     let reply = self.machine.resolve(answer);
                     self.outputs.push_back(Output::Reply { client, reply });
                 }
@@ -331,18 +334,25 @@ impl KvService {
         before
     }
 
-    /// Sets the answer to a command, and returns its token. If the command is no longer pending, the answer
-    /// is released.
-    pub(super) fn answer(&mut self, client: ClientId, number: u64, answer: Answer) -> Token {
-        let Some(&mut Slot { token, .. }) =
-            self.clients.get_mut(&client).and_then(|known| known.slot(number))
-        else {
-            self.machine.release(answer);
-            return Token::NONE;
+    /// Sets the answer to a command. If the command is no longer pending, the answer is released.
+    pub(super) fn answer(&mut self, client: ClientId, number: u64, answer: Answer) {
+        self.answer_from(LogIndex(0), client, number, answer);
+    }
+
+    /// The same for a command that this entry has executed.
+    pub(super) fn answer_from(
+        &mut self,
+        entry: LogIndex,
+        client: ClientId,
+        number: u64,
+        answer: Answer,
+    ) {
+        let Some(slot) = self.clients.get_mut(&client).and_then(|known| known.slot(number)) else {
+            return self.machine.release(answer);
         };
+        slot.entry = entry;
         self.set_state(client, number, State::Answered(answer));
         self.list(client);
-        token
     }
 
     /// Marks the reads that may be executed. This happens when all earlier commands of the client are

@@ -26,15 +26,18 @@ pub trait Observer: Debug {
     /// A write has got its sequence number, and is on its way to the log.
     fn write_started(&self, token: Token, sequence: u64);
 
-    /// This node has applied the entry of a write.
-    fn write_applied(&self, token: Token, index: LogIndex);
-
     /// A read waits for the next read index.
     fn read_started(&self, token: Token);
 
-    /// The command of a connection has its reply, which may be an error. This is called once for each command
-    /// that was [received](Observer::received), even if its client is gone.
-    fn answered(&self, token: Token, error: Option<&[u8]>);
+    /// The command of an internal client has its reply. `entry` has executed it, unless it is 0.
+    fn executed(&self, token: Token, entry: LogIndex);
+
+    /// The same for the command of a connection. This or [`Observer::failed`] is called once for each command
+    /// that was [received](Observer::received).
+    fn succeeded(&self, token: Token, entry: LogIndex);
+
+    /// The reply is this error, or the client is gone.
+    fn failed(&self, token: Token, entry: LogIndex, error: &[u8]);
 
     /// A client is gone.
     fn closed(&self, client: ClientId);
@@ -58,7 +61,7 @@ impl Observation {
     #[cold]
     pub(super) fn cancel(&self, token: Token) {
         self.tell(token, |observer| {
-            observer.answered(token, Some(b"CANCELLED the client is gone"))
+            observer.failed(token, LogIndex(0), b"CANCELLED the client is gone")
         });
     }
 }

@@ -223,9 +223,7 @@ impl KvService {
         };
         match Asker::from(ticket) {
             Asker::Client(client, number) => {
-                let token = self.answer(client, number, answer);
-                self.observation
-                    .tell(token, |observer| observer.write_applied(token, self.machine.applied()));
+                self.answer_from(self.machine.applied(), client, number, answer);
             }
             Asker::Named(ticket) => {
                 let reply = self.machine.resolve(answer);

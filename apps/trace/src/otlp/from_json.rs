@@ -16,8 +16,13 @@ pub(super) fn convert(schema: &'static Schema, json: &[u8]) -> serde_json::Resul
     let mut parser = serde_json::Deserializer::from_slice(json);
     let root =
         Definition { number: 0, is_repeated: false, name: "request", value: Type::Nested(schema) };
-    Converter { output: Encoder(&mut output), place: Place::Value(&root), depth: 0 }
-        .deserialize(&mut parser)?;
+    Converter {
+        output: Encoder(&mut output),
+        place: Place::Value(&root),
+        depth: 0,
+        left: &mut (base::limits::TRACE_IMPORT_FIELDS_MAX + 1),
+    }
+    .deserialize(&mut parser)?;
     parser.end()?;
     Ok(output)
 }
@@ -39,6 +44,8 @@ struct Converter<'a> {
     output: Encoder<'a>,
     place: Place<'a>,
     depth: usize,
+    /// How many more fields are allowed.
+    left: &'a mut usize,
 }
 
 /// For a name: where its value belongs.
@@ -46,7 +53,7 @@ type Next = Place<'static>;
 
 impl Converter<'_> {
     fn at<'a>(&'a mut self, place: Place<'a>) -> Converter<'a> {
-        Converter { output: Encoder(self.output.0), place, depth: self.depth + 1 }
+        Converter { output: Encoder(self.output.0), place, depth: self.depth + 1, left: self.left }
     }
 
     /// The result of a value, which is an error unless it was converted or is ignored.
@@ -105,6 +112,15 @@ impl<'de> DeserializeSeed<'de> for Converter<'_> {
     type Value = Next;
 
     fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Next, D::Error> {
+        let weight = match self.place {
+            Place::Value(field) => field.weight(),
+            Place::Unknown => 1,
+            Place::Name(_) | Place::List(_) => 0,
+        };
+        *self.left = self
+            .left
+            .checked_sub(weight)
+            .ok_or_else(|| Error::custom("too many fields; send smaller batches"))?;
         parser.deserialize_any(self)
     }
 }

@@ -13,9 +13,11 @@ pub(crate) mod to_json;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use base::limits::TRACE_IMPORT_FIELDS_MAX;
+
 pub use logs::{LogRecord, Severity};
 pub use metrics::encode_metrics;
-use protobuf::{Encoder, Message};
+use protobuf::{DELIMITED, Encoder, Message, short_tag};
 use schema::{
     Schema, Type, any_value, key_value, partial_success, resource_spans, response, scope_spans,
     traces,
@@ -89,9 +91,9 @@ pub fn from_json(json: &[u8]) -> Result<Vec<u8>, String> {
     from_json::convert(&traces::SCHEMA, json).map_err(|error| error.to_string())
 }
 
-/// Whether this is a well-formed batch of spans.
+/// Whether this is a well-formed batch of spans, with at most [`TRACE_IMPORT_FIELDS_MAX`] fields.
 pub fn is_valid(batch: &[u8]) -> bool {
-    traces::SCHEMA.accepts(Message(batch), 0)
+    traces::SCHEMA.accepts(Message(batch), 0, &mut (TRACE_IMPORT_FIELDS_MAX + 1))
 }
 
 /// The body of a successful response to an export request.
@@ -113,9 +115,11 @@ impl Receipt {
             );
         }
         let fields = Message(body).get(response::PARTIAL_SUCCESS).message();
-        response::SCHEMA.accepts(Message(body), 0).then(|| Receipt {
-            rejected: fields.get(partial_success::REJECTED).bits,
-            message: fields.get(partial_success::MESSAGE).text().into(),
+        response::SCHEMA.accepts(Message(body), 0, &mut (TRACE_IMPORT_FIELDS_MAX + 1)).then(|| {
+            Receipt {
+                rejected: fields.get(partial_success::REJECTED).bits,
+                message: fields.get(partial_success::MESSAGE).text().into(),
+            }
         })
     }
 
@@ -216,6 +220,15 @@ pub(crate) fn plain_json(json: &mut String, value: &Message<'_>) {
 impl Encoder<'_> {
     #[inline(never)]
     pub(crate) fn text_attribute(&mut self, field: u8, key: &str, value: &str) -> &mut Self {
+        // Usually all three lengths have one byte, and are known in advance.
+        if let Ok(length @ ..0x80) = u8::try_from(key.len() + value.len() + 6) {
+            let (tag, bytes) = (|field| short_tag(field, DELIMITED), value.len() as u8);
+            self.array([tag(field), length, tag(key_value::KEY), key.len() as u8])
+                .raw(key.as_bytes());
+            return self
+                .array([tag(key_value::VALUE), bytes + 2, tag(any_value::STRING), bytes])
+                .raw(value.as_bytes());
+        }
         let [inner, outer] = self.open_attribute(field, key);
         self.text(any_value::STRING, value).close(inner).close(outer)
     }

@@ -4,10 +4,15 @@
 
 use alloc::vec::Vec;
 
-pub(super) const VARINT: u8 = 0;
-pub(super) const FIXED64: u8 = 1;
-pub(super) const DELIMITED: u8 = 2;
-pub(super) const FIXED32: u8 = 5;
+pub(crate) const VARINT: u8 = 0;
+pub(crate) const FIXED64: u8 = 1;
+pub(crate) const DELIMITED: u8 = 2;
+pub(crate) const FIXED32: u8 = 5;
+
+/// The tag of a field up to number 15, which has one byte.
+pub(crate) const fn short_tag(field: u8, wire_type: u8) -> u8 {
+    field << 3 | wire_type
+}
 
 /// Appends fields to a message.
 #[derive(Debug)]
@@ -43,8 +48,12 @@ impl Encoder<'_> {
     }
 
     pub(crate) fn bytes(&mut self, field: u8, bytes: &[u8]) -> &mut Self {
-        self.tag(field, DELIMITED);
-        self.varint(bytes.len() as u64);
+        if field < 16 && bytes.len() < 0x80 {
+            self.array([short_tag(field, DELIMITED), bytes.len() as u8]);
+        } else {
+            self.tag(field, DELIMITED);
+            self.varint(bytes.len() as u64);
+        }
         self.raw(bytes)
     }
 
@@ -55,6 +64,13 @@ impl Encoder<'_> {
     /// Appends bytes that are already encoded.
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
+        self
+    }
+
+    /// The same with a few stores instead of a call.
+    #[inline(always)]
+    pub(crate) fn array<const N: usize>(&mut self, bytes: [u8; N]) -> &mut Self {
+        self.0.extend_from_slice(&bytes);
         self
     }
 

@@ -31,26 +31,40 @@ pub(super) struct Definition {
     pub(super) value: Type,
 }
 
+impl Definition {
+    /// For how many fields it counts, without its content.
+    pub(super) fn weight(&self) -> usize {
+        if matches!(self.value, Type::Nested(schema) if core::ptr::eq(schema, &span::SCHEMA)) {
+            16
+        } else {
+            1
+        }
+    }
+}
+
 /// The fields of a message.
 pub(super) struct Schema(pub(super) &'static [Definition]);
 
 impl Schema {
-    /// Whether a message is well-formed, so that a collector would accept it. Unknown fields are allowed.
-    pub(super) fn accepts(&self, mut message: Message<'_>, depth: usize) -> bool {
+    /// Whether a message is well-formed, so that a collector would accept it. Unknown fields are allowed. It
+    /// must have fewer than `left`, which is counted down.
+    pub(super) fn accepts(&self, mut message: Message<'_>, depth: usize, left: &mut usize) -> bool {
         let are_valid = message.by_ref().all(|field| {
             let known = self.0.iter().find(|known| u64::from(known.number) == field.number);
-            known.is_none_or(|known| match (known.value, field.wire_type) {
-                (Type::Text, DELIMITED) => field.text().len() == field.bytes.len(),
-                (Type::Id(bytes), DELIMITED) => [0, bytes.into()].contains(&field.bytes.len()),
-                (Type::Nested(schema), DELIMITED) => {
-                    depth < DEPTH_MAX && schema.accepts(field.message(), depth + 1)
-                }
-                (Type::Bytes, DELIMITED)
-                | (Type::Bool | Type::Uint32 | Type::Int64, VARINT)
-                | (Type::Fixed64 | Type::Double, FIXED64)
-                | (Type::Fixed32, FIXED32) => true,
-                _ => false,
-            })
+            *left = left.saturating_sub(known.map_or(1, Definition::weight));
+            *left > 0
+                && known.is_none_or(|known| match (known.value, field.wire_type) {
+                    (Type::Text, DELIMITED) => field.text().len() == field.bytes.len(),
+                    (Type::Id(bytes), DELIMITED) => [0, bytes.into()].contains(&field.bytes.len()),
+                    (Type::Nested(schema), DELIMITED) => {
+                        depth < DEPTH_MAX && schema.accepts(field.message(), depth + 1, left)
+                    }
+                    (Type::Bytes, DELIMITED)
+                    | (Type::Bool | Type::Uint32 | Type::Int64, VARINT)
+                    | (Type::Fixed64 | Type::Double, FIXED64)
+                    | (Type::Fixed32, FIXED32) => true,
+                    _ => false,
+                })
         });
         are_valid && message.0.is_empty()
     }

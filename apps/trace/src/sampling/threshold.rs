@@ -61,12 +61,15 @@ impl Threshold {
             as u64
     }
 
-    /// Its hexadecimal digits without trailing zeros.
-    pub(crate) fn digits(self) -> impl Iterator<Item = u8> {
-        let zeros = (self.0.trailing_zeros() as usize / 4).min(DIGITS - 1);
-        (zeros..DIGITS)
-            .rev()
-            .map(move |place| b"0123456789abcdef"[(self.0 >> (4 * place)) as usize % 16])
+    /// Its hexadecimal digits, and how many precede the trailing zeros. Every sampled span needs them.
+    #[inline]
+    pub(crate) fn digits(self) -> ([u8; DIGITS], usize) {
+        let (mut digits, mut count, mut rest) = ([b'0'; DIGITS], 0, self.0 << 8);
+        while rest != 0 {
+            digits[count] = b"0123456789abcdef"[(rest >> 60) as usize];
+            (count, rest) = (count + 1, rest << 4);
+        }
+        (digits, count.max(1))
     }
 
     /// Keeps `kept` of `total` traces. A probability of zero cannot be expressed, and becomes 2⁻⁵⁶.
@@ -114,6 +117,7 @@ impl fmt::Display for Randomness {
 
 impl fmt::Display for Threshold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.digits().try_for_each(|digit| fmt::Write::write_char(f, digit.into()))
+        let (digits, count) = self.digits();
+        digits.into_iter().take(count).try_for_each(|digit| fmt::Write::write_char(f, digit.into()))
     }
 }

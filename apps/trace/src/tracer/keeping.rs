@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 use base::Instant;
 use base::limits::{TRACE_ANNOTATIONS_MAX, TRACE_SPAN_MAX_BYTES};
 
+use super::ending::histogram;
 use super::record::{Record, State, Trigger};
 use super::slab::Slot;
-use super::{Interest, Kept, Tracer, histogram};
+use super::{Interest, Kept, Tracer};
 use crate::otlp::protobuf::Encoder;
 use crate::otlp::schema::span;
 use crate::store::Label;
@@ -23,7 +24,6 @@ const RECORDED_ERROR: SpanError<'_> =
 impl Tracer {
     /// Stores the spans that have ended, and frees their slots. Returns the next request among them. Call it
     /// until it returns `None`, when there is nothing more urgent to do.
-    #[inline]
     pub fn poll_kept(&mut self) -> Option<Kept> {
         while let Some(index) = self.ended.pop_front() {
             let slot = self.slab.at(index).clone();
@@ -113,8 +113,9 @@ impl Tracer {
             annotations: &slot.annotations[..annotated],
             error,
         };
+        let correction = self.clock.correction(start, end);
         let mut fields = Encoder(&mut self.scratch);
-        span.encode(&mut fields, self.clock.correction(start, end).offset_nanos);
+        span.encode(&mut fields, correction.offset_nanos);
         let trigger = slot.trigger.map(|trigger| Annotation::Text(&keys::TRIGGER, trigger.name()));
         operation
             .template
@@ -134,7 +135,7 @@ impl Tracer {
                 histogram.keep(Exemplar { trace_id, latency: end.since(start) });
             }
         }
-        self.store_scratch(trace_id, relation.is_none(), self.clock.correction(start, end));
+        self.store_scratch(trace_id, relation.is_none(), correction);
     }
 
     /// Stores a span that the caller has timed itself.

@@ -7,6 +7,7 @@
 //!
 //! Starting and ending only fill a slot. Spans are encoded later, when the caller has sent its replies.
 
+mod ending;
 mod keeping;
 mod operation;
 mod record;
@@ -18,24 +19,21 @@ use alloc::vec::Vec;
 use core::num::{NonZeroU64, NonZeroU128};
 
 use base::limits::TRACE_SPAN_MAX_BYTES;
-use base::{Duration, Instant, Prng};
+use base::{Instant, Prng};
 
 use crate::otlp::Source;
 use crate::{
-    Annotation, ClusterClock, Histogram, Outcome, Policy, Randomness, Relation, Ring,
-    SamplingDecision, SpanContext, SpanError, SpanId, SpanKind, SpanStore, TraceId,
+    Annotation, ClusterClock, Histogram, Policy, Randomness, Relation, Ring, SamplingDecision,
+    SpanContext, SpanId, SpanKind, SpanStore, TraceId,
 };
 pub use operation::{Interest, Operation, OperationId, Template};
+use record::Record;
 pub use record::{Kept, Subject};
-use record::{Record, State, Trigger};
 pub use slab::SpanHandle;
 use slab::{Slab, Slot};
 
-/// A request is slow if it takes this many times as long as usual …
-const SLOW_FACTOR: u64 = 4;
-/// … and triggers its trace at this many times, unless that is still short.
-const TRIGGER_FACTOR: u64 = 10;
-const TRIGGER_LATENCY_MIN: Duration = Duration::from_millis(10);
+/// A bit of trace IDs that sampling does not use.
+const NOT_ZERO: NonZeroU128 = NonZeroU128::new(1 << 64).unwrap();
 
 /// The sizes of a [`Tracer`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +53,7 @@ impl Capacity {
     /// The memory of a tracer with these sizes.
     pub fn bytes(&self) -> usize {
         let histograms = self.histograms * Histogram::USUAL_BYTES;
-        self.live_spans * (size_of::<Slot>() + 4)
+        self.live_spans * (size_of::<Slot>() + 2)
             + histograms
             + self.recorder_bytes
             + self.store_bytes
@@ -166,18 +164,22 @@ impl Tracer {
         operation: OperationId,
         now: impl FnOnce() -> Instant,
     ) -> SpanHandle {
-        let sampler = &mut self.operations[usize::from(operation.0)].sampler;
-        let low = self.prng.next_u64();
-        let randomness = Randomness::from_bits(low);
+        let span_id = self.next_span_id();
+        // Folding a product of a counter is the cheapest generator that passes statistical tests (wyrand).
+        let product =
+            u128::from(self.last_span_id) * u128::from(self.last_span_id ^ 0xe703_7ed1_a0b4_28db);
+        let low = (product >> 64) as u64 ^ product as u64;
+        let (sampler, randomness) =
+            (&mut self.operations[usize::from(operation.0)].sampler, Randomness::from_bits(low));
         if self.capacity.recorder_bytes == 0 && sampler.always_rejects(randomness) {
             return SpanHandle::NONE;
         }
+        self.slab.prepare();
         let now = now();
         let thresholds = sampler.start_root(now);
-        let (decision, span_id) = (thresholds.decide(randomness), self.next_span_id());
-        let bits = u128::from(span_id.0.get() ^ low.rotate_left(32)) << 64 | u128::from(low);
+        let decision = thresholds.decide(randomness);
         let context = SpanContext {
-            trace_id: TraceId(NonZeroU128::new(bits).unwrap_or(NonZeroU128::MIN)),
+            trace_id: TraceId(NOT_ZERO | product << 64 | u128::from(low)),
             span_id,
             has_random_id: true,
             explicit_randomness: None,
@@ -198,6 +200,7 @@ impl Tracer {
         parent: &SpanContext,
         now: Instant,
     ) -> SpanHandle {
+        self.slab.prepare();
         let context = self.operations[usize::from(operation.0)].sampler.start_child(
             parent,
             &mut self.prng,
@@ -222,6 +225,7 @@ impl Tracer {
         if self.capacity.recorder_bytes == 0 && !parent.is_sampled() {
             return SpanHandle::NONE;
         }
+        self.slab.prepare();
         let context = SpanContext { span_id: self.next_span_id(), ..*parent };
         let Some(slot) = self.slab.insert(&context, operation, now()) else {
             self.losses.slab_full += u64::from(parent.is_sampled());
@@ -234,7 +238,7 @@ impl Tracer {
     /// IDs only have to be unique. Adding an odd number visits all values.
     #[inline(always)]
     fn next_span_id(&mut self) -> SpanId {
-        self.last_span_id = self.last_span_id.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        self.last_span_id = self.last_span_id.wrapping_add(0xa076_1d64_78bd_642f);
         SpanId(NonZeroU64::MIN | self.last_span_id)
     }
 
@@ -273,102 +277,6 @@ impl Tracer {
     pub fn subject_mut(&mut self, span: SpanHandle) -> Option<(&mut Subject, bool)> {
         let slot = self.slab.get_mut(span)?;
         Some((&mut slot.record.subject, slot.decision == SamplingDecision::Sampled))
-    }
-
-    /// Ends a span that has succeeded.
-    #[inline(always)]
-    pub fn end(&mut self, span: SpanHandle, now: impl FnOnce() -> Instant) {
-        if span != SpanHandle::NONE {
-            self.finish(span, None, now());
-        }
-    }
-
-    /// Ends a span that has failed.
-    pub fn fail(&mut self, span: SpanHandle, error: SpanError<'_>, now: Instant) {
-        self.finish(span, Some(&error), now);
-    }
-
-    #[inline(always)]
-    fn finish(&mut self, span: SpanHandle, error: Option<&SpanError<'_>>, now: Instant) {
-        let Some(slot) = self.slab.get_mut(span) else {
-            return self.finish_without_slot(span, error.is_some(), now);
-        };
-        slot.invalidate_handle();
-        slot.record.end = now;
-        let is_sampled = slot.decision == SamplingDecision::Sampled;
-        let mut usual = None;
-        let mut is_plain = error.is_none();
-        if slot.record.relation.is_none() {
-            let latency = now.since(slot.record.start);
-            usual = time(&mut self.operations, slot.record.operation, latency);
-            is_plain &= !is_slow(latency, usual, SLOW_FACTOR) && slot.record.start >= self.failover;
-        } else if !is_sampled {
-            self.child_recorded = Some(now);
-        }
-        if !is_plain {
-            self.finish_unusual(span.index(), error, usual);
-        } else if is_sampled {
-            self.ended.push_back(span.index());
-        } else {
-            self.recorder.push(slot.record);
-            self.slab.release(span.index());
-        }
-    }
-
-    #[cold]
-    fn finish_without_slot(&mut self, span: SpanHandle, has_failed: bool, now: Instant) {
-        if let Some((id, latency)) = span.latency(now)
-            && let Some(operation) = self.operations.get_mut(usize::from(id.0))
-        {
-            operation.errors += u64::from(has_failed);
-            time(&mut self.operations, id, latency);
-        }
-    }
-
-    /// Decides about a span that has failed, was slow, or has seen a failover.
-    #[cold]
-    fn finish_unusual(&mut self, index: u16, error: Option<&SpanError<'_>>, usual: Option<u64>) {
-        let slot = self.slab.at(index);
-        let Record { start, end, parent, relation, .. } = slot.record;
-        let (latency, operation) =
-            (end.since(start), &mut self.operations[usize::from(slot.record.operation.0)]);
-        let is_far_slower =
-            is_slow(latency, usual, TRIGGER_FACTOR) && latency >= TRIGGER_LATENCY_MIN;
-        let (outcome, trigger) = match error {
-            Some(_) => (Outcome::Error, Some(Trigger::Error)),
-            None if start < self.failover => (Outcome::Slow, Some(Trigger::Failover)),
-            None => (Outcome::Slow, is_far_slower.then_some(Trigger::Latency)),
-        };
-        let mut threshold = slot.threshold;
-        if parent.is_none() {
-            threshold = operation.sampler.end_root(
-                slot.context().randomness(),
-                slot.thresholds,
-                outcome,
-                end,
-            );
-        }
-        operation.errors += u64::from(error.is_some() && relation.is_none());
-        let is_sampled = threshold.is_some() || slot.decision == SamplingDecision::Sampled;
-        if !is_sampled
-            && trigger.is_some()
-            && relation.is_none()
-            && operation.template.interest != Interest::Routine
-        {
-            slot.trigger = trigger.filter(|_| operation.admit_trigger(end));
-            self.losses.triggers_suppressed += u64::from(slot.trigger.is_none());
-        }
-        if is_sampled || slot.trigger.is_some() {
-            // The error is only borrowed, so the span is stored now.
-            let span = Slot { threshold, ..slot.clone() };
-            slot.record.state = State::Kept;
-            self.store_slot(&span, error.copied());
-            self.ended.push_back(index);
-        } else {
-            let state = if error.is_some() { State::Failed } else { State::Succeeded };
-            self.recorder.push(Record { state, ..slot.record });
-            self.slab.release(index);
-        }
     }
 
     /// Triggers the traces of the requests that are live now.
@@ -410,24 +318,4 @@ impl Tracer {
     pub fn recorded_since(&self) -> Option<Instant> {
         self.recorder.oldest_if_full().map(|record| record.end)
     }
-}
-
-/// Counts the latency of a request, and returns the usual one in nanoseconds.
-#[inline(always)]
-fn time(operations: &mut [Operation], id: OperationId, latency: Duration) -> Option<u64> {
-    let usual = operations[usize::from(id.0)].update_usual(latency);
-    histogram(operations, id)?.record(latency, None);
-    usual
-}
-
-#[inline(always)]
-fn histogram(operations: &mut [Operation], id: OperationId) -> Option<&mut Histogram> {
-    let id =
-        if operations[usize::from(id.0)].histogram.is_some() { id } else { OperationId::OTHER };
-    operations[usize::from(id.0)].histogram.as_mut()
-}
-
-#[inline(always)]
-fn is_slow(latency: Duration, usual_nanos: Option<u64>, factor: u64) -> bool {
-    usual_nanos.is_some_and(|usual| latency.as_nanos() / factor > usual)
 }

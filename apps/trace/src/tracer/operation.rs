@@ -89,17 +89,19 @@ impl Operation {
         self.sampler.clone().start_root(now).normal()
     }
 
-    /// Updates the usual latency, and returns what it was: `None` until it is known.
+    /// The usual latency in nanoseconds; infinite until it is known.
     #[inline(always)]
-    pub(super) fn update_usual(&mut self, latency: Duration) -> Option<u64> {
-        let usual = self.usual_nanos;
-        if self.averaged < AVERAGED {
-            self.averaged += 1;
-            self.usual_nanos += latency.as_nanos() / AVERAGED;
-            return None;
-        }
-        self.usual_nanos = usual - usual / AVERAGED + latency.as_nanos() / AVERAGED;
-        Some(usual)
+    pub(super) fn usual_nanos(&self) -> u64 {
+        if self.averaged < AVERAGED { u64::MAX } else { self.usual_nanos }
+    }
+
+    #[inline(always)]
+    pub(super) fn update_usual(&mut self, latency: Duration, times: u64) {
+        let times = times.min(AVERAGED);
+        let replaced = (self.averaged + times).saturating_sub(AVERAGED);
+        self.averaged += times - replaced;
+        self.usual_nanos = (self.usual_nanos - self.usual_nanos / AVERAGED * replaced)
+            .saturating_add(latency.as_nanos() / AVERAGED * times);
     }
 
     /// Counts a trigger; returns false if there were too many in this second.

@@ -6,7 +6,7 @@ use super::OperationId;
 use crate::{Name, Relation, SpanContext, SpanId, TraceId};
 
 /// Identifies the work that a request has caused elsewhere, such as an entry of a log. The caller defines the
-/// meaning; zeros mean none.
+/// meaning; kind 0 means none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[repr(C, packed)]
 pub struct Subject {

@@ -9,7 +9,8 @@ use base::{Duration, Instant};
 use super::record::{Record, State, Trigger};
 use super::{OperationId, Subject};
 use crate::{
-    Annotation, Randomness, SamplingDecision, SpanContext, SpanId, Threshold, Thresholds, TraceId,
+    Annotation, Randomness, Ring, SamplingDecision, SpanContext, SpanId, Threshold, Thresholds,
+    TraceId,
 };
 
 /// Refers to a live span. After its end, all calls with the handle do nothing.
@@ -55,6 +56,8 @@ pub(super) struct Slot {
     pub(super) trigger: Option<Trigger>,
     /// The number of annotations, including those that did not fit.
     pub(super) annotated: u8,
+    /// In a free slot: the next one.
+    pub(super) next_free: u16,
     pub(super) explicit_randomness: Option<Randomness>,
     /// The threshold that descendants inherit.
     pub(super) threshold: Option<Threshold>,
@@ -73,6 +76,7 @@ impl Slot {
             has_random_id: false,
             trigger: None,
             annotated: 0,
+            next_free: SLOTS_MAX,
             explicit_randomness: None,
             threshold: None,
             thresholds: Thresholds::ALWAYS,
@@ -87,6 +91,13 @@ impl Slot {
         SpanContext { trace_id, span_id, has_random_id, explicit_randomness, decision, threshold }
     }
 
+    /// The operation and the start, if it is a request that is not sampled.
+    #[inline(always)]
+    pub(super) fn unsampled_request(&self) -> Option<(OperationId, Instant)> {
+        let is_one = self.record.relation.is_none() && self.decision != SamplingDecision::Sampled;
+        is_one.then_some((self.record.operation, self.record.start))
+    }
+
     #[inline(always)]
     pub(super) fn invalidate_handle(&mut self) {
         self.handle.0 = self.handle.0.wrapping_add(GENERATION);
@@ -97,16 +108,17 @@ impl Slot {
 #[derive(Debug)]
 pub(super) struct Slab {
     slots: Vec<Slot>,
-    free: Vec<u16>,
+    /// The first free slot, or [`SLOTS_MAX`].
+    free: u16,
 }
 
 impl Slab {
     pub(super) fn new(capacity: usize) -> Slab {
         let capacity = capacity.min(SLOTS_MAX.into());
-        Slab { slots: Vec::with_capacity(capacity), free: Vec::with_capacity(capacity) }
+        Slab { slots: Vec::with_capacity(capacity), free: SLOTS_MAX }
     }
 
-    /// Starts a span of an operation in a free slot.
+    /// Starts a span of an operation in the slot that [`Slab::prepare`] has made available.
     #[inline(always)]
     pub(super) fn insert(
         &mut self,
@@ -114,12 +126,12 @@ impl Slab {
         operation: OperationId,
         start: Instant,
     ) -> Option<&mut Slot> {
-        let index = self.free.pop().or_else(|| self.grow())?;
-        let slot = self.at(index);
+        let slot = self.slots.get_mut(usize::from(self.free))?;
+        self.free = slot.next_free;
         let record = &mut slot.record;
         (record.trace_id, record.span_id, record.parent) =
             (context.trace_id, context.span_id, None);
-        (record.start, record.subject, record.operation) = (start, Subject::default(), operation);
+        (record.start, record.subject.kind, record.operation) = (start, 0, operation);
         (record.relation, record.state) = (None, State::Succeeded);
         (slot.decision, slot.has_random_id, slot.trigger, slot.annotated) =
             (context.decision, context.has_random_id, None, 0);
@@ -128,9 +140,20 @@ impl Slab {
         Some(slot)
     }
 
+    /// Makes sure that a slot is free, unless all are in use.
+    #[inline(always)]
+    pub(super) fn prepare(&mut self) {
+        if self.free == SLOTS_MAX {
+            self.grow();
+        }
+    }
+
     #[cold]
-    fn grow(&mut self) -> Option<u16> {
-        let index = (self.slots.len() < self.slots.capacity()).then_some(self.slots.len() as u16)?;
+    fn grow(&mut self) {
+        if self.slots.len() == self.slots.capacity() {
+            return;
+        }
+        let index = self.slots.len() as u16;
         let record = Record {
             trace_id: TraceId(NonZeroU128::MIN),
             span_id: SpanId(NonZeroU64::MIN),
@@ -144,7 +167,7 @@ impl Slab {
         };
         self.slots
             .push(Slot { handle: SpanHandle(GENERATION | u64::from(index)), ..Slot::of(record) });
-        Some(index)
+        self.free = index;
     }
 
     #[inline(always)]
@@ -165,19 +188,47 @@ impl Slab {
     /// Frees a slot whose handle was invalidated.
     #[inline(always)]
     pub(super) fn release(&mut self, index: u16) {
-        self.free.push(index);
+        self.at(index).next_free = self.free;
+        self.free = index;
+    }
+
+    /// Ends the first of these spans and moves them to the recorder, as long as they are unsampled requests
+    /// of this operation and start. Returns their number.
+    #[inline(never)]
+    pub(super) fn record_alike(
+        &mut self,
+        spans: &[SpanHandle],
+        (operation, start): (OperationId, Instant),
+        end: Instant,
+        recorder: &mut Ring<Record>,
+    ) -> usize {
+        for (count, span) in spans.iter().enumerate() {
+            let Some(slot) = self.slots.get_mut(usize::from(span.index())) else { return count };
+            if slot.handle != *span || slot.unsampled_request() != Some((operation, start)) {
+                return count;
+            }
+            slot.invalidate_handle();
+            (slot.record.end, slot.next_free, self.free) = (end, self.free, span.index());
+            recorder.push(&slot.record);
+        }
+        spans.len()
+    }
+
+    fn free_slots(&self) -> impl Iterator<Item = &Slot> {
+        let at = |index: u16| self.slots.get(usize::from(index));
+        core::iter::successors(at(self.free), move |slot| at(slot.next_free))
     }
 
     /// The traces of the slots in use.
     pub(super) fn traces(&self) -> impl Iterator<Item = TraceId> {
         self.slots
             .iter()
-            .filter(|slot| !self.free.contains(&slot.handle.index()))
+            .filter(|slot| self.free_slots().all(|free| free.handle != slot.handle))
             .map(|slot| slot.record.trace_id)
     }
 
     /// The number of slots in use.
     pub(super) fn used(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.slots.len() - self.free_slots().count()
     }
 }

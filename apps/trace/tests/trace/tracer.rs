@@ -216,3 +216,18 @@ fn further_operations_share_one_histogram() {
         .filter_map(|operation| Some(operation.histogram.as_ref()?.count()));
     assert_eq!((counts.collect::<Vec<_>>(), tracer.operations().len()), (vec![999, 0, 1], 256));
 }
+
+#[test]
+fn spans_that_end_together_are_each_counted_once() {
+    let (mut tracer, work) = new(Policy::Fixed(Threshold::from_ratio(1, 10)));
+    let operations = [work, tracer.operation("rest", TEMPLATE)];
+    let spans: Vec<_> = (0..1_000)
+        .map(|number| tracer.start_root(operations[number / 50 % 2], at(number as u64 / 20 % 2)))
+        .collect();
+    let sampled = spans.iter().filter(|span| tracer.context(**span).unwrap().is_sampled()).count();
+    tracer.end_all(&spans.repeat(2), at(3)());
+    assert_eq!((Span::decode_all(&finished(&mut tracer)).len(), tracer.live()), (sampled, 0));
+    for histogram in tracer.operations()[1..].iter().flat_map(|operation| &operation.histogram) {
+        assert_eq!((histogram.count(), histogram.sum_nanos()), (500, 1_250_000_000));
+    }
+}

@@ -37,6 +37,9 @@ const LEDGER_BUFFERS: usize = 4;
 /// The firmware configuration file in which the hypervisor provides the node's keys.
 const KEYS_FILE: &str = "opt/coterie/keys";
 
+const INSTRUMENTS: Instruments =
+    Instruments { clock: || Clock::new().now(), backtrace: |addresses| backtrace::capture(addresses) };
+
 /// The entry point, which the kernel calls in its first task.
 #[unsafe(no_mangle)]
 extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) {
@@ -123,7 +126,7 @@ fn start<T: Transport>(
         disk_sectors: all_sectors,
         region,
         has_continuous_clock: clock.is_continuous(),
-        instruments: Some(Instruments { clock: || Clock::new().now(), backtrace: backtrace::capture }),
+        instruments: Some(INSTRUMENTS),
     };
     let node = Node::new(settings, raft, hardware, entropy::random_u64(), clock.now());
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::Instant;
+use base::{Instant, LogIndex};
 use bytes::Bytes;
 use kv::Reply;
 use kv::command::Command;
@@ -85,10 +85,10 @@ impl Node {
     pub(super) fn finish_executing(&mut self, client: ClientId, reply: Reply, now: Instant) {
         match self.stop_executing(client, now) {
             Some(Issuer::Caller(token)) => {
-                self.probe.answered(
-                    token,
-                    if let Reply::Error(text) = &reply { Some(text) } else { None },
-                );
+                match &reply {
+                    Reply::Error(error) => self.probe.failed(token, LogIndex(0), error),
+                    _ => self.probe.succeeded(token, LogIndex(0)),
+                }
                 self.outputs.push_back(Output::Answer(output::RequestId(client.0), reply))
             }
             Some(Issuer::Request(id)) => {

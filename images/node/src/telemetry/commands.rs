@@ -95,11 +95,20 @@ impl Telemetry {
         }
         self.commands.contexts.push((client, context));
     }
+}
+
+/// The rare cases borrow anew, so that the usual ones call nothing and need no stack frame.
+impl Probe {
+    #[cold]
+    #[inline(never)]
+    fn note_sampled(&self, span: SpanHandle, sequence: u64) {
+        self.get().note_sampled(sequence, span);
+    }
 
     #[cold]
-    fn fail_command(&mut self, span: SpanHandle, error: &[u8]) {
-        let error = String::from_utf8_lossy(error);
-        self.end_request(span, Some(error.split_once(' ').unwrap_or(("ERR", &error))));
+    #[inline(never)]
+    fn end_answered(&self) {
+        self.get().end_answered();
     }
 }
 
@@ -118,22 +127,35 @@ impl Observer for Probe {
     }
 
     fn write_started(&self, token: Token, sequence: u64) {
-        self.get().write_started(SpanHandle(token.0), sequence);
-    }
-
-    fn write_applied(&self, token: Token, index: LogIndex) {
-        self.get().write_applied(SpanHandle(token.0), index);
+        if self.get().write_started(SpanHandle(token.0), sequence) {
+            self.note_sampled(SpanHandle(token.0), sequence);
+        }
     }
 
     fn read_started(&self, token: Token) {
         self.get().read_started(SpanHandle(token.0));
     }
 
-    fn answered(&self, token: Token, error: Option<&[u8]>) {
-        match error {
-            None => self.get().end_request(SpanHandle(token.0), None),
-            Some(error) => self.get().fail_command(SpanHandle(token.0), error),
+    fn executed(&self, token: Token, entry: LogIndex) {
+        self.get().write_applied(SpanHandle(token.0), entry);
+    }
+
+    fn succeeded(&self, token: Token, entry: LogIndex) {
+        let mut telemetry = self.get();
+        telemetry.write_applied(SpanHandle(token.0), entry);
+        if telemetry.push_answered(SpanHandle(token.0)) {
+            drop(telemetry);
+            self.end_answered();
         }
+    }
+
+    fn failed(&self, token: Token, entry: LogIndex, error: &[u8]) {
+        self.executed(token, entry);
+        let error = String::from_utf8_lossy(error);
+        self.get().end_request(
+            SpanHandle(token.0),
+            Some(error.split_once(' ').unwrap_or(("ERR", &error))),
+        );
     }
 
     fn closed(&self, client: ClientId) {

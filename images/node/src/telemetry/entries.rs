@@ -54,7 +54,7 @@ impl Watch {
     fn is_complete(&self) -> bool {
         self.is_applied
             && matches!(self.disk, Some((Step::Durable, _)))
-            && self.unanswered == [0; 4]
+            && self.unanswered.iter().all(|word| *word == 0)
     }
 
     /// Sets whether a follower's reply is awaited, and returns whether it was.
@@ -163,18 +163,20 @@ impl Telemetry {
     /// Records that entries have passed a step.
     pub(super) fn record_entries(&mut self, mark: Mark) {
         self.record(mark);
-        let mut place = self.watches.place_of(mark.first);
-        while let Some(mut watch) =
-            self.watches.list.get(place).filter(|it| mark.covers(it.entry.index)).copied()
-        {
-            self.advance(&mut watch, &mark);
+        if self.watches.list.is_empty() {
+            return;
+        }
+        let (mut place, mut list) =
+            (self.watches.place_of(mark.first), core::mem::take(&mut self.watches.list));
+        while let Some(watch) = list.get_mut(place).filter(|watch| mark.covers(watch.entry.index)) {
+            self.advance(watch, &mark);
             if watch.is_complete() {
-                self.watches.list.remove(place);
+                list.remove(place);
             } else {
-                self.watches.list[place] = watch;
                 place += 1;
             }
         }
+        self.watches.list = list;
     }
 
     fn advance(&mut self, watch: &mut Watch, mark: &Mark) {

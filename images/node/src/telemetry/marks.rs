@@ -80,7 +80,7 @@ impl Telemetry {
     #[inline(never)]
     pub(super) fn record(&mut self, mark: Mark) {
         if self.is_on() {
-            self.marks.push(mark);
+            self.marks.push(&mark);
         }
     }
 
@@ -94,7 +94,7 @@ impl Telemetry {
         first: u64,
         term: u32,
     ) {
-        match self.marks.get_mut(0) {
+        match self.marks.newest_mut() {
             Some(last)
                 if (last.step, last.peer) == (step, peer)
                     && last.key.wrapping_add(last.count) == key

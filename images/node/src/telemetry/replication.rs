@@ -28,9 +28,12 @@ pub(super) struct Replication {
     ballot: Option<(Origin, Instant)>,
 }
 
-/// The entries up to the first change of the term, which is removed from `entries`.
+/// The entries up to the first change of the term, which are removed from `entries`.
 fn next_run<'a>(entries: &mut &'a [LogEntry]) -> Option<&'a [LogEntry]> {
     let term = entries.first()?.term;
+    if entries.last()?.term == term {
+        return Some(core::mem::take(entries));
+    }
     entries.split_off(..entries.partition_point(|entry| entry.term == term))
 }
 
@@ -96,12 +99,14 @@ impl Telemetry {
             let operation =
                 *operation.get_or_insert_with(|| self.tracer.operation("log.write", LOG_WRITE));
             let span = self.start_root(operation, mark.at);
-            for (key, value) in [
-                (&"raft.index", mark.first),
-                (&"raft.term", run[0].term.0),
-                (&"raft.entries", mark.count.into()),
-            ] {
-                self.tracer.annotate(span, Annotation::Integer(key, value.cast_signed()));
+            if let Some((_, true)) = self.tracer.subject_mut(span) {
+                for (key, value) in [
+                    (&"raft.index", mark.first),
+                    (&"raft.term", run[0].term.0),
+                    (&"raft.entries", mark.count.into()),
+                ] {
+                    self.tracer.annotate(span, Annotation::Integer(key, value.cast_signed()));
+                }
             }
             self.replication.writes.push_back((ticket, mark, span));
             self.record_entries(mark);
@@ -120,7 +125,7 @@ impl Telemetry {
         {
             let (written, now) = (self.replication.flush_started.max(mark.at), self.now());
             self.tracer.annotate(span, Annotation::Event(&"flush", written));
-            self.end_at(span, now);
+            self.tracer.end_all(&[span], now);
             self.record_entries(Mark { step: Step::Written, at: written, ..mark });
             self.record_entries(Mark { step: Step::Durable, at: now, ..mark });
         }

@@ -63,12 +63,6 @@ impl Telemetry {
         self.tracer.start_root(operation, || at)
     }
 
-    /// Likewise.
-    #[inline(never)]
-    pub(super) fn end_at(&mut self, span: SpanHandle, at: Instant) {
-        self.tracer.end(span, || at);
-    }
-
     /// The caller's span in the header fields of a request. Invalid fields are counted.
     pub(crate) fn parent_in(&mut self, fields: &[(String, String)]) -> Option<SpanContext> {
         let Incoming { parent, rejected, .. } = extract(fields);
@@ -80,18 +74,21 @@ impl Telemetry {
     }
 
     /// A request is answered, possibly with the type and the message of an error.
-    #[inline(always)]
     pub(crate) fn end_request(&mut self, span: SpanHandle, error: Option<(&str, &str)>) {
         match error {
             _ if span == SpanHandle::NONE => {}
             Some(error) => self.fail_request(span, error),
-            None => {
-                self.answered.push(span);
-                if self.answered.len() == ANSWERED_MAX {
-                    self.end_answered();
-                }
-            }
+            None if self.push_answered(span) => self.end_answered(),
+            None => {}
         }
+    }
+
+    /// Notes a request that ends with this turn. Returns whether the list is full.
+    #[inline(always)]
+    pub(super) fn push_answered(&mut self, span: SpanHandle) -> bool {
+        self.answered[self.answered_count % ANSWERED_MAX] = span;
+        self.answered_count += 1;
+        self.answered_count == ANSWERED_MAX
     }
 
     #[cold]
@@ -121,18 +118,32 @@ impl Telemetry {
         }
     }
 
+    /// Returns whether the write is sampled.
     #[inline(always)]
-    pub(super) fn write_started(&mut self, span: SpanHandle, sequence: u64) {
-        let Some((subject, is_sampled)) = self.tracer.subject_mut(span) else { return };
+    pub(super) fn write_started(&mut self, span: SpanHandle, sequence: u64) -> bool {
+        let Some((subject, is_sampled)) = self.tracer.subject_mut(span) else { return false };
         *subject = Subject { kind: WRITE, key: key_of(self.epoch, sequence), position: 0 };
-        if is_sampled {
-            self.sampled_writes.push_back((sequence, span));
-        }
+        is_sampled
+    }
+
+    pub(super) fn note_sampled(&mut self, sequence: u64, span: SpanHandle) {
+        while self
+            .sampled_writes
+            .pop_front_if(|write| self.tracer.context(write.1).is_none())
+            .is_some()
+        {}
+        self.sampled_writes.push_back((sequence, span));
+        self.sampled_bits = match self.sampled_writes.len() {
+            ..16 => self.sampled_writes.iter().fold(0, |bits, write| bits | 1 << (write.0 % 64)),
+            _ => u64::MAX,
+        };
     }
 
     #[inline(always)]
     pub(super) fn write_applied(&mut self, span: SpanHandle, index: LogIndex) {
-        if let Some((subject, _)) = self.tracer.subject_mut(span) {
+        if index.0 > 0
+            && let Some((subject, _)) = self.tracer.subject_mut(span)
+        {
             subject.position = index.0;
         }
     }
@@ -144,6 +155,9 @@ impl Telemetry {
     /// The span of a write of this node, if it is sampled.
     #[inline(always)]
     pub(super) fn sampled_write(&self, sequence: u64) -> Option<SpanContext> {
+        if self.sampled_bits & 1 << (sequence % 64) == 0 {
+            return None;
+        }
         // A write is usually sent right after it was started.
         let (found, span) = self.sampled_writes.iter().rfind(|write| write.0 <= sequence)?;
         if *found == sequence { self.tracer.context(*span) } else { None }
@@ -151,19 +165,12 @@ impl Telemetry {
 
     #[inline(never)]
     pub(super) fn end_answered(&mut self) {
-        if !self.answered.is_empty() {
-            let now = self.now();
-            self.answered.iter().for_each(|span| self.tracer.end(*span, || now));
-            self.answered.clear();
+        if let count @ 1.. = core::mem::take(&mut self.answered_count) {
+            self.tracer.end_all(&self.answered[..count], self.now());
         }
         while let Some(kept) = self.tracer.poll_kept() {
             self.expand(&kept);
             self.counts.store_delay = self.now().since(kept.end);
-            while self
-                .sampled_writes
-                .pop_front_if(|write| self.tracer.context(write.1).is_none())
-                .is_some()
-            {}
         }
     }
 

@@ -67,7 +67,7 @@ def measure(cluster: Cluster, receiver: Receiver, leader: int, seconds: int) -> 
 def main() -> None:
     cluster, receiver, port = Cluster(), Receiver(), free_port()
     listeners = ["--otlp-http-endpoint", f"127.0.0.1:{port}", "--otlp-grpc-endpoint", "127.0.0.1:0"]
-    exporter = [f"endpoint={receiver.url}", "protocol=http", "compression=none"]
+    exporter = [f"endpoint={receiver.url}", "protocol=http"]
     options = listeners + [f"--otlp-exporter-{option}" for option in exporter]
     with serving(port, "telemetry/rotel/rotel-agent", "start", *options):
         leader = cluster.up("--trace", "100%", "--otlp", f"http://127.0.0.1:{port}")

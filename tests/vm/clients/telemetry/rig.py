@@ -1,6 +1,7 @@
 """What the tests of tracing share: a cluster, and a receiver that decodes with OTLP's official messages."""
 
 import base64
+import gzip
 import json
 import socket
 import subprocess
@@ -61,6 +62,8 @@ def with_base64_ids(members: dict[str, Any]) -> dict[str, Any]:
 
 def decode(signal: str, body: bytes) -> Any:
     """Decodes a request in either encoding. Unknown fields are an error."""
+    if body.startswith(b"\x1f\x8b"):
+        body = gzip.decompress(body)
     if body.startswith(b"{"):
         return ParseDict(json.loads(body, object_hook=with_base64_ids), MESSAGES[signal]())
     message = MESSAGES[signal].FromString(body)

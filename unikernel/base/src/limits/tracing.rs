@@ -42,6 +42,9 @@ pub const TRACE_TRIGGERS_PER_SECOND: u32 = 10;
 /// Maximum size of an imported batch of spans, before and after decompression.
 pub const TRACE_IMPORT_MAX_BYTES: usize = 512 * 1_024;
 
+/// Maximum number of fields in a batch, where a span counts as 16. It bounds the time of an import.
+pub const TRACE_IMPORT_FIELDS_MAX: usize = 65_536;
+
 /// Maximum number of traces in the result of a search.
 pub const TRACE_SEARCH_MAX: usize = 100;
 

@@ -100,6 +100,7 @@ struct TraceService {
     invalid_imports: u64,
     invalid_spans: u64,
     invalid_messages: u64,
+    imports: import::Imports,
     queries: Queries,
     exporter: Option<Exporter>,
     effects: VecDeque<Effect>,
@@ -124,6 +125,7 @@ fn start(start: Start<'_>) -> Started {
         invalid_imports: 0,
         invalid_spans: 0,
         invalid_messages: 0,
+        imports: Default::default(),
         queries: Queries::new(seed),
         exporter,
         effects: VecDeque::new(),
@@ -131,11 +133,11 @@ fn start(start: Start<'_>) -> Started {
 }
 
 impl TraceService {
-    /// The response to a request, unless other nodes have to be asked.
+    /// The response to a request, unless it has to wait.
     fn execute(
         &mut self,
         id: RequestId,
-        request: &Request,
+        request: Request,
         now: Instant,
     ) -> Result<Option<Response>, ServiceError> {
         let report = |record: Record| Response::Report(Report::Record(record));
@@ -157,9 +159,12 @@ impl TraceService {
                 let (trace_id, limit) = arguments::recorded(arguments.first())?;
                 views::kept(&self.probe.get().keep_recorded(trace_id, limit))
             }
-            ("import", [content_type, coding, body]) => self.import(content_type, coding, body),
+            ("import", _) => {
+                self.imports.push(id, request.arguments)?;
+                return Ok(None);
+            }
             _ => {
-                self.ask(id, arguments::question(request)?, now)?;
+                self.ask(id, arguments::question(&request)?, now)?;
                 return Ok(None);
             }
         }))
@@ -168,13 +173,14 @@ impl TraceService {
 
 impl Service for TraceService {
     fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
-        if let Some(response) = self.execute(id, &request, now).transpose() {
+        if let Some(response) = self.execute(id, request, now).transpose() {
             self.effects.push_back(Effect::Respond(id, response.unwrap_or_else(Response::Error)));
         }
     }
 
     fn handle_cancel(&mut self, id: RequestId) {
         self.queries.cancel(id);
+        self.imports.waiting.pop_front_if(|(first, _)| *first == id);
     }
 
     fn handle_message(&mut self, from: NodeId, content: Bytes, now: Instant) {
@@ -188,11 +194,16 @@ impl Service for TraceService {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.advance_queries(now);
+        self.advance_imports(now);
         self.advance_export(now);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        Instant::earliest([self.queries.poll_timeout(), self.export_due()])
+        Instant::earliest([
+            self.queries.poll_timeout(),
+            self.imports.poll_timeout(),
+            self.export_due(),
+        ])
     }
 
     fn poll_effect(&mut self, _: Instant) -> Option<Effect> {

@@ -16,11 +16,12 @@ use crate::cluster::up::Options;
 use crate::{clock, interrupt};
 
 /// The figures of `tests/bench/examples/spans.rs`.
-const NATIVE: [(&str, &str, Option<Target>); 14] = [
+const NATIVE: [(&str, &str, Option<Target>); 15] = [
     ("span_sampled_ns", "ns", Some(AtMost(25.0))),
     ("span_attributes_ns", "ns", Some(AtMost(40.0))),
     ("span_unsampled_ns", "ns", Some(AtMost(3.0))),
     ("span_recorded_ns", "ns", Some(AtMost(25.0))),
+    ("span_batched_ns", "ns", None),
     ("span_clock_ns", "ns", None),
     ("span_storing_ns", "ns", None),
     ("fastrace_sampled_ns", "ns", None),
@@ -29,14 +30,15 @@ const NATIVE: [(&str, &str, Option<Target>); 14] = [
     ("sdk_sampled_ns", "ns", None),
     ("sdk_attributes_ns", "ns", None),
     ("sdk_unsampled_ns", "ns", None),
-    ("allocations_per_4000_spans", "", Some(AtMost(0.0))),
+    ("allocations_per_round", "", Some(AtMost(0.0))),
     ("p999_error_percent", "%", Some(AtMost(1.0))),
 ];
-const IN_GUEST: [&str; 6] = [
+const IN_GUEST: [&str; 7] = [
     "guest_sampled_ns",
     "guest_attributes_ns",
     "guest_unsampled_ns",
     "guest_recorded_ns",
+    "guest_batched_ns",
     "guest_clock_ns",
     "guest_storing_ns",
 ];

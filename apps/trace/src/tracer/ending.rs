@@ -1,0 +1,160 @@
+//! Ends spans, and decides which are kept.
+
+use base::{Duration, Instant};
+
+use super::record::{Record, State, Trigger};
+use super::slab::Slot;
+use super::{Interest, Operation, OperationId, SpanHandle, Tracer};
+use crate::{Histogram, Outcome, SamplingDecision, SpanError};
+
+/// A request is slow if it takes this many times as long as usual …
+const SLOW_FACTOR: u64 = 4;
+/// … and triggers its trace at this many times, unless that is still short.
+const TRIGGER_FACTOR: u64 = 10;
+const TRIGGER_LATENCY_MIN: Duration = Duration::from_millis(10);
+
+impl Tracer {
+    /// Ends a span that has succeeded.
+    #[inline(always)]
+    pub fn end(&mut self, span: SpanHandle, now: impl FnOnce() -> Instant) {
+        if span != SpanHandle::NONE {
+            self.finish(span, None, now());
+        }
+    }
+
+    /// Ends spans that have succeeded. Requests that have also arrived together are counted together.
+    pub fn end_all(&mut self, mut spans: &[SpanHandle], now: Instant) {
+        while let [first, rest @ ..] = spans {
+            match self.slab.get(*first).and_then(Slot::unsampled_request) {
+                Some((id, start))
+                    if start >= self.failover
+                        && !is_slow(
+                            now.since(start),
+                            self.operations[usize::from(id.0)].usual_nanos(),
+                            SLOW_FACTOR,
+                        ) =>
+                {
+                    let count = self.slab.record_alike(spans, (id, start), now, &mut self.recorder);
+                    time(&mut self.operations, id, now.since(start), count as u64);
+                    spans = &spans[count..];
+                }
+                _ => {
+                    self.end(*first, || now);
+                    spans = rest;
+                }
+            }
+        }
+    }
+
+    /// Ends a span that has failed.
+    pub fn fail(&mut self, span: SpanHandle, error: SpanError<'_>, now: Instant) {
+        self.finish(span, Some(&error), now);
+    }
+
+    #[inline(always)]
+    fn finish(&mut self, span: SpanHandle, error: Option<&SpanError<'_>>, now: Instant) {
+        let Some(slot) = self.slab.get_mut(span) else {
+            return self.finish_without_slot(span, error.is_some(), now);
+        };
+        slot.invalidate_handle();
+        slot.record.end = now;
+        let is_sampled = slot.decision == SamplingDecision::Sampled;
+        let mut usual = u64::MAX;
+        let mut is_plain = error.is_none();
+        if slot.record.relation.is_none() {
+            let latency = now.since(slot.record.start);
+            usual = time(&mut self.operations, slot.record.operation, latency, 1);
+            is_plain &= !is_slow(latency, usual, SLOW_FACTOR) && slot.record.start >= self.failover;
+        } else if !is_sampled {
+            self.child_recorded = Some(now);
+        }
+        if !is_plain {
+            self.finish_unusual(span.index(), error, usual);
+        } else if is_sampled {
+            self.ended.push_back(span.index());
+        } else {
+            self.recorder.push(&slot.record);
+            self.slab.release(span.index());
+        }
+    }
+
+    #[cold]
+    fn finish_without_slot(&mut self, span: SpanHandle, has_failed: bool, now: Instant) {
+        if let Some((id, latency)) = span.latency(now)
+            && let Some(operation) = self.operations.get_mut(usize::from(id.0))
+        {
+            operation.errors += u64::from(has_failed);
+            time(&mut self.operations, id, latency, 1);
+        }
+    }
+
+    /// Decides about a span that has failed, was slow, or has seen a failover.
+    #[cold]
+    fn finish_unusual(&mut self, index: u16, error: Option<&SpanError<'_>>, usual: u64) {
+        let slot = self.slab.at(index);
+        let Record { start, end, parent, relation, .. } = slot.record;
+        let (latency, operation) =
+            (end.since(start), &mut self.operations[usize::from(slot.record.operation.0)]);
+        let is_far_slower =
+            is_slow(latency, usual, TRIGGER_FACTOR) && latency >= TRIGGER_LATENCY_MIN;
+        let (outcome, trigger) = match error {
+            Some(_) => (Outcome::Error, Some(Trigger::Error)),
+            None if start < self.failover => (Outcome::Slow, Some(Trigger::Failover)),
+            None => (Outcome::Slow, is_far_slower.then_some(Trigger::Latency)),
+        };
+        let mut threshold = slot.threshold;
+        if parent.is_none() {
+            threshold = operation.sampler.end_root(
+                slot.context().randomness(),
+                slot.thresholds,
+                outcome,
+                end,
+            );
+        }
+        operation.errors += u64::from(error.is_some() && relation.is_none());
+        let is_sampled = threshold.is_some() || slot.decision == SamplingDecision::Sampled;
+        if !is_sampled
+            && trigger.is_some()
+            && relation.is_none()
+            && operation.template.interest != Interest::Routine
+        {
+            slot.trigger = trigger.filter(|_| operation.admit_trigger(end));
+            self.losses.triggers_suppressed += u64::from(slot.trigger.is_none());
+        }
+        if is_sampled || slot.trigger.is_some() {
+            // The error is only borrowed, so the span is stored now.
+            let span = Slot { threshold, ..slot.clone() };
+            slot.record.state = State::Kept;
+            self.store_slot(&span, error.copied());
+            self.ended.push_back(index);
+        } else {
+            let state = if error.is_some() { State::Failed } else { State::Succeeded };
+            self.recorder.push(&Record { state, ..slot.record });
+            self.slab.release(index);
+        }
+    }
+}
+
+/// Counts requests with this latency, and returns the usual one before them in nanoseconds.
+#[inline(always)]
+fn time(operations: &mut [Operation], id: OperationId, latency: Duration, times: u64) -> u64 {
+    let operation = &mut operations[usize::from(id.0)];
+    let usual = operation.usual_nanos();
+    operation.update_usual(latency, times);
+    if let Some(histogram) = histogram(operations, id) {
+        histogram.record_times(latency, times);
+    }
+    usual
+}
+
+#[inline(always)]
+pub(super) fn histogram(operations: &mut [Operation], id: OperationId) -> Option<&mut Histogram> {
+    let id =
+        if operations[usize::from(id.0)].histogram.is_some() { id } else { OperationId::OTHER };
+    operations[usize::from(id.0)].histogram.as_mut()
+}
+
+#[inline(always)]
+fn is_slow(latency: Duration, usual_nanos: u64, factor: u64) -> bool {
+    latency.as_nanos() / factor > usual_nanos
+}
