@@ -136,8 +136,8 @@ pub(crate) struct Telemetry {
     replication: replication::Replication,
     activities: activities::Activities,
     host_time: host_time::HostTime,
-    /// Messages for all other nodes.
-    outbox: VecDeque<Vec<u8>>,
+    /// Messages for one node, or for all others.
+    outbox: VecDeque<(Option<NodeId>, Vec<u8>)>,
 }
 
 /// A shared handle to the node's [`Telemetry`], which every component can hold. Telemetry calls nobody, so it
@@ -221,8 +221,8 @@ impl Telemetry {
         Instant::earliest([self.watches.poll_timeout(), self.time_request_due()])
     }
 
-    /// The next message for all other nodes.
-    pub(crate) fn poll_broadcast(&mut self) -> Option<Vec<u8>> {
+    /// The next message, and its recipient unless it is for all other nodes.
+    pub(crate) fn poll_message(&mut self) -> Option<(Option<NodeId>, Vec<u8>)> {
         self.outbox.pop_front()
     }
 

@@ -41,10 +41,10 @@ impl Node {
         let mut telemetry = self.probe.get();
         telemetry.may_send = self.state.machine().settings().version >= telemetry::VERSION;
         telemetry.end_turn();
-        while let Some(message) = telemetry.poll_broadcast() {
+        while let Some((to, message)) = telemetry.poll_message() {
             self.replica.broadcast_expendable(
                 telemetry::MESSAGES,
-                &telemetry.peers,
+                if to.is_some() { to.as_slice() } else { &telemetry.peers },
                 &Bytes::from(message),
                 now,
             );

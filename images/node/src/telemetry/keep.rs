@@ -38,20 +38,29 @@ impl Telemetry {
         if !self.may_send || self.peers.is_empty() {
             return;
         }
+        // Only the leader takes part in a read. The others ignore it if it shares a message with a write.
+        let mut to = None;
+        if let Work::Read { leader, .. } = work {
+            to = self.peers.iter().copied().find(|peer| u32::from(peer.get()) == leader);
+            if to.is_none() {
+                return;
+            }
+        }
         let (kind, position, term, key) = match work {
             Work::Entry(entry) => (1, entry.index, entry.term, 0),
             Work::Write { key, entry } => (2, entry.index, entry.term, key),
             Work::Read { round, leader } => (3, round, 0, leader),
             Work::Decision(sequence) => (4, sequence, 0, 0),
         };
-        let mut message = self
-            .outbox
-            .pop_back_if(|last| last.len() < FULL_BYTES)
-            .unwrap_or_else(|| Vec::from([KEEP]));
+        let (to, mut message) =
+            self.outbox.pop_back_if(|(_, last)| last.len() < FULL_BYTES).map_or_else(
+                || (to, Vec::from([KEEP])),
+                |(other, last)| (to.filter(|_| to == other), last),
+            );
         let (mut writer, context) = (Writer::new(&mut message), &origin.context);
         write_sampling(writer.u128(context.trace_id.0.get()).u64(context.span_id.0.get()), context);
         writer.node_id(origin.node).u8(kind).u64(position).u32(term).u32(key);
-        self.outbox.push_back(message);
+        self.outbox.push_back((to, message));
     }
 
     /// Handles the items of a message.

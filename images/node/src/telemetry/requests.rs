@@ -195,9 +195,7 @@ impl Telemetry {
             _ => None,
         };
         if let Some(work) = work {
-            if !matches!(work, Work::Read { leader, .. } if leader == u32::from(self.id.get())) {
-                self.announce(&origin, work);
-            }
+            self.announce(&origin, work);
             self.keep(origin, work);
         }
     }
