@@ -184,6 +184,11 @@ impl Clients {
         Question { key, operation }
     }
 
+    /// The next request of a client that only reads.
+    pub fn next_read(&mut self) -> Question {
+        Question { key: self.prng.below(KEYS), operation: Operation::Get }
+    }
+
     /// Records that a client has sent a request to a node.
     pub fn note_call(
         &mut self,

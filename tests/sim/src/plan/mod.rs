@@ -28,6 +28,8 @@ pub struct Plan {
     pub nodes: u16,
     /// The number of clients.
     pub clients: usize,
+    /// How many of them only read, each from its own node. At most the number of nodes.
+    pub readers: u16,
     /// The maximum time that a client waits between two requests.
     pub think_max: Duration,
     /// The duration of the first phase, in which faults are injected.
@@ -114,6 +116,7 @@ impl Plan {
             profile,
             nodes: [3, 3, 3, 5, 5, 7][prng.below(6) as usize],
             clients,
+            readers: 0,
             think_max: Duration::from_millis(prng.between(2, 20)),
             trouble,
             pause,

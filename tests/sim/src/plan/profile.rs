@@ -329,7 +329,8 @@ fn shape_leases(plan: &mut Plan, prng: &mut Prng) {
     plan.tuning.lease_reads = true;
     plan.tuning.clock_error_min_ppm = if prng.chance(1, 2) { CLOCK_ERROR_MAX_PPM } else { 0 };
     plan.tuning.clock_error_max_ppm = CLOCK_ERROR_MAX_PPM;
-    // A client that waits for a blocked write sends no other requests, so there must be many clients.
+    // Clients that write are soon all blocked, long before a lease ends.
+    plan.readers = plan.nodes;
     plan.clients = 16;
     plan.think_max = Duration::from_millis(1);
     plan.trouble = Duration::from_millis(prng.between(2_000, 4_000));

@@ -138,12 +138,13 @@ impl World {
         self.drain(id);
     }
 
-    /// Sends the next request of a client to a random node. Tries again later if that node is not ready.
+    /// Sends the next request of a client. Tries again later if its node is not ready.
     fn call(&mut self, client: usize) {
         if !self.are_clients_busy || !self.clients.is_idle(client) {
             return;
         }
-        let id = self.anyone();
+        let own_node = (1..=self.plan.readers).nth(client).map(crate::plan::node);
+        let id = own_node.unwrap_or_else(|| self.anyone());
         let now = self.now;
         let machine = self.machine(id);
         let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
@@ -151,7 +152,10 @@ impl World {
             return self.wake_client(client);
         }
         let local = machine.local(now);
-        let question = self.clients.next_question(client);
+        let question = match own_node {
+            Some(_) => self.clients.next_read(),
+            None => self.clients.next_question(client),
+        };
         if let Some(node) = self.node_mut(id) {
             let request = node.execute(question.words(), local);
             self.clients.note_call(client, id, request, question, now);

@@ -11,6 +11,7 @@ import time
 from typing import Any
 
 import requests
+
 from rig import Cluster, Receiver, free_port, serving, wait
 
 RATE = 1_000

@@ -13,6 +13,7 @@ from opentelemetry.sdk.resources import Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
+
 from rig import Cluster, Receiver, decode, free_port, serving, wait
 
 ATTRIBUTES: dict[str, Any] = {"text": 'é"\x1b', "price": 1.5, "debt": -3, "gift": True}
