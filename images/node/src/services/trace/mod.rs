@@ -160,7 +160,7 @@ impl TraceService {
                 views::kept(&self.probe.get().keep_recorded(trace_id, limit))
             }
             ("import", _) => {
-                self.imports.push(id, request.arguments)?;
+                self.imports.push(id, &request.arguments)?;
                 return Ok(None);
             }
             _ => {
@@ -180,7 +180,7 @@ impl Service for TraceService {
 
     fn handle_cancel(&mut self, id: RequestId) {
         self.queries.cancel(id);
-        self.imports.waiting.pop_front_if(|(first, _)| *first == id);
+        self.imports.cancel(id);
     }
 
     fn handle_message(&mut self, from: NodeId, content: Bytes, now: Instant) {
