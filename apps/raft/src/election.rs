@@ -144,7 +144,7 @@ impl RaftNode {
             }
             Role::Follower { leader: None } | Role::PreCandidate(_) | Role::Leader(_) => {}
         }
-        if !self.may_stand() {
+        if !self.may_stand() || self.unsent_vote.is_some() {
             self.role = Role::Follower { leader: None };
             self.draw_election_deadline(now);
             return;
@@ -261,6 +261,15 @@ impl RaftNode {
         }
     }
 
+    /// A candidate gets a whole timeout from when this member's vote leaves. Otherwise a voter with a slow
+    /// disk would start an election that deposes the leader it has just elected.
+    pub(crate) fn note_vote_sent(&mut self, now: Instant) {
+        let sent = self.unsent_vote.take_if(|ticket| self.persistence.is_durable(*ticket));
+        if sent.is_some() && matches!(self.role, Role::Follower { leader: None }) {
+            self.put_off_election(now);
+        }
+    }
+
     /// Every member answers vote requests, learners too: one may have been promoted without knowing it yet,
     /// and its vote may be needed (pitfall 4). The candidate knows whether the vote counts.
     pub(crate) fn handle_vote(
@@ -280,6 +289,7 @@ impl RaftNode {
             if self.hard_state.vote.is_none() {
                 self.hard_state.vote = Some(from);
                 self.persistence.note_hard_state();
+                self.unsent_vote = Some(self.persistence.ticket_for_now(&self.log));
             }
             self.draw_election_deadline(now);
         }

@@ -72,6 +72,8 @@ pub struct RaftNode {
     pub(crate) election_timeout: Duration,
     /// When a follower starts an election, and a candidate starts over.
     pub(crate) election_deadline: Instant,
+    /// The write that a vote for another member waits for.
+    pub(crate) unsent_vote: Option<Ticket>,
     /// When the last message of this term's leader arrived.
     pub(crate) leader_heard: Option<Instant>,
     /// The usual delay of the leader's messages.
@@ -311,6 +313,7 @@ impl RaftNode {
         self.note_time(now);
         if self.persistence.confirm(ticket) {
             self.count_own_vote(now);
+            self.note_vote_sent(now);
             self.advance_commit();
             self.evict();
         }

@@ -84,6 +84,7 @@ impl RaftNode {
             reads: PendingReads::default(),
             election_timeout: config.election_timeout_max,
             election_deadline: now,
+            unsent_vote: None,
             leader_heard: None,
             heartbeats: Heartbeats::default(),
             suspicion: None,
