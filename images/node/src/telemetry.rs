@@ -213,7 +213,7 @@ impl Telemetry {
     pub(crate) fn end_turn(&mut self) {
         self.forwarded.clear();
         self.end_answered();
-        self.expire_watches();
+        self.sweep();
     }
 
     /// When [`Telemetry::end_turn`] or [`Telemetry::poll_time_request`] has work to do.

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::Instant;
+use base::{Duration, Instant};
 use trace::otlp::{LogRecord, Severity};
 use trace::{
     Annotation, Interest, SpanContext, SpanHandle, SpanId, SpanKind, Template, TraceId, keys,
@@ -13,6 +13,8 @@ use crate::journal::{Level, Line};
 
 /// Further log lines are dropped while this much waits for the exporter.
 const LOGS_MAX_BYTES: usize = 8 * 1024;
+/// A replica that leaves a view alone waits until the others do, which may be never.
+const VIEW_CHANGE_MAX: Duration = Duration::from_secs(4);
 
 /// Something that a node does at most once at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +43,7 @@ pub(super) type Activities = [Occurrence; ACTIVITIES.len()];
 pub(super) struct Occurrence {
     span: SpanHandle,
     ids: Option<(TraceId, SpanId)>,
+    started: Instant,
     /// The turn in which it has ended.
     ended: Option<Instant>,
 }
@@ -63,7 +66,7 @@ impl Telemetry {
                 Template { kind: SpanKind::Internal, interest: Interest::Rare, attributes };
             let span = self.start_request(name, template, None);
             let ids = self.tracer.context(span).map(|context| (context.trace_id, context.span_id));
-            self.activities[place] = Occurrence { span, ids, ended: None };
+            self.activities[place] = Occurrence { span, ids, started: self.turn, ended: None };
         }
         self.tracer.context(self.activities[place].span)
     }
@@ -77,6 +80,13 @@ impl Telemetry {
             .iter()
             .for_each(|attribute| self.tracer.annotate(span, *attribute));
         self.end_request(span, result.err().map(|reason| ("abandoned", reason)));
+    }
+
+    pub(super) fn expire_view_change(&mut self) {
+        let Occurrence { span, started, .. } = self.activities[Activity::ViewChange as usize];
+        if span != SpanHandle::NONE && self.turn.since(started) >= VIEW_CHANGE_MAX {
+            self.finish(Activity::ViewChange, Err("no quorum has followed yet"));
+        }
     }
 
     /// Queues a line of the node's log for the exporter.

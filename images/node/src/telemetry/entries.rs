@@ -107,7 +107,7 @@ impl Telemetry {
     /// Follows an entry, including the steps that it has passed. If this node has proposed it, `proposal` is
     /// the age of that mark. Returns false if too many are followed.
     pub(super) fn watch(&mut self, origin: Origin, entry: Entry, proposal: Option<usize>) -> bool {
-        if !self.make_room() {
+        if !self.make_room(entry.term) {
             self.counts.incomplete += 1;
             return false;
         }
@@ -150,13 +150,16 @@ impl Telemetry {
     }
 
     /// Gives up an entry if the list is full. One that is applied usually only waits for a node that is down.
-    fn make_room(&mut self) -> bool {
+    /// One of an earlier term or another leader may never pass its steps, for example if a snapshot covers
+    /// it.
+    fn make_room(&mut self, term: u32) -> bool {
         let list = &mut self.watches.list;
         if list.len() < list.capacity() {
             return true;
         }
-        let oldest =
-            list.iter().position(|watch| watch.is_applied).and_then(|place| list.remove(place));
+        let may_go =
+            |watch: &Watch| watch.is_applied || watch.proposed.is_none() || watch.entry.term < term;
+        let oldest = list.iter().position(may_go).and_then(|place| list.remove(place));
         oldest.map(|oldest| self.abandon(oldest)).is_some()
     }
 
@@ -299,11 +302,13 @@ impl Telemetry {
         self.counts.incomplete += u64::from(!watch.is_complete());
     }
 
-    pub(super) fn expire_watches(&mut self) {
+    /// Ends what has been followed for too long.
+    pub(super) fn sweep(&mut self) {
         if self.turn < self.watches.sweep_at {
             return;
         }
         self.watches.sweep_at = self.turn + SWEEP_EVERY;
+        self.expire_view_change();
         for _ in 0..self.watches.list.len() {
             match self.watches.list.pop_front() {
                 Some(watch) if watch.until <= self.turn => self.abandon(watch),
