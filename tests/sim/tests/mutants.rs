@@ -1,6 +1,6 @@
 //! Planted bugs. A green run means nothing unless the checkers find them.
 //!
-//! `cargo test --release -p sim --features mutants -- --nocapture` prints the lowest seed that finds each
+//! `cargo test --release -p sim --features mutants -- --nocapture` prints a seed that finds each
 //! bug. The same seed must pass without the bug. That seed changes whenever a node behaves differently. It
 //! only matters that one of the first seeds finds the bug.
 
@@ -10,6 +10,15 @@ use sim::runner::{self, Options};
 
 /// The number of seeds, one of which must find the bug.
 const SEEDS_MAX: u64 = 500;
+
+/// One of those seeds that has found the bug before, where the search takes minutes. It is tried first.
+fn likely_seed(bug: Bug) -> Option<u64> {
+    match bug.name().as_str() {
+        "LeaseWithoutDriftMargin" => Some(80),
+        "LeaseKeptAcrossPause" => Some(392),
+        _ => None,
+    }
+}
 
 /// The property that nodes with this bug violate in this run, if any.
 fn violation(bug: Bug, seed: u64, profile: Option<Profile>) -> Option<String> {
@@ -28,7 +37,7 @@ fn must_be_found_in(profile: Option<Profile>, bug: Bug, property: &str) {
     let name = bug.name();
     let violated = |seed: u64| violation(bug, seed, profile);
     let finds = |seed: &u64| violated(*seed).is_some_and(|found| found.contains(property));
-    let Some(seed) = (0..SEEDS_MAX).find(finds) else {
+    let Some(seed) = likely_seed(bug).into_iter().chain(0..SEEDS_MAX).find(finds) else {
         panic!("{name} violates {property} in none of {SEEDS_MAX} seeds");
     };
     println!("{name}: seed {seed}: {property}");
