@@ -5,10 +5,14 @@
 
 mod liars;
 mod network;
+mod mesh;
+mod proxy;
 mod tracing;
 
 pub use liars::*;
 pub use network::*;
+pub use mesh::*;
+pub use proxy::*;
 pub use tracing::*;
 
 // ---- Cluster ----------------------------------------------------------------------------------

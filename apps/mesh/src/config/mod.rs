@@ -1,0 +1,19 @@
+//! What users register: services, instances, routes and canaries, with their JSON form.
+//!
+//! Fields that are left out have their default, and unknown fields are errors.
+
+mod records;
+mod route;
+mod service;
+mod values;
+
+pub use records::{InstanceKey, Registered, Release};
+pub use route::{
+    Backend, Canary, Destination, FieldChanges, Match, Mirror, PathMatch, Phase, RateLimit,
+    Redirect, Retries, Rewrite, RouteTable, Rule, Scope, Step, Trial,
+};
+pub use service::{
+    Breaker, HashTable, HealthCheck, HealthStatus, LoadBalancingPolicy, Protocol, RequestKey,
+    ServiceInstance, TrafficPolicy,
+};
+pub use values::{Address, Labels, Name};

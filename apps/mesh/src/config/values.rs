@@ -1,0 +1,202 @@
+//! Names, addresses and labels. They are valid by construction.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::rc::Rc;
+use alloc::string::String;
+use core::borrow::Borrow;
+use core::fmt;
+use core::net::{Ipv4Addr, SocketAddrV4};
+use core::str::FromStr;
+
+use base::limits::MESH_NAME_MAX_BYTES;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The name of a service, an instance, a rule, a zone or a region: a DNS label in lower case.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Name(Rc<str>);
+
+impl Name {
+    /// The name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for Name {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Name, &'static str> {
+        let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        let is_valid = (1..=MESH_NAME_MAX_BYTES).contains(&text.len())
+            && text.bytes().all(is_allowed)
+            && text.trim_matches('-') == text;
+        is_valid.then(|| Name(text.into())).ok_or(
+            "a name has 1 to 63 lower-case letters, digits and hyphens, and no hyphen at its ends",
+        )
+    }
+}
+
+impl Borrow<str> for Name {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The address of an instance: `IP:PORT`, or `host:PORT` for a program on the host's loopback interface.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Address(SocketAddrV4);
+
+impl Address {
+    /// The gateway's address, which `host` stands for.
+    pub const HOST: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 0);
+
+    /// Checks that a node can connect to this address.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn new(address: SocketAddrV4) -> Result<Address, &'static str> {
+        let ip = address.ip();
+        if address.port() == 0 {
+            Err("the port must be between 1 and 65535")
+        } else if ip.is_loopback() {
+            Err("a node has no loopback interface; use host:PORT for a program on the host")
+        } else if ip.is_unspecified()
+            || ip.is_multicast()
+            || ip.is_broadcast()
+            || ip.is_link_local()
+        {
+            Err("this is not the address of a single machine that a node may connect to")
+        } else {
+            Ok(Address(address))
+        }
+    }
+
+    /// The IP address and the port.
+    pub fn socket(self) -> SocketAddrV4 {
+        self.0
+    }
+}
+
+impl FromStr for Address {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Address, &'static str> {
+        const SYNTAX: &str = "expected host:PORT or an IPv4 address and a port; nodes have no DNS";
+        let address = match text.strip_prefix("host:") {
+            Some(port) => format!("{}:{port}", Address::HOST).parse(),
+            None => text.parse(),
+        };
+        Address::new(address.map_err(|_| SYNTAX)?)
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self.0.ip() {
+            Address::HOST => write!(f, "host:{}", self.0.port()),
+            _ => self.0.fmt(f),
+        }
+    }
+}
+
+/// Pairs of a key and a value, such as the metadata of an instance. In JSON they are an object.
+///
+/// They are stored as one string of `KEY=VALUE` lines in the order of the keys, because thousands of
+/// instances have them.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Labels(Option<Rc<str>>);
+
+impl Labels {
+    /// No pairs.
+    pub const NONE: Labels = Labels(None);
+
+    /// Collects pairs. Of several with the same key, the last counts.
+    ///
+    /// # Errors
+    /// If a key is empty or has a `=`, or a key or a value has a control character.
+    pub fn new<'a>(
+        pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Labels, &'static str> {
+        let mut sorted = BTreeMap::new();
+        for (key, value) in pairs {
+            if key.is_empty()
+                || key.contains('=')
+                || key.chars().chain(value.chars()).any(char::is_control)
+            {
+                return Err(
+                    "a key must not be empty or contain '=', and control characters are not allowed",
+                );
+            }
+            sorted.insert(key, value);
+        }
+        let lines = sorted
+            .iter()
+            .fold(String::new(), |lines, (key, value)| lines + key + "=" + value + "\n");
+        Ok(Labels((!lines.is_empty()).then(|| lines.into())))
+    }
+
+    /// The pairs as `KEY=VALUE` lines.
+    pub fn as_lines(&self) -> &str {
+        self.0.as_deref().unwrap_or_default()
+    }
+
+    /// The pairs, in the order of their keys.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.as_lines().lines().filter_map(|line| line.split_once('='))
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Whether it has all pairs of `other`.
+    pub fn includes(&self, other: &Labels) -> bool {
+        other.iter().all(|wanted| self.iter().any(|pair| pair == wanted))
+    }
+}
+
+impl Serialize for Name {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Name {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Name, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}
+
+impl Serialize for Address {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Address {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Address, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}
+
+impl Serialize for Labels {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.iter())
+    }
+}
+
+impl<'de> Deserialize<'de> for Labels {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Labels, D::Error> {
+        let pairs = BTreeMap::<String, String>::deserialize(deserializer)?;
+        Labels::new(pairs.iter().map(|(key, value)| (&**key, &**value))).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,19 @@
+//! The control plane of the service mesh, and its decisions about each request.
+//!
+//! The crate does no I/O, and reads no clock.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+pub mod config;
+
+pub mod balancer;
+
+pub mod canary;
+
+pub mod detector;
+
+pub mod registry;
+
+pub mod routing;

@@ -1,0 +1,20 @@
+//! The data plane of the service mesh: a streaming proxy for HTTP/1.1, HTTP/2 and TCP.
+//!
+//! The proxy moves bytes and decides nothing. A [`Director`] tells it where requests go, and a [`Network`]
+//! provides the byte streams. The crate does no I/O, and reads no clock.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod director;
+mod head;
+pub mod http2;
+mod network;
+
+pub use director::{
+    AttemptKind, AttemptOutcome, Director, Failure, LocalResponse, Outcome, Plan, PortUse, Routing,
+    Target, Wire,
+};
+pub use head::{Fields, RequestHead, ResponseHead};
+pub use network::{Network, StreamId};

@@ -1,0 +1,40 @@
+//! The byte streams that the proxy uses.
+
+use core::net::SocketAddr;
+
+/// Identifies a byte stream. IDs are never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct StreamId(pub u64);
+
+/// Reliable byte streams with flow control, such as TCP connections.
+///
+/// A stream is reported as ready when data or its end arrives, and when there is room after a
+/// [`Network::send`] that did not take everything. Unread data is not reported again. The buffers of a stream
+/// may be as small as 256 bytes, and the peer waits while they are full.
+///
+/// A stream is reported as closed when it could not be opened, when it was reset by either side, or when both
+/// sides have closed it and all data was read. After that, calls with its ID do nothing.
+pub trait Network {
+    /// Starts to open a stream, which is reported as connected or closed within five seconds. Returns `None`
+    /// if the node has no room for it.
+    fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
+
+    /// Passes received data, if there is any, to `take`, which returns how many bytes it has consumed. The
+    /// buffer is a ring, so there may be more data after that.
+    fn receive(&mut self, id: StreamId, take: &mut dyn FnMut(&[u8]) -> usize);
+
+    /// Whether the peer has closed its side, and all of its data was received.
+    fn is_finished(&self, id: StreamId) -> bool;
+
+    /// How many bytes to offer to [`Network::send`]. It is never 0, and may be 256 more than what fits.
+    fn portion(&self, id: StreamId) -> usize;
+
+    /// Queues as much of `bytes` as fits, and returns the number of bytes.
+    fn send(&mut self, id: StreamId, bytes: &[u8]) -> usize;
+
+    /// Closes this side after all queued data. The peer may go on sending.
+    fn close(&mut self, id: StreamId);
+
+    /// Resets the stream.
+    fn abort(&mut self, id: StreamId);
+}
