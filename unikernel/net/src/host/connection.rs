@@ -54,6 +54,17 @@ pub(super) enum Phase {
     Open,
 }
 
+/// What becomes of unread data when both sides have closed a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Remainder {
+    /// It is discarded.
+    Discard,
+    /// The user wants it …
+    Keep,
+    /// … and the connection only exists for it. Its socket's timers no longer run: they would discard it.
+    Kept,
+}
+
 /// The size of a socket's buffers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Buffers {
@@ -93,6 +104,7 @@ pub(super) struct Connection {
     pub(super) is_full: bool,
     /// Whether it is forgotten without waiting for the peer to close its side.
     pub(super) is_dismissed: bool,
+    pub(super) remainder: Remainder,
     pub(super) buffers: Buffers,
     /// Until this time, it keeps large buffers even if another connection needs them.
     pub(super) busy_until: Instant,
@@ -115,6 +127,7 @@ impl Connection {
             due: None,
             is_full: false,
             is_dismissed: false,
+            remainder: Remainder::Discard,
             buffers,
             busy_until: Instant::ORIGIN,
             position: Position::default(),
@@ -158,6 +171,15 @@ impl Connection {
             State::FinWait2 => self.is_dismissed,
             _ => false,
         }
+    }
+
+    /// Both sides have closed the connection. Returns whether it stays until its data is read.
+    pub(super) fn keep_remainder(&mut self) -> bool {
+        let stays = self.remainder != Remainder::Discard && self.socket().can_recv();
+        if stays {
+            self.remainder = Remainder::Kept;
+        }
+        stays
     }
 
     /// Whether there is unread data or room for waiting output, or the end of the connection must be handled.

@@ -33,7 +33,7 @@ use smoltcp::wire::{EthernetAddress, HardwareAddress, IpCidr, Ipv4Address, Ipv4C
 
 use crate::device::FrameDevice;
 use crate::packet;
-use connection::{Buffers, Connection, Phase};
+use connection::{Buffers, Connection, Phase, Remainder};
 pub use connection::{CONNECTION_BYTES, LARGE_BUFFERS_BYTES};
 use neighbours::Neighbours;
 pub use opening::ConnectError;
@@ -123,6 +123,8 @@ pub struct HostStack {
     neighbours: Neighbours,
     /// The ports on which the node listens, and the one that stands for outgoing connections.
     ports: Vec<Port>,
+    /// Further ports on which it listens. They share the room of outgoing connections.
+    other_ports: Vec<u16>,
     /// Always empty: for frames that belong to no connection.
     no_sockets: SocketSet<'static>,
     connections: BTreeMap<ConnectionId, Box<Connection>>,
@@ -179,6 +181,7 @@ impl HostStack {
             ports: ports
                 .map(|number| Port { number, room: usize::MAX, queue: VecDeque::new() })
                 .collect(),
+            other_ports: Vec::new(),
             no_sockets: SocketSet::new(Vec::new()),
             connections: BTreeMap::new(),
             capacity: Capacity::INITIAL,
@@ -293,6 +296,8 @@ impl HostStack {
         let both = self.connections.get_mut(&id).zip(self.device.received.front_mut());
         let Some((connection, frame)) = both else { return false };
         connection.translate_incoming(frame, segment);
+        // Otherwise a socket that is closed after this segment was reset.
+        let has_all_data = matches!(connection.socket().state(), State::LastAck | State::TimeWait);
         let (at, queued) = (smol_instant(self.now), self.device.outgoing.len());
         let result =
             self.interface.poll_ingress_single(at, &mut self.device, &mut connection.sockets);
@@ -305,7 +310,10 @@ impl HostStack {
             port.room = port.room.saturating_sub(1);
         }
         // It has nothing more to send, so it need not wait until its port has room.
-        if connection.socket().state() == State::Closed {
+        if connection.socket().state() == State::Closed
+            && connection.remainder != Remainder::Kept
+            && !(has_all_data && connection.keep_remainder())
+        {
             self.remove(id);
         } else {
             self.note_progress(id);
@@ -343,9 +351,8 @@ impl HostStack {
             if is_outgoing {
                 self.events.push_back(Event::Connected(id));
             } else {
-                let port = self.ports[connection.port].number;
                 self.counters.accepted += 1;
-                self.events.push_back(Event::Accepted(id, port));
+                self.events.push_back(Event::Accepted(id, connection.key.0));
             }
         }
         self.note_news(id);
@@ -395,6 +402,12 @@ impl HostStack {
     fn visit(&mut self, id: ConnectionId, now: Instant) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.is_queued = false;
+        if connection.remainder == Remainder::Kept {
+            if !connection.keep_remainder() {
+                self.remove(id);
+            }
+            return;
+        }
         let (at, port) = (smol_instant(now), &mut self.ports[connection.port]);
         let made = self.device.give_room(port.room);
         self.interface.poll_egress(at, &mut self.device, &mut connection.sockets);
@@ -407,6 +420,9 @@ impl HostStack {
         } else if !self.unresolved.is_empty() {
             // smoltcp asks for an address once, and silently puts other connections off for a second.
             self.unresolved.insert(id);
+        }
+        if connection.socket().state() == State::TimeWait && connection.keep_remainder() {
+            return;
         }
         if connection.is_over() {
             return self.remove(id);

@@ -1,6 +1,7 @@
 //! New connections, in both directions.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 use core::ops::RangeInclusive;
@@ -69,6 +70,12 @@ impl HostStack {
         Ok(self.add(connection))
     }
 
+    /// Also listens on these ports, and no longer on the previous ones. They count as [`super::OUTGOING`] in
+    /// [`HostStack::set_room`].
+    pub fn set_other_ports(&mut self, ports: Vec<u16>) {
+        self.other_ports = ports;
+    }
+
     /// A local port without a connection to this endpoint.
     fn free_port(&mut self, remote: IpEndpoint) -> Option<u16> {
         for _ in EPHEMERAL_PORTS {
@@ -93,7 +100,10 @@ impl HostStack {
             return Some(*id);
         }
         let (_, listening) = self.ports.split_last()?;
-        let port = listening.iter().position(|port| port.number == segment.port)?;
+        let port = match listening.iter().position(|port| port.number == segment.port) {
+            Some(port) => port,
+            None => self.other_ports.contains(&segment.port).then_some(listening.len())?,
+        };
         if !segment.is_opening || !self.has_room_for_client(now) {
             return None;
         }

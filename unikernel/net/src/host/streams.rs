@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 
 use smoltcp::socket::tcp::Socket;
 
-use super::connection::{Connection, SMALL_BYTES};
+use super::connection::{Connection, Remainder, SMALL_BYTES};
 use super::{ConnectionId, HostStack};
 
 impl HostStack {
@@ -12,6 +12,17 @@ impl HostStack {
     pub fn remote(&self, connection: ConnectionId) -> Option<SocketAddr> {
         let (_, remote) = self.connections.get(&connection)?.key;
         Some(SocketAddr::new(remote.addr.into(), remote.port))
+    }
+
+    /// The local port.
+    pub fn local_port(&self, connection: ConnectionId) -> Option<u16> {
+        Some(self.connections.get(&connection)?.key.0)
+    }
+
+    /// Takes a connection out of [`HostStack::with_news`] until something happens to it, although it may have
+    /// unread data.
+    pub fn dismiss_news(&mut self, connection: ConnectionId) {
+        self.news.remove(&connection);
     }
 
     /// Number of unread bytes of a connection.
@@ -77,6 +88,15 @@ impl HostStack {
         }
     }
 
+    /// Like [`HostStack::close`], but the connection stays until all of the peer's data was read.
+    pub fn half_close(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.changing(id).filter(|it| it.remainder == Remainder::Discard)
+        {
+            connection.remainder = Remainder::Keep;
+            self.close(id);
+        }
+    }
+
     /// Like [`HostStack::close`], but does not wait until the peer closes its side, too.
     pub fn dismiss(&mut self, id: ConnectionId) {
         if let Some(connection) = self.changing(id) {
@@ -89,6 +109,7 @@ impl HostStack {
     /// Resets a connection.
     pub fn abort(&mut self, id: ConnectionId) {
         if let Some(connection) = self.changing(id) {
+            connection.remainder = Remainder::Discard;
             connection.socket_mut().abort();
         }
     }

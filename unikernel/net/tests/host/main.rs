@@ -1,6 +1,7 @@
 //! The TCP/IP stack with a plain smoltcp client, over a wire in memory.
 
 mod buffers;
+mod half_close;
 mod listening;
 mod outgoing;
 mod room;
@@ -77,6 +78,7 @@ struct World {
     accepted: Vec<ConnectionId>,
     connected: usize,
     closed: usize,
+    is_echoing: bool,
     /// The port whose frames are delayed.
     shaped: Option<u16>,
     /// Ports of the client that get no frames.
@@ -126,6 +128,7 @@ impl World {
             accepted: Vec::new(),
             connected: 0,
             closed: 0,
+            is_echoing: true,
             shaped: None,
             silent: 0..0,
             unsent: None,
@@ -165,14 +168,14 @@ impl World {
         self.stack.poll(self.now);
         while let Some(event) = self.stack.poll_event() {
             match event {
-                Event::Accepted(connection, 6379 | 80) => self.accepted.push(connection),
+                Event::Accepted(connection, 6379 | 80 | 5432) => self.accepted.push(connection),
                 Event::Accepted(..) => panic!("only these ports listen"),
                 Event::Connected(_) => self.connected += 1,
                 Event::Closed(_) => self.closed += 1,
             }
         }
         let connections: Vec<_> = self.stack.connections().collect();
-        for connection in connections {
+        for connection in connections.into_iter().filter(|_| self.is_echoing) {
             if let Some(unsent) = &mut self.unsent {
                 buffers::echo(&mut self.stack, connection, unsent.entry(connection).or_default());
                 continue;
