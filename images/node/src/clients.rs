@@ -40,6 +40,8 @@ const MTU: usize = 1500;
 pub(crate) struct Clients {
     /// The network stack of each card.
     stacks: Vec<(Card, HostStack)>,
+    /// The ports of services.
+    listeners: Vec<(u16, &'static Definition)>,
     connections: BTreeMap<Place, Client>,
     places: BTreeMap<ClientId, Place>,
     /// Connections with new output.
@@ -93,8 +95,7 @@ impl Clients {
         now: Instant,
     ) -> Clients {
         let mut stacks = Vec::new();
-        let of_services = || SERVICES.iter().flat_map(|service| service.ports).copied();
-        let ports = || [RESP_PORT, HTTP_PORT].into_iter().chain(of_services()).collect();
+        let ports = || Vec::from([RESP_PORT, HTTP_PORT]);
         let cluster = host::Config {
             mac: cluster_mac(settings.id),
             address: cluster_ip(settings.id),
@@ -115,8 +116,9 @@ impl Clients {
             };
             stacks.push((Card::Outside, HostStack::new(outside, packets.clone(), !seed, now)));
         }
-        Clients {
+        let mut clients = Clients {
             stacks,
+            listeners: Vec::new(),
             connections: BTreeMap::new(),
             places: BTreeMap::new(),
             touched: BTreeSet::new(),
@@ -125,7 +127,9 @@ impl Clients {
             budget: memory.connections,
             rejected: 0,
             last_id: ClientId(0),
-        }
+        };
+        SERVICES.iter().for_each(|service| clients.listen(service, &[]));
+        clients
     }
 
     /// An unused ID for a client of the store.

@@ -33,7 +33,7 @@ use crate::telemetry::Probe;
 pub(crate) use response::{ErrorCode, Response, ServiceError};
 pub(crate) use running::Services;
 pub(crate) use state_machine::{MachineDefinition, Outcome, Position, StateMachine, Ticket};
-pub(crate) use stream::{Stream, StreamId};
+pub(crate) use stream::{Stream, StreamId, Streams};
 
 /// A running service.
 pub(crate) trait Service {
@@ -49,6 +49,9 @@ pub(crate) trait Service {
 
     /// These are the other nodes of the cluster from now on.
     fn handle_peers(&mut self, _peers: &BTreeSet<NodeId>) {}
+
+    /// This node knows another leader, or none.
+    fn handle_leader(&mut self, _leader: Option<NodeId>, _now: Instant) {}
 
     /// The network reports that this node is gone. The report may be wrong.
     fn handle_peer_unreachable(&mut self, _peer: NodeId, _now: Instant) {}
@@ -74,12 +77,18 @@ pub(crate) trait Service {
     /// The next effect. Called until there is none.
     fn poll_effect(&mut self, now: Instant) -> Option<Effect>;
 
+    /// A client has connected to a port of the service. [`Service::handle_stream`] follows.
+    fn handle_accepted(&mut self, _stream: &Stream<'_>, _now: Instant) {}
+
     /// A TCP connection of the service is established, has received data, or has room for more output. Data
     /// that is not received now is offered again.
     fn handle_stream(&mut self, _stream: &mut Stream<'_>, _now: Instant) {}
 
     /// A TCP connection of the service is closed.
     fn handle_stream_closed(&mut self, _id: StreamId, _now: Instant) {}
+
+    /// Called after [`Effect::Relay`], for work that involves several TCP connections.
+    fn handle_streams(&mut self, _streams: &mut dyn Streams, _now: Instant) {}
 
     /// The outcome of an [`Effect::Propose`], [`Effect::Read`], [`Effect::Execute`] or [`Effect::Connect`].
     fn handle_outcome(&mut self, _ticket: Ticket, _outcome: Outcome, _now: Instant) {}
@@ -149,6 +158,12 @@ pub(crate) enum Effect {
     Connect { ticket: Ticket, to: SocketAddr },
     /// Call [`Service::handle_stream`] soon, because there is something to send.
     Serve(StreamId),
+    /// Call [`Service::handle_streams`] now.
+    Relay,
+    /// Listen on these ports beside those of the definition, and no longer on the previous ones.
+    Listen(Vec<u16>),
+    /// Until further notice, the service uses this much of the memory for clients.
+    Borrow { bytes: usize },
     /// Tell tracing what work a request has caused on other nodes. It must precede the response.
     Describe(RequestId, trace::Subject),
     /// Collect the node's metrics. [`Service::handle_outcome`] follows.
@@ -260,12 +275,12 @@ impl ShellCommand {
 pub(crate) struct Route {
     /// `GET`, which includes `HEAD`, or another method.
     pub(crate) method: &'static str,
-    /// For example `/v1/ledger/POSITION`: a last segment in capitals matches any segment. `KEY` also matches
+    /// For example `/v1/ledger/POSITION`: a segment in capitals matches any segment. `KEY` also matches
     /// slashes.
     pub(crate) path: &'static str,
     /// The command of the request.
     pub(crate) command: &'static str,
-    /// Derives the arguments from the HTTP request and the last segment.
+    /// Derives the arguments from the HTTP request and the result of [`Route::segment`].
     pub(crate) arguments: fn(&http::Request, &str) -> Result<Vec<Bytes>, ServiceError>,
 }
 
@@ -275,18 +290,23 @@ impl Route {
         Route { method: "GET", path, command, arguments: |_, _| Ok(Vec::new()) }
     }
 
-    /// Matches a path: returns the segment in place of the capitals, or an empty string if the route has
-    /// none; `None` if the path does not match.
+    /// Matches a path: returns its part from the first segment in capitals on, or an empty string if the
+    /// route has none; `None` if the path does not match.
     pub(crate) fn segment<'a>(&self, path: &'a str) -> Option<&'a str> {
-        let is_any =
-            |segment: &str| segment.starts_with(|letter: char| letter.is_ascii_uppercase());
-        match self.path.rsplit_once('/') {
-            Some((folder, last)) if is_any(last) => {
-                let rest = path.strip_prefix(folder)?.strip_prefix('/');
-                rest.filter(|rest| last == "KEY" || !rest.contains('/'))
-            }
-            _ => (path == self.path).then_some(""),
-        }
+        let Some(start) = self.first_argument() else { return (path == self.path).then_some("") };
+        let (folder, pattern) = self.path.split_at(start);
+        let rest = path.strip_prefix(folder)?;
+        let mut segments = rest.split('/');
+        let are_alike = pattern.split('/').all(|wanted| {
+            let is_any = wanted.starts_with(|letter: char| letter.is_ascii_uppercase());
+            segments.next().is_some_and(|segment| is_any || segment == wanted)
+        });
+        (are_alike && (pattern == "KEY" || segments.next().is_none())).then_some(rest)
+    }
+
+    /// Where the first segment in capitals starts, if there is one.
+    pub(crate) fn first_argument(&self) -> Option<usize> {
+        self.path.bytes().position(|letter| letter.is_ascii_uppercase())
     }
 
     /// Whether it handles this method.
@@ -311,12 +331,17 @@ mod tests {
     }
 
     #[test]
-    fn routes_have_one_segment_that_is_an_argument() {
+    fn segments_in_capitals_are_arguments() {
         let route =
             |method, path| Route { method, path, command: "", arguments: |_, _| Ok(Vec::new()) };
         let one = route("GET", "/v1/ledger/POSITION");
         assert_eq!(one.segment("/v1/ledger/7"), Some("7"));
         assert_eq!([one.segment("/v1/ledger"), one.segment("/v1/ledger/7/8")], [None, None]);
+        let two = route("GET", "/v1/services/NAME/instances/ID");
+        assert_eq!(two.segment("/v1/services/a/instances/b"), Some("a/instances/b"));
+        for other in ["a", "a/instances", "a/others/b", "a/instances/b/c"] {
+            assert_eq!(two.segment(&format!("/v1/services/{other}")), None);
+        }
         let all = route("POST", "/v1/ledger");
         assert_eq!((all.segment("/v1/ledger"), all.segment("/v1/ledger/7")), (Some(""), None));
         assert!(

@@ -19,6 +19,7 @@
 //! | `coterie.trace=N/s`, `P%` or `off` | how many requests of each operation are sampled | `5/s` |
 //! | `coterie.otlp=URL` | the collector of spans, metrics and log lines | none |
 //! | `coterie.otlp_encoding=protobuf` or `json` | how they are sent | `protobuf` |
+//! | `coterie.region=NAME`, `coterie.zone=NAME` | the mesh prefers instances in this place | none |
 //!
 //! Unknown words are errors: silently ignoring a misspelt setting would be worse than refusing to start.
 
@@ -29,6 +30,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::{ClusterId, NodeId, limits};
+use mesh::config::Name;
 use netio::ZeroCopyPath;
 use trace::otlp::Encoding;
 
@@ -67,6 +69,10 @@ pub struct Settings {
     pub wall_ms: u64,
     /// Sampling and export.
     pub tracing: Tracing,
+    /// The region of the node …
+    pub region: Option<Name>,
+    /// … and its zone.
+    pub zone: Option<Name>,
 }
 
 /// How a node becomes a member. This only matters until its disk contains a configuration.
@@ -105,6 +111,9 @@ const OUTSIDE_DEFAULT: Outside =
 
 /// Prefix of words that describe the machine and are not settings.
 const MACHINE_WORD: &str = "virtio_mmio.device=";
+
+/// The syntax of regions and zones.
+const NAME: &str = "a name of lower-case letters, digits and hyphens";
 
 /// Why the settings are invalid.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -184,6 +193,8 @@ struct Found {
     sampling: Option<Sampling>,
     collector: Option<Collector>,
     encoding: Option<Encoding>,
+    region: Option<Name>,
+    zone: Option<Name>,
 }
 
 impl Settings {
@@ -299,6 +310,10 @@ impl Found {
                     bad("protobuf or json")
                 })
             }
+            "coterie.region" => {
+                set(&mut self.region, "coterie.region", value.parse().ok(), || bad(NAME))
+            }
+            "coterie.zone" => set(&mut self.zone, "coterie.zone", value.parse().ok(), || bad(NAME)),
             _ => Err(unknown()),
         }
     }
@@ -330,6 +345,8 @@ impl Found {
             ring_size: self.ring_size.unwrap_or(limits::RING_SIZE),
             snapshot_entries: self.snapshot_entries.unwrap_or(limits::SNAPSHOT_ENTRIES),
             wall_ms: self.wall_ms.unwrap_or(0),
+            region: self.region,
+            zone: self.zone,
             tracing: Tracing {
                 sampling: self.sampling.unwrap_or_default(),
                 collector: self.collector,

@@ -8,11 +8,12 @@ use kv::machine::{RestoreError, Restored};
 use kv::service::Output;
 use kv::{KvMachine, KvService};
 
-/// See the module documentation. Invariant: exactly one of the fields is set.
+/// See the module documentation. Invariant: exactly one of `loading` and `serving` is set.
 #[derive(Debug)]
 pub(crate) struct State {
     loading: Option<KvMachine>,
     serving: Option<KvService>,
+    lent_bytes: usize,
 }
 
 /// Calls a method that the state has in both phases.
@@ -27,13 +28,14 @@ macro_rules! in_any_phase {
 
 impl State {
     pub(crate) fn new(machine: KvMachine) -> State {
-        State { loading: Some(machine), serving: None }
+        State { loading: Some(machine), serving: None, lent_bytes: 0 }
     }
 
     /// The disk has been read.
     pub(crate) fn begin_serving(&mut self, start: impl FnOnce(KvMachine) -> KvService) {
         if let Some(machine) = self.loading.take() {
             self.serving = Some(start(machine));
+            self.lend_client_memory(self.lent_bytes);
         }
     }
 
@@ -75,6 +77,14 @@ impl State {
 
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         self.serving_mut()?.poll_output()
+    }
+
+    /// Takes this much from the memory for clients, in place of the previous amount.
+    pub(crate) fn lend_client_memory(&mut self, bytes: usize) {
+        self.lent_bytes = bytes;
+        if let Some(serving) = &mut self.serving {
+            serving.lend_client_memory(bytes);
+        }
     }
 
     /// Frees some memory that is no longer needed. Returns whether there is more.

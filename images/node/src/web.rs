@@ -50,8 +50,7 @@ pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> 
     let (method, path, is_routine) = match find(request) {
         Ok(Handler::Service(service, ..)) if !service.is_traced() => return None,
         Ok(Handler::Service(_, route, _)) => {
-            let has_argument = route.path.ends_with(|letter: char| letter.is_ascii_uppercase());
-            (route.method, route.path, route.method == "GET" && !has_argument)
+            (route.method, route.path, route.method == "GET" && route.first_argument().is_none())
         }
         Ok(Handler::Page(_)) => ("GET", request.path.as_str(), true),
         Err(_) => return Some(("HTTP".into(), ROUTINE_HTTP)),

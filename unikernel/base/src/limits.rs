@@ -333,6 +333,9 @@ pub const KV_CLIENT_MEMORY_MIN_BYTES: usize = 5 * 1024 * 1024;
 /// while it is received and as a pending write.
 pub const KV_CLIENT_MEMORY_LEFT_BYTES: usize = 2 * KV_COMMAND_MAX_BYTES + 64 * 1024;
 
+/// So much of it is never lent to a service.
+pub const KV_CLIENT_MEMORY_KEPT_BYTES: usize = KV_CLIENT_MEMORY_LEFT_BYTES + 256 * 1024;
+
 /// When client memory is short, a connection that uses some of it and neither sends nor receives for this
 /// long is closed.
 pub const KV_CLIENT_IDLE_MS: u64 = 5_000;

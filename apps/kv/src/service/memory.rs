@@ -50,6 +50,8 @@ impl ClientMemory {
 #[derive(Debug)]
 pub(super) struct Memory {
     limits: ClientMemory,
+    /// The limit of the buffers while nothing is lent.
+    buffers_owned: usize,
     /// The client whose long command is received even when memory is short.
     favoured: Option<ClientId>,
     /// When to look for idle clients. `None` while there is enough memory.
@@ -61,7 +63,7 @@ impl Memory {
         let ClientMemory { buffers: buffers_min, values: values_min } = ClientMemory::MIN;
         let (buffers, values) = (buffers.max(buffers_min), values.max(values_min));
         let limits = ClientMemory { buffers, values };
-        Memory { limits, favoured: None, look_at: None }
+        Memory { limits, buffers_owned: buffers, favoured: None, look_at: None }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -78,6 +80,14 @@ impl KvService {
     /// Maximum memory for clients, in bytes.
     pub fn client_bytes_max(&self) -> usize {
         self.memory.limits.buffers + self.memory.limits.values
+    }
+
+    /// Leaves this much of the memory for commands and replies to others, in place of the previous amount.
+    /// Clients keep at least [`limits::KV_CLIENT_MEMORY_KEPT_BYTES`].
+    pub fn lend_client_memory(&mut self, bytes: usize) {
+        let left = self.memory.buffers_owned.saturating_sub(bytes);
+        self.memory.limits.buffers = left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES);
+        self.relieve();
     }
 
     fn is_short_of_memory(&self) -> bool {

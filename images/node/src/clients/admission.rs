@@ -8,7 +8,7 @@ use net::host::{self, Capacity, LARGE_BUFFERS_BYTES};
 use net::http::Response;
 
 use super::http::HttpClient;
-use super::streams::{self, StreamNews};
+use super::streams::StreamNews;
 use super::{Client, Clients, HTTP_PORT, Place, RESP_PORT, stack_mut};
 
 /// Memory for an idle connection with small buffers: in the stack, here, and in the store.
@@ -71,12 +71,15 @@ impl Clients {
 
     /// A client has connected to this port.
     pub(super) fn accept(&mut self, place: Place, port: u16, kv: &mut KvService, now: Instant) {
-        if self.connections.len() >= self.budget.clients {
+        // A service may have given up its port during the handshake.
+        let is_served = matches!(port, RESP_PORT | HTTP_PORT) || self.listener(port).is_some();
+        if self.connections.len() >= self.budget.clients || !is_served {
             return self.reject(place, port);
         }
         let stack = stack_mut(&mut self.stacks, place.0);
         let Some(address) = stack.and_then(|stack| stack.remote(place.1)) else { return };
-        let client = if let Some(service) = streams::listener(port) {
+        let client = if let Some(service) = self.listener(port) {
+            self.stream_news.push((place, service, StreamNews::Accepted));
             self.touched.insert(place);
             Client::Service { service, opening: None }
         } else {

@@ -9,13 +9,14 @@ use net::host::ConnectError;
 use super::{Client, Clients, Place, stack_mut};
 use crate::output::Card;
 use crate::service::{
-    Definition, ErrorCode, Outcome, ServiceError, Services, Stream, StreamId, Ticket,
+    Definition, ErrorCode, Outcome, ServiceError, Services, Stream, StreamId, Streams, Ticket,
 };
-use crate::services::SERVICES;
 
 /// News for a service about one of its connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StreamNews {
+    /// A client has connected.
+    Accepted,
     /// An outgoing connection is established, or has failed.
     Connected(Ticket, Result<(), ConnectError>),
     /// There is something to receive, or room to send.
@@ -34,12 +35,12 @@ impl StreamNews {
     }
 }
 
-/// The service that listens on a port.
-pub(super) fn listener(port: u16) -> Option<&'static Definition> {
-    SERVICES.iter().copied().find(|service| service.ports.contains(&port))
-}
-
 impl Clients {
+    /// The service that listens on a port.
+    pub(super) fn listener(&self, port: u16) -> Option<&'static Definition> {
+        self.listeners.iter().find(|(other, _)| *other == port).map(|(_, service)| *service)
+    }
+
     /// Opens a connection for a service.
     ///
     /// # Errors
@@ -50,15 +51,44 @@ impl Clients {
         ticket: Ticket,
         to: SocketAddr,
     ) -> Result<(), ServiceError> {
+        self.open(service, to, |_| ticket).map(drop).map_err(explain)
+    }
+
+    fn open(
+        &mut self,
+        service: &'static Definition,
+        to: SocketAddr,
+        ticket: impl FnOnce(StreamId) -> Ticket,
+    ) -> Result<StreamId, ConnectError> {
         if self.connections.len() >= self.budget.clients {
-            return Err(explain(ConnectError::TooMany));
+            return Err(ConnectError::TooMany);
         }
         let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
-        let stack = stack_mut(&mut self.stacks, card);
-        let connected = stack.map_or(Err(ConnectError::Unreachable), |stack| stack.connect(to));
-        let id = connected.map_err(explain)?;
-        self.connections.insert((card, id), Client::Service { service, opening: Some(ticket) });
-        Ok(())
+        let id = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?.connect(to)?;
+        let opening = Some(ticket(StreamId(card, id)));
+        self.connections.insert((card, id), Client::Service { service, opening });
+        Ok(StreamId(card, id))
+    }
+
+    /// Sets the ports of a service beyond those of its definition.
+    pub(crate) fn listen(&mut self, service: &'static Definition, ports: &[u16]) {
+        self.listeners.retain(|(_, other)| *other != service);
+        self.listeners.extend(service.ports.iter().chain(ports).map(|port| (*port, service)));
+        for (_, stack) in &mut self.stacks {
+            stack.set_other_ports(self.listeners.iter().map(|(port, _)| *port).collect());
+        }
+    }
+
+    /// Lets a service work with all of its connections.
+    pub(crate) fn lend_streams(
+        &mut self,
+        service: &'static Definition,
+        services: &mut Services,
+        now: Instant,
+    ) {
+        if let Some(running) = services.get_mut(service) {
+            running.handle_streams(&mut Lent { clients: self, service }, now);
+        }
     }
 
     /// An outgoing connection is established.
@@ -91,6 +121,11 @@ impl Clients {
                     };
                     services.handle_outcome(service, ticket, outcome, now);
                 }
+                StreamNews::Accepted => {
+                    if let Some(service) = services.get_mut(service) {
+                        service.handle_accepted(&Stream::new(stream, stack), now);
+                    }
+                }
                 StreamNews::Ready => {
                     services.handle_stream(service, &mut Stream::new(stream, stack), now);
                 }
@@ -98,6 +133,23 @@ impl Clients {
             }
         }
         self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
+    }
+}
+
+/// The connections of one service.
+struct Lent<'a> {
+    clients: &'a mut Clients,
+    service: &'static Definition,
+}
+
+impl Streams for Lent<'_> {
+    fn get(&mut self, id: StreamId) -> Stream<'_> {
+        let stack = stack_mut(&mut self.clients.stacks, id.0);
+        Stream::new(id, stack.expect("the card of a connection exists"))
+    }
+
+    fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
+        self.clients.open(self.service, to, |id| Ticket(id.to_number())).ok()
     }
 }
 

@@ -112,6 +112,7 @@ impl Node {
                 if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())
                 {
                     kv.handle_leader(member.raft.leader(), member.raft.term(), now);
+                    self.services.handle_leader(member.raft.leader(), now);
                 }
             }
             ReplicaOutput::Contacts(nodes) => {

@@ -55,6 +55,12 @@ impl Node {
                 self.clients.serve_stream(stream);
                 self.has_moved = true;
             }
+            Effect::Relay => {
+                self.clients.lend_streams(service, &mut self.services, now);
+                self.has_moved = true;
+            }
+            Effect::Listen(ports) => self.clients.listen(service, &ports),
+            Effect::Borrow { bytes } => self.state.lend_client_memory(bytes),
             Effect::Describe(id, subject) => {
                 if let Some(pending) = self.waiting.get_mut(id) {
                     self.probe.get().describe(pending.span, subject);

@@ -62,6 +62,11 @@ impl Services {
         self.0.iter_mut().flatten()
     }
 
+    /// A service, if it runs here.
+    pub(crate) fn get_mut(&mut self, service: &Definition) -> Option<&mut Box<dyn Service>> {
+        self.find(|definition| definition == service)
+    }
+
     fn find(&mut self, is_it: impl Fn(&Definition) -> bool) -> Option<&mut Box<dyn Service>> {
         let place = SERVICES.iter().position(|definition| is_it(definition))?;
         self.0[place].as_mut()
@@ -75,13 +80,13 @@ impl Services {
         request: Request,
         now: Instant,
     ) -> bool {
-        let found = self.find(|definition| definition == service);
+        let found = self.get_mut(service);
         found.map(|service| service.handle_request(id, request, now)).is_some()
     }
 
     /// Tells a service that nobody waits for a response any more.
     pub(crate) fn handle_cancel(&mut self, service: &Definition, id: RequestId) {
-        if let Some(service) = self.find(|definition| definition == service) {
+        if let Some(service) = self.get_mut(service) {
             service.handle_cancel(id);
         }
     }
@@ -142,7 +147,7 @@ impl Services {
         outcome: Outcome,
         now: Instant,
     ) {
-        if let Some(service) = self.find(|definition| definition == service) {
+        if let Some(service) = self.get_mut(service) {
             service.handle_outcome(ticket, outcome, now);
         }
     }
@@ -154,7 +159,7 @@ impl Services {
         stream: &mut Stream<'_>,
         now: Instant,
     ) {
-        match self.find(|definition| definition == service) {
+        match self.get_mut(service) {
             Some(service) => service.handle_stream(stream, now),
             // It does not run here.
             None => stream.abort(),
@@ -168,7 +173,7 @@ impl Services {
         id: StreamId,
         now: Instant,
     ) {
-        if let Some(service) = self.find(|definition| definition == service) {
+        if let Some(service) = self.get_mut(service) {
             service.handle_stream_closed(id, now);
         }
     }
@@ -188,6 +193,10 @@ impl Services {
 
     pub(crate) fn handle_peers(&mut self, peers: &BTreeSet<NodeId>) {
         self.running_mut().for_each(|service| service.handle_peers(peers));
+    }
+
+    pub(crate) fn handle_leader(&mut self, leader: Option<NodeId>, now: Instant) {
+        self.running_mut().for_each(|service| service.handle_leader(leader, now));
     }
 
     pub(crate) fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {

@@ -1,5 +1,7 @@
 //! TCP connections of services.
 
+use core::net::SocketAddr;
+
 use net::host::{ConnectionId, HostStack};
 
 use crate::output::Card;
@@ -7,6 +9,29 @@ use crate::output::Card;
 /// Identifies a TCP connection of a service. IDs are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct StreamId(pub(crate) Card, pub(crate) ConnectionId);
+
+impl StreamId {
+    /// The ID as a number.
+    pub(crate) fn to_number(self) -> u64 {
+        self.1.0 << 1 | u64::from(self.0 == Card::Outside)
+    }
+
+    /// The reverse.
+    pub(crate) fn from_number(number: u64) -> StreamId {
+        let card = if number & 1 == 0 { Card::Cluster } else { Card::Outside };
+        StreamId(card, ConnectionId(number >> 1))
+    }
+}
+
+/// All TCP connections of a service, lent to it.
+pub(crate) trait Streams {
+    /// One of them. If it is closed, its methods do nothing.
+    fn get(&mut self, id: StreamId) -> Stream<'_>;
+
+    /// Opens a connection, unless there is no room or no route. The ticket of its outcome is the number of
+    /// its ID.
+    fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
+}
 
 /// A TCP connection, lent to its service.
 #[derive(Debug)]
@@ -24,6 +49,21 @@ impl<'a> Stream<'a> {
     /// Its ID.
     pub(crate) fn id(&self) -> StreamId {
         self.id
+    }
+
+    /// The local port, and the address of the peer.
+    pub(crate) fn addresses(&self) -> Option<(u16, SocketAddr)> {
+        self.stack.local_port(self.id.1).zip(self.stack.remote(self.id.1))
+    }
+
+    /// Stops offering the data that has been received so far again.
+    pub(crate) fn dismiss_news(&mut self) {
+        self.stack.dismiss_news(self.id.1);
+    }
+
+    /// How many bytes to offer to [`Stream::send`].
+    pub(crate) fn portion(&self) -> usize {
+        self.stack.send_portion(self.id.1)
     }
 
     /// Passes received data to `take`, which returns how many bytes it has consumed. The buffer is a ring, so
@@ -50,6 +90,11 @@ impl<'a> Stream<'a> {
     /// Closes the connection after all queued data was acknowledged.
     pub(crate) fn close(&mut self) {
         self.stack.close(self.id.1);
+    }
+
+    /// The same, but the connection stays until all of the peer's data was received.
+    pub(crate) fn half_close(&mut self) {
+        self.stack.half_close(self.id.1);
     }
 
     /// Resets the connection.

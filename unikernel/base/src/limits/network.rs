@@ -30,7 +30,7 @@ pub const fn cluster_receive_buffers(ring_size: u16) -> u16 {
 pub const CLUSTER_RECEIVE_BUFFERS: u16 = 160;
 
 /// Number of receive buffers of the card for clients.
-pub const OUTSIDE_RECEIVE_BUFFERS: u16 = 64;
+pub const OUTSIDE_RECEIVE_BUFFERS: u16 = 48;
 
 /// Maximum number of frames in the transmit ring of the cluster card. A more urgent frame waits for at most
 /// that many, which takes 8 ms at 100 Mbit/s.
@@ -54,8 +54,8 @@ pub const REDIS_FRAMES_MAX: usize = 16;
 /// Maximum number of queued frames to HTTP clients; further ones stay in TCP.
 pub const HTTP_FRAMES_MAX: usize = 4;
 
-/// Maximum number of queued frames of other connections, which are refused.
-pub const OTHER_FRAMES_MAX: usize = 4;
+/// Maximum number of queued frames of the mesh and of other connections; further ones stay in TCP.
+pub const OTHER_FRAMES_MAX: usize = 12;
 
 /// Maximum number of queued frames of all classes of client traffic.
 pub const CLIENT_FRAMES_MAX: usize =
