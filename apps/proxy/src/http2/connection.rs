@@ -1,0 +1,295 @@
+//! The state of a connection: its streams, its events, and the data that waits for the owner.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::limits::PROXY_HEAD_MAX_BYTES;
+
+use super::allowance::Allowance;
+use super::buffer::Buffer;
+use super::frame::{self, CONNECTION, DEFAULT_WINDOW, kind, setting};
+use super::headers::Block;
+use super::hpack::Decoder;
+use super::receive::Input;
+use super::stream::{Phase, STREAM_WINDOW, Stream};
+use super::{Error, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId};
+use crate::Fields;
+
+/// How much a peer may send on all streams ahead of what has been consumed, in bytes. It takes eight stalled
+/// streams to block the others.
+pub const CONNECTION_WINDOW: i32 = 8 * STREAM_WINDOW;
+
+/// Which end of the connection we are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Client,
+    Server,
+}
+
+/// One end of an HTTP/2 connection. The [module](super) describes how to use it.
+pub struct Connection {
+    pub(super) role: Role,
+    pub(super) input: Input,
+    /// The start of a payload that arrives in pieces. Data goes straight to its stream instead.
+    pub(super) payload: Buffer,
+    /// A field block that waits for `CONTINUATION` frames.
+    pub(super) block: Option<Block>,
+    pub(super) decoder: Decoder,
+    pub(super) allowance: Allowance,
+    pub(super) output: Buffer,
+    pub(super) events: VecDeque<Event>,
+    /// In the order of their identifiers.
+    pub(super) streams: Vec<Stream>,
+    /// The highest stream that the client has opened.
+    pub(super) last_opened: StreamId,
+    /// The highest stream that we have accepted as a server.
+    pub(super) last_accepted: StreamId,
+    /// The stream that has sent data last. The others are woken before it.
+    pub(super) last_sender: StreamId,
+    pub(super) send_window: i32,
+    pub(super) receive_window: i32,
+    /// The unconsumed data of all streams.
+    pub(super) buffered_bytes: usize,
+    pub(super) peer_stream_window: i32,
+    pub(super) peer_streams_max: usize,
+    pub(super) has_peer_settings: bool,
+    pub(super) are_settings_acknowledged: bool,
+    pub(super) has_sent_block: bool,
+    pub(super) has_sent_go_away: bool,
+    pub(super) has_received_go_away: bool,
+    pub(super) has_failed: bool,
+}
+
+impl Connection {
+    /// The server's end. Its settings are in the output, and it expects the client's [`PREFACE`].
+    pub fn server() -> Connection {
+        let mut connection = Connection::new(Role::Server, Input::Preface(PREFACE));
+        connection.write_settings((setting::MAX_CONCURRENT_STREAMS, STREAMS_MAX as u32));
+        connection
+    }
+
+    /// The client's end. Its preface is in the output, and it can send requests at once.
+    pub fn client() -> Connection {
+        let mut connection = Connection::new(Role::Client, Input::NEXT_FRAME);
+        connection.output.push(PREFACE);
+        connection.write_settings((setting::ENABLE_PUSH, 0));
+        connection
+    }
+
+    fn new(role: Role, input: Input) -> Connection {
+        Connection {
+            role,
+            input,
+            payload: Buffer::default(),
+            block: None,
+            decoder: Decoder::new(),
+            allowance: Allowance::new(),
+            output: Buffer::default(),
+            events: VecDeque::new(),
+            streams: Vec::new(),
+            last_opened: CONNECTION,
+            last_accepted: CONNECTION,
+            last_sender: CONNECTION,
+            send_window: DEFAULT_WINDOW,
+            receive_window: DEFAULT_WINDOW,
+            buffered_bytes: 0,
+            peer_stream_window: DEFAULT_WINDOW,
+            peer_streams_max: STREAMS_MAX,
+            has_peer_settings: false,
+            are_settings_acknowledged: false,
+            has_sent_block: false,
+            has_sent_go_away: false,
+            has_received_go_away: false,
+            has_failed: false,
+        }
+    }
+
+    fn write_settings(&mut self, setting_of_role: (u16, u32)) {
+        let mut payload = Vec::new();
+        for (identifier, value) in [
+            setting_of_role,
+            (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW as u32),
+            (setting::MAX_HEADER_LIST_SIZE, PROXY_HEAD_MAX_BYTES as u32),
+        ] {
+            payload.extend_from_slice(&identifier.to_be_bytes());
+            payload.extend_from_slice(&value.to_be_bytes());
+        }
+        self.write(kind::SETTINGS, 0, CONNECTION, &payload);
+        self.return_connection_credit();
+    }
+
+    /// The next event.
+    pub fn poll_event(&mut self) -> Option<Event> {
+        let Some(event) = self.events.pop_front() else {
+            if self.streams.is_empty() {
+                self.events = VecDeque::new();
+            }
+            return None;
+        };
+        if let Event::Readable(id) | Event::Writable(id) = event
+            && let Some(index) = self.find(id)
+        {
+            match event {
+                Event::Readable(_) => self.streams[index].is_readable_queued = false,
+                _ => self.streams[index].is_writable_queued = false,
+            }
+        }
+        Some(event)
+    }
+
+    /// The data that has arrived on a stream and is not yet consumed.
+    pub fn data(&self, stream: StreamId) -> &[u8] {
+        self.find(stream).map_or(&[], |index| self.streams[index].data.as_slice())
+    }
+
+    /// Drops this many bytes from the start of [`Connection::data`], so that the peer may send more.
+    pub fn consume(&mut self, stream: StreamId, bytes: usize) {
+        let Some(index) = self.find(stream) else { return };
+        self.buffered_bytes -= self.streams[index].data.advance(bytes);
+        self.return_stream_credit(index);
+        self.return_connection_credit();
+    }
+
+    /// The trailers, possibly empty, once the end has arrived and all data is consumed. It returns them only
+    /// once, and never for a message whose head had `is_end`.
+    pub fn take_end(&mut self, stream: StreamId) -> Option<Fields> {
+        let index = self.find(stream).filter(|index| self.streams[*index].data.len() == 0)?;
+        let trailers = self.streams[index].end.take();
+        self.remove_if_finished(index);
+        trailers
+    }
+
+    /// The number of streams that are not gone.
+    pub fn open_streams(&self) -> usize {
+        self.streams.len()
+    }
+
+    /// Whether there will be no new streams: either end has gone away, the connection has failed, or the
+    /// identifiers are used up. The owner closes it when it has neither streams nor output.
+    pub fn is_draining(&self) -> bool {
+        self.has_sent_go_away || self.has_received_go_away || self.last_opened.0 == frame::U31_MAX
+    }
+
+    /// An estimate of the allocated memory, without the heads in events that have not been polled.
+    pub fn memory_bytes(&self) -> usize {
+        self.payload.memory_bytes()
+            + self.output.memory_bytes()
+            + self.block.as_ref().map_or(0, Block::memory_bytes)
+            + self.decoder.table_bytes()
+            + self.events.capacity() * size_of::<Event>()
+            + self.streams.capacity() * size_of::<Stream>()
+            + self.streams.iter().map(Stream::memory_bytes).sum::<usize>()
+    }
+
+    /// Checks that the state is consistent.
+    ///
+    /// # Panics
+    /// If it is not, which is a bug.
+    pub fn check_invariants(&self) {
+        assert!(self.streams.len() <= STREAMS_MAX);
+        assert!(self.streams.is_sorted_by(|left, right| left.id < right.id));
+        assert!(
+            self.buffered_bytes
+                == self.streams.iter().map(|stream| stream.data.len()).sum::<usize>()
+        );
+        assert!(self.send_window >= 0 && self.receive_window >= 0);
+        assert!(self.receive_window + self.buffered_bytes as i32 <= CONNECTION_WINDOW);
+        for stream in &self.streams {
+            assert!(stream.id <= self.last_opened && !stream.is_finished());
+            assert!(stream.receive_window + stream.data.len() as i32 <= STREAM_WINDOW);
+            assert!(stream.data.len() <= DEFAULT_WINDOW as usize);
+            assert!(stream.end.is_none() || stream.receiving == Phase::Ended);
+        }
+    }
+
+    pub(super) fn find(&self, id: StreamId) -> Option<usize> {
+        self.streams.binary_search_by_key(&id, |stream| stream.id).ok()
+    }
+
+    /// Finds the stream of a received frame. Frames for a stream that is gone are no error, because they may
+    /// have crossed our reset.
+    pub(super) fn find_opened(&self, id: StreamId) -> Result<Option<usize>, Error> {
+        if id > self.last_opened || id.0.is_multiple_of(2) {
+            return Err(Error::protocol("a frame is on a stream that has not been opened"));
+        }
+        Ok(self.find(id))
+    }
+
+    pub(super) fn notify_readable(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        if !core::mem::replace(&mut stream.is_readable_queued, true) {
+            self.events.push_back(Event::Readable(stream.id));
+        }
+    }
+
+    pub(super) fn notify_writable(&mut self, index: usize) {
+        if self.capacity(index) > 0 && !self.streams[index].is_writable_queued {
+            self.streams[index].is_writable_queued = true;
+            self.events.push_back(Event::Writable(self.streams[index].id));
+        }
+    }
+
+    pub(super) fn remove_if_finished(&mut self, index: usize) {
+        if self.streams[index].is_finished() {
+            self.remove(index);
+        }
+    }
+
+    /// Forgets a stream and its data.
+    pub(super) fn remove(&mut self, index: usize) {
+        self.buffered_bytes -= self.streams.remove(index).data.len();
+        if self.streams.len() <= self.streams.capacity() / 8 {
+            self.streams.shrink_to(2 * self.streams.len());
+        }
+        self.return_connection_credit();
+    }
+
+    /// Removes a stream and tells the owner, unless the owner has not even seen its request.
+    pub(super) fn remove_and_report(&mut self, index: usize, code: ErrorCode) {
+        let id = self.streams[index].id;
+        let is_unseen = self
+            .events
+            .iter()
+            .any(|event| matches!(event, Event::Request { stream, .. } if *stream == id));
+        self.remove(index);
+        if is_unseen {
+            self.drop_events(id);
+        } else {
+            self.events.push_back(Event::Reset { stream: id, code });
+        }
+    }
+
+    pub(super) fn drop_events(&mut self, id: StreamId) {
+        self.events.retain(|event| match event {
+            Event::Request { stream, .. }
+            | Event::Response { stream, .. }
+            | Event::Readable(stream)
+            | Event::Writable(stream)
+            | Event::Reset { stream, .. } => *stream != id,
+            Event::GoAway | Event::Failed(_) => true,
+        });
+    }
+
+    /// Resets a stream on which the peer has broken a rule. This counts like a reset by the peer, which could
+    /// otherwise flood us with requests and have us cancel them.
+    pub(super) fn fail_stream(&mut self, index: usize, code: ErrorCode) -> Result<(), Error> {
+        self.write_reset(self.streams[index].id, code);
+        self.remove_and_report(index, code);
+        self.allowance.spend()
+    }
+
+    pub(super) fn return_stream_credit(&mut self, index: usize) {
+        if let Some(credit) = self.streams[index].take_credit() {
+            self.write(kind::WINDOW_UPDATE, 0, self.streams[index].id, &credit.to_be_bytes());
+        }
+    }
+
+    /// Reopens the window in batches, which get smaller when stalled streams hold most of it.
+    pub(super) fn return_connection_credit(&mut self) {
+        let credit = CONNECTION_WINDOW - self.receive_window - self.buffered_bytes as i32;
+        if credit >= CONNECTION_WINDOW / 4 || credit > self.receive_window {
+            self.receive_window += credit;
+            self.write(kind::WINDOW_UPDATE, 0, CONNECTION, &credit.to_be_bytes());
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! HPACK, the compression of fields (RFC 7541).
+//!
+//! The decoder is complete. The encoder uses only the static table and plain literals, so it has no state,
+//! and the size of one client's request says nothing about the fields of another.
+
+mod huffman;
+mod table;
+
+use alloc::vec::Vec;
+
+use base::limits::PROXY_HEAD_MAX_BYTES;
+
+use super::{Error, ErrorCode};
+use table::{Entry, STATIC_NAMES, STATIC_VALUES, Table};
+
+/// Maximum size of the names and values that one block may expand to. This bounds the work for a block, which
+/// must be decoded to its end even if its head is too large, to keep the table in step with the peer's.
+const EXPANSION_MAX_BYTES: usize = 8 * PROXY_HEAD_MAX_BYTES;
+
+const INDEXED: u8 = 0x80;
+const INCREMENTAL: u8 = 0x40;
+const SIZE_UPDATE: u8 = 0x20;
+const NEVER_INDEXED: u8 = 0x10;
+const HUFFMAN: u8 = 0x80;
+
+/// The instruction that sets the size of the dynamic table to 0, which satisfies every setting of the peer.
+pub const DISABLE_TABLE: u8 = SIZE_UPDATE;
+
+const INVALID: Error = Error::new(ErrorCode::COMPRESSION_ERROR, "a field block is not valid HPACK");
+
+/// Takes the name and the value of each field.
+pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]);
+
+/// Decodes the field blocks of one connection.
+pub struct Decoder {
+    table: Table,
+}
+
+impl Decoder {
+    /// A decoder for a new connection.
+    pub fn new() -> Decoder {
+        Decoder { table: Table::new() }
+    }
+
+    /// Decodes a complete block.
+    ///
+    /// # Errors
+    /// If the block is invalid or expands too much. The decoder is then out of step, and of no further use.
+    pub fn decode(&mut self, mut block: &[u8], visit: Visitor) -> Result<(), Error> {
+        while block.first().is_some_and(|first| first & 0xe0 == SIZE_UPDATE) {
+            read_integer(&mut block, 5).and_then(|size| self.table.resize(size)).ok_or(INVALID)?;
+        }
+        let mut scratch = [Vec::new(), Vec::new()];
+        let mut expanded = 0;
+        while !block.is_empty() {
+            expanded += self.decode_field(&mut block, &mut scratch, visit).ok_or(INVALID)?;
+            if expanded > EXPANSION_MAX_BYTES {
+                return Err(Error::excess("a field block expands too much"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The size of the dynamic table, in bytes.
+    pub fn table_bytes(&self) -> usize {
+        self.table.size()
+    }
+
+    /// Decodes one field, and returns the size of its name and value.
+    fn decode_field(
+        &mut self,
+        block: &mut &[u8],
+        [name_scratch, value_scratch]: &mut [Vec<u8>; 2],
+        visit: Visitor,
+    ) -> Option<usize> {
+        let first = *block.first()?;
+        let index_bits = match first {
+            INDEXED.. => {
+                let (name, value) = self.table.get(read_integer(block, 7)?)?;
+                visit(name, value);
+                return Some(name.len() + value.len());
+            }
+            INCREMENTAL.. => 6,
+            SIZE_UPDATE.. => return None,
+            _ => 4,
+        };
+        let name = match read_integer(block, index_bits)? {
+            0 => read_string(block, name_scratch)?,
+            index => self.table.get(index)?.0,
+        };
+        let value = read_string(block, value_scratch)?;
+        visit(name, value);
+        let bytes = name.len() + value.len();
+        if first & INCREMENTAL != 0 {
+            self.table.insert(Entry::new(name, value));
+        }
+        Some(bytes)
+    }
+}
+
+/// Appends a field to a block.
+///
+/// Literals are marked as never indexed: a proxy must preserve that mark, and heads do not record it.
+pub fn encode(block: &mut Vec<u8>, name: &str, value: &[u8]) {
+    if let Some(first) = STATIC_NAMES.iter().position(|other| *other == name) {
+        let same = (first..STATIC_VALUES.len())
+            .take_while(|position| STATIC_NAMES[*position] == name)
+            .find(|position| STATIC_VALUES[*position].as_bytes() == value);
+        if let Some(position) = same {
+            return write_integer(block, INDEXED, 7, position + 1);
+        }
+        write_integer(block, NEVER_INDEXED, 4, first + 1);
+    } else {
+        block.push(NEVER_INDEXED);
+        write_string(block, name.as_bytes());
+    }
+    write_string(block, value);
+}
+
+/// Reads an integer that starts in the lowest bits of the first byte, and has at most four more bytes.
+fn read_integer(block: &mut &[u8], prefix_bits: u32) -> Option<usize> {
+    let prefix_max = (1 << prefix_bits) - 1;
+    let mut value = usize::from(*block.split_off_first()?) & prefix_max;
+    if value < prefix_max {
+        return Some(value);
+    }
+    for shift in [0, 7, 14, 21] {
+        let byte = *block.split_off_first()?;
+        value += usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+fn read_string<'a, 'b: 'a>(block: &mut &'b [u8], scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+    let is_huffman = block.first()? & HUFFMAN != 0;
+    let length = read_integer(block, 7)?;
+    let string = block.split_off(..length)?;
+    if !is_huffman {
+        return Some(string);
+    }
+    huffman::decode(string, scratch)?;
+    Some(scratch)
+}
+
+fn write_integer(block: &mut Vec<u8>, pattern: u8, prefix_bits: u32, value: usize) {
+    let prefix_max = (1 << prefix_bits) - 1;
+    block.push(pattern | value.min(prefix_max) as u8);
+    if let Some(mut rest) = value.checked_sub(prefix_max) {
+        while rest >= 0x80 {
+            block.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        block.push(rest as u8);
+    }
+}
+
+fn write_string(block: &mut Vec<u8>, string: &[u8]) {
+    write_integer(block, 0, 7, string.len());
+    block.extend_from_slice(string);
+}

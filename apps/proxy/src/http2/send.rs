@@ -1,0 +1,266 @@
+//! Turns heads, data and ends into frames, within the peer's windows and the limits of the output.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use super::connection::{CONNECTION_WINDOW, Connection, Role};
+use super::frame::{self, CONNECTION, PAYLOAD_MAX_BYTES, flag, kind};
+use super::message::is_connection_specific;
+use super::stream::{Phase, STREAM_WINDOW, Stream};
+use super::{Body, ErrorCode, StreamId, hpack};
+use crate::{Fields, RequestHead, ResponseHead};
+
+/// Data fills the output up to this size, so it always fits into one frame.
+const OUTPUT_DATA_BYTES: usize = PAYLOAD_MAX_BYTES;
+
+/// No stream is opened while this much output waits.
+const OUTPUT_OPEN_BYTES: usize = 32 * 1_024;
+
+/// Nothing is received while this much output waits. Data and requests alone never reach it, so two ends
+/// that both send cannot block each other.
+pub const OUTPUT_PAUSE_BYTES: usize = 64 * 1_024;
+
+/// Responses and trailers cannot wait. While this much output does, they reset their stream instead.
+pub const OUTPUT_MAX_BYTES: usize = 128 * 1_024;
+
+impl Connection {
+    /// The bytes to send to the peer.
+    pub fn output(&self) -> &[u8] {
+        self.output.as_slice()
+    }
+
+    /// Drops this many bytes from the start of the output, because they have been sent.
+    pub fn advance_output(&mut self, bytes: usize) {
+        let was_full = self.output.len() >= OUTPUT_DATA_BYTES;
+        self.output.advance(bytes);
+        if was_full {
+            self.wake_senders();
+        }
+    }
+
+    /// Whether this is a client that can send another request now. It cannot while it is draining, has as
+    /// many streams as the server allows, or is congested: much output waits, or stalled streams have left
+    /// no window for a response.
+    pub fn can_open(&self) -> bool {
+        self.role == Role::Client
+            && !self.is_draining()
+            && self.streams.len() < self.peer_streams_max
+            && self.output.len() < OUTPUT_OPEN_BYTES
+            && self.buffered_bytes as i32 <= CONNECTION_WINDOW - STREAM_WINDOW
+    }
+
+    /// Opens a stream with a request. Returns `None` unless [`Connection::can_open`].
+    pub fn send_request(
+        &mut self,
+        head: &RequestHead,
+        content_length: Option<u64>,
+        body: Body,
+    ) -> Option<StreamId> {
+        if !self.can_open() {
+            return None;
+        }
+        let id = StreamId((self.last_opened.0 + 1) | 1);
+        self.last_opened = id;
+        let mut block = self.start_block(&head.fields);
+        hpack::encode(&mut block, ":method", head.method.as_bytes());
+        hpack::encode(&mut block, ":scheme", b"http");
+        if !head.authority.is_empty() {
+            hpack::encode(&mut block, ":authority", head.authority.as_bytes());
+        }
+        hpack::encode(&mut block, ":path", head.target.as_bytes());
+        encode_fields(&mut block, &head.fields, content_length);
+        self.write_block(id, &block, body);
+        self.allowance.earn();
+
+        let mut stream = Stream::new(id, self.peer_stream_window);
+        stream.sending = phase_after_head(body);
+        stream.expected_bytes = (head.method == "HEAD").then_some(0);
+        self.streams.push(stream);
+        Some(id)
+    }
+
+    /// Responds to a request. A status below 200 is interim: `body` is ignored, and another response follows.
+    /// The status must not be 101.
+    pub fn send_response(
+        &mut self,
+        stream: StreamId,
+        head: &ResponseHead,
+        content_length: Option<u64>,
+        body: Body,
+    ) {
+        let Some(index) = self.find_sending(stream, Phase::Head) else { return };
+        if self.reset_if_congested(index) {
+            return;
+        }
+        self.allowance.earn();
+        if head.status < 200 {
+            return self.write_response(stream, head, None, Body::Follows);
+        }
+        self.write_response(stream, head, content_length, body);
+        self.streams[index].sending = phase_after_head(body);
+        self.remove_if_finished(index);
+    }
+
+    /// How many bytes the next [`Connection::send_data`] takes. If it is 0 between the head and the end,
+    /// [`Event::Writable`](super::Event::Writable) follows when that changes.
+    pub fn send_capacity(&self, stream: StreamId) -> usize {
+        self.find(stream).map_or(0, |index| self.capacity(index))
+    }
+
+    /// Sends as much of the data as there is capacity for, and returns how many bytes that is.
+    pub fn send_data(&mut self, stream: StreamId, data: &[u8]) -> usize {
+        let Some(index) = self.find(stream) else { return 0 };
+        let bytes = data.len().min(self.capacity(index));
+        if self.streams[index].is_abandoned {
+            return data.len();
+        }
+        if bytes > 0 {
+            self.write(kind::DATA, 0, stream, &data[..bytes]);
+            self.streams[index].send_window -= bytes as i32;
+            self.send_window -= bytes as i32;
+            self.last_sender = stream;
+            self.allowance.earn();
+        }
+        bytes
+    }
+
+    /// Ends a message after its data, with trailers unless they are empty. This needs no capacity.
+    pub fn send_end(&mut self, stream: StreamId, trailers: &Fields) {
+        let Some(index) = self.find_sending(stream, Phase::Body) else { return };
+        if !self.streams[index].is_abandoned {
+            if trailers.as_lines().is_empty() {
+                self.write(kind::DATA, flag::END_STREAM, stream, &[]);
+            } else if self.reset_if_congested(index) {
+                return;
+            } else {
+                let mut block = self.start_block(trailers);
+                encode_fields(&mut block, trailers, None);
+                self.write_block(stream, &block, Body::None);
+            }
+        }
+        self.streams[index].sending = Phase::Ended;
+        self.remove_if_finished(index);
+    }
+
+    /// Ends a stream in both directions, and drops its data and its events.
+    pub fn reset(&mut self, stream: StreamId, code: ErrorCode) {
+        self.drop_events(stream);
+        let Some(index) = self.find(stream) else { return };
+        if !self.streams[index].is_closed() {
+            self.write_reset(stream, code);
+            // The peer's frames may cross the reset.
+            self.allowance.earn();
+        }
+        self.remove(index);
+    }
+
+    /// Tells the peer that there will be no new streams. Those that are open go on, and later ones are
+    /// refused.
+    pub fn go_away(&mut self) {
+        if !self.has_sent_go_away {
+            self.write_go_away(ErrorCode::NO_ERROR, "");
+        }
+    }
+
+    pub(super) fn capacity(&self, index: usize) -> usize {
+        let stream = &self.streams[index];
+        if stream.sending != Phase::Body || self.has_failed {
+            return 0;
+        }
+        if stream.is_abandoned {
+            return OUTPUT_DATA_BYTES;
+        }
+        let window = stream.send_window.min(self.send_window).max(0) as usize;
+        window.min(OUTPUT_DATA_BYTES.saturating_sub(self.output.len()))
+    }
+
+    /// Tells the streams that shared capacity is back. They take turns at being first.
+    pub(super) fn wake_senders(&mut self) {
+        let first = self.streams.partition_point(|stream| stream.id <= self.last_sender);
+        for index in (first..self.streams.len()).chain(0..first) {
+            self.notify_writable(index);
+        }
+    }
+
+    fn find_sending(&self, stream: StreamId, phase: Phase) -> Option<usize> {
+        self.find(stream).filter(|index| self.streams[*index].sending == phase)
+    }
+
+    /// Resets a stream if the peer leaves too much output unread, and returns whether it has done so.
+    fn reset_if_congested(&mut self, index: usize) -> bool {
+        let is_congested = self.output.len() >= OUTPUT_MAX_BYTES;
+        if is_congested {
+            self.write_reset(self.streams[index].id, ErrorCode::ENHANCE_YOUR_CALM);
+            self.remove_and_report(index, ErrorCode::ENHANCE_YOUR_CALM);
+        }
+        is_congested
+    }
+
+    /// An empty block with room for these fields and some pseudo-header fields.
+    fn start_block(&mut self, fields: &Fields) -> Vec<u8> {
+        let mut block = Vec::with_capacity(fields.as_lines().len() + 128);
+        if !core::mem::replace(&mut self.has_sent_block, true) {
+            block.push(hpack::DISABLE_TABLE);
+        }
+        block
+    }
+
+    pub(super) fn write_response(
+        &mut self,
+        stream: StreamId,
+        head: &ResponseHead,
+        content_length: Option<u64>,
+        body: Body,
+    ) {
+        let mut block = self.start_block(&head.fields);
+        let digits = [100, 10, 1].map(|unit| b'0' + (head.status / unit % 10) as u8);
+        hpack::encode(&mut block, ":status", &digits);
+        encode_fields(&mut block, &head.fields, content_length);
+        self.write_block(stream, &block, body);
+    }
+
+    fn write_block(&mut self, stream: StreamId, mut block: &[u8], body: Body) {
+        let mut kind = kind::HEADERS;
+        let mut flags = if body == Body::None { flag::END_STREAM } else { 0 };
+        while block.len() > PAYLOAD_MAX_BYTES {
+            self.write(kind, flags, stream, &block[..PAYLOAD_MAX_BYTES]);
+            (kind, flags, block) = (kind::CONTINUATION, 0, &block[PAYLOAD_MAX_BYTES..]);
+        }
+        self.write(kind, flags | flag::END_HEADERS, stream, block);
+    }
+
+    pub(super) fn write_reset(&mut self, stream: StreamId, code: ErrorCode) {
+        self.write(kind::RST_STREAM, 0, stream, &code.0.to_be_bytes());
+    }
+
+    pub(super) fn write_go_away(&mut self, code: ErrorCode, reason: &str) {
+        self.has_sent_go_away = true;
+        let parts = [&self.last_accepted.0.to_be_bytes(), &code.0.to_be_bytes(), reason.as_bytes()];
+        self.write(kind::GOAWAY, 0, CONNECTION, &parts.concat());
+    }
+
+    /// Appends a frame to the output. Nothing follows the `GOAWAY` frame of a failure.
+    pub(super) fn write(&mut self, kind: u8, flags: u8, stream: StreamId, payload: &[u8]) {
+        if !self.has_failed {
+            frame::write(&mut self.output, kind, flags, stream, payload);
+        }
+    }
+}
+
+fn phase_after_head(body: Body) -> Phase {
+    match body {
+        Body::None => Phase::Ended,
+        Body::Follows => Phase::Body,
+    }
+}
+
+/// Appends the regular fields, without what HTTP/1.1 tolerates and HTTP/2 forbids.
+fn encode_fields(block: &mut Vec<u8>, fields: &Fields, content_length: Option<u64>) {
+    for (name, value) in fields.iter().filter(|(name, value)| !is_connection_specific(name, value))
+    {
+        hpack::encode(block, name, value.trim_ascii());
+    }
+    if let Some(length) = content_length {
+        hpack::encode(block, "content-length", length.to_string().as_bytes());
+    }
+}

@@ -1,0 +1,113 @@
+//! The state of one stream.
+
+use super::buffer::Buffer;
+use super::{ErrorCode, StreamId};
+use crate::Fields;
+
+/// How much a peer may send on a stream ahead of what has been consumed, in bytes.
+pub const STREAM_WINDOW: i32 = 16 * 1_024;
+
+/// How far the message in one direction has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// The final head is still to come.
+    Head,
+    /// Data or the end may come.
+    Body,
+    /// The message is complete.
+    Ended,
+}
+
+/// A request and its response.
+pub struct Stream {
+    pub id: StreamId,
+    pub sending: Phase,
+    pub receiving: Phase,
+    /// In bytes; negative if the peer has lowered the initial window.
+    pub send_window: i32,
+    /// In bytes; negative if the peer has used the default window before it saw our settings.
+    pub receive_window: i32,
+    /// Received data that the owner has not consumed.
+    pub data: Buffer,
+    /// The trailers, from the arrival of the end until the owner takes it.
+    pub end: Option<Fields>,
+    /// How much data is still to come, if that is known.
+    pub expected_bytes: Option<u64>,
+    /// The number of received responses with a status below 200.
+    pub interim_responses: u8,
+    /// Whether the server has reset the stream after its complete response. Nothing more is sent.
+    pub is_abandoned: bool,
+    pub is_readable_queued: bool,
+    pub is_writable_queued: bool,
+}
+
+impl Stream {
+    /// A stream on which nothing has happened.
+    pub fn new(id: StreamId, send_window: i32) -> Stream {
+        Stream {
+            id,
+            sending: Phase::Head,
+            receiving: Phase::Head,
+            send_window,
+            receive_window: STREAM_WINDOW,
+            data: Buffer::default(),
+            end: None,
+            expected_bytes: None,
+            interim_responses: 0,
+            is_abandoned: false,
+            is_readable_queued: false,
+            is_writable_queued: false,
+        }
+    }
+
+    /// Whether the peer regards the stream as closed.
+    pub fn is_closed(&self) -> bool {
+        self.is_abandoned || (self.sending == Phase::Ended && self.receiving == Phase::Ended)
+    }
+
+    /// Whether the owner is done with both directions.
+    pub fn is_finished(&self) -> bool {
+        self.sending == Phase::Ended && self.receiving == Phase::Ended && self.end.is_none()
+    }
+
+    /// Checks that data or trailers may arrive now.
+    pub fn expect_body(&self) -> Result<(), ErrorCode> {
+        match self.receiving {
+            Phase::Head => Err(ErrorCode::PROTOCOL_ERROR),
+            Phase::Body => Ok(()),
+            Phase::Ended => Err(ErrorCode::STREAM_CLOSED),
+        }
+    }
+
+    /// Stores received data, unless it exceeds the announced length.
+    pub fn receive_data(&mut self, data: &[u8]) -> Result<(), ErrorCode> {
+        if let Some(expected) = &mut self.expected_bytes {
+            *expected = expected.checked_sub(data.len() as u64).ok_or(ErrorCode::PROTOCOL_ERROR)?;
+        }
+        self.data.push(data);
+        Ok(())
+    }
+
+    /// Ends the received message, unless it is shorter than announced.
+    pub fn receive_end(&mut self) -> Result<(), ErrorCode> {
+        if self.expected_bytes.is_some_and(|bytes| bytes > 0) {
+            return Err(ErrorCode::PROTOCOL_ERROR);
+        }
+        self.receiving = Phase::Ended;
+        Ok(())
+    }
+
+    /// Reopens the receive window once half of it is consumed, and returns the increment.
+    pub fn take_credit(&mut self) -> Option<i32> {
+        let credit = STREAM_WINDOW - self.receive_window - self.data.len() as i32;
+        (self.receiving == Phase::Body && credit >= STREAM_WINDOW / 2).then(|| {
+            self.receive_window += credit;
+            credit
+        })
+    }
+
+    /// The memory that the stream has allocated.
+    pub fn memory_bytes(&self) -> usize {
+        self.data.memory_bytes() + self.end.as_ref().map_or(0, |fields| fields.as_lines().len())
+    }
+}
