@@ -145,7 +145,7 @@ impl Default for HealthCheck {
             path: None,
             identity_header: None,
             interval_ms: 1_000,
-            timeout_ms: 1_500,
+            timeout_ms: 1_200,
             rise: 2,
             fall: 2,
         }

@@ -1,0 +1,126 @@
+//! What the detector and its caller tell each other.
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use base::{Instant, NodeId};
+
+use crate::config::{HealthStatus, InstanceKey, Name};
+
+/// Identifies a probe in flight.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Ticket(pub u32);
+
+/// Why a probe has failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reason {
+    /// The connection was refused or reset.
+    Refused,
+    /// There was no answer in time.
+    Timeout,
+    /// The response had this status.
+    Status(u16),
+    /// Another instance has answered.
+    WrongIdentity,
+    /// The response was malformed.
+    BadResponse,
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::Refused => f.write_str("connection refused"),
+            Reason::Timeout => f.write_str("timeout"),
+            Reason::Status(status) => write!(f, "status {status}"),
+            Reason::WrongIdentity => f.write_str("another instance answered"),
+            Reason::BadResponse => f.write_str("malformed response"),
+        }
+    }
+}
+
+/// How a probe has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProbeResult {
+    /// The instance works.
+    Passed,
+    /// It works, but asks for less traffic.
+    Degraded,
+    /// It does not work, as far as this node can tell.
+    Failed(Reason),
+    /// This node had no room for the probe.
+    NotRun,
+}
+
+/// Something for the caller to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Output {
+    /// Run the check of an instance, and report its result exactly once, within the check's timeout.
+    Probe {
+        /// What to report the result with.
+        ticket: Ticket,
+        /// The service of the instance.
+        service: Name,
+        /// The instance.
+        key: InstanceKey,
+    },
+    /// Send a message to the detector of another node. It may be lost.
+    Send {
+        /// The node.
+        to: NodeId,
+        /// At most [`MESSAGE_MAX_BYTES`](super::MESSAGE_MAX_BYTES).
+        message: Vec<u8>,
+    },
+    /// The status of an instance has changed.
+    Changed {
+        /// The service of the instance.
+        service: Name,
+        /// The instance.
+        key: InstanceKey,
+        /// Its new status.
+        status: HealthStatus,
+    },
+}
+
+/// What a node knows about the health of an instance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct InstanceHealth {
+    /// The result of the vote.
+    pub status: HealthStatus,
+    /// When this node has learned of the status or the instance, rounded down to a tick.
+    pub since: Instant,
+    /// The last failure that this node has seen or heard of. It remains after a recovery.
+    pub reason: Option<Reason>,
+    /// The node that checks the instance.
+    pub checker: NodeId,
+    /// The number of live nodes that find it degraded or unhealthy.
+    pub votes: u32,
+    /// Whether it is healthy in spite of a vote, or this node is about to change its own vote.
+    pub is_in_doubt: bool,
+}
+
+/// What has happened on a node since its start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Counters {
+    /// Probes that were started.
+    pub probes: u64,
+    /// Probes that have failed, without the discarded ones.
+    pub probes_failed: u64,
+    /// Probes for which there was no room.
+    pub probes_not_run: u64,
+    /// Timeouts that were discarded because this node was paused or starved.
+    pub timeouts_discarded: u64,
+    /// Failures of live traffic that have led to a check.
+    pub suspicions: u64,
+    /// How often this node has asked the other witnesses.
+    pub doubts: u64,
+    /// Changes of the status of an instance.
+    pub changes: u64,
+    /// Requests for the votes of a peer, after a wrong digest.
+    pub repairs: u64,
+    /// How often a peer has stopped answering.
+    pub peers_lost: u64,
+    /// Messages to other nodes.
+    pub messages_sent: u64,
+    /// Messages from other nodes.
+    pub messages_received: u64,
+}

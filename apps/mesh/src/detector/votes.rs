@@ -1,0 +1,214 @@
+//! How votes are spread, repaired and counted.
+
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+use super::message::{ITEMS_MAX, Message, ReportKind, Vote};
+use super::peers::{SELF, Slot, bit, slots};
+use super::table::Entry;
+use super::{Detector, Output};
+use crate::config::{HealthStatus, InstanceKey};
+
+/// The majority of two or three witnesses.
+const QUORUM: u32 = 2;
+
+/// So many ticks after votes were sent, their digest goes to all nodes, in case they were lost.
+const REMINDER_TICKS: [u8; 3] = [1, 2, 6];
+
+/// Maximum number of instances that a page covers.
+const PAGE_INSTANCES_MAX: usize = 1_024;
+
+/// Votes are fetched in each of the first so many ticks with a wrong digest …
+const REPAIR_EAGER_TICKS: u32 = 4;
+
+/// … and then once in so many: one of the two nodes lags behind the registry.
+const REPAIR_RETRY_TICKS: u32 = 8;
+
+/// The changes of this node's votes. At most one message goes to each peer in a tick.
+#[derive(Default)]
+pub struct Announcements {
+    pending: Vec<Vote>,
+    /// The number of ticks since the last message, if there was one.
+    age: Option<u8>,
+}
+
+impl Announcements {
+    pub fn memory_bytes(&self) -> usize {
+        self.pending.capacity() * size_of::<Vote>()
+    }
+}
+
+/// Orders the statuses from good to bad.
+pub fn severity(status: HealthStatus) -> u8 {
+    match status {
+        HealthStatus::Healthy => 0,
+        HealthStatus::Degraded => 1,
+        HealthStatus::Unhealthy => 2,
+    }
+}
+
+/// The worst status that `quorum` of the `voters` support.
+fn tally(entry: &Entry, voters: u64, quorum: u32) -> HealthStatus {
+    if (entry.unhealthy & voters).count_ones() >= quorum {
+        HealthStatus::Unhealthy
+    } else if (entry.voters() & voters).count_ones() >= quorum {
+        HealthStatus::Degraded
+    } else {
+        HealthStatus::Healthy
+    }
+}
+
+impl Detector {
+    /// The digest of this node's votes.
+    pub(super) fn digest(&self) -> u64 {
+        self.peers.all[SELF].counted
+    }
+
+    /// Changes this node's vote.
+    pub(super) fn cast(&mut self, index: usize, status: HealthStatus) {
+        let entry = &mut self.table.entries[index];
+        (entry.worse, entry.better) = (0, 0);
+        let vote = Vote { key: entry.key, status, reason: entry.reason };
+        self.record(index, SELF, vote);
+        // The digest makes the peers fetch what does not fit.
+        if self.announcements.pending.len() < ITEMS_MAX {
+            self.announcements.pending.push(vote);
+        }
+    }
+
+    fn record(&mut self, index: usize, voter: Slot, vote: Vote) {
+        let entry = &mut self.table.entries[index];
+        let before = entry.vote(voter);
+        if before == vote.status {
+            return;
+        }
+        self.peers.count_vote(voter, entry.key, before);
+        self.peers.count_vote(voter, entry.key, vote.status);
+        entry.unhealthy &= !bit(voter);
+        entry.degraded &= !bit(voter);
+        match vote.status {
+            HealthStatus::Healthy => {}
+            HealthStatus::Degraded => entry.degraded |= bit(voter),
+            HealthStatus::Unhealthy => {
+                entry.unhealthy |= bit(voter);
+                entry.reason = vote.reason;
+            }
+        }
+        self.recount(index);
+    }
+
+    /// Draws the conclusions from the votes about an instance.
+    pub(super) fn recount(&mut self, index: usize) {
+        let (entry, live) = (&mut self.table.entries[index], self.peers.live);
+        let mut status = tally(entry, live, QUORUM.min(live.count_ones()));
+        // The votes of nodes that were just lost can keep a status, but not bring it about.
+        let kept = tally(entry, live | self.peers.lingering, QUORUM);
+        if severity(status) < severity(entry.status) && severity(entry.status) <= severity(kept) {
+            status = entry.status;
+        }
+        let is_alerted = entry.is_witness && entry.voters() & live & !bit(SELF) != 0;
+        if is_alerted && !entry.is_alerted {
+            self.doubt(index);
+        }
+        let entry = &mut self.table.entries[index];
+        entry.is_alerted = is_alerted;
+        if entry.status != status {
+            (entry.status, entry.since) = (status, self.tick);
+            self.counters.changes += 1;
+            let (key, service) = (entry.key, self.table.service(index).name.clone());
+            self.outputs.push_back(Output::Changed { service, key, status });
+        }
+    }
+
+    pub(super) fn announce_votes(&mut self) {
+        if !self.announcements.pending.is_empty() && self.announcements.age != Some(0) {
+            self.announcements.age = Some(0);
+            let votes = core::mem::take(&mut self.announcements.pending);
+            self.send(self.peers.live, &Message::Votes { digest: self.digest(), votes });
+        }
+    }
+
+    pub(super) fn tick_votes(&mut self) {
+        self.announcements.age = self.announcements.age.and_then(|age| age.checked_add(1));
+        self.announce_votes();
+        if self.announcements.age.is_some_and(|age| REMINDER_TICKS.contains(&age)) {
+            self.report(self.peers.live, ReportKind::Heartbeat);
+        }
+        for slot in slots(self.peers.live & !bit(SELF)) {
+            let peer = &mut self.peers.all[slot];
+            let ticks = peer.repair_ticks;
+            if peer.claimed == peer.counted {
+                (peer.repair_ticks, peer.repair_from) = (0, InstanceKey(0));
+            } else {
+                peer.repair_ticks = ticks.wrapping_add(1);
+                if ticks < REPAIR_EAGER_TICKS || ticks.is_multiple_of(REPAIR_RETRY_TICKS) {
+                    self.fetch(slot);
+                }
+            }
+        }
+    }
+
+    pub(super) fn handle_votes(&mut self, from: Slot, digest: u64, votes: &[Vote]) {
+        self.peers.all[from].claim(digest);
+        for &vote in votes {
+            if let Some(index) = self.table.find(vote.key) {
+                self.record(index, from, vote);
+            }
+        }
+    }
+
+    fn fetch(&mut self, from: Slot) {
+        self.counters.repairs += 1;
+        self.send(bit(from), &Message::Fetch { first: self.peers.all[from].repair_from });
+    }
+
+    pub(super) fn handle_fetch(&mut self, from: Slot, first: InstanceKey) {
+        let (mut votes, mut last) = (Vec::new(), InstanceKey(u32::MAX));
+        let entries = &self.table.entries[self.table.lower_bound(first)..];
+        for (covered, entry) in entries.iter().enumerate() {
+            if covered == PAGE_INSTANCES_MAX || votes.len() == ITEMS_MAX {
+                last = InstanceKey(entry.key.0 - 1);
+                break;
+            }
+            if entry.voters() & bit(SELF) != 0 {
+                votes.push(Vote { key: entry.key, status: entry.vote(SELF), reason: entry.reason });
+            }
+        }
+        self.send(bit(from), &Message::Page { digest: self.digest(), keys: first..=last, votes });
+    }
+
+    pub(super) fn handle_page(
+        &mut self,
+        from: Slot,
+        digest: u64,
+        keys: RangeInclusive<InstanceKey>,
+        votes: &[Vote],
+    ) {
+        // This node may know more instances in the range than the sender. It leaves those for the next page.
+        let mut next = InstanceKey(keys.end().0.wrapping_add(1));
+        let start = self.table.lower_bound(*keys.start());
+        for index in start..self.table.entries.len() {
+            let entry = &self.table.entries[index];
+            let key = entry.key;
+            if !keys.contains(&key) {
+                break;
+            } else if index - start == PAGE_INSTANCES_MAX {
+                next = key;
+                break;
+            }
+            if entry.voters() & bit(from) != 0
+                && votes.binary_search_by_key(&key, |it| it.key).is_err()
+            {
+                self.record(index, from, Vote { key, status: HealthStatus::Healthy, reason: None });
+            }
+        }
+        self.handle_votes(from, digest, votes);
+        let peer = &mut self.peers.all[from];
+        if peer.repair_from == *keys.start() {
+            peer.repair_from = next;
+            if next > *keys.start() && peer.claimed != peer.counted {
+                self.fetch(from);
+            }
+        }
+    }
+}
