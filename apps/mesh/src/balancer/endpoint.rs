@@ -1,0 +1,178 @@
+//! What one node knows about one instance.
+
+use base::{Duration, Instant, Prng};
+
+use super::attempt::{Admission, Answer, Lease, Progress};
+use super::breaker::{Breaker, BreakerState, Reason, streak_limit};
+use super::latency::Latency;
+use super::stamp::Ages;
+use super::window::bucket_at;
+use crate::config::{self, Address, HealthStatus, InstanceKey, Labels, Name, Registered};
+
+/// How far an instance is from this node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Distance {
+    /// In its zone.
+    Zone,
+    /// In its region, or one of the two has no region.
+    Region,
+    /// In another region.
+    Elsewhere,
+}
+
+impl Distance {
+    /// Its name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Distance::Zone => "zone",
+            Distance::Region => "region",
+            Distance::Elsewhere => "elsewhere",
+        }
+    }
+}
+
+/// What this node has sent to an instance. The counters wrap.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Totals {
+    /// Attempts that were started.
+    pub requests: u32,
+    /// Those that have ended in [`Answer::LocalError`].
+    pub local_errors: u32,
+    /// Those that have ended in [`Answer::RemoteError`].
+    pub remote_errors: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    pub key: InstanceKey,
+    pub id: Name,
+    pub address: Address,
+    pub metadata: Labels,
+    pub weight: u16,
+    pub priority: u8,
+    pub distance: Distance,
+    pub health: HealthStatus,
+    pub breaker: Breaker,
+    pub latency: Latency,
+    pub in_progress: u32,
+    /// The attempts in progress that have no answer yet.
+    pub waiting: Ages,
+    pub totals: Totals,
+}
+
+impl Endpoint {
+    pub fn new(registered: &Registered, distance: Distance, now: Instant) -> Endpoint {
+        Endpoint {
+            key: registered.key,
+            id: registered.id.clone(),
+            address: registered.instance.address,
+            metadata: registered.instance.metadata.clone(),
+            weight: registered.instance.weight(),
+            priority: registered.instance.priority,
+            distance,
+            health: HealthStatus::Healthy,
+            breaker: Breaker::new(now),
+            latency: Latency::default(),
+            in_progress: 0,
+            waiting: Ages::default(),
+            totals: Totals::default(),
+        }
+    }
+
+    /// Takes over what was learnt about the same instance.
+    pub fn inherit(self, old: Endpoint) -> Endpoint {
+        let Endpoint { health, breaker, latency, in_progress, waiting, totals, .. } = old;
+        Endpoint { health, breaker, latency, in_progress, waiting, totals, ..self }
+    }
+
+    pub fn is_available(&self) -> bool {
+        self.health != HealthStatus::Unhealthy && self.breaker.state() == BreakerState::Closed
+    }
+
+    /// Its priority and distance as one number below 1,024. Lower is preferred.
+    pub fn level(&self) -> u32 {
+        u32::from(self.priority) << 2 | self.distance as u32
+    }
+
+    /// The mean time that its unanswered attempts have certainly waited, in microseconds.
+    pub fn waited_micros(&self, now: Instant) -> u32 {
+        self.waiting.mean_ms(now).saturating_sub(1).saturating_mul(1_000)
+    }
+
+    pub fn begin(&mut self, index: u8, admission: Admission, now: Instant) -> Lease {
+        self.in_progress += 1;
+        self.waiting.add(now);
+        self.totals.requests = self.totals.requests.wrapping_add(1);
+        Lease {
+            key: self.key,
+            address: self.address,
+            started: now,
+            index,
+            epoch: self.breaker.epoch(),
+            admission,
+            progress: Progress::Waiting,
+        }
+    }
+
+    /// Counts a good response head.
+    pub fn succeed(&mut self, lease: &mut Lease, answer: Answer, now: Instant) -> Option<Reason> {
+        self.waiting.remove(lease.started);
+        lease.progress = Progress::Answered { bucket: bucket_at(now) };
+        if lease.is_trial() {
+            self.latency = Latency::default();
+        }
+        let is_current = lease.epoch == self.breaker.epoch();
+        if answer == Answer::Throttled || (is_current && self.breaker.is_suspicious()) {
+            self.latency.add_penalty(now.since(lease.started), now);
+        } else {
+            self.latency.add_sample(now.since(lease.started), now);
+        }
+        if is_current { self.breaker.handle_success(lease, now) } else { None }
+    }
+
+    /// Counts an error, before or after the response head.
+    pub fn fail(
+        &mut self,
+        lease: &mut Lease,
+        error: Answer,
+        rules: &config::Breaker,
+        prng: &mut Prng,
+        now: Instant,
+    ) -> Option<Reason> {
+        let total = match error {
+            Answer::LocalError => &mut self.totals.local_errors,
+            _ => &mut self.totals.remote_errors,
+        };
+        *total = total.wrapping_add(1);
+        let is_current = lease.epoch == self.breaker.epoch();
+        let reason = if is_current {
+            self.breaker.handle_error(lease, error, rules, prng, now)
+        } else {
+            None
+        };
+
+        let mut waited = Duration::ZERO;
+        if lease.progress == Progress::Waiting {
+            self.waiting.remove(lease.started);
+            waited = now.since(lease.started);
+        }
+        if self.breaker.is_suspicious() && streak_limit(rules, error) > 0 {
+            // A penalty now would keep from the breaker the few attempts that it needs for its verdict. The
+            // penalty comes with the success that ends the streak.
+            self.latency.add_lower_bound(waited, now);
+        } else {
+            self.latency.add_penalty(waited, now);
+        }
+        lease.progress = Progress::Failed;
+        reason
+    }
+
+    pub fn end(&mut self, lease: &Lease, now: Instant) -> Option<Reason> {
+        self.in_progress = self.in_progress.saturating_sub(1);
+        if lease.progress == Progress::Waiting {
+            self.waiting.remove(lease.started);
+            self.latency.add_lower_bound(now.since(lease.started), now);
+        }
+        if lease.epoch == self.breaker.epoch() { self.breaker.handle_end(lease) } else { None }
+    }
+}

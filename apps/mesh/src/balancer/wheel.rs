@@ -1,0 +1,143 @@
+//! Weighted choices among a fixed group of instances: in turn, at random, or the better of two.
+
+use alloc::boxed::Box;
+
+use base::Instant;
+
+use super::fleet::Fleet;
+use super::hashing::scale;
+use super::set::Set;
+use crate::config::LoadBalancingPolicy;
+
+/// 2^32 divided by the golden ratio.
+const GOLDEN_SECTION: u32 = 0x9e37_79b9;
+
+/// An instance and its weight.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Contender {
+    pub index: u8,
+    pub weight: u32,
+}
+
+/// The positions of an instance: from the end of the sector before it.
+#[derive(Clone, Copy, Debug)]
+struct Sector {
+    end: u32,
+    index: u8,
+}
+
+/// A circle on which each instance has a sector as long as its weight.
+///
+/// The cursor advances by a stride that is coprime to the length, so a round visits each position once and
+/// the proportions are exact. The stride is near the golden section, which spreads the visits to each sector
+/// most evenly. Unlike a credit for each instance, this needs no pass over all of them.
+#[derive(Debug)]
+pub(super) struct Wheel {
+    sectors: Box<[Sector]>,
+    length: u32,
+    stride: u32,
+    cursor: u32,
+}
+
+impl Wheel {
+    /// A wheel for at least one instance, none with weight 0. It starts at a `random` position.
+    pub fn new(fleet: &Fleet, members: &Set, random: u32, now: Instant) -> Wheel {
+        let unit = members.iter().map(|index| fleet.effective_weight(index, now)).fold(0, gcd);
+        let mut length = 0;
+        let to_sector = |index| {
+            length += fleet.effective_weight(index, now) / unit;
+            Sector { end: length, index }
+        };
+        let sectors: Box<[Sector]> = members.iter().map(to_sector).collect();
+        let ideal = if length == members.len() { 1 } else { scale(GOLDEN_SECTION, length) };
+        let stride = (ideal..length).find(|&stride| gcd(stride, length) == 1).unwrap_or(1);
+        Wheel { sectors, length, stride, cursor: scale(random, length) }
+    }
+
+    /// The next instance in turn.
+    pub fn turn(&mut self) -> u8 {
+        self.cursor += self.stride;
+        if self.cursor >= self.length {
+            self.cursor -= self.length;
+        }
+        self.sectors[self.sector_at(self.cursor)].index
+    }
+
+    /// Two distinct instances, if there are two. The first is drawn by weight and wins a tie, so that an idle
+    /// service follows the weights too.
+    pub fn draw_two(&self, random: u64) -> (Contender, Contender) {
+        let count = self.sectors.len();
+        let first = self.sector_at(scale(random as u32, self.length));
+        let second = first + 1 + scale((random >> 32) as u32, count as u32 - 1) as usize;
+        (
+            self.contender(first),
+            self.contender(if second < count { second } else { second - count }),
+        )
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.sectors)
+    }
+
+    fn sector_at(&self, position: u32) -> usize {
+        if self.length as usize == self.sectors.len() {
+            return position as usize;
+        }
+        self.sectors.partition_point(|sector| sector.end <= position)
+    }
+
+    fn contender(&self, sector: usize) -> Contender {
+        let start = sector.checked_sub(1).map_or(0, |before| self.sectors[before].end);
+        let Sector { end, index } = self.sectors[sector];
+        Contender { index, weight: end - start }
+    }
+}
+
+/// One of the instances, drawn by weight. It needs no wheel, and so no memory, but two passes.
+pub(super) fn draw(fleet: &Fleet, instances: &Set, random: u32, now: Instant) -> Option<Contender> {
+    let contender = |index| Contender { index, weight: fleet.effective_weight(index, now) };
+    let position = scale(random, instances.iter().map(|index| contender(index).weight).sum());
+    let mut end = 0;
+    instances.iter().map(contender).find(|contender| {
+        end += contender.weight;
+        position < end
+    })
+}
+
+/// The better of two instances by the policy, or the first.
+pub(super) fn better(fleet: &Fleet, first: Contender, second: Contender, now: Instant) -> u8 {
+    let (one, other) = (&fleet[first.index], &fleet[second.index]);
+    // The attempts in progress per weight, multiplied by both weights.
+    let first_load = u64::from(one.in_progress) * u64::from(second.weight);
+    let second_load = u64::from(other.in_progress) * u64::from(first.weight);
+    let is_second_better = match fleet.settings.balancing {
+        LoadBalancingPolicy::LeastConnection => second_load < first_load,
+        LoadBalancingPolicy::PeakEwma => {
+            // An instance without samples is taken to be like its rival: it is neither flooded nor starved.
+            let (first_micros, second_micros) =
+                (one.latency.micros(now), other.latency.micros(now));
+            let first_latency =
+                first_micros.or(second_micros).unwrap_or(1).max(one.waited_micros(now));
+            let second_latency =
+                second_micros.or(first_micros).unwrap_or(1).max(other.waited_micros(now));
+            let this_attempt = u64::from(first.weight.min(second.weight));
+            cost(second_latency, second_load + this_attempt)
+                < cost(first_latency, first_load + this_attempt)
+        }
+        _ => false,
+    };
+    if is_second_better { second.index } else { first.index }
+}
+
+/// The latency counts twice. In the plain product, an instance that is ten times slower than the others wins
+/// whenever they have ten attempts in progress, which is normal for a busy service.
+fn cost(latency_micros: u32, load: u64) -> u128 {
+    u128::from(u64::from(latency_micros) * u64::from(latency_micros)) * u128::from(load)
+}
+
+fn gcd(mut a: u32, mut b: u32) -> u32 {
+    while b > 0 {
+        (a, b) = (b, a % b);
+    }
+    a
+}
