@@ -5,6 +5,9 @@ use alloc::vec::Vec;
 /// The smallest allocation. It has room for a few small frames.
 const CAPACITY_MIN_BYTES: usize = 128;
 
+/// An allocation up to this size is not worth shrinking.
+const SHRINK_MIN_BYTES: usize = 512;
+
 /// Contiguous bytes that are added at the back and removed at the front.
 #[derive(Default)]
 pub struct Buffer {
@@ -41,6 +44,10 @@ impl Buffer {
         self.start += bytes;
         if self.start == self.bytes.len() {
             *self = Buffer::default();
+        } else if self.len() < self.bytes.capacity() / 4 && self.bytes.capacity() > SHRINK_MIN_BYTES
+        {
+            // Windows limit only the waiting bytes, so a few of them must not hold a large allocation.
+            *self = Buffer { bytes: self.as_slice().to_vec(), start: 0 };
         }
         bytes
     }

@@ -20,6 +20,9 @@ pub const CONTINUATIONS_MAX: usize = 32;
 /// Maximum number of responses with a status below 200 to one request.
 pub const INTERIM_RESPONSES_MAX: u8 = 16;
 
+/// Maximum size of the trailers that wait for the owner on all streams. No window limits them.
+pub const WAITING_TRAILERS_MAX_BYTES: usize = 2 * PROXY_HEAD_MAX_BYTES;
+
 /// A field block that spans several frames.
 pub struct Block {
     /// The header of its first frame.
@@ -175,9 +178,13 @@ impl Connection {
         body: Body,
     ) -> Result<(), ErrorCode> {
         self.streams[index].expect_body()?;
-        match (message.into_trailers(), body) {
-            (Ok(trailers), Body::None) => self.receive_end(index, trailers),
-            _ => Err(ErrorCode::PROTOCOL_ERROR),
+        let (Ok(trailers), Body::None) = (message.into_trailers(), body) else {
+            return Err(ErrorCode::PROTOCOL_ERROR);
+        };
+        let waiting: usize = self.streams.iter().map(Stream::trailer_bytes).sum();
+        if waiting + trailers.as_lines().len() > WAITING_TRAILERS_MAX_BYTES {
+            return Err(ErrorCode::ENHANCE_YOUR_CALM);
         }
+        self.receive_end(index, trailers)
     }
 }

@@ -43,6 +43,8 @@ mod message;
 mod receive;
 mod send;
 mod stream;
+#[cfg(test)]
+mod tests;
 
 use core::fmt;
 

@@ -108,6 +108,11 @@ impl Stream {
 
     /// The memory that the stream has allocated.
     pub fn memory_bytes(&self) -> usize {
-        self.data.memory_bytes() + self.end.as_ref().map_or(0, |fields| fields.as_lines().len())
+        self.data.memory_bytes() + self.trailer_bytes()
+    }
+
+    /// The size of the trailers that wait for the owner.
+    pub fn trailer_bytes(&self) -> usize {
+        self.end.as_ref().map_or(0, |fields| fields.as_lines().len())
     }
 }

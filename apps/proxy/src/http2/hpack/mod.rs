@@ -5,6 +5,8 @@
 
 mod huffman;
 mod table;
+#[cfg(test)]
+mod tests;
 
 use alloc::vec::Vec;
 
