@@ -2,11 +2,23 @@
 //!
 //! Fields that are left out have their default, and unknown fields are errors.
 
+mod compact;
+mod error;
+mod manifest;
+mod name_map;
+mod parse;
 mod records;
 mod route;
 mod service;
+mod syntax;
+mod validate_route;
+mod validate_service;
 mod values;
 
+pub(crate) use compact::{compact_field, to_tree};
+pub use error::ConfigError;
+pub use manifest::Manifest;
+pub use name_map::NameMap;
 pub use records::{InstanceKey, Registered, Release};
 pub use route::{
     Backend, Canary, Destination, FieldChanges, Match, Mirror, PathMatch, Phase, RateLimit,

@@ -3,8 +3,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use base::limits::{
+    MESH_BACKENDS_MAX, MESH_LIST_MAX, MESH_MATCHES_MAX, MESH_MIRRORS_MAX, MESH_RULES_MAX,
+    MESH_STEPS_MAX,
+};
 use serde::{Deserialize, Serialize};
 
+use super::parse::list;
 use super::{Labels, Name, RequestKey};
 
 /// The rules for the requests to one host name. Without a table, they go to the service with that name.
@@ -12,6 +17,7 @@ use super::{Labels, Name, RequestKey};
 #[serde(default, deny_unknown_fields)]
 pub struct RouteTable {
     /// The rules. The most specific match wins, as in the Gateway API; without one, the status is 404.
+    #[serde(deserialize_with = "list::<_, _, MESH_RULES_MAX>")]
     pub rules: Vec<Rule>,
     /// Other rules for some nodes.
     pub trial: Option<Trial>,
@@ -22,8 +28,10 @@ pub struct RouteTable {
 #[serde(default, deny_unknown_fields)]
 pub struct Trial {
     /// The numbers of the nodes.
+    #[serde(deserialize_with = "list::<_, _, MESH_LIST_MAX>")]
     pub nodes: Vec<u16>,
     /// What they use in place of the table's rules.
+    #[serde(deserialize_with = "list::<_, _, MESH_RULES_MAX>")]
     pub rules: Vec<Rule>,
 }
 
@@ -34,8 +42,10 @@ pub struct Rule {
     /// Its name in metrics and explanations, instead of its position.
     pub name: Option<Name>,
     /// One of these must match. Without any, all requests do.
+    #[serde(deserialize_with = "list::<_, _, MESH_MATCHES_MAX>")]
     pub matches: Vec<Match>,
     /// Where they go. Without any, to the service with the name of the table.
+    #[serde(deserialize_with = "list::<_, _, MESH_BACKENDS_MAX>")]
     pub backends: Vec<Backend>,
     /// What keeps a user with the same backend.
     pub split_key: RequestKey,
@@ -60,6 +70,7 @@ pub struct Rule {
     /// Answers with 429 above a rate.
     pub rate_limit: Option<RateLimit>,
     /// Sends copies, whose responses are discarded.
+    #[serde(deserialize_with = "list::<_, _, MESH_MIRRORS_MAX>")]
     pub mirrors: Vec<Mirror>,
 }
 
@@ -197,6 +208,7 @@ pub struct FieldChanges {
     /// Fields that are added.
     pub add: Labels,
     /// The names of fields that are removed.
+    #[serde(deserialize_with = "list::<_, _, MESH_LIST_MAX>")]
     pub remove: Vec<String>,
 }
 
@@ -213,6 +225,7 @@ pub struct Retries {
     /// Maximum number of tries after the first.
     pub max: u8,
     /// Responses with these statuses are retried, in addition to resets and timeouts of a try.
+    #[serde(deserialize_with = "list::<_, _, MESH_LIST_MAX>")]
     pub statuses: Vec<u16>,
     /// Whether requests with methods that are not idempotent, such as `POST`, are retried and hedged too.
     pub all_methods: bool,
@@ -265,6 +278,7 @@ pub struct Canary {
     /// What keeps a user on the same side.
     pub split_key: RequestKey,
     /// Its shares of the requests, in ascending order. After the last step it gets all.
+    #[serde(deserialize_with = "list::<_, _, MESH_STEPS_MAX>")]
     pub steps: Vec<Step>,
     /// A step is judged when both sides have had so many requests in it.
     pub requests_min: u32,

@@ -4,14 +4,17 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt;
 use core::net::{Ipv4Addr, SocketAddrV4};
 use core::str::FromStr;
 
-use base::limits::MESH_NAME_MAX_BYTES;
-use serde::de::Error;
+use base::limits::{MESH_LIST_MAX, MESH_NAME_MAX_BYTES};
+use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::parse::too_many;
 
 /// The name of a service, an instance, a rule, a zone or a region: a DNS label in lower case.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,6 +24,11 @@ impl Name {
     /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Its storage, which may be replaced by an equal string.
+    pub(crate) fn storage(&mut self) -> &mut Rc<str> {
+        &mut self.0
     }
 }
 
@@ -143,6 +151,25 @@ impl Labels {
         Ok(Labels((!lines.is_empty()).then(|| lines.into())))
     }
 
+    /// The inverse of [`Labels::as_lines`], or `None` if it cannot have returned these lines.
+    pub(crate) fn from_lines(lines: &str) -> Option<Labels> {
+        let mut previous_key = "";
+        for line in lines.split_inclusive('\n') {
+            let line = line.strip_suffix('\n')?;
+            let (key, _) = line.split_once('=')?;
+            if key <= previous_key || line.chars().any(char::is_control) {
+                return None;
+            }
+            previous_key = key;
+        }
+        Some(Labels((!lines.is_empty()).then(|| lines.into())))
+    }
+
+    /// Their storage, which may be replaced by an equal string.
+    pub(crate) fn storage(&mut self) -> Option<&mut Rc<str>> {
+        self.0.as_mut()
+    }
+
     /// The pairs as `KEY=VALUE` lines.
     pub fn as_lines(&self) -> &str {
         self.0.as_deref().unwrap_or_default()
@@ -172,7 +199,7 @@ impl Serialize for Name {
 
 impl<'de> Deserialize<'de> for Name {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Name, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+        deserializer.deserialize_str(TextVisitor(str::parse))
     }
 }
 
@@ -184,7 +211,7 @@ impl Serialize for Address {
 
 impl<'de> Deserialize<'de> for Address {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Address, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+        deserializer.deserialize_str(TextVisitor(str::parse))
     }
 }
 
@@ -196,7 +223,42 @@ impl Serialize for Labels {
 
 impl<'de> Deserialize<'de> for Labels {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Labels, D::Error> {
-        let pairs = BTreeMap::<String, String>::deserialize(deserializer)?;
-        Labels::new(pairs.iter().map(|(key, value)| (&**key, &**value))).map_err(D::Error::custom)
+        deserializer.deserialize_map(LabelsVisitor)
+    }
+}
+
+/// Parses a string while the deserializer is still at it, so that an error has the right position.
+struct TextVisitor<T>(fn(&str) -> Result<T, &'static str>);
+
+impl<T> Visitor<'_> for TextVisitor<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        self.0(text).map_err(E::custom)
+    }
+}
+
+struct LabelsVisitor;
+
+impl<'de> Visitor<'de> for LabelsVisitor {
+    type Value = Labels;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with strings as values")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Labels, A::Error> {
+        let mut pairs = Vec::<(String, String)>::new();
+        while let Some(pair) = map.next_entry()? {
+            if pairs.len() == MESH_LIST_MAX {
+                return Err(too_many(MESH_LIST_MAX));
+            }
+            pairs.push(pair);
+        }
+        Labels::new(pairs.iter().map(|(key, value)| (&**key, &**value))).map_err(A::Error::custom)
     }
 }

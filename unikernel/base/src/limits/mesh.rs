@@ -15,3 +15,54 @@ pub const MESH_NAME_MAX_BYTES: usize = 63;
 
 /// Maximum size of the registry in a snapshot.
 pub const MESH_REGISTRY_MAX_BYTES: usize = 256 * 1_024;
+
+/// Maximum heap memory of all parsed route tables. A rule takes far more memory than its shortest JSON.
+pub const MESH_ROUTES_MEMORY_MAX_BYTES: usize = 512 * 1_024;
+
+/// Maximum size of the JSON of one policy, instance, route table or canary.
+pub const MESH_ITEM_MAX_BYTES: usize = 64 * 1_024;
+
+/// Maximum size of the JSON of a manifest.
+pub const MESH_MANIFEST_MAX_BYTES: usize = 1_024 * 1_024;
+
+/// Maximum number of rules of a route table, and of its trial.
+pub const MESH_RULES_MAX: usize = 32;
+
+/// Maximum number of matches of a rule.
+pub const MESH_MATCHES_MAX: usize = 8;
+
+/// Maximum number of backends of a rule.
+pub const MESH_BACKENDS_MAX: usize = 8;
+
+/// Maximum number of mirrors of a rule.
+pub const MESH_MIRRORS_MAX: usize = 4;
+
+/// Maximum number of steps of a canary release.
+pub const MESH_STEPS_MAX: usize = 10;
+
+/// Maximum length of any other list of settings, such as metadata, header fields or statuses.
+pub const MESH_LIST_MAX: usize = 32;
+
+/// Maximum size of metadata, counted as `KEY=VALUE` lines.
+pub const MESH_METADATA_MAX_BYTES: usize = 256;
+
+/// Maximum length of the reason for a canary's change of phase.
+pub const MESH_REASON_MAX_BYTES: usize = 200;
+
+/// Maximum number of leases that one command expires.
+pub const MESH_EXPIRED_PER_COMMAND_MAX: usize = 256;
+
+/// Maximum number of renewals for which a node awaits the leader's answer.
+pub const MESH_RENEWALS_MAX: usize = 1_024;
+
+/// A renewal fails if no leader has answered within this time.
+pub const MESH_RENEWAL_TIMEOUT_MS: u64 = 2_500;
+
+/// Maximum number of removals for which a node awaits confirmations.
+pub const MESH_REMOVALS_MAX: usize = 128;
+
+/// How long a removal waits for confirmations by default …
+pub const MESH_REMOVAL_TIMEOUT_DEFAULT_MS: u64 = 10_000;
+
+/// … and at most.
+pub const MESH_REMOVAL_TIMEOUT_MAX_MS: u64 = 300_000;

@@ -1,0 +1,110 @@
+//! A description of many services, instances, routes and canaries, which is applied as a whole.
+
+use alloc::format;
+use alloc::string::String;
+
+use base::limits::{
+    MESH_INSTANCES_MAX, MESH_ROUTES_MEMORY_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX, MESH_SERVICES_MAX,
+};
+use serde::{Deserialize, Deserializer};
+
+use super::error::{Validity, at_most};
+use super::name_map::MapVisitor;
+use super::{Canary, Name, NameMap, RouteTable, ServiceInstance, TrafficPolicy};
+
+/// The contents of a configuration file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Manifest {
+    /// Policies by service.
+    pub services: NameMap<TrafficPolicy>,
+    /// Instances by service and ID.
+    #[serde(deserialize_with = "bounded_instances")]
+    pub instances: NameMap<NameMap<ServiceInstance>>,
+    /// Route tables by host name.
+    #[serde(deserialize_with = "bounded_routes")]
+    pub routes: NameMap<RouteTable>,
+    /// Canaries by host name.
+    pub canaries: NameMap<Canary>,
+}
+
+impl Manifest {
+    /// Checks each part on its own. The registry checks how they go together.
+    ///
+    /// # Errors
+    /// The first field that is wrong.
+    pub fn validate(&self) -> Validity {
+        at_most("services", self.services.len(), MESH_SERVICES_MAX, "entries")?;
+        for (name, policy) in self.services.iter() {
+            entry("services", name, policy.validate())?;
+        }
+        for (service, instances) in self.instances.iter() {
+            let section = format!("instances.{service}");
+            at_most(&section, instances.len(), MESH_SERVICE_INSTANCES_MAX, "entries")?;
+            for (id, instance) in instances.iter() {
+                entry(&section, id, instance.validate())?;
+            }
+        }
+        for (name, table) in self.routes.iter() {
+            entry("routes", name, table.validate())?;
+        }
+        for (name, canary) in self.canaries.iter() {
+            entry("canaries", name, canary.validate())?;
+        }
+        Ok(())
+    }
+
+    /// The compact JSON form, which parses to the same value.
+    pub fn to_json(&self) -> String {
+        let instances = |instances: &NameMap<_>| object(instances, ServiceInstance::to_json);
+        let sections = [
+            ("services", object(&self.services, TrafficPolicy::to_json)),
+            ("instances", object(&self.instances, instances)),
+            ("routes", object(&self.routes, RouteTable::to_json)),
+            ("canaries", object(&self.canaries, Canary::to_json)),
+        ];
+        let mut json = String::from("{");
+        for (section, value) in sections.into_iter().filter(|(_, value)| value != "{}") {
+            push_member(&mut json, section, &value);
+        }
+        json + "}"
+    }
+}
+
+fn entry(section: &str, name: &Name, validity: Validity) -> Validity {
+    validity.map_err(|error| error.within(&format!("{section}.{name}")))
+}
+
+fn object<T>(map: &NameMap<T>, to_json: fn(&T) -> String) -> String {
+    let mut json = String::from("{");
+    map.iter().for_each(|(name, value)| push_member(&mut json, name.as_str(), &to_json(value)));
+    json + "}"
+}
+
+/// Appends to an open object. The key needs no escapes.
+fn push_member(json: &mut String, key: &str, value: &str) {
+    let comma = if json == "{" { "" } else { "," };
+    json.extend([comma, "\"", key, "\":", value]);
+}
+
+fn bounded_instances<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<NameMap<NameMap<ServiceInstance>>, D::Error> {
+    let mut count = 0;
+    deserializer.deserialize_map(MapVisitor(&mut |instances: &NameMap<_>| {
+        count += instances.len();
+        (count <= MESH_INSTANCES_MAX).then_some(()).ok_or("there are more than 4096 instances")
+    }))
+}
+
+fn bounded_routes<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<NameMap<RouteTable>, D::Error> {
+    let mut bytes = 0;
+    deserializer.deserialize_map(MapVisitor(&mut |table: &RouteTable| {
+        bytes += table.structure_bytes();
+        (bytes <= MESH_ROUTES_MEMORY_MAX_BYTES)
+            .then_some(())
+            .ok_or("the route tables need more than 512 KiB of memory; use fewer rules")
+    }))
+}

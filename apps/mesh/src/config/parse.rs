@@ -1,0 +1,165 @@
+//! Parses JSON into settings, with errors that name their field.
+//!
+//! The path of a field is recovered from the position of the error. Unlike a deserializer that tracks paths,
+//! that adds no code for each type.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+use core::marker::PhantomData;
+
+use base::limits::{MESH_ITEM_MAX_BYTES, MESH_MANIFEST_MAX_BYTES};
+use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use super::error::{at_most, require};
+use super::{Canary, ConfigError, Manifest, RouteTable, ServiceInstance, TrafficPolicy};
+
+macro_rules! impl_parse {
+    ($($type:ty: $max_bytes:expr),*) => {$(
+        impl $type {
+            /// Parses and validates a JSON object. An empty text counts as an empty object.
+            ///
+            /// # Errors
+            /// The first field that is wrong.
+            pub fn parse(json: &[u8]) -> Result<Self, ConfigError> {
+                let parsed: Self = deserialize(json, $max_bytes)?;
+                parsed.validate()?;
+                Ok(parsed)
+            }
+        }
+    )*};
+}
+
+impl_parse!(
+    TrafficPolicy: MESH_ITEM_MAX_BYTES,
+    ServiceInstance: MESH_ITEM_MAX_BYTES,
+    RouteTable: MESH_ITEM_MAX_BYTES,
+    Canary: MESH_ITEM_MAX_BYTES,
+    Manifest: MESH_MANIFEST_MAX_BYTES
+);
+
+fn deserialize<T: DeserializeOwned>(json: &[u8], max_bytes: usize) -> Result<T, ConfigError> {
+    let json = object(json, max_bytes)?;
+    serde_json::from_slice(json).map_err(|error| explain(json, &error))
+}
+
+fn object(json: &[u8], max_bytes: usize) -> Result<&[u8], ConfigError> {
+    at_most("", json.len(), max_bytes, "bytes of JSON")?;
+    let Some(&first) = json.trim_ascii_start().first() else { return Ok(b"{}") };
+    require(first == b'{', "", "expected a JSON object")?;
+    Ok(json)
+}
+
+/// Rust's types in the messages of the parser, and what they mean to a user.
+const EXPECTATIONS: [(&str, &str); 6] = [
+    ("u8", "a whole number from 0 to 255"),
+    ("u16", "a whole number from 0 to 65535"),
+    ("u32", "a whole number from 0 to 4294967295"),
+    ("struct ", "an object"),
+    ("a boolean", "true or false"),
+    ("field identifier", "the name of a field"),
+];
+
+fn explain(json: &[u8], error: &serde_json::Error) -> ConfigError {
+    let lines = json.split_inclusive(|&byte| byte == b'\n').take(error.line().saturating_sub(1));
+    let offset = lines.map(<[u8]>::len).sum::<usize>() + error.column();
+    let path = path_at_end(json.get(..offset).unwrap_or(json));
+    let message = error.to_string();
+    if !error.is_data() {
+        return ConfigError::new(&path, &format!("malformed JSON: {message}"));
+    }
+    let problem = message.rsplit_once(" at line ").map_or(&*message, |(problem, _)| problem);
+    if let Some(field) = problem.strip_prefix("missing field `") {
+        let missing = ConfigError::new(field.trim_end_matches('`'), "is required");
+        return if path.is_empty() { missing } else { missing.within(&path) };
+    }
+    if let Some((found, expected)) = problem.rsplit_once(", expected ")
+        && let Some((_, plain)) = EXPECTATIONS.iter().find(|(rust, _)| expected.starts_with(rust))
+    {
+        return ConfigError::new(&path, &format!("{found}, expected {plain}"));
+    }
+    ConfigError::new(&path, problem)
+}
+
+/// Where a scan is within an object or a list.
+enum Level<'a> {
+    BeforeKey,
+    Key(&'a [u8]),
+    Index(usize),
+}
+
+/// The path of the value in or after which this beginning of a document ends. The parser has accepted the
+/// beginning, which bounds its depth.
+fn path_at_end(json: &[u8]) -> String {
+    let mut levels = Vec::new();
+    let mut rest = json;
+    while let Some((&byte, after)) = rest.split_first() {
+        rest = after;
+        match (byte, levels.last_mut()) {
+            (b'{', _) => levels.push(Level::BeforeKey),
+            (b'[', _) => levels.push(Level::Index(0)),
+            (b'}' | b']', _) => drop(levels.pop()),
+            (b',', Some(Level::Index(index))) => *index += 1,
+            (b',', Some(level)) => *level = Level::BeforeKey,
+            (b'"', level) => {
+                let text = take_string(&mut rest);
+                if let Some(level @ Level::BeforeKey) = level {
+                    *level = Level::Key(text);
+                }
+            }
+            _ => {}
+        }
+    }
+    levels.iter().fold(String::new(), |path, level| match level {
+        Level::BeforeKey => path,
+        Level::Key(key) if path.is_empty() => String::from_utf8_lossy(key).into(),
+        Level::Key(key) => path + "." + &String::from_utf8_lossy(key),
+        Level::Index(index) => format!("{path}[{index}]"),
+    })
+}
+
+/// Takes the rest of a string and its closing quote.
+fn take_string<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
+    let mut length = 0;
+    while let Some(&byte) = rest.get(length).filter(|&&byte| byte != b'"') {
+        length += if byte == b'\\' { 2 } else { 1 };
+    }
+    let text = rest.get(..length).unwrap_or(rest);
+    *rest = rest.get(length + 1..).unwrap_or_default();
+    text
+}
+
+pub(super) fn too_many<E: Error>(max: usize) -> E {
+    E::custom(format_args!("must have at most {max} entries"))
+}
+
+/// Deserializes a list, and gives up as soon as it is too long: three bytes of JSON can be a whole rule.
+pub(super) fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>, const MAX: usize>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    deserializer.deserialize_seq(ListVisitor(MAX, PhantomData))
+}
+
+struct ListVisitor<T>(usize, PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ListVisitor<T> {
+    type Value = Vec<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Vec<T>, A::Error> {
+        let mut elements = Vec::new();
+        while let Some(element) = access.next_element()? {
+            if elements.len() == self.0 {
+                return Err(too_many(self.0));
+            }
+            elements.push(element);
+        }
+        elements.shrink_to_fit();
+        Ok(elements)
+    }
+}
