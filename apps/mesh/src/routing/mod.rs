@@ -1,1 +1,27 @@
-//! The routing.
+//! Traffic rules: which rule a request matches, and where it goes with which limits.
+//!
+//! A [`Router`] holds the state of one host name on one node. It decides, and the proxy acts.
+
+mod budget;
+mod changes;
+mod demand;
+mod explain;
+mod key;
+mod limiter;
+mod matching;
+mod path;
+mod routed;
+mod router;
+mod rules;
+mod split;
+
+pub use demand::demand_host;
+pub use explain::{Action, CanarySplit, Explanation, Loser, Share, Split};
+pub use key::{hash_key, host_name};
+pub use limiter::LimiterStatus;
+pub use matching::{Loss, Precedence};
+pub use path::BadPath;
+pub use routed::{Decision, Routed};
+pub use router::Router;
+pub use rules::{RuleCounters, RuleId, RuleLabel};
+pub use split::{DRAWS, Selection};

@@ -1,0 +1,141 @@
+//! The result of routing a request.
+
+use base::{Duration, Prng};
+use proxy::{LocalResponse, Plan, RequestHead, ResponseHead};
+
+use super::changes::change_fields;
+use super::rules::Rules;
+use super::{RuleId, RuleLabel, Selection};
+use crate::canary::Assignment;
+use crate::config::{Name, Rule};
+
+/// The longest wait for the response to a copy, which holds memory that no client is waiting for.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What to do with a request.
+#[derive(Debug)]
+pub enum Decision {
+    /// Answer it without an instance.
+    Respond {
+        /// The rule that has matched, for [`Router::finish`](super::Router::finish).
+        rule: Option<RuleId>,
+        /// The answer.
+        response: LocalResponse,
+    },
+    /// Send it to an instance.
+    Forward(Routed),
+}
+
+/// A request on its way to an instance. It keeps its rule when the table changes.
+#[derive(Clone, Debug)]
+pub struct Routed {
+    /// The instances that it may go to.
+    pub selection: Selection,
+    /// Its side, if a release has split it.
+    pub canary: Option<Assignment>,
+    /// The rule that has matched.
+    pub rule: RuleId,
+    pub(super) host: Name,
+    pub(super) rules: Rules,
+    pub(super) index: usize,
+    pub(super) traffic: Traffic,
+    /// A bit for each mirror of the rule that gets a copy.
+    pub(super) mirrors: u32,
+    /// Retries and hedges so far.
+    pub(super) repeats: u8,
+    /// Tries so far after one that no instance had seen.
+    pub(super) resends: u8,
+}
+
+/// What may be done with a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Traffic {
+    Repeatable,
+    Unrepeatable,
+    Connection,
+}
+
+impl Traffic {
+    pub(super) fn of(rule: &Rule, head: Option<&RequestHead>) -> Traffic {
+        match head {
+            None => Traffic::Connection,
+            Some(head) if rule.retries.all_methods || head.is_idempotent() => Traffic::Repeatable,
+            Some(_) => Traffic::Unrepeatable,
+        }
+    }
+}
+
+impl Routed {
+    /// The host name whose router has routed it.
+    pub fn host(&self) -> &Name {
+        &self.host
+    }
+
+    /// What its rule is called.
+    pub fn label(&self) -> RuleLabel {
+        self.rules.label(self.index)
+    }
+
+    /// Its limits. A TCP connection has only those for connecting and for idleness.
+    pub fn plan(&self, connect_timeout: Duration) -> Plan {
+        let rule = self.config();
+        let limit = |millis: u32| {
+            (millis > 0 && self.traffic != Traffic::Connection)
+                .then(|| Duration::from_millis(millis.into()))
+        };
+        let is_repeatable = self.traffic == Traffic::Repeatable && rule.retries.max > 0;
+        Plan {
+            timeout: limit(rule.timeout_ms),
+            attempt_timeout: limit(rule.try_timeout_ms),
+            connect_timeout,
+            idle_timeout: Duration::from_millis(rule.idle_timeout_ms.into()),
+            is_repeatable,
+            hedge_after: limit(rule.hedge_after_ms).filter(|_| is_repeatable),
+        }
+    }
+
+    /// Where copies of this request go. Releases do not divert them, and rules do not count them.
+    pub fn mirrors(&self) -> impl Iterator<Item = Selection> {
+        let mirrors = self.config().mirrors.iter().zip(0..u32::BITS);
+        mirrors.filter(|(_, bit)| self.mirrors >> bit & 1 == 1).map(|(mirror, _)| {
+            Selection::new(&self.host, mirror.service.as_ref(), &mirror.metadata)
+        })
+    }
+
+    /// The limits of a copy: one try, of at most 10 seconds.
+    pub fn mirror_plan(&self, connect_timeout: Duration) -> Plan {
+        let plan = self.plan(connect_timeout);
+        Plan {
+            timeout: Some(plan.timeout.unwrap_or(MIRROR_TIMEOUT).min(MIRROR_TIMEOUT)),
+            attempt_timeout: None,
+            idle_timeout: plan.idle_timeout.min(MIRROR_TIMEOUT),
+            is_repeatable: false,
+            hedge_after: None,
+            connect_timeout,
+        }
+    }
+
+    /// Applies the rule's changes to the fields of a response.
+    pub fn change_response(&self, head: &mut ResponseHead) {
+        change_fields(&self.config().response_headers, &mut head.fields);
+    }
+
+    /// Whether a response with this status is a reason to try again.
+    pub fn retries_status(&self, status: u16) -> bool {
+        self.config().retries.statuses.contains(&status) && self.may_repeat()
+    }
+
+    pub(super) fn may_repeat(&self) -> bool {
+        self.traffic == Traffic::Repeatable && self.repeats < self.config().retries.max
+    }
+
+    pub(super) fn config(&self) -> &Rule {
+        &self.rules.all()[self.index]
+    }
+}
+
+/// Draws which mirrors get a copy.
+pub(super) fn draw_mirrors(rule: &Rule, prng: &mut Prng) -> u32 {
+    let mirrors = rule.mirrors.iter().zip(0..u32::BITS);
+    mirrors.map(|(mirror, bit)| u32::from(prng.chance(mirror.percent.into(), 100)) << bit).sum()
+}
