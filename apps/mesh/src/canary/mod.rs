@@ -11,6 +11,8 @@ mod judge;
 mod message;
 mod run;
 mod tally;
+#[cfg(test)]
+mod tests;
 
 pub use canaries::{Canaries, Output};
 pub use evidence::{Evidence, Figures, Measure, Need, Verdict};

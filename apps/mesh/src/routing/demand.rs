@@ -1,10 +1,10 @@
 //! How nodes share a rate limit for the whole cluster.
 //!
-//! While a rule has traffic on a node, that node broadcasts its demand: the rate of arrivals, admitted or not.
-//! All nodes compute their shares from the same reported numbers, so the shares add up to the limit, except
-//! while a report is on its way. A node that has heard from nobody takes the whole limit: `n` nodes that start
-//! at once admit at most `n` bursts, and `n` times the rate until their first reports arrive. Each side of a
-//! partition admits the whole rate.
+//! While a rule has traffic on a node, that node broadcasts its demand: the rate of arrivals, admitted or
+//! not. All nodes compute their shares from the same reported numbers, so the shares add up to the limit,
+//! except while a report is on its way. A node that has heard from nobody takes the whole limit: `n` nodes
+//! that start at once admit at most `n` bursts, and `n` times the rate until their first reports arrive. Each
+//! side of a partition admits the whole rate.
 //!
 //! A message has the host name, and then the ID and the demand of each rule.
 

@@ -105,7 +105,10 @@ pub(super) fn normalize_and_find<'a>(
     let winner = find(rules, head, head.path());
     if let Some(reading) = path::lenient_reading(head.path())?
         && let Some(winner) = winner
-        && find(rules, head, &reading).is_none_or(|other| other.index != winner.index)
+        && let Some(other) = find(rules, head, &reading)
+        // A rule that itself has `%2F` or `;` is matched only by the strict reading.
+        && other.index != winner.index
+        && other.rank >= winner.rank
     {
         return Err(BadPath::Ambiguous);
     }

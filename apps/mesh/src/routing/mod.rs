@@ -14,6 +14,8 @@ mod routed;
 mod router;
 mod rules;
 mod split;
+#[cfg(test)]
+mod tests;
 
 pub use demand::demand_host;
 pub use explain::{Action, CanarySplit, Explanation, Loser, Share, Split};

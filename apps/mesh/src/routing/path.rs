@@ -1,9 +1,9 @@
 //! Paths in their normal form, so that no other spelling of a path slips past a rule.
 //!
-//! If any rule of a table matches or replaces a prefix, or matches an exact path, requests are matched *and
-//! forwarded* in normal form: escaped letters, digits and `-._~` are decoded, doubled slashes are merged, and
-//! `.` and `..` are resolved. Other escapes are forwarded as they are, and match the byte that they stand
-//! for; only `%2F` is not a slash.
+//! If any rule of a table depends on the path or replaces a prefix, requests are matched *and forwarded* in
+//! normal form: escaped letters, digits and `-._~` are decoded, doubled slashes are merged, and `.` and `..`
+//! are resolved. Other escapes are forwarded as they are, and match the byte that they stand for; only `%2F`
+//! is not a slash.
 //!
 //! Some servers also take `%2F`, `%5C` and `\` for slashes, or ignore `;parameters`. A path is refused if it
 //! would then have a dot segment or match another rule.

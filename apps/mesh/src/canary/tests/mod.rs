@@ -1,0 +1,4 @@
+//! Tests of the judgement, and of nodes that exchange reports.
+
+mod cluster;
+mod verdicts;
