@@ -115,7 +115,7 @@ impl Lease {
         self.admission == Admission::Trial
     }
 
-    /// Whether it was chosen although it is unavailable: in panic, or for a retry that had nowhere else to go.
+    /// Whether it was chosen although it is unavailable: in panic, or for a retry without a better place.
     pub fn is_last_resort(&self) -> bool {
         self.admission == Admission::LastResort
     }

@@ -94,9 +94,10 @@ impl Endpoint {
         u32::from(self.priority) << 2 | self.distance as u32
     }
 
-    /// The mean time that its unanswered attempts have certainly waited, in microseconds.
-    pub fn waited_micros(&self, now: Instant) -> u32 {
-        self.waiting.mean_ms(now).saturating_sub(1).saturating_mul(1_000)
+    /// The latency that its unanswered attempts suggest, in microseconds: on average they are halfway. The
+    /// first millisecond may be no more than a tick of the clock.
+    pub fn pending_micros(&self, now: Instant) -> u32 {
+        self.waiting.mean_ms(now).saturating_sub(1).saturating_mul(2_000)
     }
 
     pub fn begin(&mut self, index: u8, admission: Admission, now: Instant) -> Lease {

@@ -1,8 +1,8 @@
 //! The tables for consistent hashing.
 //!
-//! A table depends only on the IDs and weights of all instances. A lookup walks on from the key's entry to the
-//! first one that it may use, so health, metadata and load need no table of their own, and an instance that
-//! is left out moves only its own keys.
+//! A table depends only on the IDs and weights of all instances. A lookup walks on from the key's entry to
+//! the first one that it may use, so health, metadata and load need no table of their own, and an instance
+//! that is left out moves only its own keys.
 
 use alloc::boxed::Box;
 use alloc::vec;

@@ -7,8 +7,14 @@ use super::stamp::Stamp;
 /// Without samples the estimate halves in this time, so that a shunned instance is tried again.
 const HALF_LIFE_MS: u32 = 2_048;
 
+/// The decay begins after so many times the estimate: the slower an instance, the more it costs to try it …
+const HOLD_FACTOR: u32 = 4;
+
+/// … but not later than this.
+const HOLD_MAX_MS: u32 = 8_000;
+
 /// A sample below the estimate removes one part in so many of the difference.
-const SMOOTHING: u32 = 8;
+const SMOOTHING: u32 = 4;
 
 /// A failure multiplies the estimate by this. Unlike a fixed penalty, it suits services of any speed.
 const PENALTY_FACTOR: u32 = 4;
@@ -29,7 +35,8 @@ pub(super) struct Latency {
 impl Latency {
     /// The estimate in microseconds, at least 1.
     pub fn micros(&self, now: Instant) -> Option<u32> {
-        let age_ms = self.updated.age_ms(now);
+        let hold_ms = (self.micros / (1_000 / HOLD_FACTOR)).min(HOLD_MAX_MS);
+        let age_ms = self.updated.age_ms(now).saturating_sub(hold_ms);
         let halved = u64::from(self.micros.checked_shr(age_ms / HALF_LIFE_MS).unwrap_or(0));
         // Between two halvings, a straight line is close enough.
         let lost = halved * u64::from(age_ms % HALF_LIFE_MS) / u64::from(2 * HALF_LIFE_MS);

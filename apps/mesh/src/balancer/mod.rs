@@ -15,6 +15,8 @@ mod pool;
 mod set;
 mod stamp;
 mod status;
+#[cfg(test)]
+mod tests;
 mod tiers;
 mod wheel;
 mod window;
@@ -37,7 +39,7 @@ pub use endpoint::{Distance, Totals};
 pub use fleet::Locality;
 pub use status::{EndpointStatus, Event, InstancePreview, Preview, Standing, TierShare};
 
-/// Maximum number of metadata selections that a balancer keeps prepared. More work, but slowly.
+/// Maximum number of metadata selections that a balancer keeps prepared. Further ones still work, slowly.
 pub const SELECTIONS_MAX: usize = 16;
 
 /// Maximum number of events that wait for [`Balancer::poll_event`]. Beyond it, the oldest are dropped.

@@ -117,9 +117,9 @@ pub(super) fn better(fleet: &Fleet, first: Contender, second: Contender, now: In
             let (first_micros, second_micros) =
                 (one.latency.micros(now), other.latency.micros(now));
             let first_latency =
-                first_micros.or(second_micros).unwrap_or(1).max(one.waited_micros(now));
+                first_micros.or(second_micros).unwrap_or(1).max(one.pending_micros(now));
             let second_latency =
-                second_micros.or(first_micros).unwrap_or(1).max(other.waited_micros(now));
+                second_micros.or(first_micros).unwrap_or(1).max(other.pending_micros(now));
             let this_attempt = u64::from(first.weight.min(second.weight));
             cost(second_latency, second_load + this_attempt)
                 < cost(first_latency, first_load + this_attempt)
