@@ -87,6 +87,9 @@ fn push_member(json: &mut String, key: &str, value: &str) {
     json.extend([comma, "\"", key, "\":", value]);
 }
 
+// The messages below state these limits.
+const _: () = assert!(MESH_INSTANCES_MAX == 4_096 && MESH_ROUTES_MEMORY_MAX_BYTES == 512 * 1_024);
+
 fn bounded_instances<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<NameMap<NameMap<ServiceInstance>>, D::Error> {

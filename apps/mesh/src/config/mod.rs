@@ -11,6 +11,8 @@ mod records;
 mod route;
 mod service;
 mod syntax;
+#[cfg(test)]
+mod tests;
 mod validate_route;
 mod validate_service;
 mod values;

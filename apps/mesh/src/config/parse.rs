@@ -10,7 +10,7 @@ use core::fmt;
 use core::marker::PhantomData;
 
 use base::limits::{MESH_ITEM_MAX_BYTES, MESH_MANIFEST_MAX_BYTES};
-use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::error::{at_most, require};
@@ -65,12 +65,25 @@ const EXPECTATIONS: [(&str, &str); 6] = [
 fn explain(json: &[u8], error: &serde_json::Error) -> ConfigError {
     let lines = json.split_inclusive(|&byte| byte == b'\n').take(error.line().saturating_sub(1));
     let offset = lines.map(<[u8]>::len).sum::<usize>() + error.column();
-    let path = path_at_end(json.get(..offset).unwrap_or(json));
+    let parsed = json.get(..offset).unwrap_or(json);
+    let mut levels = levels_at_end(parsed);
     let message = error.to_string();
-    if !error.is_data() {
-        return ConfigError::new(&path, &format!("malformed JSON: {message}"));
-    }
     let problem = message.rsplit_once(" at line ").map_or(&*message, |(problem, _)| problem);
+    if problem.starts_with(TOO_MANY) && !matches!(parsed.last(), Some(b']' | b'}')) {
+        // The parser has stopped within the collection, but the fault is not that of an element.
+        levels.pop();
+    }
+    let path = path_of(&levels);
+    if !error.is_data() {
+        // The parser reports an enum of the wrong type as an error of syntax.
+        return match serde_json::from_slice::<IgnoredAny>(json) {
+            Ok(_) if message.starts_with("expected value") => ConfigError::new(
+                &path,
+                "expected one choice, as a string or an object with one field",
+            ),
+            _ => ConfigError::new(&path, &format!("malformed JSON: {message}")),
+        };
+    }
     if let Some(field) = problem.strip_prefix("missing field `") {
         let missing = ConfigError::new(field.trim_end_matches('`'), "is required");
         return if path.is_empty() { missing } else { missing.within(&path) };
@@ -90,9 +103,9 @@ enum Level<'a> {
     Index(usize),
 }
 
-/// The path of the value in or after which this beginning of a document ends. The parser has accepted the
+/// The way to the value in or after which this beginning of a document ends. The parser has accepted the
 /// beginning, which bounds its depth.
-fn path_at_end(json: &[u8]) -> String {
+fn levels_at_end(json: &[u8]) -> Vec<Level<'_>> {
     let mut levels = Vec::new();
     let mut rest = json;
     while let Some((&byte, after)) = rest.split_first() {
@@ -112,6 +125,10 @@ fn path_at_end(json: &[u8]) -> String {
             _ => {}
         }
     }
+    levels
+}
+
+fn path_of(levels: &[Level<'_>]) -> String {
     levels.iter().fold(String::new(), |path, level| match level {
         Level::BeforeKey => path,
         Level::Key(key) if path.is_empty() => String::from_utf8_lossy(key).into(),
@@ -131,8 +148,10 @@ fn take_string<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     text
 }
 
+const TOO_MANY: &str = "must have at most";
+
 pub(super) fn too_many<E: Error>(max: usize) -> E {
-    E::custom(format_args!("must have at most {max} entries"))
+    E::custom(format_args!("{TOO_MANY} {max} entries"))
 }
 
 /// Deserializes a list, and gives up as soon as it is too long: three bytes of JSON can be a whole rule.

@@ -192,7 +192,7 @@ impl Match {
 
 impl FieldChanges {
     fn validate(&self) -> Validity {
-        const ONCE: &str = "is also set; a field can be either set or added or removed";
+        const ONCE: &str = "is also in set; list it only there, or not there";
         let is_set =
             |name: &str| self.set.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
         syntax::headers("set", &self.set)?;

@@ -149,19 +149,42 @@ fn compare_objects(path: &str, from: &Value, to: &Value, fields: &mut Vec<FieldC
 }
 
 fn compare_values(path: &str, key: &str, from: &Value, to: &Value, fields: &mut Vec<FieldChange>) {
+    if from == to || compare_parts(path, key, from, to, fields) {
+        return;
+    }
+    let [mut from, mut to] = [from.clone(), to.clone()];
+    compact_field(key, &mut from);
+    compact_field(key, &mut to);
+    // Something new is listed field by field too, because thousands of small trees would take megabytes.
+    let count = fields.len();
+    match &to {
+        Value::Object(_) if from.is_null() => compare_objects(path, &from, &to, fields),
+        Value::Array(_) if from.is_null() => {
+            _ = compare_parts(path, key, &Value::Array(Vec::new()), &to, fields)
+        }
+        _ => {}
+    }
+    if fields.len() == count {
+        fields.push(FieldChange { field: path.into(), from, to });
+    }
+}
+
+/// Compares two objects, or two lists of objects, part by part. Returns whether they were such.
+fn compare_parts(
+    path: &str,
+    key: &str,
+    from: &Value,
+    to: &Value,
+    fields: &mut Vec<FieldChange>,
+) -> bool {
     match (from, to) {
-        _ if from == to => {}
         (Value::Object(_), Value::Object(_)) => compare_objects(path, from, to, fields),
         (Value::Array(old), Value::Array(new)) if old.iter().chain(new).all(Value::is_object) => {
             for index in 0..old.len().max(new.len()) {
                 compare_values(&format!("{path}[{index}]"), key, &from[index], &to[index], fields);
             }
         }
-        _ => {
-            let [mut from, mut to] = [from.clone(), to.clone()];
-            compact_field(key, &mut from);
-            compact_field(key, &mut to);
-            fields.push(FieldChange { field: path.into(), from, to });
-        }
+        _ => return false,
     }
+    true
 }

@@ -16,6 +16,8 @@ mod outcome;
 mod removals;
 mod snapshot;
 mod state;
+#[cfg(test)]
+mod tests;
 mod usage;
 
 pub use command::{Command, Prune};

@@ -16,6 +16,8 @@ pub const MESH_NAME_MAX_BYTES: usize = 63;
 /// Maximum size of the registry in a snapshot.
 pub const MESH_REGISTRY_MAX_BYTES: usize = 256 * 1_024;
 
+const _: () = assert!(MESH_REGISTRY_MAX_BYTES <= super::SERVICE_STATE_MAX_BYTES);
+
 /// Maximum heap memory of all parsed route tables. A rule takes far more memory than its shortest JSON.
 pub const MESH_ROUTES_MEMORY_MAX_BYTES: usize = 512 * 1_024;
 
