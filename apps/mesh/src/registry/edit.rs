@@ -104,9 +104,7 @@ impl<'a> Edit<'a> {
         let position =
             self.entry(name).service.as_ref().map(|service| service.position(id.as_str()));
         let Some(Ok(index)) = position else { return Effect::Unchanged };
-        let service = self.change_service(name);
-        service.instances.remove(index);
-        service.leases.remove(index);
+        self.change_service(name).remove(index);
         Effect::Deleted
     }
 

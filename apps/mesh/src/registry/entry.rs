@@ -23,7 +23,7 @@ pub struct Service {
     /// The version of the registry in which the policy or an instance last changed.
     pub version: u64,
     pub(super) policy_json: Rc<str>,
-    /// The lease of each instance, at the same index.
+    /// The lease of each instance, at the same index. It ends with the last lease, so most are empty.
     pub(super) leases: Vec<Option<LeaseId>>,
 }
 
@@ -49,6 +49,7 @@ impl Service {
 
     /// Adds an instance, or replaces the one with its ID.
     pub(super) fn put(&mut self, registered: Registered, lease: Option<LeaseId>) {
+        self.leases.resize(self.instances.len(), None);
         match self.position(registered.id.as_str()) {
             Ok(index) => (self.instances[index], self.leases[index]) = (registered, lease),
             Err(index) => {
@@ -58,9 +59,24 @@ impl Service {
         }
     }
 
+    pub(super) fn remove(&mut self, index: usize) {
+        self.instances.remove(index);
+        if index < self.leases.len() {
+            self.leases.remove(index);
+        }
+    }
+
+    /// Frees spare capacity.
+    pub(super) fn shrink(&mut self) {
+        self.leases
+            .truncate(self.leases.iter().rposition(Option::is_some).map_or(0, |last| last + 1));
+        self.leases.shrink_to_fit();
+        self.instances.shrink_to_fit();
+    }
+
     /// The instances with their leases.
     pub(super) fn leased(&self) -> impl Iterator<Item = (&Registered, Option<LeaseId>)> {
-        self.instances.iter().zip(self.leases.iter().copied())
+        self.instances.iter().zip(self.leases.iter().copied().chain(core::iter::repeat(None)))
     }
 }
 

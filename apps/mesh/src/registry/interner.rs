@@ -1,4 +1,4 @@
-//! Lets instances share their zones, regions and metadata.
+//! Lets instances share their zones, regions and metadata, and services the JSON of their policies.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -19,11 +19,11 @@ pub(super) struct Interner {
 }
 
 impl Interner {
-    /// Replaces the strings of the entry's instances by shared ones, and frees spare capacity.
+    /// Replaces the strings of the entry's service by shared ones, and frees spare capacity.
     pub(super) fn compact(&mut self, entry: &mut Entry) {
         let Some(service) = &mut entry.service else { return };
-        service.instances.shrink_to_fit();
-        service.leases.shrink_to_fit();
+        service.shrink();
+        self.intern(&mut service.policy_json);
         for registered in &mut service.instances {
             let instance = &mut registered.instance;
             for name in [&mut instance.region, &mut instance.zone].into_iter().flatten() {

@@ -94,7 +94,7 @@ impl Registry {
     ) -> Option<LeaseId> {
         let service = self.service(service)?;
         let index = service.position(id).ok()?;
-        service.leases[index].filter(|_| service.instances[index].instance == *instance)
+        service.leases.get(index)?.filter(|_| service.instances[index].instance == *instance)
     }
 
     /// Takes a name whose service, leases, route table or release has changed or vanished. Each name is
