@@ -17,8 +17,8 @@ const REQUEST_GAP_TICKS: u16 = 4;
 /// A doubt is sent in so many ticks, in case it is lost.
 const DOUBT_SENDS: u8 = 3;
 
-/// The interval is divided by this while a vote is uncertain.
-const UNCERTAIN_SPEEDUP: u32 = 4;
+/// The longest interval while a vote is uncertain, and right after it has changed.
+const UNCERTAIN_TICKS: u32 = 2;
 
 /// A timeout is discarded if this node has lost more than the timeout divided by this during the probe.
 const STARVATION_DIVISOR: u64 = 4;
@@ -75,11 +75,12 @@ impl Detector {
         self.observe(now);
         let Some(flight) = self.schedule.finish(ticket) else { return };
         if let Some(index) = self.table.find(flight.key)
-            && self.table.entries[index].is_probing
+            && self.table.entries[index].probes > 0
         {
+            let vote = self.table.entries[index].vote(SELF);
             self.handle_result(index, result, self.time_lost - flight.time_lost);
             self.hand_over(index);
-            self.plan_next_probe(index);
+            self.plan_next_probe(index, vote);
         }
         self.advance();
     }
@@ -91,7 +92,9 @@ impl Detector {
     pub fn handle_answer(&mut self, key: InstanceKey, now: Instant) {
         let Some(index) = self.table.find(key) else { return };
         let entry = &self.table.entries[index];
-        if entry.due == NEVER || entry.is_uncertain() || entry.voters() & self.peers.live != 0 {
+        let is_certain =
+            !entry.is_doubted && !entry.is_uncertain() && entry.voters() & self.peers.live == 0;
+        if entry.due == NEVER || entry.probes > 0 || !is_certain {
             return;
         }
         let settings = &self.table.service(index).settings;
@@ -197,12 +200,16 @@ impl Detector {
         }
     }
 
-    fn plan_next_probe(&mut self, index: usize) {
+    fn plan_next_probe(&mut self, index: usize, former_vote: HealthStatus) {
         let interval = self.table.service(index).settings.interval;
         let entry = &mut self.table.entries[index];
-        entry.is_probing = false;
-        if entry.is_uncertain() {
-            entry.due = self.tick + (interval / UNCERTAIN_SPEEDUP).max(1);
+        entry.probes -= 1;
+        entry.due = NEVER;
+        if entry.probes > 0 {
+            return;
+        }
+        if entry.is_uncertain() || entry.vote(SELF) != former_vote {
+            entry.due = self.tick + interval.min(UNCERTAIN_TICKS);
         } else if entry.needs_probes() {
             // Jitter only shortens the interval, so that it does not delay detection.
             entry.due = self.tick + interval - self.prng.below(u64::from(interval / 8 + 1)) as u32;
@@ -212,7 +219,7 @@ impl Detector {
     /// Probes an instance as soon as the rate limit allows.
     fn hurry(&mut self, index: usize) {
         let entry = &mut self.table.entries[index];
-        if !entry.is_probing {
+        if entry.probes == 0 {
             let wait =
                 REQUEST_GAP_TICKS.saturating_sub((self.tick as u16).wrapping_sub(entry.probed));
             entry.due = entry.due.min(self.tick + u32::from(wait));
@@ -222,17 +229,21 @@ impl Detector {
         }
     }
 
-    /// Gives a second opinion. The doubt counts as a first failure, so that the witnesses reach the fall
-    /// threshold together. It does not if this node knows better from a recent probe, or from regular ones:
-    /// a faulty node would lower the threshold for good.
+    /// Gives a second opinion. One timeout has passed already, and there is no time for two more in a row, so
+    /// the first two probes overlap if the first one takes longer than a tick.
     pub(super) fn doubt(&mut self, index: usize) {
         let entry = &mut self.table.entries[index];
-        let is_recent = (self.tick as u16).wrapping_sub(entry.probed) < REQUEST_GAP_TICKS;
-        let knows_better = entry.is_alerted || (is_recent && !entry.is_probing);
-        if !knows_better && entry.vote(SELF) == HealthStatus::Healthy {
-            entry.worse = entry.worse.max(1);
+        if entry.vote(SELF) != HealthStatus::Healthy || entry.worse > 0 {
+            return;
         }
-        self.hurry(index);
+        match entry.probes {
+            0 => {
+                entry.is_doubted = true;
+                self.hurry(index);
+            }
+            1 => entry.due = entry.due.min(self.tick + 1),
+            _ => {}
+        }
     }
 
     pub(super) fn handle_requests(&mut self, requests: &[Request]) {
@@ -284,7 +295,7 @@ impl Detector {
         let (checker, witnesses) = self.peers.witnesses_of(entry.key);
         let former = entry.checker.replace(checker as u8);
         entry.is_witness = witnesses & bit(SELF) != 0;
-        if entry.needs_probes() && !entry.is_probing && entry.due > self.tick + interval {
+        if entry.needs_probes() && entry.probes == 0 && entry.due > self.tick + interval {
             entry.due = self.tick + 1 + self.prng.below(interval.into()) as u32;
         }
         // The checker may have been waiting for a timeout when it was lost.

@@ -49,7 +49,7 @@ impl Detector {
         self.report(receivers, ReportKind::Ping);
     }
 
-    pub(super) fn report(&mut self, receivers: u64, kind: ReportKind) {
+    fn report(&mut self, receivers: u64, kind: ReportKind) {
         if receivers != 0 {
             let down = slots(self.peers.members & !self.peers.live);
             let down: Vec<NodeId> = down.map(|slot| self.id_of(slot)).collect();

@@ -16,7 +16,11 @@ mod liveness;
 mod message;
 mod peers;
 mod schedule;
+#[cfg(any(test, feature = "simulation"))]
+pub mod simulation;
 mod table;
+#[cfg(test)]
+mod tests;
 mod types;
 mod votes;
 

@@ -97,13 +97,10 @@ impl Schedule {
     pub fn check_invariants(&self, table: &Table) {
         assert!(self.flights.len() <= PROBES_IN_FLIGHT_MAX && self.urgent.len() <= URGENT_MAX);
         for entry in &table.entries {
-            if entry.is_probing {
-                assert!(
-                    entry.due == NEVER && self.flights.iter().any(|flight| flight.key == entry.key)
-                );
-            } else {
-                assert!(entry.due != NEVER || !entry.needs_probes(), "an instance is forgotten");
-            }
+            let flights = self.flights.iter().filter(|flight| flight.key == entry.key);
+            assert!(entry.probes <= 2 && flights.count() >= entry.probes.into());
+            let is_planned = entry.due != NEVER || entry.probes > 0;
+            assert!(is_planned || !entry.needs_probes(), "an instance is forgotten");
         }
     }
 }
@@ -143,7 +140,9 @@ impl Detector {
 
     fn start_probe(&mut self, index: usize, lane: Lane) {
         let entry = &mut self.table.entries[index];
-        (entry.is_probing, entry.due, entry.probed) = (true, NEVER, self.tick as u16);
+        entry.probes += 1;
+        entry.probed = self.tick as u16;
+        entry.due = if core::mem::take(&mut entry.is_doubted) { self.tick + 1 } else { NEVER };
         let schedule = &mut self.schedule;
         schedule.started += 1;
         schedule.last_ticket = schedule.last_ticket.wrapping_add(1);

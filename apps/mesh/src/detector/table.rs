@@ -75,7 +75,10 @@ pub struct Entry {
     pub is_witness: bool,
     /// Whether this node is a witness, and another one votes against the instance.
     pub is_alerted: bool,
-    pub is_probing: bool,
+    /// The number of probes in flight.
+    pub probes: u8,
+    /// Whether a second probe follows the next one without waiting for its result.
+    pub is_doubted: bool,
     /// Whether this node's last probe has timed out.
     pub is_hanging: bool,
 }
@@ -100,7 +103,8 @@ impl Entry {
             handover: 0,
             is_witness: false,
             is_alerted: false,
-            is_probing: false,
+            probes: 0,
+            is_doubted: false,
             is_hanging: false,
         }
     }

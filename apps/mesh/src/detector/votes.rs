@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use super::message::{ITEMS_MAX, Message, ReportKind, Vote};
+use super::message::{ITEMS_MAX, Message, Vote};
 use super::peers::{SELF, Slot, bit, slots};
 use super::table::Entry;
 use super::{Detector, Output};
@@ -12,8 +12,11 @@ use crate::config::{HealthStatus, InstanceKey};
 /// The majority of two or three witnesses.
 const QUORUM: u32 = 2;
 
-/// So many ticks after votes were sent, their digest goes to all nodes, in case they were lost.
-const REMINDER_TICKS: [u8; 3] = [1, 2, 6];
+/// So many ticks after votes were sent, they are sent again, in case they were lost.
+const REPEAT_TICKS: [u8; 3] = [1, 2, 6];
+
+/// A change of a vote is part of all announcements for so many ticks.
+const RECENT_TICKS: u8 = 8;
 
 /// Maximum number of instances that a page covers.
 const PAGE_INSTANCES_MAX: usize = 1_024;
@@ -24,17 +27,19 @@ const REPAIR_EAGER_TICKS: u32 = 4;
 /// … and then once in so many: one of the two nodes lags behind the registry.
 const REPAIR_RETRY_TICKS: u32 = 8;
 
-/// The changes of this node's votes. At most one message goes to each peer in a tick.
+/// The changes of this node's votes. News go out at once, but at most once in a tick.
 #[derive(Default)]
 pub struct Announcements {
-    pending: Vec<Vote>,
-    /// The number of ticks since the last message, if there was one.
+    /// The instances with a recent change, and its age in ticks.
+    recent: Vec<(InstanceKey, u8)>,
+    has_news: bool,
+    /// The number of ticks since the last message with news, if there was one.
     age: Option<u8>,
 }
 
 impl Announcements {
     pub fn memory_bytes(&self) -> usize {
-        self.pending.capacity() * size_of::<Vote>()
+        self.recent.capacity() * size_of::<(InstanceKey, u8)>()
     }
 }
 
@@ -58,6 +63,10 @@ fn tally(entry: &Entry, voters: u64, quorum: u32) -> HealthStatus {
     }
 }
 
+fn own_vote(entry: &Entry) -> Vote {
+    Vote { key: entry.key, status: entry.vote(SELF), reason: entry.reason }
+}
+
 impl Detector {
     /// The digest of this node's votes.
     pub(super) fn digest(&self) -> u64 {
@@ -70,10 +79,14 @@ impl Detector {
         (entry.worse, entry.better) = (0, 0);
         let vote = Vote { key: entry.key, status, reason: entry.reason };
         self.record(index, SELF, vote);
-        // The digest makes the peers fetch what does not fit.
-        if self.announcements.pending.len() < ITEMS_MAX {
-            self.announcements.pending.push(vote);
+        let Announcements { recent, has_news, .. } = &mut self.announcements;
+        recent.retain(|&(key, _)| key != vote.key);
+        if recent.len() == ITEMS_MAX {
+            // The digest makes the peers fetch what they have missed.
+            recent.remove(0);
         }
+        recent.push((vote.key, 0));
+        *has_news = true;
     }
 
     fn record(&mut self, index: usize, voter: Slot, vote: Vote) {
@@ -121,18 +134,28 @@ impl Detector {
     }
 
     pub(super) fn announce_votes(&mut self) {
-        if !self.announcements.pending.is_empty() && self.announcements.age != Some(0) {
-            self.announcements.age = Some(0);
-            let votes = core::mem::take(&mut self.announcements.pending);
-            self.send(self.peers.live, &Message::Votes { digest: self.digest(), votes });
+        if self.announcements.has_news && self.announcements.age != Some(0) {
+            (self.announcements.has_news, self.announcements.age) = (false, Some(0));
+            self.send_recent_votes();
         }
     }
 
+    fn send_recent_votes(&mut self) {
+        let recent = self.announcements.recent.iter().filter_map(|&(key, _)| self.table.find(key));
+        let votes = recent.map(|index| own_vote(&self.table.entries[index])).collect();
+        // A peer that seems lost may only be paused.
+        self.send(self.peers.members, &Message::Votes { digest: self.digest(), votes });
+    }
+
     pub(super) fn tick_votes(&mut self) {
+        self.announcements.recent.retain_mut(|(_, age)| {
+            *age += 1;
+            *age < RECENT_TICKS
+        });
         self.announcements.age = self.announcements.age.and_then(|age| age.checked_add(1));
         self.announce_votes();
-        if self.announcements.age.is_some_and(|age| REMINDER_TICKS.contains(&age)) {
-            self.report(self.peers.live, ReportKind::Heartbeat);
+        if self.announcements.age.is_some_and(|age| REPEAT_TICKS.contains(&age)) {
+            self.send_recent_votes();
         }
         for slot in slots(self.peers.live & !bit(SELF)) {
             let peer = &mut self.peers.all[slot];
@@ -171,7 +194,7 @@ impl Detector {
                 break;
             }
             if entry.voters() & bit(SELF) != 0 {
-                votes.push(Vote { key: entry.key, status: entry.vote(SELF), reason: entry.reason });
+                votes.push(own_vote(entry));
             }
         }
         self.send(bit(from), &Message::Page { digest: self.digest(), keys: first..=last, votes });

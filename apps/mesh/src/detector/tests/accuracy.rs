@@ -1,0 +1,57 @@
+//! The targets for false positives and detection times.
+
+use base::Duration;
+
+use crate::config::HealthCheck;
+use crate::detector::simulation::NodeFault::{self, Blindness, Crash, Starvation};
+use crate::detector::simulation::{DEADLINE, Scenario, run};
+
+fn scenario(nodes: usize, loss_percent: u64, faults: &[NodeFault]) -> Scenario {
+    Scenario {
+        nodes,
+        instances: 12,
+        check: HealthCheck::default(),
+        duration: Duration::from_secs(120),
+        loss_percent,
+        faults: faults.to_vec(),
+    }
+}
+
+fn assert_targets(scenario: &Scenario) {
+    let accuracy = run(scenario, scenario.nodes as u64);
+    assert!(accuracy.detection_times.len() >= 20, "{accuracy:?}");
+    assert!(accuracy.false_positive_ppm() <= 1_000, "{scenario:?} {accuracy:?}");
+    assert_eq!(accuracy.misses, 0, "{scenario:?} {accuracy:?}");
+    assert!(accuracy.detection_times.last() <= Some(&DEADLINE));
+}
+
+#[test]
+fn clusters_of_any_size_meet_the_targets_with_packet_loss() {
+    for nodes in [1, 2, 3, 8] {
+        assert_targets(&scenario(nodes, 5, &[]));
+    }
+}
+
+#[test]
+fn the_targets_are_met_with_loss_starvation_and_crashes_at_once() {
+    for nodes in [5, 8, 32] {
+        assert_targets(&scenario(nodes, 5, &[Starvation, Crash]));
+    }
+}
+
+#[test]
+fn three_nodes_meet_the_targets_with_loss_and_one_faulty_node() {
+    for fault in [Crash, Starvation, Blindness] {
+        assert_targets(&scenario(3, 5, &[fault]));
+    }
+}
+
+#[test]
+fn the_simulation_is_deterministic_and_finds_fault_with_a_bad_check() {
+    let check =
+        HealthCheck { interval_ms: 6_000, timeout_ms: 500, fall: 1, ..HealthCheck::default() };
+    let scenario = Scenario { check, ..scenario(1, 5, &[]) };
+    let accuracy = run(&scenario, 1);
+    assert!(accuracy.misses > 0 && accuracy.false_positive_ppm() > 1_000);
+    assert_eq!(accuracy, run(&scenario, 1));
+}

@@ -1,0 +1,5 @@
+//! Tests of the detector.
+
+mod accuracy;
+mod cluster;
+mod node;
