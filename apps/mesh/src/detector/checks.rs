@@ -205,12 +205,12 @@ impl Detector {
         let entry = &mut self.table.entries[index];
         entry.probes -= 1;
         entry.due = NEVER;
-        if entry.probes > 0 {
+        if entry.probes > 0 || !entry.needs_probes() {
             return;
         }
         if entry.is_uncertain() || entry.vote(SELF) != former_vote {
             entry.due = self.tick + interval.min(UNCERTAIN_TICKS);
-        } else if entry.needs_probes() {
+        } else {
             // Jitter only shortens the interval, so that it does not delay detection.
             entry.due = self.tick + interval - self.prng.below(u64::from(interval / 8 + 1)) as u32;
         }

@@ -34,7 +34,7 @@ pub struct Scenario {
     pub check: HealthCheck,
     /// The simulated time.
     pub duration: Duration,
-    /// The share of lost messages and TCP segments. A lost segment delays a probe by 1 s, two in a row by 3 s.
+    /// The share of lost messages and TCP segments. A lost segment costs a probe 1 s, two in a row 3 s.
     pub loss_percent: u64,
     /// What goes wrong with nodes. The faults overlap.
     pub faults: Vec<NodeFault>,
