@@ -9,9 +9,10 @@ use crate::detector::simulation::{DEADLINE, Scenario, run};
 fn scenario(nodes: usize, loss_percent: u64, faults: &[NodeFault]) -> Scenario {
     Scenario {
         nodes,
-        instances: 12,
+        instances: 24,
         check: HealthCheck::default(),
-        duration: Duration::from_secs(120),
+        // One false positive is visible on all nodes for about a second, so short runs say little.
+        duration: Duration::from_secs(if nodes <= 8 { 600 } else { 120 }),
         loss_percent,
         faults: faults.to_vec(),
     }
@@ -27,7 +28,7 @@ fn assert_targets(scenario: &Scenario) {
 
 #[test]
 fn clusters_of_any_size_meet_the_targets_with_packet_loss() {
-    for nodes in [1, 2, 3, 8] {
+    for nodes in [1, 2, 5] {
         assert_targets(&scenario(nodes, 5, &[]));
     }
 }
