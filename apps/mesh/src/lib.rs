@@ -17,3 +17,10 @@ pub mod detector;
 pub mod registry;
 
 pub mod routing;
+
+mod service_mesh;
+
+pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPolicy};
+pub use service_mesh::{
+    Attempt, Counters, Event, Explained, Host, MESH_PORT, Output, Request, ServiceMesh,
+};

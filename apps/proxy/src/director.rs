@@ -240,7 +240,7 @@ impl Failure {
     ];
 
     /// Its name in responses, metrics and spans.
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Failure::BadRequest => "bad_request",
             Failure::NoRoute => "no_route",

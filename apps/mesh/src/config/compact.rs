@@ -39,7 +39,7 @@ impl_compact!(
 );
 
 /// The JSON form with all fields.
-pub(crate) fn to_tree<T: Serialize>(settings: &T) -> Value {
+pub fn to_tree<T: Serialize>(settings: &T) -> Value {
     // Only a map with keys that are not strings could fail.
     serde_json::to_value(settings).unwrap_or_default()
 }

@@ -17,7 +17,8 @@ mod validate_route;
 mod validate_service;
 mod values;
 
-pub(crate) use compact::{compact_field, to_tree};
+pub(crate) use compact::compact_field;
+pub use compact::to_tree;
 pub use error::ConfigError;
 pub use manifest::Manifest;
 pub use name_map::NameMap;

@@ -84,7 +84,7 @@ pub enum LoadBalancingPolicy {
     ConsistentHash,
     /// In turn, in proportion to their weights, and without bursts.
     Weighted,
-    /// Of two random instances, the one with the lower product of recent latency and requests in progress.
+    /// Of two random instances, the one with less recent latency and fewer requests in progress.
     PeakEwma,
 }
 

@@ -1,7 +1,7 @@
 //! What a manifest would change, field by field.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use serde::Serialize;
@@ -64,25 +64,48 @@ pub struct FieldChange {
     pub to: Value,
 }
 
+impl Change {
+    /// Its JSON form.
+    pub fn to_json(&self) -> String {
+        to_tree(self).to_string()
+    }
+}
+
+/// What a manifest would change.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Difference {
+    /// The first changes, in the order of the names. They end after about a thousand fields, because each
+    /// takes far more memory than in the registry.
+    pub changes: Vec<Change>,
+    /// The number of further ones.
+    pub more: usize,
+}
+
+const LISTED_FIELDS_MAX: usize = 1_024;
+
 impl Registry {
-    /// What applying the manifest would change, in the order of the names.
+    /// What applying the manifest would change.
     ///
     /// # Errors
     /// Why it would be refused.
-    pub fn diff(&self, manifest: &Manifest, prune: Prune) -> Result<Vec<Change>, Refusal> {
+    pub fn diff(&self, manifest: &Manifest, prune: Prune) -> Result<Difference, Refusal> {
         manifest.validate()?;
         let mut edit = Edit::new(self);
         edit.apply_manifest(manifest, prune)?;
         edit.check()?;
-        let mut changes = Changes(Vec::new());
+        let mut changes = Changes::default();
         for (name, new) in edit.staged.iter() {
             changes.compare_entries(name, self.entry(name.as_str()), new);
         }
-        Ok(changes.0)
+        Ok(changes.difference)
     }
 }
 
-struct Changes(Vec<Change>);
+#[derive(Default)]
+struct Changes {
+    difference: Difference,
+    listed_fields: usize,
+}
 
 impl Changes {
     fn compare_entries(&mut self, name: &Name, old: &Entry, new: &Entry) {
@@ -120,6 +143,9 @@ impl Changes {
         to_compact_tree: fn(&T) -> Value,
     ) {
         let (action, from, to) = match old_and_new {
+            [old, new] if self.listed_fields >= LISTED_FIELDS_MAX => {
+                return self.difference.more += usize::from(old != new);
+            }
             [None, Some(new)] => (Action::Create, Value::Null, to_compact_tree(new)),
             [Some(old), Some(new)] if old != new => (Action::Update, to_tree(old), to_tree(new)),
             [Some(_), None] => (Action::Delete, Value::Null, Value::Null),
@@ -128,7 +154,8 @@ impl Changes {
         let mut fields = Vec::new();
         compare_objects("", &from, &to, &mut fields);
         fields.shrink_to_fit();
-        self.0.push(Change { action, kind, name: name.into(), fields });
+        self.listed_fields += 1 + fields.len();
+        self.difference.changes.push(Change { action, kind, name: name.into(), fields });
     }
 }
 

@@ -21,7 +21,7 @@ mod tests;
 mod usage;
 
 pub use command::{Command, Prune};
-pub use diff::{Action, Change, FieldChange, Kind};
+pub use diff::{Action, Change, Difference, FieldChange, Kind};
 pub use entry::{LeaseId, Route, Service};
 pub use leases::{LeaseOutput, Leases, Renewal};
 pub use outcome::{Applied, Effect, Refusal, RefusalKind, decode_result, encode_result};

@@ -294,6 +294,11 @@ impl Tracer {
         &self.operations
     }
 
+    /// An operation of this tracer.
+    pub fn get_operation(&self, id: OperationId) -> &Operation {
+        &self.operations[usize::from(id.0)]
+    }
+
     /// Where the spans come from.
     pub fn source(&self) -> &Source {
         &self.source

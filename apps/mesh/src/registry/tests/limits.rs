@@ -49,7 +49,10 @@ fn the_promised_contents_fit() {
     assert_eq!(registry.save().len(), registry.saved_bytes());
     assert!(registry.memory_bytes() < 900 * 1_024, "{}", registry.memory_bytes());
     let export = Manifest::parse(registry.to_manifest().to_json().as_bytes()).unwrap();
-    assert_eq!(registry.diff(&export, Prune::Yes), Ok(Vec::new()));
+    assert_eq!(registry.diff(&export, Prune::Yes), Ok(Default::default()));
+    let first = Registry::new().diff(&export, Prune::No).unwrap();
+    let all = export.services.len() + export.routes.len() + registry.instance_count();
+    assert!(first.changes.len() < 1_024 && first.changes.len() + first.more == all);
     assert_full(registry, &put_service("more", &json!({})), "256 services");
     assert_full(registry, &put_route("more", &json!({})), "256 route tables");
     assert_full(

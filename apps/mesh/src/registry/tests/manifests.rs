@@ -36,7 +36,7 @@ fn a_diff_lists_the_fields() {
     let field = |field, from, to| json!({"field": field, "from": from, "to": to});
     let null = || json!(null);
     assert_eq!(
-        json!(shop().diff(&wanted, Prune::Yes).unwrap()),
+        json!(shop().diff(&wanted, Prune::Yes).unwrap().changes),
         json!([
             {"action": "delete", "kind": "service", "name": "old", "fields": []},
             {"action": "update", "kind": "service", "name": "orders", "fields": [

@@ -98,7 +98,9 @@ fn a_diff_predicts_its_manifest_and_an_export_changes_nothing() {
     for _ in 0..600 {
         let command = any_command(prng, &registry);
         let predicted = match &command {
-            Command::ApplyManifest { manifest, prune, .. } => Some(registry.diff(manifest, *prune)),
+            Command::ApplyManifest { manifest, prune, .. } => {
+                Some(registry.diff(manifest, *prune).map(|it| it.changes))
+            }
             _ => None,
         };
         let result =
@@ -107,7 +109,7 @@ fn a_diff_predicts_its_manifest_and_an_export_changes_nothing() {
             predicted.is_none_or(|changes| changes.map(|changes| changes.is_empty()) == result)
         );
         let export = Manifest::parse(registry.to_manifest().to_json().as_bytes()).unwrap();
-        assert_eq!(registry.diff(&export, Prune::Yes), Ok(Vec::new()));
+        assert_eq!(registry.diff(&export, Prune::Yes), Ok(Default::default()));
     }
 }
 

@@ -1,0 +1,337 @@
+//! The decisions about each request and each of its attempts.
+
+mod attempts;
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use base::Instant;
+use proxy::{
+    AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, PortUse,
+    RequestHead, ResponseHead, Routing, Target, Wire,
+};
+
+use super::hosts::Slot;
+use super::probes::Probe;
+use super::{Host, MESH_PORT, ServiceMesh};
+use crate::balancer::Lease;
+use crate::config::{InstanceKey, Name, Protocol, TrafficPolicy};
+use crate::detector::ProbeResult;
+use crate::routing::{self, Decision, Routed, RuleId, Selection};
+
+/// So many of the instances that a request has tried are avoided by its further attempts.
+const TRIED_MAX: usize = 8;
+
+/// The mesh's state of a request.
+pub struct Request(pub(super) Purpose);
+
+pub(super) enum Purpose {
+    /// It is answered without an instance, possibly by a rule of a host.
+    Answered(Option<Slot>, Option<RuleId>),
+    Forwarded(Slot, Routed, Delivery),
+    Mirrored(Selection, Delivery),
+    Probe(Probe),
+}
+
+/// The way of a request to the instances of a service.
+pub(super) struct Delivery {
+    /// `None` if there is no such service.
+    service: Option<Slot>,
+    hash: u64,
+    tried: [InstanceKey; TRIED_MAX],
+    attempts: usize,
+    started: Instant,
+    /// When the last response began, or the TCP connection was established.
+    answered: Option<Instant>,
+    /// Whether the trailer of the last response has reported a failure.
+    has_grpc_error: bool,
+}
+
+/// The mesh's state of an attempt.
+pub struct Attempt {
+    /// A health check has none.
+    lease: Option<Lease>,
+    /// Whether it has become a plain byte stream, whose end says nothing about the instance.
+    is_tunnel: bool,
+}
+
+impl Request {
+    /// Whether it is a health check.
+    pub fn is_probe(&self) -> bool {
+        matches!(self.0, Purpose::Probe(_))
+    }
+}
+
+impl Host {
+    /// Whether HTTP requests for it are routed. A TCP service alone would not understand them.
+    pub(super) fn takes_requests(&self) -> bool {
+        self.is_registered && (self.has_table || self.protocol != Some(Protocol::Tcp))
+    }
+}
+
+pub(super) fn wire_of(protocol: Option<Protocol>) -> Wire {
+    if protocol == Some(Protocol::Http2) { Wire::Http2 } else { Wire::Http1 }
+}
+
+fn no_route(text: String) -> (Request, Routing<Request>) {
+    let response = LocalResponse {
+        status: 404,
+        fields: Fields::default(),
+        text,
+        failure: Some(Failure::NoRoute),
+    };
+    (Request(Purpose::Answered(None, None)), Routing::Respond(response))
+}
+
+impl ServiceMesh {
+    /// The host name of a request, if it is known.
+    pub fn name_of(&self, request: &Request) -> Option<&Name> {
+        match request.0 {
+            Purpose::Answered(host, _) => host.map(|slot| &self.hosts[slot].name),
+            Purpose::Forwarded(slot, ..) => Some(&self.hosts[slot].name),
+            Purpose::Mirrored(..) | Purpose::Probe(_) => None,
+        }
+    }
+
+    /// Completes a router's decision. A TCP connection has no head.
+    fn carry_out(
+        &mut self,
+        host: Slot,
+        decision: Decision,
+        (head, client): (Option<&RequestHead>, SocketAddr),
+        now: Instant,
+    ) -> (Request, Routing<Request>) {
+        let Host { name, router, users, .. } = &mut self.hosts[host];
+        *users += 1;
+        if router.poll_timeout().is_some() && !self.reporting.contains(name) {
+            self.reporting.push(name.clone());
+        }
+        let routed = match decision {
+            Decision::Forward(routed) => routed,
+            Decision::Respond { rule, response } => {
+                return (Request(Purpose::Answered(Some(host), rule)), Routing::Respond(response));
+            }
+        };
+        let mut mirrors = Vec::new();
+        for selection in routed.mirrors() {
+            let delivery = self.begin_delivery(&selection, head, client, now);
+            let plan = routed.mirror_plan(self.connect_timeout(&delivery));
+            mirrors.push((Request(Purpose::Mirrored(selection, delivery)), plan));
+        }
+        let delivery = self.begin_delivery(&routed.selection, head, client, now);
+        let plan = routed.plan(self.connect_timeout(&delivery));
+        (Request(Purpose::Forwarded(host, routed, delivery)), Routing::Forward { plan, mirrors })
+    }
+
+    fn begin_delivery(
+        &mut self,
+        selection: &Selection,
+        head: Option<&RequestHead>,
+        client: SocketAddr,
+        now: Instant,
+    ) -> Delivery {
+        let service = self.hosts.acquire(selection.service.as_str());
+        let key = service.and_then(|slot| self.hosts[slot].hash_key.as_ref());
+        let hash = key.map(|key| {
+            routing::hash_key(key, head, client).unwrap_or_else(|| self.prng.next_u64())
+        });
+        Delivery {
+            service,
+            hash: hash.unwrap_or(0),
+            tried: [InstanceKey(0); TRIED_MAX],
+            attempts: 0,
+            started: now,
+            answered: None,
+            has_grpc_error: false,
+        }
+    }
+
+    fn connect_timeout(&self, delivery: &Delivery) -> base::Duration {
+        match delivery.service {
+            Some(slot) => self.hosts[slot].connect_timeout,
+            None => base::Duration::from_millis(TrafficPolicy::default().connect_timeout_ms.into()),
+        }
+    }
+
+    fn end_forwarded(
+        &mut self,
+        host: Slot,
+        routed: &Routed,
+        delivery: &Delivery,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        self.hosts[host].router.finish(routed.rule, outcome);
+        if let Some(assignment) = routed.canary {
+            let is_error = match outcome.failure {
+                None | Some(Failure::ClientGone | Failure::BadRequest | Failure::Idle) => {
+                    outcome.status >= Some(500) || delivery.has_grpc_error
+                }
+                Some(_) => true,
+            };
+            let latency = delivery.answered.unwrap_or(now).since(delivery.started);
+            self.canaries.record(routed.host(), assignment, is_error, latency);
+        }
+        self.end_delivery(delivery, outcome);
+        self.hosts.release(host);
+    }
+
+    fn end_delivery(&mut self, delivery: &Delivery, outcome: Outcome) {
+        let Some(slot) = delivery.service else { return };
+        let service = &mut self.hosts[slot];
+        service.requests += 1;
+        if let Some(failure) = outcome.failure {
+            service.failures[failure as usize] += 1;
+        }
+        self.hosts.release(slot);
+    }
+}
+
+impl Director for ServiceMesh {
+    type Request = Request;
+    type Attempt = Attempt;
+
+    fn port_use(&self, port: u16) -> PortUse {
+        if port == MESH_PORT { PortUse::Mesh } else { PortUse::Tcp }
+    }
+
+    fn route(
+        &mut self,
+        head: &mut RequestHead,
+        client: SocketAddr,
+        now: Instant,
+    ) -> (Request, Routing<Request>) {
+        let Some(name) = routing::host_name(&head.authority) else {
+            return no_route(
+                "no such service; put its name into the Host field, as in 'Host: orders'".into(),
+            );
+        };
+        let host = match self.hosts.find(&name).filter(|slot| self.hosts[*slot].is_registered) {
+            Some(slot) if self.hosts[slot].takes_requests() => slot,
+            Some(_) => return no_route(format!("{name} is a TCP service; connect to its port")),
+            None => return no_route("no such service; 'mesh services' lists them".into()),
+        };
+        let decision = self.hosts[host].router.route(head, client, &mut self.prng, now);
+        self.carry_out(host, decision, (Some(head), client), now)
+    }
+
+    fn route_connection(
+        &mut self,
+        port: u16,
+        server_name: Option<&str>,
+        client: SocketAddr,
+        now: Instant,
+    ) -> (Request, Routing<Request>) {
+        let host = match server_name {
+            // Certificates have whole domain names.
+            Some(name) => name
+                .split('.')
+                .next()
+                .and_then(routing::host_name)
+                .and_then(|it| self.hosts.find(&it)),
+            None => self
+                .registry
+                .service_on_port(port)
+                .and_then(|(name, _)| self.hosts.find(name.as_str())),
+        };
+        let Some(host) = host.filter(|slot| self.hosts[*slot].is_registered) else {
+            return no_route("no such service; 'mesh services' lists them".into());
+        };
+        let decision = self.hosts[host].router.route_connection(client, &mut self.prng, now);
+        self.carry_out(host, decision, (None, client), now)
+    }
+
+    fn begin_attempt(
+        &mut self,
+        request: &mut Request,
+        kind: AttemptKind,
+        _: Option<&mut RequestHead>,
+        now: Instant,
+    ) -> Result<(Attempt, Target), Failure> {
+        let is_first = kind == AttemptKind::First;
+        match &mut request.0 {
+            Purpose::Forwarded(host, routed, delivery) => {
+                if !self.hosts[*host].router.admit_attempt(routed, kind, now) {
+                    return Err(Failure::Overloaded);
+                }
+                self.pick(&routed.selection, delivery, now)
+            }
+            Purpose::Mirrored(selection, delivery) if is_first => {
+                self.pick(selection, delivery, now)
+            }
+            Purpose::Probe(probe) if is_first => {
+                Ok((Attempt { lease: None, is_tunnel: false }, probe.target))
+            }
+            Purpose::Answered(..) | Purpose::Mirrored(..) | Purpose::Probe(_) => {
+                Err(Failure::NoInstance)
+            }
+        }
+    }
+
+    fn handle_response(
+        &mut self,
+        request: &mut Request,
+        attempt: &mut Attempt,
+        head: &mut ResponseHead,
+        now: Instant,
+    ) -> bool {
+        self.note_response(request, attempt, head.status, now);
+        match &mut request.0 {
+            Purpose::Forwarded(_, routed, _) => {
+                routed.change_response(head);
+                return routed.retries_status(head.status);
+            }
+            Purpose::Probe(probe) => probe.report(&mut self.detector, probe.judge(head), now),
+            Purpose::Answered(..) | Purpose::Mirrored(..) => {}
+        }
+        false
+    }
+
+    fn handle_established(&mut self, request: &mut Request, attempt: &mut Attempt, now: Instant) {
+        self.note_response(request, attempt, attempts::SWITCHING_PROTOCOLS, now);
+        if let Purpose::Probe(probe) = &mut request.0 {
+            probe.report(&mut self.detector, ProbeResult::Passed, now);
+        }
+    }
+
+    fn end_attempt(
+        &mut self,
+        request: &mut Request,
+        attempt: Attempt,
+        outcome: AttemptOutcome,
+        now: Instant,
+    ) {
+        self.note_end(request, attempt, outcome, now);
+    }
+
+    fn end_request(&mut self, request: Request, outcome: Outcome, now: Instant) {
+        match request.0 {
+            Purpose::Answered(host, rule) => {
+                if let Some(host) = host {
+                    rule.into_iter().for_each(|rule| self.hosts[host].router.finish(rule, outcome));
+                    self.hosts.release(host);
+                }
+            }
+            Purpose::Forwarded(host, routed, delivery) => {
+                self.end_forwarded(host, &routed, &delivery, outcome, now)
+            }
+            Purpose::Mirrored(_, delivery) => {
+                self.counters.mirrored += 1;
+                return self.end_delivery(&delivery, outcome);
+            }
+            Purpose::Probe(mut probe) => {
+                return probe.report(
+                    &mut self.detector,
+                    Probe::judge_failure(outcome.failure),
+                    now,
+                );
+            }
+        }
+        self.counters.requests += 1;
+        if let Some(failure) = outcome.failure {
+            self.counters.failures[failure as usize] += 1;
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Chooses the instance of an attempt, and tells the balancer and the detector what became of it.
+
+use base::Instant;
+use proxy::{AttemptOutcome, Failure, Target};
+
+use super::{Attempt, Delivery, Purpose, Request, TRIED_MAX, wire_of};
+use crate::ServiceMesh;
+use crate::balancer::{Answer, Choice, PickError};
+use crate::routing::Selection;
+
+/// The status after which a connection is a plain byte stream.
+pub(super) const SWITCHING_PROTOCOLS: u16 = 101;
+
+/// The statuses of gRPC that blame the server: `UNKNOWN`, `DEADLINE_EXCEEDED`, `INTERNAL`, `UNAVAILABLE` and
+/// `DATA_LOSS`.
+const GRPC_ERRORS: [u8; 5] = [2, 4, 13, 14, 15];
+
+impl Request {
+    fn delivery(&mut self) -> Option<&mut Delivery> {
+        match &mut self.0 {
+            Purpose::Forwarded(_, _, delivery) | Purpose::Mirrored(_, delivery) => Some(delivery),
+            Purpose::Answered(..) | Purpose::Probe(_) => None,
+        }
+    }
+}
+
+impl ServiceMesh {
+    pub(super) fn pick(
+        &mut self,
+        selection: &Selection,
+        delivery: &mut Delivery,
+        now: Instant,
+    ) -> Result<(Attempt, Target), Failure> {
+        let slot = delivery.service.ok_or(Failure::NoInstance)?;
+        let (service, tried) =
+            (&mut self.hosts[slot], &delivery.tried[..delivery.attempts.min(TRIED_MAX)]);
+        let choice = Choice {
+            include: &selection.include,
+            exclude: &selection.exclude,
+            hash: delivery.hash,
+            tried,
+        };
+        let (picked, wire) = (service.balancer.pick(&choice, now), wire_of(service.protocol));
+        self.collect_events(slot, now);
+        let lease = picked.map_err(|error| match error {
+            PickError::NoInstance => Failure::NoInstance,
+            PickError::Overloaded => Failure::Overloaded,
+        })?;
+        delivery.tried[delivery.attempts % TRIED_MAX] = lease.key();
+        delivery.attempts += 1;
+        let target = Target { address: lease.address().socket().into(), wire };
+        Ok((Attempt { lease: Some(lease), is_tunnel: false }, target))
+    }
+
+    pub(super) fn note_response(
+        &mut self,
+        request: &mut Request,
+        attempt: &mut Attempt,
+        status: u16,
+        now: Instant,
+    ) {
+        let Some((delivery, lease)) = request.delivery().zip(attempt.lease.as_mut()) else {
+            return;
+        };
+        let Some(slot) = delivery.service else { return };
+        (delivery.answered, attempt.is_tunnel) = (Some(now), status == SWITCHING_PROTOCOLS);
+        let answer = match status {
+            429 => Answer::Throttled,
+            500.. => Answer::RemoteError,
+            _ => Answer::Success,
+        };
+        self.hosts[slot].balancer.record(lease, answer, now);
+        if answer == Answer::Success {
+            self.detector.handle_answer(lease.key(), now);
+        }
+        self.collect_events(slot, now);
+    }
+
+    pub(super) fn note_end(
+        &mut self,
+        request: &mut Request,
+        attempt: Attempt,
+        outcome: AttemptOutcome,
+        now: Instant,
+    ) {
+        let Some((delivery, mut lease)) = request.delivery().zip(attempt.lease) else { return };
+        let Some(slot) = delivery.service else { return };
+        let balancer = &mut self.hosts[slot].balancer;
+        match outcome {
+            AttemptOutcome::Completed { grpc_status } => {
+                delivery.has_grpc_error =
+                    grpc_status.is_some_and(|status| GRPC_ERRORS.contains(&status));
+                if delivery.has_grpc_error {
+                    balancer.record(&mut lease, Answer::RemoteError, now);
+                }
+            }
+            // Either side may be the silent one.
+            AttemptOutcome::Cancelled | AttemptOutcome::Failed(Failure::Idle) => {}
+            AttemptOutcome::Failed(_) if attempt.is_tunnel => {}
+            AttemptOutcome::Failed(_) => {
+                balancer.record(&mut lease, Answer::LocalError, now);
+                self.detector.handle_suspicion(lease.key(), now);
+            }
+        }
+        balancer.release(lease, now);
+        self.collect_events(slot, now);
+    }
+}

@@ -1,0 +1,141 @@
+//! What a node keeps for each name: the router for requests to it, and the balancer of the service.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::ops::{Index, IndexMut};
+
+use base::Duration;
+use proxy::Failure;
+use xxhash_rust::xxh64::xxh64;
+
+use crate::balancer::Balancer;
+use crate::config::{Name, Protocol, RequestKey, TrafficPolicy};
+use crate::routing::Router;
+
+/// The place of a [`Host`]. It stays valid while a request counts among its users.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Slot(u32);
+
+/// A name that has a service, a route table or a release.
+pub struct Host {
+    /// The name.
+    pub name: Name,
+    /// Routes the requests that have it as their host.
+    pub router: Router,
+    /// Chooses among the instances of its service.
+    pub balancer: Balancer,
+    /// The requests for its service that have ended on this node, …
+    pub requests: u64,
+    /// … and those that have failed, in the order of [`Failure::ALL`].
+    pub failures: [u64; Failure::ALL.len()],
+    /// `None` without a service.
+    pub(super) protocol: Option<Protocol>,
+    /// `None` unless the service uses consistent hashing.
+    pub(super) hash_key: Option<RequestKey>,
+    pub(super) connect_timeout: Duration,
+    pub(super) has_table: bool,
+    /// Whether the registry still has the name.
+    pub(super) is_registered: bool,
+    /// The requests in progress that refer to it.
+    pub(super) users: u32,
+}
+
+impl Host {
+    fn new(name: &Name, seed: u64) -> Host {
+        Host {
+            name: name.clone(),
+            router: Router::new(name.clone()),
+            balancer: Balancer::new(seed),
+            requests: 0,
+            failures: [0; Failure::ALL.len()],
+            protocol: None,
+            hash_key: None,
+            connect_timeout: Duration::from_millis(
+                TrafficPolicy::default().connect_timeout_ms.into(),
+            ),
+            has_table: false,
+            is_registered: true,
+            users: 0,
+        }
+    }
+}
+
+/// All hosts. A lookup compares hashes, and only then one name.
+#[derive(Default)]
+pub(super) struct Hosts {
+    slots: Vec<Option<Box<Host>>>,
+    /// In the order of the hashes.
+    index: Vec<(u32, Slot)>,
+}
+
+fn hash(name: &str) -> u32 {
+    xxh64(name.as_bytes(), 0) as u32
+}
+
+impl Hosts {
+    pub(super) fn find(&self, name: &str) -> Option<Slot> {
+        let hash = hash(name);
+        let start = self.index.partition_point(|(other, _)| *other < hash);
+        let alike = self.index[start..].iter().take_while(|(other, _)| *other == hash);
+        alike.map(|(_, slot)| *slot).find(|slot| self[*slot].name.as_str() == name)
+    }
+
+    /// Finds a host, and keeps it until [`Hosts::release`].
+    pub(super) fn acquire(&mut self, name: &str) -> Option<Slot> {
+        let slot = self.find(name)?;
+        self[slot].users += 1;
+        Some(slot)
+    }
+
+    pub(super) fn release(&mut self, slot: Slot) {
+        self[slot].users -= 1;
+        self.remove_if_unused(slot);
+    }
+
+    pub(super) fn find_or_insert(&mut self, name: &Name, seed: u64) -> Slot {
+        if let Some(slot) = self.find(name.as_str()) {
+            return slot;
+        }
+        let free = self.slots.iter().position(Option::is_none).unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[free] = Some(Box::new(Host::new(name, seed)));
+        let (hash, slot) = (hash(name.as_str()), Slot(free as u32));
+        self.index.insert(self.index.partition_point(|(other, _)| *other < hash), (hash, slot));
+        slot
+    }
+
+    pub(super) fn remove_if_unused(&mut self, slot: Slot) {
+        if !self[slot].is_registered && self[slot].users == 0 {
+            self.slots[slot.0 as usize] = None;
+            self.index.retain(|(_, other)| *other != slot);
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Host> {
+        self.slots.iter().flatten().map(|host| &**host)
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let beside = size_of::<Host>() - size_of::<Router>() - size_of::<Balancer>();
+        let of_host =
+            |host: &Host| beside + host.router.memory_bytes() + host.balancer.memory_bytes();
+        self.iter().map(of_host).sum::<usize>()
+            + 8 * (self.slots.capacity() + self.index.capacity())
+    }
+}
+
+impl Index<Slot> for Hosts {
+    type Output = Host;
+
+    fn index(&self, slot: Slot) -> &Host {
+        self.slots[slot.0 as usize].as_deref().expect("a host stays while it has users")
+    }
+}
+
+impl IndexMut<Slot> for Hosts {
+    fn index_mut(&mut self, slot: Slot) -> &mut Host {
+        self.slots[slot.0 as usize].as_deref_mut().expect("a host stays while it has users")
+    }
+}

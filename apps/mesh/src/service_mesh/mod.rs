@@ -1,0 +1,258 @@
+//! The mesh of one node: the registry, and everything that follows from it.
+//!
+//! ```text
+//! log ─► registry ─► hosts (router, balancer) ◄─ requests of the proxy
+//!           │              ▲ verdicts
+//!           ├────────► detector ─► probes
+//!           └────────► leases, removals, canaries ─► messages, commands
+//! ```
+
+mod directing;
+mod explain;
+mod hosts;
+mod messages;
+mod output;
+mod probes;
+mod synchronizing;
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+use base::codec::DecodeError;
+use base::{Duration, Instant, NodeId, Prng};
+use proxy::Failure;
+
+use crate::balancer::Locality;
+use crate::canary::Canaries;
+use crate::config::Name;
+use crate::detector::Detector;
+use crate::registry::{
+    Applied, Drain, LeaseId, Leases, Refusal, Registry, Removals, TooManyRemovals,
+};
+pub use directing::{Attempt, Request};
+pub use explain::Explained;
+pub use hosts::Host;
+use hosts::Hosts;
+pub use output::{Event, Output};
+use synchronizing::Synchronizer;
+
+/// The TCP port on which every node accepts requests for all services.
+pub const MESH_PORT: u16 = 8080;
+
+/// What has happened on a node since its start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Counters {
+    /// Requests of clients that have ended. A TCP connection is one.
+    pub requests: u64,
+    /// Those that have failed, in the order of [`Failure::ALL`].
+    pub failures: [u64; Failure::ALL.len()],
+    /// Copies of requests that have ended.
+    pub mirrored: u64,
+}
+
+/// The mesh of one node. It is the [`proxy::Director`] of that node's proxy.
+///
+/// After each call, and after the proxy has worked, take all outputs with [`ServiceMesh::poll_output`].
+pub struct ServiceMesh {
+    registry: Registry,
+    synchronizer: Synchronizer,
+    hosts: Hosts,
+    detector: Detector,
+    leases: Leases,
+    removals: Removals,
+    canaries: Canaries,
+    /// The names whose routers report their demand for a cluster's rate limit.
+    reporting: Vec<Name>,
+    locality: Locality,
+    peers: Vec<NodeId>,
+    prng: Prng,
+    counters: Counters,
+    outputs: VecDeque<Output>,
+}
+
+impl ServiceMesh {
+    /// An empty mesh. `seed` must differ between nodes and between starts.
+    pub fn new(locality: Locality, seed: u64, now: Instant) -> ServiceMesh {
+        let (mut prng, node) = (Prng::new(seed), locality.node);
+        ServiceMesh {
+            registry: Registry::new(),
+            synchronizer: Synchronizer::default(),
+            hosts: Hosts::default(),
+            detector: Detector::new(node, prng.next_u64(), now),
+            leases: Leases::new(node, prng.next_u64()),
+            removals: Removals::new(node, prng.next_u64()),
+            canaries: Canaries::new(node),
+            reporting: Vec::new(),
+            locality,
+            peers: Vec::new(),
+            prng,
+            counters: Counters::default(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Executes a committed command of the registry.
+    ///
+    /// # Errors
+    /// Why it was refused.
+    pub fn apply(&mut self, command: &[u8]) -> Result<Applied, Refusal> {
+        self.synchronizer.is_behind = true;
+        self.registry.apply(command)
+    }
+
+    /// Replaces the registry with a saved one.
+    ///
+    /// # Errors
+    /// If the bytes are not the result of [`Registry::save`].
+    pub fn restore(&mut self, state: &[u8]) -> Result<(), DecodeError> {
+        self.synchronizer.is_behind = true;
+        self.registry.restore(state)
+    }
+
+    /// Sets the other members of the cluster.
+    pub fn set_peers(&mut self, peers: &BTreeSet<NodeId>, now: Instant) {
+        self.peers = peers.iter().copied().filter(|peer| *peer != self.locality.node).collect();
+        self.detector.set_peers(peers, now);
+    }
+
+    /// Learns who leads.
+    pub fn handle_leader(&mut self, leader: Option<NodeId>, now: Instant) {
+        self.leases.handle_leader(now, leader, &self.registry);
+        self.canaries.handle_leader(leader, now);
+    }
+
+    /// Takes a hint that a node is gone.
+    pub fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
+        self.detector.handle_peer_unreachable(peer, now);
+    }
+
+    /// Renews a lease. [`Output::Renewed`] follows.
+    pub fn renew(&mut self, lease: LeaseId, token: u64, now: Instant) {
+        self.leases.renew(now, lease, token);
+    }
+
+    /// Asks all members whether they are done with deleted instances. [`Output::Drained`] follows.
+    ///
+    /// # Errors
+    /// If too many removals are waiting.
+    pub fn drain(
+        &mut self,
+        drain: Drain,
+        timeout: Duration,
+        token: u64,
+        now: Instant,
+    ) -> Result<(), TooManyRemovals> {
+        self.removals.start(now, token, drain, &self.peers, timeout)
+    }
+
+    /// Nobody waits for this removal any more.
+    pub fn cancel_drain(&mut self, token: u64) {
+        self.removals.cancel(token);
+    }
+
+    /// Does what is due.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.detector.handle_timeout(now);
+        self.leases.handle_timeout(now);
+        self.removals.handle_timeout(now);
+        self.canaries.handle_timeout(now);
+        self.report_demand(now);
+    }
+
+    /// When to call [`ServiceMesh::handle_timeout`]. An empty mesh has no timers.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let routers = self.reporting.iter().filter_map(|name| self.host(name.as_str()));
+        Instant::earliest([
+            self.synchronizer.poll_timeout(),
+            self.detector.poll_timeout(),
+            self.leases.poll_timeout(),
+            self.removals.poll_timeout(),
+            self.canaries.poll_timeout(),
+            routers.filter_map(|host| host.router.poll_timeout()).min(),
+        ])
+    }
+
+    /// The next thing for the node to do.
+    pub fn poll_output(&mut self, now: Instant) -> Option<Output> {
+        if self.outputs.is_empty() {
+            self.synchronize(now);
+            self.collect_outputs(now);
+        }
+        let output = self.outputs.pop_front();
+        if output.is_none() {
+            self.outputs.shrink_to(16);
+        }
+        output
+    }
+
+    /// The registry. The data plane may be a few milliseconds behind it.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// The version of the registry by which requests are routed.
+    pub fn version(&self) -> u64 {
+        self.synchronizer.version
+    }
+
+    /// What this node keeps for a name.
+    pub fn host(&self, name: &str) -> Option<&Host> {
+        self.hosts.find(name).map(|slot| &self.hosts[slot])
+    }
+
+    /// The active health checks.
+    pub fn detector(&self) -> &Detector {
+        &self.detector
+    }
+
+    /// The running releases.
+    pub fn canaries(&self) -> &Canaries {
+        &self.canaries
+    }
+
+    /// Where this node is.
+    pub fn locality(&self) -> &Locality {
+        &self.locality
+    }
+
+    /// What has happened so far.
+    pub fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    /// The number of references that requests in progress hold, and the number of their attempts.
+    pub fn in_progress(&self) -> (u32, u32) {
+        let add = |(users, attempts), host: &Host| {
+            (users + host.users, attempts + host.balancer.in_progress())
+        };
+        self.hosts.iter().fold((0, 0), add)
+    }
+
+    /// An estimate of its memory. It visits all hosts.
+    pub fn memory_bytes(&self) -> usize {
+        self.registry.memory_bytes()
+            + self.hosts.memory_bytes()
+            + self.detector.memory_bytes()
+            + self.leases.memory_bytes()
+            + self.removals.memory_bytes()
+            + self.canaries.memory_bytes()
+    }
+
+    /// Checks all of its parts.
+    ///
+    /// # Panics
+    /// If an invariant is violated, which is a bug.
+    pub fn check_invariants(&self) {
+        self.registry.check_invariants();
+        self.detector.check_invariants();
+        self.leases.check_invariants();
+        self.removals.check_invariants();
+        self.canaries.check_invariants();
+        for host in self.hosts.iter() {
+            host.router.check_invariants();
+            host.balancer.check_invariants();
+            assert!(host.is_registered || host.users > 0, "{} was not forgotten", host.name);
+            assert!(host.users > 0 || host.balancer.in_progress() == 0, "an attempt has leaked");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Brings the data plane up to date with the registry.
+
+use alloc::vec::Vec;
+
+use base::{Duration, Instant};
+
+use super::hosts::Slot;
+use super::{Event, Output, ServiceMesh};
+use crate::balancer;
+use crate::config::{Address, InstanceKey, LoadBalancingPolicy, Name, TrafficPolicy};
+
+/// So many names are updated at a time, so that a large manifest does not delay heartbeats …
+const NAMES_AT_ONCE_MAX: u32 = 8;
+/// … and then others have this long.
+const PAUSE: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub(super) struct Synchronizer {
+    /// Whether the registry may have changed.
+    pub(super) is_behind: bool,
+    /// The data plane has all changes up to this version.
+    pub(super) version: u64,
+    resume_at: Instant,
+}
+
+impl Synchronizer {
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.is_behind.then_some(self.resume_at)
+    }
+}
+
+impl ServiceMesh {
+    pub(super) fn synchronize(&mut self, now: Instant) {
+        if self.synchronizer.poll_timeout().is_none_or(|due| now < due) {
+            return;
+        }
+        for _ in 0..NAMES_AT_ONCE_MAX {
+            let Some(name) = self.registry.poll_changed() else {
+                self.synchronizer.is_behind = false;
+                self.synchronizer.version = self.registry.version();
+                return self.outputs.push_back(Output::Synchronized);
+            };
+            self.update(&name, now);
+        }
+        self.synchronizer.resume_at = now + PAUSE;
+    }
+
+    fn update(&mut self, name: &Name, now: Instant) {
+        let (registry, text) = (&self.registry, name.as_str());
+        let (service, route, release) =
+            (registry.service(text), registry.route(text), registry.release(text));
+        let default = TrafficPolicy::default();
+        let policy = service.map_or(&default, |service| &service.policy);
+        let instances = service.map_or(&[][..], |service| &service.instances);
+        let slot = self.hosts.find_or_insert(name, self.prng.next_u64());
+        let host = &mut self.hosts[slot];
+        let is_gone =
+            |address: &Address| instances.iter().all(|it| it.instance.address != *address);
+        let gone: Vec<_> =
+            host.balancer.endpoints(now).map(|it| it.address).filter(is_gone).collect();
+        host.balancer.update(&self.locality, policy, instances, now);
+        host.router.update(self.locality.node, route.map(|route| &route.table), release, now);
+        let is_hashed = policy.balancing == LoadBalancingPolicy::ConsistentHash;
+        host.protocol = service.map(|service| service.policy.protocol);
+        host.hash_key = is_hashed.then(|| policy.hash_key.clone());
+        host.connect_timeout = Duration::from_millis(policy.connect_timeout_ms.into());
+        host.has_table = route.is_some();
+        host.is_registered = service.is_some() || route.is_some() || release.is_some();
+        self.detector.update(name, &policy.check, instances, now);
+        self.leases.handle_change(now, name, registry);
+        self.canaries.update(name, release, now);
+        self.outputs.extend(gone.into_iter().map(Output::Disconnect));
+        self.collect_events(slot, now);
+        self.hosts.remove_if_unused(slot);
+    }
+
+    /// Passes on what a balancer has to tell.
+    pub(super) fn collect_events(&mut self, slot: Slot, now: Instant) {
+        while let Some(event) = self.hosts[slot].balancer.poll_event() {
+            let event = match event {
+                balancer::Event::Breaker { key, reason } => {
+                    self.id_of(slot, key, now).map(|id| Event::Breaker(id, reason))
+                }
+                balancer::Event::PanicStarted => Some(Event::PanicStarted),
+                balancer::Event::PanicEnded => Some(Event::PanicEnded),
+            };
+            let name = &self.hosts[slot].name;
+            self.outputs.extend(event.map(|event| Output::Event(name.clone(), event)));
+        }
+    }
+
+    pub(super) fn id_of(&self, slot: Slot, key: InstanceKey, now: Instant) -> Option<Name> {
+        self.hosts[slot].balancer.endpoints(now).find(|it| it.key == key).map(|it| it.id.clone())
+    }
+}
