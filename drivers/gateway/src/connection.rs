@@ -162,6 +162,14 @@ impl Connection {
         }
     }
 
+    /// Gives up the handshake with the node, and returns the client, from which nothing was read yet.
+    pub(crate) fn into_client(mut self) -> io::Result<Socket> {
+        let client = self.host.try_clone()?;
+        // The client is not to be reset.
+        self.has_node_finished = true;
+        Ok(client)
+    }
+
     /// Resets both sides.
     pub(crate) fn abort(&mut self) {
         (self.is_aborted, self.is_connecting) = (true, false);

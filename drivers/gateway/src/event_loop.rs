@@ -8,10 +8,11 @@ use std::time::Duration;
 use vmm_sys_util::eventfd::{EFD_CLOEXEC, EFD_NONBLOCK, EventFd};
 use vswitch::clock::Clock;
 
+use crate::exposed::Exposed;
 use crate::peer::{Peer, Shared};
 use crate::poller::{Poller, Token};
 use crate::uplink::{Outbox, Port, Uplink};
-use crate::{Log, Node, Station, frames};
+use crate::{Forward, Log, Node, Station, frames};
 
 /// The wait for a switch whose socket is full. That is rare, whereas `epoll` would report each of its reads.
 const SEND_AGAIN_AFTER: Duration = Duration::from_millis(1);
@@ -22,6 +23,8 @@ enum Command {
     Attach(Node),
     Detach(u16),
     Allow(BTreeSet<u16>),
+    Expose(Vec<Forward>),
+    Close(u16),
     Stop,
 }
 
@@ -56,6 +59,17 @@ impl Handle {
         self.execute(Command::Allow(ports));
     }
 
+    /// Sets the ports of the host that lead to any node. A port that is in use is opened when it becomes
+    /// free. Established connections are not affected.
+    pub fn expose(&self, forwards: Vec<Forward>) {
+        self.execute(Command::Expose(forwards));
+    }
+
+    /// Closes a port of the host that leads to one node. Established connections are not affected.
+    pub fn close(&self, host_port: u16) {
+        self.execute(Command::Close(host_port));
+    }
+
     fn execute(&self, command: Command) {
         let _ = self.submit(command).recv();
     }
@@ -81,6 +95,7 @@ pub struct Gateway {
     connections_max: usize,
     uplink: Option<Uplink>,
     peers: BTreeMap<u16, Peer>,
+    exposed: Exposed,
     shared: Shared,
     clock: Clock,
     requests: mpsc::Receiver<Request>,
@@ -109,6 +124,7 @@ impl Gateway {
             connections_max,
             uplink: None,
             peers: BTreeMap::new(),
+            exposed: Exposed::new(log),
             shared: Shared { poller, outbox, allowed, room: 0, log, now: Duration::ZERO },
             clock: Clock::start(),
             requests,
@@ -127,6 +143,7 @@ impl Gateway {
             let open: usize = self.peers.values().map(Peer::connections).sum();
             self.shared.room = self.connections_max - open;
             let received = self.receive();
+            self.exposed.work(&mut self.peers, &mut self.shared);
             self.peers.values_mut().for_each(|peer| peer.work(&mut self.shared));
             if let Err(error) = received.and_then(|()| self.send()) {
                 (self.shared.log)(&format!("the gateway has lost the network: {error}"));
@@ -143,6 +160,10 @@ impl Gateway {
                     Command::Allow(ports) => {
                         self.peers.values_mut().for_each(|peer| peer.restrict(&ports));
                         self.shared.allowed = ports;
+                    }
+                    Command::Expose(forwards) => self.exposed.set(forwards, &self.shared),
+                    Command::Close(port) => {
+                        self.peers.values_mut().for_each(|peer| peer.listeners.close(port));
                     }
                     Command::Stop => return Ok(()),
                 }
@@ -161,7 +182,8 @@ impl Gateway {
         if self.uplink.as_ref().is_some_and(|uplink| uplink.is_readable) {
             return Some(Duration::ZERO);
         }
-        let due = self.peers.values().filter_map(Peer::due).min();
+        let due =
+            self.peers.values().filter_map(Peer::due).chain(self.exposed.due(&self.peers)).min();
         let unsent = (!self.shared.outbox.is_empty()).then_some(SEND_AGAIN_AFTER);
         due.map(|due| due.saturating_sub(self.clock.now())).into_iter().chain(unsent).min()
     }
@@ -178,6 +200,7 @@ impl Gateway {
                 Token::Listeners(node) => {
                     self.peers.entry(node).and_modify(|peer| peer.listeners.is_readable = true);
                 }
+                Token::Exposed => self.exposed.listeners.is_readable = true,
                 Token::Connection(node, ports) => {
                     self.peers.entry(node).and_modify(|peer| peer.handle_events(ports, events));
                 }

@@ -1,8 +1,8 @@
 //! A TCP proxy between the host's loopback interface and the Ethernet of a cluster.
 //!
 //! The gateway is a station on the cluster's network, with smoltcp as its TCP. It forwards ports of the host
-//! to each [`Node`], and lets nodes connect to the allowed ports of the host. Half-close, resets and back
-//! pressure pass through in both directions.
+//! to a [`Node`] or to any of them, and lets nodes connect to the allowed ports of the host. Half-close,
+//! resets and back pressure pass through in both directions.
 //!
 //! [`Gateway::run`] is one thread around one `epoll`, and visits only connections that have something to do.
 //! Other threads control it through a [`Handle`]. The network cannot tell a paused machine from a dead one,
@@ -11,6 +11,7 @@
 
 mod connection;
 mod event_loop;
+mod exposed;
 mod frames;
 mod listeners;
 mod pacer;

@@ -1,4 +1,4 @@
-//! The ports of the host that lead to one node.
+//! The ports of the host that lead to one node, or to any.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,7 +19,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub(crate) struct Listeners {
-    node: u16,
+    token: Token,
     unbound: Vec<Forward>,
     /// They take turns, so that a crowd at one port does not hold up the others.
     bound: VecDeque<(Forward, Socket)>,
@@ -33,9 +33,35 @@ pub(crate) struct Listeners {
 
 impl Listeners {
     /// The ports stay closed until [`Listeners::open`].
-    pub(crate) fn new(node: u16, unbound: Vec<Forward>, log: Log) -> Listeners {
+    pub(crate) fn new(token: Token, unbound: Vec<Forward>, log: Log) -> Listeners {
         let (bound, log_at) = (VecDeque::new(), Duration::ZERO);
-        Listeners { node, unbound, bound, is_readable: false, retry_at: None, log, log_at }
+        Listeners { token, unbound, bound, is_readable: false, retry_at: None, log, log_at }
+    }
+
+    /// Closes all other ports. New ones stay closed until [`Listeners::open`].
+    pub(crate) fn replace(&mut self, forwards: Vec<Forward>) {
+        let mut bound = std::mem::take(&mut self.bound);
+        self.unbound.clear();
+        for forward in forwards {
+            let at = bound.iter().position(|(old, _)| old.host_port == forward.host_port);
+            match at.and_then(|at| bound.remove(at)) {
+                Some((_, socket)) => self.bound.push_back((forward, socket)),
+                None => self.unbound.push(forward),
+            }
+        }
+    }
+
+    /// Closes a port, if it is one of these.
+    pub(crate) fn close(&mut self, host_port: u16) {
+        self.unbound.retain(|forward| forward.host_port != host_port);
+        self.bound.retain(|(forward, _)| forward.host_port != host_port);
+    }
+
+    /// Repeats what has failed, if it is time for that.
+    pub(crate) fn retry_if_due(&mut self, poller: &Poller, now: Duration) {
+        if self.retry_at.is_some_and(|at| at <= now) {
+            self.open(poller, now);
+        }
     }
 
     /// Listens on the ports that are still closed.
@@ -58,7 +84,7 @@ impl Listeners {
         socket.set_nonblocking(true)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())?;
         socket.listen(BACKLOG)?;
-        poller.add(&socket, Token::Listeners(self.node))?;
+        poller.add(&socket, self.token)?;
         Ok(socket)
     }
 
@@ -86,7 +112,10 @@ impl Listeners {
     pub(crate) fn complain(&mut self, text: std::fmt::Arguments<'_>, now: Duration) {
         if self.log_at <= now {
             self.log_at = now + LOG_EVERY;
-            (self.log)(&format!("node {}: {text}", self.node));
+            match self.token {
+                Token::Listeners(node) => (self.log)(&format!("node {node}: {text}")),
+                _ => (self.log)(&format!("exposed ports: {text}")),
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::time::Duration;
 
+use socket2::Socket;
 use vmm_sys_util::epoll::EventSet;
 
 use crate::connection::Connection;
@@ -24,6 +25,8 @@ const FIRST_PORT: u16 = 1_024;
 const CONNECTIONS_MAX: usize = 60_000;
 /// How many connections to the host a node may have; further ones are refused.
 const OUTGOING_MAX: usize = 4_096;
+/// A node that sends nothing for this long after a SYN loses the clients that any node can serve.
+const SILENT_AFTER: Duration = Duration::from_millis(500);
 
 /// What all nodes share.
 pub(crate) struct Shared {
@@ -44,7 +47,7 @@ pub(crate) struct Peer {
     pub(crate) listeners: Listeners,
     /// It has answered ARP, which a node does as soon as it accepts connections.
     is_up: bool,
-    /// Set while the gateway waits for the node: for its boot, or for room.
+    /// Set while the gateway waits for the node: for its boot, for room, or for the end of its silence.
     probes: Option<Backoff>,
     connections: BTreeMap<Ports, Connection>,
     /// Connections that had an event or a segment in this iteration.
@@ -53,6 +56,11 @@ pub(crate) struct Peer {
     sending: VecDeque<Ports>,
     timers: BTreeSet<(Duration, Ports)>,
     handshakes: BTreeSet<Ports>,
+    /// The handshakes of clients that any node can serve.
+    movable: BTreeSet<Ports>,
+    /// When it counts as silent, unless a frame arrives.
+    silent_at: Option<Duration>,
+    is_silent: bool,
     outgoing: usize,
     last_port: u16,
 }
@@ -64,7 +72,7 @@ impl Peer {
         Peer {
             id: node.id,
             stack: Stack::new(own, node.station, seed),
-            listeners: Listeners::new(node.id, node.forwards, shared.log),
+            listeners: Listeners::new(Token::Listeners(node.id), node.forwards, shared.log),
             is_up: false,
             probes: Some(Backoff::for_boot(shared.now)),
             connections: BTreeMap::new(),
@@ -72,6 +80,9 @@ impl Peer {
             sending: VecDeque::new(),
             timers: BTreeSet::new(),
             handshakes: BTreeSet::new(),
+            movable: BTreeSet::new(),
+            silent_at: None,
+            is_silent: false,
             outgoing: 0,
             last_port: seed as u16,
         }
@@ -83,6 +94,44 @@ impl Peer {
 
     pub(crate) fn connections(&self) -> usize {
         self.connections.len()
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.is_up
+    }
+
+    /// Whether it is a good choice for a client that any node can serve.
+    pub(crate) fn is_available(&self) -> bool {
+        self.is_up && !self.is_silent && self.has_room()
+    }
+
+    /// Connects a client that any node can serve.
+    pub(crate) fn adopt(
+        &mut self,
+        client: Socket,
+        port: u16,
+        shared: &mut Shared,
+    ) -> io::Result<()> {
+        let ports = self.connect_in(client, port, shared)?;
+        self.movable.insert(ports);
+        Ok(())
+    }
+
+    /// Whether clients wait for it in vain, which another node could serve.
+    pub(crate) fn has_stranded(&self) -> bool {
+        self.is_silent && !self.movable.is_empty()
+    }
+
+    /// Gives up such a client. Returns it with the port that it wants.
+    pub(crate) fn take_stranded(&mut self, poller: &Poller) -> Option<(Socket, u16)> {
+        let ports = self.is_silent.then(|| self.movable.pop_first())??;
+        self.handshakes.remove(&ports);
+        let connection = self.connections.remove(&ports)?;
+        if let Some(due) = connection.timer {
+            self.timers.remove(&(due, ports));
+        }
+        let client = poller.remove(&connection.host).and_then(|()| connection.into_client());
+        Some((client.ok()?, ports.node))
     }
 
     pub(crate) fn handle_events(&mut self, ports: Ports, events: EventSet) {
@@ -101,6 +150,7 @@ impl Peer {
             return;
         };
         let now = shared.now;
+        (self.silent_at, self.is_silent) = (None, false);
         match content {
             Content::EchoReply(sequence) => {
                 self.stack.handle_echo_reply(sequence, &mut shared.outbox);
@@ -147,6 +197,7 @@ impl Peer {
     /// Does what follows from the events and frames of this iteration, and from the time.
     pub(crate) fn work(&mut self, shared: &mut Shared) {
         let now = shared.now;
+        self.is_silent |= self.silent_at.take_if(|at| *at <= now).is_some();
         self.accept(shared);
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         self.touched.extend(expired.map(|(_, ports)| *ports));
@@ -164,6 +215,10 @@ impl Peer {
                 self.visit(ports, now);
             }
         }
+        if !self.is_silent && !self.movable.is_empty() {
+            // It may have fallen silent after its last frame, with handshakes left over.
+            self.silent_at.get_or_insert(now + SILENT_AFTER);
+        }
         self.probe(shared);
     }
 
@@ -175,11 +230,11 @@ impl Peer {
         }
         let timer = self.timers.first().map(|(due, _)| *due);
         let probe = self.probes.map(|probes| probes.due);
-        [timer, probe, self.listeners.retry_at].into_iter().flatten().min()
+        [timer, probe, self.silent_at, self.listeners.retry_at].into_iter().flatten().min()
     }
 
     fn probe(&mut self, shared: &mut Shared) {
-        if self.is_up && self.stack.pacer.has_room() {
+        if self.is_up && !self.is_silent && self.stack.pacer.has_room() {
             self.probes = None;
         } else if self.probes.get_or_insert(Backoff::for_room(shared.now)).fire(shared.now) {
             match self.is_up {
@@ -190,27 +245,32 @@ impl Peer {
     }
 
     fn can_accept(&self) -> bool {
-        self.listeners.is_readable
-            && self.handshakes.len() < HANDSHAKES_MAX
-            && self.connections.len() < CONNECTIONS_MAX
+        self.listeners.is_readable && self.has_room()
+    }
+
+    fn has_room(&self) -> bool {
+        self.handshakes.len() < HANDSHAKES_MAX && self.connections.len() < CONNECTIONS_MAX
     }
 
     fn accept(&mut self, shared: &mut Shared) {
-        if self.listeners.retry_at.is_some_and(|at| at <= shared.now) {
-            self.listeners.open(&shared.poller, shared.now);
-        }
+        self.listeners.retry_if_due(&shared.poller, shared.now);
         while self.can_accept()
             && let Some((client, node_port)) = self.listeners.accept(shared.now)
         {
-            let ports = self.free_ports(node_port);
-            let connection = Connection::incoming(client, ports, &mut self.stack);
-            if let Err(error) = connection.and_then(|it| self.add(ports, it, shared)) {
+            if let Err(error) = self.connect_in(client, node_port, shared) {
                 self.listeners.complain(format_args!("a client was reset: {error}"), shared.now);
                 // Clients that retry at once must not keep this loop busy.
                 break;
             }
-            self.handshakes.insert(ports);
         }
+    }
+
+    fn connect_in(&mut self, client: Socket, port: u16, shared: &mut Shared) -> io::Result<Ports> {
+        let ports = self.free_ports(port);
+        let connection = Connection::incoming(client, ports, &mut self.stack)?;
+        self.add(ports, connection, shared)?;
+        self.handshakes.insert(ports);
+        Ok(ports)
     }
 
     fn free_ports(&mut self, node: u16) -> Ports {
@@ -240,8 +300,8 @@ impl Peer {
         if let Some(due) = connection.timer.take() {
             self.timers.remove(&(due, ports));
         }
-        if !connection.is_opening() {
-            self.handshakes.remove(&ports);
+        if !connection.is_opening() && self.handshakes.remove(&ports) {
+            self.movable.remove(&ports);
         }
         if connection.is_over() {
             self.outgoing -= usize::from(connection.is_outgoing);

@@ -18,6 +18,7 @@ pub(crate) enum Token {
     Uplink,
     Listeners(u16),
     Connection(u16, Ports),
+    Exposed,
 }
 
 impl Token {
@@ -27,6 +28,7 @@ impl Token {
             Token::Uplink => [1, 0, 0, 0],
             Token::Listeners(node) => [2, node, 0, 0],
             Token::Connection(node, ports) => [3, node, ports.gateway, ports.node],
+            Token::Exposed => [4, 0, 0, 0],
         };
         fields.into_iter().fold(0, |data, field| data << 16 | u64::from(field))
     }
@@ -36,7 +38,8 @@ impl Token {
             [0, ..] => Token::Commands,
             [1, ..] => Token::Uplink,
             [2, node, ..] => Token::Listeners(node),
-            [_, id, gateway, node] => Token::Connection(id, Ports { gateway, node }),
+            [3, id, gateway, node] => Token::Connection(id, Ports { gateway, node }),
+            _ => Token::Exposed,
         }
     }
 }
@@ -58,6 +61,11 @@ impl Poller {
         }
         let event = EpollEvent::new(events, token.encode());
         self.epoll.ctl(ControlOperation::Add, source.as_raw_fd(), event)
+    }
+
+    /// Removes a descriptor that lives on in a duplicate.
+    pub(crate) fn remove(&self, source: &impl AsRawFd) -> io::Result<()> {
+        self.epoll.ctl(ControlOperation::Delete, source.as_raw_fd(), EpollEvent::default())
     }
 
     /// Waits for events, forever if there is no timeout.

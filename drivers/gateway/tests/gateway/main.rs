@@ -1,5 +1,6 @@
 //! The gateway between real sockets of the loopback interface.
 
+mod exposed;
 mod rig;
 
 use std::io::{self, ErrorKind, Read, Write};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use gateway::{Forward, Gateway, Handle, Node, Port, Station};
 use socket2::{Domain, Socket, Type};
 
-const NEAR: Station = Station { mac: [2, 0x77, 0, 0, 0, 0], ip: Ipv4Addr::new(10, 77, 0, 0) };
+pub const NEAR: Station = Station { mac: [2, 0x77, 0, 0, 0, 0], ip: Ipv4Addr::new(10, 77, 0, 0) };
 pub const FAR: Station =
     Station { mac: [2, 0x77, 0, 0, 0, 254], ip: Ipv4Addr::new(10, 77, 0, 254) };
 pub const NODE: u16 = 254;
@@ -81,7 +81,7 @@ impl Rig {
         *self.filter.lock().unwrap() = Box::new(filter);
     }
 
-    fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.reserved.local_addr().unwrap().as_socket().unwrap()
     }
 
@@ -108,7 +108,7 @@ impl Rig {
     }
 }
 
-fn bound() -> Socket {
+pub fn bound() -> Socket {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();

@@ -1,0 +1,116 @@
+//! Ports that lead to any node.
+
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, TcpStream};
+use std::sync::mpsc;
+
+use gateway::{Forward, Node, Station};
+use smoltcp::wire::IpProtocol;
+use socket2::Socket;
+
+use crate::assert_reset;
+use crate::rig::{FAR, NEAR, NODE, Rig, TIMEOUT, bound, pass, wait_until};
+
+/// A port that leads to the rig's server.
+struct Entrance(Socket);
+
+impl Entrance {
+    fn open(rig: &Rig) -> Entrance {
+        let entrance = Entrance(bound());
+        entrance.expose(rig);
+        entrance
+    }
+
+    fn port(&self) -> u16 {
+        self.0.local_addr().unwrap().as_socket().unwrap().port()
+    }
+
+    fn expose(&self, rig: &Rig) {
+        rig.near.expose(vec![Forward { host_port: self.port(), node_port: rig.server_port() }]);
+    }
+
+    fn connect(&self) -> io::Result<TcpStream> {
+        let client = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port()))?;
+        client.set_read_timeout(Some(TIMEOUT))?;
+        Ok(client)
+    }
+
+    fn pair(&self, rig: &Rig) -> (TcpStream, TcpStream) {
+        let (client, server) = (self.connect().unwrap(), rig.accept());
+        pass(&client, &server);
+        pass(&server, &client);
+        (client, server)
+    }
+}
+
+#[test]
+fn a_port_outlives_its_nodes_and_a_connection_its_port() {
+    let rig = Rig::booting();
+    let entrance = Entrance::open(&rig);
+    assert_reset(entrance.connect());
+    rig.boot();
+    let (client, _server) = entrance.pair(&rig);
+    rig.near.detach(NODE);
+    assert_reset(Ok(client));
+    assert_reset(entrance.connect());
+    rig.attach();
+    rig.boot();
+    entrance.expose(&rig);
+    let (client, server) = entrance.pair(&rig);
+    rig.near.expose(Vec::new());
+    assert_eq!(entrance.connect().unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    pass(&client, &server);
+}
+
+#[test]
+fn a_port_that_is_in_use_opens_when_it_is_free() {
+    let rig = Rig::new();
+    let entrance = Entrance(bound());
+    let other = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, entrance.port())).unwrap();
+    entrance.expose(&rig);
+    drop(other);
+    wait_until(|| entrance.connect().is_ok());
+    rig.accept();
+    entrance.pair(&rig);
+}
+
+#[test]
+fn clients_of_a_silent_node_move_to_another_one() {
+    const SILENT: Station = Station { mac: [2, 0x77, 0, 0, 0, 1], ip: Ipv4Addr::new(10, 77, 0, 1) };
+    let rig = Rig::new();
+    rig.near.attach(Node { id: 1, station: SILENT, forwards: Vec::new() });
+    // The second node sends one ARP reply, and nothing else.
+    let (ip, near_ip) = (SILENT.ip.octets(), NEAR.ip.octets());
+    let header = [8, 6, 0, 1, 8, 0, 6, 4, 0, 2];
+    let parts = [&NEAR.mac[..], &SILENT.mac, &header, &SILENT.mac, &ip, &NEAR.mac, &near_ip];
+    let mut reply = Some(parts.concat());
+    let (sender, segments) = mpsc::channel();
+    rig.filter(move |frame| {
+        if frame[6..12] == FAR.mac {
+            return reply.take().into_iter().chain([frame]).collect();
+        }
+        if frame[..6] != SILENT.mac {
+            return vec![frame];
+        }
+        if frame[12..14] == [8, 0] && IpProtocol::from(frame[23]) == IpProtocol::Tcp {
+            let _ = sender.send(frame[34..36].to_vec());
+        }
+        Vec::new()
+    });
+    // The reply travels with this traffic.
+    rig.pair();
+    let entrance = Entrance::open(&rig);
+    (0..6).for_each(|_| drop(entrance.pair(&rig)));
+    let mut source_ports: Vec<_> = segments.try_iter().collect();
+    source_ports.dedup();
+    assert_eq!(source_ports.len(), 1, "the silent node gets one client, and then no more");
+}
+
+#[test]
+fn a_port_of_a_node_can_be_closed() {
+    let rig = Rig::new();
+    let (client, server) = rig.pair();
+    rig.near.close(rig.address().port());
+    assert_eq!(rig.connect().unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    pass(&client, &server);
+}
