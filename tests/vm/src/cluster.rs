@@ -18,9 +18,11 @@ use crate::{client, clock};
 /// The ports for stories, in blocks. They are below the ephemeral ports, and do not overlap with the defaults
 /// of `scripts/cluster`.
 const PORT_FIRST: u16 = 20_000;
-const PORT_BLOCKS: u16 = 60;
+const PORT_BLOCKS: u16 = 40;
 /// The distance between the HTTP port and the RESP port of each node.
 const HTTP_ABOVE: u16 = 1_000;
+/// The same for its mesh port.
+const MESH_ABOVE: u16 = 2_000;
 /// No story has more nodes.
 const NODES_MAX: u16 = 6;
 /// The timeout for elections, on a busy host that also translates the machines' code.
@@ -41,7 +43,7 @@ impl Cluster {
         let process = u16::try_from(std::process::id() % u32::from(PORT_BLOCKS))?;
         let blocks = (0..PORT_BLOCKS).map(|turn| (process + turn) % PORT_BLOCKS);
         let mut bases =
-            blocks.map(|block| PORT_FIRST + block / 10 * 2 * HTTP_ABOVE + block % 10 * 100);
+            blocks.map(|block| PORT_FIRST + block / 10 * 3 * HTTP_ABOVE + block % 10 * 100);
         let port_base = bases.find(|base| are_free(*base)).context("no block of ports is free")?;
         Ok(Cluster { name, port_base })
     }
@@ -257,6 +259,7 @@ impl Cluster {
 }
 
 fn are_free(base: u16) -> bool {
-    let ports = (1..=NODES_MAX).flat_map(|node| [base + node, base + HTTP_ABOVE + node]);
+    let ports = (1..=NODES_MAX)
+        .flat_map(|node| [0, HTTP_ABOVE, MESH_ABOVE].map(|above| base + above + node));
     ports.into_iter().all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
 }

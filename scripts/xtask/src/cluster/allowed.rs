@@ -19,13 +19,7 @@ pub(super) fn list(description: &Description, is_json: bool) -> anyhow::Result<(
 /// Opens a port to the nodes.
 pub(super) fn allow(folder: Folder, port: u16) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
-    anyhow::ensure!(
-        description.has_gateway(),
-        "nodes reach the host only through the gateway; run '{}' and then '{}'{}",
-        script::on_this_cluster("down"),
-        script::on_this_cluster("up --clients gateway"),
-        if description.ovs_db.is_some() { " as root" } else { "" }
-    );
+    ensure_gateway(&description, "nodes reach the host")?;
     description.allowed_ports.insert(port);
     apply(&folder, &description)?;
     writeln!(
@@ -45,7 +39,20 @@ pub(super) fn deny(folder: Folder, port: u16) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn apply(folder: &Folder, description: &Description) -> anyhow::Result<()> {
+/// Checks that the cluster has a gateway, which `what` needs.
+pub(super) fn ensure_gateway(description: &Description, what: &str) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        description.has_gateway(),
+        "{what} only through the gateway; run '{}' and then '{}'{}",
+        script::on_this_cluster("down"),
+        script::on_this_cluster("up --clients gateway"),
+        if description.ovs_db.is_some() { " as root" } else { "" }
+    );
+    Ok(())
+}
+
+/// Saves a description, and lets a running gateway follow it.
+pub(super) fn apply(folder: &Folder, description: &Description) -> anyhow::Result<()> {
     folder.save(description)?;
     if supervisor::is_running() { supervisor::reload(None) } else { Ok(()) }
 }

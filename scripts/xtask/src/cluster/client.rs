@@ -40,17 +40,32 @@ pub fn page(port: u16, path: &str) -> anyhow::Result<Value> {
 /// # Errors
 /// If the request fails or takes more than two seconds.
 pub fn text(port: u16, path: &str) -> anyhow::Result<String> {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(Duration::from_secs(2)))
-        .http_status_as_error(false)
-        .build();
-    let response = ureq::Agent::new_with_config(config)
-        .get(format!("http://127.0.0.1:{port}{path}"))
-        .call()
-        .context("no answer on the node's HTTP port")?;
-    let (status, text) = (response.status(), response.into_body().read_to_string()?);
-    anyhow::ensure!(status.is_success(), "{}", text.trim_end());
+    let (status, text) = request(port, path, None, Duration::from_secs(2))?;
+    anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
     Ok(text)
+}
+
+/// Sends a `GET` to the HTTP port of a node, or a `PUT` if there is JSON for it. Returns the status and the
+/// text of the response.
+///
+/// # Errors
+/// If there is no response in time.
+pub fn request(
+    port: u16,
+    path: &str,
+    json: Option<&str>,
+    timeout: Duration,
+) -> anyhow::Result<(u16, String)> {
+    // The user's `http_proxy` may well name the mesh.
+    let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
+    let agent = ureq::Agent::new_with_config(config.timeout_global(Some(timeout)).build());
+    let url = format!("http://127.0.0.1:{port}{path}");
+    let response = match json {
+        Some(json) => agent.put(url).content_type("application/json").send(json),
+        None => agent.get(url).call(),
+    };
+    let response = response.context("no answer on the node's HTTP port")?;
+    Ok((response.status().as_u16(), response.into_body().read_to_string()?))
 }
 
 /// Sends a document to the HTTP port of a node.

@@ -1,5 +1,6 @@
 //! The command line of `scripts/cluster`.
 
+mod mesh;
 mod values;
 
 use std::ffi::OsString;
@@ -9,6 +10,7 @@ use std::path::PathBuf;
 use lexopt::prelude::*;
 use vswitch::control::Request;
 
+use super::mesh::{Apply, Command};
 use super::traces::{Format, Query};
 use super::up::Options;
 use super::{absolute, config, tracing};
@@ -46,6 +48,11 @@ const USAGE: &str = "\
   allow PORT
   deny PORT
   allowed [--json]
+  apply FILE [--dry-run] [--prune] [--json]
+  get [-o toml|json]
+  expose SERVICE PORT
+  unexpose PORT
+  exposed [--json]
 ";
 
 /// A parsed command line.
@@ -79,6 +86,7 @@ pub(super) enum Action {
     Deny { port: u16 },
     Allowed { is_json: bool },
     Trace(Query),
+    Mesh(Command),
 }
 
 /// The positional arguments and options of one command.
@@ -89,6 +97,9 @@ struct Arguments {
     options: Vec<String>,
     up: Options,
     trace: Query,
+    apply: Apply,
+    /// A file for `trace`, and a syntax for `get`.
+    output: Option<PathBuf>,
     config: Option<PathBuf>,
     wipe: bool,
     is_json: bool,
@@ -119,6 +130,7 @@ pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
                 rest.take_option(&option, &mut parser)?;
             }
             Short('f') => rest.take_option("follow", &mut parser)?,
+            Short('o') => rest.take_option("output", &mut parser)?,
             Short(_) => return Err(argument.unexpected().into()),
         }
     }
@@ -177,7 +189,9 @@ impl Arguments {
                     Some(parser.value()?.parse_with(|text| tracing::check_collector(text.into()))?)
             }
             "format" => self.trace.format = parser.value()?.parse_with(parse_format)?,
-            "output" => self.trace.output = Some(parser.value()?.into()),
+            "output" => self.output = Some(parser.value()?.into()),
+            "dry-run" => self.apply.is_dry_run = true,
+            "prune" => self.apply.prunes = true,
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
             "keep-disk" => self.keeps_disk = true,
@@ -211,8 +225,7 @@ impl Arguments {
     /// The only argument of a command, a TCP port.
     fn port(&mut self, command: &str) -> anyhow::Result<u16> {
         let [text] = self.exactly(command)?;
-        let invalid = |_| usage_error(format!("invalid port '{text}': expected 1 to 65535"));
-        text.parse().map(NonZeroU16::get).map_err(invalid)
+        parse_port(&text)
     }
 
     fn into_action(mut self, command: &str) -> anyhow::Result<Action> {
@@ -239,6 +252,9 @@ impl Arguments {
                 Action::Fault(Request::Capture { port, file: absolute(&PathBuf::from(file))? })
             }
             "trace" => Action::Trace(self.trace_query()?),
+            "apply" | "get" | "expose" | "unexpose" | "exposed" => {
+                Action::Mesh(self.into_mesh_command(command)?)
+            }
             "allow" => Action::Allow { port: self.port(command)? },
             "deny" => Action::Deny { port: self.port(command)? },
             "shell" | "logs" | "kill" | "stop" | "start" | "pause" | "resume" | "remove" => {
@@ -274,8 +290,7 @@ impl Arguments {
         if self.is_json && self.trace.format == Format::Text {
             self.trace.format = Format::Json;
         }
-        let file =
-            self.trace.output.take().or(self.trace.default_output()).filter(|file| file != "-");
+        let file = self.output.take().or(self.trace.default_output()).filter(|file| file != "-");
         Ok(Query { output: file.as_deref().map(absolute).transpose()?, ..self.trace })
     }
 
@@ -322,12 +337,19 @@ impl Arguments {
     }
 }
 
+fn parse_port(text: &str) -> anyhow::Result<u16> {
+    let invalid = |_| usage_error(format!("invalid port '{text}': expected 1 to 65535"));
+    text.parse().map(NonZeroU16::get).map_err(invalid)
+}
+
 /// The commands that have an option.
 fn commands_with(option: &str) -> &'static [&'static str] {
     match option {
         "wipe" => &["down"],
-        "json" => &["status", "net", "add", "allowed", "trace"],
-        "format" | "output" => &["trace"],
+        "json" => &["status", "net", "add", "allowed", "trace", "apply", "get", "exposed"],
+        "format" => &["trace"],
+        "output" => &["trace", "get"],
+        "dry-run" | "prune" => &["apply"],
         "check" => &["status"],
         "keep-disk" => &["remove"],
         "follow" => &["logs"],

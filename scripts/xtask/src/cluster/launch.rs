@@ -11,7 +11,7 @@ use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use super::process::{self, Role};
 use super::state::Description;
 use super::{
-    client, console, disks, machine, moved, network, paused, ports, serial_log, supervisor,
+    client, console, disks, machine, mesh, moved, network, paused, ports, serial_log, supervisor,
 };
 use crate::{clock, interrupt, script};
 
@@ -33,6 +33,7 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     moved::ensure_image(description)?;
     let format = disks::prepare(description, node)?;
     ports::check(description, node)?;
+    mesh::port::claim(description, node)?;
     supervisor::reload(Some(node))?;
     let tap = network::tap(description, node)?;
     if let Some(tap) = &tap {

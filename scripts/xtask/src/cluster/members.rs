@@ -13,7 +13,7 @@ use super::{change, client, console, disks, is_running, launch, machine, network
 use crate::{interrupt, script};
 
 /// The highest node number: it is the last byte of the node's IP address.
-const NUMBER_MAX: u16 = 254;
+pub(super) const NUMBER_MAX: u16 = 254;
 /// How long a joining node may make no progress.
 const NO_PROGRESS_MAX: Duration = Duration::from_secs(120);
 

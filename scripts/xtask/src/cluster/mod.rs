@@ -12,6 +12,7 @@ pub mod launch;
 mod logs;
 pub mod machine;
 pub mod members;
+mod mesh;
 mod moved;
 pub mod network;
 mod paused;
@@ -94,6 +95,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Deny { port } => allowed::deny(folder, port)?,
         Action::Allowed { is_json } => allowed::list(&enter(&folder)?, is_json)?,
         Action::Trace(query) => traces::show(&enter(&folder)?, &query)?,
+        Action::Mesh(command) => mesh::run(folder, &command)?,
         Action::Net { is_json } => net(&enter(&folder)?, is_json)?,
     }
     Ok(ExitCode::SUCCESS)

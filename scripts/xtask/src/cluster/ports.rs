@@ -5,22 +5,28 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use super::places;
-use super::state::{Description, Folder, HTTP_OFFSET, forwards};
+use super::state::{Description, Folder, HTTP_OFFSET, MESH_OFFSET, required_forwards};
+use super::{mesh, places};
 use crate::{clock, script};
 
 /// The port base of the first cluster, and the distance to the next.
 const FIRST: u16 = 7_100;
 const STEP: u16 = 100;
 const BLOCKS: u16 = 9;
+/// A machine that was just stopped may hold its ports a little longer.
+const FREE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Checks that the ports of a node are free.
+/// Checks that the required ports of a node are free.
 ///
 /// # Errors
 /// If they are not, with the commands that move the cluster to other ports.
 pub(super) fn check(description: &Description, node: u16) -> anyhow::Result<()> {
-    for port in description.forwards(node).map(|forward| forward.host_port) {
-        if is_free(port) {
+    for port in required_forwards(description.port_base, node).map(|forward| forward.host_port) {
+        if is_free(port, Duration::ZERO) {
+            continue;
+        }
+        mesh::port::evict(port)?;
+        if is_free(port, FREE_WITHIN) {
             continue;
         }
         let base = choose(description.nodes.last().copied().unwrap_or(node));
@@ -34,9 +40,9 @@ pub(super) fn check(description: &Description, node: u16) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Whether a port is free. A machine that was just stopped may hold its ports a little longer.
-fn is_free(port: u16) -> bool {
-    let deadline = clock::now() + Duration::from_secs(2);
+/// Whether a port is free, or becomes free within this time.
+pub(super) fn is_free(port: u16, within: Duration) -> bool {
+    let deadline = clock::now() + within;
     while TcpListener::bind(("127.0.0.1", port)).is_err() {
         if clock::now() >= deadline {
             return false;
@@ -46,16 +52,24 @@ fn is_free(port: u16) -> bool {
     true
 }
 
-/// The first port base that no other cluster uses, and whose ports are free.
+/// The first port base that no other cluster uses, and whose ports are free. If the mesh ports of all are
+/// taken, the first one whose other ports are free.
 ///
 /// # Errors
 /// If there is none.
 pub(super) fn choose(nodes: u16) -> anyhow::Result<u16> {
     let reserved: Vec<_> = reserved()?.into_iter().map(|(_, base)| base).collect();
-    let ports = |base| (1..=nodes).flat_map(move |node| forwards(base, node));
-    let mut bases = free_blocks(&reserved);
-    let found = bases.find(|base| ports(*base).all(|forward| is_free(forward.host_port)));
-    found.context("no free ports from 7100 to 7999; choose others with --port-base")
+    let ports = |base| (1..=nodes).flat_map(move |node| required_forwards(base, node));
+    let is_usable = |base: &u16| ports(*base).all(|it| is_free(it.host_port, FREE_WITHIN));
+    let mut fallback = None;
+    for base in free_blocks(&reserved).filter(is_usable) {
+        let is_shared = reserved.iter().any(|taken| overlap_in_mesh(base, *taken));
+        if !is_shared && (1..=nodes).all(|node| mesh::port::is_free(base, node)) {
+            return Ok(base);
+        }
+        fallback.get_or_insert(base);
+    }
+    fallback.context("no free ports from 7100 to 7999; choose others with --port-base")
 }
 
 /// The clusters that use some of the ports above this base, whether or not they are running.
@@ -67,11 +81,14 @@ pub(super) fn sharing(name: &str, base: u16) -> anyhow::Result<Vec<String>> {
 
 /// The names of all clusters, with their port bases.
 fn reserved() -> anyhow::Result<Vec<(String, u16)>> {
-    let load = |folder: &Folder| {
-        // A damaged description is reported when its cluster is used.
-        Some((folder.name().to_owned(), folder.load().ok()??.port_base))
-    };
-    Ok(places::all()?.iter().filter_map(load).collect())
+    Ok(clusters()?.iter().map(|(folder, it)| (folder.name().to_owned(), it.port_base)).collect())
+}
+
+/// All clusters, whether or not they are running.
+pub(super) fn clusters() -> anyhow::Result<Vec<(Folder, Description)>> {
+    // A damaged description is reported when its cluster is used.
+    let load = |folder: Folder| folder.load().ok()?.map(|description| (folder, description));
+    Ok(places::all()?.into_iter().filter_map(load).collect())
 }
 
 fn free_blocks(reserved: &[u16]) -> impl Iterator<Item = u16> {
@@ -83,6 +100,11 @@ fn free_blocks(reserved: &[u16]) -> impl Iterator<Item = u16> {
 fn overlap(one: u16, other: u16) -> bool {
     let distance = one.abs_diff(other);
     distance < STEP || distance.abs_diff(HTTP_OFFSET) < STEP
+}
+
+/// Whether the mesh ports of one of them are the Redis ports of the other.
+fn overlap_in_mesh(one: u16, other: u16) -> bool {
+    one.abs_diff(other).abs_diff(MESH_OFFSET) < STEP
 }
 
 #[cfg(test)]
@@ -99,5 +121,12 @@ mod tests {
         assert_eq!(chosen(&[6_100]), Some(7_200), "its HTTP ports");
         let all: Vec<_> = (7_100..8_000).step_by(100).collect();
         assert_eq!(chosen(&all), None);
+    }
+
+    #[test]
+    fn mesh_ports_are_no_reason_to_refuse_a_port_base() {
+        assert!(!overlap(7_100, 9_100));
+        assert!(overlap_in_mesh(7_100, 9_100) && overlap_in_mesh(7_100, 5_150));
+        assert!(!overlap_in_mesh(7_100, 9_200) && !overlap_in_mesh(7_100, 7_200));
     }
 }

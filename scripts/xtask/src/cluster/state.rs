@@ -1,6 +1,6 @@
 //! The saved description of a cluster, and the folder in which its machines run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use gateway::Forward;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
-use super::moved;
+use super::{mesh, moved};
 use crate::image;
 
 /// The network between the machines.
@@ -94,6 +94,15 @@ pub enum Services {
     Both,
 }
 
+/// The TCP service to which a port of the host leads.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Exposure {
+    /// Its name.
+    pub service: String,
+    /// The port that it had on the nodes when it was exposed.
+    pub node_port: u16,
+}
+
 /// A cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Description {
@@ -118,6 +127,9 @@ pub struct Description {
     /// The loopback ports of the host to which they may connect.
     #[serde(default)]
     pub allowed_ports: BTreeSet<u16>,
+    /// The loopback ports of the host that lead to TCP services.
+    #[serde(default)]
+    pub exposed: BTreeMap<u16, Exposure>,
     /// The machine type.
     pub machine: Machine,
     /// The accelerator.
@@ -126,7 +138,7 @@ pub struct Description {
     pub memory_mib: u32,
     /// Disk per node, in MiB.
     pub disk_mib: u32,
-    /// Node N listens on this port + N (RESP) and + 1000 + N (HTTP).
+    /// Node N listens on this port + N (RESP), + 1000 + N (HTTP) and + 2000 + N (mesh).
     pub port_base: u16,
     /// The image that they boot.
     pub image: PathBuf,
@@ -166,21 +178,28 @@ fn ring_size_default() -> u16 {
 
 /// The distance between the RESP and HTTP ports of a node.
 pub(super) const HTTP_OFFSET: u16 = 1_000;
+/// The same for its mesh port.
+pub(super) const MESH_OFFSET: u16 = 2_000;
 
-/// The ports of a node that the host reaches: the distance from the node's first host port, and the port
+/// The ports without which a node does not start: the distance from the node's first host port, and the port
 /// inside the machine.
 const FORWARDED: [(u16, u16); 2] = [(0, node::RESP_PORT), (HTTP_OFFSET, node::HTTP_PORT)];
 
-/// The forwarded ports of a node in a cluster with this port base.
-pub(super) fn forwards(base: u16, node: u16) -> impl Iterator<Item = Forward> {
+/// The required ports of a node in a cluster with this port base.
+pub(super) fn required_forwards(base: u16, node: u16) -> impl Iterator<Item = Forward> {
     let forward = move |(offset, node_port)| Forward { host_port: base + offset + node, node_port };
     FORWARDED.into_iter().map(forward)
 }
 
 impl Description {
-    /// The ports of the host that lead to a node.
+    /// The ports of the host that lead to a node. The cluster's folder must be the working directory.
     pub fn forwards(&self, node: u16) -> impl Iterator<Item = Forward> + use<> {
-        forwards(self.port_base, node)
+        required_forwards(self.port_base, node).chain(mesh::port::forward(self, node))
+    }
+
+    /// Whether this is the port of one of its nodes for Redis or HTTP.
+    pub(super) fn requires_port(&self, port: u16) -> bool {
+        self.nodes.iter().any(|node| [self.resp_port(*node), self.http_port(*node)].contains(&port))
     }
 
     /// Whether clients go through the gateway. On an external Open vSwitch only root can create its port.
@@ -378,6 +397,7 @@ impl Description {
             ovs_db: None,
             clients: Clients::Gateway,
             allowed_ports: BTreeSet::new(),
+            exposed: BTreeMap::new(),
             machine: Machine::Q35,
             accel: Accel::Tcg,
             memory_mib: 64,

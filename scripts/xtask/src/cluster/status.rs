@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, paused};
+use super::{client, mesh, paused};
 
 /// The status of a node.
 #[derive(Clone, Debug)]
@@ -98,9 +98,14 @@ pub fn node_to_json(description: &Description, status: &NodeStatus) -> Value {
         "pid": status.pid.map(Pid::as_raw),
         "resp": format!("127.0.0.1:{}", description.resp_port(status.node)),
         "http": format!("127.0.0.1:{}", description.http_port(status.node)),
+        "mesh": mesh_address(description, status.node),
         "reason": status.reason,
         "raft": status.raft,
     })
+}
+
+fn mesh_address(description: &Description, node: u16) -> Option<String> {
+    mesh::port::forward(description, node).map(|forward| format!("127.0.0.1:{}", forward.host_port))
 }
 
 /// The leader in the highest term that any node knows.
@@ -112,8 +117,9 @@ pub fn leader(nodes: &[NodeStatus]) -> Option<u16> {
 
 /// The status as a table.
 pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
-    let mut rows =
-        vec![["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP"].map(String::from)];
+    let mut rows = vec![
+        ["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "MESH"].map(String::from),
+    ];
     for status in nodes {
         let of = |field: &str| match status.raft.as_ref().map(|raft| &raft[field]) {
             Some(Value::String(text)) => text.clone(),
@@ -132,11 +138,12 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             of("commit_index"),
             format!("127.0.0.1:{}", description.resp_port(status.node)),
             format!("127.0.0.1:{}", description.http_port(status.node)),
+            mesh_address(description, status.node).unwrap_or_else(|| "-".into()),
         ]);
     }
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths: Vec<_> = (0..7).map(width).collect();
-    let line = |row: &[String; 7]| {
+    let widths: Vec<_> = (0..8).map(width).collect();
+    let line = |row: &[String; 8]| {
         let cells: Vec<_> =
             row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
         cells.join("  ").trim_end().to_string() + "\n"

@@ -1,6 +1,6 @@
 //! `up`: creates a cluster, or starts an existing one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use super::{
-    accel, config, disks, keys, launch, moved, paused, ports, status, supervisor, tracing,
+    accel, config, disks, keys, launch, mesh, moved, paused, ports, status, supervisor, tracing,
 };
 use crate::{image, interrupt, script};
 
@@ -136,7 +136,7 @@ pub(super) fn check_disk(mib: u32) -> Result<u32, String> {
     within(mib, 16..=65_536, || "the disk of a node must be 16 to 65536 MiB".into())
 }
 
-/// Checks the port base: no well-known ports, and room above for the HTTP ports.
+/// Checks the port base: no well-known ports, and room above for the HTTP and mesh ports.
 pub(super) fn check_port_base(base: u16) -> Result<u16, String> {
     within(base, 1_024..=59_999, || "the port base must be 1024 to 59999".into())
 }
@@ -192,6 +192,7 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     if let Some(known) = known {
         change_stopped(&folder, known, &description, running.is_empty())?;
     }
+    mesh::warn_of_busy_ports(&description);
     if let Err(error) = boot(&description) {
         // Only the machines that were started now are stopped.
         let started = description.node_numbers().filter(|node| !running.contains(node));
@@ -392,6 +393,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
         ovs_db: options.ovs_db.clone(),
         clients: options.clients.unwrap_or_default(),
         allowed_ports: BTreeSet::new(),
+        exposed: BTreeMap::new(),
         machine: options.machine.unwrap_or(Machine::Q35),
         accel,
         memory_mib,

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use anyhow::Context;
-use gateway::{Gateway, Handle};
+use gateway::{Forward, Gateway, Handle};
 
 use super::{LOG, Reload, Reply, SOCKET, log, monitor, receive, send};
 use crate::clock;
 use crate::cluster::network::{self, switch};
 use crate::cluster::state::{Description, Folder};
-use crate::cluster::{disks, machine, paused, process, serial_log};
+use crate::cluster::{disks, machine, mesh, paused, process, serial_log};
 
 /// How often it limits the logs, looks for machines that were started by hand, and repeats what has failed.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -49,6 +49,7 @@ pub fn main() -> anyhow::Result<ExitCode> {
         machines: BTreeSet::new(),
         unplugged: BTreeSet::new(),
         starting: BTreeMap::new(),
+        mesh_ports: BTreeMap::new(),
         has_network: false,
     };
     // A supervisor that was killed leaves its socket behind.
@@ -87,6 +88,8 @@ struct Supervisor {
     unplugged: BTreeSet<u16>,
     /// Machines that were announced, and until when they are expected.
     starting: BTreeMap<u16, Instant>,
+    /// The mesh ports that the gateway has open, by node.
+    mesh_ports: BTreeMap<u16, u16>,
     has_network: bool,
 }
 
@@ -104,6 +107,7 @@ impl Supervisor {
             if check_at <= now {
                 check_at = now + CHECK_EVERY;
                 self.find_machines(self.description.node_numbers());
+                self.close_lost_mesh_ports();
                 serial_log::limit_all(self.description.node_numbers());
                 serial_log::limit_file(Path::new(LOG));
                 serial_log::limit_file(Path::new(switch::LOG));
@@ -132,6 +136,7 @@ impl Supervisor {
             Event::Ended(node) => {
                 self.gateway.detach(node);
                 self.machines.remove(&node);
+                self.mesh_ports.remove(&node);
                 self.unplugged.remove(&node);
             }
             Event::SwitchEnded => {
@@ -146,6 +151,12 @@ impl Supervisor {
     fn reload(&mut self) -> anyhow::Result<()> {
         self.description = load()?;
         self.gateway.allow(self.description.allowed_ports.clone());
+        if self.description.has_gateway() {
+            let exposed = self.description.exposed.iter();
+            let forwards =
+                exposed.map(|(port, it)| Forward { host_port: *port, node_port: it.node_port });
+            self.gateway.expose(forwards.collect());
+        }
         if self.has_network {
             return Ok(());
         }
@@ -187,10 +198,22 @@ impl Supervisor {
         }
     }
 
-    fn attach(&self, id: u16) {
+    fn attach(&mut self, id: u16) {
         if let Some(station) = network::station(id).filter(|_| self.description.has_gateway()) {
+            let mesh = mesh::port::forward(&self.description, id);
+            self.mesh_ports.extend(mesh.map(|forward| (id, forward.host_port)));
             let forwards = self.description.forwards(id).collect();
             self.gateway.attach(gateway::Node { id, station, forwards });
+        }
+    }
+
+    /// Closes the mesh ports that other clusters have asked for.
+    fn close_lost_mesh_ports(&mut self) {
+        let is_lost =
+            |node: &u16, _: &mut u16| mesh::port::forward(&self.description, *node).is_none();
+        for (node, port) in self.mesh_ports.extract_if(.., is_lost) {
+            log(&format!("node {node} gives up its mesh port {port}, which another cluster needs"));
+            self.gateway.close(port);
         }
     }
 

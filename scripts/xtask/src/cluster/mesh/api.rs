@@ -1,0 +1,133 @@
+//! Requests to the mesh's HTTP API, through any node that can serve them.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use serde_json::Value;
+
+use crate::cluster::state::Description;
+use crate::cluster::{client, status};
+use crate::{clock, script};
+
+/// Longer than a node needs to report that it has no majority.
+const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+/// Long enough for an election, and for the first moments of a new cluster.
+const RETRY_FOR: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// What a node has answered.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Answer {
+    Document(Value),
+    NotFound(String),
+    Refused(String),
+}
+
+/// Gets the configuration, or changes it if there is a body.
+///
+/// # Errors
+/// If no node serves the request, or it is refused.
+pub(super) fn config(
+    description: &Description,
+    query: &str,
+    body: Option<&str>,
+) -> anyhow::Result<Value> {
+    match ask(description, &format!("/v1/mesh/config{query}"), body)? {
+        Answer::Document(document) => Ok(document),
+        Answer::NotFound(text) if body.is_none() => {
+            anyhow::bail!("{text}; nodes of earlier versions have no service mesh")
+        }
+        Answer::NotFound(text) | Answer::Refused(text) => anyhow::bail!("{text}"),
+    }
+}
+
+/// Sends a `GET`, or a `PUT` if there is a body. It may be sent more than once.
+///
+/// # Errors
+/// If no node serves it.
+pub(super) fn ask(
+    description: &Description,
+    path: &str,
+    body: Option<&str>,
+) -> anyhow::Result<Answer> {
+    let mut nodes = status::of(description);
+    let leader = status::leader(&nodes);
+    nodes.retain(|node| node.state == "running");
+    anyhow::ensure!(
+        !nodes.is_empty(),
+        "no node is running; start the cluster with '{}' first",
+        script::on_this_cluster("up")
+    );
+    // The leader knows the latest changes.
+    nodes.sort_by_key(|node| (node.raft.is_none(), Some(node.node) != leader));
+    let ports: Vec<_> = nodes.iter().map(|node| description.http_port(node.node)).collect();
+    ask_any(&ports, RETRY_FOR, |port| client::request(port, path, body, ANSWER_WITHIN))
+        .with_context(|| {
+            format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
+        })
+}
+
+/// Tries the ports in turn, each at least once, until one gives an answer other than 503.
+fn ask_any(
+    ports: &[u16],
+    retry_for: Duration,
+    mut send: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+) -> anyhow::Result<Answer> {
+    let deadline = clock::now() + retry_for;
+    let (mut unavailable, mut failure) = (None, None);
+    loop {
+        for port in ports {
+            match send(*port).map(|(status, text)| (status, text.trim_end().to_owned())) {
+                Ok((503, text)) => unavailable = Some(anyhow::Error::msg(text)),
+                Ok((404, text)) => return Ok(Answer::NotFound(text)),
+                Ok((400.., text)) => return Ok(Answer::Refused(text)),
+                Ok((_, text)) => {
+                    return serde_json::from_str(&text)
+                        .map(Answer::Document)
+                        .context("invalid JSON");
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+        if clock::now() >= deadline {
+            // A node's own words say more than a failed connection.
+            return Err(unavailable.or(failure).context("there is no node")?);
+        }
+        std::thread::sleep(RETRY_AFTER);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Status 0 is a failed connection. Also returns the ports that were asked.
+    fn play(statuses: &[u16], retry_for: Duration) -> (anyhow::Result<Answer>, Vec<u16>) {
+        let mut asked = Vec::new();
+        let answer = ask_any(&[1, 2], retry_for, |port| {
+            let status = statuses[asked.len()];
+            asked.push(port);
+            anyhow::ensure!(status != 0, "refused");
+            Ok((status, format!("{status}\n")))
+        });
+        (answer, asked)
+    }
+
+    #[test]
+    fn dead_and_unavailable_nodes_are_passed_over() {
+        let (answer, asked) = play(&[0, 503, 0, 200], RETRY_FOR);
+        assert_eq!((answer.unwrap(), asked), (Answer::Document(200.into()), vec![1, 2, 1, 2]));
+    }
+
+    #[test]
+    fn refusals_are_final() {
+        assert_eq!(play(&[400], RETRY_FOR).0.unwrap(), Answer::Refused("400".into()));
+        assert_eq!(play(&[404], RETRY_FOR).0.unwrap(), Answer::NotFound("404".into()));
+    }
+
+    #[test]
+    fn the_error_quotes_a_node_if_one_has_answered() {
+        assert_eq!(play(&[503, 0], Duration::ZERO).0.unwrap_err().to_string(), "503");
+        assert_eq!(play(&[0, 0], Duration::ZERO).0.unwrap_err().to_string(), "refused");
+    }
+}

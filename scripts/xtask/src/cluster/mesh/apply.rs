@@ -1,0 +1,127 @@
+//! `apply`: makes the configuration of the mesh agree with a file.
+
+use std::io::{Write, stdout};
+use std::path::PathBuf;
+
+use anyhow::Context;
+use serde::Deserialize;
+
+use super::api;
+use super::changes::Changes;
+use super::manifest::Manifest;
+use crate::cluster::enter;
+use crate::cluster::state::{Description, Folder};
+use crate::script;
+
+/// Further ports that are not allowed are only counted.
+const PORT_HINTS_MAX: usize = 5;
+
+/// The arguments of the command.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Apply {
+    pub(in crate::cluster) file: PathBuf,
+    pub(in crate::cluster) is_dry_run: bool,
+    /// Whether what the file does not name is deleted.
+    pub(in crate::cluster) prunes: bool,
+    pub(in crate::cluster) is_json: bool,
+}
+
+impl Apply {
+    fn query(&self) -> &'static str {
+        match (self.is_dry_run, self.prunes) {
+            (false, false) => "",
+            (false, true) => "?prune=true",
+            (true, false) => "?dry_run=true",
+            (true, true) => "?dry_run=true&prune=true",
+        }
+    }
+
+    fn summary(&self, changes: &Changes) -> String {
+        let plural = if changes.count() == 1 { "" } else { "s" };
+        match changes.count() {
+            0 => "nothing to change".into(),
+            count if self.is_dry_run => format!("dry run: {count} change{plural}, not applied"),
+            count => format!("applied {count} change{plural} as version {}", changes.version),
+        }
+    }
+}
+
+pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
+    // First, while the working directory is the user's.
+    let manifest = Manifest::read(&options.file)?;
+    // That is what a failed command in front of a pipe leaves.
+    anyhow::ensure!(
+        !(options.prunes && manifest.is_blank()),
+        "{} is empty; to delete everything with --prune, apply a file with the line [services]",
+        manifest.name
+    );
+    let description = enter(folder)?;
+    let answer = api::config(&description, options.query(), Some(&manifest.json))
+        .context(manifest.name.clone())?;
+    if options.is_json {
+        writeln!(stdout(), "{answer}")?;
+    } else {
+        let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
+        writeln!(stdout(), "{changes}{}", options.summary(&changes))?;
+    }
+    if !options.is_dry_run {
+        hints(&description, &manifest).iter().for_each(|hint| eprintln!("hint: {hint}"));
+    }
+    Ok(())
+}
+
+/// What is left to do on the host.
+fn hints(description: &Description, manifest: &Manifest) -> Vec<String> {
+    let command = |words: String| script::on_cluster(&description.name, &words);
+    let closed = &manifest.host_ports() - &description.allowed_ports;
+    let allow = |port| {
+        format!("nodes cannot reach host:{port}; run '{}'", command(format!("allow {port}")))
+    };
+    let mut hints: Vec<_> = closed.iter().take(PORT_HINTS_MAX).map(allow).collect();
+    if closed.len() > PORT_HINTS_MAX {
+        hints.push(format!("the same holds for {} more", closed.len() - PORT_HINTS_MAX));
+    }
+    for (port, exposure) in &description.exposed {
+        let service = &exposure.service;
+        if manifest.port_of(service).is_some_and(|new| new != exposure.node_port) {
+            let expose = command(format!("expose {service} {port}"));
+            hints
+                .push(format!("the port of service '{service}' has changed; run '{expose}' again"));
+        }
+    }
+    hints
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::Exposure;
+
+    #[test]
+    fn hints_name_closed_ports_and_outdated_exposures() {
+        let instances = (1..=8).map(|port| format!("i{port}.address = 'host:{port}'\n"));
+        let text =
+            format!("services.db.port = 7001\n[instances.db]\n{}", String::from_iter(instances));
+        let manifest = Manifest::read_from("a.toml", text.as_bytes()).unwrap();
+        let exposure = |node_port| Exposure { service: "db".into(), node_port };
+        let description = Description {
+            allowed_ports: [1].into(),
+            exposed: [(5_000, exposure(7_000)), (5_001, exposure(7_001))].into(),
+            ..Description::example("a")
+        };
+        let hints = hints(&description, &manifest);
+        assert_eq!(hints.len(), PORT_HINTS_MAX + 2, "{hints:?}");
+        assert!(
+            hints[0].ends_with("--name a allow 2'") && hints[5].ends_with("2 more"),
+            "{hints:?}"
+        );
+        assert!(hints[6].contains("expose db 5000"), "{hints:?}");
+    }
+
+    #[test]
+    fn an_empty_file_does_not_prune() {
+        let options = Apply { file: "/dev/null".into(), prunes: true, ..Apply::default() };
+        let error = apply(&Folder::current(), &options).unwrap_err().to_string();
+        assert!(error.starts_with("/dev/null is empty"), "{error}");
+    }
+}
