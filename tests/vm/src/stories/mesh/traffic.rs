@@ -1,0 +1,157 @@
+//! What passes through the proxy, with curl and with other people's servers.
+
+use std::io::{BufReader, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::{fs, thread};
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+
+use super::backend::{field, large, read_head};
+use super::rig::{NODES, Rig};
+use crate::stories::libraries::Program;
+use crate::{client, clock};
+
+/// Runs curl, and returns the body of a successful response.
+fn curl(words: &[&str]) -> anyhow::Result<Vec<u8>> {
+    println!("$ curl {}", words.join(" "));
+    let options = ["-q", "-sS", "--fail-with-body", "--max-time", "90"];
+    let output = Command::new("curl").args(options).args(words).output().context("curl")?;
+    let [said, body] = [&output.stderr, &output.stdout].map(|bytes| String::from_utf8_lossy(bytes));
+    ensure!(output.status.success(), "curl {}: {}: {body:.200}", words.join(" "), said.trim());
+    Ok(output.stdout)
+}
+
+/// Runs curl for a path of a service, on the mesh port of a node.
+fn call(rig: &Rig, node: u16, host: &str, path: &str, options: &[&str]) -> anyhow::Result<Vec<u8>> {
+    let url = format!("http://127.0.0.1:{}{path}", rig.cluster.mesh_port(node));
+    curl(&[&["--noproxy", "*", "-H", &format!("Host: {host}"), &url], options].concat())
+}
+
+/// Every node serves by the host name, as a proxy, and over HTTP/2, and uses both instances equally.
+pub fn every_node(rig: &Rig) -> anyhow::Result<()> {
+    for node in NODES {
+        let proxy = format!("127.0.0.1:{}", rig.cluster.mesh_port(node));
+        let by_name = call(rig, node, "orders", "/", &[])?;
+        let as_proxy = curl(&["--noproxy", "", "-x", &proxy, "http://orders/"])?;
+        let http2 = call(rig, node, "orders", "/", &["--http2-prior-knowledge"])?;
+        for body in [by_name, as_proxy, http2] {
+            ensure!(body == b"a" || body == b"b", "node {node} answers '{}'", body.escape_ascii());
+        }
+        let answers = rig.answers(node, "orders", 20)?;
+        let of_a = answers.iter().filter(|id| *id == "a").count();
+        ensure!((9..=11).contains(&of_a), "node {node} does not balance: {answers:?}");
+    }
+    Ok(())
+}
+
+/// Bodies that do not fit into a node, and bodies in chunks.
+pub fn bodies(rig: &Rig) -> anyhow::Result<()> {
+    let (large, file) = (large(), rig.cluster.folder().join("body"));
+    let path = file.to_string_lossy();
+    fs::write(&file, &large)?;
+    let (download, upload) = thread::scope(|scope| {
+        let download = scope.spawn(|| call(rig, 1, "orders", "/large", &[]));
+        let upload = call(rig, 2, "orders", "/large", &["-T", &path]);
+        (download.join().expect("it does not panic"), upload)
+    });
+    upload.context("the upload")?;
+    let download = download.context("the download")?;
+    ensure!(download == large, "the download has {} other bytes", download.len());
+
+    let body = &large[..100_000];
+    fs::write(&file, body)?;
+    for options in [&["-H", "Transfer-Encoding: chunked"][..], &["--http2-prior-knowledge"]] {
+        let echo = call(rig, 3, "orders", "/echo", &[&["-T", &path], options].concat())?;
+        ensure!(echo == body, "with {options:?}, the echo has {} other bytes", echo.len());
+    }
+    Ok(())
+}
+
+/// After an upgrade, bytes pass in both directions.
+pub fn upgrade(rig: &Rig) -> anyhow::Result<()> {
+    let mut stream = &TcpStream::connect(("127.0.0.1", rig.cluster.mesh_port(1)))?;
+    stream.set_read_timeout(Some(client::TIMEOUT))?;
+    stream.write_all(
+        b"GET / HTTP/1.1\r\nHost: orders\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n",
+    )?;
+    let mut reader = BufReader::new(stream);
+    let head = read_head(&mut reader).context("no response")?;
+    ensure!(
+        head.starts_with("HTTP/1.1 101") && field(&head, "upgrade") == Some("echo"),
+        "{head:?}"
+    );
+    for message in [&b"\x00\xff\r\n\r\n"[..], b"GET / HTTP/1.1\r\n\r\n"] {
+        stream.write_all(message)?;
+        let mut echo = vec![0; message.len()];
+        reader.read_exact(&mut echo).context("no echo")?;
+        ensure!(echo == message, "the echo is '{}'", echo.escape_ascii());
+    }
+    Ok(())
+}
+
+/// The instance gets the client's trace with a new parent, and the trace has the request and its try.
+pub fn trace(rig: &Rig) -> anyhow::Result<()> {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    const PARENT: &str = "00f067aa0ba902b7";
+    let sent = format!("traceparent: 00-{TRACE}-{PARENT}-01");
+    let head = String::from_utf8(call(rig, 2, "orders", "/head", &["-H", &sent])?)?;
+    let seen = field(&head, "traceparent").unwrap_or_default();
+    ensure!(seen.contains(TRACE) && !seen.contains(PARENT), "the instance has got {head:?}");
+    ensure!(field(&head, "x-forwarded-for").is_some(), "the instance has got {head:?}");
+    clock::wait("the trace has the request and its try", client::TIMEOUT, || {
+        let trace: Value = serde_json::from_str(&rig.cluster.run(&["trace", TRACE, "--json"])?)?;
+        let child_of = |id: &str| {
+            let child = trace["spans"].as_array()?.iter().find(|span| span["parent_id"] == id);
+            child?["span_id"].as_str()
+        };
+        ensure!(child_of(PARENT).and_then(child_of).is_some(), "{trace}");
+        Ok(true)
+    })?;
+    rig.cluster.run(&["trace", TRACE]).map(drop)
+}
+
+/// Python's server speaks HTTP/1.0 and closes each connection, and Node's speaks HTTP/2.
+pub fn other_servers(rig: &Rig) -> anyhow::Result<()> {
+    let (python_port, node_port) = (rig.allow(10)?, rig.allow(11)?);
+    let server = format!("-m http.server {python_port} --bind 127.0.0.1 --directory tests/vm");
+    let python = start("python3", &server.split(' ').collect::<Vec<_>>())?.map(Program);
+    let script = format!(
+        "require('http2').createServer((request, response) => response.end('HTTP/' + request.httpVersion))
+         .on('sessionError', () => {{}}).listen({node_port}, '127.0.0.1')"
+    );
+    let node = start("node", &["-e", &script])?.map(Program);
+    if python.is_some() {
+        add_when_listening(rig, "python", "{}", python_port)?;
+        let file = call(rig, 1, "python", "/Cargo.toml", &[])?;
+        ensure!(file == fs::read("tests/vm/Cargo.toml")?, "Python sends '{}'", file.escape_ascii());
+    }
+    if node.is_some() {
+        add_when_listening(rig, "node", r#"{"protocol":"http2"}"#, node_port)?;
+        for version in ["--http1.1", "--http2-prior-knowledge"] {
+            let body = call(rig, 2, "node", "/", &[version])?;
+            ensure!(body == b"HTTP/2.0", "with {version}, Node sends '{}'", body.escape_ascii());
+        }
+    }
+    Ok(())
+}
+
+/// Starts a program, if it is installed.
+fn start(program: &str, words: &[&str]) -> anyhow::Result<Option<Child>> {
+    match Command::new(program).args(words).stdin(Stdio::null()).spawn() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            println!("{program} is not installed, so its server is left out");
+            Ok(None)
+        }
+        child => Ok(Some(child.context(program.to_owned())?)),
+    }
+}
+
+fn add_when_listening(rig: &Rig, service: &str, policy: &str, port: u16) -> anyhow::Result<()> {
+    clock::wait(&format!("{service} listens"), client::TIMEOUT, || {
+        Ok(TcpStream::connect(("127.0.0.1", port)).is_ok())
+    })?;
+    rig.change(1, "PUT", &format!("services/{service}"), policy)?;
+    rig.add(service, "a", port)
+}
