@@ -76,6 +76,10 @@ impl Cluster {
         self.port_base + HTTP_ABOVE + node
     }
 
+    pub fn mesh_port(&self, node: u16) -> u16 {
+        self.port_base + MESH_ABOVE + node
+    }
+
     /// A call of `scripts/cluster` with these arguments, not yet started.
     pub fn command(&self, words: &[&str]) -> Command {
         println!("$ scripts/cluster {}", words.join(" "));

@@ -22,7 +22,7 @@ const REPLIES: u64 = 20;
 const BENCHMARK_REQUESTS: &str = "5000";
 
 /// A process that is killed when it is dropped.
-struct Program(Child);
+pub(super) struct Program(pub(super) Child);
 
 impl Drop for Program {
     fn drop(&mut self) {

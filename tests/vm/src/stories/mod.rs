@@ -17,6 +17,7 @@ mod ledger;
 mod liars;
 mod libraries;
 mod members;
+mod mesh;
 mod metrics;
 mod netio;
 mod networks;
@@ -205,6 +206,13 @@ pub const ALL: &[Story] = &[
     story("flood", 120, floods::bounded, "a flooding node slows the others only within the bound"),
     story("shell", 60, shell::session, "the shell on the serial port, interactive and scripted"),
     story("curl", 60, curl::values, "values, compare-and-swap and long polls over HTTP"),
+    story("mesh", 180, mesh::serves, "HTTP and TCP services through every node, and their files"),
+    story(
+        "mesh-failures",
+        180,
+        mesh::failures::hidden,
+        "instances die, restart or fail as canaries",
+    ),
     story("netio", 60, netio::numbers, "network statistics and rate limits in the shell"),
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),
     story("nonsense", 40, nonsense::from_clients, "invalid requests are rejected and harm nobody"),
