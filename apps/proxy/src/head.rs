@@ -3,6 +3,21 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::text::find_byte;
+
+/// Which bytes a token may contain.
+static IS_IN_TOKEN: [bool; 256] = {
+    let mut table = [false; 256];
+    let mut index = 0;
+    while index < table.len() {
+        let byte = index as u8;
+        table[index] = byte.is_ascii_alphanumeric()
+            || matches!(byte, b'!' | b'#'..=b'\'' | b'*' | b'+' | b'-' | b'.' | b'^'..=b'`' | b'|' | b'~');
+        index += 1;
+    }
+    table
+};
+
 /// Header or trailer fields, in their order. Names are in lower case.
 ///
 /// They are stored as lines of HTTP/1.1, so they take one allocation and are sent with one copy.
@@ -17,9 +32,7 @@ impl Fields {
 
     /// Whether this is a token (RFC 9110, section 5.6.2), as the names of fields and methods must be.
     pub fn is_name(name: &[u8]) -> bool {
-        let is_allowed =
-            |byte: &u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte);
-        !name.is_empty() && name.iter().all(is_allowed)
+        !name.is_empty() && name.iter().all(|byte| IS_IN_TOKEN[usize::from(*byte)])
     }
 
     /// Whether this may be the value of a field: it has no control characters but tabs.
@@ -29,11 +42,17 @@ impl Fields {
 
     /// Adds a field. The caller has checked [`Fields::is_name`] and [`Fields::is_value`].
     pub fn add(&mut self, name: &str, value: &[u8]) {
-        debug_assert!(Fields::is_name(name.as_bytes()) && Fields::is_value(value));
-        self.0.reserve(name.len() + value.len() + 4);
-        self.0.extend(name.bytes().map(|byte| byte.to_ascii_lowercase()));
+        self.add_parts(name.as_bytes(), &[value]);
+    }
+
+    /// Adds a field whose value is the concatenation of `parts`.
+    pub(crate) fn add_parts(&mut self, name: &[u8], parts: &[&[u8]]) {
+        debug_assert!(Fields::is_name(name) && parts.iter().all(|part| Fields::is_value(part)));
+        self.0.extend(name.iter().map(u8::to_ascii_lowercase));
         self.0.extend_from_slice(b": ");
-        self.0.extend_from_slice(value);
+        for part in parts {
+            self.0.extend_from_slice(part);
+        }
         self.0.extend_from_slice(b"\r\n");
     }
 
@@ -47,7 +66,7 @@ impl Fields {
     pub fn remove(&mut self, name: &str) {
         let mut start = 0;
         while let Some((other, _, bytes)) = first(&self.0[start..]) {
-            if other.eq_ignore_ascii_case(name) {
+            if other.eq_ignore_ascii_case(name.as_bytes()) {
                 self.0.drain(start..start + bytes);
             } else {
                 start += bytes;
@@ -57,6 +76,11 @@ impl Fields {
 
     /// The names and values of all fields.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> + Clone {
+        self.pairs().map(|(name, value)| (str::from_utf8(name).unwrap_or_default(), value))
+    }
+
+    /// The same without the cost of checking that names are text.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
         let mut rest = &self.0[..];
         core::iter::from_fn(move || {
             let (name, value, bytes) = first(rest)?;
@@ -67,28 +91,35 @@ impl Fields {
 
     /// The values of all fields with this name.
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
-        self.iter()
-            .filter(move |(other, _)| other.eq_ignore_ascii_case(name))
+        self.pairs()
+            .filter(move |(other, _)| other.eq_ignore_ascii_case(name.as_bytes()))
             .map(|(_, value)| value)
     }
 
     /// The value of the first field with this name.
     pub fn get(&self, name: &str) -> Option<&[u8]> {
-        self.iter().find(|(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        self.pairs()
+            .find(|(other, _)| other.eq_ignore_ascii_case(name.as_bytes()))
+            .map(|(_, value)| value)
     }
 
     /// The fields as lines of HTTP/1.1.
     pub fn as_lines(&self) -> &[u8] {
         &self.0
     }
+
+    /// The size of their allocation.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.0.capacity()
+    }
 }
 
 /// The name, the value and the size of the first line.
-fn first(lines: &[u8]) -> Option<(&str, &[u8], usize)> {
+fn first(lines: &[u8]) -> Option<(&[u8], &[u8], usize)> {
     let colon = lines.iter().position(|byte| *byte == b':')?;
     let rest = &lines[colon + 2..];
-    let end = rest.iter().position(|byte| *byte == b'\r')?;
-    Some((str::from_utf8(&lines[..colon]).ok()?, &rest[..end], colon + end + 4))
+    let end = find_byte(rest, b'\r')?;
+    Some((&lines[..colon], &rest[..end], colon + end + 4))
 }
 
 /// The head of a request. Its fields contain neither `Host`, nor hop-by-hop fields, nor those for framing.

@@ -7,14 +7,28 @@
 
 extern crate alloc;
 
+mod connections;
 mod director;
+mod engine;
+mod forwarded;
 mod head;
+mod http1;
 pub mod http2;
+mod local;
+mod memory;
+mod message;
 mod network;
+mod schedule;
+mod slab;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+mod text;
+mod tls;
 
 pub use director::{
     AttemptKind, AttemptOutcome, Director, Failure, LocalResponse, Outcome, Plan, PortUse, Routing,
     Target, Wire,
 };
+pub use engine::{Config, Proxy, Status};
 pub use head::{Fields, RequestHead, ResponseHead};
 pub use network::{Network, StreamId};

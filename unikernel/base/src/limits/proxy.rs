@@ -8,3 +8,45 @@ pub const PROXY_FIELDS_MAX: usize = 100;
 
 /// A request body up to this size is kept, so that the request can be retried, hedged or mirrored.
 pub const PROXY_REPLAY_MAX_BYTES: usize = 64 * 1_024;
+
+/// Maximum number of options in the `Connection` fields of a message.
+pub const PROXY_CONNECTION_OPTIONS_MAX: usize = 16;
+
+/// Maximum size of the extensions of one chunk.
+pub const PROXY_CHUNK_EXTENSION_MAX_BYTES: usize = 1_024;
+
+/// Maximum number of informational (1xx) responses to one attempt.
+pub const PROXY_INTERIM_RESPONSES_MAX: usize = 16;
+
+/// A request that has passed through this many nodes is in a loop.
+pub const PROXY_HOPS_MAX: usize = 8;
+
+/// Maximum number of connections of clients. Further ones are reset.
+pub const PROXY_CLIENTS_MAX: usize = 4_096;
+
+/// Maximum number of idle connections to one instance.
+pub const PROXY_IDLE_PER_TARGET_MAX: usize = 128;
+
+/// Maximum number of idle connections to all instances.
+pub const PROXY_IDLE_MAX: usize = 512;
+
+/// How much of a body is passed on before other requests get their turn.
+pub const PROXY_PORTION_MAX_BYTES: usize = 16 * 1_024;
+
+/// The longest time for the head of a request or a TLS ClientHello, from its first byte.
+pub const PROXY_HEAD_TIMEOUT_MS: u64 = 10_000;
+
+/// A client's connection without a request is closed after this time.
+pub const PROXY_CLIENT_IDLE_MS: u64 = 60_000;
+
+/// An idle connection to an instance is closed after this time, before Node.js (5 s) would close it.
+pub const PROXY_INSTANCE_IDLE_MS: u64 = 4_000;
+
+/// How long a peer has to take the last bytes of a connection and close its side, before it is reset.
+pub const PROXY_LINGER_MS: u64 = 30_000;
+
+/// How long the head of a short response waits for the body, so that a crash between them can be retried.
+pub const PROXY_HOLD_MS: u64 = 100;
+
+/// When memory is short, a client that has kept buffers waiting for this time is dropped.
+pub const PROXY_SLOW_CLIENT_MS: u64 = 500;

@@ -1,0 +1,298 @@
+//! A connection that carries many exchanges at once, in HTTP/2.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::limits::{PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES};
+
+use super::Io;
+use super::socket::Socket;
+use crate::http2::{self, Body, ErrorCode, Event, STREAMS_MAX};
+use crate::message::{
+    Broken, Framing, Head, Piece, Request, Response, Version, status_allows_body,
+};
+use crate::schedule::Task;
+use crate::{Fields, RequestHead};
+
+/// The use of the connection by one exchange.
+struct Stream {
+    /// Its number in a [`super::Link`]. The codec's ID is known only once the request is sent.
+    key: u32,
+    id: Option<http2::StreamId>,
+    owner: Task,
+    responses: VecDeque<Response>,
+    broken: Option<Broken>,
+    /// Whether the peer's head has ended its message.
+    is_bodiless: bool,
+    /// Whether the request that was sent is `HEAD`.
+    is_head_only: bool,
+    /// Whether the connection was used before, and nothing has arrived on this stream.
+    may_be_stale: bool,
+}
+
+pub(super) struct Multiplexed {
+    pub codec: http2::Connection,
+    streams: Vec<Stream>,
+    last_key: u32,
+    /// Whether the streams have learnt that the connection is open.
+    pub has_started: bool,
+    /// Whether the instance has responded to any request.
+    pub has_responded: bool,
+    has_failed: bool,
+}
+
+impl Multiplexed {
+    pub(super) fn new(codec: http2::Connection) -> Multiplexed {
+        Multiplexed {
+            codec,
+            streams: Vec::new(),
+            last_key: 0,
+            has_started: false,
+            has_responded: false,
+            has_failed: false,
+        }
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    /// Whether another request can be sent to the instance.
+    pub(super) fn has_vacancy(&self) -> bool {
+        self.codec.can_open() && self.streams.len() < STREAMS_MAX
+    }
+
+    /// Adds a stream, and returns its key.
+    pub(super) fn add(&mut self, id: Option<http2::StreamId>, owner: Task) -> u32 {
+        self.last_key = self.last_key.wrapping_add(1);
+        self.streams.push(Stream {
+            key: self.last_key,
+            id,
+            owner,
+            responses: VecDeque::new(),
+            broken: None,
+            is_bodiless: false,
+            is_head_only: false,
+            may_be_stale: self.has_responded,
+        });
+        self.last_key
+    }
+
+    /// Removes a stream, and resets it unless it is complete.
+    pub(super) fn remove(&mut self, key: u32, code: ErrorCode) {
+        if let Some(id) = self.id(key) {
+            self.codec.reset(id, code);
+        }
+        self.streams.retain(|stream| stream.key != key);
+        if self.streams.is_empty() {
+            self.streams = Vec::new();
+        }
+    }
+
+    fn stream(&mut self, key: u32) -> Option<&mut Stream> {
+        self.streams.iter_mut().find(|stream| stream.key == key)
+    }
+
+    fn id(&mut self, key: u32) -> Option<http2::StreamId> {
+        self.stream(key)?.id
+    }
+
+    pub(super) fn set_owner(&mut self, key: u32, owner: Task) {
+        if let Some(stream) = self.stream(key) {
+            stream.owner = owner;
+        }
+    }
+
+    pub(super) fn wake_all(&self, io: &mut Io) {
+        for stream in &self.streams {
+            io.schedule.wake(stream.owner);
+        }
+    }
+
+    /// Wakes the owner of the stream that an event is about.
+    fn notify(&mut self, id: http2::StreamId, io: &mut Io) -> Option<&mut Stream> {
+        let stream = self.streams.iter_mut().find(|stream| stream.id == Some(id))?;
+        io.schedule.wake(stream.owner);
+        Some(stream)
+    }
+
+    /// Passes a portion of what has arrived to the codec. Returns whether there was anything.
+    pub(super) fn receive(&mut self, socket: &Socket, io: &mut Io) -> bool {
+        let mut total = 0;
+        socket.receive(io.network, &mut |bytes| {
+            let allowed = bytes.len().min(PROXY_PORTION_MAX_BYTES - total);
+            let taken = self.codec.receive(&bytes[..allowed], io.now);
+            total += taken;
+            taken
+        });
+        total > 0
+    }
+
+    /// Sends what the network takes. Returns whether that was anything.
+    pub(super) fn flush(&mut self, socket: &Socket, io: &mut Io) -> bool {
+        if self.codec.output().is_empty() {
+            return false;
+        }
+        let sent = io.network.send(socket.id, self.codec.output());
+        self.codec.advance_output(sent);
+        sent > 0
+    }
+
+    /// Handles events up to the next request, and returns that with the key of its stream.
+    pub(super) fn handle_events(&mut self, task: Task, io: &mut Io) -> Option<(u32, Request)> {
+        loop {
+            match self.codec.poll_event()? {
+                Event::Request { stream, head, content_length, is_end } => {
+                    return Some(self.accept(stream, head, content_length, is_end, task));
+                }
+                Event::Response { stream, head, content_length, is_end } => {
+                    self.has_responded = true;
+                    let Some(stream) = self.notify(stream, io) else { continue };
+                    let has_body =
+                        !is_end && !stream.is_head_only && status_allows_body(head.status);
+                    let framing = Framing { length: content_length, has_body };
+                    stream.may_be_stale = false;
+                    stream.is_bodiless = is_end;
+                    if stream.responses.len() > PROXY_INTERIM_RESPONSES_MAX {
+                        stream.broken = Some(Broken::Malformed);
+                    } else {
+                        stream.responses.reserve_exact(1);
+                        stream.responses.push_back(Response { head, framing, upgrade: None });
+                    }
+                }
+                Event::Readable(id) | Event::Writable(id) => _ = self.notify(id, io),
+                Event::Reset { stream, code } => {
+                    let Some(stream) = self.notify(stream, io) else { continue };
+                    stream.broken = Some(match code {
+                        ErrorCode::REFUSED_STREAM => Broken::Refused,
+                        ErrorCode::PROTOCOL_ERROR => Broken::Malformed,
+                        _ => Broken::Reset,
+                    });
+                }
+                Event::GoAway => {}
+                Event::Failed(_) => {
+                    self.has_failed = true;
+                    self.wake_all(io);
+                }
+            }
+        }
+    }
+
+    fn accept(
+        &mut self,
+        id: http2::StreamId,
+        mut head: RequestHead,
+        length: Option<u64>,
+        is_end: bool,
+        owner: Task,
+    ) -> (u32, Request) {
+        let key = self.add(Some(id), owner);
+        if let Some(stream) = self.streams.last_mut() {
+            stream.is_bodiless = is_end;
+        }
+        let accepts_trailers = head.fields.get("te").is_some();
+        if accepts_trailers {
+            head.fields.remove("te");
+        }
+        head.fields.remove("proxy-authorization");
+        let framing = Framing { length, has_body: !is_end };
+        (key, Request { head, framing, version: Version::Http2, upgrade: None, accepts_trailers })
+    }
+
+    /// Whether more can arrive on a stream.
+    pub(super) fn check(&mut self, key: u32, socket: &Socket) -> Result<(), Broken> {
+        let has_failed = self.has_failed;
+        match self.stream(key).ok_or(Broken::Reset)? {
+            Stream { broken: Some(broken), .. } => Err(*broken),
+            _ if has_failed => Err(Broken::Malformed),
+            _ if !socket.is_closed => Ok(()),
+            Stream { id: None, .. } | Stream { may_be_stale: true, .. } => Err(Broken::Stale),
+            _ => Err(Broken::Reset),
+        }
+    }
+
+    pub(super) fn read_response(
+        &mut self,
+        key: u32,
+        socket: &Socket,
+    ) -> Result<Option<Response>, Broken> {
+        match self.stream(key).and_then(|stream| stream.responses.pop_front()) {
+            Some(response) => Ok(Some(response)),
+            None => self.check(key, socket).map(|()| None),
+        }
+    }
+
+    pub(super) fn read_body(
+        &mut self,
+        key: u32,
+        socket: &Socket,
+        out: &mut Vec<u8>,
+        limit: usize,
+    ) -> Result<Option<Fields>, Broken> {
+        let stream = self.stream(key).ok_or(Broken::Reset)?;
+        let (Some(id), false) = (stream.id, stream.is_bodiless) else {
+            return Ok(Some(Fields::default()));
+        };
+        let data = self.codec.data(id);
+        let (count, is_drained) = (data.len().min(limit), data.is_empty());
+        out.extend_from_slice(&data[..count]);
+        self.codec.consume(id, count);
+        match self.codec.take_end(id) {
+            None if is_drained => self.check(key, socket).map(|()| None),
+            end => Ok(end),
+        }
+    }
+
+    /// How many bytes of a body to send now. It is 0 before the head is sent.
+    pub(super) fn room(&mut self, key: u32) -> usize {
+        self.id(key).map_or(0, |id| self.codec.send_capacity(id).min(PROXY_PORTION_MAX_BYTES))
+    }
+
+    /// How many bytes of a body have arrived, and wait to be passed on.
+    pub(super) fn held_bytes(&mut self, key: u32) -> usize {
+        self.id(key).map_or(0, |id| self.codec.data(id).len())
+    }
+
+    /// Sends a piece, and returns how much of its data. The end is sent only after all data.
+    pub(super) fn send(&mut self, key: u32, piece: Piece) -> usize {
+        let is_whole =
+            piece.data.is_empty() && piece.end.is_some_and(|end| end.as_lines().is_empty());
+        let body = if is_whole { Body::None } else { Body::Follows };
+        if let Some(Head::Request(request)) = piece.head {
+            self.send_request(key, request, body);
+        }
+        let Some(id) = self.id(key) else { return 0 };
+        if let Some(Head::Response(response)) = piece.head {
+            self.codec.send_response(id, &response.head, response.framing.length, body);
+        }
+        let sent = self.codec.send_data(id, piece.data);
+        if let Some(trailers) = piece.end
+            && sent == piece.data.len()
+            && !(is_whole && piece.head.is_some())
+        {
+            self.codec.send_end(id, trailers);
+        }
+        sent
+    }
+
+    fn send_request(&mut self, key: u32, request: &Request, body: Body) {
+        let id = if request.accepts_trailers {
+            let mut head = request.head.clone();
+            head.fields.add("te", b"trailers");
+            self.codec.send_request(&head, request.framing.length, body)
+        } else {
+            self.codec.send_request(&request.head, request.framing.length, body)
+        };
+        if let Some(stream) = self.stream(key) {
+            stream.id = id;
+            stream.is_head_only = request.head.method == "HEAD";
+            stream.broken = id.is_none().then_some(Broken::Refused);
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<Multiplexed>()
+            + self.codec.memory_bytes()
+            + self.streams.capacity() * size_of::<Stream>()
+    }
+}

@@ -1,0 +1,159 @@
+//! Turns what clients want into exchanges, or answers it at once.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use base::limits::PROXY_PORTION_MAX_BYTES;
+
+use super::Engine;
+use super::exchange::{Exchange, Kind, Mirrors};
+use super::upload::Upload;
+use crate::connections::{Arrival, Demand, Link, Release};
+use crate::local::{self, Style};
+use crate::message::{Head, Piece, Request};
+use crate::{Director, Failure, Fields, LocalResponse, Outcome, Plan, Routing, forwarded};
+
+impl<D: Director> Engine<'_, D> {
+    pub(super) fn admit(&mut self, Arrival { link, client, port, demand }: Arrival) {
+        let head_bytes =
+            if let Demand::Request(message) = &demand { message.memory_bytes() } else { 0 };
+        let has_room = self.io.memory.can_admit(Exchange::<D>::RECORD_BYTES + head_bytes);
+        match demand {
+            Demand::Invalid(invalid) => {
+                self.totals.invalid_total += 1;
+                self.respond(link, invalid.into(), Style::Text);
+            }
+            Demand::Request(message) if !has_room => {
+                self.totals.overloaded_total += 1;
+                self.respond(link, Failure::Overloaded.into(), Style::of(&message.head));
+            }
+            Demand::Connection(_) if !has_room => {
+                self.totals.overloaded_total += 1;
+                self.connections.release(link, Release::Abort, &mut self.io);
+            }
+            Demand::Request(message) if message.head.method == "CONNECT" => {
+                let host = message.head.authority.rsplit_once(':').map(|(host, _)| host);
+                let (request, routing) =
+                    self.director.route_connection(port, host, client, self.io.now);
+                self.start(link, Kind::Tunnel, Request::default(), request, routing);
+            }
+            Demand::Request(message) => self.admit_request(link, client, message),
+            Demand::Connection(server_name) => {
+                let (request, routing) = self.director.route_connection(
+                    port,
+                    server_name.as_deref(),
+                    client,
+                    self.io.now,
+                );
+                self.start(link, Kind::Relay, Request::default(), request, routing);
+            }
+        }
+    }
+
+    fn admit_request(&mut self, link: Link, client: SocketAddr, mut message: Request) {
+        if let Err(failure) = forwarded::add_hop(&mut message, client.ip(), self.via, self.portion)
+        {
+            self.totals.loops_total += 1;
+            self.respond(link, failure.into(), Style::of(&message.head));
+            return;
+        }
+        let (request, routing) = self.director.route(&mut message.head, client, self.io.now);
+        self.start(link, Kind::Http, message, request, routing);
+    }
+
+    fn start(
+        &mut self,
+        link: Link,
+        kind: Kind,
+        message: Request,
+        request: D::Request,
+        routing: Routing<D::Request>,
+    ) {
+        self.totals.requests_total += 1;
+        let style = Style::of(&message.head);
+        let (plan, mirrors) = match routing {
+            Routing::Forward { plan, mirrors } => (plan, mirrors),
+            Routing::Respond(local) => {
+                let failure = local.failure;
+                let status = self.refuse(link, kind, local, style);
+                return self.director.end_request(
+                    request,
+                    Outcome { status, failure },
+                    self.io.now,
+                );
+            }
+        };
+        let mut exchange = Exchange::new(self.exchanges.reserve(), request, plan, kind);
+        self.connections.set_owner(link, exchange.task());
+        exchange.client = Some(link);
+        exchange.style = style;
+        if kind != Kind::Http || message.framing.has_body {
+            exchange.upload = Upload::default();
+        }
+        self.totals.requests_total += mirrors.len() as u64;
+        if kind != Kind::Http {
+            self.drop_mirrors(mirrors);
+        } else if !mirrors.is_empty() {
+            let message = Request { upgrade: None, ..message.clone() };
+            exchange.mirrors = Some(Box::new(Mirrors { message, requests: mirrors }));
+        }
+        exchange.message = message;
+        self.drive(exchange);
+    }
+
+    /// Starts the mirrors of a request whose body is complete, as far as memory allows.
+    pub(super) fn start_mirrors(&mut self, original: &mut Exchange<D>) {
+        let Some(mirrors) = original.mirrors.take() else { return };
+        let Mirrors { message, requests } = *mirrors;
+        let bytes =
+            Exchange::<D>::RECORD_BYTES + message.memory_bytes() + original.upload.memory_bytes();
+        if !original.upload.is_replayable() || !self.io.memory.can_spare(bytes * requests.len()) {
+            return self.drop_mirrors(requests);
+        }
+        for (request, plan) in requests {
+            let mut mirror = Exchange::new(self.exchanges.reserve(), request, plan, Kind::Http);
+            mirror.message = message.clone();
+            mirror.upload = original.upload.clone();
+            self.io.memory.charge(&mut mirror.account, bytes);
+            self.io.schedule.wake(mirror.task());
+            self.exchanges.put(mirror.index, mirror);
+        }
+    }
+
+    pub(super) fn drop_mirrors(&mut self, mirrors: Vec<(D::Request, Plan)>) {
+        for (request, _) in mirrors {
+            let outcome = Outcome { status: None, failure: Some(Failure::Overloaded) };
+            self.director.end_request(request, outcome, self.io.now);
+        }
+    }
+
+    /// Tells a client that it gets nothing from an instance, and releases its link. Returns the status, if
+    /// the client speaks HTTP.
+    pub(super) fn refuse(
+        &mut self,
+        link: Link,
+        kind: Kind,
+        local: LocalResponse,
+        style: Style,
+    ) -> Option<u16> {
+        if kind == Kind::Relay {
+            self.connections.release(link, Release::Abort, &mut self.io);
+            return None;
+        }
+        Some(self.respond(link, local, style))
+    }
+
+    fn respond(&mut self, link: Link, local: LocalResponse, style: Style) -> u16 {
+        // If the rest of the request has arrived, the connection can carry another one.
+        _ = self.connections.read_body(link, &mut self.io, self.portion, PROXY_PORTION_MAX_BYTES);
+        let (response, text) = local::render(local, style);
+        let end = Fields::default();
+        let piece =
+            Piece { head: Some(Head::Response(&response)), data: text.as_bytes(), end: Some(&end) };
+        let is_whole = self.connections.send(link, &mut self.io, piece) == text.len();
+        let release = if is_whole { Release::Complete } else { Release::Abort };
+        self.connections.release(link, release, &mut self.io);
+        response.head.status
+    }
+}

@@ -1,0 +1,269 @@
+//! The proxy's interface, and the loop in which connections and exchanges take turns.
+//!
+//! An exchange is a request with its response, or a relayed connection. It is created in `admission`, gets
+//! its attempts in `attempts`, moves its bodies in `transfer`, and is timed and ended in `progress`.
+
+mod admission;
+mod attempts;
+mod exchange;
+mod progress;
+mod transfer;
+mod upload;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use base::Instant;
+
+use crate::connections::{Connections, Io, Report};
+use crate::memory::Memory;
+use crate::schedule::{Schedule, Task};
+use crate::slab::Slab;
+use crate::{Director, Failure, Network, Plan, RequestHead, StreamId};
+use exchange::{Exchange, Kind};
+
+/// How many tasks get a turn in one call of [`Proxy::work`].
+const TURNS_MAX: usize = 128;
+
+/// How many requests of one connection are admitted in one turn.
+const ARRIVALS_MAX: usize = 16;
+
+/// How many slow clients are dropped before one turn.
+const EVICTIONS_MAX: usize = 8;
+
+/// The settings of a proxy.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The budget for connections, requests and their buffers.
+    pub memory_bytes: usize,
+    /// This node's pseudonym in `Via`. Loops are found by counting those that begin with `coterie`.
+    pub via: String,
+}
+
+/// What a proxy is doing, and what it has done since its start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Status {
+    /// Connections of clients.
+    pub client_connections: usize,
+    /// Connections to instances, including idle ones.
+    pub instance_connections: usize,
+    /// Connections to instances that wait for a request.
+    pub idle_connections: usize,
+    /// Requests and relayed connections in progress.
+    pub requests: usize,
+    /// The part of [`Config::memory_bytes`] that is in use.
+    pub used_bytes: usize,
+    /// Connections that clients have opened.
+    pub accepted_total: u64,
+    /// Connections to instances that the proxy has tried to open.
+    pub opened_total: u64,
+    /// Requests that the director has seen, including mirrors and local ones.
+    pub requests_total: u64,
+    /// Requests that were rejected before routing as invalid, too large or too slow.
+    pub invalid_total: u64,
+    /// Requests that were rejected before routing for lack of memory.
+    pub overloaded_total: u64,
+    /// Requests that were rejected before routing because they are in a loop.
+    pub loops_total: u64,
+    /// Requests that were sent again because a pooled connection had ended.
+    pub resent_total: u64,
+    /// Slow clients and requests that were dropped for lack of memory.
+    pub evicted_total: u64,
+}
+
+/// The data plane. The `handle_` methods only take notes, and [`Proxy::work`] acts on them.
+pub struct Proxy<D: Director> {
+    via: String,
+    connections: Connections,
+    exchanges: Slab<Exchange<D>>,
+    schedule: Schedule,
+    memory: Memory,
+    staging: Vec<u8>,
+    portion: Vec<u8>,
+    totals: Status,
+}
+
+/// A proxy and its surroundings, during one call of [`Proxy::work`].
+struct Engine<'a, D: Director> {
+    io: Io<'a>,
+    director: &'a mut D,
+    via: &'a str,
+    connections: &'a mut Connections,
+    exchanges: &'a mut Slab<Exchange<D>>,
+    /// The part of a body that is on its way from one link to another.
+    portion: &'a mut Vec<u8>,
+    totals: &'a mut Status,
+}
+
+impl<D: Director> Proxy<D> {
+    /// A proxy without connections.
+    pub fn new(config: Config) -> Proxy<D> {
+        Proxy {
+            via: config.via,
+            connections: Connections::new(),
+            exchanges: Slab::new(),
+            schedule: Schedule::default(),
+            memory: Memory::new(config.memory_bytes),
+            staging: Vec::new(),
+            portion: Vec::new(),
+            totals: Status::default(),
+        }
+    }
+
+    /// A client has opened a stream to this local port.
+    pub fn handle_accepted(
+        &mut self,
+        id: StreamId,
+        local_port: u16,
+        client: SocketAddr,
+        now: Instant,
+    ) {
+        self.schedule.wake(self.connections.note_accepted(id, local_port, client, now));
+    }
+
+    /// A stream from [`Network::connect`] is open.
+    pub fn handle_connected(&mut self, id: StreamId) {
+        self.note(id, Report::Connected);
+    }
+
+    /// A stream has data, its end, or room.
+    pub fn handle_ready(&mut self, id: StreamId) {
+        self.note(id, Report::Ready);
+    }
+
+    /// A stream is gone. Streams that the proxy does not know are ignored.
+    pub fn handle_closed(&mut self, id: StreamId) {
+        self.note(id, Report::Closed);
+    }
+
+    fn note(&mut self, id: StreamId, report: Report) {
+        if let Some(task) = self.connections.note(id, report) {
+            self.schedule.wake(task);
+        }
+    }
+
+    /// Starts a request without a client, whose response is discarded. Without a head it only opens a new
+    /// connection, reports it to [`Director::handle_established`], and closes it.
+    ///
+    /// It is never refused for lack of memory, so the caller bounds how many there are.
+    pub fn start_local(&mut self, request: D::Request, head: Option<RequestHead>, plan: Plan) {
+        let index = self.exchanges.reserve();
+        let kind = if head.is_some() { Kind::Http } else { Kind::Probe };
+        let mut exchange = Exchange::new(index, request, plan, kind);
+        exchange.message.head = head.unwrap_or_default();
+        self.exchanges.put(index, exchange);
+        self.totals.requests_total += 1;
+        self.schedule.wake(Task::Exchange(index));
+    }
+
+    /// Closes the pooled connections to an address. Requests in progress go on.
+    pub fn close_idle(&mut self, address: SocketAddr) {
+        self.connections.expire_idle(address, &mut self.schedule);
+    }
+
+    /// Acts on notes and due timers. Each task moves one portion at a time, and the number of turns is
+    /// bounded, so [`Proxy::has_work`] may still be true afterwards.
+    pub fn work(&mut self, network: &mut dyn Network, director: &mut D, now: Instant) {
+        self.schedule.wake_due(now, TURNS_MAX);
+        let Proxy { via, connections, exchanges, schedule, memory, staging, portion, totals } =
+            self;
+        let io = Io { network, schedule, memory, staging, now };
+        let mut engine = Engine { io, director, via, connections, exchanges, portion, totals };
+        for _ in 0..TURNS_MAX {
+            engine.shed();
+            match engine.io.schedule.pop() {
+                Some(Task::Connection(index)) => engine.serve(index),
+                Some(Task::Exchange(index)) => engine.resume(index),
+                None => break,
+            }
+        }
+        if self.connections.len() == 0 && self.exchanges.len() == 0 {
+            self.schedule = Schedule::default();
+            self.exchanges = Slab::new();
+            self.staging = Vec::new();
+            self.portion = Vec::new();
+        }
+    }
+
+    /// Whether [`Proxy::work`] has something to do now, apart from timers.
+    pub fn has_work(&self) -> bool {
+        self.schedule.has_work()
+    }
+
+    /// When to call [`Proxy::work`] at the latest.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.schedule.poll_timeout()
+    }
+
+    /// The current counts.
+    pub fn status(&self) -> Status {
+        Status {
+            client_connections: self.connections.clients,
+            instance_connections: self.connections.len() - self.connections.clients,
+            idle_connections: self.connections.idle,
+            requests: self.exchanges.len(),
+            used_bytes: self.memory.used_bytes(),
+            accepted_total: self.connections.accepted_total,
+            opened_total: self.connections.opened_total,
+            ..self.totals
+        }
+    }
+
+    /// An estimate of the allocated memory: what is charged to the budget, the tables, and two shared buffers.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory.used_bytes()
+            + self.connections.memory_bytes()
+            + self.exchanges.memory_bytes()
+            + self.schedule.memory_bytes()
+            + self.staging.capacity()
+            + self.portion.capacity()
+    }
+
+    /// Checks that the state is consistent.
+    ///
+    /// # Panics
+    /// If it is not, which is a bug.
+    pub fn check_invariants(&self) {
+        let charged: usize =
+            self.exchanges.iter().map(|(_, exchange)| exchange.account.bytes()).sum();
+        assert!(self.connections.check_invariants() + charged == self.memory.used_bytes());
+        assert!(self.exchanges.iter().count() == self.exchanges.len());
+    }
+}
+
+impl<D: Director> Engine<'_, D> {
+    /// Gives a connection its turn.
+    fn serve(&mut self, index: u32) {
+        for _ in 0..ARRIVALS_MAX {
+            let port_use = |port| self.director.port_use(port);
+            let Some(arrival) = self.connections.step(index, &mut self.io, &port_use) else {
+                return;
+            };
+            self.admit(arrival);
+        }
+        self.io.schedule.wake(Task::Connection(index));
+    }
+
+    /// Gives an exchange its turn.
+    fn resume(&mut self, index: u32) {
+        if let Some(exchange) = self.exchanges.take(index) {
+            self.drive(exchange);
+        }
+    }
+
+    /// Drops the slowest clients while memory is short.
+    fn shed(&mut self) {
+        for _ in 0..EVICTIONS_MAX {
+            match self.io.memory.victim(self.io.now) {
+                Some(Task::Connection(index)) => self.connections.evict(index, &mut self.io),
+                Some(Task::Exchange(index)) => {
+                    let Some(exchange) = self.exchanges.take(index) else { return };
+                    self.finish(exchange, Some(Failure::Overloaded));
+                }
+                None => return,
+            }
+            self.totals.evicted_total += 1;
+        }
+    }
+}

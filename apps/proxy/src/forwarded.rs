@@ -1,0 +1,75 @@
+//! The fields that tell an instance which way a request has come.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+use base::limits::PROXY_HOPS_MAX;
+
+use crate::Failure;
+use crate::message::{Request, Version};
+use crate::text::{Digits, members, split_at_byte};
+
+/// How the pseudonyms of all nodes begin.
+const PSEUDONYM_PREFIX: &[u8] = b"coterie";
+
+/// Adds this hop to `Forwarded`, `X-Forwarded-For` and `Via`. `scratch` is overwritten.
+///
+/// # Errors
+/// [`Failure::Loop`] if the request has passed through too many nodes.
+pub(crate) fn add_hop(
+    request: &mut Request,
+    client: IpAddr,
+    pseudonym: &str,
+    scratch: &mut Vec<u8>,
+) -> Result<(), Failure> {
+    let fields = &mut request.head.fields;
+    let is_node = |hop: &&[u8]| {
+        split_at_byte(hop, b' ').is_some_and(|(_, by)| by.starts_with(PSEUDONYM_PREFIX))
+    };
+    let mut hops = 0;
+    scratch.clear();
+    for (name, value) in fields.pairs() {
+        if name == b"via" {
+            hops += members(value).filter(is_node).count();
+        } else if name == b"x-forwarded-for" && !value.is_empty() {
+            scratch.extend_from_slice(value);
+            scratch.extend_from_slice(b", ");
+        }
+    }
+    if hops >= PROXY_HOPS_MAX {
+        return Err(Failure::Loop);
+    }
+    // Many servers read only one line of `X-Forwarded-For`, so its lines are joined.
+    let earlier_bytes = scratch.len();
+    if earlier_bytes > 0 {
+        fields.remove("x-forwarded-for");
+    }
+    write_address(client, scratch);
+    fields.add("x-forwarded-for", scratch);
+    let address = &scratch[earlier_bytes..];
+    match client {
+        IpAddr::V4(_) => fields.add_parts(b"forwarded", &[b"for=", address, b";proto=http"]),
+        IpAddr::V6(_) => fields.add_parts(b"forwarded", &[b"for=\"[", address, b"]\";proto=http"]),
+    }
+    let version: &[u8] = match request.version {
+        Version::Http10 => b"1.0 ",
+        Version::Http11 => b"1.1 ",
+        Version::Http2 => b"2 ",
+    };
+    fields.add_parts(b"via", &[version, pseudonym.as_bytes()]);
+    Ok(())
+}
+
+fn write_address(address: IpAddr, out: &mut Vec<u8>) {
+    match address {
+        IpAddr::V4(address) => {
+            for octet in address.octets() {
+                out.extend_from_slice(Digits::decimal(octet.into()).as_bytes());
+                out.push(b'.');
+            }
+            out.pop();
+        }
+        IpAddr::V6(address) => out.extend_from_slice(address.to_string().as_bytes()),
+    }
+}

@@ -1,0 +1,68 @@
+//! Searching, reading and writing the text of heads, without the cost of `core::fmt`.
+
+/// The position of the first `wanted`. It looks at eight bytes at a time.
+pub(crate) fn find_byte(bytes: &[u8], wanted: u8) -> Option<usize> {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, rest) = bytes.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(wanted));
+        // The lowest bit that remains is in the first byte that is zero.
+        let zeros = differences.wrapping_sub(ONES) & !differences & (ONES << 7);
+        if zeros != 0 {
+            return Some(index * 8 + zeros.trailing_zeros() as usize / 8);
+        }
+    }
+    rest.iter().position(|byte| *byte == wanted).map(|position| words.len() * 8 + position)
+}
+
+/// What precedes and what follows the first `separator`.
+pub(crate) fn split_at_byte(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
+    find_byte(bytes, separator).map(|position| (&bytes[..position], &bytes[position + 1..]))
+}
+
+/// The members of a list that is separated by commas.
+pub(crate) fn members(list: &[u8]) -> impl Iterator<Item = &[u8]> {
+    list.split(|byte| *byte == b',').map(<[u8]>::trim_ascii).filter(|member| !member.is_empty())
+}
+
+/// Reads a number that consists of decimal digits only.
+pub(crate) fn parse_decimal(digits: &[u8]) -> Option<u64> {
+    if digits.is_empty() {
+        return None;
+    }
+    digits.iter().try_fold(0u64, |number, digit| {
+        number.checked_mul(10)?.checked_add(u64::from(char::from(*digit).to_digit(10)?))
+    })
+}
+
+/// The digits of a number.
+pub(crate) struct Digits {
+    buffer: [u8; 20],
+    start: usize,
+}
+
+impl Digits {
+    pub(crate) fn decimal(number: u64) -> Digits {
+        Digits::new(number, 10)
+    }
+
+    pub(crate) fn hexadecimal(number: u64) -> Digits {
+        Digits::new(number, 16)
+    }
+
+    fn new(mut number: u64, radix: u64) -> Digits {
+        let mut digits = Digits { buffer: [0; 20], start: 20 };
+        loop {
+            digits.start -= 1;
+            digits.buffer[digits.start] = b"0123456789abcdef"[(number % radix) as usize];
+            number /= radix;
+            if number == 0 {
+                return digits;
+            }
+        }
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.buffer[self.start..]
+    }
+}
