@@ -41,6 +41,7 @@ mod world;
 
 pub use clients::{HTTP_PORT, RESP_PORT};
 pub use journal::{Journal, Level, Line};
+pub use mesh::MESH_PORT;
 pub use node::{FinishedSpans, Hardware, MachineReport, Node};
 pub use output::{Card, Output, RequestId, Stop};
 pub use replica::SnapshotCounts;

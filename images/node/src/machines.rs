@@ -8,6 +8,9 @@ pub(crate) const STORE: StateMachineId = StateMachineId(1);
 /// Settings that the whole cluster has agreed on.
 pub(crate) const SETTINGS: StateMachineId = StateMachineId(2);
 
+/// The registry of the service mesh.
+pub(crate) const MESH: StateMachineId = StateMachineId(3);
+
 /// The example in `services/visits`, which is not part of the image.
 #[cfg(any(test, feature = "example"))]
 pub(crate) const VISITS: StateMachineId = StateMachineId(0x7fff);

@@ -13,7 +13,7 @@ use shell::{Listing, Record, Value};
 
 use crate::clients::ConnectionBudget;
 use crate::node::View;
-use crate::services::ledger;
+use crate::services::{ledger, mesh};
 use crate::telemetry::TraceBudget;
 
 const KIB: usize = 1 << 10;
@@ -62,6 +62,8 @@ pub(crate) struct MemoryPlan {
     pub(crate) ledger: usize,
     /// Other services, and responses to HTTP clients.
     pub(crate) services: usize,
+    /// The buffers of the mesh's proxy. While the mesh is in use, they and its tables are part of `clients`.
+    pub(crate) proxy: usize,
     /// Spans, histograms and the flight recorder.
     pub(crate) tracing: TraceBudget,
 }
@@ -88,6 +90,7 @@ impl MemoryPlan {
             links: 2_560 * KIB + more / 64,
             ledger: 1_280 * KIB + more / 64,
             services: 512 * KIB + more / 48,
+            proxy: MIB + more / 64,
             tracing: TraceBudget::new((1 + more / BYTES_PER_TRACE_SCALE).min(TRACE_SCALE_MAX)),
         };
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
@@ -112,6 +115,7 @@ impl MemoryPlan {
             links,
             ledger,
             services,
+            proxy: _,
             tracing,
         } = self;
         store
@@ -153,6 +157,8 @@ pub(crate) struct Share {
 
 /// The service with a budget of its own.
 const LEDGER: &str = ledger::DEFINITION.name;
+/// The service that uses memory of the clients.
+const MESH: &str = mesh::DEFINITION.name;
 
 /// Budget and usage of all components.
 pub(crate) fn shares(view: &View<'_>) -> [Share; 8] {
@@ -169,13 +175,17 @@ pub(crate) fn shares(view: &View<'_>) -> [Share; 8] {
         share("store", plan.store, view.kv.map_or(0, |kv| kv.store_bytes)),
         share("log", plan.log, log),
         share("snapshots", plan.snapshots, view.snapshot_activity.waiting_bytes()),
-        share("clients", plan.clients + plan.connections.bytes, client_bytes + connection_bytes),
+        share(
+            "clients",
+            plan.clients + plan.connections.bytes,
+            client_bytes + connection_bytes + service_bytes(|name| name == MESH),
+        ),
         share("links", plan.links, view.links.map_or(0, |links| links.memory().used)),
         share("ledger", plan.ledger, service_bytes(|name| name == LEDGER)),
         share(
             "services",
             plan.services,
-            view.clients.http_bytes + service_bytes(|name| name != LEDGER),
+            view.clients.http_bytes + service_bytes(|name| name != LEDGER && name != MESH),
         ),
         share("tracing", plan.tracing.bytes(), plan.tracing.bytes()),
     ]

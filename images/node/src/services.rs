@@ -20,6 +20,7 @@ services![
     keys,
     ledger,
     trace,
+    mesh,
     #[cfg(any(test, feature = "example"))]
     visits,
     #[cfg(any(test, feature = "example"))]

@@ -209,6 +209,11 @@ impl Telemetry {
         self.turn = now;
     }
 
+    /// The start of the current turn.
+    pub(crate) fn turn(&self) -> Instant {
+        self.turn
+    }
+
     /// The replies of this turn are sent: ends their requests, and makes the spans of those that are kept.
     pub(crate) fn end_turn(&mut self) {
         self.forwarded.clear();
@@ -252,7 +257,7 @@ impl Telemetry {
     }
 
     #[inline(always)]
-    fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.sampling.0.is_some()
     }
 

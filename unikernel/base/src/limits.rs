@@ -4,14 +4,14 @@
 //! a count. Tests cover each limit at, above and far above its value.
 
 mod liars;
-mod network;
 mod mesh;
+mod network;
 mod proxy;
 mod tracing;
 
 pub use liars::*;
-pub use network::*;
 pub use mesh::*;
+pub use network::*;
 pub use proxy::*;
 pub use tracing::*;
 

@@ -63,6 +63,12 @@ impl From<u64> for Value {
     }
 }
 
+impl From<u32> for Value {
+    fn from(value: u32) -> Value {
+        Value::Integer(value.into())
+    }
+}
+
 impl From<u16> for Value {
     fn from(value: u16) -> Value {
         Value::Integer(value.into())

@@ -24,6 +24,8 @@ use crate::routing::{self, Decision, Routed, RuleId, Selection};
 /// So many of the instances that a request has tried are avoided by its further attempts.
 const TRIED_MAX: usize = 8;
 
+const LISTED: &str = "GET /v1/mesh/services on the node's HTTP port lists them";
+
 /// The mesh's state of a request.
 pub struct Request(pub(super) Purpose);
 
@@ -211,7 +213,9 @@ impl Director for ServiceMesh {
         let host = match self.hosts.find(&name).filter(|slot| self.hosts[*slot].is_registered) {
             Some(slot) if self.hosts[slot].takes_requests() => slot,
             Some(_) => return no_route(format!("{name} is a TCP service; connect to its port")),
-            None => return no_route("no such service; 'mesh services' lists them".into()),
+            None => {
+                return no_route(format!("there is no service '{}'; {LISTED}", name.escape_debug()));
+            }
         };
         let decision = self.hosts[host].router.route(head, client, &mut self.prng, now);
         self.carry_out(host, decision, (Some(head), client), now)
@@ -237,7 +241,7 @@ impl Director for ServiceMesh {
                 .and_then(|(name, _)| self.hosts.find(name.as_str())),
         };
         let Some(host) = host.filter(|slot| self.hosts[*slot].is_registered) else {
-            return no_route("no such service; 'mesh services' lists them".into());
+            return no_route(format!("there is no such service; {LISTED}"));
         };
         let decision = self.hosts[host].router.route_connection(client, &mut self.prng, now);
         self.carry_out(host, decision, (None, client), now)

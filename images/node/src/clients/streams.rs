@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 
 use base::Instant;
 use net::addresses::is_on_cluster;
-use net::host::ConnectError;
+use net::host::{ConnectError, HostStack};
 
 use super::{Client, Clients, Place, stack_mut};
 use crate::output::Card;
@@ -142,10 +142,26 @@ struct Lent<'a> {
     service: &'static Definition,
 }
 
+impl Lent<'_> {
+    fn stack(&self, StreamId(card, _): StreamId) -> &HostStack {
+        let found = self.clients.stacks.iter().find(|(other, _)| *other == card);
+        &found.expect("the card of a connection exists").1
+    }
+}
+
 impl Streams for Lent<'_> {
     fn get(&mut self, id: StreamId) -> Stream<'_> {
         let stack = stack_mut(&mut self.clients.stacks, id.0);
         Stream::new(id, stack.expect("the card of a connection exists"))
+    }
+
+    fn is_finished(&self, id: StreamId) -> bool {
+        let stack = self.stack(id);
+        stack.is_finished(id.1) && stack.local_port(id.1).is_some()
+    }
+
+    fn portion(&self, id: StreamId) -> usize {
+        self.stack(id).send_portion(id.1)
     }
 
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {

@@ -63,6 +63,8 @@ pub(crate) enum ErrorCode {
     TooLarge,
     /// This node does not offer it; another one may.
     Absent,
+    /// The request contradicts the current state.
+    Conflict,
     /// The request was executed before.
     Repeated,
     /// Too many requests are in progress: try again later.
@@ -86,6 +88,7 @@ impl ErrorCode {
             ErrorCode::Invalid
             | ErrorCode::TooLarge
             | ErrorCode::Absent
+            | ErrorCode::Conflict
             | ErrorCode::Precondition => "ERR",
             ErrorCode::Repeated => "REPEATED",
             ErrorCode::Busy => "TRYAGAIN",
@@ -101,7 +104,7 @@ impl ErrorCode {
         match self {
             ErrorCode::Invalid => 400,
             ErrorCode::Absent => 404,
-            ErrorCode::Repeated => 409,
+            ErrorCode::Conflict | ErrorCode::Repeated => 409,
             ErrorCode::Precondition => 412,
             ErrorCode::TooLarge => 413,
             ErrorCode::Busy | ErrorCode::Unavailable | ErrorCode::Unknown => 503,

@@ -28,6 +28,13 @@ pub(crate) trait Streams {
     /// One of them. If it is closed, its methods do nothing.
     fn get(&mut self, id: StreamId) -> Stream<'_>;
 
+    /// Whether the peer has closed its side, and all of its data was received. A connection that was reset
+    /// has not finished.
+    fn is_finished(&self, id: StreamId) -> bool;
+
+    /// How many bytes to offer to [`Stream::send`].
+    fn portion(&self, id: StreamId) -> usize;
+
     /// Opens a connection, unless there is no room or no route. The ticket of its outcome is the number of
     /// its ID.
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
@@ -59,11 +66,6 @@ impl<'a> Stream<'a> {
     /// Stops offering the data that has been received so far again.
     pub(crate) fn dismiss_news(&mut self) {
         self.stack.dismiss_news(self.id.1);
-    }
-
-    /// How many bytes to offer to [`Stream::send`].
-    pub(crate) fn portion(&self) -> usize {
-        self.stack.send_portion(self.id.1)
     }
 
     /// Passes received data to `take`, which returns how many bytes it has consumed. The buffer is a ring, so

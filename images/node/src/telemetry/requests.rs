@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use base::limits::TRACE_STACK_FRAMES_MAX;
 use base::{Instant, LogIndex};
-use trace::propagation::{self, Incoming};
+use trace::propagation::{self, Incoming, Rejected};
 use trace::{
     Annotation, Interest, Kept, OperationId, SpanContext, SpanError, SpanHandle, SpanKind, Subject,
     Template, TraceId,
@@ -66,11 +66,15 @@ impl Telemetry {
     /// The caller's span in the header fields of a request. Invalid fields are counted.
     pub(crate) fn parent_in(&mut self, fields: &[(String, String)]) -> Option<SpanContext> {
         let Incoming { parent, rejected, .. } = extract(fields);
+        self.count_rejected(rejected);
+        parent
+    }
+
+    pub(crate) fn count_rejected(&mut self, rejected: Rejected) {
         let rejected = [rejected.traceparent, rejected.tracestate, rejected.baggage];
         for (count, is_invalid) in self.counts.invalid_headers.iter_mut().zip(rejected) {
             *count += u64::from(is_invalid);
         }
-        parent
     }
 
     /// A request is answered, possibly with the type and the message of an error.

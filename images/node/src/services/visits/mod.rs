@@ -31,7 +31,7 @@ pub(crate) const DEFINITION: Definition = Definition {
     name: "visits",
     messages: ServiceId::new(200),
     ports: &[],
-    machine: Some(MachineDefinition { id: VISITS, since: 3 }),
+    machine: Some(MachineDefinition { id: VISITS, since: 4 }),
     redis: &[
         Spec::of_service("visits.add", 1, true, ("visits", "Count a visit")),
         Spec::of_service("visits.get", 1, false, ("visits", "Get the number of visits")),

@@ -1,0 +1,245 @@
+//! Requests that change the registry.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::limits::{MESH_REMOVAL_TIMEOUT_DEFAULT_MS, MESH_REMOVAL_TIMEOUT_MAX_MS};
+use base::{Duration, Instant, NodeId};
+use mesh::config::{Canary, Manifest, Name, RouteTable};
+use mesh::registry::{
+    self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, Verdict,
+};
+use mesh::{ServiceInstance, TrafficPolicy};
+use net::http;
+
+use super::arguments::{Arguments, invalid};
+use super::{MeshService, ticket_of};
+use crate::service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
+
+const DRAIN_DEFAULT: Duration = Duration::from_millis(MESH_REMOVAL_TIMEOUT_DEFAULT_MS);
+const DRAIN_MAX: Duration = Duration::from_millis(MESH_REMOVAL_TIMEOUT_MAX_MS);
+
+/// What a request waits for.
+pub(super) enum Change {
+    /// The result of its command.
+    Command,
+    /// The same; then the service, or its instance with this ID, is drained for at most this long.
+    Deletion(Name, Option<Name>, Duration),
+    /// The confirmations of all nodes.
+    Drain(Applied),
+    /// The leader's answer to a renewal. If the lease has lapsed, this command registers it again.
+    Renewal(Vec<u8>),
+    /// A read, so that a manifest is compared with the current registry.
+    Comparison(Request),
+    /// The result of a manifest, whose changes are these fields of the response.
+    Manifest(String),
+}
+
+pub(super) fn is_change(command: &str) -> bool {
+    [".put", ".delete", ".start"].iter().any(|end| command.ends_with(end))
+}
+
+fn explain(refusal: Refusal) -> ServiceError {
+    let code = match refusal.kind {
+        RefusalKind::Invalid => ErrorCode::Invalid,
+        RefusalKind::Conflict => ErrorCode::Conflict,
+        RefusalKind::Full => ErrorCode::Full,
+    };
+    ServiceError::of(code, refusal)
+}
+
+/// The fields that every response to a change has.
+fn fields_of(applied: &Applied) -> String {
+    let result = match applied.effect {
+        registry::Effect::Unchanged => "unchanged",
+        registry::Effect::Created => "created",
+        registry::Effect::Updated => "updated",
+        registry::Effect::Deleted => "deleted",
+    };
+    format!("\"version\":{},\"result\":\"{result}\"", applied.version)
+}
+
+fn object(fields: &str) -> Response {
+    Response::Json(format!("{{{fields}}}").into())
+}
+
+/// The command of a request, and what follows it.
+fn parse(command: &str, arguments: Arguments<'_>) -> Result<(Command, Change), ServiceError> {
+    let (name, body) = (arguments.name()?, arguments.body());
+    let deletion =
+        |id| Ok(Change::Deletion(name.clone(), id, arguments.timeout(DRAIN_DEFAULT, DRAIN_MAX)?));
+    let change = match command {
+        "service.delete" => deletion(None)?,
+        "instance.delete" => deletion(Some(arguments.id()?))?,
+        _ => Change::Command,
+    };
+    let command = match command {
+        "service.put" => {
+            Command::PutService { name, policy: TrafficPolicy::parse(body).map_err(invalid)? }
+        }
+        "service.delete" => Command::DeleteService { name },
+        "instance.put" => {
+            let (id, instance) = (arguments.id()?, ServiceInstance::parse(body).map_err(invalid)?);
+            Command::PutInstance { service: name, id, instance }
+        }
+        "instance.delete" => Command::DeleteInstance { service: name, id: arguments.id()? },
+        "table.put" => Command::PutRoute { name, table: RouteTable::parse(body).map_err(invalid)? },
+        "table.delete" => Command::DeleteRoute { name },
+        "canary.start" => {
+            Command::StartCanary { name, canary: Canary::parse(body).map_err(invalid)? }
+        }
+        _ => Command::DeleteCanary { name },
+    };
+    Ok((command, change))
+}
+
+impl MeshService {
+    pub(super) fn begin_change(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let arguments = Arguments::of(&request)?;
+        if request.command == "config.put" {
+            // A manifest takes several times its size while it is compared and applied.
+            if self
+                .changes
+                .values()
+                .any(|it| matches!(it, Change::Comparison(_) | Change::Manifest(_)))
+            {
+                return Err(ServiceError::new(
+                    ErrorCode::Busy,
+                    "another manifest is being applied: try again",
+                ));
+            }
+            self.effects.push_back(Effect::Read(ticket_of(id)));
+            self.changes.insert(id, Change::Comparison(request));
+            return Ok(());
+        }
+        let (command, change) = parse(request.command, arguments)?;
+        if let Command::PutInstance { service, id: instance_id, instance } = &command
+            && let Some(lease) =
+                self.mesh().registry().renewable(service.as_str(), instance_id.as_str(), instance)
+        {
+            self.changes.insert(id, Change::Renewal(command.encode()));
+            self.mesh_mut().renew(lease, id.0, now);
+        } else {
+            self.propose(id, command.encode(), change);
+        }
+        Ok(())
+    }
+
+    fn propose(&mut self, id: RequestId, command: Vec<u8>, change: Change) {
+        self.changes.insert(id, change);
+        self.effects.push_back(Effect::Propose { ticket: ticket_of(id), command: command.into() });
+    }
+
+    /// A read or a command of a request has ended.
+    pub(super) fn continue_change(
+        &mut self,
+        id: RequestId,
+        change: Change,
+        outcome: Outcome,
+        now: Instant,
+    ) -> Result<Option<Response>, ServiceError> {
+        let result = match (outcome, &change) {
+            (Outcome::Failed(error), _) => return Err(error),
+            (Outcome::Applied(result), _) => {
+                registry::decode_result(&result).expect("this node has encoded it")
+            }
+            (_, Change::Comparison(request)) => return self.compare(id, Arguments::of(request)?),
+            _ => unreachable!("it has only asked for a read or a command"),
+        };
+        match (change, result) {
+            // The comparison has found no conflict, so the version is no longer the same.
+            (Change::Manifest(_), Err(Refusal { kind: RefusalKind::Conflict, .. })) => Err(
+                ServiceError::new(ErrorCode::Busy, "the registry has changed meanwhile: try again"),
+            ),
+            (_, Err(refusal)) => Err(explain(refusal)),
+            (Change::Deletion(service, instance, timeout), Ok(applied)) => {
+                let drain = Drain { version: applied.version, service, id: instance };
+                let too_many =
+                    |error| ServiceError::of(ErrorCode::Busy, format_args!("deleted, but {error}"));
+                self.mesh_mut().drain(drain, timeout, id.0, now).map_err(too_many)?;
+                self.changes.insert(id, Change::Drain(applied));
+                self.effects.push_back(Effect::Defer(id));
+                Ok(None)
+            }
+            (Change::Manifest(changes), Ok(applied)) => {
+                Ok(Some(object(&(fields_of(&applied) + "," + &changes))))
+            }
+            (_, Ok(applied)) => Ok(Some(object(&fields_of(&applied)))),
+        }
+    }
+
+    /// Finds out what a manifest changes, and applies it to exactly this version of the registry.
+    fn compare(
+        &mut self,
+        id: RequestId,
+        arguments: Arguments<'_>,
+    ) -> Result<Option<Response>, ServiceError> {
+        let prune = if arguments.flag("prune")? { Prune::Yes } else { Prune::No };
+        let (is_dry_run, registry) = (arguments.flag("dry_run")?, self.mesh().registry());
+        let manifest = Manifest::parse(arguments.body()).map_err(invalid)?;
+        let Difference { changes: list, more } =
+            registry.diff(&manifest, prune).map_err(explain)?;
+        let listed = list.iter().map(registry::Change::to_json).collect::<Vec<_>>().join(",");
+        let (changes, version) =
+            (format!("\"changes\":[{listed}],\"more\":{more}"), registry.version());
+        if is_dry_run || list.is_empty() {
+            return Ok(Some(object(&format!(
+                "\"version\":{version},\"result\":\"unchanged\",{changes}"
+            ))));
+        }
+        let command = Command::ApplyManifest { manifest, prune, expected_version: Some(version) };
+        self.propose(id, command.encode(), Change::Manifest(changes));
+        Ok(None)
+    }
+
+    pub(super) fn handle_renewed(&mut self, id: RequestId, renewal: Renewal) {
+        let Some(Change::Renewal(command)) = self.changes.remove(&id) else { return };
+        let response = match renewal {
+            Renewal::Renewed => object(&format!(
+                "\"version\":{},\"result\":\"renewed\"",
+                self.mesh().registry().version()
+            )),
+            Renewal::Lapsed => return self.propose(id, command, Change::Command),
+            Renewal::Failed => {
+                Response::error(ErrorCode::Unavailable, "not renewed: no leader has answered")
+            }
+        };
+        self.effects.push_back(Effect::Respond(id, response));
+    }
+
+    pub(super) fn handle_drained(&mut self, id: RequestId, verdict: Verdict) {
+        let Some(Change::Drain(applied)) = self.changes.remove(&id) else { return };
+        let fields = fields_of(&applied);
+        let response = match verdict {
+            Verdict::MayStop => object(&(fields + ",\"may_stop\":true")),
+            Verdict::TimedOut(stragglers) => {
+                let row = |node: &NodeId, reason: &str| {
+                    format!("{{\"node\":{node},\"reason\":{reason}}}")
+                };
+                let mut rows = Vec::new();
+                rows.extend(stragglers.silent.iter().map(|node| row(node, "\"no_answer\"")));
+                rows.extend(stragglers.behind.iter().map(|node| row(node, "\"old_table\"")));
+                for (node, count) in &stragglers.busy {
+                    rows.push(row(
+                        node,
+                        &("\"requests\",\"requests\":".to_string() + &count.to_string()),
+                    ));
+                }
+                let json =
+                    format!("{{{fields},\"may_stop\":false,\"waiting_for\":[{}]}}", rows.join(","));
+                Response::Http(Box::new(http::Response {
+                    status: 504,
+                    ..http::Response::json(json)
+                }))
+            }
+        };
+        self.effects.push_back(Effect::Respond(id, response));
+    }
+}

@@ -1,0 +1,81 @@
+//! The commands and routes of the mesh.
+
+use alloc::boxed::Box;
+
+use mesh::MESH_PORT;
+use wire::ServiceId;
+
+use super::{MeshService, arguments};
+use crate::machines::MESH;
+use crate::service::{Definition, MachineDefinition, Route, ShellCommand};
+
+const SERVICE: &str = "/v1/mesh/services/NAME";
+const INSTANCE: &str = "/v1/mesh/services/NAME/instances/ID";
+const TABLE: &str = "/v1/mesh/routes/NAME";
+const CANARY: &str = "/v1/mesh/routes/NAME/canary";
+
+const fn route(method: &'static str, path: &'static str, command: &'static str) -> Route {
+    Route { method, path, command, arguments: arguments::of_http }
+}
+
+/// Everything that leads to the service.
+pub(crate) const DEFINITION: Definition = Definition {
+    name: "mesh",
+    messages: ServiceId::new(6),
+    ports: &[MESH_PORT],
+    machine: Some(MachineDefinition { id: MESH, since: 3 }),
+    redis: &[],
+    shell: &[
+        ShellCommand::new(
+            "mesh status",
+            "",
+            "status",
+            "this node's table, connections and failures",
+        ),
+        ShellCommand::new(
+            "mesh services",
+            "",
+            "services",
+            "services and their instances in numbers",
+        ),
+        ShellCommand::new("mesh health", "[SERVICE]", "health", "checks and breakers of instances"),
+        ShellCommand::new("mesh routes", "[NAME]", "routes", "rules and their requests"),
+        ShellCommand::new("mesh canary", "[NAME]", "canaries", "split, evidence and verdict"),
+        ShellCommand::new(
+            "mesh explain",
+            "METHOD URL [HEADER]...",
+            "explain",
+            "where a request would go, and why",
+        ),
+    ],
+    routes: &[
+        route("GET", "/v1/mesh", "status"),
+        route("GET", "/v1/mesh/services", "services"),
+        route("GET", "/v1/mesh/health", "health"),
+        route("GET", "/v1/mesh/health/NAME", "health"),
+        route("GET", "/v1/mesh/routes", "routes"),
+        route("GET", "/v1/mesh/canaries", "canaries"),
+        Route {
+            method: "GET",
+            path: "/v1/mesh/explain",
+            command: "explain",
+            arguments: arguments::of_explain,
+        },
+        route("GET", "/v1/mesh/config", "config.get"),
+        route("PUT", "/v1/mesh/config", "config.put"),
+        route("GET", SERVICE, "service.get"),
+        route("PUT", SERVICE, "service.put"),
+        route("DELETE", SERVICE, "service.delete"),
+        route("GET", INSTANCE, "instance.get"),
+        route("PUT", INSTANCE, "instance.put"),
+        route("DELETE", INSTANCE, "instance.delete"),
+        route("GET", TABLE, "table.get"),
+        route("PUT", TABLE, "table.put"),
+        route("DELETE", TABLE, "table.delete"),
+        route("GET", CANARY, "canary.get"),
+        route("POST", CANARY, "canary.start"),
+        route("DELETE", CANARY, "canary.delete"),
+    ],
+    absence: "",
+    start: |start| Ok(Some(Box::new(MeshService::new(&start)))),
+};
