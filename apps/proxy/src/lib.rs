@@ -22,6 +22,8 @@ mod schedule;
 mod slab;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+#[cfg(test)]
+mod tests;
 mod text;
 mod tls;
 

@@ -53,7 +53,7 @@ impl From<Failure> for LocalResponse {
                 (502, "The instance has not accepted a connection: check that it runs.")
             }
             Failure::InstanceReset => {
-                (502, "The instance has closed the connection before it responded.")
+                (502, "The instance has closed the connection before its response was complete.")
             }
             Failure::BadResponse => {
                 (502, "The instance's response is not valid HTTP: check its protocol.")
@@ -88,8 +88,7 @@ pub(crate) fn render(local: LocalResponse, style: Style) -> (Response, String) {
     if let Some(failure) = failure.filter(|_| style == Style::Grpc) {
         status = 200;
         fields.add("content-type", b"application/grpc");
-        fields.add("grpc-status", Digits::decimal(grpc_status(failure)).as_bytes());
-        fields.add("grpc-message", &percent_encode(&text));
+        add_grpc_status(&mut fields, failure, &text);
     } else if !text.is_empty() && status_allows_body(status) {
         if !text.ends_with('\n') {
             text.push('\n');
@@ -101,6 +100,19 @@ pub(crate) fn render(local: LocalResponse, style: Style) -> (Response, String) {
         text.clear();
     }
     (Response { head: ResponseHead { status, fields }, framing, upgrade: None }, text)
+}
+
+/// The trailers that end a gRPC call whose response has begun.
+pub(crate) fn grpc_trailers(failure: Failure) -> Fields {
+    let mut fields = Fields::default();
+    fields.add("coterie-failure", failure.name().as_bytes());
+    add_grpc_status(&mut fields, failure, &LocalResponse::from(failure).text);
+    fields
+}
+
+fn add_grpc_status(fields: &mut Fields, failure: Failure, text: &str) {
+    fields.add("grpc-status", Digits::decimal(grpc_status(failure)).as_bytes());
+    fields.add("grpc-message", &percent_encode(text));
 }
 
 fn grpc_status(failure: Failure) -> u64 {

@@ -93,6 +93,8 @@ pub(crate) enum Broken {
     Unreachable,
     /// The instance has declared that it has not processed the request.
     Refused,
+    /// The same, because it is closing a connection that has served other requests.
+    Retired,
     /// A connection from the pool has ended before any byte of the response.
     Stale,
     /// The connection or the stream has ended within a message.

@@ -160,9 +160,14 @@ impl Connections {
                 (Release::Abort, Peer::Client { .. }) => ErrorCode::INTERNAL_ERROR,
                 (_, Peer::Instance(_)) => ErrorCode::CANCEL,
             };
+            let has_held_bytes = multiplexed.held_bytes(link.key) > 0;
             multiplexed.remove(link.key, code);
+            let is_unused = multiplexed.is_unused();
+            if has_held_bytes {
+                connection.settle(io);
+            }
             io.schedule.wake(Task::Connection(index));
-            if let (true, Peer::Instance(target)) = (multiplexed.is_unused(), connection.peer) {
+            if let (true, Peer::Instance(target)) = (is_unused, connection.peer) {
                 if connection.socket.is_connected {
                     self.keep(index, target, io)
                 } else {

@@ -22,9 +22,9 @@ use base::{Duration, Instant};
 
 use crate::memory::{Account, MODEST_BYTES, Memory};
 use crate::message::{Invalid, Request};
-use crate::schedule::{NEVER, Schedule, Task};
+use crate::schedule::{Schedule, Task};
 use crate::slab::Slab;
-use crate::{Network, StreamId, Target};
+use crate::{Network, StreamId, Target, http2};
 use multiplexed::Multiplexed;
 use serial::Serial;
 use socket::Socket;
@@ -117,7 +117,8 @@ impl Connection {
             && !self.socket.is_closed
             && match &self.phase {
                 Phase::Multiplexed(multiplexed) => {
-                    multiplexed.is_unused() || !multiplexed.codec.output().is_empty()
+                    let is_large = self.account.bytes() > IDLE_HTTP2_BYTES;
+                    is_large && (multiplexed.is_unused() || !multiplexed.codec.output().is_empty())
                 }
                 _ => self.serial.has_input() || self.socket.memory_bytes() > MODEST_BYTES,
             }
@@ -139,6 +140,9 @@ impl Connection {
         if let Phase::Busy(owner) = self.phase { owner } else { Task::Connection(index) }
     }
 }
+
+/// A connection in HTTP/2 is no burden up to this size, which it needs without any buffers.
+const IDLE_HTTP2_BYTES: usize = 2 * 1_024;
 
 /// The size of a connection, and of its entry in the index.
 const RECORD_BYTES: usize = size_of::<Connection>() + 2 * size_of::<(StreamId, u32)>();
@@ -223,12 +227,15 @@ impl Connections {
         Some(connection.reader(index))
     }
 
-    /// Resets a connection to free its buffers.
+    /// Resets a client's connection to free its buffers.
     pub(crate) fn evict(&mut self, index: u32, io: &mut Io) {
         let Some(connection) = self.table.get_mut(index) else { return };
         connection.socket.abort(io.network);
         connection.serial.drop_input();
-        connection.deadline = NEVER;
+        if let Phase::Multiplexed(multiplexed) = &mut connection.phase {
+            // The memory must be free before the next victim is chosen.
+            multiplexed.codec = http2::Connection::server();
+        }
         connection.settle(io);
         match &connection.phase {
             Phase::Busy(owner) => io.schedule.wake(*owner),

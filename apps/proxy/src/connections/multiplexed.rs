@@ -162,8 +162,12 @@ impl Multiplexed {
                 }
                 Event::Readable(id) | Event::Writable(id) => _ = self.notify(id, io),
                 Event::Reset { stream, code } => {
+                    let is_draining = self.codec.is_draining();
                     let Some(stream) = self.notify(stream, io) else { continue };
                     stream.broken = Some(match code {
+                        ErrorCode::REFUSED_STREAM if is_draining && stream.may_be_stale => {
+                            Broken::Retired
+                        }
                         ErrorCode::REFUSED_STREAM => Broken::Refused,
                         ErrorCode::PROTOCOL_ERROR => Broken::Malformed,
                         _ => Broken::Reset,
@@ -195,7 +199,9 @@ impl Multiplexed {
             head.fields.remove("te");
         }
         head.fields.remove("proxy-authorization");
-        let framing = Framing { length, has_body: !is_end };
+        // Servers of HTTP/1.1 may insist on a length with these methods.
+        let is_empty = is_end && matches!(head.method.as_str(), "POST" | "PUT" | "PATCH");
+        let framing = Framing { length: length.or(is_empty.then_some(0)), has_body: !is_end };
         (key, Request { head, framing, version: Version::Http2, upgrade: None, accepts_trailers })
     }
 

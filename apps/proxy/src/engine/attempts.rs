@@ -226,23 +226,29 @@ impl<D: Director> Engine<'_, D> {
         slot: usize,
         broken: Broken,
     ) -> Step {
-        if broken == Broken::Stale && self.reopen(exchange, slot) {
+        let is_unsent =
+            exchange.attempts[slot].as_ref().is_some_and(|attempt| attempt.sent == Sent::Nothing);
+        let can_resend = match broken {
+            Broken::Retired => true,
+            Broken::Stale => is_unsent || exchange.is_safe_to_resend(),
+            _ => false,
+        };
+        if can_resend && exchange.upload.is_replayable() && self.reopen(exchange, slot) {
             return Ok(());
         }
         let failure = match broken {
-            Broken::Unreachable | Broken::Refused => Failure::ConnectFailed,
+            Broken::Unreachable | Broken::Refused | Broken::Retired => Failure::ConnectFailed,
             Broken::Stale | Broken::Reset => Failure::InstanceReset,
             Broken::Malformed => Failure::BadResponse,
         };
         self.fail_attempt(exchange, slot, failure)
     }
 
-    /// Moves an attempt from a stale connection to a new one, if that is safe. The instance is not to blame.
+    /// Moves an attempt from a stale connection to a new one. The instance is not to blame.
     fn reopen(&mut self, exchange: &mut Exchange<D>, slot: usize) -> bool {
-        let can_resend = exchange.is_safe_to_resend() && exchange.upload.is_replayable();
         let task = exchange.task();
         let Some(attempt) = &mut exchange.attempts[slot] else { return false };
-        if attempt.reopenings == REOPENINGS_MAX || (attempt.sent != Sent::Nothing && !can_resend) {
+        if attempt.reopenings == REOPENINGS_MAX {
             return false;
         }
         let Some(link) = self.connections.open(attempt.target, Reuse::Never, task, &mut self.io)

@@ -210,7 +210,7 @@ impl<D: Director> Proxy<D> {
         }
     }
 
-    /// An estimate of the allocated memory: what is charged to the budget, the tables, and two shared buffers.
+    /// An estimate of the allocated memory: what is charged to the budget, the tables and two buffers.
     pub fn memory_bytes(&self) -> usize {
         self.memory.used_bytes()
             + self.connections.memory_bytes()

@@ -5,7 +5,9 @@ use alloc::boxed::Box;
 use super::Engine;
 use super::exchange::{Exchange, HEDGE, Kind, MAIN, Sent, Stage};
 use crate::connections::Release;
+use crate::local::{self, Style};
 use crate::memory::MODEST_BYTES;
+use crate::message::Piece;
 use crate::{AttemptKind, AttemptOutcome, Director, Failure, Outcome};
 
 /// A client that moves this much is not slow, and its waiting time starts anew.
@@ -157,6 +159,14 @@ impl<D: Director> Engine<'_, D> {
                 if exchange.is_undecided() && failure != Failure::ClientGone =>
             {
                 status = self.refuse(client, exchange.kind, failure.into(), exchange.style);
+            }
+            (Some(client), Some(failure))
+                if !exchange.is_undecided() && exchange.style == Style::Grpc =>
+            {
+                let piece =
+                    Piece { head: None, data: &[], end: Some(&local::grpc_trailers(failure)) };
+                self.connections.send(client, &mut self.io, piece);
+                self.connections.release(client, Release::Complete, &mut self.io);
             }
             (Some(client), Some(_)) => {
                 self.connections.release(client, Release::Abort, &mut self.io)

@@ -9,7 +9,7 @@ use super::Engine;
 use super::exchange::{Exchange, Kind, MAIN, Sent, Stage};
 use super::progress::{End, Step};
 use crate::local::Style;
-use crate::message::{Broken, Head, Piece, Request, Response, status_allows_body};
+use crate::message::{Broken, Head, Piece, Request, Response, Version, status_allows_body};
 use crate::text::parse_decimal;
 use crate::{AttemptOutcome, Director, Failure, Fields, Wire};
 
@@ -144,6 +144,10 @@ fn commit<D: Director>(exchange: &mut Exchange<D>, mut response: Response) -> Re
     let is_empty = !response.framing.has_body && exchange.style != Style::HeadOnly;
     if is_empty && status_allows_body(response.head.status) {
         response.framing.length = Some(0);
+    }
+    // A later failure can be told only where trailers are sure to arrive.
+    if exchange.message.version != Version::Http2 || response.framing.length.is_some() {
+        exchange.style = Style::Text;
     }
     exchange.message = Request::default();
     if let Some(attempt) = &mut exchange.attempts[MAIN] {
