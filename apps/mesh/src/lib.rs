@@ -14,6 +14,8 @@ pub mod canary;
 
 pub mod detector;
 
+pub mod federation;
+
 pub mod registry;
 
 pub mod routing;

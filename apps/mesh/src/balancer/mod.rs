@@ -7,6 +7,7 @@
 
 mod attempt;
 mod breaker;
+mod capacity;
 mod endpoint;
 mod fleet;
 mod hashing;
@@ -35,6 +36,7 @@ use pool::Pool;
 
 pub use attempt::{Answer, Choice, Lease, PickError};
 pub use breaker::{BreakerState, Reason};
+pub use capacity::Capacity;
 pub use endpoint::{Distance, Totals};
 pub use fleet::Locality;
 pub use status::{EndpointStatus, Event, InstancePreview, Preview, Standing, TierShare};
@@ -58,6 +60,8 @@ pub struct Balancer {
     /// The leases that are not released yet.
     in_progress: u32,
     is_in_panic: bool,
+    /// Whether the available instances can take all traffic.
+    is_sufficient: bool,
     events: VecDeque<Event>,
     prng: Prng,
 }
@@ -71,6 +75,7 @@ impl Balancer {
             table: None,
             in_progress: 0,
             is_in_panic: false,
+            is_sufficient: false,
             events: VecDeque::new(),
             prng: Prng::new(seed),
         }
@@ -308,6 +313,7 @@ impl Balancer {
     /// The availability of an instance, or the time of its trial, may have changed.
     fn handle_change(&mut self) {
         self.pools.iter_mut().for_each(|pool| pool.stale_at = Instant::ORIGIN);
+        self.update_sufficiency();
         self.update_panic();
     }
 

@@ -14,7 +14,7 @@ use crate::config::HealthStatus;
 pub(super) const WHOLE: u32 = 1_000_000;
 
 /// The traffic that a fully available group could take.
-const OVER_PROVISIONED: u64 = 1_400_000;
+pub(super) const OVER_PROVISIONED: u64 = 1_400_000;
 
 /// Instances that are equally preferred, and their part of the traffic.
 #[derive(PartialEq, Eq, Debug)]

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{
-    Address, Backend, Canary, Match, Mirror, RateLimit, RouteTable, Rule, ServiceInstance,
+    Address, Backend, Canary, Match, Mirror, RateLimit, Region, RouteTable, Rule, ServiceInstance,
     TrafficPolicy, Trial,
 };
 
@@ -35,6 +35,7 @@ impl_compact!(
     TrafficPolicy: to_tree(&TrafficPolicy::default()),
     ServiceInstance: instance_defaults(),
     RouteTable: to_tree(&RouteTable::default()),
+    Region: to_tree(&Region::default()),
     Canary: to_tree(&Canary::default())
 );
 

@@ -4,13 +4,14 @@ use alloc::format;
 use alloc::string::String;
 
 use base::limits::{
-    MESH_INSTANCES_MAX, MESH_ROUTES_MEMORY_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX, MESH_SERVICES_MAX,
+    MESH_INSTANCES_MAX, MESH_REGIONS_MAX, MESH_ROUTES_MEMORY_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX,
+    MESH_SERVICES_MAX,
 };
 use serde::{Deserialize, Deserializer};
 
 use super::error::{Validity, at_most};
 use super::name_map::MapVisitor;
-use super::{Canary, Name, NameMap, RouteTable, ServiceInstance, TrafficPolicy};
+use super::{Canary, Name, NameMap, Region, RouteTable, ServiceInstance, TrafficPolicy};
 
 /// The contents of a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
@@ -26,6 +27,8 @@ pub struct Manifest {
     pub routes: NameMap<RouteTable>,
     /// Canaries by host name.
     pub canaries: NameMap<Canary>,
+    /// Other regions by name.
+    pub regions: NameMap<Region>,
 }
 
 impl Manifest {
@@ -51,6 +54,10 @@ impl Manifest {
         for (name, canary) in self.canaries.iter() {
             entry("canaries", name, canary.validate())?;
         }
+        at_most("regions", self.regions.len(), MESH_REGIONS_MAX, "entries")?;
+        for (name, region) in self.regions.iter() {
+            entry("regions", name, region.validate())?;
+        }
         Ok(())
     }
 
@@ -62,6 +69,7 @@ impl Manifest {
             ("instances", object(&self.instances, instances)),
             ("routes", object(&self.routes, RouteTable::to_json)),
             ("canaries", object(&self.canaries, Canary::to_json)),
+            ("regions", object(&self.regions, Region::to_json)),
         ];
         let mut json = String::from("{");
         for (section, value) in sections.into_iter().filter(|(_, value)| value != "{}") {

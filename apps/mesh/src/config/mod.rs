@@ -8,6 +8,7 @@ mod manifest;
 mod name_map;
 mod parse;
 mod records;
+mod region;
 mod route;
 mod service;
 mod syntax;
@@ -23,6 +24,7 @@ pub use error::ConfigError;
 pub use manifest::Manifest;
 pub use name_map::NameMap;
 pub use records::{InstanceKey, Registered, Release};
+pub use region::Region;
 pub use route::{
     Backend, Canary, Destination, FieldChanges, Match, Mirror, PathMatch, Phase, RateLimit,
     Redirect, Retries, Rewrite, RouteTable, Rule, Scope, Step, Trial,

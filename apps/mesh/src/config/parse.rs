@@ -14,7 +14,7 @@ use serde::de::{DeserializeOwned, Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::error::{at_most, require};
-use super::{Canary, ConfigError, Manifest, RouteTable, ServiceInstance, TrafficPolicy};
+use super::{Canary, ConfigError, Manifest, Region, RouteTable, ServiceInstance, TrafficPolicy};
 
 macro_rules! impl_parse {
     ($($type:ty: $max_bytes:expr),*) => {$(
@@ -37,6 +37,7 @@ impl_parse!(
     ServiceInstance: MESH_ITEM_MAX_BYTES,
     RouteTable: MESH_ITEM_MAX_BYTES,
     Canary: MESH_ITEM_MAX_BYTES,
+    Region: MESH_ITEM_MAX_BYTES,
     Manifest: MESH_MANIFEST_MAX_BYTES
 );
 

@@ -16,7 +16,8 @@ use super::encoding::{
 };
 use super::{LeaseId, Refusal};
 use crate::config::{
-    Canary, ConfigError, Manifest, Name, NameMap, Phase, RouteTable, ServiceInstance, TrafficPolicy,
+    Canary, ConfigError, Manifest, Name, NameMap, Phase, Region, RouteTable, ServiceInstance,
+    TrafficPolicy,
 };
 
 /// A change of the registry. Deleting what does not exist is not an error.
@@ -43,6 +44,10 @@ pub enum Command {
     /// Moves the release that was `started` in that version on, if it still is in the phase `from`. The
     /// reason is cut to [`MESH_REASON_MAX_BYTES`].
     AdvanceCanary { name: Name, started: u64, from: Phase, to: Phase, reason: String },
+    /// Registers another region, or replaces its addresses.
+    PutRegion { name: Name, region: Region },
+    /// Deletes another region.
+    DeleteRegion { name: Name },
     /// Deletes the instances that still have these leases, of at most [`MESH_EXPIRED_PER_COMMAND_MAX`].
     Expire { leases: Vec<LeaseId> },
     /// Applies all of a manifest or nothing, and only to the expected version if there is one.
@@ -69,6 +74,8 @@ const DELETE_CANARY: u8 = 8;
 const ADVANCE_CANARY: u8 = 9;
 const EXPIRE: u8 = 10;
 const APPLY_MANIFEST: u8 = 11;
+const PUT_REGION: u8 = 12;
+const DELETE_REGION: u8 = 13;
 
 impl Command {
     /// The command as bytes for [`super::Registry::apply`].
@@ -101,6 +108,10 @@ impl Command {
                 write_phase(writer, *to);
                 write_text(writer, &reason[..reason.floor_char_boundary(MESH_REASON_MAX_BYTES)]);
             }
+            Command::PutRegion { name, region } => {
+                write_named(writer.u8(PUT_REGION), name, &region.to_json())
+            }
+            Command::DeleteRegion { name } => write_name(writer.u8(DELETE_REGION), name),
             Command::Expire { leases } => {
                 write_count(writer.u8(EXPIRE), leases.len());
                 for lease in leases {
@@ -163,6 +174,8 @@ fn read_named(code: u8, name: Name, reader: &mut Reader<'_>) -> Result<Command, 
         DELETE_ROUTE => Command::DeleteRoute { name },
         START_CANARY => Command::StartCanary { name, canary: Canary::parse(read_json(reader)?)? },
         DELETE_CANARY => Command::DeleteCanary { name },
+        PUT_REGION => Command::PutRegion { name, region: Region::parse(read_json(reader)?)? },
+        DELETE_REGION => Command::DeleteRegion { name },
         ADVANCE_CANARY => {
             let (started, from, to) = (reader.u64()?, read_phase(reader)?, read_phase(reader)?);
             let reason = read_text(reader)?;
@@ -182,6 +195,7 @@ fn write_manifest(writer: &mut Writer<'_>, manifest: &Manifest) {
     write_section(writer, &manifest.services, TrafficPolicy::to_json);
     write_section(writer, &manifest.routes, RouteTable::to_json);
     write_section(writer, &manifest.canaries, Canary::to_json);
+    write_section(writer, &manifest.regions, Region::to_json);
     write_count(writer, manifest.instances.len());
     for (service, instances) in manifest.instances.iter() {
         write_name(writer, service);
@@ -219,6 +233,10 @@ fn read_manifest(reader: &mut Reader<'_>) -> Result<Manifest, Refusal> {
     })?;
     read_section(reader, "canaries", &mut |name, json| {
         manifest.canaries.insert(name, Canary::parse(json)?);
+        Ok(())
+    })?;
+    read_section(reader, "regions", &mut |name, json| {
+        manifest.regions.insert(name, Region::parse(json)?);
         Ok(())
     })?;
     let mut instances_left = MESH_INSTANCES_MAX;

@@ -11,10 +11,11 @@ use super::edit::Edit;
 use super::entry::Entry;
 use super::{Prune, Refusal, Registry};
 use crate::config::{
-    Canary, Manifest, Name, RouteTable, ServiceInstance, TrafficPolicy, compact_field, to_tree,
+    Canary, Manifest, Name, Region, RouteTable, ServiceInstance, TrafficPolicy, compact_field,
+    to_tree,
 };
 
-/// A change of one service, instance, route table or canary.
+/// A change of one service, instance, route table, canary or region.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Change {
     /// What happens.
@@ -51,6 +52,8 @@ pub enum Kind {
     Route,
     /// A canary release.
     Canary,
+    /// Another region.
+    Region,
 }
 
 /// A change of one field.
@@ -133,6 +136,7 @@ impl Changes {
         self.compare(Kind::Route, host, [old, new].map(Entry::table), RouteTable::to_compact_tree);
         let canaries = [old, new].map(|entry| entry.release().map(|release| &release.canary));
         self.compare(Kind::Canary, host, canaries, Canary::to_compact_tree);
+        self.compare(Kind::Region, host, [old, new].map(Entry::region), Region::to_compact_tree);
     }
 
     fn compare<T: PartialEq + Serialize>(

@@ -13,7 +13,7 @@ use super::state::Counters;
 use super::usage::Usage;
 use super::{Effect, LeaseId, Prune, Refusal, RefusalKind, Registry, Route, Service};
 use crate::config::{
-    Canary, ConfigError, InstanceKey, Manifest, Name, NameMap, Phase, Registered, Release,
+    Canary, ConfigError, InstanceKey, Manifest, Name, NameMap, Phase, Region, Registered, Release,
     RouteTable, ServiceInstance, TrafficPolicy,
 };
 
@@ -143,6 +143,22 @@ impl<'a> Edit<'a> {
         Effect::Deleted
     }
 
+    pub(super) fn put_region(&mut self, name: &Name, region: &Region) -> Effect {
+        let effect = effect_of_put(self.entry(name).region().map(|old| old == region));
+        if effect != Effect::Unchanged {
+            self.change(name).0.region = Some(Rc::new(region.clone()));
+        }
+        effect
+    }
+
+    pub(super) fn delete_region(&mut self, name: &Name) -> Effect {
+        if self.entry(name).region.is_none() {
+            return Effect::Unchanged;
+        }
+        self.change(name).0.region = None;
+        Effect::Deleted
+    }
+
     pub(super) fn start_canary(
         &mut self,
         name: &Name,
@@ -234,6 +250,9 @@ impl<'a> Edit<'a> {
         for (name, table) in manifest.routes.iter() {
             self.put_route(name, table);
         }
+        for (name, region) in manifest.regions.iter() {
+            self.put_region(name, region);
+        }
         for (name, canary) in manifest.canaries.iter() {
             if self.entry(name).release().is_none_or(|old| old.canary != *canary) {
                 self.start_canary(name, canary)
@@ -263,6 +282,9 @@ impl<'a> Edit<'a> {
             }
             if manifest.routes.get(name.as_str()).is_none() {
                 self.delete_route(name);
+            }
+            if manifest.regions.get(name.as_str()).is_none() {
+                self.delete_region(name);
             }
             if manifest.canaries.get(name.as_str()).is_none() {
                 self.delete_canary(name);

@@ -1,4 +1,5 @@
-//! What the registry knows about one name: a service, a route table and a canary release, each optional.
+//! What the registry knows about one name: a service, a route table, a canary release and a region, each
+//! optional.
 //!
 //! Settings are kept with their compact JSON, so that saving them is a copy and their size is known.
 
@@ -6,7 +7,7 @@ use alloc::boxed::Box;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use crate::config::{Registered, Release, RouteTable, TrafficPolicy};
+use crate::config::{Region, Registered, Release, RouteTable, TrafficPolicy};
 
 /// Identifies one registration of an instance with a TTL. Each registration through the log starts a new
 /// lease, so the expiry of an earlier one cannot remove the instance.
@@ -101,13 +102,18 @@ pub(super) struct Entry {
     pub(super) service: Option<Box<Service>>,
     pub(super) route: Option<Route>,
     pub(super) release: Option<Box<StoredRelease>>,
+    pub(super) region: Option<Rc<Region>>,
 }
 
 impl Entry {
-    pub(super) const EMPTY: Entry = Entry { service: None, route: None, release: None };
+    pub(super) const EMPTY: Entry =
+        Entry { service: None, route: None, release: None, region: None };
 
     pub(super) fn is_empty(&self) -> bool {
-        self.service.is_none() && self.route.is_none() && self.release.is_none()
+        self.service.is_none()
+            && self.route.is_none()
+            && self.release.is_none()
+            && self.region.is_none()
     }
 
     pub(super) fn port(&self) -> Option<u16> {
@@ -128,6 +134,10 @@ impl Entry {
 
     pub(super) fn table(&self) -> Option<&RouteTable> {
         self.route.as_ref().map(|route| &*route.table)
+    }
+
+    pub(super) fn region(&self) -> Option<&Region> {
+        self.region.as_deref()
     }
 
     pub(super) fn release(&self) -> Option<&Release> {

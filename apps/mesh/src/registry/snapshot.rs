@@ -16,7 +16,7 @@ use super::state::Counters;
 use super::usage::{Resource, Usage};
 use super::{LeaseId, Registry, Route, Service};
 use crate::config::{
-    Canary, InstanceKey, Name, Phase, Registered, Release, RouteTable, TrafficPolicy,
+    Canary, InstanceKey, Name, Phase, Region, Registered, Release, RouteTable, TrafficPolicy,
 };
 
 const FORMAT: u8 = 1;
@@ -43,7 +43,8 @@ pub(super) fn reserved_bytes(name: &Name, entry: &Entry) -> usize {
     let route = entry.route.as_ref().map_or(0, |route| 8 + text_bytes(&route.json));
     let release = (entry.release.as_ref())
         .map_or(0, |stored| 8 + text_bytes(&stored.canary_json) + 2 + 1 + MESH_REASON_MAX_BYTES);
-    text_bytes(name.as_str()) + 3 + service + route + release
+    let region = entry.region().map_or(0, |region| text_bytes(&region.to_json()));
+    text_bytes(name.as_str()) + 4 + service + route + release + region
 }
 
 impl Registry {
@@ -118,6 +119,10 @@ fn write_entry(writer: &mut Writer<'_>, entry: &Entry) {
         write_phase(writer, stored.release.phase);
         write_text(writer, &stored.release.reason);
     }
+    writer.bool(entry.region.is_some());
+    if let Some(region) = entry.region() {
+        write_text(writer, &region.to_json());
+    }
 }
 
 fn read_registry(state: &[u8]) -> Result<Registry, DecodeError> {
@@ -144,6 +149,7 @@ fn read_entry(reader: &mut Reader<'_>, counters: Counters) -> Result<Entry, Deco
         service: has_service.then(|| read_service(reader, counters)).transpose()?,
         route: has_route.then(|| read_route(reader, counters)).transpose()?,
         release: has_release.then(|| read_release(reader, counters)).transpose()?,
+        region: reader.bool()?.then(|| read_region(reader)).transpose()?,
     })
 }
 
@@ -180,6 +186,10 @@ fn read_route(reader: &mut Reader<'_>, counters: Counters) -> Result<Route, Deco
     let (version, json) = read_settings(reader, counters)?;
     let table = RouteTable::parse(json.as_bytes()).map_err(|_| DecodeError)?;
     Ok(Route { table: Rc::new(table), version, json: json.into() })
+}
+
+fn read_region(reader: &mut Reader<'_>) -> Result<Rc<Region>, DecodeError> {
+    Region::parse(read_text(reader)?.as_bytes()).map(Rc::new).map_err(|_| DecodeError)
 }
 
 fn read_release(

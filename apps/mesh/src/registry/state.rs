@@ -7,7 +7,7 @@ use super::entry::{Entry, StoredRelease};
 use super::interner::Interner;
 use super::usage::{Resource, SHARED_OVERHEAD_BYTES, Usage};
 use super::{Applied, Command, Effect, LeaseId, Refusal, RefusalKind, Route, Service};
-use crate::config::{Manifest, Name, NameMap, Registered, Release, ServiceInstance};
+use crate::config::{Manifest, Name, NameMap, Region, Registered, Release, ServiceInstance};
 
 /// The replicated numbers that only grow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -84,6 +84,11 @@ impl Registry {
         self.entry(name).release()
     }
 
+    /// The other region with this name.
+    pub fn region(&self, name: &str) -> Option<&Region> {
+        self.entry(name).region()
+    }
+
     /// The lease to renew in place of this registration, if the instance has a TTL and is registered with
     /// exactly these settings.
     pub fn renewable(
@@ -97,8 +102,8 @@ impl Registry {
         service.leases.get(index)?.filter(|_| service.instances[index].instance == *instance)
     }
 
-    /// Takes a name whose service, leases, route table or release has changed or vanished. Each name is
-    /// remembered once, so call this until it returns `None` after commands and after a restore.
+    /// Takes a name whose service, leases, route table, release or region has changed or vanished. Each name
+    /// is remembered once, so call this until it returns `None` after commands and after a restore.
     pub fn poll_changed(&mut self) -> Option<Name> {
         self.changed.pop().map(|(name, ())| name)
     }
@@ -151,6 +156,8 @@ impl Registry {
             Command::AdvanceCanary { name, started, from, to, reason } => {
                 edit.advance_canary(&name, (started, from), to, reason)?
             }
+            Command::PutRegion { name, region } => edit.put_region(&name, &region),
+            Command::DeleteRegion { name } => edit.delete_region(&name),
             Command::Expire { leases } => edit.expire(&leases),
             Command::ApplyManifest { manifest, prune, expected_version } => {
                 expected_version.map_or(Ok(()), |expected| self.check_version(expected))?;
@@ -185,6 +192,9 @@ impl Registry {
             }
             if let Some(table) = entry.table() {
                 manifest.routes.insert(name.clone(), table.clone());
+            }
+            if let Some(region) = entry.region() {
+                manifest.regions.insert(name.clone(), region.clone());
             }
             if let Some(release) = entry.release() {
                 manifest.canaries.insert(name.clone(), release.canary.clone());

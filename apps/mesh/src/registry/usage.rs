@@ -4,7 +4,8 @@ use alloc::format;
 use core::ops::{Add, Sub};
 
 use base::limits::{
-    MESH_INSTANCES_MAX, MESH_REGISTRY_MAX_BYTES, MESH_ROUTES_MEMORY_MAX_BYTES, MESH_SERVICES_MAX,
+    MESH_INSTANCES_MAX, MESH_REGIONS_MAX, MESH_REGISTRY_MAX_BYTES, MESH_ROUTES_MEMORY_MAX_BYTES,
+    MESH_SERVICES_MAX,
 };
 
 use super::entry::Entry;
@@ -23,13 +24,14 @@ pub(super) enum Resource {
 }
 
 /// The limit and the unit of each amount.
-const LIMITS: [(usize, &str); 6] = [
+const LIMITS: [(usize, &str); 7] = [
     (MESH_SERVICES_MAX, "services"),
     (MESH_INSTANCES_MAX, "instances"),
     (MESH_SERVICES_MAX, "route tables"),
     (MESH_SERVICES_MAX, "canaries"),
     (MESH_ROUTES_MEMORY_MAX_BYTES, "bytes of parsed route tables"),
     (MESH_REGISTRY_MAX_BYTES - snapshot::HEADER_BYTES, "bytes of names and settings"),
+    (MESH_REGIONS_MAX, "regions"),
 ];
 
 /// What some entries use, in the order of [`LIMITS`].
@@ -48,6 +50,7 @@ impl Usage {
                 .as_ref()
                 .map_or(0, |route| route.table.structure_bytes() + route.json.len()),
             snapshot::reserved_bytes(name, entry),
+            entry.region.is_some().into(),
         ])
     }
 

@@ -1,6 +1,7 @@
 //! The decisions about each request and each of its attempts.
 
 mod attempts;
+mod regions;
 
 use alloc::format;
 use alloc::string::String;
@@ -16,13 +17,18 @@ use proxy::{
 use super::hosts::Slot;
 use super::probes::Probe;
 use super::{Host, MESH_PORT, ServiceMesh};
-use crate::balancer::Lease;
-use crate::config::{InstanceKey, Name, Protocol, TrafficPolicy};
+use crate::balancer::{Balancer, Lease};
+use crate::config::{Address, InstanceKey, Name, Protocol, TrafficPolicy};
 use crate::detector::ProbeResult;
+use crate::federation::marker;
+use crate::federation::summary::Poll;
 use crate::routing::{self, Decision, Routed, RuleId, Selection};
 
 /// So many of the instances that a request has tried are avoided by its further attempts.
 const TRIED_MAX: usize = 8;
+
+/// So many instances are tried for a request from another region, until one accepts a connection.
+const SPILLED_ATTEMPTS_MAX: usize = 6;
 
 const LISTED: &str = "GET /v1/mesh/services on the node's HTTP port lists them";
 
@@ -34,7 +40,13 @@ pub(super) enum Purpose {
     Answered(Option<Slot>, Option<RuleId>),
     Forwarded(Slot, Routed, Delivery),
     Mirrored(Selection, Delivery),
+    /// It comes from another region.
+    Spilled(Selection, Delivery),
     Probe(Probe),
+    /// It fetches the summary of another region, …
+    Poll(Poll),
+    /// … or that of this one.
+    Summary,
 }
 
 /// The way of a request to the instances of a service.
@@ -43,7 +55,10 @@ pub(super) struct Delivery {
     service: Option<Slot>,
     hash: u64,
     tried: [InstanceKey; TRIED_MAX],
+    /// The number of those at instances of this region.
     attempts: usize,
+    /// Whether an attempt has gone to another region.
+    has_spilled: bool,
     started: Instant,
     /// When the last response began, or the TCP connection was established.
     answered: Option<Instant>,
@@ -52,17 +67,20 @@ pub(super) struct Delivery {
 }
 
 /// The mesh's state of an attempt.
+#[derive(Default)]
 pub struct Attempt {
     /// A health check has none.
     lease: Option<Lease>,
     /// Whether it has become a plain byte stream, whose end says nothing about the instance.
     is_tunnel: bool,
+    /// The node of another region to which it goes, until that responds.
+    entrance: Option<Address>,
 }
 
 impl Request {
-    /// Whether it is a health check.
+    /// Whether it is a health check, or part of the exchange of summaries between regions.
     pub fn is_probe(&self) -> bool {
-        matches!(self.0, Purpose::Probe(_))
+        matches!(self.0, Purpose::Probe(_) | Purpose::Poll(_) | Purpose::Summary)
     }
 }
 
@@ -93,7 +111,10 @@ impl ServiceMesh {
         match request.0 {
             Purpose::Answered(host, _) => host.map(|slot| &self.hosts[slot].name),
             Purpose::Forwarded(slot, ..) => Some(&self.hosts[slot].name),
-            Purpose::Mirrored(..) | Purpose::Probe(_) => None,
+            Purpose::Spilled(_, Delivery { service, .. }) => {
+                service.map(|slot| &self.hosts[slot].name)
+            }
+            Purpose::Mirrored(..) | Purpose::Probe(_) | Purpose::Poll(_) | Purpose::Summary => None,
         }
     }
 
@@ -144,6 +165,7 @@ impl ServiceMesh {
             hash: hash.unwrap_or(0),
             tried: [InstanceKey(0); TRIED_MAX],
             attempts: 0,
+            has_spilled: false,
             started: now,
             answered: None,
             has_grpc_error: false,
@@ -206,16 +228,20 @@ impl Director for ServiceMesh {
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let Some(name) = routing::host_name(&head.authority) else {
-            return no_route(
-                "no such service; put its name into the Host field, as in 'Host: orders'".into(),
-            );
+            const HINT: &str =
+                "no such service; put its name into the Host field, as in 'Host: orders'";
+            return self.route_summary(head, now).unwrap_or_else(|| no_route(HINT.into()));
         };
+        if !self.federation.is_empty() && marker::is_marked(head) {
+            return self.route_spilled(self.hosts.find(&name), head, client, now);
+        }
         let host = match self.hosts.find(&name).filter(|slot| self.hosts[*slot].is_registered) {
             Some(slot) if self.hosts[slot].takes_requests() => slot,
             Some(_) => return no_route(format!("{name} is a TCP service; connect to its port")),
-            None => {
-                return no_route(format!("there is no service '{}'; {LISTED}", name.escape_debug()));
-            }
+            None => match self.remote_host(&name) {
+                Some(slot) => slot,
+                None => return no_route(format!("there is no service '{name}'; {LISTED}")),
+            },
         };
         let decision = self.hosts[host].router.route(head, client, &mut self.prng, now);
         self.carry_out(host, decision, (Some(head), client), now)
@@ -251,7 +277,7 @@ impl Director for ServiceMesh {
         &mut self,
         request: &mut Request,
         kind: AttemptKind,
-        _: Option<&mut RequestHead>,
+        head: Option<&mut RequestHead>,
         now: Instant,
     ) -> Result<(Attempt, Target), Failure> {
         let is_first = kind == AttemptKind::First;
@@ -260,17 +286,24 @@ impl Director for ServiceMesh {
                 if !self.hosts[*host].router.admit_attempt(routed, kind, now) {
                     return Err(Failure::Overloaded);
                 }
-                self.pick(&routed.selection, delivery, now)
+                match head.filter(|_| !self.federation.is_empty() || delivery.has_spilled) {
+                    Some(head) => self.pick_anywhere(&routed.selection, delivery, head, now),
+                    None => self.pick(&routed.selection, delivery, Balancer::pick, now),
+                }
             }
             Purpose::Mirrored(selection, delivery) if is_first => {
-                self.pick(selection, delivery, now)
+                self.pick(selection, delivery, Balancer::pick, now)
             }
-            Purpose::Probe(probe) if is_first => {
-                Ok((Attempt { lease: None, is_tunnel: false }, probe.target))
+            Purpose::Spilled(selection, delivery) if delivery.attempts < SPILLED_ATTEMPTS_MAX => {
+                // The other region counts on the instances that the summary calls available.
+                self.pick(selection, delivery, Balancer::pick_available, now)
             }
-            Purpose::Answered(..) | Purpose::Mirrored(..) | Purpose::Probe(_) => {
-                Err(Failure::NoInstance)
+            Purpose::Poll(poll) if is_first => {
+                let target = Target { address: poll.address.socket().into(), wire: Wire::Http1 };
+                Ok((Attempt::default(), target))
             }
+            Purpose::Probe(probe) if is_first => Ok((Attempt::default(), probe.target)),
+            _ => Err(Failure::NoInstance),
         }
     }
 
@@ -284,11 +317,18 @@ impl Director for ServiceMesh {
         self.note_response(request, attempt, head.status, now);
         match &mut request.0 {
             Purpose::Forwarded(_, routed, _) => {
+                // Another region leaves it to this one to repeat what has failed there.
+                let has_failed = attempt.entrance.take().is_some()
+                    && head.fields.get("coterie-failure").is_some();
                 routed.change_response(head);
-                return routed.retries_status(head.status);
+                return has_failed || routed.retries_status(head.status);
             }
             Purpose::Probe(probe) => probe.report(&mut self.detector, probe.judge(head), now),
-            Purpose::Answered(..) | Purpose::Mirrored(..) => {}
+            Purpose::Poll(poll) => poll.handle_response(head),
+            Purpose::Answered(..)
+            | Purpose::Mirrored(..)
+            | Purpose::Spilled(..)
+            | Purpose::Summary => {}
         }
         false
     }
@@ -325,6 +365,12 @@ impl Director for ServiceMesh {
                 self.counters.mirrored += 1;
                 return self.end_delivery(&delivery, outcome);
             }
+            Purpose::Spilled(_, delivery) => self.end_delivery(&delivery, outcome),
+            Purpose::Poll(poll) => {
+                self.federation.handle_poll(poll, now);
+                return self.forget_remote_hosts();
+            }
+            Purpose::Summary => return,
             Purpose::Probe(mut probe) => {
                 return probe.report(
                     &mut self.detector,

@@ -1,5 +1,6 @@
 //! What would become of a request.
 
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use base::Instant;
@@ -7,16 +8,20 @@ use proxy::RequestHead;
 
 use super::{Host, ServiceMesh};
 use crate::balancer::{Choice, Preview};
-use crate::routing::{self, Action, Explanation};
+use crate::config::Name;
+use crate::routing::{self, Action, Explanation, Router};
 
 /// The decisions about a request, which is not sent.
 pub struct Explained<'a> {
     /// Its host name.
-    pub host: &'a Host,
+    pub host: Name,
     /// The rules.
     pub routing: Explanation,
     /// If it is forwarded to a service that exists: that service, and the choice among its instances.
     pub balancing: Option<(&'a Host, Preview)>,
+    /// The other regions that get such requests, with their shares of
+    /// [`Capacity::WHOLE`](crate::balancer::Capacity::WHOLE).
+    pub spill_over: Vec<(Name, u32)>,
 }
 
 impl ServiceMesh {
@@ -27,10 +32,19 @@ impl ServiceMesh {
         client: SocketAddr,
         now: Instant,
     ) -> Option<Explained<'_>> {
-        let host = self
-            .host(&routing::host_name(&head.authority)?)
-            .filter(|host| host.takes_requests())?;
-        let routing = host.router.explain(head, client, now);
+        let name = routing::host_name(&head.authority)?;
+        let (host, routing) = match self.host(&name).filter(|host| host.is_registered) {
+            Some(host) if !host.takes_requests() => return None,
+            Some(host) => (host.name.clone(), host.router.explain(head, client, now)),
+            None => {
+                let name = self.federation.name_of(&name)?;
+                (name.clone(), Router::new(name.clone()).explain(head, client, now))
+            }
+        };
+        let spill_over = match &routing.action {
+            Action::Forward { selection, .. } => self.spill_over(selection, now),
+            _ => Vec::new(),
+        };
         let mut balancing = None;
         if let Action::Forward { selection, head, .. } = &routing.action
             && let Some(service) =
@@ -48,6 +62,6 @@ impl ServiceMesh {
             }
             balancing = Some((service, preview));
         }
-        Some(Explained { host, routing, balancing })
+        Some(Explained { host, routing, balancing, spill_over })
     }
 }

@@ -16,7 +16,7 @@ use crate::routing::Router;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Slot(u32);
 
-/// A name that has a service, a route table or a release.
+/// A name that has a service, a route table or a release, or that another region serves.
 pub struct Host {
     /// The name.
     pub name: Name,
@@ -36,6 +36,8 @@ pub struct Host {
     pub(super) has_table: bool,
     /// Whether the registry still has the name.
     pub(super) is_registered: bool,
+    /// Whether it stays without that, because another region has a service with the name.
+    pub(super) is_remote: bool,
     /// The requests in progress that refer to it.
     pub(super) users: u32,
 }
@@ -55,8 +57,13 @@ impl Host {
             ),
             has_table: false,
             is_registered: true,
+            is_remote: false,
             users: 0,
         }
+    }
+
+    pub(super) fn is_needed(&self) -> bool {
+        self.is_registered || self.is_remote || self.users > 0
     }
 }
 
@@ -107,9 +114,19 @@ impl Hosts {
     }
 
     pub(super) fn remove_if_unused(&mut self, slot: Slot) {
-        if !self[slot].is_registered && self[slot].users == 0 {
+        if !self[slot].is_needed() {
             self.slots[slot.0 as usize] = None;
             self.index.retain(|(_, other)| *other != slot);
+        }
+    }
+
+    /// Lets go of the remote hosts whose names do not meet a condition.
+    pub(super) fn retain_remote(&mut self, is_offered: &dyn Fn(&Name) -> bool) {
+        for index in 0..self.slots.len() {
+            if let Some(host) = self.slots[index].as_mut().filter(|host| host.is_remote) {
+                host.is_remote = is_offered(&host.name);
+                self.remove_if_unused(Slot(index as u32));
+            }
         }
     }
 

@@ -95,6 +95,7 @@ impl ServiceMesh {
                 }
             }
         }
+        self.collect_polls();
         self.collect_removals(now);
     }
 

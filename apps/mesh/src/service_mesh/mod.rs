@@ -4,6 +4,7 @@
 //! log ─► registry ─► hosts (router, balancer) ◄─ requests of the proxy
 //!           │              ▲ verdicts
 //!           ├────────► detector ─► probes
+//!           ├────────► federation ─► polls of other regions
 //!           └────────► leases, removals, canaries ─► messages, commands
 //! ```
 
@@ -26,6 +27,7 @@ use crate::balancer::Locality;
 use crate::canary::Canaries;
 use crate::config::Name;
 use crate::detector::Detector;
+use crate::federation::Federation;
 use crate::registry::{
     Applied, Drain, LeaseId, Leases, Refusal, Registry, Removals, TooManyRemovals,
 };
@@ -61,6 +63,7 @@ pub struct ServiceMesh {
     leases: Leases,
     removals: Removals,
     canaries: Canaries,
+    federation: Federation,
     /// The names whose routers report their demand for a cluster's rate limit.
     reporting: Vec<Name>,
     locality: Locality,
@@ -82,6 +85,7 @@ impl ServiceMesh {
             leases: Leases::new(node, prng.next_u64()),
             removals: Removals::new(node, prng.next_u64()),
             canaries: Canaries::new(node),
+            federation: Federation::new(prng.next_u64()),
             reporting: Vec::new(),
             locality,
             peers: Vec::new(),
@@ -156,6 +160,7 @@ impl ServiceMesh {
         self.leases.handle_timeout(now);
         self.removals.handle_timeout(now);
         self.canaries.handle_timeout(now);
+        self.federation.handle_timeout(now);
         self.report_demand(now);
     }
 
@@ -168,6 +173,7 @@ impl ServiceMesh {
             self.leases.poll_timeout(),
             self.removals.poll_timeout(),
             self.canaries.poll_timeout(),
+            self.federation.poll_timeout(),
             routers.filter_map(|host| host.router.poll_timeout()).min(),
         ])
     }
@@ -210,6 +216,11 @@ impl ServiceMesh {
         &self.canaries
     }
 
+    /// The other regions.
+    pub fn federation(&self) -> &Federation {
+        &self.federation
+    }
+
     /// Where this node is.
     pub fn locality(&self) -> &Locality {
         &self.locality
@@ -236,6 +247,7 @@ impl ServiceMesh {
             + self.leases.memory_bytes()
             + self.removals.memory_bytes()
             + self.canaries.memory_bytes()
+            + self.federation.memory_bytes()
     }
 
     /// Checks all of its parts.
@@ -248,10 +260,11 @@ impl ServiceMesh {
         self.leases.check_invariants();
         self.removals.check_invariants();
         self.canaries.check_invariants();
+        self.federation.check_invariants();
         for host in self.hosts.iter() {
             host.router.check_invariants();
             host.balancer.check_invariants();
-            assert!(host.is_registered || host.users > 0, "{} was not forgotten", host.name);
+            assert!(host.is_needed(), "{} was not forgotten", host.name);
             assert!(host.users > 0 || host.balancer.in_progress() == 0, "an attempt has leaked");
         }
     }

@@ -10,6 +10,7 @@ use proxy::{Plan, RequestHead};
 
 use super::Request;
 use crate::config::{Address, HealthStatus, Name, Phase};
+use crate::federation::RegionState;
 use crate::registry::{Renewal, Verdict};
 use crate::{balancer, detector};
 
@@ -20,7 +21,7 @@ pub enum Output {
     Send { to: NodeId, message: Vec<u8> },
     /// Propose a command of the registry. It is repeated if it has no effect.
     Propose(Vec<u8>),
-    /// Let the proxy make this request, which is a health check.
+    /// Let the proxy make this request, which is a health check or a poll of another region.
     Probe { request: Box<Request>, head: Option<RequestHead>, plan: Plan },
     /// An instance at this address is gone: close the idle connections to it.
     Disconnect(Address),
@@ -30,7 +31,7 @@ pub enum Output {
     Renewed { token: u64, renewal: Renewal },
     /// The removal with this token has ended.
     Drained { token: u64, verdict: Verdict },
-    /// Something has happened to this service or host name.
+    /// Something has happened to this service, host name or region.
     Event(Name, Event),
 }
 
@@ -47,6 +48,8 @@ pub enum Event {
     PanicEnded,
     /// This node, as the leader, has decided that a release moves on, for this reason.
     Canary(Phase, String),
+    /// The region is now in this state.
+    Region(RegionState),
 }
 
 impl Event {
@@ -55,6 +58,7 @@ impl Event {
         match self {
             Event::Health(_, status, _) => *status != HealthStatus::Healthy,
             Event::Breaker(_, reason) => reason.state() == balancer::BreakerState::Open,
+            Event::Region(state) => *state != RegionState::Fresh,
             Event::PanicStarted | Event::Canary(Phase::RolledBack, _) => true,
             Event::PanicEnded | Event::Canary(..) => false,
         }
@@ -79,6 +83,7 @@ impl fmt::Display for Event {
             Event::PanicStarted => {
                 f.write_str("panic: too few instances are available, so others get traffic")
             }
+            Event::Region(state) => write!(f, "the region is {}", state.name()),
             Event::PanicEnded => f.write_str("enough instances are available again"),
             Event::Canary(Phase::Step(step), reason) => {
                 write!(f, "the canary goes on to step {}: {reason}", step + 1)

@@ -72,6 +72,9 @@ impl ServiceMesh {
         self.outputs.extend(gone.into_iter().map(Output::Disconnect));
         self.collect_events(slot, now);
         self.hosts.remove_if_unused(slot);
+        if self.federation.update(name, self.registry.region(text), now) {
+            self.forget_remote_hosts();
+        }
     }
 
     /// Passes on what a balancer has to tell.

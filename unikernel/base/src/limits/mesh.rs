@@ -10,6 +10,12 @@ pub const MESH_INSTANCES_MAX: usize = 4_096;
 /// Maximum number of instances of one service. It bounds the time to rebuild its tables.
 pub const MESH_SERVICE_INSTANCES_MAX: usize = 256;
 
+/// Maximum number of other regions.
+pub const MESH_REGIONS_MAX: usize = 8;
+
+/// Maximum number of addresses of another region.
+pub const MESH_REGION_ADDRESSES_MAX: usize = 8;
+
 /// Maximum length of a name, as for a DNS label.
 pub const MESH_NAME_MAX_BYTES: usize = 63;
 

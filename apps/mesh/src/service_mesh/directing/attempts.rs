@@ -5,7 +5,7 @@ use proxy::{AttemptOutcome, Failure, Target};
 
 use super::{Attempt, Delivery, Purpose, Request, TRIED_MAX, wire_of};
 use crate::ServiceMesh;
-use crate::balancer::{Answer, Choice, PickError};
+use crate::balancer::{Answer, Balancer, Choice, Lease, PickError};
 use crate::routing::Selection;
 
 /// The status after which a connection is a plain byte stream.
@@ -18,8 +18,10 @@ const GRPC_ERRORS: [u8; 5] = [2, 4, 13, 14, 15];
 impl Request {
     fn delivery(&mut self) -> Option<&mut Delivery> {
         match &mut self.0 {
-            Purpose::Forwarded(_, _, delivery) | Purpose::Mirrored(_, delivery) => Some(delivery),
-            Purpose::Answered(..) | Purpose::Probe(_) => None,
+            Purpose::Forwarded(_, _, delivery)
+            | Purpose::Mirrored(_, delivery)
+            | Purpose::Spilled(_, delivery) => Some(delivery),
+            Purpose::Answered(..) | Purpose::Probe(_) | Purpose::Poll(_) | Purpose::Summary => None,
         }
     }
 }
@@ -29,6 +31,7 @@ impl ServiceMesh {
         &mut self,
         selection: &Selection,
         delivery: &mut Delivery,
+        pick: fn(&mut Balancer, &Choice, Instant) -> Result<Lease, PickError>,
         now: Instant,
     ) -> Result<(Attempt, Target), Failure> {
         let slot = delivery.service.ok_or(Failure::NoInstance)?;
@@ -40,7 +43,7 @@ impl ServiceMesh {
             hash: delivery.hash,
             tried,
         };
-        let (picked, wire) = (service.balancer.pick(&choice, now), wire_of(service.protocol));
+        let (picked, wire) = (pick(&mut service.balancer, &choice, now), wire_of(service.protocol));
         self.collect_events(slot, now);
         let lease = picked.map_err(|error| match error {
             PickError::NoInstance => Failure::NoInstance,
@@ -49,7 +52,7 @@ impl ServiceMesh {
         delivery.tried[delivery.attempts % TRIED_MAX] = lease.key();
         delivery.attempts += 1;
         let target = Target { address: lease.address().socket().into(), wire };
-        Ok((Attempt { lease: Some(lease), is_tunnel: false }, target))
+        Ok((Attempt { lease: Some(lease), ..Attempt::default() }, target))
     }
 
     pub(super) fn note_response(
@@ -59,11 +62,9 @@ impl ServiceMesh {
         status: u16,
         now: Instant,
     ) {
-        let Some((delivery, lease)) = request.delivery().zip(attempt.lease.as_mut()) else {
-            return;
-        };
-        let Some(slot) = delivery.service else { return };
+        let Some(delivery) = request.delivery() else { return };
         (delivery.answered, attempt.is_tunnel) = (Some(now), status == SWITCHING_PROTOCOLS);
+        let Some((slot, lease)) = delivery.service.zip(attempt.lease.as_mut()) else { return };
         let answer = match status {
             429 => Answer::Throttled,
             500.. => Answer::RemoteError,
@@ -83,6 +84,12 @@ impl ServiceMesh {
         outcome: AttemptOutcome,
         now: Instant,
     ) {
+        // A timeout may be the fault of an instance behind that node.
+        if let (Some(address), AttemptOutcome::Failed(failure)) = (attempt.entrance, outcome)
+            && !matches!(failure, Failure::Timeout | Failure::Idle)
+        {
+            self.federation.handle_failure(address);
+        }
         let Some((delivery, mut lease)) = request.delivery().zip(attempt.lease) else { return };
         let Some(slot) = delivery.service else { return };
         let balancer = &mut self.hosts[slot].balancer;

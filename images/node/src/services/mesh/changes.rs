@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use base::limits::{MESH_REMOVAL_TIMEOUT_DEFAULT_MS, MESH_REMOVAL_TIMEOUT_MAX_MS};
 use base::{Duration, Instant, NodeId};
-use mesh::config::{Canary, Manifest, Name, RouteTable};
+use mesh::config::{Canary, Manifest, Name, Region, RouteTable};
 use mesh::registry::{
     self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, Verdict,
 };
@@ -87,6 +87,8 @@ fn parse(command: &str, arguments: Arguments<'_>) -> Result<(Command, Change), S
         "instance.delete" => Command::DeleteInstance { service: name, id: arguments.id()? },
         "table.put" => Command::PutRoute { name, table: RouteTable::parse(body).map_err(invalid)? },
         "table.delete" => Command::DeleteRoute { name },
+        "region.put" => Command::PutRegion { name, region: Region::parse(body).map_err(invalid)? },
+        "region.delete" => Command::DeleteRegion { name },
         "canary.start" => {
             Command::StartCanary { name, canary: Canary::parse(body).map_err(invalid)? }
         }

@@ -13,6 +13,7 @@ const SERVICE: &str = "/v1/mesh/services/NAME";
 const INSTANCE: &str = "/v1/mesh/services/NAME/instances/ID";
 const TABLE: &str = "/v1/mesh/routes/NAME";
 const CANARY: &str = "/v1/mesh/routes/NAME/canary";
+const REGION: &str = "/v1/mesh/regions/NAME";
 
 const fn route(method: &'static str, path: &'static str, command: &'static str) -> Route {
     Route { method, path, command, arguments: arguments::of_http }
@@ -41,6 +42,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         ShellCommand::new("mesh health", "[SERVICE]", "health", "checks and breakers of instances"),
         ShellCommand::new("mesh routes", "[NAME]", "routes", "rules and their requests"),
         ShellCommand::new("mesh canary", "[NAME]", "canaries", "split, evidence and verdict"),
+        ShellCommand::new("mesh regions", "", "regions", "other regions and their summaries"),
         ShellCommand::new(
             "mesh explain",
             "METHOD URL [HEADER]...",
@@ -55,6 +57,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         route("GET", "/v1/mesh/health/NAME", "health"),
         route("GET", "/v1/mesh/routes", "routes"),
         route("GET", "/v1/mesh/canaries", "canaries"),
+        route("GET", "/v1/mesh/regions", "regions"),
         Route {
             method: "GET",
             path: "/v1/mesh/explain",
@@ -75,6 +78,9 @@ pub(crate) const DEFINITION: Definition = Definition {
         route("GET", CANARY, "canary.get"),
         route("POST", CANARY, "canary.start"),
         route("DELETE", CANARY, "canary.delete"),
+        route("GET", REGION, "region.get"),
+        route("PUT", REGION, "region.put"),
+        route("DELETE", REGION, "region.delete"),
     ],
     absence: "",
     start: |start| Ok(Some(Box::new(MeshService::new(&start)))),

@@ -14,6 +14,7 @@ use mesh::{Explained, Host};
 use proxy::RequestHead;
 use shell::{Listing, Record, Value};
 
+use super::regions;
 use super::spans::Traced;
 use super::views::word;
 use crate::service::{ErrorCode, ServiceError};
@@ -30,7 +31,7 @@ pub(super) fn show(
         ErrorCode::Absent,
         "no HTTP service or route table has this host name, so the status would be 404",
     );
-    let Explained { host, routing, balancing } =
+    let Explained { host, routing, balancing, spill_over } =
         director.mesh.explain(head, CLIENT, now).ok_or(UNKNOWN)?;
     let table = match (routing.has_table, routing.is_trial) {
         (false, _) => "none",
@@ -38,17 +39,17 @@ pub(super) fn show(
         (true, true) => "trial",
     };
     let record = Record::default()
-        .with("host", Value::text(&host.name))
+        .with("host", Value::text(&host))
         .with("version", director.mesh.version())
         .with("table", table)
         .with("rule", routing.winner.as_ref().map(Value::text));
-    let record = with_routing(record, &routing);
+    let record = with_routing(record, &routing).with("spill_over", regions::shares(&spill_over));
     let record = match (&balancing, &routing.action) {
         (Some((service, preview)), _) => with_balancing(record, service, preview, now),
-        (None, Action::Forward { .. }) => record.with("choice", "none: there is no such service"),
+        (None, Action::Forward { .. }) => record.with("choice", "none: this region has no such service"),
         (None, _) => record,
     };
-    Ok(record.with("sampling", Value::text(director.describe_sampling(&host.name, head, now))))
+    Ok(record.with("sampling", Value::text(director.describe_sampling(&host, head, now))))
 }
 
 fn draw(draw: Option<u32>) -> String {

@@ -100,6 +100,7 @@ pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
         "Health checks by this node.",
         mesh.detector().counters().probes,
     );
+    super::regions::write_metrics(mesh, page, now);
     if mesh.registry().services().next().is_some() {
         write_services(mesh, page, now);
         write_rules(mesh, page);

@@ -8,6 +8,7 @@ mod explain;
 mod metrics;
 mod network;
 mod queries;
+mod regions;
 mod spans;
 #[cfg(test)]
 mod tests;
@@ -176,6 +177,7 @@ impl MeshService {
 
     fn borrow_memory(&mut self) {
         let is_used = self.mesh().registry().services().next().is_some()
+            || !self.mesh().federation().is_empty()
             || self.proxy.status().client_connections > 0;
         let bytes = self.mesh().memory_bytes() + if is_used { self.proxy_budget_bytes } else { 0 };
         self.effects.push_back(Effect::Borrow { bytes });

@@ -8,7 +8,7 @@ use mesh::registry::Registry;
 use shell::Report;
 
 use super::arguments::{self, Arguments};
-use super::{MeshService, documents, explain, ticket_of, views};
+use super::{MeshService, documents, explain, regions, ticket_of, views};
 use crate::service::{Effect, Outcome, Request, RequestId, Response, ServiceError};
 
 const WATCH_DEFAULT: Duration = Duration::from_secs(60);
@@ -36,6 +36,7 @@ impl Query {
             (Some(name), "service.get") => {
                 registry.service(name.as_str()).map(|service| service.version)
             }
+            (_, "region.get") => Some(registry.version()),
             (Some(name), _) => registry.route(name.as_str()).map(|route| route.version),
         };
         // Version 0 stands for something that does not exist.
@@ -120,7 +121,7 @@ impl MeshService {
             let until = now + arguments.timeout(WATCH_DEFAULT, WATCH_MAX)?;
             watch = arguments.watched()?.map(|seen| (seen, until));
             name = match request.command {
-                "status" | "services" | "health" | "routes" | "canaries" | "config.get" => {
+                "status" | "services" | "health" | "routes" | "canaries" | "regions" | "config.get" => {
                     arguments.optional_name()?
                 }
                 _ => Some(arguments.name()?),
@@ -155,6 +156,7 @@ impl MeshService {
             ("health", _) => views::health(mesh, name, now)?,
             ("routes", _) => views::routes(mesh, name)?,
             ("canaries", _) => return views::canaries(mesh, name, now),
+            ("regions", _) => regions::list(mesh, now),
             ("explain", _) => {
                 let head = arguments::explained(&query.request.arguments)?;
                 explain::show(&self.director, &head, now)?
@@ -165,6 +167,7 @@ impl MeshService {
                     "instance.get" => {
                         documents::instance(mesh, name, &Arguments::of(&query.request)?.id()?)
                     }
+                    "region.get" => regions::document(mesh, name, now),
                     "table.get" => documents::table(mesh, name),
                     _ => documents::canary(mesh, name, now),
                 };

@@ -3,6 +3,7 @@
 mod backend;
 pub mod failures;
 mod load;
+pub mod regions;
 mod rig;
 mod traffic;
 

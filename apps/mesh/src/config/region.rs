@@ -1,0 +1,33 @@
+//! Other regions, which are clusters with their own registry.
+
+use alloc::vec::Vec;
+
+use base::limits::MESH_REGION_ADDRESSES_MAX;
+use serde::{Deserialize, Serialize};
+
+use super::Address;
+use super::error::{Validity, at_most, require};
+use super::parse::list;
+
+/// How to reach another region.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Region {
+    /// The mesh ports of some of its nodes.
+    #[serde(deserialize_with = "list::<_, _, MESH_REGION_ADDRESSES_MAX>")]
+    pub addresses: Vec<Address>,
+}
+
+impl Region {
+    /// Checks the settings.
+    ///
+    /// # Errors
+    /// The first field that is wrong.
+    pub fn validate(&self) -> Validity {
+        let all = &self.addresses;
+        require(!all.is_empty(), "addresses", "must have the mesh port of at least one node")?;
+        at_most("addresses", all.len(), MESH_REGION_ADDRESSES_MAX, "entries")?;
+        let are_unique = (0..all.len()).all(|index| !all[..index].contains(&all[index]));
+        require(are_unique, "addresses", "must not have an address twice")
+    }
+}
