@@ -16,23 +16,26 @@ impl<T: Copy> Ring<T> {
         Ring { items: Vec::with_capacity((bytes / size_of::<T>()).max(1)), next: 0 }
     }
 
-    /// Adds an item.
+    /// Adds an item, and returns the copy.
     #[inline(always)]
-    pub fn push(&mut self, item: &T) {
-        match self.items.get_mut(self.next) {
-            Some(oldest) => *oldest = *item,
-            None => self.grow_or_wrap(item),
+    pub fn push(&mut self, item: &T) -> &mut T {
+        if self.next >= self.items.len() {
+            return self.grow_or_wrap(item);
         }
-        self.next += 1;
+        let oldest = &mut self.items[self.next];
+        (*oldest, self.next) = (*item, self.next + 1);
+        oldest
     }
 
     #[cold]
-    fn grow_or_wrap(&mut self, item: &T) {
+    fn grow_or_wrap(&mut self, item: &T) -> &mut T {
         if self.items.len() < self.items.capacity() {
             self.items.push(*item);
+            self.next += 1;
         } else {
-            (self.items[0], self.next) = (*item, 0);
+            (self.items[0], self.next) = (*item, 1);
         }
+        &mut self.items[self.next - 1]
     }
 
     /// The last item that was added.

@@ -57,7 +57,6 @@ impl Tracer {
             return self.finish_without_slot(span, error.is_some(), now);
         };
         slot.invalidate_handle();
-        slot.record.end = now;
         let is_sampled = slot.decision == SamplingDecision::Sampled;
         let mut usual = u64::MAX;
         let mut is_plain = error.is_none();
@@ -68,13 +67,16 @@ impl Tracer {
         } else if !is_sampled {
             self.child_recorded = Some(now);
         }
-        if !is_plain {
-            self.finish_unusual(span.index(), error, usual);
-        } else if is_sampled {
+        if is_plain && !is_sampled {
+            // Copying a record right after one of its fields was written would stall the processor.
+            self.recorder.push(&slot.record).end = now;
+            return self.slab.release(span.index());
+        }
+        slot.record.end = now;
+        if is_plain {
             self.ended.push_back(span.index());
         } else {
-            self.recorder.push(&slot.record);
-            self.slab.release(span.index());
+            self.finish_unusual(span.index(), error, usual);
         }
     }
 

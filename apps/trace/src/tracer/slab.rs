@@ -208,8 +208,8 @@ impl Slab {
                 return count;
             }
             slot.invalidate_handle();
-            (slot.record.end, slot.next_free, self.free) = (end, self.free, span.index());
-            recorder.push(&slot.record);
+            (slot.next_free, self.free) = (self.free, span.index());
+            recorder.push(&slot.record).end = end;
         }
         spans.len()
     }
