@@ -80,6 +80,9 @@ pub trait Director {
         now: Instant,
     );
 
+    /// A forwarded request has failed. The director may add what it knows to the text of the response.
+    fn explain_failure(&self, _request: &Self::Request, _response: &mut LocalResponse) {}
+
     /// A request is over.
     fn end_request(&mut self, request: Self::Request, outcome: Outcome, now: Instant);
 }

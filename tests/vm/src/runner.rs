@@ -12,7 +12,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::clock;
 use crate::leftovers::{self, CLUSTERS};
-use crate::stories::{Ending, Story, World};
+use crate::stories::{Ending, Story, WITH_ADVERSARY, World};
 
 /// The exit status of a skipped story. Its last line contains the reason.
 const SKIPPED: u8 = 77;
@@ -38,7 +38,7 @@ enum Verdict {
 pub fn run_all(stories: &[&Story], keep: bool) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::catch()?;
     sweep()?;
-    build()?;
+    build(stories)?;
     let (mut passed, mut failed) = (0, 0);
     for story in stories {
         let started = clock::now();
@@ -67,10 +67,12 @@ pub fn run_all(stories: &[&Story], keep: bool) -> anyhow::Result<ExitCode> {
 }
 
 /// Builds tools and images before the first time limit starts.
-fn build() -> anyhow::Result<()> {
+fn build(stories: &[&Story]) -> anyhow::Result<()> {
     let image = ["scripts/image", "--quietly"];
     let adversary = ["scripts/image", "--quietly", "--adversary"];
-    for words in [&image[..], &adversary, &["scripts/cluster", "list"]] {
+    let needs_adversary = stories.iter().any(|story| WITH_ADVERSARY.contains(&story.name));
+    let all = [&image[..], &["scripts/cluster", "list"], &adversary];
+    for words in &all[..all.len() - usize::from(!needs_adversary)] {
         let built = Command::new(words[0]).args(&words[1..]).stdout(Stdio::null()).status();
         let built = built.with_context(|| words[0].to_string())?;
         anyhow::ensure!(built.success(), "{} failed ({built})", words.join(" "));

@@ -350,6 +350,10 @@ impl Director for ServiceMesh {
         self.note_end(request, attempt, outcome, now);
     }
 
+    fn explain_failure(&self, request: &Request, response: &mut LocalResponse) {
+        self.describe_failure(request, response);
+    }
+
     fn end_request(&mut self, request: Request, outcome: Outcome, now: Instant) {
         match request.0 {
             Purpose::Answered(host, rule) => {

@@ -158,7 +158,9 @@ impl<D: Director> Engine<'_, D> {
             (Some(client), Some(failure))
                 if exchange.is_undecided() && failure != Failure::ClientGone =>
             {
-                status = self.refuse(client, exchange.kind, failure.into(), exchange.style);
+                let mut response = failure.into();
+                self.director.explain_failure(&exchange.request, &mut response);
+                status = self.refuse(client, exchange.kind, response, exchange.style);
             }
             (Some(client), Some(failure))
                 if !exchange.is_undecided() && exchange.style == Style::Grpc =>

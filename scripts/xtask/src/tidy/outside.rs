@@ -14,7 +14,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("hermit-entry", "platform"),
     ("hermit-kernel", "platform"),
     ("heapless", "pool vswitch"),
-    ("httparse", "net proxy"),
+    ("httparse", "net"),
     ("log", "platform"),
     ("miniz_oxide", "net"),
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.

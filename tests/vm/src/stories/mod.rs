@@ -101,6 +101,9 @@ const fn story(
     Story { name, about, limit: Duration::from_secs(limit_s), tell }
 }
 
+/// The stories that boot the adversary's image, which takes minutes to build.
+pub const WITH_ADVERSARY: [&str; 2] = ["liars", "flood"];
+
 /// All stories, in the order in which they run.
 pub const ALL: &[Story] = &[
     story("refusals", 40, alone::refusals, "invalid settings and damaged disks end the boot"),

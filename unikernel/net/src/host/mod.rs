@@ -14,6 +14,7 @@
 
 mod buffers;
 mod connection;
+mod emitting;
 mod neighbours;
 mod opening;
 mod streams;
@@ -378,73 +379,6 @@ impl HostStack {
         }
     }
 
-    /// Emits frames, at most one for each connection. No received frames are processed, so a caller that has
-    /// visited all connections knows that there is nothing new at any of them, except for events from
-    /// [`HostStack::poll_event`].
-    pub fn flush(&mut self, now: Instant) {
-        while let Some((due, id)) = self.timers.first().copied().filter(|(due, _)| *due <= now) {
-            self.timers.remove(&(due, id));
-            if let Some(connection) = self.connections.get_mut(&id) {
-                connection.due = None;
-            }
-            self.activate(id);
-        }
-        for port in 0..self.ports.len() {
-            for _ in 0..self.ports[port].queue.len() {
-                let Port { room: 1.., queue, .. } = &mut self.ports[port] else { break };
-                let Some(id) = queue.pop_front() else { break };
-                self.visit(id, now);
-            }
-        }
-    }
-
-    /// Lets a connection emit a frame, and determines when it is to be visited next.
-    fn visit(&mut self, id: ConnectionId, now: Instant) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.is_queued = false;
-        if connection.remainder == Remainder::Kept {
-            if !connection.keep_remainder() {
-                self.remove(id);
-            }
-            return;
-        }
-        let (at, port) = (smol_instant(now), &mut self.ports[connection.port]);
-        let made = self.device.give_room(port.room);
-        self.interface.poll_egress(at, &mut self.device, &mut connection.sockets);
-        port.room -= self.device.outgoing.len() - made;
-        if let Some(made) = self.device.outgoing.get_mut(made) {
-            match packet::tcp_segment(&made.frame) {
-                Some(segment) => connection.translate_outgoing(&mut made.frame, &segment),
-                None => drop(self.unresolved.insert(id)),
-            }
-        } else if !self.unresolved.is_empty() {
-            // smoltcp asks for an address once, and silently puts other connections off for a second.
-            self.unresolved.insert(id);
-        }
-        if connection.socket().state() == State::TimeWait && connection.keep_remainder() {
-            return;
-        }
-        if connection.is_over() {
-            return self.remove(id);
-        }
-        let due = self.interface.poll_at(at, &connection.sockets).map(own_instant);
-        match due {
-            Some(due) if due <= now => {
-                connection.is_queued = true;
-                port.queue.push_back(id);
-            }
-            // Nearly every segment postpones the deadline. One needless visit is cheaper than moving the
-            // timer each time.
-            Some(due) if connection.due.is_none_or(|before| due < before) => {
-                if let Some(before) = connection.due.replace(due) {
-                    self.timers.remove(&(before, id));
-                }
-                self.timers.insert((due, id));
-            }
-            Some(_) | None => {}
-        }
-    }
-
     fn has_work(&self, now: Instant) -> bool {
         self.device.waiting() > 0
             || self.ports.iter().any(|port| port.room > 0 && !port.queue.is_empty())
@@ -497,10 +431,6 @@ impl HostStack {
 
 fn remove_from(queue: &mut VecDeque<ConnectionId>, id: ConnectionId) {
     queue.retain(|other| *other != id);
-}
-
-fn own_instant(at: SmolInstant) -> Instant {
-    Instant::from_nanos(u64::try_from(at.total_micros()).unwrap_or(0).saturating_mul(1_000))
 }
 
 fn smol_instant(now: Instant) -> SmolInstant {

@@ -1,11 +1,14 @@
 //! Chooses the instance of an attempt, and tells the balancer and the detector what became of it.
 
+use alloc::format;
+
 use base::Instant;
-use proxy::{AttemptOutcome, Failure, Target};
+use proxy::{AttemptOutcome, Failure, LocalResponse, Target};
 
 use super::{Attempt, Delivery, Purpose, Request, TRIED_MAX, wire_of};
 use crate::ServiceMesh;
 use crate::balancer::{Answer, Balancer, Choice, Lease, PickError};
+use crate::config::{Address, Registered};
 use crate::routing::Selection;
 
 /// The status after which a connection is a plain byte stream.
@@ -27,6 +30,19 @@ impl Request {
 }
 
 impl ServiceMesh {
+    /// Names the service, and the usual cause of a first request that fails.
+    pub(super) fn describe_failure(&self, request: &Request, response: &mut LocalResponse) {
+        let Purpose::Forwarded(_, routed, _) = &request.0 else { return };
+        response.text = format!("{}: {}", routed.selection, response.text);
+        let service = self.registry.service(routed.selection.service.as_str());
+        let is_on_host = |it: &Registered| *it.instance.address.socket().ip() == Address::HOST;
+        if response.failure == Some(Failure::ConnectFailed)
+            && service.is_some_and(|service| service.instances.iter().any(is_on_host))
+        {
+            response.text += " A port of the host needs 'scripts/cluster allow PORT'.";
+        }
+    }
+
     pub(super) fn pick(
         &mut self,
         selection: &Selection,

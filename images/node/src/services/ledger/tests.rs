@@ -204,7 +204,12 @@ impl World {
                         panic!("it has its own members")
                     }
                     Effect::Defer(_) | Effect::Execute(..) => panic!("it does not use the store"),
-                    Effect::Connect { .. } | Effect::Metrics(_) | Effect::Serve(_) => {
+                    Effect::Connect { .. }
+                    | Effect::Metrics(_)
+                    | Effect::Serve(_)
+                    | Effect::Relay
+                    | Effect::Listen(_)
+                    | Effect::Borrow { .. } => {
                         panic!("it has no connections")
                     }
                     Effect::Describe(..) => {}

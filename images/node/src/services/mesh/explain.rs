@@ -46,7 +46,9 @@ pub(super) fn show(
     let record = with_routing(record, &routing).with("spill_over", regions::shares(&spill_over));
     let record = match (&balancing, &routing.action) {
         (Some((service, preview)), _) => with_balancing(record, service, preview, now),
-        (None, Action::Forward { .. }) => record.with("choice", "none: this region has no such service"),
+        (None, Action::Forward { .. }) => {
+            record.with("choice", "none: this region has no such service")
+        }
         (None, _) => record,
     };
     Ok(record.with("sampling", Value::text(director.describe_sampling(&host, head, now))))

@@ -17,8 +17,11 @@ const SAMPLES_MAX: usize = 256;
 
 /// The name, the type and the help text of a metric, and how to get its value.
 type Metric<F> = (&'static str, &'static str, &'static str, F);
+type OfService = fn(&Host, Instant) -> u64;
+type OfRule = fn(&RuleCounters) -> u64;
+type OfInstance = fn(&EndpointStatus<'_>) -> u32;
 
-const OF_SERVICES: [Metric<fn(&Host, Instant) -> u64>; 4] = [
+const OF_SERVICES: [Metric<OfService>; 4] = [
     ("coterie_mesh_service_requests_total", "counter", "Requests for a service.", |host, _| {
         host.requests
     }),
@@ -33,7 +36,7 @@ const OF_SERVICES: [Metric<fn(&Host, Instant) -> u64>; 4] = [
     }),
 ];
 
-const OF_RULES: [Metric<fn(&RuleCounters) -> u64>; 6] = [
+const OF_RULES: [Metric<OfRule>; 6] = [
     ("coterie_mesh_rule_requests_total", "counter", "Requests that match a rule.", |it| {
         it.requests
     }),
@@ -50,7 +53,7 @@ const OF_RULES: [Metric<fn(&RuleCounters) -> u64>; 6] = [
     ("coterie_mesh_rule_hedges_total", "counter", "Its hedges.", |it| it.hedges),
 ];
 
-const OF_INSTANCES: [Metric<fn(&EndpointStatus<'_>) -> u32>; 5] = [
+const OF_INSTANCES: [Metric<OfInstance>; 5] = [
     ("coterie_mesh_instance_tries_total", "counter", "Tries at an instance.", |it| {
         it.totals.requests
     }),

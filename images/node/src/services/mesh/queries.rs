@@ -121,9 +121,8 @@ impl MeshService {
             let until = now + arguments.timeout(WATCH_DEFAULT, WATCH_MAX)?;
             watch = arguments.watched()?.map(|seen| (seen, until));
             name = match request.command {
-                "status" | "services" | "health" | "routes" | "canaries" | "regions" | "config.get" => {
-                    arguments.optional_name()?
-                }
+                "status" | "services" | "health" | "routes" | "canaries" | "regions"
+                | "config.get" => arguments.optional_name()?,
                 _ => Some(arguments.name()?),
             };
         }

@@ -17,7 +17,14 @@ use crate::service::ServiceError;
 
 pub(super) fn list(mesh: &ServiceMesh, now: Instant) -> Record {
     let mut listing = Listing::new(&[
-        "region", "state", "version", "age_ms", "expires_in_ms", "working", "services", "requests",
+        "region",
+        "state",
+        "version",
+        "age_ms",
+        "expires_in_ms",
+        "working",
+        "services",
+        "requests",
     ]);
     for region in mesh.federation().regions() {
         listing.push([
@@ -35,7 +42,11 @@ pub(super) fn list(mesh: &ServiceMesh, now: Instant) -> Record {
 }
 
 /// A region with its addresses, and the number of available instances of each of its services.
-pub(super) fn document(mesh: &ServiceMesh, name: &Name, now: Instant) -> Result<String, ServiceError> {
+pub(super) fn document(
+    mesh: &ServiceMesh,
+    name: &Name,
+    now: Instant,
+) -> Result<String, ServiceError> {
     let region = mesh.registry().region(name.as_str()).ok_or_else(|| absent("region", name))?;
     let remote = mesh.federation().regions().iter().find(|it| it.name == *name);
     let state = remote.map_or(RegionState::Unknown, |it| it.state(now)).name();
@@ -72,6 +83,10 @@ pub(super) fn write_metrics(mesh: &ServiceMesh, page: &mut Page, now: Instant) {
     }
     page.metric(IS_FRESH, "gauge", "1 if its summary is valid and it can be reached.");
     for region in regions {
-        page.sample(IS_FRESH, &label(&region.name), u64::from(region.state(now) == RegionState::Fresh));
+        page.sample(
+            IS_FRESH,
+            &label(&region.name),
+            u64::from(region.state(now) == RegionState::Fresh),
+        );
     }
 }

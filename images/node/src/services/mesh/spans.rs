@@ -9,8 +9,8 @@ use base::Instant;
 use mesh::ServiceMesh;
 use mesh::config::Name;
 use proxy::{
-    AttemptKind, AttemptOutcome, Director, Failure, Outcome, PortUse, RequestHead, ResponseHead,
-    Routing, Target,
+    AttemptKind, AttemptOutcome, Director, Failure, LocalResponse, Outcome, PortUse, RequestHead,
+    ResponseHead, Routing, Target,
 };
 use trace::propagation::{self, Baggage, Incoming, TraceState};
 use trace::{
@@ -289,6 +289,10 @@ impl Director for Traced {
             if let AttemptOutcome::Failed(failure) = outcome { Some(failure) } else { None };
         end(&mut self.probe.get().tracer, attempt.span, failure, attempt.has_server_error, now);
         self.mesh.end_attempt(&mut request.inner, attempt.inner, outcome, now);
+    }
+
+    fn explain_failure(&self, request: &Request, response: &mut LocalResponse) {
+        self.mesh.explain_failure(&request.inner, response);
     }
 
     fn end_request(&mut self, request: Request, outcome: Outcome, now: Instant) {

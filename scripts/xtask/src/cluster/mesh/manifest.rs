@@ -17,7 +17,7 @@ const JSON_MAX_BYTES: usize = 1 << 20;
 /// A file is longer than that, by its layout and its comments.
 const FILE_MAX_BYTES: usize = 16 << 20;
 /// The tables of a file, in the order in which they are written.
-const SECTIONS: [&str; 4] = ["services", "instances", "routes", "canaries"];
+const SECTIONS: [&str; 5] = ["services", "instances", "routes", "canaries", "regions"];
 
 /// The syntax of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,10 +70,11 @@ impl Manifest {
         self.json == "{}"
     }
 
-    /// The ports of its instances on the host.
+    /// The ports of its instances and regions on the host.
     pub(super) fn host_ports(&self) -> BTreeSet<u16> {
         let instances = self.content.instances.iter().flat_map(|(_, instances)| instances.iter());
-        let addresses = instances.map(|(_, instance)| instance.address.socket());
+        let regions = self.content.regions.iter().flat_map(|(_, region)| &region.addresses);
+        let addresses = instances.map(|(_, it)| &it.address).chain(regions).map(|it| it.socket());
         addresses.filter(|it| *it.ip() == Address::HOST).map(|it| it.port()).collect()
     }
 

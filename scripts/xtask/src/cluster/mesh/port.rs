@@ -10,8 +10,6 @@ use gateway::Forward;
 use crate::cluster::state::{Description, MESH_OFFSET};
 use crate::cluster::{machine, ports};
 
-/// The port of the proxy inside a machine.
-const NODE_PORT: u16 = 8_080;
 /// A machine that was just stopped releases it together with its other ports, which were checked before.
 const FREE_WITHIN: Duration = Duration::from_millis(100);
 
@@ -28,7 +26,7 @@ pub(in crate::cluster) fn wanted(base: u16, node: u16) -> u16 {
 /// The mesh port of a node of the cluster in the working directory, if it has one.
 pub(in crate::cluster) fn forward(description: &Description, node: u16) -> Option<Forward> {
     let host_port = wanted(description.port_base, node);
-    (!marker(node).exists()).then_some(Forward { host_port, node_port: NODE_PORT })
+    (!marker(node).exists()).then_some(Forward { host_port, node_port: node::MESH_PORT })
 }
 
 /// Whether no program listens on the mesh port of a node.
