@@ -1,0 +1,129 @@
+//! A deterministic simulation of whole clusters: real meshes and proxies, on networks in memory.
+//!
+//! ```text
+//! operator ─► log ─► node (mesh, observer, proxy) ◄─ messages ─► other nodes
+//! clients ─────────► node ─► instances
+//!                      └───► bridges (HTTP/2, TCP, regions) ─► node ─► instances
+//! ```
+//!
+//! A run injects faults, waits for everything to recover, and then deletes all services. These must hold:
+//!
+//! - Every request has one outcome, and a response is the intact answer to it (`client`, `observer`).
+//! - A request that is not repeatable reaches instances at most once (`instance`).
+//! - No request reaches an instance after it was told that it may stop (`instance`, `operator`).
+//! - A breaker changes its state if and only if its attempts justify that (`breaker`).
+//! - Rolling restarts fail no request, and crashes none that could be saved (`client`).
+//! - Requests leave their region only if they must, and only once (`observer`).
+//! - In the end all instances are healthy, and all counters return to zero (`region`).
+//!
+//! `MESH_SEEDS=100..200` runs other seeds, and `MESH_LOG=1` prints what happens.
+
+mod breaker;
+mod bridge;
+mod client;
+mod cluster;
+mod context;
+mod http;
+mod instance;
+mod node;
+mod observer;
+mod operator;
+mod region;
+mod settings;
+mod socket;
+mod world;
+
+use std::ops::Range;
+use std::panic::catch_unwind;
+
+use context::{Bug, Count, Scenario, Tally};
+
+/// Runs a seed. A failure is the message of the checker that has fired.
+fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Result<Tally, String> {
+    catch_unwind(|| world::run(scenario, bug, seed)).map_err(|panic| {
+        let text = panic.downcast_ref::<&str>().map(|text| text.to_string());
+        text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default()
+    })
+}
+
+fn chosen_seeds() -> Option<Range<u64>> {
+    let text = std::env::var("MESH_SEEDS").ok()?;
+    let parse = |(start, end): (&str, &str)| Some(start.parse().ok()?..end.parse().ok()?);
+    Some(text.split_once("..").and_then(parse).expect("MESH_SEEDS must look like 100..200"))
+}
+
+/// Runs many seeds. Each of `expected` must happen in the default ones.
+fn sweep(scenario: Scenario, default_seeds: Range<u64>, expected: &[Count]) {
+    let (mut total, mut failures) = (Tally::new(), Vec::new());
+    for seed in chosen_seeds().unwrap_or(default_seeds) {
+        match run(scenario, None, seed) {
+            Ok(tally) => tally.into_iter().for_each(|(key, n)| *total.entry(key).or_default() += n),
+            Err(message) => failures.push(format!("MESH_SEEDS={seed}..{}: {message}", seed + 1)),
+        }
+    }
+    println!("{scenario:?}: {total:?}");
+    assert!(failures.is_empty(), "{} seeds have failed:\n{}", failures.len(), failures.join("\n"));
+    let missing: Vec<_> = expected.iter().filter(|count| !total.contains_key(count)).collect();
+    assert!(missing.is_empty() || chosen_seeds().is_some(), "these never happened: {missing:?}");
+}
+
+#[test]
+fn the_mesh_survives_all_faults() {
+    sweep(Scenario::Chaos, 0..20, Count::ALL);
+}
+
+#[test]
+fn crashes_fail_no_request_that_can_be_saved() {
+    sweep(Scenario::Crashes, 0..8, &[Count::InstanceCrash, Count::Resent, Count::Retry]);
+}
+
+#[test]
+fn rolling_restarts_fail_no_request() {
+    sweep(Scenario::RollingRestarts, 0..8, &[Count::MayStop, Count::Renewal, Count::Served]);
+}
+
+#[test]
+fn a_seed_always_has_the_same_run() {
+    assert_eq!(run(Scenario::Chaos, None, 1), run(Scenario::Chaos, None, 1));
+}
+
+#[track_caller]
+fn assert_found(scenario: Scenario, bug: Bug, message: &str) {
+    let is_found = |seed| run(scenario, Some(bug), seed).is_err_and(|text| text.contains(message));
+    assert!((0..100).any(is_found), "no checker has said '{message}' about {bug:?}");
+}
+
+#[test]
+fn stopping_without_waiting_is_found() {
+    assert_found(Scenario::RollingRestarts, Bug::StopWithoutWaiting, "told that it may stop");
+}
+
+#[test]
+fn serving_from_an_old_snapshot_is_found() {
+    assert_found(Scenario::Chaos, Bug::ServeBeforeCatchingUp, "told that it may stop");
+}
+
+#[test]
+fn repeating_a_post_is_found() {
+    assert_found(Scenario::Chaos, Bug::RepeatEverything, "is not repeatable");
+}
+
+#[test]
+fn never_retrying_is_found() {
+    assert_found(Scenario::Crashes, Bug::RepeatNothing, "could have been saved");
+}
+
+#[test]
+fn a_leaked_attempt_is_found() {
+    assert_found(Scenario::Chaos, Bug::ForgetCancelledAttempts, "attempts in progress");
+}
+
+#[test]
+fn a_breaker_that_counts_cancellations_is_found() {
+    assert_found(Scenario::Chaos, Bug::BlameCancelledAttempts, "breaker");
+}
+
+#[test]
+fn the_response_to_another_request_is_found() {
+    assert_found(Scenario::RollingRestarts, Bug::AnswerPreviousRequest, "another request");
+}
