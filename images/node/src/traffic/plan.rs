@@ -9,7 +9,7 @@
 //! | 4 | log | the bulk lane of links: log entries, snapshots, ledger batches |
 //! | 5 | redis | replies to Redis clients |
 //! | 6 | http | HTTP responses and metrics |
-//! | 7 | other | everything else |
+//! | 7 | other | the mesh, and everything else |
 //!
 //! All frames of a lane are in the same class: they are numbered, and reordered frames would be considered
 //! lost.
