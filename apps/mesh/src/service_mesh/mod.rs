@@ -206,6 +206,12 @@ impl ServiceMesh {
         self.hosts.find(name).map(|slot| &self.hosts[slot])
     }
 
+    /// The balancer of a service, for benchmarks.
+    #[cfg(feature = "simulation")]
+    pub fn balancer_mut(&mut self, name: &str) -> Option<&mut crate::balancer::Balancer> {
+        self.hosts.find(name).map(|slot| &mut self.hosts[slot].balancer)
+    }
+
     /// The active health checks.
     pub fn detector(&self) -> &Detector {
         &self.detector

@@ -8,11 +8,12 @@ use serde_json::{Map, Value};
 pub struct Figures {
     conditions: Vec<(String, String)>,
     figures: Vec<Figure>,
+    is_incomplete: bool,
 }
 
 #[derive(Debug)]
 struct Figure {
-    name: &'static str,
+    name: String,
     value: f64,
     unit: &'static str,
     target: Option<Target>,
@@ -49,16 +50,22 @@ impl Figures {
         self.conditions.push((name.into(), value.to_string()));
     }
 
+    /// Notes that a part of the benchmark has failed, so that its figures are missing.
+    pub fn fail(&mut self, part: &str, error: &anyhow::Error) {
+        eprintln!("the part '{part}' has failed: {error:#}");
+        self.condition(&format!("{part}_failed"), format!("{error:#}"));
+        self.is_incomplete = true;
+    }
+
+    /// Whether a part has failed.
+    pub fn is_incomplete(&self) -> bool {
+        self.is_incomplete
+    }
+
     /// Adds a figure. Its name is stable and ends with the unit.
-    pub fn add(
-        &mut self,
-        name: &'static str,
-        value: f64,
-        unit: &'static str,
-        target: Option<Target>,
-    ) {
+    pub fn add(&mut self, name: &str, value: f64, unit: &'static str, target: Option<Target>) {
         eprintln!("{name}: {} {unit}", round(value));
-        self.figures.push(Figure { name, value, unit, target });
+        self.figures.push(Figure { name: name.into(), value, unit, target });
     }
 
     /// Adds figures from another program's output, under the same names.
@@ -80,7 +87,7 @@ impl Figures {
 
     /// One flat object with the figures and then the conditions.
     pub fn to_json(&self) -> Value {
-        let figure = |figure: &Figure| (figure.name.to_string(), round(figure.value).into());
+        let figure = |figure: &Figure| (figure.name.clone(), round(figure.value).into());
         let mut object: Map<String, Value> = self.figures.iter().map(figure).collect();
         for (name, value) in &self.conditions {
             object.insert(format!("condition_{name}"), value.as_str().into());

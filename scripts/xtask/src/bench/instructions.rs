@@ -141,7 +141,7 @@ fn count(
 }
 
 /// The time in the line of the node's metrics that starts like this.
-fn nanos(description: &Description, start: &str) -> anyhow::Result<f64> {
+pub(super) fn nanos(description: &Description, start: &str) -> anyhow::Result<f64> {
     let text = client::text(description.http_port(1), "/metrics")?;
     let value = text.lines().find_map(|line| line.strip_prefix(start));
     Ok(value.with_context(|| format!("the node lacks the metric {start}"))?.parse::<f64>()? * 1e9)

@@ -20,9 +20,12 @@ const PROBES: usize = 96;
 
 /// The name of a second cluster, for benchmarks that compare two.
 pub(super) const OTHER: &str = "bench-other";
+/// The same for a third.
+pub(super) const THIRD: &str = "bench-third";
 
 /// Stops and deletes the clusters of an earlier benchmark.
 pub(super) fn forget() -> anyhow::Result<()> {
+    forget_one(THIRD)?;
     forget_one(OTHER)?;
     forget_one(NAME)
 }

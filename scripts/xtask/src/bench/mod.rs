@@ -10,6 +10,7 @@ mod figures;
 mod instructions;
 mod load;
 mod machines;
+mod mesh;
 mod meter;
 mod net;
 mod raft;
@@ -40,7 +41,7 @@ const LIST: &str = include_str!("list.txt");
 pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let mut parser = lexopt::Parser::from_args(arguments);
     let (mut name, mut is_json, mut is_quick, mut is_smp) = (None, false, false, false);
-    let mut against = None;
+    let (mut against, mut parts) = (None, Vec::new());
     while let Some(argument) = parser.next()? {
         match argument {
             Long("json") => is_json = true,
@@ -56,6 +57,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
                 return Ok(ExitCode::SUCCESS);
             }
             Value(word) if name.is_none() => name = Some(word.string()?),
+            Value(word) if name.as_deref() == Some("mesh") => {
+                parts.push(mesh::part(&word.string()?)?)
+            }
             _ => return Err(argument.unexpected().into()),
         }
     }
@@ -79,6 +83,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("instructions") => instructions::measure(is_quick, against)?,
         Some("speed") => speed::measure(is_quick, against)?,
         Some("trace") => tracing::measure(is_quick, against)?,
+        Some("mesh") => mesh::measure(&parts, is_quick)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
@@ -97,14 +102,14 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         true => writeln!(std::io::stdout(), "{}", figures.to_json())?,
         false => write!(std::io::stdout(), "{}", figures.to_table())?,
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(if figures.is_incomplete() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
 /// What a benchmark boots, if anything.
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" => Some(Image::Release),
-        "clients" | "sizes" | "latency" | "trace" => Some(Image::Release),
+        "clients" | "sizes" | "latency" | "trace" | "mesh" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),
         "net" | "rss" => Some(Image::Release),

@@ -218,6 +218,11 @@ impl Description {
         self.port_base + HTTP_OFFSET + node
     }
 
+    /// The port of a node's proxy, unless another program has it.
+    pub fn mesh_port(&self, node: u16) -> u16 {
+        self.port_base + MESH_OFFSET + node
+    }
+
     /// The numbers of all nodes.
     pub fn node_numbers(&self) -> impl Iterator<Item = u16> + use<> {
         self.nodes.clone().into_iter()

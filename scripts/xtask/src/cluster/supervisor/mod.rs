@@ -41,7 +41,7 @@ type Reply = Result<(), String>;
 ///
 /// # Errors
 /// If it does not start, or cannot connect the gateway to the network.
-pub(super) fn reload(starting: Option<u16>) -> anyhow::Result<()> {
+pub fn reload(starting: Option<u16>) -> anyhow::Result<()> {
     let socket = match UnixStream::connect(SOCKET) {
         Ok(socket) => socket,
         Err(_) => {

@@ -1,0 +1,150 @@
+//! An instance on the host: one thread that answers every request with 1 KiB, or fails on demand.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::TcpListener;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use anyhow::Context;
+use nix::errno::Errno;
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
+
+use super::http::Connection;
+use crate::clock;
+
+const BODY_BYTES: usize = 1_024;
+/// The token of the listener. Connections are numbered from 1.
+const LISTENER: u64 = 0;
+/// How soon the thread notices that it has to stop.
+const STOP_WITHIN_MS: u8 = 5;
+
+/// What a backend does with a request instead of answering it. It still accepts connections.
+#[derive(Clone, Copy)]
+pub(super) enum Fault {
+    /// It answers with status 503.
+    Unavailable,
+    /// It closes the connection.
+    Reset,
+    /// Nothing.
+    Hang,
+}
+
+#[derive(Default)]
+struct State {
+    is_stopping: bool,
+    fault: Option<Fault>,
+    requests: u64,
+    failures: Option<Range<Instant>>,
+}
+
+impl State {
+    /// Counts a request, and returns the fault that it meets.
+    fn note_request(&mut self) -> Option<Fault> {
+        self.requests += 1;
+        let (fault, now) = (self.fault?, clock::now());
+        self.failures.get_or_insert(now..now).end = now;
+        Some(fault)
+    }
+}
+
+/// Dropping it closes all of its sockets, like a crash.
+pub(super) struct Backend {
+    pub(super) port: u16,
+    state: Arc<Mutex<State>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Backend {
+    /// Listens on this port of 127.0.0.1, or on any if it is 0.
+    pub(super) fn start(port: u16) -> anyhow::Result<Backend> {
+        let listener = TcpListener::bind(("127.0.0.1", port))
+            .with_context(|| format!("cannot start a backend on port {port}"))?;
+        listener.set_nonblocking(true)?;
+        let (port, state) = (listener.local_addr()?.port(), Arc::default());
+        let shared = Arc::clone(&state);
+        let thread = std::thread::spawn(move || {
+            if let Err(error) = serve(&listener, &shared) {
+                eprintln!("the backend on port {port} has failed: {error}");
+            }
+        });
+        Ok(Backend { port, state, thread: Some(thread) })
+    }
+
+    /// From now on, all requests meet this fault.
+    pub(super) fn fail(&self, fault: Fault) {
+        lock(&self.state).fault = Some(fault);
+    }
+
+    /// The number of requests so far.
+    pub(super) fn requests(&self) -> u64 {
+        lock(&self.state).requests
+    }
+
+    /// From the first request that has met a fault to the last.
+    pub(super) fn failures(&self) -> Option<Range<Instant>> {
+        lock(&self.state).failures.clone()
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        lock(&self.state).is_stopping = true;
+        // A panic has been printed already.
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn response(status: &str) -> String {
+    let body = "x".repeat(BODY_BYTES);
+    format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {BODY_BYTES}\r\n\r\n{body}"
+    )
+}
+
+fn serve(listener: &TcpListener, state: &Mutex<State>) -> std::io::Result<()> {
+    let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
+    epoll.add(listener, EpollEvent::new(EpollFlags::EPOLLIN, LISTENER))?;
+    let (mut connections, mut last_token) = (BTreeMap::new(), LISTENER);
+    let (good, bad) = (response("200 OK"), response("503 Service Unavailable"));
+    let mut events = [EpollEvent::empty(); 128];
+    loop {
+        let count = match epoll.wait(&mut events, STOP_WITHIN_MS) {
+            Err(Errno::EINTR) => 0,
+            count => count?,
+        };
+        let mut state = lock(state);
+        if state.is_stopping {
+            return Ok(());
+        }
+        for token in events[..count].iter().map(EpollEvent::data) {
+            let Some(connection) = connections.get_mut(&token) else {
+                while let Ok((socket, _)) = listener.accept() {
+                    last_token += 1;
+                    epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, last_token))?;
+                    connections.insert(last_token, Connection::new(socket)?);
+                }
+                continue;
+            };
+            let stays_open = match connection.receive() {
+                Ok(Some(_)) => match state.note_request() {
+                    None => connection.socket.write_all(good.as_bytes()).is_ok(),
+                    Some(Fault::Unavailable) => connection.socket.write_all(bad.as_bytes()).is_ok(),
+                    Some(Fault::Reset) => false,
+                    Some(Fault::Hang) => true,
+                },
+                Ok(None) => true,
+                Err(_) => false,
+            };
+            if !stays_open {
+                connections.remove(&token);
+            }
+        }
+    }
+}

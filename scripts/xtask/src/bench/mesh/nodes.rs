@@ -1,0 +1,96 @@
+//! Clusters whose nodes reach backends on the host, and the mesh's API.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde_json::{Value, json};
+
+use crate::bench::machines;
+use crate::cluster::state::{Description, Folder};
+use crate::cluster::up::Options;
+use crate::{clock, interrupt};
+
+/// The longest time for a request, and for anything to happen.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(20);
+/// The distance from the port base to ports that no node has. Unlike ephemeral ones, they stay free while a
+/// backend restarts.
+const SPARE_ABOVE: u16 = 70;
+
+/// Boots three nodes, and returns so many ports for their backends.
+pub(super) fn boot_three(backends: u16) -> anyhow::Result<(Description, Vec<u16>)> {
+    let mut description = machines::prepare(machines::NAME, &Options::default())?;
+    let ports: Vec<_> =
+        (0..backends).map(|number| description.port_base + SPARE_ABOVE + number).collect();
+    allow(&mut description, &ports)?;
+    machines::start(&description)?;
+    Ok((description, ports))
+}
+
+/// Opens ports of the host to the nodes of a cluster that has not started yet.
+pub(super) fn allow(description: &mut Description, ports: &[u16]) -> anyhow::Result<()> {
+    description.allowed_ports.extend(ports);
+    Folder::of(&description.name)?.save(description)
+}
+
+/// Polls until something has happened.
+pub(super) fn wait_until(
+    what: &str,
+    mut holds: impl FnMut() -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    let started = clock::now();
+    while !holds()? {
+        interrupt::check()?;
+        ensure!(started.elapsed() < TIMEOUT, "waited {} s until {what}", TIMEOUT.as_secs());
+        std::thread::sleep(POLL_EVERY);
+    }
+    Ok(())
+}
+
+/// A client of the mesh's API on one node. It keeps its connection. Paths follow `/v1/mesh/`.
+pub(super) struct Api {
+    agent: ureq::Agent,
+    port: u16,
+}
+
+impl Api {
+    pub(super) fn of(description: &Description, node: u16) -> Api {
+        let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
+        let agent = ureq::Agent::new_with_config(config.timeout_global(Some(TIMEOUT)).build());
+        Api { agent, port: description.http_port(node) }
+    }
+
+    pub(super) fn get(&self, path: &str) -> anyhow::Result<Value> {
+        document(self.agent.get(self.url(path)).call()).with_context(|| format!("GET {path}"))
+    }
+
+    pub(super) fn delete(&self, path: &str) -> anyhow::Result<Value> {
+        document(self.agent.delete(self.url(path)).call()).with_context(|| format!("DELETE {path}"))
+    }
+
+    pub(super) fn put(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
+        document(self.agent.put(self.url(path)).send(body.to_string()))
+            .with_context(|| format!("PUT {path}"))
+    }
+
+    /// Registers an instance on this port of the host.
+    pub(super) fn register(&self, service: &str, id: &str, port: u16) -> anyhow::Result<Value> {
+        self.put(
+            &format!("services/{service}/instances/{id}"),
+            &json!({ "address": format!("host:{port}") }),
+        )
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("http://127.0.0.1:{}/v1/mesh/{path}", self.port)
+    }
+}
+
+fn document(
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> anyhow::Result<Value> {
+    let (head, mut body) = response?.into_parts();
+    let text = body.read_to_string()?;
+    ensure!(head.status.is_success(), "status {}: {}", head.status, text.trim_end());
+    Ok(serde_json::from_str(&text)?)
+}
