@@ -9,6 +9,7 @@ mod disk;
 mod input;
 mod ip;
 mod liar;
+mod mesh_node;
 mod targets;
 
 /// Something that is given bytes.

@@ -217,3 +217,23 @@ fn histogram() {
 fn otlp() {
     run("otlp");
 }
+
+#[test]
+fn proxy() {
+    run("proxy");
+}
+
+#[test]
+fn mesh_config() {
+    run("mesh_config");
+}
+
+#[test]
+fn mesh_registry() {
+    run("mesh_registry");
+}
+
+#[test]
+fn mesh_messages() {
+    run("mesh_messages");
+}

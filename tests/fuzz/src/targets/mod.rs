@@ -15,11 +15,15 @@ mod http;
 mod links;
 mod member;
 mod members;
+mod mesh_config;
+mod mesh_messages;
+mod mesh_registry;
 mod node;
 mod notice;
 mod offload;
 mod otlp;
 mod pci;
+mod proxy;
 mod raft;
 mod resp;
 mod settings;
@@ -106,6 +110,30 @@ pub(crate) const ALL: &[Target] = &[
     target("traceparent", "tracing headers: what is passed on is valid", 50_000, traceparent::run),
     target("histogram", "another node's latencies: they can be merged", 10_000, histogram::run),
     target("otlp", "imported spans, and responses of a collector", 20_000, otlp::run),
+    target(
+        "proxy",
+        "clients and instances that send anything: nothing is left behind",
+        2_500,
+        proxy::run,
+    ),
+    target(
+        "mesh_config",
+        "settings of the mesh: what is accepted survives its compact form",
+        20_000,
+        mesh_config::run,
+    ),
+    target(
+        "mesh_registry",
+        "commands and snapshots: refused without a change, or saved and restored",
+        5_000,
+        mesh_registry::run,
+    ),
+    target(
+        "mesh_messages",
+        "meshes whose messages are forged: they stay sound",
+        500,
+        mesh_messages::run,
+    ),
     // images
     target(
         "settings",
