@@ -68,9 +68,18 @@ impl Api {
         document(self.agent.delete(self.url(path)).call()).with_context(|| format!("DELETE {path}"))
     }
 
+    /// Repeats the request while the node cannot serve it, as in the first moments of a new cluster.
     pub(super) fn put(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
-        document(self.agent.put(self.url(path)).send(body.to_string()))
-            .with_context(|| format!("PUT {path}"))
+        let started = clock::now();
+        loop {
+            let response = self.agent.put(self.url(path)).send(body.to_string());
+            let is_unavailable = response.as_ref().is_ok_and(|it| it.status() == 503);
+            if !is_unavailable || started.elapsed() >= TIMEOUT {
+                return document(response).with_context(|| format!("PUT {path}"));
+            }
+            interrupt::check()?;
+            std::thread::sleep(POLL_EVERY);
+        }
     }
 
     /// Registers an instance on this port of the host.
