@@ -67,13 +67,13 @@ impl Bench {
         Bench { mesh, names, prng: Prng::new(1), now }
     }
 
-    /// The median and p99.9 of an operation on random services, in nanoseconds.
-    fn time(&mut self, operation: Operation) -> [u128; 2] {
+    /// The median and p99.9 of an operation on a random one of so many services, in nanoseconds.
+    fn time(&mut self, operation: Operation, services: usize) -> [u128; 2] {
         let (method, authority, target) = ("GET".into(), String::new(), "/".into());
         let mut head = RequestHead { method, authority, target, fields: Fields::default() };
         let sample = |_| {
             self.now += PERIOD;
-            head.authority.clone_from(&self.names[self.prng.below(SERVICES as u64) as usize]);
+            head.authority.clone_from(&self.names[self.prng.below(services as u64) as usize]);
             #[allow(clippy::disallowed_methods, reason = "this is what it measures with")]
             let started = std::time::Instant::now();
             black_box(operation)(&mut self.mesh, &mut head, self.now);
@@ -87,12 +87,18 @@ impl Bench {
 
 /// Adds the medians of so many rounds, after one to warm up.
 pub fn measure(figures: &mut Figures, rounds: usize) {
-    let operations: [(&str, Operation); 3] =
-        [("clock", |_, _, _| {}), ("lookup", pick), ("decision", direct)];
+    let operations: [(&str, Operation, usize); 4] = [
+        ("clock", |_, _, _| {}, SERVICES),
+        ("lookup", pick, SERVICES),
+        // This shows how much of the time is spent waiting for memory.
+        ("one_service_lookup", pick, 1),
+        ("decision", direct, SERVICES),
+    ];
     let mut bench = Bench::new();
-    let times: Vec<_> =
-        (0..=rounds).map(|_| operations.map(|(_, operation)| bench.time(operation))).collect();
-    for (place, (name, _)) in operations.into_iter().enumerate() {
+    let times: Vec<_> = (0..=rounds)
+        .map(|_| operations.map(|(_, operation, services)| bench.time(operation, services)))
+        .collect();
+    for (place, (name, ..)) in operations.into_iter().enumerate() {
         for (rank, percentile) in ["p50", "p999"].into_iter().enumerate() {
             let mut nanos: Vec<_> =
                 times[1..].iter().map(|it| it[place][rank].saturating_sub(it[0][0])).collect();

@@ -41,10 +41,10 @@ fn breakers(
 ) -> anyhow::Result<()> {
     eprintln!("timing circuit breakers");
     let mut runs = Vec::new();
-    for rate in RATES.into_iter().skip(effort.choose(1, 0)) {
-        let repeats = if rate == 1 { 1 } else { effort.choose(1, 3) };
+    for rate in RATES {
+        let repeats = effort.choose(1, if rate == 1 { 2 } else { 6 });
         let (mut longest_ms, mut lowest_rate) = (0.0_f64, f64::INFINITY);
-        for fault in [Fault::Unavailable, Fault::Reset].repeat(repeats) {
+        for fault in [Fault::Unavailable, Fault::Reset].into_iter().cycle().take(repeats) {
             let (time, reached) = time_breaker(description, ports, rate.into(), fault)
                 .with_context(|| format!("{rate} requests/s"))?;
             (longest_ms, lowest_rate) =
@@ -52,7 +52,7 @@ fn breakers(
         }
         let target = AtMost(if rate < 10 { 5_000.0 } else { 1_000.0 });
         figures.add(&format!("breaker_at_{rate}_per_second_ms"), longest_ms, "ms", Some(target));
-        runs.push(format!("{} at {lowest_rate:.0}/s", 2 * repeats));
+        runs.push(format!("{repeats} at {lowest_rate:.0}/s"));
     }
     figures.condition(
         "breaker",

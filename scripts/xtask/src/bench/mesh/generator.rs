@@ -24,6 +24,8 @@ const WAIT_MAX_MS: u8 = 50;
 pub(super) enum Pace {
     /// On every connection, as soon as the previous response has arrived.
     Closed,
+    /// The same with only so many in progress, on all connections in turn.
+    Limited(usize),
     /// So many per second, at equal intervals. Latencies count from the time at which a request was due, even
     /// if it had to wait for a connection, so there is no coordinated omission.
     Open(f64),
@@ -35,7 +37,7 @@ pub(super) struct Tally {
     pub(super) sent: usize,
     /// Of the responses with status 200.
     pub(super) latencies_ms: Vec<f64>,
-    /// Other responses, and connections that ended instead.
+    /// Other responses, and connections that have ended, even idle ones.
     pub(super) failures: usize,
     pub(super) first_failure: Option<String>,
     pub(super) elapsed: Duration,
@@ -112,23 +114,24 @@ impl Generator {
             interrupt::check()?;
             let now = clock::now();
             tally.elapsed = now - started;
-            if self.idle.len() == self.clients.len() {
+            if self.in_progress() == 0 {
                 heard_at = now;
             }
             ensure!(now - heard_at < SILENCE_MAX, "no response for {} s", SILENCE_MAX.as_secs());
             let next_due = loop {
                 is_sending = is_sending && goes_on(&tally);
                 let due = match pace {
-                    Pace::Closed => now,
+                    Pace::Closed | Pace::Limited(_) => now,
                     Pace::Open(rate) => started + Duration::from_secs_f64(tally.sent as f64 / rate),
                 };
-                match self.idle.front().copied().filter(|_| is_sending) {
+                let is_full = matches!(pace, Pace::Limited(most) if self.in_progress() >= most);
+                match self.idle.front().copied().filter(|_| is_sending && !is_full) {
                     Some(place) if due <= now => self.send(place, due),
                     place => break place.map(|_| due),
                 }
                 tally.sent += 1;
             };
-            if !is_sending && self.idle.len() == self.clients.len() {
+            if !is_sending && self.in_progress() == 0 {
                 return Ok(tally);
             }
             let count = match self.wait(&mut events, next_due) {
@@ -140,6 +143,10 @@ impl Generator {
                 self.receive(event.data() as usize, &mut tally)?;
             }
         }
+    }
+
+    fn in_progress(&self) -> usize {
+        self.clients.len() - self.idle.len()
     }
 
     /// Sends a request on the first idle connection, which is this one.
@@ -176,10 +183,9 @@ impl Generator {
         if failure.is_some() {
             self.clients[place] = self.open(place)?;
         }
-        let Some(due) = due else { return Ok(()) };
-        self.idle.push_back(place);
+        self.idle.extend(due.map(|_| place));
         match failure {
-            None => tally.latencies_ms.push(due.elapsed().as_secs_f64() * 1e3),
+            None => tally.latencies_ms.extend(due.map(|due| due.elapsed().as_secs_f64() * 1e3)),
             Some(failure) => {
                 tally.failures += 1;
                 tally.first_failure.get_or_insert(failure);

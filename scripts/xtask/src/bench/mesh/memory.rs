@@ -1,6 +1,10 @@
 //! The smallest machine in which each proxy serves 1,000 connections. This counts everything that a guest
 //! needs, and does not depend on how it accounts for its memory.
 
+use std::collections::BTreeMap;
+
+use anyhow::Context;
+
 use super::Effort;
 use super::backend::Backend;
 use super::generator::Pace;
@@ -12,75 +16,102 @@ use crate::cluster::up::Options;
 use crate::interrupt;
 
 const CONNECTIONS: usize = 1_000;
-const REQUESTS: usize = 3 * CONNECTIONS;
+const REQUESTS: usize = 2 * CONNECTIONS;
+/// The loads by name, the lighter one first.
+const LOADS: [(&str, Pace); 2] = [("open", Pace::Limited(64)), ("busy", Pace::Closed)];
 /// The sizes that are tried, in MiB. `scripts/cluster` allows no smaller machine.
 const SMALLEST_MIB: u32 = 48;
 const LARGEST_MIB: u32 = 168;
-const STEP_MIB: u32 = 8;
 
 pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<()> {
     proxies::provide_guests(figures, "memory_of")?;
-    let (smallest_mib, method) = effort.choose(
-        (LARGEST_MIB, format!("only {LARGEST_MIB} MiB is tried for Linux")),
-        (
-            SMALLEST_MIB,
-            format!("the smallest -m from {SMALLEST_MIB} MiB in steps of {STEP_MIB} that works"),
-        ),
-    );
+    let step_mib = effort.choose(60, 8);
     figures.condition(
         "memory",
         format!(
-            "{method}: the guest boots and answers {REQUESTS} requests on {CONNECTIONS} connections, all \
-             busy at once; Linux has its files in memory; resident is all of QEMU at that size"
+            "the smallest -m, from {SMALLEST_MIB} MiB in steps of {step_mib}, with which the guest boots and \
+             answers {REQUESTS} requests on {CONNECTIONS} connections: 64 at a time (open), or on all at \
+             once (busy); Linux has its files in memory; resident is all of QEMU at that size"
         ),
     );
-    let (backend, mut sizes_mib) = (Backend::start(0)?, Vec::new());
-    for guest in Guest::ALL {
-        let from_mib = if guest == Guest::Node { SMALLEST_MIB } else { smallest_mib };
-        let (size_mib, resident_mib) = search(guest, from_mib, backend.port)?;
-        figures.add(&format!("{}_memory_mib", guest.name()), size_mib.into(), "MiB", None);
-        figures.add(&format!("{}_resident_mib", guest.name()), resident_mib, "MiB", None);
-        sizes_mib.push(f64::from(size_mib));
+    let sizes_mib: Vec<_> = (SMALLEST_MIB..=LARGEST_MIB).step_by(step_mib).collect();
+    let backend = Backend::start(0)?;
+    let mut trials =
+        Guest::ALL.map(|guest| Trials { guest, backend: backend.port, results: BTreeMap::new() });
+    for (load, (load_name, _)) in LOADS.into_iter().enumerate() {
+        let mut found_mib = Vec::new();
+        for trials in &mut trials {
+            let (size_mib, resident_mib) = trials.smallest(load, &sizes_mib)?;
+            let name = format!("{}_{load_name}", trials.guest.name());
+            figures.add(&format!("{name}_memory_mib"), size_mib.into(), "MiB", None);
+            figures.add(&format!("{name}_resident_mib"), resident_mib, "MiB", None);
+            found_mib.push(f64::from(size_mib));
+        }
+        let share = 100.0 * found_mib[0] / found_mib[1].min(found_mib[2]);
+        figures.add(
+            &format!("{load_name}_memory_of_linux_percent"),
+            share,
+            "%",
+            Some(AtMost(33.34)),
+        );
     }
-    let share = 100.0 * sizes_mib[0] / sizes_mib[1].min(sizes_mib[2]);
-    figures.add("memory_of_linux_percent", share, "%", effort.choose(None, Some(AtMost(33.34))));
     Ok(())
 }
 
-/// Finds the smallest size that works by bisection. Returns it with the resident memory of the machine.
-fn search(guest: Guest, from_mib: u32, backend: u16) -> anyhow::Result<(u32, f64)> {
-    let sizes: Vec<_> = (from_mib..=LARGEST_MIB).step_by(STEP_MIB as usize).collect();
-    let (mut open, mut smallest) = (&sizes[..], None);
-    while !open.is_empty() {
-        // A node is expected to need little.
-        let place =
-            if guest == Guest::Node && smallest.is_none() { 0 } else { (open.len() - 1) / 2 };
-        let (name, size_mib) = (guest.name(), open[place]);
-        let result = serve(guest, size_mib, backend);
-        interrupt::check()?;
-        match result {
-            Ok(resident_mib) => {
-                eprintln!("{name} works with {size_mib} MiB");
-                (open, smallest) = (&open[..place], Some((size_mib, resident_mib)));
-            }
-            Err(error) => {
-                eprintln!("{name} does not work with {size_mib} MiB: {error:#}");
-                open = &open[place + 1..];
-            }
-        }
-    }
-    smallest.ok_or_else(|| anyhow::anyhow!("{} does not work with {LARGEST_MIB} MiB", guest.name()))
+/// Boots a guest at most once with each size.
+struct Trials {
+    guest: Guest,
+    backend: u16,
+    /// By size: the resident memory of the machine after each of the [`LOADS`] that it has served, in MiB.
+    results: BTreeMap<u32, Vec<f64>>,
 }
 
-/// Returns the resident memory of the machine while the connections are open, in MiB.
-fn serve(guest: Guest, size_mib: u32, backend: u16) -> anyhow::Result<f64> {
-    machines::forget()?;
-    let description =
-        guest.prepare(Options { memory_mib: Some(size_mib), ..Options::default() }, backend)?;
-    let proxy = Proxy::start(guest, &description, backend)?;
-    let mut generator = proxy.connect(CONNECTIONS)?;
-    generator
-        .run(Pace::Closed, |tally| tally.sent < REQUESTS && tally.failures == 0)?
-        .without_failures()?;
-    meter::resident_mib(proxy.machine)
+impl Trials {
+    /// Finds the smallest size that serves a load, by bisection. Returns it with the resident memory.
+    fn smallest(&mut self, load: usize, mut sizes_mib: &[u32]) -> anyhow::Result<(u32, f64)> {
+        let mut smallest = None;
+        while !sizes_mib.is_empty() {
+            let middle = (sizes_mib.len() - 1) / 2;
+            match self.result(sizes_mib[middle])?.get(load) {
+                Some(resident_mib) => {
+                    smallest = Some((sizes_mib[middle], *resident_mib));
+                    sizes_mib = &sizes_mib[..middle];
+                }
+                None => sizes_mib = &sizes_mib[middle + 1..],
+            }
+        }
+        smallest
+            .with_context(|| format!("{} does not work with {LARGEST_MIB} MiB", self.guest.name()))
+    }
+
+    fn result(&mut self, size_mib: u32) -> anyhow::Result<&[f64]> {
+        if !self.results.contains_key(&size_mib) {
+            let mut served = Vec::new();
+            let failure = self.serve(size_mib, &mut served).err();
+            interrupt::check()?;
+            let end = failure.map_or_else(String::new, |error| format!(": {error:#}"));
+            eprintln!(
+                "{} with {size_mib} MiB serves {} of 2 loads{end}",
+                self.guest.name(),
+                served.len()
+            );
+            self.results.insert(size_mib, served);
+        }
+        Ok(&self.results[&size_mib])
+    }
+
+    fn serve(&self, size_mib: u32, resident_mib: &mut Vec<f64>) -> anyhow::Result<()> {
+        machines::forget()?;
+        let options = Options { memory_mib: Some(size_mib), ..Options::default() };
+        let proxy =
+            Proxy::start(self.guest, &self.guest.prepare(options, self.backend)?, self.backend)?;
+        let mut generator = proxy.connect(CONNECTIONS)?;
+        for (_, pace) in LOADS {
+            generator
+                .run(pace, |tally| tally.sent < REQUESTS && tally.failures == 0)?
+                .without_failures()?;
+            resident_mib.push(meter::resident_mib(proxy.machine)?);
+        }
+        Ok(())
+    }
 }

@@ -7,9 +7,11 @@ use crate::bench::core;
 use crate::bench::figures::Target::{AtLeast, AtMost};
 use crate::bench::figures::{Figures, Target};
 
-const LOOKUP: [(&str, &str, Option<Target>); 5] = [
+const LOOKUP: [(&str, &str, Option<Target>); 7] = [
     ("lookup_p50_ns", "ns", None),
     ("lookup_p999_ns", "ns", Some(AtMost(50.0))),
+    ("one_service_lookup_p50_ns", "ns", None),
+    ("one_service_lookup_p999_ns", "ns", None),
     ("decision_p50_ns", "ns", None),
     ("decision_p999_ns", "ns", None),
     ("clock_p999_ns", "ns", None),

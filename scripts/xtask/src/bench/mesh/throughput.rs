@@ -160,7 +160,9 @@ pub(super) fn count_instructions(figures: &mut Figures, effort: Effort) -> anyho
     let (backend, turns) = (Backend::start(0)?, effort.choose(1, 5));
     figures.condition(
         "instructions",
-        format!("while the node is busy; {CONNECTIONS} connections, median of {turns} times {REQUESTS} requests"),
+        format!(
+            "while busy; {CONNECTIONS} connections, median of {turns} times {REQUESTS} requests"
+        ),
     );
     let options = Options { accel: Some(AccelOption::Tcg), ..Options::default() };
     let description =
