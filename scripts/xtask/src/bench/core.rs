@@ -62,6 +62,8 @@ pub(super) fn run(options: &[&str]) -> anyhow::Result<Value> {
         .arg("--target-dir")
         .arg(root.join("target/core-bench"))
         .args(options)
+        // The working directory may be that of a deleted cluster.
+        .current_dir(&root)
         .stderr(Stdio::inherit())
         .output()?;
     anyhow::ensure!(output.status.success(), "tests/bench failed ({})", output.status);
