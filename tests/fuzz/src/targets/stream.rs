@@ -24,7 +24,7 @@ fn stream(input: &mut Input<'_>) -> Vec<u8> {
     let mut stream = Vec::new();
     while !input.is_empty() {
         let choice = input.u8();
-        if choice % 16 == 0 {
+        if choice.is_multiple_of(16) {
             let count = usize::from(input.u8());
             stream.extend_from_slice(input.take(count));
             continue;
