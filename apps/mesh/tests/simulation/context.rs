@@ -43,7 +43,7 @@ macro_rules! counts {
 counts! {
     InstanceCrash, InstanceHang, InstanceSlowdown, InstanceErrors, InstanceCutOff, InstanceFlakiness,
     IdleClose, EarlyResponse, MessageLoss, Partition, RegionPartition,
-    SpillOver, RegionLost, LeaderChange, NodeRestart, SnapshotInstall,
+    SpillOver, RegionLost, ServiceDeletion, LeaderChange, NodeRestart, SnapshotInstall,
     ClientCancel, ClientStall, RouteChange, PolicyChange, CanaryStart, CanaryVerdict, Renewal, Expiry,
     MayStop, DrainTimeout, Served, ServedOverHttp2, ServedOverTcp, Refused, RateLimited, Cut, Retry,
     Resent, Hedge, Mirrored, Eviction, Unhealthy, BreakerOpened, BreakerClosed,

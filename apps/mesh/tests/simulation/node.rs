@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use base::{Instant, NodeId};
 use mesh::balancer::{BreakerState, Locality};
-use mesh::federation::RegionState;
+use mesh::federation::{RegionState, Remote};
 use mesh::{Event, HealthStatus, Output, ServiceMesh};
 use proxy::testing::MemoryNetwork;
 use proxy::{Config, Proxy};
 
 use crate::context::{Bug, Context, Count, Scenario};
 use crate::observer::Observer;
+use crate::settings::ORDERS;
 
 /// A proxy that needs more turns than this without any input is spinning.
 const TURNS_MAX: usize = 1_000;
@@ -34,8 +35,8 @@ pub struct Node {
     pub leader: Option<NodeId>,
     /// The outputs that concern other nodes, the log or the operator.
     pub outputs: Vec<Output>,
-    /// How many services of the other region it knows.
-    remote_services: usize,
+    /// Whether it knows that the other region has the main service.
+    has_summary: bool,
 }
 
 pub fn node_id(index: usize) -> NodeId {
@@ -64,7 +65,7 @@ impl Node {
             serves_from: 0,
             leader: None,
             outputs: Vec::new(),
-            remote_services: 0,
+            has_summary: false,
         }
     }
 
@@ -151,15 +152,16 @@ impl Node {
         );
     }
 
-    /// As long as the other region keeps its services, no fault may make a node forget them.
+    /// As long as the other region keeps a service, no fault may make a node forget it.
     pub fn check_summary(&mut self) {
         let regions = self.observer.mesh.federation().regions();
-        let count = regions.iter().map(|region| region.services().count()).sum();
+        let is_known =
+            regions.iter().flat_map(Remote::services).any(|(name, _)| name.as_str() == ORDERS);
         assert!(
-            count >= self.remote_services,
-            "a node has forgotten the services of the other region"
+            is_known || !self.has_summary,
+            "a node has forgotten a service of the other region"
         );
-        self.remote_services = count;
+        self.has_summary = is_known;
     }
 
     /// What it still holds, although it has neither services nor clients.

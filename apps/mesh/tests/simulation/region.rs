@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::context::{Context, Count, Scenario};
 use crate::instance::Condition;
+use crate::node::Node;
 use crate::operator::{Operator, Stage};
 use crate::settings::{self, ORDERS, OTHER_REGION, RELAY, SERVICES, SHADOW, TUNNEL, name};
 use crate::socket::Socket;
@@ -41,6 +42,16 @@ pub struct Region {
     entrances: Vec<SocketAddr>,
 }
 
+/// Makes the nodes of the region with this index the instances of [`RELAY`] or [`TUNNEL`].
+fn register_nodes(region: usize, service: &str, cluster: &mut Cluster, context: &Context) {
+    let port = if service == RELAY { RELAY_PORT } else { TUNNEL_PORT };
+    for node in 0..cluster.nodes.len() {
+        let instance = settings::plain_instance(bridge::address(region, node, port));
+        let (service, id) = (name(service), name(&format!("{service}-{}", node + 1)));
+        cluster.commit(&Command::PutInstance { service, id, instance }, context);
+    }
+}
+
 impl Region {
     pub fn new(index: usize, context: &mut Context) -> Region {
         let mut cluster = Cluster::new(context);
@@ -50,13 +61,8 @@ impl Region {
         for service in [ORDERS, SHADOW, RELAY] {
             cluster.commit(&settings::route(service, context), context);
         }
-        for node in 0..cluster.nodes.len() {
-            for (service, port) in [(RELAY, RELAY_PORT), (TUNNEL, TUNNEL_PORT)] {
-                let instance = settings::plain_instance(bridge::address(index, node, port));
-                let (service, id) = (name(service), name(&format!("{service}-{}", node + 1)));
-                cluster.commit(&Command::PutInstance { service, id, instance }, context);
-            }
-        }
+        register_nodes(index, RELAY, &mut cluster, context);
+        register_nodes(index, TUNNEL, &mut cluster, context);
         let services = &[ORDERS, SHADOW, ORDERS, ORDERS, SHADOW, ORDERS][..3 + context.index(4)];
         let operators =
             services.iter().map(|it| Operator::new(it, &mut cluster, context)).collect();
@@ -91,6 +97,9 @@ impl Region {
             self.afflict_instance(context);
             self.replace_instance(context);
             self.change_settings(context);
+        }
+        if context.is_chaotic() && context.once_in(6_000) {
+            self.recreate_service(context);
         }
         self.listen();
         self.cluster.step(context);
@@ -158,6 +167,19 @@ impl Region {
         };
         context.count(count);
         self.cluster.commit(&command, context);
+    }
+
+    /// Deletes a service while it has requests in progress, and creates it again.
+    fn recreate_service(&mut self, context: &mut Context) {
+        let service = context.pick(&[RELAY, TUNNEL]);
+        context.count(Count::ServiceDeletion);
+        self.cluster.commit(&Command::DeleteService { name: name(service) }, context);
+        if service == RELAY {
+            self.cluster.commit(&Command::DeleteRoute { name: name(service) }, context);
+            self.cluster.commit(&settings::route(service, context), context);
+        }
+        self.cluster.commit(&settings::policy(service, context), context);
+        register_nodes(self.index, service, &mut self.cluster, context);
     }
 
     /// Tells the networks what becomes of new connections.
@@ -233,10 +255,6 @@ impl Region {
             return Some("the log does not come to rest".into());
         }
         self.cluster.nodes.iter().find_map(|node| {
-            let regions = node.observer.mesh.federation().regions();
-            if regions.iter().any(|region| region.state(now) != RegionState::Fresh) {
-                return Some(format!("node {} has no fresh summary", node.index + 1));
-            }
             let endpoints = node.observer.endpoints(now).map(|(_, it)| it);
             let mut endpoints =
                 endpoints.filter(|it| !self.is_overloaded(it.address.socket().into()));
@@ -245,6 +263,16 @@ impl Region {
             })?;
             Some(format!("node {} still sees {ill:?}", node.index + 1))
         })
+    }
+
+    /// A node that cannot use the other region.
+    pub fn estrangement(&self, now: Instant) -> Option<String> {
+        let is_estranged = |node: &&Node| {
+            let regions = node.observer.mesh.federation().regions();
+            regions.iter().any(|region| region.state(now) != RegionState::Fresh)
+        };
+        let node = self.cluster.nodes.iter().find(is_estranged)?;
+        Some(format!("node {} has no fresh summary", node.index + 1))
     }
 
     /// Whether this is the address of a node that gives others good reasons to open their breakers.

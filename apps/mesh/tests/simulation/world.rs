@@ -34,6 +34,10 @@ pub fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Tally {
     world.context.is_stormy = false;
     world.regions.iter_mut().for_each(|region| region.calm_down(&mut world.context));
     world.run_while(Region::ailment);
+    // A node that is short of memory may go on refusing the requests for its summary.
+    if world.regions.iter().flat_map(|it| &it.cluster.nodes).all(|node| !node.is_short_of_memory) {
+        world.run_while(Region::estrangement);
+    }
 
     world.has_traffic = false;
     world.run_while(|region, _| {
