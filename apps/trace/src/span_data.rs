@@ -101,8 +101,10 @@ impl SpanData<'_> {
             }
         }
         self.annotations.iter().for_each(|annotation| annotation.encode(fields, offset));
-        if let Some(error) = &self.error {
-            error.encode(fields, end);
+        match &self.error {
+            Some(error) => error.encode(fields, end),
+            // The status is optional, but all SDKs send one, and some back ends rely on it.
+            None => _ = fields.array([short_tag(span::STATUS, DELIMITED), 0]),
         }
     }
 

@@ -66,6 +66,7 @@ def check_export(receiver: Receiver, trace_id: str, span_ids: set[str]) -> None:
         return [span for _, span in receiver.items("traces")]
 
     wait("spans", lambda: {it.span_id.hex() for it in spans() if it.trace_id.hex() == trace_id} == span_ids)
+    assert all(span.HasField("status") for span in spans()), "some back ends need it"
     elections = {(span.trace_id, span.span_id) for span in spans() if span.name == "raft.election"}
     wait("logs", lambda: elections & {(line.trace_id, line.span_id) for _, line in receiver.items("logs")})
     wait("metrics", lambda: {node for node, _ in receiver.items("metrics")} == {1, 2, 3})
