@@ -10,6 +10,10 @@ pub const WAIT: &str = "coterie.wait";
 pub const TRAFFIC_CLASS: &str = "coterie.traffic_class";
 /// How often a request was sent.
 pub const ATTEMPTS: &str = "coterie.attempts";
+/// Why the mesh has sent a request to an instance: `first`, `retry`, `hedge` or `mirror`.
+pub const TRY: &str = "coterie.try";
+/// Why a request through the mesh has failed.
+pub const FAILURE: &str = "coterie.failure";
 /// Why a trace was kept although it was not sampled.
 pub const TRIGGER: &str = "coterie.trigger";
 /// What was added to the node's monotonic clock to get the times of a span, in nanoseconds.

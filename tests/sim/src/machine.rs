@@ -137,6 +137,8 @@ impl Machine {
         }
         let settings = Settings {
             tracing: Tracing { sampling: Sampling(Some(trace::Policy::ALL)), ..Tracing::default() },
+            region: None,
+            zone: None,
             id: self.id,
             cluster: ClusterId(1),
             beginning: self.beginning.clone(),

@@ -10,17 +10,13 @@ use raft::NamedCommand;
 use sessions::Draft;
 
 use super::Node;
-use crate::service::{Definition, ErrorCode, Outcome, ServiceError, Ticket};
+use crate::service::{Definition, ErrorCode, NOT_ALL, Outcome, ServiceError, Ticket};
 use crate::services::SERVICES;
 
 const BUSY: ServiceError =
     ServiceError::new(ErrorCode::Busy, "too many commands are in progress: try again later");
 const READING_DISK: ServiceError =
     ServiceError::new(ErrorCode::Busy, "this node is still reading its disk");
-const NOT_ALL: ServiceError = ServiceError::new(
-    ErrorCode::Busy,
-    "not all members of the cluster support this yet: try again when all run the new image",
-);
 const NO_MAJORITY: ServiceError =
     ServiceError::new(ErrorCode::Unavailable, "no majority of the cluster responds");
 

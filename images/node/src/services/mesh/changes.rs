@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use base::limits::{MESH_REMOVAL_TIMEOUT_DEFAULT_MS, MESH_REMOVAL_TIMEOUT_MAX_MS};
 use base::{Duration, Instant, NodeId};
+use bytes::Bytes;
 use mesh::config::{Canary, Manifest, Name, Region, RouteTable};
 use mesh::registry::{
     self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, Verdict,
@@ -136,7 +137,11 @@ impl MeshService {
 
     fn propose(&mut self, id: RequestId, command: Vec<u8>, change: Change) {
         self.changes.insert(id, change);
-        self.effects.push_back(Effect::Propose { ticket: ticket_of(id), command: command.into() });
+        let command = Bytes::from(command);
+        if self.mesh().registry().version() == 0 {
+            self.first_commands.remember(id, &command);
+        }
+        self.effects.push_back(Effect::Propose { ticket: ticket_of(id), command });
     }
 
     /// A read or a command of a request has ended.

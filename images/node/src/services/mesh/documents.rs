@@ -95,8 +95,8 @@ pub(super) fn canary(
         }
     };
     Ok(format!(
-        "{{\"name\":\"{name}\",\"phase\":\"{phase}\",\"percent\":{percent},\"verdict\":{},\"evidence\":{evidence},\
-         \"canary\":{}}}",
+        "{{\"name\":\"{name}\",\"phase\":\"{phase}\",\"percent\":{percent},\"verdict\":{},\
+         \"evidence\":{evidence},\"canary\":{}}}",
         Value::from(verdict),
         to_tree(&release.canary)
     ))

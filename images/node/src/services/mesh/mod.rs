@@ -5,6 +5,7 @@ mod changes;
 mod definition;
 mod documents;
 mod explain;
+mod first_commands;
 mod metrics;
 mod network;
 mod queries;
@@ -36,6 +37,7 @@ use crate::service::{
 };
 use changes::Change;
 pub(crate) use definition::DEFINITION;
+use first_commands::FirstCommands;
 use network::{Tcp, proxy_id};
 use queries::Queries;
 use spans::Traced;
@@ -72,6 +74,7 @@ struct MeshService {
     freshness: Freshness,
     /// The requests that change the registry.
     changes: BTreeMap<RequestId, Change>,
+    first_commands: FirstCommands,
     queries: Queries,
     /// The ports of TCP services.
     ports: Vec<u16>,
@@ -109,6 +112,7 @@ impl MeshService {
             proxy_budget_bytes: memory.proxy,
             freshness: Freshness::Unknown,
             changes: BTreeMap::new(),
+            first_commands: FirstCommands::default(),
             queries: Queries::default(),
             ports: Vec::new(),
             is_stirred: false,
@@ -239,10 +243,15 @@ impl MeshService {
         if self.effects.is_empty() {
             self.answer_next_query(now);
         }
-        let effect = self.effects.pop_front().or_else(|| self.poll_relay());
+        let effect = self.effects.pop_front().or_else(|| self.first_commands.poll_effect(now));
+        let effect = effect.or_else(|| self.poll_relay());
         if effect.is_none() {
-            let timeouts =
-                [self.mesh().poll_timeout(), self.queries.poll_timeout(), self.proxy_timeout(now)];
+            let timeouts = [
+                self.mesh().poll_timeout(),
+                self.queries.poll_timeout(),
+                self.first_commands.poll_timeout(),
+                self.proxy_timeout(now),
+            ];
             (self.is_stirred, self.due) = (false, Instant::earliest(timeouts));
         }
         effect
@@ -261,6 +270,7 @@ impl Service for MeshService {
 
     fn handle_cancel(&mut self, id: RequestId) {
         self.queries.cancel(id);
+        self.first_commands.forget(id);
         if self.changes.remove(&id).is_some() {
             self.mesh_mut().cancel_drain(id.0);
         }
@@ -334,6 +344,9 @@ impl Service for MeshService {
             }
             (Ticket(number), outcome) => {
                 let id = RequestId(number - OF_REQUEST);
+                if self.first_commands.will_repeat(id, &outcome, now) {
+                    return;
+                }
                 let result = match self.changes.remove(&id) {
                     Some(change) => self.continue_change(id, change, outcome, now),
                     None => self

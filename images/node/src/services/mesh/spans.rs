@@ -242,7 +242,7 @@ impl Director for Traced {
             AttemptKind::Unsent | AttemptKind::Retry => &"retry",
             AttemptKind::Hedge => &"hedge",
         };
-        tracer.annotate(attempt.span, Annotation::Text(&"coterie.try", why));
+        tracer.annotate(attempt.span, Annotation::Text(&keys::TRY, why));
         if let Some(head) = head {
             // Baggage passes through as it is.
             let context = tracer.context(attempt.span).unwrap_or(parent);
@@ -303,7 +303,7 @@ impl Director for Traced {
         if let Some(failure) = outcome.failure {
             tracer.annotate(
                 request.span,
-                Annotation::Text(&"coterie.failure", &FAILURES[failure as usize]),
+                Annotation::Text(&keys::FAILURE, &FAILURES[failure as usize]),
             );
         }
         end(tracer, request.span, outcome.failure, outcome.status >= Some(500), now);

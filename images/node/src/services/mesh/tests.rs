@@ -200,7 +200,8 @@ fn all_reports_work_with_a_full_registry() {
         Value::Object((0..count).map(|it| (format!("n{it}"), value.clone())).collect())
     };
     let instances = of(16, serde_json::from_str(INSTANCE).unwrap());
-    let manifest = json!({ "services": of(256, serde_json::from_str(UNCHECKED).unwrap()), "instances": of(256, instances) });
+    let services = of(256, serde_json::from_str(UNCHECKED).unwrap());
+    let manifest = json!({ "services": services, "instances": of(256, instances) });
     let applied = json(&mut world, "PUT", "/config", &manifest.to_string());
     assert_eq!(
         applied["changes"].as_array().unwrap().len() as u64 + applied["more"].as_u64().unwrap(),
