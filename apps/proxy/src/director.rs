@@ -118,7 +118,7 @@ pub struct Plan {
     pub timeout: Option<Duration>,
     /// The same for one attempt.
     pub attempt_timeout: Option<Duration>,
-    /// The longest time to open a connection.
+    /// The longest time to open a connection, and before that to wait until the node has room for one.
     pub connect_timeout: Duration,
     /// The longest time without any bytes in either direction.
     pub idle_timeout: Duration,

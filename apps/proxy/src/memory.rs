@@ -2,8 +2,11 @@
 //!
 //! Optional things stop first: bodies are kept up to half of the budget, slow clients are dropped from three
 //! quarters on, and requests are admitted up to seven eighths. The rest is for requests in progress.
+//!
+//! Requests in HTTP/1 wait unread from thirteen sixteenths on. That leaves room for the head of the one whose
+//! turn it is, and for HTTP/2 and TCP, which do not wait.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use base::limits::PROXY_SLOW_CLIENT_MS;
 use base::{Duration, Instant};
@@ -35,11 +38,23 @@ pub(crate) struct Memory {
     used_bytes: usize,
     /// The tasks that hold memory until a client sends or receives more, and since when.
     burdens: BTreeSet<(Instant, Task)>,
+    /// What a request needs apart from its head.
+    pub request_bytes: usize,
+    /// The connections whose next request waits for memory, by their tickets.
+    queue: BTreeMap<u64, u32>,
+    last_ticket: u64,
 }
 
 impl Memory {
-    pub(crate) fn new(limit_bytes: usize) -> Memory {
-        Memory { limit_bytes, used_bytes: 0, burdens: BTreeSet::new() }
+    pub(crate) fn new(limit_bytes: usize, request_bytes: usize) -> Memory {
+        Memory {
+            limit_bytes,
+            used_bytes: 0,
+            burdens: BTreeSet::new(),
+            request_bytes,
+            queue: BTreeMap::new(),
+            last_ticket: 0,
+        }
     }
 
     pub(crate) fn used_bytes(&self) -> usize {
@@ -81,6 +96,36 @@ impl Memory {
     /// Whether there is room for another request.
     pub(crate) fn can_admit(&self, bytes: usize) -> bool {
         self.used_bytes + bytes <= self.limit_bytes / 8 * 7
+    }
+
+    fn can_read_request(&self) -> bool {
+        self.used_bytes + self.request_bytes <= self.limit_bytes / 16 * 13
+    }
+
+    /// Whether a new request in HTTP/1 has to stay unread.
+    pub(crate) fn must_queue(&self) -> bool {
+        !self.queue.is_empty() || !self.can_read_request()
+    }
+
+    /// Queues a connection, and returns its ticket.
+    pub(crate) fn join_queue(&mut self, connection: u32) -> u64 {
+        self.last_ticket += 1;
+        self.queue.insert(self.last_ticket, connection);
+        self.last_ticket
+    }
+
+    pub(crate) fn leave_queue(&mut self, ticket: u64) {
+        self.queue.remove(&ticket);
+    }
+
+    /// How many connections wait.
+    pub(crate) fn queued(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// The connection that has waited longest, if there is room for its request now.
+    pub(crate) fn next_in_queue(&self) -> Option<u32> {
+        self.queue.first_key_value().filter(|_| self.can_read_request()).map(|(_, index)| *index)
     }
 
     /// The task to give up, if memory is short: the one that has waited longest for its client.

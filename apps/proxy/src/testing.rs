@@ -80,6 +80,8 @@ pub struct MemoryNetwork {
     buffer_bytes: usize,
     streams: BTreeMap<StreamId, Stream>,
     open_streams: usize,
+    /// Streams that the proxy has reset keep their room until the next step, when the reset is sent.
+    aborted_streams: usize,
     last_id: u64,
     listeners: BTreeMap<SocketAddr, Listener>,
     backlog: VecDeque<(StreamId, SocketAddr)>,
@@ -94,6 +96,7 @@ impl MemoryNetwork {
             buffer_bytes,
             streams: BTreeMap::new(),
             open_streams: 0,
+            aborted_streams: 0,
             last_id: 0,
             listeners: BTreeMap::new(),
             backlog: VecDeque::new(),
@@ -108,6 +111,7 @@ impl MemoryNetwork {
         director: &mut D,
         now: Instant,
     ) -> bool {
+        self.aborted_streams = 0;
         while let Some((id, report)) = self.reports.pop_front() {
             match report {
                 Report::Accepted(port, client) => proxy.handle_accepted(id, port, client, now),
@@ -237,7 +241,7 @@ impl MemoryNetwork {
 
 impl Network for MemoryNetwork {
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
-        if self.open_streams >= self.streams_max {
+        if self.open_streams + self.aborted_streams >= self.streams_max {
             return None;
         }
         let id = self.add_stream();
@@ -286,6 +290,7 @@ impl Network for MemoryNetwork {
     }
 
     fn abort(&mut self, id: StreamId) {
+        self.aborted_streams += usize::from(self.live(id).is_some());
         self.reset(id);
     }
 }

@@ -4,8 +4,8 @@ use alloc::boxed::Box;
 
 use base::Duration;
 use base::limits::{
-    PROXY_CLIENT_IDLE_MS, PROXY_CLIENTS_MAX, PROXY_HEAD_TIMEOUT_MS, PROXY_INSTANCE_IDLE_MS,
-    PROXY_LINGER_MS, PROXY_PORTION_MAX_BYTES,
+    PROXY_ADMISSION_WAIT_MS, PROXY_CLIENT_IDLE_MS, PROXY_CLIENTS_MAX, PROXY_HEAD_TIMEOUT_MS,
+    PROXY_INSTANCE_IDLE_MS, PROXY_LINGER_MS, PROXY_PORTION_MAX_BYTES,
 };
 
 use super::multiplexed::Multiplexed;
@@ -29,6 +29,8 @@ enum Next {
     Again,
     /// A client wants something on the stream with this key.
     Serve(u32, Demand),
+    /// Its next request has to wait for memory.
+    Queue,
     Close,
     Remove,
 }
@@ -54,6 +56,7 @@ impl Connections {
             (Phase::Accepted, Peer::Client { port, .. }) => connection.start(port_use(port), io),
             (Phase::Sniffing, _) => connection.sniff(io),
             (Phase::Hello, _) => connection.await_hello(io),
+            (&Phase::Queued(ticket), _) => connection.await_memory(index, ticket, io),
             (Phase::Idle | Phase::Head, _) => connection.await_request(io),
         };
         if matches!(next, Next::Serve(..)) && !matches!(connection.phase, Phase::Multiplexed(_)) {
@@ -62,6 +65,11 @@ impl Connections {
         connection.settle(io);
         match (next, connection.peer) {
             (Next::Wait, _) => io.schedule.wake_by(task, connection.deadline),
+            (Next::Queue, _) => {
+                let ticket = io.memory.join_queue(index);
+                connection.enter(Phase::Queued(ticket), io.now, PROXY_ADMISSION_WAIT_MS);
+                io.schedule.wake_by(task, connection.deadline);
+            }
             (Next::Again, _) => io.schedule.wake(task),
             (Next::Serve(key, demand), Peer::Client { address, port }) => {
                 let link = Link { connection: index, key };
@@ -143,6 +151,31 @@ impl Connection {
         if self.socket.has_backlog() {
             return if io.now >= self.deadline { Next::Remove } else { Next::Wait };
         }
+        if matches!(self.phase, Phase::Idle)
+            && io.memory.must_queue()
+            && self.socket.peek(io.network).is_some()
+        {
+            return Next::Queue;
+        }
+        self.read_request(io)
+    }
+
+    fn await_memory(&mut self, index: u32, ticket: u64, io: &mut Io) -> Next {
+        let has_turn = io.memory.next_in_queue() == Some(index);
+        if !has_turn && io.now < self.deadline {
+            return Next::Wait;
+        }
+        io.memory.leave_queue(ticket);
+        self.enter(Phase::Idle, io.now, PROXY_CLIENT_IDLE_MS);
+        match self.read_request(io) {
+            Next::Serve(key, Demand::Request(request)) if !has_turn => {
+                Next::Serve(key, Demand::Overdue(request))
+            }
+            next => next,
+        }
+    }
+
+    fn read_request(&mut self, io: &mut Io) -> Next {
         let invalid = match self.serial.read_request(&self.socket, io.network) {
             Ok(Some(Opening::Request(request))) => return Next::Serve(0, Demand::Request(request)),
             Ok(Some(Opening::EmptyLine)) if io.now >= self.deadline => return Next::Close,

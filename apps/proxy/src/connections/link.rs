@@ -167,12 +167,11 @@ impl Connections {
                 connection.settle(io);
             }
             io.schedule.wake(Task::Connection(index));
-            if let (true, Peer::Instance(target)) = (is_unused, connection.peer) {
-                if connection.socket.is_connected {
-                    self.keep(index, target, io)
-                } else {
-                    self.remove(index, io)
-                }
+            let Peer::Instance(target) = connection.peer else { return };
+            let is_connected = connection.socket.is_connected;
+            self.queue.note_vacancy(target);
+            if is_unused {
+                if is_connected { self.keep(index, target, io) } else { self.remove(index, io) }
             }
             return;
         }

@@ -10,6 +10,7 @@ mod multiplexed;
 mod pool;
 mod serial;
 mod socket;
+mod waiting;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -31,6 +32,7 @@ use socket::Socket;
 
 pub(crate) use link::{Link, Release};
 pub(crate) use pool::Reuse;
+pub(crate) use waiting::{Access, Grant, Priority};
 
 /// What connections and exchanges need to do their work.
 pub(crate) struct Io<'a> {
@@ -52,6 +54,8 @@ pub(crate) struct Arrival {
 
 pub(crate) enum Demand {
     Request(Request),
+    /// A request that has waited for memory in vain.
+    Overdue(Request),
     /// A TCP connection, with the server name of its TLS handshake.
     Connection(Option<String>),
     Invalid(Invalid),
@@ -72,6 +76,8 @@ enum Phase {
     Hello,
     /// Between two exchanges.
     Idle,
+    /// A request lies unread until there is memory for it. It has this ticket in the queue.
+    Queued(u64),
     /// The head of a request is arriving.
     Head,
     /// This task uses the connection.
@@ -126,7 +132,9 @@ impl Connection {
 
     /// Brings its account up to date.
     fn settle(&mut self, io: &mut Io) {
-        let bytes = RECORD_BYTES + self.buffer_bytes();
+        // A request that is partly read cannot wait any more, so its memory is set aside.
+        let reserved = if matches!(self.phase, Phase::Head) { io.memory.request_bytes } else { 0 };
+        let bytes = RECORD_BYTES + self.buffer_bytes() + reserved;
         io.memory.charge(&mut self.account, bytes);
         if self.is_burden() {
             io.memory.blame(&mut self.account, io.now);
@@ -152,6 +160,7 @@ pub(crate) struct Connections {
     by_stream: BTreeMap<StreamId, u32>,
     /// The connections that may take a request, the newest last: idle ones, and all that speak HTTP/2.
     pools: BTreeMap<Target, Vec<u32>>,
+    queue: waiting::Queue,
     /// How many belong to clients.
     pub clients: usize,
     /// How many connections to instances have no request.
@@ -168,6 +177,7 @@ impl Connections {
             table: Slab::new(),
             by_stream: BTreeMap::new(),
             pools: BTreeMap::new(),
+            queue: waiting::Queue::default(),
             clients: 0,
             idle: 0,
             accepted_total: 0,
@@ -198,6 +208,10 @@ impl Connections {
         self.clients -= usize::from(connection.is_client());
         connection.socket.abort(io.network);
         io.memory.close(&mut connection.account);
+        if let Phase::Queued(ticket) = connection.phase {
+            io.memory.leave_queue(ticket);
+        }
+        self.queue.note_room();
     }
 
     /// Notes a new connection of a client, and returns the task to wake.
@@ -217,6 +231,9 @@ impl Connections {
 
     /// Notes what the network has reported, and returns the task to wake.
     pub(crate) fn note(&mut self, id: StreamId, report: Report) -> Option<Task> {
+        if matches!(report, Report::Closed) {
+            self.queue.note_room();
+        }
         let index = *self.by_stream.get(&id)?;
         let connection = self.table.get_mut(index)?;
         match report {
@@ -246,7 +263,9 @@ impl Connections {
 
     /// The size of the tables. The connections themselves are charged to the budget.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.table.memory_bytes() + self.pools.len() * 2 * size_of::<(Target, Vec<u32>)>()
+        self.table.memory_bytes()
+            + self.queue.memory_bytes()
+            + self.pools.len() * 2 * size_of::<(Target, Vec<u32>)>()
     }
 
     /// Checks that the tables agree, and returns what all connections are charged.
@@ -256,7 +275,7 @@ impl Connections {
             assert!(self.by_stream.get(&connection.socket.id) == Some(&index));
             match &connection.phase {
                 Phase::Multiplexed(multiplexed) => multiplexed.codec.check_invariants(),
-                Phase::Idle => assert!(connection.serial.memory_bytes() == 0),
+                Phase::Idle | Phase::Queued(_) => assert!(connection.serial.memory_bytes() == 0),
                 _ => {}
             }
             clients += usize::from(connection.is_client());

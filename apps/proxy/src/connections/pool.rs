@@ -25,20 +25,44 @@ pub(crate) enum Reuse {
 }
 
 impl Connections {
-    /// Links a task to an instance. Returns `None` if the node has no room for a connection.
-    pub(crate) fn open(
+    /// Links a task to an instance, and leaves `spare` connections idle. Returns `None` if the node has no
+    /// room for a connection.
+    pub(super) fn open(
         &mut self,
         target: Target,
         reuse: Reuse,
         owner: Task,
+        spare: usize,
         io: &mut Io,
     ) -> Option<Link> {
-        let pooled = match (target.wire, reuse) {
-            (Wire::Http1, Reuse::Any) => self.take_idle(target, io),
-            (Wire::Http1, Reuse::Never) => None,
+        if let Some(link) = self.open_pooled(target, reuse, owner, spare, io) {
+            return Some(link);
+        }
+        let index = self.connect(target, owner, spare, io)?;
+        let link = self.link(index, owner);
+        self.table.get_mut(index)?.settle(io);
+        link
+    }
+
+    /// The same, but only with a connection from the pool.
+    pub(super) fn open_pooled(
+        &mut self,
+        target: Target,
+        reuse: Reuse,
+        owner: Task,
+        spare: usize,
+        io: &mut Io,
+    ) -> Option<Link> {
+        let index = match (target.wire, reuse) {
+            (Wire::Http1, Reuse::Any) if self.idle > spare => self.take_idle(target, io),
+            (Wire::Http1, _) => None,
             (Wire::Http2, _) => self.find_vacancy(target, reuse),
-        };
-        let index = pooled.or_else(|| self.connect(target, owner, io))?;
+        }?;
+        self.table.get_mut(index)?.serial.may_be_stale = true;
+        self.link(index, owner)
+    }
+
+    fn link(&mut self, index: u32, owner: Task) -> Option<Link> {
         let connection = self.table.get_mut(index)?;
         self.idle -= usize::from(core::mem::take(&mut connection.is_idle));
         connection.deadline = NEVER;
@@ -47,10 +71,6 @@ impl Connections {
             key = multiplexed.add(None, owner);
         } else {
             connection.phase = Phase::Busy(owner);
-            connection.serial.may_be_stale = pooled.is_some();
-        }
-        if pooled.is_none() {
-            connection.settle(io);
         }
         Some(Link { connection: index, key })
     }
@@ -76,10 +96,10 @@ impl Connections {
         })
     }
 
-    fn connect(&mut self, target: Target, owner: Task, io: &mut Io) -> Option<u32> {
+    fn connect(&mut self, target: Target, owner: Task, spare: usize, io: &mut Io) -> Option<u32> {
         let mut id = io.network.connect(target.address);
         for _ in 0..EVICTIONS_MAX {
-            if id.is_some() {
+            if id.is_some() || self.idle <= spare {
                 break;
             }
             let is_idle =
@@ -111,6 +131,7 @@ impl Connections {
         }
         connection.is_idle = true;
         self.idle += 1;
+        self.queue.note_vacancy(target);
         if target.wire == Wire::Http1 {
             pool.push(index);
             connection.enter(Phase::Idle, io.now, PROXY_INSTANCE_IDLE_MS);

@@ -9,7 +9,7 @@ use base::limits::PROXY_PORTION_MAX_BYTES;
 use super::Engine;
 use super::exchange::{Exchange, Kind, Mirrors};
 use super::upload::Upload;
-use crate::connections::{Arrival, Demand, Link, Release};
+use crate::connections::{Arrival, Demand, Link, Priority, Release};
 use crate::local::{self, Style};
 use crate::message::{Head, Piece, Request};
 use crate::{Director, Failure, Fields, LocalResponse, Outcome, Plan, Routing, forwarded};
@@ -24,10 +24,8 @@ impl<D: Director> Engine<'_, D> {
                 self.totals.invalid_total += 1;
                 self.respond(link, invalid.into(), Style::Text);
             }
-            Demand::Request(message) if !has_room => {
-                self.totals.overloaded_total += 1;
-                self.respond(link, Failure::Overloaded.into(), Style::of(&message.head));
-            }
+            Demand::Overdue(message) => self.reject_overloaded(link, &message),
+            Demand::Request(message) if !has_room => self.reject_overloaded(link, &message),
             Demand::Connection(_) if !has_room => {
                 self.totals.overloaded_total += 1;
                 self.connections.release(link, Release::Abort, &mut self.io);
@@ -49,6 +47,11 @@ impl<D: Director> Engine<'_, D> {
                 self.start(link, Kind::Relay, Request::default(), request, routing);
             }
         }
+    }
+
+    fn reject_overloaded(&mut self, link: Link, message: &Request) {
+        self.totals.overloaded_total += 1;
+        self.respond(link, Failure::Overloaded.into(), Style::of(&message.head));
     }
 
     fn admit_request(&mut self, link: Link, client: SocketAddr, mut message: Request) {
@@ -87,6 +90,7 @@ impl<D: Director> Engine<'_, D> {
         let mut exchange = Exchange::new(self.exchanges.reserve(), request, plan, kind);
         self.connections.set_owner(link, exchange.task());
         exchange.client = Some(link);
+        exchange.priority = Priority::Normal;
         exchange.style = style;
         if kind != Kind::Http || message.framing.has_body {
             exchange.upload = Upload::default();

@@ -3,23 +3,25 @@
 use alloc::boxed::Box;
 
 use base::Duration;
-use base::limits::{PROXY_HOLD_MS, PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES};
+use base::limits::{
+    PROXY_HOLD_MS, PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES, PROXY_QUEUE_RETRY_MS,
+};
 
 use super::Engine;
 use super::exchange::{Attempt, Exchange, HEDGE, Kind, MAIN, Sent, Stage};
 use super::progress::{End, Step};
 use super::upload::Upload;
-use crate::connections::{Release, Reuse};
+use crate::connections::{Access, Grant, Priority, Release, Reuse};
 use crate::message::{Broken, Head, Piece, Response, Version};
-use crate::schedule::NEVER;
-use crate::{AttemptKind, AttemptOutcome, Director, Failure, ResponseHead, Target, Wire};
+use crate::schedule::{NEVER, Task};
+use crate::{AttemptKind, AttemptOutcome, Director, Failure, Plan, ResponseHead, Target, Wire};
 
 /// How often an attempt moves on from a stale connection. HTTP/2 may need more than one time, because
 /// several requests compete for the streams of a new connection.
 const REOPENINGS_MAX: u8 = 3;
 
 impl<D: Director> Engine<'_, D> {
-    /// Asks the director for an instance, and gets a link to it.
+    /// Asks the director for an instance, and gets a link to it or a place in the queue.
     pub(super) fn begin_attempt(
         &mut self,
         exchange: &mut Exchange<D>,
@@ -33,7 +35,11 @@ impl<D: Director> Engine<'_, D> {
             target = Target { wire: Wire::Http1, ..target };
         }
         let reuse = if is_http { Reuse::Any } else { Reuse::Never };
-        let Some(link) = self.connections.open(target, reuse, exchange.task(), &mut self.io) else {
+        let priority =
+            if kind == AttemptKind::Hedge { Priority::Optional } else { exchange.priority };
+        let Some(access) =
+            self.connections.acquire(target, reuse, priority, exchange.task(), &mut self.io)
+        else {
             self.director.end_attempt(&mut exchange.request, state, AttemptOutcome::Cancelled, now);
             return Err(Failure::Overloaded);
         };
@@ -44,14 +50,32 @@ impl<D: Director> Engine<'_, D> {
         Ok(Box::new(Attempt {
             state,
             target,
-            link,
-            began_at: now,
-            connect_by: now + exchange.plan.connect_timeout,
+            access,
+            began_at: access.link().map_or(NEVER, |_| now),
+            connect_by: now + patience(priority, &exchange.plan, access),
             sent: Sent::Nothing,
             interim_responses: 0,
             reopenings: 0,
             message: None,
         }))
+    }
+
+    /// Hands a link to the attempt that has waited for it.
+    pub(super) fn take_grant(&mut self, Grant { owner, ticket, link }: Grant) -> Task {
+        let now = self.io.now;
+        if let Task::Exchange(index) = owner
+            && let Some(exchange) = self.exchanges.get_mut(index)
+        {
+            exchange.active_at = now;
+            for attempt in exchange.attempts.iter_mut().flatten() {
+                if attempt.access == Access::Queued(ticket) {
+                    attempt.access = Access::Linked(link);
+                    attempt.began_at = attempt.began_at.min(now);
+                    attempt.connect_by = now + exchange.plan.connect_timeout;
+                }
+            }
+        }
+        owner
     }
 
     /// Ends the attempt in a slot, if there is one.
@@ -65,7 +89,9 @@ impl<D: Director> Engine<'_, D> {
         let is_complete =
             matches!(outcome, AttemptOutcome::Completed { .. }) && attempt.sent == Sent::All;
         let release = if is_complete { Release::Complete } else { Release::Abort };
-        self.connections.release(attempt.link, release, &mut self.io);
+        self.connections.give_back(attempt.access, release, &mut self.io);
+        // An instance is not to blame for an attempt that is still queued.
+        let outcome = attempt.access.link().map_or(AttemptOutcome::Cancelled, |_| outcome);
         self.director.end_attempt(&mut exchange.request, attempt.state, outcome, self.io.now);
     }
 
@@ -81,7 +107,14 @@ impl<D: Director> Engine<'_, D> {
     /// Advances the attempt in a slot while the exchange waits for a response.
     pub(super) fn await_response(&mut self, exchange: &mut Exchange<D>, slot: usize) -> Step {
         let Some(attempt) = &mut exchange.attempts[slot] else { return Ok(()) };
-        let link = attempt.link;
+        let Some(link) = attempt.access.link() else {
+            if self.io.now < attempt.connect_by {
+                return Ok(());
+            }
+            self.end_attempt(exchange, slot, AttemptOutcome::Cancelled);
+            let has_other = exchange.attempts.iter().any(Option::is_some);
+            return if has_other { Ok(()) } else { Err(Failure::Overloaded.into()) };
+        };
         if attempt.sent == Sent::Nothing {
             match self.connections.is_open(link) {
                 Ok(true) => attempt.connect_by = NEVER,
@@ -131,8 +164,9 @@ impl<D: Director> Engine<'_, D> {
         let (Some(client), Some(attempt)) = (exchange.client, &mut exchange.attempts[MAIN]) else {
             return;
         };
+        let Some(link) = attempt.access.link() else { return };
         self.connections.make_raw(client);
-        self.connections.make_raw(attempt.link);
+        self.connections.make_raw(link);
         attempt.sent = Sent::Part(0);
         if let Some(response) = response {
             let piece = Piece { head: Some(Head::Response(&response)), data: &[], end: None };
@@ -251,19 +285,25 @@ impl<D: Director> Engine<'_, D> {
         if attempt.reopenings == REOPENINGS_MAX {
             return false;
         }
-        let Some(link) = self.connections.open(attempt.target, Reuse::Never, task, &mut self.io)
-        else {
+        let Some(access) = self.connections.acquire(
+            attempt.target,
+            Reuse::Never,
+            exchange.priority,
+            task,
+            &mut self.io,
+        ) else {
             return false;
         };
-        self.connections.release(
-            core::mem::replace(&mut attempt.link, link),
+        self.connections.give_back(
+            core::mem::replace(&mut attempt.access, access),
             Release::Abort,
             &mut self.io,
         );
+        let patience = patience(exchange.priority, &exchange.plan, access);
         self.totals.resent_total += u64::from(attempt.sent != Sent::Nothing);
         attempt.sent = Sent::Nothing;
         attempt.reopenings += 1;
-        attempt.connect_by = self.io.now + exchange.plan.connect_timeout;
+        attempt.connect_by = self.io.now + patience;
         self.io.schedule.wake(task);
         true
     }
@@ -294,5 +334,13 @@ impl<D: Director> Engine<'_, D> {
         exchange.stage = Stage::Waiting;
         exchange.attempts[MAIN] = Some(self.begin_attempt(exchange, kind).map_err(|_| failure)?);
         Ok(())
+    }
+}
+
+/// How long an attempt may wait in the queue, or for its connection to open.
+fn patience(priority: Priority, plan: &Plan, access: Access) -> Duration {
+    match (priority, access) {
+        (Priority::Urgent, Access::Queued(_)) => Duration::from_millis(PROXY_QUEUE_RETRY_MS),
+        _ => plan.connect_timeout,
     }
 }

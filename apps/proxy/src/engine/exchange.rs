@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use base::{Duration, Instant};
 
 use super::upload::Upload;
-use crate::connections::Link;
+use crate::connections::{Access, Link, Priority};
 use crate::local::Style;
 use crate::memory::Account;
 use crate::message::{Request, Response};
@@ -52,9 +52,10 @@ pub(super) enum Sent {
 pub(super) struct Attempt<D: Director> {
     pub state: D::Attempt,
     pub target: Target,
-    pub link: Link,
+    pub access: Access,
+    /// When it has got its link. Its own timeout and the hedge do not run before that.
     pub began_at: Instant,
-    /// When its connection must be open, if it is not yet.
+    /// When it must have a link, and then when its connection must be open, if it is not yet.
     pub connect_by: Instant,
     pub sent: Sent,
     pub interim_responses: u8,
@@ -80,6 +81,7 @@ pub(super) struct Exchange<D: Director> {
     pub request: D::Request,
     pub plan: Plan,
     pub kind: Kind,
+    pub priority: Priority,
     pub style: Style,
     pub stage: Stage,
     /// Mirrors and health checks have none.
@@ -113,6 +115,7 @@ impl<D: Director> Exchange<D> {
             request,
             plan,
             kind,
+            priority: Priority::Optional,
             style: Style::Text,
             stage: Stage::New,
             client: None,
@@ -136,6 +139,16 @@ impl<D: Director> Exchange<D> {
     /// Whether the client has got nothing final yet.
     pub(super) fn is_undecided(&self) -> bool {
         matches!(self.stage, Stage::New | Stage::Waiting | Stage::Holding(..))
+    }
+
+    /// The link of the attempt in a slot, unless there is none or it is queued.
+    pub(super) fn link(&self, slot: usize) -> Option<Link> {
+        self.attempts[slot].as_ref()?.access.link()
+    }
+
+    /// Whether an undecided exchange waits for the node to have room, and not for any peer.
+    pub(super) fn is_queued(&self) -> bool {
+        self.link(MAIN).or(self.link(HEDGE)).is_none()
     }
 
     /// Whether the request can go to another instance after one may have seen it.

@@ -14,9 +14,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::Instant;
+use base::limits::PROXY_QUEUE_RETRY_MS;
+use base::{Duration, Instant};
 
-use crate::connections::{Connections, Io, Report};
+use crate::connections::{Connections, Io, Priority, Report};
 use crate::memory::Memory;
 use crate::schedule::{Schedule, Task};
 use crate::slab::Slab;
@@ -82,6 +83,8 @@ pub struct Proxy<D: Director> {
     staging: Vec<u8>,
     portion: Vec<u8>,
     totals: Status,
+    /// When to look again for room, while anything waits for it.
+    retry_at: Option<Instant>,
 }
 
 /// A proxy and its surroundings, during one call of [`Proxy::work`].
@@ -104,10 +107,11 @@ impl<D: Director> Proxy<D> {
             connections: Connections::new(),
             exchanges: Slab::new(),
             schedule: Schedule::default(),
-            memory: Memory::new(config.memory_bytes),
+            memory: Memory::new(config.memory_bytes, Exchange::<D>::RECORD_BYTES),
             staging: Vec::new(),
             portion: Vec::new(),
             totals: Status::default(),
+            retry_at: None,
         }
     }
 
@@ -146,11 +150,14 @@ impl<D: Director> Proxy<D> {
     /// Starts a request without a client, whose response is discarded. Without a head it only opens a new
     /// connection, reports it to [`Director::handle_established`], and closes it.
     ///
-    /// It is never refused for lack of memory, so the caller bounds how many there are.
+    /// It is never refused for lack of memory, so the caller bounds how many there are. It does not wait
+    /// for other requests: it ends with [`Failure::Overloaded`] if the node has neither room for a connection
+    /// nor an idle one.
     pub fn start_local(&mut self, request: D::Request, head: Option<RequestHead>, plan: Plan) {
         let index = self.exchanges.reserve();
         let kind = if head.is_some() { Kind::Http } else { Kind::Probe };
         let mut exchange = Exchange::new(index, request, plan, kind);
+        exchange.priority = Priority::Urgent;
         exchange.message.head = head.unwrap_or_default();
         self.exchanges.put(index, exchange);
         self.totals.requests_total += 1;
@@ -166,18 +173,24 @@ impl<D: Director> Proxy<D> {
     /// bounded, so [`Proxy::has_work`] may still be true afterwards.
     pub fn work(&mut self, network: &mut dyn Network, director: &mut D, now: Instant) {
         self.schedule.wake_due(now, TURNS_MAX);
-        let Proxy { via, connections, exchanges, schedule, memory, staging, portion, totals } =
-            self;
+        if self.retry_at.take_if(|due| *due <= now).is_some() {
+            self.connections.retry_queued();
+        }
+        let Proxy {
+            via, connections, exchanges, schedule, memory, staging, portion, totals, ..
+        } = self;
         let io = Io { network, schedule, memory, staging, now };
         let mut engine = Engine { io, director, via, connections, exchanges, portion, totals };
         for _ in 0..TURNS_MAX {
             engine.shed();
-            match engine.io.schedule.pop() {
+            match engine.next_task() {
                 Some(Task::Connection(index)) => engine.serve(index),
                 Some(Task::Exchange(index)) => engine.resume(index),
                 None => break,
             }
         }
+        let retry_at = self.retry_at.unwrap_or(now + Duration::from_millis(PROXY_QUEUE_RETRY_MS));
+        self.retry_at = (self.connections.queued() + self.memory.queued() > 0).then_some(retry_at);
         if self.connections.len() == 0 && self.exchanges.len() == 0 {
             self.schedule = Schedule::default();
             self.exchanges = Slab::new();
@@ -189,11 +202,13 @@ impl<D: Director> Proxy<D> {
     /// Whether [`Proxy::work`] has something to do now, apart from timers.
     pub fn has_work(&self) -> bool {
         self.schedule.has_work()
+            || self.connections.may_grant()
+            || self.memory.next_in_queue().is_some()
     }
 
     /// When to call [`Proxy::work`] at the latest.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.schedule.poll_timeout()
+        self.schedule.poll_timeout().into_iter().chain(self.retry_at).min()
     }
 
     /// The current counts.
@@ -216,6 +231,7 @@ impl<D: Director> Proxy<D> {
             + self.connections.memory_bytes()
             + self.exchanges.memory_bytes()
             + self.schedule.memory_bytes()
+            + self.memory.queued() * 2 * size_of::<(u64, u32)>()
             + self.staging.capacity()
             + self.portion.capacity()
     }
@@ -228,11 +244,23 @@ impl<D: Director> Proxy<D> {
         let charged: usize =
             self.exchanges.iter().map(|(_, exchange)| exchange.account.bytes()).sum();
         assert!(self.connections.check_invariants() + charged == self.memory.used_bytes());
+        let attempts =
+            self.exchanges.iter().flat_map(|(_, exchange)| exchange.attempts.iter().flatten());
+        let queued = attempts.filter(|attempt| attempt.access.link().is_none()).count();
+        assert!(queued == self.connections.queued());
         assert!(self.exchanges.iter().count() == self.exchanges.len());
     }
 }
 
 impl<D: Director> Engine<'_, D> {
+    /// Whose turn it is. Those that have waited for a connection or for memory go first.
+    fn next_task(&mut self) -> Option<Task> {
+        if let Some(grant) = self.connections.grant(&mut self.io) {
+            return Some(self.take_grant(grant));
+        }
+        self.io.memory.next_in_queue().map(Task::Connection).or_else(|| self.io.schedule.pop())
+    }
+
     /// Gives a connection its turn.
     fn serve(&mut self, index: u32) {
         for _ in 0..ARRIVALS_MAX {

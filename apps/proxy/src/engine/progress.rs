@@ -79,7 +79,7 @@ impl<D: Director> Engine<'_, D> {
         // The last bytes of a direction that has ended may still wait for room.
         self.client_room(exchange);
         let Some(attempt) = &exchange.attempts[MAIN] else { return Ok(()) };
-        if self.connections.is_reset(attempt.link) {
+        if attempt.access.link().is_some_and(|link| self.connections.is_reset(link)) {
             return self.fail_attempt(exchange, MAIN, Failure::InstanceReset);
         }
         if attempt.sent == Sent::All && matches!(exchange.stage, Stage::HalfClosed) {
@@ -118,10 +118,11 @@ impl<D: Director> Engine<'_, D> {
 
     /// Ends the exchange, and blames all of its attempts.
     fn give_up(&mut self, exchange: &mut Exchange<D>, failure: Failure) -> Step {
+        let is_queued = exchange.is_queued();
         for slot in [MAIN, HEDGE] {
             self.end_attempt(exchange, slot, AttemptOutcome::Failed(failure));
         }
-        Err(failure.into())
+        Err(if is_queued { Failure::Overloaded } else { failure }.into())
     }
 
     /// Brings the account of an exchange up to date, and notes whether it is a burden.
@@ -129,11 +130,11 @@ impl<D: Director> Engine<'_, D> {
         let buffer_bytes = exchange.buffer_bytes();
         self.io.memory.charge(&mut exchange.account, Exchange::<D>::RECORD_BYTES + buffer_bytes);
         let links =
-            exchange.attempts.iter().flatten().map(|attempt| attempt.link).chain(exchange.client);
+            [exchange.link(MAIN), exchange.link(HEDGE), exchange.client].into_iter().flatten();
         let held_bytes: usize = links.map(|link| self.connections.held_bytes(link)).sum();
         let awaits_body = exchange.kind == Kind::Http && exchange.upload.end.is_none();
         let is_burden = held_bytes > MODEST_BYTES
-            || (awaits_body && exchange.is_undecided())
+            || (awaits_body && exchange.is_undecided() && !exchange.is_queued())
             || (exchange.is_client_full && exchange.kind == Kind::Http);
         if !is_burden || exchange.recent_bytes >= GOOD_PROGRESS_BYTES {
             exchange.recent_bytes = 0;

@@ -17,7 +17,8 @@ impl<D: Director> Engine<'_, D> {
     /// Sends the next piece of the request to the attempt in a slot, whose link is open.
     pub(super) fn upload(&mut self, exchange: &mut Exchange<D>, slot: usize) -> Step {
         let Some(attempt) = &exchange.attempts[slot] else { return Ok(()) };
-        let (link, wire, sent) = (attempt.link, attempt.target.wire, attempt.sent);
+        let Some(link) = attempt.access.link() else { return Ok(()) };
+        let (wire, sent) = (attempt.target.wire, attempt.sent);
         let room = self.connections.room(link, &mut self.io);
         let sent_bytes = match sent {
             Sent::Nothing => 0,
@@ -88,7 +89,7 @@ impl<D: Director> Engine<'_, D> {
 
     /// Passes the next piece of the response from the attempt that has won to the client.
     pub(super) fn download(&mut self, exchange: &mut Exchange<D>) -> Step {
-        let Some(link) = exchange.attempts[MAIN].as_ref().map(|attempt| attempt.link) else {
+        let Some(link) = exchange.link(MAIN) else {
             return Ok(());
         };
         let room = self.client_room(exchange);

@@ -152,6 +152,7 @@ fn idle_connections_give_way_when_the_node_is_full() {
     bench.accept();
     bench.expect_state(idle, PeerState::Reset);
     let client = bench.request(GET);
+    bench.pass(2_000);
     bench.expect_failure(client, 503, Failure::Overloaded);
     bench.expect_attempts(&[(First, Cancelled)]);
 }

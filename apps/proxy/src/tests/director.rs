@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use base::{Duration, Instant};
+use base::{Duration, Instant, Prng};
 
 use super::{TCP_PORT, instance};
 use crate::{
@@ -13,10 +13,15 @@ use crate::{
 /// The host for which there is no route.
 pub(super) const UNKNOWN_HOST: &str = "unknown";
 
+/// Makes a ticket as large as the state of a real director.
+pub(super) const PADDING_BYTES: usize = 400;
+
 pub(super) struct Script {
     pub plan: Plan,
     /// What each of the three instances speaks.
     pub wires: [Wire; 3],
+    /// If it is set, attempts go to random instances.
+    pub spread: Option<Prng>,
     pub attempts_max: u8,
     pub mirrors: usize,
     /// Whether each attempt gets its number in a field.
@@ -33,6 +38,7 @@ pub(super) struct Script {
 pub(super) struct Ticket {
     begun: u8,
     ended: u8,
+    _padding: [[u64; PADDING_BYTES / 16]; 2],
 }
 
 impl Script {
@@ -47,6 +53,7 @@ impl Script {
                 hedge_after: None,
             },
             wires: [Wire::Http1; 3],
+            spread: None,
             attempts_max: 3,
             mirrors: 0,
             numbers_attempts: false,
@@ -111,7 +118,7 @@ impl Director for Script {
         if ticket.begun == self.attempts_max {
             return Err(Failure::NoInstance);
         }
-        let number = ticket.begun % 3;
+        let number = self.spread.as_mut().map_or(ticket.begun % 3, |prng| prng.below(3) as u8);
         ticket.begun += 1;
         if let Some(head) = head.filter(|_| self.numbers_attempts) {
             head.fields.set("attempt", &[b'0' + ticket.begun]);

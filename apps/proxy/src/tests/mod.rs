@@ -9,6 +9,7 @@ mod limits;
 mod peers;
 mod random;
 mod relay;
+mod waiting;
 
 use core::net::SocketAddr;
 

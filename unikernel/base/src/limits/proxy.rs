@@ -50,3 +50,15 @@ pub const PROXY_HOLD_MS: u64 = 100;
 
 /// When memory is short, a client that has kept buffers waiting for this time is dropped.
 pub const PROXY_SLOW_CLIENT_MS: u64 = 500;
+
+/// How long a request in HTTP/1 waits unread for memory, before it is refused.
+pub const PROXY_ADMISSION_WAIT_MS: u64 = 2_000;
+
+/// While requests wait, the proxy looks this often for room that others have freed, and for slow clients.
+pub const PROXY_QUEUE_RETRY_MS: u64 = 50;
+
+/// A waiting attempt may overtake those that came this much earlier, if a connection to its instance is idle.
+pub const PROXY_OVERTAKE_MS: u64 = 100;
+
+/// With this many connections to instances, waiting attempts leave an idle one to health checks.
+pub const PROXY_SPARE_FROM_CONNECTIONS: usize = 8;
