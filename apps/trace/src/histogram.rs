@@ -77,6 +77,17 @@ impl Histogram {
             self.sum_nanos.wrapping_add(u128::from(latency.as_nanos()) * u128::from(times));
     }
 
+    /// Counts latencies, and returns their sum in nanoseconds.
+    pub(crate) fn record_all(&mut self, latencies: &[Duration]) -> u128 {
+        let mut sum_nanos = 0;
+        for latency in latencies {
+            self.add(bucket_of(*latency), 1);
+            sum_nanos += u128::from(latency.as_nanos());
+        }
+        self.sum_nanos = self.sum_nanos.wrapping_add(sum_nanos);
+        sum_nanos
+    }
+
     #[inline(always)]
     fn add(&mut self, bucket: usize, more: u64) {
         let count =

@@ -2,10 +2,11 @@
 
 use base::{Duration, Instant};
 
+use super::latencies::count_alike;
 use super::record::{Record, State, Trigger};
 use super::slab::Slot;
-use super::{Interest, Operation, OperationId, SpanHandle, Tracer};
-use crate::{Histogram, Outcome, SamplingDecision, SpanError};
+use super::{Interest, SpanHandle, Tracer};
+use crate::{Outcome, SamplingDecision, SpanError};
 
 /// A request is slow if it takes this many times as long as usual …
 const SLOW_FACTOR: u64 = 4;
@@ -35,7 +36,7 @@ impl Tracer {
                         ) =>
                 {
                     let count = self.slab.record_alike(spans, (id, start), now, &mut self.recorder);
-                    time(&mut self.operations, id, now.since(start), count as u64);
+                    count_alike(&mut self.operations, id, now.since(start), count as u64);
                     spans = &spans[count..];
                 }
                 _ => {
@@ -62,7 +63,8 @@ impl Tracer {
         let mut is_plain = error.is_none();
         if slot.record.relation.is_none() {
             let latency = now.since(slot.record.start);
-            usual = time(&mut self.operations, slot.record.operation, latency, 1);
+            usual = self.operations[usize::from(slot.record.operation.0)].usual_nanos();
+            self.uncounted.push(slot.record.operation, latency, &mut self.operations);
             is_plain &= !is_slow(latency, usual, SLOW_FACTOR) && slot.record.start >= self.failover;
         } else if !is_sampled {
             self.child_recorded = Some(now);
@@ -86,7 +88,7 @@ impl Tracer {
             && let Some(operation) = self.operations.get_mut(usize::from(id.0))
         {
             operation.errors += u64::from(has_failed);
-            time(&mut self.operations, id, latency, 1);
+            count_alike(&mut self.operations, id, latency, 1);
         }
     }
 
@@ -135,25 +137,6 @@ impl Tracer {
             self.slab.release(index);
         }
     }
-}
-
-/// Counts requests with this latency, and returns the usual one before them in nanoseconds.
-#[inline(always)]
-fn time(operations: &mut [Operation], id: OperationId, latency: Duration, times: u64) -> u64 {
-    let operation = &mut operations[usize::from(id.0)];
-    let usual = operation.usual_nanos();
-    operation.update_usual(latency, times);
-    if let Some(histogram) = histogram(operations, id) {
-        histogram.record_times(latency, times);
-    }
-    usual
-}
-
-#[inline(always)]
-pub(super) fn histogram(operations: &mut [Operation], id: OperationId) -> Option<&mut Histogram> {
-    let id =
-        if operations[usize::from(id.0)].histogram.is_some() { id } else { OperationId::OTHER };
-    operations[usize::from(id.0)].histogram.as_mut()
 }
 
 #[inline(always)]

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use base::Instant;
 use base::limits::{TRACE_ANNOTATIONS_MAX, TRACE_SPAN_MAX_BYTES};
 
-use super::ending::histogram;
+use super::latencies::histogram;
 use super::record::{Record, State, Trigger};
 use super::slab::Slot;
 use super::{Interest, Kept, Tracer};
@@ -22,9 +22,10 @@ const RECORDED_ERROR: SpanError<'_> =
     SpanError { kind: "_OTHER", message: "the error was not recorded", stack: &[] };
 
 impl Tracer {
-    /// Stores the spans that have ended, and frees their slots. Returns the next request among them. Call it
-    /// until it returns `None`, when there is nothing more urgent to do.
+    /// Counts and stores the spans that have ended, and frees their slots. Returns the next request among
+    /// them. Call it until it returns `None`, when there is nothing more urgent to do.
     pub fn poll_kept(&mut self) -> Option<Kept> {
+        self.uncounted.flush(&mut self.operations);
         while let Some(index) = self.ended.pop_front() {
             let slot = self.slab.at(index).clone();
             self.slab.release(index);

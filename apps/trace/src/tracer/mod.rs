@@ -9,6 +9,7 @@
 
 mod ending;
 mod keeping;
+mod latencies;
 mod operation;
 mod record;
 mod slab;
@@ -26,6 +27,7 @@ use crate::{
     Annotation, ClusterClock, Histogram, Policy, Randomness, Relation, Ring, SamplingDecision,
     SpanContext, SpanId, SpanKind, SpanStore, TraceId,
 };
+use latencies::Uncounted;
 pub use operation::{Interest, Operation, OperationId, Template};
 use record::Record;
 pub use record::{Kept, Subject};
@@ -95,6 +97,7 @@ pub struct Tracer {
     child_recorded: Option<Instant>,
     /// Requests that started before this have seen a failover.
     failover: Instant,
+    uncounted: Uncounted,
     scratch: Vec<u8>,
     losses: Losses,
 }
@@ -123,6 +126,7 @@ impl Tracer {
             recorder: Ring::with_bytes(capacity.recorder_bytes),
             child_recorded: None,
             failover: Instant::ORIGIN,
+            uncounted: Uncounted::default(),
             scratch: Vec::with_capacity(TRACE_SPAN_MAX_BYTES / 2),
             losses: Losses::default(),
         };
@@ -289,7 +293,7 @@ impl Tracer {
         self.failover
     }
 
-    /// All operations.
+    /// All operations. The latest requests are in their histograms after [`Tracer::poll_kept`].
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }

@@ -210,6 +210,7 @@ fn further_operations_share_one_histogram() {
         let operation = tracer.operation(&name.to_string(), TEMPLATE);
         request(&mut tracer, operation, 0, 1);
     }
+    assert!(tracer.poll_kept().is_none());
     let counts = tracer
         .operations()
         .iter()
