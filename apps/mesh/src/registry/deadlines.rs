@@ -80,7 +80,7 @@ impl Deadlines {
         }
     }
 
-    pub(super) fn extend_all(&mut self, now: Instant) {
+    fn extend_all(&mut self, now: Instant) {
         self.leases.iter_mut().for_each(|lease| lease.extend(now));
     }
 

@@ -104,11 +104,6 @@ impl Leases {
         }
     }
 
-    /// Tells it that the node was suspended. A pause that shows on the clock is noticed without this.
-    pub fn handle_resume(&mut self, now: Instant) {
-        self.deadlines.extend_all(now);
-    }
-
     /// Renews a lease from [`Registry::renewable`]. Exactly one [`LeaseOutput::Done`] with the token follows.
     pub fn renew(&mut self, now: Instant, lease: LeaseId, token: u64) {
         if self.requests.len() == MESH_RENEWALS_MAX {

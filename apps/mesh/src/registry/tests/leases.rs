@@ -129,12 +129,9 @@ fn an_expiring_lease_is_not_renewed_and_its_expiry_is_repeated() {
 }
 
 #[test]
-fn a_new_paused_or_resumed_leader_grants_a_full_ttl() {
-    let events: [fn(&mut Cluster); 3] = [
-        |cluster| cluster.elect(Some(2)),
-        |cluster| cluster.now += Duration::from_secs(60),
-        |cluster| cluster.nodes[0].handle_resume(cluster.now),
-    ];
+fn a_new_or_paused_leader_grants_a_full_ttl() {
+    let events: [fn(&mut Cluster); 2] =
+        [|cluster| cluster.elect(Some(2)), |cluster| cluster.now += Duration::from_secs(60)];
     for event in events {
         let mut cluster = Cluster::new(1);
         cluster.wait(2_900);
