@@ -220,7 +220,7 @@ impl Description {
 
     /// The port of a node's proxy, unless another program has it.
     pub fn mesh_port(&self, node: u16) -> u16 {
-        self.port_base + MESH_OFFSET + node
+        mesh::port::wanted(self.port_base, node)
     }
 
     /// The numbers of all nodes.

@@ -25,7 +25,7 @@ pub(in crate::cluster) fn wanted(base: u16, node: u16) -> u16 {
 
 /// The mesh port of a node of the cluster in the working directory, if it has one.
 pub(in crate::cluster) fn forward(description: &Description, node: u16) -> Option<Forward> {
-    let host_port = wanted(description.port_base, node);
+    let host_port = description.mesh_port(node);
     (!marker(node).exists()).then_some(Forward { host_port, node_port: node::MESH_PORT })
 }
 
@@ -39,7 +39,7 @@ pub(in crate::cluster) fn is_free(base: u16, node: u16) -> bool {
 /// # Errors
 /// If the decision cannot be saved.
 pub(in crate::cluster) fn claim(description: &Description, node: u16) -> anyhow::Result<()> {
-    let port = wanted(description.port_base, node);
+    let port = description.mesh_port(node);
     let clusters = ports::clusters()?;
     let reason = match clusters.iter().find(|(_, other)| other.requires_port(port)) {
         Some((folder, _)) => format!("belongs to cluster '{}'", folder.name()),
@@ -69,7 +69,7 @@ pub(in crate::cluster) fn evict(port: u16) -> anyhow::Result<()> {
 
 /// The node that wants this mesh port.
 pub(super) fn node_at(description: &Description, port: u16) -> Option<u16> {
-    description.node_numbers().find(|node| wanted(description.port_base, *node) == port)
+    description.node_numbers().find(|node| description.mesh_port(*node) == port)
 }
 
 /// Returns whether the node had its port until now.
