@@ -49,7 +49,8 @@ impl Handle {
         self.execute(Command::Attach(node));
     }
 
-    /// A node is gone: closes its ports and resets its connections.
+    /// A node is gone: closes its ports and resets its connections. Clients of exposed ports that it has
+    /// not answered yet go to other nodes.
     pub fn detach(&self, id: u16) {
         self.execute(Command::Detach(id));
     }
@@ -154,9 +155,10 @@ impl Gateway {
                 match command {
                     Command::Plug(port) => self.plug(port)?,
                     Command::Attach(node) => {
+                        self.detach(node.id);
                         self.peers.insert(node.id, Peer::new(self.station, node, &self.shared));
                     }
-                    Command::Detach(id) => drop(self.peers.remove(&id)),
+                    Command::Detach(id) => self.detach(id),
                     Command::Allow(ports) => {
                         self.peers.values_mut().for_each(|peer| peer.restrict(&ports));
                         self.shared.allowed = ports;
@@ -168,6 +170,12 @@ impl Gateway {
                     Command::Stop => return Ok(()),
                 }
             }
+        }
+    }
+
+    fn detach(&mut self, id: u16) {
+        if let Some(peer) = self.peers.remove(&id) {
+            self.exposed.orphans.extend(peer.into_stranded(&self.shared.poller));
         }
     }
 

@@ -1,7 +1,9 @@
 //! The ports of the host that lead to any node. The nodes that answer take turns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
+
+use socket2::Socket;
 
 use crate::listeners::Listeners;
 use crate::peer::{Peer, Shared};
@@ -15,11 +17,14 @@ pub(crate) struct Exposed {
     pub(crate) listeners: Listeners,
     /// The node that got the last client.
     last_node: u16,
+    /// Clients whose node has ended before it answered, with the ports that they want.
+    pub(crate) orphans: VecDeque<(Socket, u16)>,
 }
 
 impl Exposed {
     pub(crate) fn new(log: Log) -> Exposed {
-        Exposed { listeners: Listeners::new(Token::Exposed, Vec::new(), log), last_node: 0 }
+        let listeners = Listeners::new(Token::Exposed, Vec::new(), log);
+        Exposed { listeners, last_node: 0, orphans: VecDeque::new() }
     }
 
     /// Listens on these ports, and on no others.
@@ -30,7 +35,7 @@ impl Exposed {
 
     /// When [`Exposed::work`] is due without any event.
     pub(crate) fn due(&self, peers: &BTreeMap<u16, Peer>) -> Option<Duration> {
-        let has_clients = self.listeners.is_readable || peers.values().any(Peer::has_stranded);
+        let has_clients = self.has_clients(peers);
         let can_serve = || peers.values().any(Peer::is_available) || are_all_down(peers);
         if has_clients && can_serve() { Some(Duration::ZERO) } else { self.listeners.retry_at }
     }
@@ -38,14 +43,14 @@ impl Exposed {
     /// Passes waiting clients to nodes: first those whose node does not answer, then new ones.
     pub(crate) fn work(&mut self, peers: &mut BTreeMap<u16, Peer>, shared: &mut Shared) {
         self.listeners.retry_if_due(&shared.poller, shared.now);
-        if self.listeners.is_readable && are_all_down(peers) {
+        if self.has_clients(peers) && are_all_down(peers) {
             return self.reset_clients(shared.now);
         }
-        while (self.listeners.is_readable || peers.values().any(Peer::has_stranded))
+        while self.has_clients(peers)
             && let Some(node) = self.next_node(peers)
         {
             let stranded = peers.values_mut().find_map(|peer| peer.take_stranded(&shared.poller));
-            let client = stranded.or_else(|| self.listeners.accept(shared.now));
+            let client = stranded.or_else(|| self.next_client(shared.now));
             let (Some((client, node_port)), Some(peer)) = (client, peers.get_mut(&node)) else {
                 break;
             };
@@ -58,6 +63,16 @@ impl Exposed {
         }
     }
 
+    fn has_clients(&self, peers: &BTreeMap<u16, Peer>) -> bool {
+        self.listeners.is_readable
+            || !self.orphans.is_empty()
+            || peers.values().any(Peer::has_stranded)
+    }
+
+    fn next_client(&mut self, now: Duration) -> Option<(Socket, u16)> {
+        self.orphans.pop_front().or_else(|| self.listeners.accept(now))
+    }
+
     fn next_node(&self, peers: &BTreeMap<u16, Peer>) -> Option<u16> {
         let available = peers.iter().filter(|(_, peer)| peer.is_available());
         available.map(|(node, _)| *node).min_by_key(|node| *node <= self.last_node)
@@ -65,7 +80,7 @@ impl Exposed {
 
     /// The ports stay open while there is no node, so that no other program takes them.
     fn reset_clients(&mut self, now: Duration) {
-        for (client, _) in std::iter::from_fn(|| self.listeners.accept(now)).take(RESETS_MAX) {
+        for (client, _) in std::iter::from_fn(|| self.next_client(now)).take(RESETS_MAX) {
             // It is closed in any case.
             let _ = client.set_linger(Some(Duration::ZERO));
         }

@@ -134,6 +134,12 @@ impl Peer {
         Some((client.ok()?, ports.node))
     }
 
+    /// Ends its run. Returns the waiting clients that another node can serve, with the ports that they want.
+    pub(crate) fn into_stranded(mut self, poller: &Poller) -> Vec<(Socket, u16)> {
+        self.is_silent = true;
+        (0..self.movable.len()).filter_map(|_| self.take_stranded(poller)).collect()
+    }
+
     pub(crate) fn handle_events(&mut self, ports: Ports, events: EventSet) {
         if let Some(connection) = self.connections.get_mut(&ports) {
             connection.handle_events(events);

@@ -74,12 +74,12 @@ fn a_port_that_is_in_use_opens_when_it_is_free() {
     entrance.pair(&rig);
 }
 
-#[test]
-fn clients_of_a_silent_node_move_to_another_one() {
-    const SILENT: Station = Station { mac: [2, 0x77, 0, 0, 0, 1], ip: Ipv4Addr::new(10, 77, 0, 1) };
-    let rig = Rig::new();
-    rig.near.attach(Node { id: 1, station: SILENT, forwards: Vec::new() });
-    // The second node sends one ARP reply, and nothing else.
+const SILENT: Station = Station { mac: [2, 0x77, 0, 0, 0, 1], ip: Ipv4Addr::new(10, 77, 0, 1) };
+const SILENT_NODE: Node = Node { id: 1, station: SILENT, forwards: Vec::new() };
+
+/// Adds a node that sends one ARP reply, and nothing else. Returns the source ports of its segments.
+fn attach_silent_node(rig: &Rig) -> mpsc::Receiver<Vec<u8>> {
+    rig.near.attach(SILENT_NODE);
     let (ip, near_ip) = (SILENT.ip.octets(), NEAR.ip.octets());
     let header = [8, 6, 0, 1, 8, 0, 6, 4, 0, 2];
     let parts = [&NEAR.mac[..], &SILENT.mac, &header, &SILENT.mac, &ip, &NEAR.mac, &near_ip];
@@ -99,11 +99,45 @@ fn clients_of_a_silent_node_move_to_another_one() {
     });
     // The reply travels with this traffic.
     rig.pair();
+    segments
+}
+
+#[test]
+fn clients_of_a_silent_node_move_to_another_one() {
+    let rig = Rig::new();
+    let segments = attach_silent_node(&rig);
     let entrance = Entrance::open(&rig);
     (0..6).for_each(|_| drop(entrance.pair(&rig)));
     let mut source_ports: Vec<_> = segments.try_iter().collect();
     source_ports.dedup();
     assert_eq!(source_ports.len(), 1, "the silent node gets one client, and then no more");
+}
+
+#[test]
+fn clients_that_wait_for_a_node_outlive_its_end_and_its_restart() {
+    let endings: [fn(&Rig); 2] =
+        [|rig| rig.near.detach(SILENT_NODE.id), |rig| rig.near.attach(SILENT_NODE)];
+    for end in endings {
+        let rig = Rig::new();
+        let segments = attach_silent_node(&rig);
+        let entrance = Entrance::open(&rig);
+        let client = entrance.connect().unwrap();
+        segments.recv_timeout(TIMEOUT).unwrap();
+        end(&rig);
+        pass(&rig.accept(), &client);
+    }
+}
+
+#[test]
+fn a_client_that_waits_for_the_last_node_is_reset_with_it() {
+    let rig = Rig::new();
+    let segments = attach_silent_node(&rig);
+    rig.near.detach(NODE);
+    let entrance = Entrance::open(&rig);
+    let client = entrance.connect();
+    segments.recv_timeout(TIMEOUT).unwrap();
+    rig.near.detach(SILENT_NODE.id);
+    assert_reset(client);
 }
 
 #[test]
