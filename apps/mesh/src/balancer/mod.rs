@@ -25,6 +25,7 @@ mod window;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use base::limits::{MESH_BALANCER_EVENTS_MAX, MESH_SELECTIONS_MAX};
 use base::{Duration, Instant, Prng};
 
 use crate::config::{HealthStatus, InstanceKey, Labels, Registered, TrafficPolicy};
@@ -40,12 +41,6 @@ pub use capacity::Capacity;
 pub use endpoint::{Distance, Totals};
 pub use fleet::Locality;
 pub use status::{EndpointStatus, Event, InstancePreview, Preview, Standing, TierShare};
-
-/// Maximum number of metadata selections that a balancer keeps prepared. Further ones still work, slowly.
-pub const SELECTIONS_MAX: usize = 16;
-
-/// Maximum number of events that wait for [`Balancer::poll_event`]. Beyond it, the oldest are dropped.
-pub const EVENTS_MAX: usize = 512;
 
 /// The load balancer and the circuit breakers of one service on one node.
 ///
@@ -259,7 +254,10 @@ impl Balancer {
         }
         assert!(removed.iter().all(|endpoint| endpoint.in_progress > 0));
         assert!(endpoints.is_sorted_by_key(|endpoint| &endpoint.id));
-        assert!(self.pools.len() <= SELECTIONS_MAX && self.events.len() <= EVENTS_MAX);
+        assert!(
+            self.pools.len() <= MESH_SELECTIONS_MAX
+                && self.events.len() <= MESH_BALANCER_EVENTS_MAX
+        );
         assert_eq!(self.is_in_panic, self.is_any_selection_in_panic());
         for pool in self.pools.iter().filter(|pool| pool.stale_at > Instant::ORIGIN) {
             let planned = tiers::Plan::new(&self.fleet, &pool.matching).shares;
@@ -289,9 +287,9 @@ impl Balancer {
     /// Returns its number.
     #[cold]
     fn add_pool(&mut self, choice: &Choice) -> usize {
-        if self.pools.len() == SELECTIONS_MAX {
+        if self.pools.len() == MESH_SELECTIONS_MAX {
             // Evicting the oldest would miss every time when one selection too many is used in turn.
-            self.pools.swap_remove(self.prng.below(SELECTIONS_MAX as u64) as usize);
+            self.pools.swap_remove(self.prng.below(MESH_SELECTIONS_MAX as u64) as usize);
         }
         self.pools.reserve_exact(1);
         self.pools.push(Pool::new(&self.fleet, choice));
@@ -330,7 +328,7 @@ impl Balancer {
     }
 
     fn emit(&mut self, event: Event) {
-        if self.events.len() == EVENTS_MAX {
+        if self.events.len() == MESH_BALANCER_EVENTS_MAX {
             self.events.pop_front();
         }
         self.events.push_back(event);

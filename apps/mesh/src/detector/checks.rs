@@ -2,11 +2,13 @@
 
 use alloc::vec::Vec;
 
+use base::limits::MESH_HEALTH_ITEMS_MAX;
 use base::{Duration, Instant};
 
-use super::message::{Cause, ITEMS_MAX, Message, Request};
-use super::peers::{SELF, bit, slots};
-use super::table::{Entry, NEVER};
+use super::message::{Cause, Message, Request};
+use super::peers::{SELF, Slot, bit, slots};
+use super::schedule::Flight;
+use super::table::{Alert, Entry, NEVER};
 use super::votes::severity;
 use super::{Detector, ProbeResult, Reason, Ticket};
 use crate::config::{HealthStatus, InstanceKey};
@@ -16,6 +18,9 @@ const REQUEST_GAP_TICKS: u16 = 4;
 
 /// A doubt is sent in so many ticks, in case it is lost.
 const DOUBT_SENDS: u8 = 3;
+
+/// The same for the news of a recovery.
+const RECOVERY_SENDS: u8 = 2;
 
 /// The longest interval while a vote is uncertain, and right after it has changed.
 const UNCERTAIN_TICKS: u32 = 2;
@@ -49,7 +54,7 @@ impl Requests {
 
     /// Without room, the request is dropped: regular checks and votes have the same effect, only later.
     fn push(&mut self, request: Request, receivers: u64, sends_left: u8) {
-        if receivers != 0 && self.pending.len() < ITEMS_MAX {
+        if receivers != 0 && self.pending.len() < MESH_HEALTH_ITEMS_MAX {
             self.pending.push(Pending { request, receivers, sends_left });
         }
     }
@@ -60,10 +65,15 @@ impl Requests {
 }
 
 impl Entry {
+    /// Whether this node has seen nothing wrong with it.
+    fn is_unsuspected(&self) -> bool {
+        self.vote(SELF) == HealthStatus::Healthy && self.worse == 0
+    }
+
     /// Whether this node has a reason to go on probing it.
     pub fn needs_probes(&self) -> bool {
         self.is_checked_by(SELF)
-            || self.is_alerted
+            || self.alert != Alert::None
             || self.is_uncertain()
             || self.voters() & bit(SELF) != 0
     }
@@ -76,11 +86,9 @@ impl Detector {
         let Some(flight) = self.schedule.finish(ticket) else { return };
         if let Some(index) = self.table.find(flight.key)
             && self.table.entries[index].probes > 0
+            && !flight.is_overtaken
         {
-            let vote = self.table.entries[index].vote(SELF);
-            self.handle_result(index, result, self.time_lost - flight.time_lost);
-            self.hand_over(index);
-            self.plan_next_probe(index, vote);
+            self.handle_result(index, &flight, result);
         }
         self.advance();
     }
@@ -124,24 +132,58 @@ impl Detector {
         self.advance();
     }
 
-    fn handle_result(&mut self, index: usize, result: ProbeResult, time_lost: Duration) {
+    fn handle_result(&mut self, index: usize, flight: &Flight, result: ProbeResult) {
         let timeout = Duration::from_millis(self.table.service(index).settings.timeout_ms.into());
+        let is_timeout = result == ProbeResult::Failed(Reason::Timeout);
+        let time_lost = self.fitness.time_lost - flight.time_lost;
+        let is_discarded = is_timeout && time_lost.times(STARVATION_DIVISOR) > timeout;
         let entry = &mut self.table.entries[index];
+        let vote = entry.vote(SELF);
         if result != ProbeResult::NotRun {
-            entry.is_hanging = result == ProbeResult::Failed(Reason::Timeout);
+            entry.is_hanging = is_timeout;
+            self.compare_with_votes(index, flight, !matches!(result, ProbeResult::Failed(_)));
         }
+        self.count_result(index, result, is_discarded);
+        self.hand_over(index);
+        self.recount(index);
+        self.plan_next_probe(index, vote);
+        // A starved node may not be awake when the next probe is due.
+        let is_pressed = self.role().is_starved && result != ProbeResult::NotRun;
+        if is_discarded || (is_pressed && self.table.entries[index].is_uncertain()) {
+            self.repeat_probe(index);
+        }
+    }
+
+    /// Notes whether a probe contradicts the votes of other nodes, and earlier probes that still wait.
+    fn compare_with_votes(&mut self, index: usize, flight: &Flight, is_answered: bool) {
+        let entry = &mut self.table.entries[index];
+        if is_answered {
+            entry.probes = entry.probes.saturating_sub(self.schedule.overtake(flight)).max(1);
+        }
+        entry.alert = match entry.alert {
+            Alert::None => Alert::None,
+            _ if !is_answered => Alert::Open,
+            Alert::Refuted => Alert::Refuted,
+            Alert::Open => {
+                // The voters may be waiting for a timeout, and would notice the recovery seconds later.
+                let request = Request { key: entry.key, cause: Cause::Recovery };
+                self.requests.push(request, entry.unhealthy & !bit(SELF), RECOVERY_SENDS);
+                Alert::Refuted
+            }
+        };
+    }
+
+    fn count_result(&mut self, index: usize, result: ProbeResult, is_discarded: bool) {
         match result {
             ProbeResult::Passed => self.weigh(index, HealthStatus::Healthy),
             ProbeResult::Degraded => self.weigh(index, HealthStatus::Degraded),
-            ProbeResult::Failed(Reason::Timeout)
-                if time_lost.times(STARVATION_DIVISOR) > timeout =>
-            {
+            ProbeResult::Failed(_) if is_discarded => {
                 self.counters.timeouts_discarded += 1;
                 self.abstain(index);
             }
             ProbeResult::Failed(reason) => {
                 self.counters.probes_failed += 1;
-                entry.reason = Some(reason);
+                self.table.entries[index].reason = Some(reason);
                 self.weigh(index, HealthStatus::Unhealthy);
             }
             ProbeResult::NotRun => {
@@ -165,7 +207,8 @@ impl Detector {
             }
         } else {
             (entry.worse, entry.better) = (entry.worse.saturating_add(1), 0);
-            if entry.worse >= settings.fall {
+            // Confirming a verdict takes one result, so that it soon rests on more than one vote.
+            if entry.worse >= settings.fall || found == entry.status {
                 self.cast(index, found);
             } else if entry.worse == 1 {
                 self.ask_witnesses(index);
@@ -173,8 +216,8 @@ impl Detector {
         }
     }
 
-    /// After a probe that proves nothing, the checker leaves the check to the others.
-    fn abstain(&mut self, index: usize) {
+    /// When its probe may prove nothing, the checker leaves the check to the others.
+    pub(super) fn abstain(&mut self, index: usize) {
         if self.table.entries[index].is_checked_by(SELF) {
             self.ask_witnesses(index);
         }
@@ -182,7 +225,9 @@ impl Detector {
 
     fn ask_witnesses(&mut self, index: usize) {
         let key = self.table.entries[index].key;
-        let others = self.peers.witnesses_of(key).1 & !bit(SELF);
+        // An unfit witness has a deputy: the node that would take its place.
+        let deputies = self.peers.witnesses_among(self.fit_peers() | bit(SELF), key).1;
+        let others = (self.peers.witnesses_of(key).1 | deputies) & !bit(SELF);
         self.counters.doubts += u64::from(others != 0);
         self.requests.push(Request { key, cause: Cause::Doubt }, others, DOUBT_SENDS);
     }
@@ -233,7 +278,7 @@ impl Detector {
     /// the first two probes overlap if the first one takes longer than a tick.
     pub(super) fn doubt(&mut self, index: usize) {
         let entry = &mut self.table.entries[index];
-        if entry.vote(SELF) != HealthStatus::Healthy || entry.worse > 0 {
+        if !entry.is_unsuspected() {
             return;
         }
         match entry.probes {
@@ -246,11 +291,29 @@ impl Detector {
         }
     }
 
+    /// Probes an instance again without a pause.
+    fn repeat_probe(&mut self, index: usize) {
+        let entry = &mut self.table.entries[index];
+        if entry.probes == 0 && entry.needs_probes() {
+            entry.is_doubted = entry.alert == Alert::Open && entry.is_unsuspected();
+            self.probe_at_once(index);
+        }
+    }
+
+    /// Probes an instance against which this node votes, without waiting for a probe that may hang.
+    fn reconsider(&mut self, index: usize) {
+        let entry = &mut self.table.entries[index];
+        if entry.voters() & bit(SELF) != 0 && entry.better == 0 && entry.probes < 2 {
+            entry.due = entry.due.min(self.tick);
+        }
+    }
+
     pub(super) fn handle_requests(&mut self, requests: &[Request]) {
         for request in requests {
             match (self.table.find(request.key), request.cause) {
                 (Some(index), Cause::Suspicion) => self.hurry(index),
                 (Some(index), Cause::Doubt) => self.doubt(index),
+                (Some(index), Cause::Recovery) => self.reconsider(index),
                 (None, _) => {}
             }
         }
@@ -298,11 +361,18 @@ impl Detector {
         if entry.needs_probes() && entry.probes == 0 && entry.due > self.tick + interval {
             entry.due = self.tick + 1 + self.prng.below(interval.into()) as u32;
         }
-        // The checker may have been waiting for a timeout when it was lost.
-        if entry.is_witness && former.is_some_and(|slot| self.peers.live & bit(slot.into()) == 0) {
+        // The former checker may have been waiting for a timeout when it fell silent.
+        let is_silent = |slot: Slot| {
+            self.peers.live & bit(slot) == 0 || (slot != checker && self.peers.all[slot].pings > 0)
+        };
+        if entry.is_witness && former.map(Slot::from).is_some_and(is_silent) {
             self.doubt(index);
         }
         self.recount(index);
+        // New witnesses have not heard of this node's doubt.
+        if self.table.entries[index].worse > 0 {
+            self.ask_witnesses(index);
+        }
         // Their answers have their digests, from which a node that has restarted learns the votes.
         self.ping(witnesses & !self.peers.witnesses);
         self.peers.witnesses |= witnesses;

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use base::NodeId;
 
 use super::Detector;
+use super::fitness::UNFIT_TICKS;
 use super::message::{Message, ReportKind};
 use super::peers::{SELF, Slot, bit, slots};
 
@@ -53,7 +54,10 @@ impl Detector {
         if receivers != 0 {
             let down = slots(self.peers.members & !self.peers.live);
             let down: Vec<NodeId> = down.map(|slot| self.id_of(slot)).collect();
-            self.send(receivers, &Message::Report { kind, digest: self.digest(), down });
+            self.send(
+                receivers,
+                &Message::Report { kind, role: self.role(), digest: self.digest(), down },
+            );
         }
     }
 
@@ -83,6 +87,8 @@ impl Detector {
         if self.peers.live & bit(from) == 0 {
             self.peers.live |= bit(from);
             self.peers.lingering &= !bit(from);
+            self.peers.returning |= bit(from);
+            self.peers.all[from].warm_up = UNFIT_TICKS;
             self.start_review();
         }
     }
@@ -91,7 +97,7 @@ impl Detector {
         let (watched, watchers) = self.peers.neighbours();
         let (mut unanswered, mut silent) = (0, 0);
         for slot in slots(self.peers.members & !bit(SELF)) {
-            self.tick_linger(slot);
+            self.tick_grace(slot);
             let peer = &mut self.peers.all[slot];
             peer.silence = peer.silence.saturating_add(1);
             if self.peers.live & bit(slot) == 0 {
@@ -140,8 +146,12 @@ impl Detector {
         self.start_review();
     }
 
-    fn tick_linger(&mut self, slot: Slot) {
+    fn tick_grace(&mut self, slot: Slot) {
         let peer = &mut self.peers.all[slot];
+        peer.warm_up = peer.warm_up.saturating_sub(1);
+        if peer.warm_up == 0 {
+            self.peers.returning &= !bit(slot);
+        }
         peer.linger = peer.linger.saturating_sub(1);
         if peer.linger == 0 && self.peers.lingering & bit(slot) != 0 {
             self.peers.lingering &= !bit(slot);

@@ -5,17 +5,17 @@ use core::ops::RangeInclusive;
 
 use base::NodeId;
 use base::codec::{DecodeError, Reader, Writer};
-use base::limits::CLUSTER_NODES_MAX;
+use base::limits::{CLUSTER_NODES_MAX, MESH_HEALTH_ITEMS_MAX, MESH_HEALTH_MESSAGE_MAX_BYTES};
 
-use super::{MESSAGE_MAX_BYTES, Reason};
+use super::Reason;
+use super::fitness::Role;
 use crate::config::{HealthStatus, InstanceKey};
-
-/// Maximum number of votes or requests in a message.
-pub const ITEMS_MAX: usize = 128;
 
 const PAGE_HEADER_BYTES: usize = 17;
 const VOTE_BYTES: usize = 8;
-const _: () = assert!(PAGE_HEADER_BYTES + ITEMS_MAX * VOTE_BYTES <= MESSAGE_MAX_BYTES);
+const _: () = assert!(
+    PAGE_HEADER_BYTES + MESH_HEALTH_ITEMS_MAX * VOTE_BYTES <= MESH_HEALTH_MESSAGE_MAX_BYTES
+);
 
 const HEARTBEAT: u8 = 1;
 const PING: u8 = 2;
@@ -40,7 +40,12 @@ pub enum Cause {
     Suspicion,
     /// A witness has seen a failure, or cannot probe.
     Doubt,
+    /// A witness has seen an instance work, against which the receiver votes.
+    Recovery,
 }
+
+/// In the order of their codes.
+pub const CAUSES: [Cause; 3] = [Cause::Suspicion, Cause::Doubt, Cause::Recovery];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Request {
@@ -59,11 +64,11 @@ pub struct Vote {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// A sign of life, with the members that the sender has lost.
-    Report { kind: ReportKind, digest: u64, down: Vec<NodeId> },
+    Report { kind: ReportKind, role: Role, digest: u64, down: Vec<NodeId> },
     /// Asks for probes.
     Check(Vec<Request>),
-    /// Votes that have changed.
-    Votes { digest: u64, votes: Vec<Vote> },
+    /// Votes that have changed, if any: the news can also be the role.
+    Votes { role: Role, digest: u64, votes: Vec<Vote> },
     /// Asks for a page that starts at this key.
     Fetch { first: InstanceKey },
     /// All votes against instances in a range of keys, in order.
@@ -75,8 +80,8 @@ impl Message {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes);
         match self {
-            Message::Report { kind, digest, down } => {
-                writer.u8(*kind as u8).u64(*digest);
+            Message::Report { kind, role, digest, down } => {
+                writer.u8(*kind as u8).bool(role.is_starved).bool(role.is_sole_judge).u64(*digest);
                 for &node in down {
                     writer.node_id(node);
                 }
@@ -84,10 +89,13 @@ impl Message {
             Message::Check(requests) => {
                 writer.u8(CHECK);
                 for request in requests {
-                    writer.u32(request.key.0).bool(request.cause == Cause::Doubt);
+                    writer.u32(request.key.0).u8(request.cause as u8);
                 }
             }
-            Message::Votes { digest, votes } => write_votes(writer.u8(VOTES).u64(*digest), votes),
+            Message::Votes { role, digest, votes } => write_votes(
+                writer.u8(VOTES).bool(role.is_starved).bool(role.is_sole_judge).u64(*digest),
+                votes,
+            ),
             Message::Fetch { first } => {
                 writer.u8(FETCH).u32(first.0);
             }
@@ -108,7 +116,11 @@ impl Message {
             PING => read_report(&mut reader, ReportKind::Ping)?,
             PONG => read_report(&mut reader, ReportKind::Pong)?,
             CHECK => Message::Check(read_requests(&mut reader)?),
-            VOTES => Message::Votes { digest: reader.u64()?, votes: read_votes(&mut reader)? },
+            VOTES => Message::Votes {
+                role: read_role(&mut reader)?,
+                digest: reader.u64()?,
+                votes: read_votes(&mut reader)?,
+            },
             FETCH => Message::Fetch { first: InstanceKey(reader.u32()?) },
             PAGE => Message::Page {
                 digest: reader.u64()?,
@@ -121,19 +133,23 @@ impl Message {
     }
 }
 
+fn read_role(reader: &mut Reader) -> Result<Role, DecodeError> {
+    Ok(Role { is_starved: reader.bool()?, is_sole_judge: reader.bool()? })
+}
+
 fn read_report(reader: &mut Reader, kind: ReportKind) -> Result<Message, DecodeError> {
-    let (digest, mut down) = (reader.u64()?, Vec::new());
+    let (role, digest, mut down) = (read_role(reader)?, reader.u64()?, Vec::new());
     while reader.remaining() > 0 && down.len() < CLUSTER_NODES_MAX {
         down.push(reader.node_id()?);
     }
-    Ok(Message::Report { kind, digest, down })
+    Ok(Message::Report { kind, role, digest, down })
 }
 
 fn read_requests(reader: &mut Reader) -> Result<Vec<Request>, DecodeError> {
     let mut requests = Vec::new();
-    while reader.remaining() > 0 && requests.len() < ITEMS_MAX {
+    while reader.remaining() > 0 && requests.len() < MESH_HEALTH_ITEMS_MAX {
         let key = InstanceKey(reader.u32()?);
-        let cause = if reader.bool()? { Cause::Doubt } else { Cause::Suspicion };
+        let cause = *CAUSES.get(usize::from(reader.u8()?)).ok_or(DecodeError)?;
         requests.push(Request { key, cause });
     }
     Ok(requests)
@@ -160,7 +176,7 @@ fn write_votes(writer: &mut Writer, votes: &[Vote]) {
 
 fn read_votes(reader: &mut Reader) -> Result<Vec<Vote>, DecodeError> {
     let mut votes = Vec::new();
-    while reader.remaining() > 0 && votes.len() < ITEMS_MAX {
+    while reader.remaining() > 0 && votes.len() < MESH_HEALTH_ITEMS_MAX {
         let key = InstanceKey(reader.u32()?);
         let status = match reader.u8()? {
             0 => HealthStatus::Healthy,

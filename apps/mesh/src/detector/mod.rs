@@ -5,13 +5,15 @@
 //! - The other witnesses probe it when the checker has seen a failure, cannot probe, or is gone, and for as
 //!   long as anybody votes against it.
 //! - A witness turns its own results into a *vote*, and sends changes to all nodes. Nobody sends verdicts:
-//!   each node counts the votes, and needs two of them unless it is alone.
+//!   each node counts the votes, and needs two of them unless no other node is fit to give one.
+//!   The module `fitness` has the details of that exception.
 //! - Every report between two nodes has a digest of the sender's votes. A node that has counted different
 //!   ones fetches them again.
 //!
 //! The detector knows no addresses. Its caller runs the probes and carries the messages.
 
 mod checks;
+mod fitness;
 mod liveness;
 mod message;
 mod peers;
@@ -28,10 +30,12 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
+use base::limits::MESH_PROBES_IN_FLIGHT_MAX;
 use base::{Duration, Instant, NodeId, Prng};
 
 use crate::config::{HealthCheck, HealthStatus, InstanceKey, Name, Registered};
 use checks::Requests;
+use fitness::Fitness;
 use liveness::RollCall;
 use message::Message;
 use peers::{Peers, SELF, Slot, bit, slots};
@@ -42,15 +46,6 @@ use votes::Announcements;
 
 /// The resolution of all times, in milliseconds.
 pub const TICK_MS: u32 = 125;
-
-/// Maximum number of probes in flight on a node.
-pub const PROBES_IN_FLIGHT_MAX: usize = 64;
-
-/// Maximum number of probes that a node starts in a tick: 296 per second.
-pub const PROBES_PER_TICK_MAX: u32 = 37;
-
-/// Maximum size of a message.
-pub const MESSAGE_MAX_BYTES: usize = 1_200;
 
 const TICK: Duration = Duration::from_millis(TICK_MS as u64);
 
@@ -71,8 +66,7 @@ pub struct Detector {
     next_tick: Instant,
     /// The number of ticks that were handled. A starved node skips some, and so is patient with its peers.
     ticks_handled: u32,
-    /// The total time by which this node has been late for its ticks.
-    time_lost: Duration,
+    fitness: Fitness,
     table: Table,
     peers: Peers,
     roll_call: RollCall,
@@ -95,7 +89,7 @@ impl Detector {
             tick: 0,
             next_tick: now,
             ticks_handled: 0,
-            time_lost: Duration::ZERO,
+            fitness: Fitness::default(),
             table: Table::default(),
             peers: Peers::new(id),
             roll_call: RollCall::default(),
@@ -144,6 +138,7 @@ impl Detector {
         self.observe(now);
         if self.table.is_empty() {
             self.next_tick = self.start_of(self.tick + 1);
+            self.fitness.begin(self.tick);
         }
         if !check.enabled {
             for index in instances.iter().filter_map(|it| self.table.find(it.key)) {
@@ -197,12 +192,16 @@ impl Detector {
         self.observe(now);
         self.counters.messages_received += 1;
         match message {
-            Message::Report { kind, digest, down } => {
+            Message::Report { kind, role, digest, down } => {
+                self.handle_role(from, role);
                 self.peers.all[from].claim(digest);
                 self.handle_report(from, kind, &down);
             }
             Message::Check(requests) => self.handle_requests(&requests),
-            Message::Votes { digest, votes } => self.handle_votes(from, digest, &votes),
+            Message::Votes { role, digest, votes } => {
+                self.handle_role(from, role);
+                self.handle_votes(from, digest, &votes);
+            }
             Message::Fetch { first } => self.handle_fetch(from, first),
             Message::Page { digest, keys, votes } => self.handle_page(from, digest, keys, &votes),
         }
@@ -216,6 +215,7 @@ impl Detector {
         if !self.table.is_empty() && self.now >= self.next_tick {
             self.next_tick = self.start_of(self.tick + 1);
             self.ticks_handled = self.ticks_handled.wrapping_add(1);
+            self.tick_fitness();
             self.tick_votes();
             self.tick_liveness();
             self.requests.tick();
@@ -234,7 +234,7 @@ impl Detector {
     pub fn poll_output(&mut self) -> Option<Output> {
         let output = self.outputs.pop_front();
         if output.is_none() {
-            self.outputs.shrink_to(PROBES_IN_FLIGHT_MAX);
+            self.outputs.shrink_to(MESH_PROBES_IN_FLIGHT_MAX);
         }
         output
     }
@@ -281,11 +281,12 @@ impl Detector {
     }
 
     fn observe(&mut self, now: Instant) {
-        if !self.table.is_empty() {
-            self.time_lost = self.time_lost + now.since(self.next_tick.max(self.now));
-        }
+        let delay = now.since(self.next_tick.max(self.now));
         self.now = self.now.max(now);
         self.tick = self.tick_at(self.now);
+        if !self.table.is_empty() {
+            self.fitness.handle_delay(delay, self.tick);
+        }
     }
 
     /// The ticks last for eight years, with as much room for deadlines.
@@ -300,6 +301,7 @@ impl Detector {
     /// Does a bounded part of the work that has come up.
     fn advance(&mut self) {
         if !self.table.is_empty() {
+            self.follow_roles();
             self.continue_review();
             self.start_probes();
             self.send_requests();

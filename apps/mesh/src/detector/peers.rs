@@ -57,6 +57,8 @@ pub struct Peer {
     pub pings: u8,
     /// After it was lost, for how many more ticks its votes keep instances out of service.
     pub linger: u8,
+    /// After it has returned, for how many more ticks it may lack an opinion.
+    pub warm_up: u8,
     /// The digest of its votes in this node's table …
     pub counted: u64,
     /// … and in its last message.
@@ -74,6 +76,7 @@ impl Peer {
             silence: 0,
             pings: 0,
             linger: 0,
+            warm_up: 0,
             counted: 0,
             claimed: 0,
             repair_ticks: 0,
@@ -98,6 +101,12 @@ pub struct Peers {
     pub live: u64,
     /// The members that were lost a moment ago.
     pub lingering: u64,
+    /// The members that have returned a moment ago.
+    pub returning: u64,
+    /// The members that say that they are starved, …
+    pub starved: u64,
+    /// … or that no other node is fit.
+    pub sole_judges: u64,
     /// The members that are witnesses of some instance …
     pub witnesses: u64,
     /// … and those of them that the current review has come across.
@@ -111,6 +120,9 @@ impl Peers {
             members: bit(SELF),
             live: bit(SELF),
             lingering: 0,
+            returning: 0,
+            starved: 0,
+            sole_judges: 0,
             witnesses: 0,
             witnesses_reviewed: 0,
         }
@@ -136,6 +148,9 @@ impl Peers {
         self.members &= !removed;
         self.live &= !removed;
         self.lingering &= !removed;
+        self.returning &= !removed;
+        self.starved &= !removed;
+        self.sole_judges &= !removed;
         self.witnesses &= !removed;
         removed
     }
@@ -162,6 +177,7 @@ impl Peers {
         self.all.iter_mut().for_each(|peer| *peer = Peer::new(peer.id));
         self.live = self.members;
         (self.lingering, self.witnesses, self.witnesses_reviewed) = (0, 0, 0);
+        (self.returning, self.starved, self.sole_judges) = (0, 0, 0);
     }
 
     /// Adds a vote to the digest of a member, or removes it if it is there.
@@ -171,8 +187,13 @@ impl Peers {
 
     /// The checker of an instance, and the set of its witnesses.
     pub fn witnesses_of(&self, key: InstanceKey) -> (Slot, u64) {
+        self.witnesses_among(self.live, key)
+    }
+
+    /// The same, if there were only these members.
+    pub fn witnesses_among(&self, candidates: u64, key: InstanceKey) -> (Slot, u64) {
         let mut best = [None; 3];
-        for slot in slots(self.live) {
+        for slot in slots(candidates) {
             let mut candidate = Some((hash(key, self.all[slot].id.get()), slot));
             for place in &mut best {
                 if candidate > *place {

@@ -8,19 +8,17 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::Duration;
+use base::limits::{
+    MESH_HANGING_PROBES_MAX, MESH_PROBES_IN_FLIGHT_MAX, MESH_PROBES_PER_TICK_MAX,
+    MESH_URGENT_PROBES_MAX,
+};
 
 use super::table::{NEVER, Sweep, Table};
-use super::{Detector, Output, PROBES_IN_FLIGHT_MAX, PROBES_PER_TICK_MAX, Ticket};
+use super::{Detector, Output, Ticket};
 use crate::config::InstanceKey;
-
-/// Maximum number of probes in flight to instances whose last probe has timed out.
-const HANGING_IN_FLIGHT_MAX: usize = 48;
 
 /// The number of probes in each tick that a lane leaves to each later one.
 const RESERVE: u32 = 8;
-
-/// Maximum number of urgent probes that wait. Further ones are only due.
-const URGENT_MAX: usize = 128;
 
 /// Maximum number of instances that a lane looks at in one call.
 const VISITS_MAX: usize = 512;
@@ -39,6 +37,8 @@ pub struct Flight {
     pub key: InstanceKey,
     /// The time that this node had lost when the probe started.
     pub time_lost: Duration,
+    /// Whether a later probe of the instance has had an answer.
+    pub is_overtaken: bool,
 }
 
 #[derive(Default)]
@@ -61,7 +61,7 @@ impl Schedule {
 
     /// Puts a probe that is due before the others.
     pub fn prefer(&mut self, key: InstanceKey) {
-        if self.urgent.len() < URGENT_MAX && !self.urgent.contains(&key) {
+        if self.urgent.len() < MESH_URGENT_PROBES_MAX && !self.urgent.contains(&key) {
             self.urgent.push_back(key);
         }
     }
@@ -72,6 +72,22 @@ impl Schedule {
         Some(self.flights.swap_remove(index))
     }
 
+    /// Voids the earlier probes of an instance that has answered this one, and returns their number.
+    pub fn overtake(&mut self, answered: &Flight) -> u8 {
+        let mut count = 0;
+        for flight in
+            self.flights.iter_mut().filter(|it| it.key == answered.key && !it.is_overtaken)
+        {
+            flight.is_overtaken = answered.ticket.0.wrapping_sub(flight.ticket.0).cast_signed() > 0;
+            count += u8::from(flight.is_overtaken);
+        }
+        count
+    }
+
+    pub fn keys_in_flight(&self) -> Vec<InstanceKey> {
+        self.flights.iter().map(|flight| flight.key).collect()
+    }
+
     /// Whether a lane could go on right now.
     pub fn has_work(&self) -> bool {
         (!self.hanging.is_done() && self.has_room(Lane::Hanging))
@@ -80,11 +96,11 @@ impl Schedule {
 
     fn has_room(&self, lane: Lane) -> bool {
         let hanging = || self.flights.iter().filter(|flight| flight.lane == Lane::Hanging).count();
-        let left = PROBES_PER_TICK_MAX - self.started;
-        self.flights.len() < PROBES_IN_FLIGHT_MAX
+        let left = MESH_PROBES_PER_TICK_MAX - self.started;
+        self.flights.len() < MESH_PROBES_IN_FLIGHT_MAX
             && match lane {
                 Lane::Urgent => left > 2 * RESERVE,
-                Lane::Hanging => left > RESERVE && hanging() < HANGING_IN_FLIGHT_MAX,
+                Lane::Hanging => left > RESERVE && hanging() < MESH_HANGING_PROBES_MAX,
                 Lane::Routine => left > 0,
             }
     }
@@ -95,7 +111,10 @@ impl Schedule {
     }
 
     pub fn check_invariants(&self, table: &Table) {
-        assert!(self.flights.len() <= PROBES_IN_FLIGHT_MAX && self.urgent.len() <= URGENT_MAX);
+        assert!(
+            self.flights.len() <= MESH_PROBES_IN_FLIGHT_MAX
+                && self.urgent.len() <= MESH_URGENT_PROBES_MAX
+        );
         for entry in &table.entries {
             let flights = self.flights.iter().filter(|flight| flight.key == entry.key);
             assert!(entry.probes <= 2 && flights.count() >= entry.probes.into());
@@ -119,6 +138,14 @@ impl Detector {
         }
         self.schedule.hanging = self.sweep(self.schedule.hanging, Lane::Hanging);
         self.schedule.routine = self.sweep(self.schedule.routine, Lane::Routine);
+    }
+
+    /// Starts a probe without waiting for a tick, if there is room.
+    pub(super) fn probe_at_once(&mut self, index: usize) {
+        let lane = if self.table.entries[index].is_hanging { Lane::Hanging } else { Lane::Urgent };
+        if self.schedule.has_room(lane) {
+            self.start_probe(index, lane);
+        }
     }
 
     fn sweep(&mut self, mut sweep: Sweep, lane: Lane) -> Sweep {
@@ -147,9 +174,19 @@ impl Detector {
         schedule.started += 1;
         schedule.last_ticket = schedule.last_ticket.wrapping_add(1);
         let (ticket, key) = (Ticket(schedule.last_ticket), entry.key);
-        schedule.flights.push(Flight { ticket, lane, key, time_lost: self.time_lost });
+        schedule.flights.push(Flight {
+            ticket,
+            lane,
+            key,
+            time_lost: self.fitness.time_lost,
+            is_overtaken: false,
+        });
         self.counters.probes += 1;
         let service = self.table.service(index).name.clone();
         self.outputs.push_back(Output::Probe { ticket, service, key });
+        // It may not be awake for the result.
+        if self.role().is_starved {
+            self.abstain(index);
+        }
     }
 }

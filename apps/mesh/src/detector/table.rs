@@ -47,6 +47,16 @@ pub struct Service {
     instances: usize,
 }
 
+/// What a witness makes of the votes of others against an instance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Alert {
+    /// There are none, or this node is not a witness.
+    None,
+    Open,
+    /// This node's last probe has had a good answer in spite of them.
+    Refuted,
+}
+
 /// An instance.
 #[derive(Clone, Copy)]
 pub struct Entry {
@@ -73,8 +83,7 @@ pub struct Entry {
     /// The number of probes since this node has ceased to be a witness.
     pub handover: u8,
     pub is_witness: bool,
-    /// Whether this node is a witness, and another one votes against the instance.
-    pub is_alerted: bool,
+    pub alert: Alert,
     /// The number of probes in flight.
     pub probes: u8,
     /// Whether a second probe follows the next one without waiting for its result.
@@ -102,7 +111,7 @@ impl Entry {
             better: 0,
             handover: 0,
             is_witness: false,
-            is_alerted: false,
+            alert: Alert::None,
             probes: 0,
             is_doubted: false,
             is_hanging: false,

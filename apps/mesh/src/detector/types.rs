@@ -67,7 +67,7 @@ pub enum Output {
     Send {
         /// The node.
         to: NodeId,
-        /// At most [`MESSAGE_MAX_BYTES`](super::MESSAGE_MAX_BYTES).
+        /// At most [`base::limits::MESH_HEALTH_MESSAGE_MAX_BYTES`].
         message: Vec<u8>,
     },
     /// The status of an instance has changed.

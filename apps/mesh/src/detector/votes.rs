@@ -1,11 +1,14 @@
 //! How votes are spread, repaired and counted.
 
 use alloc::vec::Vec;
+use core::cmp::max_by_key;
 use core::ops::RangeInclusive;
 
-use super::message::{ITEMS_MAX, Message, Vote};
+use base::limits::MESH_HEALTH_ITEMS_MAX;
+
+use super::message::{Message, Vote};
 use super::peers::{SELF, Slot, bit, slots};
-use super::table::Entry;
+use super::table::{Alert, Entry};
 use super::{Detector, Output};
 use crate::config::{HealthStatus, InstanceKey};
 
@@ -38,6 +41,10 @@ pub struct Announcements {
 }
 
 impl Announcements {
+    pub fn add_news(&mut self) {
+        self.has_news = true;
+    }
+
     pub fn memory_bytes(&self) -> usize {
         self.recent.capacity() * size_of::<(InstanceKey, u8)>()
     }
@@ -81,7 +88,7 @@ impl Detector {
         self.record(index, SELF, vote);
         let Announcements { recent, has_news, .. } = &mut self.announcements;
         recent.retain(|&(key, _)| key != vote.key);
-        if recent.len() == ITEMS_MAX {
+        if recent.len() == MESH_HEALTH_ITEMS_MAX {
             // The digest makes the peers fetch what they have missed.
             recent.remove(0);
         }
@@ -110,21 +117,36 @@ impl Detector {
         self.recount(index);
     }
 
+    /// The status that follows from the votes about an instance.
+    fn verdict(&self, entry: &Entry) -> HealthStatus {
+        let worse = |first, second| max_by_key(first, second, |status| severity(*status));
+        let (live, judges) = (self.peers.live, self.fitness.judges);
+        let trusted = if self.has_misgivings(entry) { judges } else { judges & bit(SELF) };
+        let status = worse(tally(entry, live, QUORUM), tally(entry, trusted, 1));
+        // It takes less to keep a status than to bring it about, so that it lasts while witnesses change: the
+        // votes of nodes that were just lost count, and a witness keeps to any vote until it knows better.
+        let recent = live | self.peers.lingering;
+        let unrefuted = if entry.alert == Alert::Open { recent & !bit(SELF) } else { 0 };
+        let kept = worse(tally(entry, recent, QUORUM), tally(entry, unrefuted, 1));
+        if (severity(status)..=severity(kept)).contains(&severity(entry.status)) {
+            entry.status
+        } else {
+            status
+        }
+    }
+
     /// Draws the conclusions from the votes about an instance.
     pub(super) fn recount(&mut self, index: usize) {
-        let (entry, live) = (&mut self.table.entries[index], self.peers.live);
-        let mut status = tally(entry, live, QUORUM.min(live.count_ones()));
-        // The votes of nodes that were just lost can keep a status, but not bring it about.
-        let kept = tally(entry, live | self.peers.lingering, QUORUM);
-        if severity(status) < severity(entry.status) && severity(entry.status) <= severity(kept) {
-            status = entry.status;
-        }
-        let is_alerted = entry.is_witness && entry.voters() & live & !bit(SELF) != 0;
-        if is_alerted && !entry.is_alerted {
+        let entry = &mut self.table.entries[index];
+        let others = (self.peers.live | self.peers.lingering) & !bit(SELF);
+        if !entry.is_witness || entry.voters() & others == 0 {
+            entry.alert = Alert::None;
+        } else if entry.alert == Alert::None {
+            entry.alert = Alert::Open;
             self.doubt(index);
         }
+        let status = self.verdict(&self.table.entries[index]);
         let entry = &mut self.table.entries[index];
-        entry.is_alerted = is_alerted;
         if entry.status != status {
             (entry.status, entry.since) = (status, self.tick);
             self.counters.changes += 1;
@@ -144,7 +166,10 @@ impl Detector {
         let recent = self.announcements.recent.iter().filter_map(|&(key, _)| self.table.find(key));
         let votes = recent.map(|index| own_vote(&self.table.entries[index])).collect();
         // A peer that seems lost may only be paused.
-        self.send(self.peers.members, &Message::Votes { digest: self.digest(), votes });
+        self.send(
+            self.peers.members,
+            &Message::Votes { role: self.role(), digest: self.digest(), votes },
+        );
     }
 
     pub(super) fn tick_votes(&mut self) {
@@ -189,7 +214,7 @@ impl Detector {
         let (mut votes, mut last) = (Vec::new(), InstanceKey(u32::MAX));
         let entries = &self.table.entries[self.table.lower_bound(first)..];
         for (covered, entry) in entries.iter().enumerate() {
-            if covered == PAGE_INSTANCES_MAX || votes.len() == ITEMS_MAX {
+            if covered == PAGE_INSTANCES_MAX || votes.len() == MESH_HEALTH_ITEMS_MAX {
                 last = InstanceKey(entry.key.0 - 1);
                 break;
             }

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use base::Instant;
+use base::limits::{MESH_SPILLED_ATTEMPTS_MAX, MESH_TRIED_MAX};
 use proxy::{
     AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, PortUse,
     RequestHead, ResponseHead, Routing, Target, Wire,
@@ -23,12 +24,6 @@ use crate::detector::ProbeResult;
 use crate::federation::marker;
 use crate::federation::summary::Poll;
 use crate::routing::{self, Decision, Routed, RuleId, Selection};
-
-/// So many of the instances that a request has tried are avoided by its further attempts.
-const TRIED_MAX: usize = 8;
-
-/// So many instances are tried for a request from another region, until one accepts a connection.
-const SPILLED_ATTEMPTS_MAX: usize = 6;
 
 const LISTED: &str = "GET /v1/mesh/services on the node's HTTP port lists them";
 
@@ -54,7 +49,7 @@ pub(super) struct Delivery {
     /// `None` if there is no such service.
     service: Option<Slot>,
     hash: u64,
-    tried: [InstanceKey; TRIED_MAX],
+    tried: [InstanceKey; MESH_TRIED_MAX],
     /// The number of those at instances of this region.
     attempts: usize,
     /// Whether an attempt has gone to another region.
@@ -163,7 +158,7 @@ impl ServiceMesh {
         Delivery {
             service,
             hash: hash.unwrap_or(0),
-            tried: [InstanceKey(0); TRIED_MAX],
+            tried: [InstanceKey(0); MESH_TRIED_MAX],
             attempts: 0,
             has_spilled: false,
             started: now,
@@ -294,7 +289,9 @@ impl Director for ServiceMesh {
             Purpose::Mirrored(selection, delivery) if is_first => {
                 self.pick(selection, delivery, Balancer::pick, now)
             }
-            Purpose::Spilled(selection, delivery) if delivery.attempts < SPILLED_ATTEMPTS_MAX => {
+            Purpose::Spilled(selection, delivery)
+                if delivery.attempts < MESH_SPILLED_ATTEMPTS_MAX =>
+            {
                 // The other region counts on the instances that the summary calls available.
                 self.pick(selection, delivery, Balancer::pick_available, now)
             }

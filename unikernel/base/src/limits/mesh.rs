@@ -16,6 +16,36 @@ pub const MESH_REGIONS_MAX: usize = 8;
 /// Maximum number of addresses of another region.
 pub const MESH_REGION_ADDRESSES_MAX: usize = 8;
 
+/// Maximum number of health checks in flight on a node, …
+pub const MESH_PROBES_IN_FLIGHT_MAX: usize = 64;
+
+/// … and of those to instances whose last check has timed out.
+pub const MESH_HANGING_PROBES_MAX: usize = 48;
+
+/// Maximum number of health checks that a node starts in a tick of its detector: 296 per second.
+pub const MESH_PROBES_PER_TICK_MAX: u32 = 37;
+
+/// Maximum number of urgent health checks that wait. Further ones take their turn with the others.
+pub const MESH_URGENT_PROBES_MAX: usize = 128;
+
+/// Maximum size of a message between detectors, …
+pub const MESH_HEALTH_MESSAGE_MAX_BYTES: usize = 1_200;
+
+/// … and number of votes or requests in it.
+pub const MESH_HEALTH_ITEMS_MAX: usize = 128;
+
+/// Maximum number of metadata selections that a balancer keeps prepared. Further ones still work, slowly.
+pub const MESH_SELECTIONS_MAX: usize = 16;
+
+/// Maximum number of events that wait in a balancer. Beyond it, the oldest are dropped.
+pub const MESH_BALANCER_EVENTS_MAX: usize = 512;
+
+/// So many of the instances that a request has tried are avoided by its further attempts.
+pub const MESH_TRIED_MAX: usize = 8;
+
+/// So many instances are tried for a request from another region, until one accepts a connection.
+pub const MESH_SPILLED_ATTEMPTS_MAX: usize = 6;
+
 /// Maximum length of a name, as for a DNS label.
 pub const MESH_NAME_MAX_BYTES: usize = 63;
 

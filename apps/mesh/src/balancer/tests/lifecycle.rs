@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use base::Prng;
+use base::limits::MESH_BALANCER_EVENTS_MAX;
 
 use super::{Bench, POLICIES, instance, version};
-use crate::balancer::{
-    Answer, BreakerState, Choice, EVENTS_MAX, Event, Lease, PickError, Reason, Standing,
-};
+use crate::balancer::{Answer, BreakerState, Choice, Event, Lease, PickError, Reason, Standing};
 use crate::config::LoadBalancingPolicy::Weighted;
 use crate::config::{HashTable, HealthStatus, InstanceKey, Labels, Registered};
 
@@ -65,13 +64,15 @@ fn instances_beyond_the_limit_are_ignored() {
 
 #[test]
 fn only_the_newest_events_are_kept() {
-    for count in [EVENTS_MAX, EVENTS_MAX + 1, 4 * EVENTS_MAX] {
+    for count in
+        [MESH_BALANCER_EVENTS_MAX, MESH_BALANCER_EVENTS_MAX + 1, 4 * MESH_BALANCER_EVENTS_MAX]
+    {
         let mut bench = Bench::new(Weighted, 1);
         for &health in [HealthStatus::Unhealthy, HealthStatus::Healthy].iter().cycle().take(count) {
             bench.set_health(0, health);
         }
         let events = bench.events();
-        assert_eq!(events.len(), EVENTS_MAX);
+        assert_eq!(events.len(), MESH_BALANCER_EVENTS_MAX);
         assert_eq!(events.last() == Some(&Event::PanicStarted), bench.balancer.is_in_panic());
     }
 }

@@ -1,7 +1,9 @@
 //! Priorities, localities, degraded instances, panic, subsets and metadata.
 
+use base::limits::MESH_SELECTIONS_MAX;
+
 use super::{Bench, POLICIES, assert_near, version};
-use crate::balancer::{Answer, Choice, Event, PickError, SELECTIONS_MAX, Standing};
+use crate::balancer::{Answer, Choice, Event, PickError, Standing};
 use crate::config::HealthStatus::{Degraded, Healthy, Unhealthy};
 use crate::config::InstanceKey;
 use crate::config::LoadBalancingPolicy::Weighted;
@@ -164,7 +166,7 @@ fn metadata_includes_and_excludes() {
 
 #[test]
 fn more_selections_than_are_cached_still_work() {
-    for count in [SELECTIONS_MAX, SELECTIONS_MAX + 1, 100] {
+    for count in [MESH_SELECTIONS_MAX, MESH_SELECTIONS_MAX + 1, 100] {
         let mut bench = Bench::new(Weighted, count as u32).with(|bench| {
             for registered in &mut bench.instances {
                 registered.instance.metadata = version(&registered.key.0.to_string());

@@ -4,11 +4,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::limits::MESH_SERVICE_INSTANCES_MAX;
+use base::limits::{MESH_HEALTH_MESSAGE_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX};
 use base::{Duration, Instant, NodeId, Prng};
 
 use crate::config::{HealthCheck, HealthStatus, InstanceKey, Name, Registered, ServiceInstance};
-use crate::detector::{Detector, MESSAGE_MAX_BYTES, Output, ProbeResult, Reason, Ticket};
+use crate::detector::{Detector, Output, ProbeResult, Reason, Ticket};
 
 /// A probe needs a SYN, its acknowledgement, a request and a response.
 const PROBE_SEGMENTS: usize = 4;
@@ -162,7 +162,7 @@ impl Cluster {
                 self.nodes[node].statuses[key.0 as usize] = status
             }
             Output::Send { to, message } => {
-                assert!(message.len() <= MESSAGE_MAX_BYTES);
+                assert!(message.len() <= MESH_HEALTH_MESSAGE_MAX_BYTES);
                 self.messages += 1;
                 let to = usize::from(to.get() - 1);
                 if self.nodes[node].partition == self.nodes[to].partition && !self.is_lost() {

@@ -4,7 +4,7 @@ use base::Duration;
 
 use crate::config::HealthCheck;
 use crate::detector::simulation::NodeFault::{self, Blindness, Crash, Starvation};
-use crate::detector::simulation::{DEADLINE, Scenario, run};
+use crate::detector::simulation::{Accuracy, DEADLINE, Scenario, run};
 
 fn scenario(nodes: usize, loss_percent: u64, faults: &[NodeFault]) -> Scenario {
     Scenario {
@@ -37,6 +37,20 @@ fn clusters_of_any_size_meet_the_targets_with_packet_loss() {
 fn the_targets_are_met_with_loss_starvation_and_crashes_at_once() {
     for nodes in [5, 8, 32] {
         assert_targets(&scenario(nodes, 5, &[Starvation, Crash]));
+    }
+}
+
+#[test]
+fn the_last_fit_node_is_enough_to_meet_the_targets() {
+    for (nodes, faults) in
+        [(2, &[Starvation][..]), (3, &[Starvation, Crash]), (4, &[Starvation, Crash])]
+    {
+        let runs = [1_001, 1_002, 1_003, 1_004].map(|seed| run(&scenario(nodes, 5, faults), seed));
+        let total = |of: fn(&Accuracy) -> u64| runs.iter().map(of).sum::<u64>();
+        assert!(total(|it| it.failures) > 1_500);
+        assert_eq!(total(|it| it.misses), 0, "{nodes} nodes");
+        let mean_ppm = total(Accuracy::false_positive_ppm) / runs.len() as u64;
+        assert!(mean_ppm <= 1_000, "{nodes} nodes: {mean_ppm} ppm");
     }
 }
 

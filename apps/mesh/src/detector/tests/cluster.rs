@@ -104,6 +104,48 @@ fn a_node_that_was_cut_off_does_not_bring_its_verdicts_back() {
 }
 
 #[test]
+fn a_restarted_node_does_not_believe_a_faulty_one() {
+    for (nodes, fault) in [(2, CRASHED), (2, HUNG), (3, CRASHED), (3, HUNG)] {
+        let mut cluster = cluster(nodes, 9);
+        (cluster.nodes[0].fault, cluster.nodes[1].detector) = (Some(fault), None);
+        run(&mut cluster, 10_000);
+        cluster.start(1);
+        run(&mut cluster, 10_000);
+        assert!(detectors(&cluster).skip(1).all(|detector| detector.counters().changes == 0));
+        assert_eq!(cluster.nodes[0].statuses, [Healthy; 9]);
+    }
+}
+
+/// Lets a node run for 50 ms in every half second, which is enough to stay among the live ones.
+fn starve(cluster: &mut Cluster, node: usize, millis: u64) {
+    for _ in 0..millis / 500 {
+        cluster.nodes[node].paused_until = cluster.now + Duration::from_millis(450);
+        run(cluster, 500);
+    }
+}
+
+#[test]
+fn a_starved_node_and_a_faulty_one_do_not_sway_a_third() {
+    let mut cluster = cluster(3, 9);
+    cluster.nodes[0].fault = Some(CRASHED);
+    starve(&mut cluster, 1, 20_000);
+    assert_eq!(detectors(&cluster).last().unwrap().counters().changes, 0);
+}
+
+#[test]
+fn a_starved_node_does_not_hold_up_a_verdict() {
+    let mut cluster = cluster(2, 9);
+    starve(&mut cluster, 1, 5_000);
+    for (answer, status) in [(HUNG, Unhealthy), (WORKING, Healthy)] {
+        cluster.instances.fill(answer);
+        starve(&mut cluster, 1, 5_000);
+        (0..9).for_each(|instance| assert_all(&cluster, instance, status));
+        run(&mut cluster, 1_000);
+    }
+    assert_eq!(changes(&cluster), 2 * 2 * 9);
+}
+
+#[test]
 fn a_hang_is_found_in_time_whenever_the_checker_crashes() {
     for delay_ms in (0..3_000).step_by(100) {
         let mut cluster = cluster(5, 1);

@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use base::limits::{
-    CLUSTER_NODES_MAX, MESH_INSTANCES_MAX, MESH_SERVICE_INSTANCES_MAX, MESH_SERVICES_MAX,
+    CLUSTER_NODES_MAX, MESH_HEALTH_ITEMS_MAX, MESH_INSTANCES_MAX, MESH_PROBES_IN_FLIGHT_MAX,
+    MESH_SERVICE_INSTANCES_MAX, MESH_SERVICES_MAX,
 };
 use base::{Duration, Instant, Prng};
 
 use crate::config::HealthStatus::{Degraded, Healthy, Unhealthy};
 use crate::config::{HealthCheck, InstanceKey};
-use crate::detector::message::{Cause, ITEMS_MAX, Message, ReportKind, Request, Vote};
+use crate::detector::fitness::Role;
+use crate::detector::message::{CAUSES, Cause, Message, ReportKind, Request, Vote};
 use crate::detector::simulation::cluster::{
     CRASHED, Cluster, HUNG, WORKING, name, node_id, registered,
 };
 use crate::detector::table::Entry;
-use crate::detector::{Detector, Output, PROBES_IN_FLIGHT_MAX, Reason, Ticket};
+use crate::detector::{Detector, Output, Reason, Ticket};
 
 const KEY: InstanceKey = InstanceKey(0);
 const START: Instant = Instant::ORIGIN;
@@ -62,7 +64,12 @@ fn without_instances_there_are_no_timers_and_no_messages() {
     register(&mut detector, 0, 0..3);
     outputs(&mut detector);
     register(&mut detector, 0, 0..0);
-    let ping = Message::Report { kind: ReportKind::Ping, digest: 1, down: Vec::new() };
+    let ping = Message::Report {
+        kind: ReportKind::Ping,
+        role: Role::default(),
+        digest: 1,
+        down: Vec::new(),
+    };
     detector.handle_message(node_id(1), &ping.encode(), START).unwrap();
     detector.handle_peer_unreachable(node_id(1), START);
     detector.handle_suspicion(KEY, START);
@@ -121,8 +128,8 @@ fn a_paused_node_discards_its_timeouts() {
     let mut detector = detector(0);
     register(&mut detector, 0, 0..1);
     for _ in 0..5 {
-        let (ticket, now) = next_probe(&mut detector);
-        detector.handle_probe(ticket, HUNG, now + Duration::from_millis(1_200));
+        let (ticket, _) = next_probe(&mut detector);
+        detector.handle_probe(ticket, HUNG, detector.now + Duration::from_millis(1_200));
     }
     assert_eq!(detector.status(KEY).unwrap().status, Healthy);
     assert_eq!(detector.counters().timeouts_discarded, 5);
@@ -169,13 +176,13 @@ fn overload_stretches_all_intervals_but_not_suspicions() {
 
 #[test]
 fn probes_in_flight_are_bounded() {
-    for instances in [PROBES_IN_FLIGHT_MAX, PROBES_IN_FLIGHT_MAX + 1, 256] {
+    for instances in [MESH_PROBES_IN_FLIGHT_MAX, MESH_PROBES_IN_FLIGHT_MAX + 1, 256] {
         let mut detector = detector(0);
         register(&mut detector, 0, 0..instances as u32);
         for _ in 0..40 {
             detector.handle_timeout(detector.poll_timeout().unwrap());
         }
-        assert_eq!(outputs(&mut detector).len(), PROBES_IN_FLIGHT_MAX);
+        assert_eq!(outputs(&mut detector).len(), MESH_PROBES_IN_FLIGHT_MAX);
     }
 }
 
@@ -223,15 +230,18 @@ fn random_message(prng: &mut Prng) -> Message {
             [prng.below(3) as usize],
     };
     let (digest, votes) = (prng.below(3), (0..prng.below(6)).map(|_| vote(prng)).collect());
+    let role = Role { is_starved: prng.chance(1, 2), is_sole_judge: prng.chance(1, 2) };
     match prng.below(5) {
-        0 => Message::Votes { digest, votes },
+        0 => Message::Votes { role, digest, votes },
         1 => Message::Page { digest, keys: key(prng)..=key(prng), votes },
         2 => Message::Fetch { first: key(prng) },
-        3 => Message::Check(vec![Request { key: key(prng), cause: Cause::Doubt }]),
+        3 => {
+            Message::Check(vec![Request { key: key(prng), cause: CAUSES[prng.below(3) as usize] }])
+        }
         _ => {
             let kind =
                 [ReportKind::Heartbeat, ReportKind::Ping, ReportKind::Pong][prng.below(3) as usize];
-            Message::Report { kind, digest, down: vec![node_id(prng.below(9) as usize)] }
+            Message::Report { kind, role, digest, down: vec![node_id(prng.below(9) as usize)] }
         }
     }
 }
@@ -251,11 +261,13 @@ fn messages_survive_encoding_and_garbage_is_refused() {
             }
         }
     }
-    for count in [ITEMS_MAX, ITEMS_MAX + 1, 100 * ITEMS_MAX] {
+    for count in [MESH_HEALTH_ITEMS_MAX, MESH_HEALTH_ITEMS_MAX + 1, 100 * MESH_HEALTH_ITEMS_MAX] {
         let votes = vec![Vote { key: KEY, status: Healthy, reason: None }; count];
         let requests = vec![Request { key: KEY, cause: Cause::Suspicion }; count];
-        for message in [Message::Votes { digest: 0, votes }, Message::Check(requests)] {
-            assert_eq!(Message::decode(&message.encode()).is_ok(), count == ITEMS_MAX);
+        for message in
+            [Message::Votes { role: Role::default(), digest: 0, votes }, Message::Check(requests)]
+        {
+            assert_eq!(Message::decode(&message.encode()).is_ok(), count == MESH_HEALTH_ITEMS_MAX);
         }
     }
 }

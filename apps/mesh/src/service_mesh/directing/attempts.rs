@@ -3,9 +3,10 @@
 use alloc::format;
 
 use base::Instant;
+use base::limits::MESH_TRIED_MAX;
 use proxy::{AttemptOutcome, Failure, LocalResponse, Target};
 
-use super::{Attempt, Delivery, Purpose, Request, TRIED_MAX, wire_of};
+use super::{Attempt, Delivery, Purpose, Request, wire_of};
 use crate::ServiceMesh;
 use crate::balancer::{Answer, Balancer, Choice, Lease, PickError};
 use crate::config::{Address, Registered};
@@ -52,7 +53,7 @@ impl ServiceMesh {
     ) -> Result<(Attempt, Target), Failure> {
         let slot = delivery.service.ok_or(Failure::NoInstance)?;
         let (service, tried) =
-            (&mut self.hosts[slot], &delivery.tried[..delivery.attempts.min(TRIED_MAX)]);
+            (&mut self.hosts[slot], &delivery.tried[..delivery.attempts.min(MESH_TRIED_MAX)]);
         let choice = Choice {
             include: &selection.include,
             exclude: &selection.exclude,
@@ -65,7 +66,7 @@ impl ServiceMesh {
             PickError::NoInstance => Failure::NoInstance,
             PickError::Overloaded => Failure::Overloaded,
         })?;
-        delivery.tried[delivery.attempts % TRIED_MAX] = lease.key();
+        delivery.tried[delivery.attempts % MESH_TRIED_MAX] = lease.key();
         delivery.attempts += 1;
         let target = Target { address: lease.address().socket().into(), wire };
         Ok((Attempt { lease: Some(lease), ..Attempt::default() }, target))

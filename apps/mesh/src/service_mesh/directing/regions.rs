@@ -4,10 +4,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use base::limits::MESH_TRIED_MAX;
 use base::{Duration, Instant, Prng};
 use proxy::{Failure, LocalResponse, Plan, RequestHead, Routing, Target};
 
-use super::{Attempt, Delivery, Purpose, Request, Slot, TRIED_MAX, wire_of};
+use super::{Attempt, Delivery, Purpose, Request, Slot, wire_of};
 use crate::balancer::{Balancer, Capacity};
 use crate::config::{Labels, Name, Protocol, Rule};
 use crate::federation::{self, marker, summary};
@@ -31,7 +32,7 @@ impl ServiceMesh {
         let balancer = host.map(|host| &host.balancer);
         let is_enough = |balancer: &Balancer| match is_first {
             true => balancer.is_sufficient() && !balancer.is_in_panic(),
-            false => balancer.has_untried(&delivery.tried[..delivery.attempts.min(TRIED_MAX)]),
+            false => balancer.has_untried(&delivery.tried[..delivery.attempts.min(MESH_TRIED_MAX)]),
         };
         if balancer.is_some_and(is_enough) || !self.may_spill(selection, delivery.service) {
             return self.pick(selection, delivery, Balancer::pick, now);
