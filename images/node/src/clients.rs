@@ -190,10 +190,7 @@ impl Clients {
 
     /// The current statistics.
     pub(crate) fn counts(&self) -> ClientCounts {
-        let counters = |card| {
-            let found = self.stacks.iter().find(|(other, _)| *other == card);
-            found.map(|(_, stack)| stack.counters())
-        };
+        let counters = |card| self.stack(card).map(HostStack::counters);
         ClientCounts {
             connections: self.connections.len(),
             connection_bytes: admission::bytes_of(self.usage()),
@@ -259,6 +256,10 @@ impl Clients {
         {
             stack.abort(*id);
         }
+    }
+
+    fn stack(&self, card: Card) -> Option<&HostStack> {
+        self.stacks.iter().find(|(other, _)| *other == card).map(|(_, stack)| stack)
     }
 
     /// Finds a client, and marks it to be served.

@@ -30,6 +30,7 @@ mod cards;
 mod console;
 mod dispatch;
 mod executing;
+mod held;
 mod leaving;
 mod observing;
 mod proposals;
@@ -44,6 +45,7 @@ mod waiting;
 
 use applying::Incoming;
 use executing::Issuer;
+use held::Held;
 use leaving::Leaving;
 pub use observing::FinishedSpans;
 use view::About;
@@ -88,6 +90,7 @@ pub struct Node {
     services: Services,
     /// Pending requests to the services.
     waiting: Waiting,
+    held: Held,
     clients: Clients,
     traffic: Traffic,
     probe: Probe,
@@ -187,6 +190,7 @@ impl Node {
             faults,
             services,
             waiting: Waiting::default(),
+            held: Held::default(),
             clients,
             traffic,
             about: About {
@@ -281,6 +285,7 @@ impl Node {
         let services = Instant::earliest([
             self.services.poll_timeout(),
             self.waiting.poll_timeout(),
+            self.held.poll_timeout(),
             self.probe.get().poll_timeout(),
         ]);
         let traffic = self.traffic.poll_timeout();

@@ -33,7 +33,7 @@ use crate::telemetry::Probe;
 pub(crate) use response::{ErrorCode, Response, ServiceError};
 pub(crate) use running::Services;
 pub(crate) use state_machine::{
-    MachineDefinition, NOT_ALL, Outcome, Position, StateMachine, Ticket,
+    MachineDefinition, Outcome, Position, StateMachine, Ticket,
 };
 pub(crate) use stream::{Stream, StreamId, Streams};
 
@@ -50,7 +50,7 @@ pub(crate) trait Service {
     fn handle_message(&mut self, _from: NodeId, _content: Bytes, _now: Instant) {}
 
     /// These are the other nodes of the cluster from now on.
-    fn handle_peers(&mut self, _peers: &BTreeSet<NodeId>) {}
+    fn handle_peers(&mut self, _peers: &BTreeSet<NodeId>, _now: Instant) {}
 
     /// This node knows another leader, or none.
     fn handle_leader(&mut self, _leader: Option<NodeId>, _now: Instant) {}

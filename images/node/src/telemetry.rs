@@ -209,11 +209,6 @@ impl Telemetry {
         self.turn = now;
     }
 
-    /// The start of the current turn.
-    pub(crate) fn turn(&self) -> Instant {
-        self.turn
-    }
-
     /// The replies of this turn are sent: ends their requests, and makes the spans of those that are kept.
     pub(crate) fn end_turn(&mut self) {
         self.forwarded.clear();

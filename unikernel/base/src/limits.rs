@@ -301,6 +301,9 @@ pub const SERVICES_MAX: usize = 16;
 /// Maximum size of the state of such a service. Snapshots contain it as a whole.
 pub const SERVICE_STATE_MAX_BYTES: usize = 256 * 1024;
 
+/// Maximum number of their commands that wait for the cluster to agree on a version; further ones fail.
+pub const HELD_COMMANDS_MAX: usize = 64;
+
 // ---- Key-value service, inside one node ---------------------------------------------------------
 
 /// Maximum length of an inline command (Redis: `PROTO_INLINE_MAX_SIZE`); a longer one closes the connection.

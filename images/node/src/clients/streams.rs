@@ -144,8 +144,7 @@ struct Lent<'a> {
 
 impl Lent<'_> {
     fn stack(&self, StreamId(card, _): StreamId) -> &HostStack {
-        let found = self.clients.stacks.iter().find(|(other, _)| *other == card);
-        &found.expect("the card of a connection exists").1
+        self.clients.stack(card).expect("the card of a connection exists")
     }
 }
 

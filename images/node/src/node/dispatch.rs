@@ -117,7 +117,7 @@ impl Node {
             }
             ReplicaOutput::Contacts(nodes) => {
                 self.probe.get().set_peers(&nodes);
-                self.services.handle_peers(&nodes);
+                self.services.handle_peers(&nodes, now);
                 self.clients.set_peers(nodes.into_iter());
             }
             ReplicaOutput::Message { from, content } => {

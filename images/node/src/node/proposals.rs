@@ -10,13 +10,18 @@ use raft::NamedCommand;
 use sessions::Draft;
 
 use super::Node;
-use crate::service::{Definition, ErrorCode, NOT_ALL, Outcome, ServiceError, Ticket};
+use super::held::HeldCommand;
+use crate::service::{Definition, ErrorCode, Outcome, ServiceError, Ticket};
 use crate::services::SERVICES;
 
 const BUSY: ServiceError =
     ServiceError::new(ErrorCode::Busy, "too many commands are in progress: try again later");
 const READING_DISK: ServiceError =
     ServiceError::new(ErrorCode::Busy, "this node is still reading its disk");
+const NOT_ALL: ServiceError = ServiceError::new(
+    ErrorCode::Busy,
+    "not all members of the cluster support this yet: try again when all run the new image",
+);
 const NO_MAJORITY: ServiceError =
     ServiceError::new(ErrorCode::Unavailable, "no majority of the cluster responds");
 
@@ -26,16 +31,30 @@ impl Node {
         &mut self,
         service: &'static Definition,
         ticket: Ticket,
-        command: &Bytes,
+        command: Bytes,
         now: Instant,
     ) {
-        let machine = service.machine.expect("only a service with a state machine has commands");
+        let command = HeldCommand { service, ticket, bytes: command };
+        let unheld = match self.state.serving() {
+            Some(kv) if !command.is_enabled_by(kv.machine().settings().version) => {
+                self.held.push(command, now).err()
+            }
+            _ => Some(command),
+        };
+        if let Some(command) = unheld {
+            self.submit(&command, now);
+        }
+    }
+
+    fn submit(&mut self, command: &HeldCommand, now: Instant) {
+        let HeldCommand { service, ticket, ref bytes } = *command;
         let submitted = match self.state.serving_mut() {
             None => Err(READING_DISK),
-            Some(kv) if kv.machine().settings().version < machine.since => Err(NOT_ALL),
+            Some(kv) if !command.is_enabled_by(kv.machine().settings().version) => Err(NOT_ALL),
             Some(kv) => {
-                let (prefix, draft) = (NamedCommand::header(machine.id), Draft::from(&command[..]));
-                kv.submit_command(prefix, submitted(service, ticket), draft, now).map_err(|_| BUSY)
+                let prefix = NamedCommand::header(command.machine().id);
+                kv.submit_command(prefix, submitted(service, ticket), Draft::from(&bytes[..]), now)
+                    .map_err(|_| BUSY)
             }
         };
         self.end_if_failed(service, ticket, submitted, now);
@@ -75,8 +94,12 @@ impl Node {
         }
     }
 
-    /// Passes finished commands and reads to their services.
+    /// Submits the commands that need not be held any longer, and passes finished commands and reads to their
+    /// services.
     pub(super) fn finish_proposals(&mut self, now: Instant) {
+        while let Some(command) = self.held.pop(|| self.state.machine().settings().version, now) {
+            self.submit(&command, now);
+        }
         while let Some(completion) = self.state.serving_mut().and_then(KvService::poll_completion) {
             let (ticket, outcome) = match completion {
                 Completion::Command { ticket, result } => (ticket, outcome_of(result)),

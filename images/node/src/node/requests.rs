@@ -48,7 +48,7 @@ impl Node {
             Effect::Administer(id, operation) => self.administer(id, operation, now),
             Effect::Defer(id) => self.defer(id),
             Effect::Execute(id, command) => self.execute_for(id, *command, now),
-            Effect::Propose { ticket, command } => self.propose_for(service, ticket, &command, now),
+            Effect::Propose { ticket, command } => self.propose_for(service, ticket, command, now),
             Effect::Read(ticket) => self.read_for(service, ticket, now),
             Effect::Connect { ticket, to } => self.connect_for(service, ticket, to, now),
             Effect::Serve(stream) => {

@@ -191,8 +191,8 @@ impl Services {
         }
     }
 
-    pub(crate) fn handle_peers(&mut self, peers: &BTreeSet<NodeId>) {
-        self.running_mut().for_each(|service| service.handle_peers(peers));
+    pub(crate) fn handle_peers(&mut self, peers: &BTreeSet<NodeId>, now: Instant) {
+        self.running_mut().for_each(|service| service.handle_peers(peers, now));
     }
 
     pub(crate) fn handle_leader(&mut self, leader: Option<NodeId>, now: Instant) {

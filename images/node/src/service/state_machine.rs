@@ -6,13 +6,7 @@ use bytes::Bytes;
 use kv::Reply;
 use raft::StateMachineId;
 
-use super::{ErrorCode, ServiceError, StreamId};
-
-/// The failure of a command while the cluster has not agreed on the version of its state machine.
-pub(crate) const NOT_ALL: ServiceError = ServiceError::new(
-    ErrorCode::Busy,
-    "not all members of the cluster support this yet: try again when all run the new image",
-);
+use super::{ServiceError, StreamId};
 
 /// The state machine of a service. All nodes apply the same commands in the same order, so all have the same
 /// state.

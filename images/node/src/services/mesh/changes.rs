@@ -138,9 +138,6 @@ impl MeshService {
     fn propose(&mut self, id: RequestId, command: Vec<u8>, change: Change) {
         self.changes.insert(id, change);
         let command = Bytes::from(command);
-        if self.mesh().registry().version() == 0 {
-            self.first_commands.remember(id, &command);
-        }
         self.effects.push_back(Effect::Propose { ticket: ticket_of(id), command });
     }
 

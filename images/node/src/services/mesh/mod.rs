@@ -5,7 +5,6 @@ mod changes;
 mod definition;
 mod documents;
 mod explain;
-mod first_commands;
 mod metrics;
 mod network;
 mod queries;
@@ -37,7 +36,6 @@ use crate::service::{
 };
 use changes::Change;
 pub(crate) use definition::DEFINITION;
-use first_commands::FirstCommands;
 use network::{Tcp, proxy_id};
 use queries::Queries;
 use spans::Traced;
@@ -74,7 +72,6 @@ struct MeshService {
     freshness: Freshness,
     /// The requests that change the registry.
     changes: BTreeMap<RequestId, Change>,
-    first_commands: FirstCommands,
     queries: Queries,
     /// The ports of TCP services.
     ports: Vec<u16>,
@@ -112,7 +109,6 @@ impl MeshService {
             proxy_budget_bytes: memory.proxy,
             freshness: Freshness::Unknown,
             changes: BTreeMap::new(),
-            first_commands: FirstCommands::default(),
             queries: Queries::default(),
             ports: Vec::new(),
             is_stirred: false,
@@ -243,13 +239,11 @@ impl MeshService {
         if self.effects.is_empty() {
             self.answer_next_query(now);
         }
-        let effect = self.effects.pop_front().or_else(|| self.first_commands.poll_effect(now));
-        let effect = effect.or_else(|| self.poll_relay());
+        let effect = self.effects.pop_front().or_else(|| self.poll_relay());
         if effect.is_none() {
             let timeouts = [
                 self.mesh().poll_timeout(),
                 self.queries.poll_timeout(),
-                self.first_commands.poll_timeout(),
                 self.proxy_timeout(now),
             ];
             (self.is_stirred, self.due) = (false, Instant::earliest(timeouts));
@@ -270,7 +264,6 @@ impl Service for MeshService {
 
     fn handle_cancel(&mut self, id: RequestId) {
         self.queries.cancel(id);
-        self.first_commands.forget(id);
         if self.changes.remove(&id).is_some() {
             self.mesh_mut().cancel_drain(id.0);
         }
@@ -281,8 +274,7 @@ impl Service for MeshService {
         self.invalid_messages += u64::from(result.is_err());
     }
 
-    fn handle_peers(&mut self, peers: &BTreeSet<NodeId>) {
-        let now = self.director.probe.get().turn();
+    fn handle_peers(&mut self, peers: &BTreeSet<NodeId>, now: Instant) {
         self.mesh_mut().set_peers(peers, now);
     }
 
@@ -344,9 +336,6 @@ impl Service for MeshService {
             }
             (Ticket(number), outcome) => {
                 let id = RequestId(number - OF_REQUEST);
-                if self.first_commands.will_repeat(id, &outcome, now) {
-                    return;
-                }
                 let result = match self.changes.remove(&id) {
                     Some(change) => self.continue_change(id, change, outcome, now),
                     None => self

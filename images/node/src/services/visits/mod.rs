@@ -126,7 +126,7 @@ impl Service for Visits {
         }
     }
 
-    fn handle_peers(&mut self, peers: &BTreeSet<NodeId>) {
+    fn handle_peers(&mut self, peers: &BTreeSet<NodeId>, _: Instant) {
         self.peers.clone_from(peers);
         self.others.retain(|node, _| peers.contains(node));
     }

@@ -40,8 +40,8 @@ fn show(visits: &mut Visits) -> String {
 #[test]
 fn nodes_tell_each_other_what_they_have_counted() {
     let mut all = [Visits::default(), Visits::default()];
-    all[0].handle_peers(&BTreeSet::from([node(2)]));
-    all[1].handle_peers(&BTreeSet::from([node(1)]));
+    all[0].handle_peers(&BTreeSet::from([node(2)]), Instant::ORIGIN);
+    all[1].handle_peers(&BTreeSet::from([node(1)]), Instant::ORIGIN);
     assert_eq!([1, 2].map(|_| add(&mut all[0])), [1, 2].map(Response::Integer));
     while let Some(effect) = all[0].poll_effect(Instant::ORIGIN) {
         let Effect::Send { to, content } = effect else { panic!("{effect:?}") };
@@ -50,7 +50,7 @@ fn nodes_tell_each_other_what_they_have_counted() {
     }
     all[1].handle_message(node(1), Bytes::from_static(b"nonsense!"), Instant::ORIGIN);
     assert_eq!(show(&mut all[1]), "{\"total\":0,\"here\":0,\"elsewhere\":2}\n");
-    all[1].handle_peers(&BTreeSet::new());
+    all[1].handle_peers(&BTreeSet::new(), Instant::ORIGIN);
     assert_eq!(all[1].others.len(), 0, "a node that was removed does not count");
 }
 
