@@ -27,19 +27,21 @@ impl HostStack {
         }
     }
 
-    /// A connection is about to receive or send this many bytes at once.
-    pub(super) fn note_demand(&mut self, id: ConnectionId, bytes: usize) {
+    /// A connection is about to receive or send this many bytes at once. Returns whether it has just got
+    /// large buffers.
+    pub(super) fn note_demand(&mut self, id: ConnectionId, bytes: usize) -> bool {
         if bytes < SMALL_BYTES {
-            return;
+            return false;
         }
-        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let Some(connection) = self.connections.get_mut(&id) else { return false };
         connection.busy_until = self.now + BUSY_FOR;
-        if connection.buffers == Buffers::Small
+        let has_grown = connection.buffers == Buffers::Small
             && self.make_room_for_large()
-            && self.transplant(id, Buffers::Large).is_some()
-        {
+            && self.transplant(id, Buffers::Large).is_some();
+        if has_grown {
             self.large.push_back(id);
         }
+        has_grown
     }
 
     /// Returns whether another connection may have large buffers.

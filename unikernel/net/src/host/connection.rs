@@ -28,7 +28,7 @@ pub const CONNECTION_BYTES: usize =
 /// … and what large buffers add.
 pub const LARGE_BUFFERS_BYTES: usize = RECEIVE_BYTES + SEND_BYTES - 2 * SMALL_BYTES;
 /// Most replies are ready within this time and carry the acknowledgement, which saves half of the frames.
-const ACK_DELAY: Duration = Duration::from_millis(20);
+pub(super) const ACK_DELAY: Duration = Duration::from_millis(20);
 /// The keep-alive interval with large buffers …
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// … and with small ones: there may be so many of these that their probes would keep the node busy.
@@ -82,7 +82,6 @@ impl Buffers {
         let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
         let mut socket = Socket::new(buffer(receive), buffer(send));
         socket.set_nagle_enabled(false);
-        socket.set_ack_delay(Some(ACK_DELAY));
         socket.set_keep_alive(Some(keep_alive));
         let mut sockets = SocketSet::new(Vec::with_capacity(1));
         let handle = sockets.add(socket);

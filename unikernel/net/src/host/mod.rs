@@ -34,7 +34,7 @@ use smoltcp::wire::{EthernetAddress, HardwareAddress, IpCidr, Ipv4Address, Ipv4C
 
 use crate::device::FrameDevice;
 use crate::packet;
-use connection::{Buffers, Connection, Phase, Remainder};
+use connection::{ACK_DELAY, Buffers, Connection, Phase, Remainder};
 pub use connection::{CONNECTION_BYTES, LARGE_BUFFERS_BYTES};
 use neighbours::Neighbours;
 pub use opening::ConnectError;
@@ -293,13 +293,15 @@ impl HostStack {
 
     /// Passes the oldest received frame to its connection; returns false if it had to be dropped.
     fn take_segment(&mut self, id: ConnectionId, segment: &packet::Segment) -> bool {
-        self.note_demand(id, segment.data_bytes);
+        let has_grown = self.note_demand(id, segment.data_bytes);
         let both = self.connections.get_mut(&id).zip(self.device.received.front_mut());
         let Some((connection, frame)) = both else { return false };
         connection.translate_incoming(frame, segment);
         // Otherwise a socket that is closed after this segment was reset.
         let has_all_data = matches!(connection.socket().state(), State::LastAck | State::TimeWait);
         let (at, queued) = (smol_instant(self.now), self.device.outgoing.len());
+        // The peer has filled the small window, and waits to hear of the large one.
+        connection.socket_mut().set_ack_delay((!has_grown).then_some(ACK_DELAY));
         let result =
             self.interface.poll_ingress_single(at, &mut self.device, &mut connection.sockets);
         if let Some(reply) = self.device.outgoing.get_mut(queued)

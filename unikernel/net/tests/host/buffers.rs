@@ -64,6 +64,27 @@ fn large_buffers_go_to_the_connection_that_needs_them() {
 }
 
 #[test]
+fn a_peer_that_has_filled_the_small_window_does_not_wait_for_a_delayed_acknowledgement() {
+    for (large, length) in [(0, 257), (0, 1_000), (1, 257), (1, 1_000), (1, 20_000)] {
+        let (mut world, handles) = crowd(large, 1);
+        pause(&mut world, 1_000);
+        world.is_echoing = false;
+        let (start, mut unsent, mut received) = (world.now, length, 0);
+        while received < length {
+            let socket = world.sockets.get_mut::<Socket>(handles[0]);
+            unsent -= socket.send_slice(&vec![7; unsent]).unwrap();
+            world.step();
+            world.stack.receive(world.accepted[0], |bytes| {
+                received += bytes.len();
+                bytes.len()
+            });
+        }
+        let time = world.now.since(start);
+        assert!(time < Duration::from_millis(10), "{large} large, {length} bytes: {time:?}");
+    }
+}
+
+#[test]
 fn streams_stay_intact_while_buffers_change_hands_over_a_bad_wire() {
     for seed in 0..4 {
         let (mut world, handles) = crowd(2, 6);
