@@ -70,6 +70,8 @@ struct MeshService {
     proxy: Proxy<Traced>,
     proxy_budget_bytes: usize,
     freshness: Freshness,
+    /// The version of the data plane, and since when it has that.
+    synchronized: (u64, Instant),
     /// The requests that change the registry.
     changes: BTreeMap<RequestId, Change>,
     queries: Queries,
@@ -108,6 +110,7 @@ impl MeshService {
             proxy: Proxy::new(config),
             proxy_budget_bytes: memory.proxy,
             freshness: Freshness::Unknown,
+            synchronized: (0, Instant::ORIGIN),
             changes: BTreeMap::new(),
             queries: Queries::default(),
             ports: Vec::new(),
@@ -165,6 +168,9 @@ impl MeshService {
     }
 
     fn handle_synchronized(&mut self) {
+        if self.synchronized.0 != self.mesh().version() {
+            self.synchronized = (self.mesh().version(), self.director.probe.get().now());
+        }
         let services = self.mesh().registry().services();
         let ports: Vec<u16> = services.filter_map(|(_, service)| service.policy.port).collect();
         if ports != self.ports {

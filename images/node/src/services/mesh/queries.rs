@@ -150,7 +150,7 @@ impl MeshService {
     fn answer(&self, query: &Query, now: Instant) -> Result<Response, ServiceError> {
         let (mesh, name) = (self.mesh(), query.name.as_ref());
         let record = match (query.request.command, name) {
-            ("status", _) => views::status(self),
+            ("status", _) => views::status(self, now),
             ("services", _) => views::services(mesh, now),
             ("health", _) => views::health(mesh, name, now)?,
             ("routes", _) => views::routes(mesh, name)?,

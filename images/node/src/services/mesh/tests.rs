@@ -219,3 +219,15 @@ fn all_reports_work_with_a_full_registry() {
     );
     assert_eq!(world.metric("coterie_mesh_version"), 1);
 }
+
+#[test]
+fn the_status_tells_how_long_a_node_has_had_its_version() {
+    let age = |world: &mut World| json(world, "GET", "", "")["version_age_ms"].as_u64();
+    assert_eq!(age(&mut World::start()), None);
+    let mut world = with_orders();
+    world.pass_ms(2_000);
+    json(&mut world, "PUT", "/services/orders", UNCHECKED);
+    assert!(age(&mut world) > Some(2_000), "that has changed nothing");
+    json(&mut world, "PUT", "/services/carts", UNCHECKED);
+    assert!(matches!(age(&mut world), Some(..200)));
+}

@@ -40,15 +40,17 @@ pub(super) fn word(tree: serde_json::Value) -> Value {
     Value::text(tree.as_str().unwrap_or_default())
 }
 
-pub(super) fn status(service: &MeshService) -> Record {
+pub(super) fn status(service: &MeshService, now: Instant) -> Record {
     let (mesh, proxy) = (service.mesh(), service.proxy.status());
     let (registry, counters, locality) = (mesh.registry(), mesh.counters(), mesh.locality());
+    let age = now.since(service.synchronized.1);
     let mut failures = Listing::new(&["failure", "requests"]);
     for (failure, count) in Failure::ALL.into_iter().zip(service.failures()) {
         failures.push([failure.name().into(), count.into()]);
     }
     Record::default()
         .with("version", mesh.version())
+        .with("version_age_ms", (mesh.version() > 0).then_some(age.as_millis()))
         .with("region", locality.region.as_ref().map(Value::text))
         .with("zone", locality.zone.as_ref().map(Value::text))
         .with("services", registry.services().count())

@@ -64,6 +64,11 @@ impl Api {
         document(self.agent.get(self.url(path)).call()).with_context(|| format!("GET {path}"))
     }
 
+    pub(super) fn status(&self) -> anyhow::Result<Value> {
+        let url = format!("http://127.0.0.1:{}/v1/mesh", self.port);
+        document(self.agent.get(url).call()).context("GET /v1/mesh")
+    }
+
     pub(super) fn delete(&self, path: &str) -> anyhow::Result<Value> {
         document(self.agent.delete(self.url(path)).call()).with_context(|| format!("DELETE {path}"))
     }

@@ -1,8 +1,8 @@
 //! How soon a change of the registry reaches the data planes of 32 nodes.
 //!
-//! Nothing is polled. A node answers a watch once its data plane has the change, so the time from sending the
-//! change to the last answer is an upper bound. It includes the work of answering, for which all nodes share
-//! the host's processors. The figures with one watch show how much that adds.
+//! All nodes share the host's processors, so whatever observes them also delays them. Each node is therefore
+//! asked afterwards how long it has had the change. A second figure is the time until watches have ended on
+//! all nodes, which includes the work of answering them.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use anyhow::{Context, anyhow, ensure};
 use serde_json::json;
 
 use super::Effort;
-use super::nodes::Api;
+use super::nodes::{Api, wait_until};
 use crate::bench::figures::Target::AtMost;
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::machines;
@@ -21,6 +21,8 @@ use crate::{clock, interrupt};
 /// The time for each watch to be set up before the change, and some for all of them.
 const SET_UP_EACH: Duration = Duration::from_millis(3);
 const SET_UP_ALL: Duration = Duration::from_millis(30);
+/// For so long after a change, nodes are not asked about it.
+const UNDISTURBED: Duration = Duration::from_millis(150);
 
 pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<()> {
     let (nodes, changes) = effort.choose((5, 10), (32, 100));
@@ -33,7 +35,8 @@ pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<(
         "change",
         format!(
             "{nodes} nodes without a ledger, {changes} changes of an instance; from sending the PUT to the \
-             leader until the last answer to long polls, one on every node, or one on each node in turn"
+             leader until the last data plane has it (by version_age_ms; an upper bound), and until the \
+             last answer to long polls on all nodes"
         ),
     );
     let writer = Api::of(&description, machines::leader(&description)?);
@@ -43,28 +46,59 @@ pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<(
     let mut version = created["version"].as_u64().context("no version")?;
     // This opens the connections, and lets QEMU translate the code.
     for _ in 0..3 {
+        time_watches(&writer, &watchers, &mut version)?;
         time_change(&writer, &watchers, &mut version)?;
     }
-    let (mut all_ms, mut one_ms) = (Vec::new(), Vec::new());
-    for one in watchers.chunks(1).cycle().take(changes) {
+    let (mut change_ms, mut watch_ms) = (Vec::new(), Vec::new());
+    for _ in 0..changes {
         interrupt::check()?;
-        all_ms.push(time_change(&writer, &watchers, &mut version)?);
-        one_ms.push(time_change(&writer, one, &mut version)?);
+        change_ms.push(time_change(&writer, &watchers, &mut version)?);
+        watch_ms.push(time_watches(&writer, &watchers, &mut version)?);
     }
-    figures.add("change_on_all_nodes_p50_ms", percentile(&mut all_ms, 50.0), "ms", None);
-    figures.add(
-        "change_on_all_nodes_p99_ms",
-        percentile(&mut all_ms, 99.0),
-        "ms",
-        Some(AtMost(100.0)),
-    );
-    figures.add("change_on_one_node_p50_ms", percentile(&mut one_ms, 50.0), "ms", None);
-    figures.add("change_on_one_node_p99_ms", percentile(&mut one_ms, 99.0), "ms", None);
+    for (name, samples, target) in
+        [("change", &mut change_ms, Some(AtMost(100.0))), ("watches", &mut watch_ms, None)]
+    {
+        figures.add(&format!("{name}_on_all_nodes_p50_ms"), percentile(samples, 50.0), "ms", None);
+        figures.add(
+            &format!("{name}_on_all_nodes_p99_ms"),
+            percentile(samples, 99.0),
+            "ms",
+            target,
+        );
+    }
     Ok(())
 }
 
-/// Changes the registry, which has this version. Returns the milliseconds until all watchers know it.
-fn time_change(writer: &Api, watchers: &[Api], version: &mut u64) -> anyhow::Result<f64> {
+/// Changes the registry, which has this version.
+fn change(writer: &Api, version: &mut u64) -> anyhow::Result<()> {
+    let changed = writer.register("orders", "a", 3_000 + (*version % 2) as u16)?;
+    *version = changed["version"].as_u64().context("no version")?;
+    Ok(())
+}
+
+/// The milliseconds until the data planes of these nodes have a change.
+fn time_change(writer: &Api, nodes: &[Api], version: &mut u64) -> anyhow::Result<f64> {
+    std::thread::sleep(SET_UP_ALL);
+    let sent = clock::now();
+    change(writer, version)?;
+    std::thread::sleep(UNDISTURBED);
+    let mut last = sent;
+    for node in nodes {
+        wait_until("a node has the change", || {
+            let status = node.status()?;
+            let has_it = status["version"] == *version;
+            if has_it {
+                let age_ms = status["version_age_ms"].as_u64().context("no age")?;
+                last = last.max(clock::now() - Duration::from_millis(age_ms));
+            }
+            Ok(has_it)
+        })?;
+    }
+    Ok((last - sent).as_secs_f64() * 1e3)
+}
+
+/// The milliseconds until all watchers know of a change.
+fn time_watches(writer: &Api, watchers: &[Api], version: &mut u64) -> anyhow::Result<f64> {
     let seen = *version;
     let watch = |watcher: &Api| {
         let answer = watcher.get(&format!("services/orders?watch={seen}&timeout=10"))?;
@@ -76,8 +110,7 @@ fn time_change(writer: &Api, watchers: &[Api], version: &mut u64) -> anyhow::Res
             watchers.iter().map(|watcher| scope.spawn(move || watch(watcher))).collect();
         std::thread::sleep(SET_UP_ALL + SET_UP_EACH * watchers.len() as u32);
         let sent = clock::now();
-        let changed = writer.register("orders", "a", 3_000 + (seen % 2) as u16)?;
-        *version = changed["version"].as_u64().context("no version")?;
+        change(writer, version)?;
         let mut last = sent;
         for thread in threads {
             last = last.max(thread.join().map_err(|_| anyhow!("a watcher has panicked"))??);
