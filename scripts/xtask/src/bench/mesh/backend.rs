@@ -1,12 +1,12 @@
-//! An instance on the host: one thread that answers every request with 1 KiB, or fails on demand.
+//! An instance on the host: one thread that answers every request with 1 KiB. On demand it is slow, or fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::net::TcpListener;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use nix::errno::Errno;
@@ -18,7 +18,7 @@ use crate::clock;
 const BODY_BYTES: usize = 1_024;
 /// The token of the listener. Connections are numbered from 1.
 const LISTENER: u64 = 0;
-/// How soon the thread notices that it has to stop.
+/// How soon the thread notices that it has to stop, or that a delayed response is due.
 const STOP_WITHIN_MS: u8 = 5;
 
 /// What a backend does with a request instead of answering it. It still accepts connections.
@@ -36,6 +36,7 @@ pub(super) enum Fault {
 struct State {
     is_stopping: bool,
     fault: Option<Fault>,
+    delay: Option<Box<dyn FnMut() -> Duration + Send>>,
     requests: u64,
     failures: Option<Range<Instant>>,
 }
@@ -78,6 +79,11 @@ impl Backend {
         lock(&self.state).fault = Some(fault);
     }
 
+    /// From now on, each response waits as long as this function says.
+    pub(super) fn delay(&self, delay: impl FnMut() -> Duration + Send + 'static) {
+        lock(&self.state).delay = Some(Box::new(delay));
+    }
+
     /// The number of requests so far.
     pub(super) fn requests(&self) -> u64 {
         lock(&self.state).requests
@@ -111,7 +117,8 @@ fn response(status: &str) -> String {
 fn serve(listener: &TcpListener, state: &Mutex<State>) -> std::io::Result<()> {
     let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
     epoll.add(listener, EpollEvent::new(EpollFlags::EPOLLIN, LISTENER))?;
-    let (mut connections, mut last_token) = (BTreeMap::new(), LISTENER);
+    let (mut connections, mut last_token) = (BTreeMap::<_, Connection>::new(), LISTENER);
+    let mut delayed = BTreeSet::new();
     let (good, bad) = (response("200 OK"), response("503 Service Unavailable"));
     let mut events = [EpollEvent::empty(); 128];
     loop {
@@ -122,6 +129,13 @@ fn serve(listener: &TcpListener, state: &Mutex<State>) -> std::io::Result<()> {
         let mut state = lock(state);
         if state.is_stopping {
             return Ok(());
+        }
+        while let Some(&(due, token)) = delayed.first()
+            && due <= clock::now()
+        {
+            delayed.pop_first();
+            // If the connection has ended, the next read says so.
+            let _ = connections.get_mut(&token).map(|it| it.socket.write_all(good.as_bytes()));
         }
         for token in events[..count].iter().map(EpollEvent::data) {
             let Some(connection) = connections.get_mut(&token) else {
@@ -134,7 +148,10 @@ fn serve(listener: &TcpListener, state: &Mutex<State>) -> std::io::Result<()> {
             };
             let stays_open = match connection.receive() {
                 Ok(Some(_)) => match state.note_request() {
-                    None => connection.socket.write_all(good.as_bytes()).is_ok(),
+                    None => match &mut state.delay {
+                        Some(delay) => delayed.insert((clock::now() + delay(), token)),
+                        None => connection.socket.write_all(good.as_bytes()).is_ok(),
+                    },
                     Some(Fault::Unavailable) => connection.socket.write_all(bad.as_bytes()).is_ok(),
                     Some(Fault::Reset) => false,
                     Some(Fault::Hang) => true,

@@ -1,6 +1,7 @@
 //! The service mesh: its speed compared with other proxies, and how it deals with failures and changes.
 
 mod backend;
+mod balancing;
 mod failures;
 mod generator;
 mod http;
@@ -29,6 +30,7 @@ const PARTS: &[Part] = &[
     Part { name: "instructions", measure: throughput::count_instructions },
     Part { name: "memory", measure: memory::measure },
     Part { name: "native", measure: native::measure },
+    Part { name: "balancing", measure: balancing::measure },
     Part { name: "failures", measure: failures::measure },
     Part { name: "restart", measure: restart::measure },
     Part { name: "propagation", measure: propagation::measure },
