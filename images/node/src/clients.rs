@@ -43,6 +43,9 @@ pub(crate) struct Clients {
     /// The ports of services.
     listeners: Vec<(u16, &'static Definition)>,
     connections: BTreeMap<Place, Client>,
+    /// How many of them this node has opened.
+    outgoing: usize,
+    /// Those of Redis and HTTP clients.
     places: BTreeMap<ClientId, Place>,
     /// Connections with new output.
     touched: BTreeSet<Place>,
@@ -59,6 +62,8 @@ pub(crate) struct Clients {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientCounts {
     pub(crate) connections: usize,
+    /// Connections that the node has opened, which are not among those.
+    pub(crate) outgoing: usize,
     /// The memory of the connections and their buffers.
     pub(crate) connection_bytes: usize,
     /// Connections that were closed because there were too many.
@@ -79,6 +84,7 @@ enum Client {
     Service {
         service: &'static Definition,
         opening: Option<Ticket>,
+        is_outgoing: bool,
     },
 }
 
@@ -120,6 +126,7 @@ impl Clients {
             stacks,
             listeners: Vec::new(),
             connections: BTreeMap::new(),
+            outgoing: 0,
             places: BTreeMap::new(),
             touched: BTreeSet::new(),
             stream_news: Vec::new(),
@@ -192,8 +199,9 @@ impl Clients {
     pub(crate) fn counts(&self) -> ClientCounts {
         let counters = |card| self.stack(card).map(HostStack::counters);
         ClientCounts {
-            connections: self.connections.len(),
-            connection_bytes: admission::bytes_of(self.usage()),
+            connections: self.accepted(),
+            outgoing: self.outgoing,
+            connection_bytes: self.connection_bytes(),
             rejected: self.rejected,
             http_bytes: self.pages.bytes,
             http_answered: self.pages.answered,

@@ -8,7 +8,8 @@ use alloc::format;
 use alloc::string::String;
 
 use base::limits;
-use kv::machine::{DATA_MIN_BYTES, RESERVE_BYTES};
+use kv::machine::RESERVE_BYTES;
+use kv::service::ClientMemory;
 use shell::{Listing, Record, Value};
 
 use crate::clients::ConnectionBudget;
@@ -23,8 +24,11 @@ const MIB: usize = 1 << 20;
 const SMALL_BYTES: usize = 55 * MIB;
 /// For the node itself: its tables, its log, and data in transit between components.
 const NODE_BYTES: usize = MIB;
-/// Enough for a value of 10 MB and some free space, so that no client has to be disconnected.
-const REPLIES_MIN_BYTES: usize = 11_500_000;
+/// Enough for a value of 10 MB and some free space, so that no client has to be disconnected. Smaller
+/// machines give replies half of the store.
+const REPLIES_BYTES: usize = 11_500_000;
+/// The store needs room for an entry that is being applied, for replies, and for some data.
+const STORE_MIN_BYTES: usize = RESERVE_BYTES + ClientMemory::MIN.values + 256 * KIB;
 /// For commands, replies and writes in progress.
 const CLIENTS_MIN_BYTES: usize =
     limits::KV_CLIENT_MEMORY_MIN_BYTES + limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
@@ -79,7 +83,7 @@ impl MemoryPlan {
             .min(limits::CONNECTIONS_LARGE_NODE_MAX);
         let mut plan = MemoryPlan {
             store: 0,
-            replies: REPLIES_MIN_BYTES + more / 32,
+            replies: 0,
             log: 2_560 * KIB + more / 32,
             snapshots: 320 * KIB,
             clients: CLIENTS_MIN_BYTES + more / 32,
@@ -95,12 +99,14 @@ impl MemoryPlan {
         };
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
         plan.store = rest - rest / TABLE_PART;
-        if plan.store < DATA_MIN_BYTES + RESERVE_BYTES {
+        if plan.store < STORE_MIN_BYTES {
             return Err(format!(
-                "a node needs at least 64 MiB of memory; this VM has {} MiB for its heap",
+                "a node needs at least 32 MiB of memory; this VM has {} MiB for its heap",
                 heap_bytes / MIB
             ));
         }
+        let half = (plan.store - RESERVE_BYTES) / 2;
+        plan.replies = (REPLIES_BYTES + more / 32).min(half).max(ClientMemory::MIN.values);
         Ok(plan)
     }
 
@@ -219,6 +225,18 @@ mod tests {
         }
         assert!(MemoryPlan::of(20 * MIB).is_err());
         assert!(MemoryPlan::of(0).is_err());
+    }
+
+    #[test]
+    fn a_small_machine_has_all_connections_and_little_data() {
+        let mut before = 0;
+        for heap in (23 * MIB..=SMALL_BYTES).step_by(MIB) {
+            let plan = MemoryPlan::of(heap).expect("it is enough");
+            assert!(plan.sum() + NODE_BYTES <= heap, "{heap}: {plan:?}");
+            assert_eq!(plan.connections.clients, limits::CONNECTIONS_SMALL_NODE_MAX);
+            assert!(plan.data_bytes() > before, "{heap}: {plan:?}");
+            before = plan.data_bytes();
+        }
     }
 
     #[test]

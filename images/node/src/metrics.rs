@@ -194,6 +194,8 @@ fn clients(page: &mut Page, view: &View<'_>) {
     page.gauge("coterie_connections_max", help, view.memory.connections.clients);
     let help = "Connections closed because there were too many.";
     page.counter("coterie_connections_rejected_total", help, counts.rejected);
+    let help = "Connections that the node has opened. Their limit is half of that of clients.";
+    page.gauge("coterie_connections_outgoing", help, counts.outgoing);
     page.counter("coterie_http_requests_total", "HTTP requests answered.", counts.http_answered);
     let help = "HTTP requests rejected.";
     page.counter("coterie_http_requests_refused_total", help, counts.http_refused);

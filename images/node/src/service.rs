@@ -32,9 +32,7 @@ use crate::settings::Settings;
 use crate::telemetry::Probe;
 pub(crate) use response::{ErrorCode, Response, ServiceError};
 pub(crate) use running::Services;
-pub(crate) use state_machine::{
-    MachineDefinition, Outcome, Position, StateMachine, Ticket,
-};
+pub(crate) use state_machine::{MachineDefinition, Outcome, Position, StateMachine, Ticket};
 pub(crate) use stream::{Stream, StreamId, Streams};
 
 /// A running service.

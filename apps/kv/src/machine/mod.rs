@@ -62,7 +62,7 @@ pub(crate) use write::OUT_OF_MEMORY;
 pub const RESERVE_BYTES: usize = ENTRY_CELLS_MAX * CELL_BYTES;
 /// Maximum size of the data in bytes until the cluster has agreed on a larger one: the limit of the first
 /// release, plus the links between cells, which that release does not count.
-pub const DATA_MIN_BYTES: usize = limits::KV_FIRST_RELEASE_MAX_BYTES / CONTENT_BYTES * CELL_BYTES;
+const DATA_MIN_BYTES: usize = limits::KV_FIRST_RELEASE_MAX_BYTES / CONTENT_BYTES * CELL_BYTES;
 /// Default amount of memory for data, in bytes.
 const MEMORY_DEFAULT_BYTES: usize = 32 << 20;
 const _: () = assert!(MEMORY_DEFAULT_BYTES > DATA_MIN_BYTES + RESERVE_BYTES);

@@ -39,11 +39,15 @@ pub struct ClientMemory {
 }
 
 impl ClientMemory {
-    /// The minimum for each.
+    /// The minimum for each. A client that waits for one value of any size is not disconnected.
     pub const MIN: ClientMemory = ClientMemory {
         buffers: limits::KV_CLIENT_MEMORY_MIN_BYTES,
-        values: limits::KV_CLIENT_MEMORY_MIN_BYTES,
+        values: crate::machine::RESERVE_BYTES + SPARE_BYTES,
     };
+
+    /// For tests and tools.
+    pub const DEFAULT: ClientMemory =
+        ClientMemory { values: limits::KV_CLIENT_MEMORY_MIN_BYTES, ..ClientMemory::MIN };
 }
 
 /// The memory limits and their enforcement.

@@ -208,7 +208,7 @@ impl KvService {
     /// Creates a service with little memory, before the first log entry. `wall_ms` is the time at `now`, in
     /// milliseconds since 1970.
     pub fn new(config: Config, wall_ms: u64, now: Instant) -> KvService {
-        KvService::with_machine(config, KvMachine::new(), ClientMemory::MIN, wall_ms, now)
+        KvService::with_machine(config, KvMachine::new(), ClientMemory::DEFAULT, wall_ms, now)
     }
 
     /// Like [`new`](Self::new), but with this state machine and this much memory for clients, at least

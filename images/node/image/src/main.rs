@@ -66,7 +66,7 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
         pool(ledger_buffers, BLOCK_BUFFER_BYTES),
         pool(ledger_buffers, BLOCK_BUFFER_BYTES),
     ) else {
-        refuse(Exit::Device, &"the machine has too little memory: give it 64 MiB")
+        refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more")
     };
     let ledger = identity.map(|identity| (identity, [signed, entries]));
     match ConfigurationPorts::take() {

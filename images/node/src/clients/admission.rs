@@ -13,15 +13,21 @@ use super::{Client, Clients, HTTP_PORT, Place, RESP_PORT, stack_mut};
 
 /// Memory for an idle connection with small buffers: in the stack, here, and in the store.
 const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 800;
+/// The part of it for Redis and HTTP. Services count their own state of a connection themselves.
+const FRONT_BYTES: usize = 720;
+/// A node has one outgoing connection for this many clients.
+const CLIENTS_PER_OUTGOING: usize = 2;
+// If all connections belong to services, the memory suffices for all clients and all outgoing connections.
+const _: () = assert!(FRONT_BYTES * (CLIENTS_PER_OUTGOING + 1) > CONNECTION_BYTES);
 /// Memory for this many new connections is kept free, because taking large buffers back takes a few turns.
 const HEADROOM: usize = 128;
 
 /// The limits for the connections on all cards. Memory that connections leave is used for large buffers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ConnectionBudget {
-    /// Maximum number of connections that are served.
+    /// Maximum number of clients that are served.
     pub(crate) clients: usize,
-    /// Their memory.
+    /// The memory of all connections.
     pub(crate) bytes: usize,
 }
 
@@ -30,6 +36,15 @@ impl ConnectionBudget {
     pub(crate) fn new(clients: usize, large: usize) -> ConnectionBudget {
         let connections = clients + limits::CONNECTIONS_EXCESS_MAX;
         ConnectionBudget { clients, bytes: bytes_of(Capacity { connections, large }) }
+    }
+
+    /// Counts the memory that so many connections of services do not need as if the budget were larger.
+    fn with_savings(self, of_services: usize) -> ConnectionBudget {
+        let saved = of_services * FRONT_BYTES;
+        ConnectionBudget {
+            clients: self.clients + saved / CONNECTION_BYTES,
+            bytes: self.bytes + saved,
+        }
     }
 
     /// What all stacks together may have now.
@@ -43,13 +58,39 @@ impl ConnectionBudget {
 }
 
 /// The memory of so many connections.
-pub(super) fn bytes_of(usage: Capacity) -> usize {
+fn bytes_of(usage: Capacity) -> usize {
     usage.connections * CONNECTION_BYTES + usage.large * LARGE_BUFFERS_BYTES
 }
 
 impl Clients {
+    /// The memory of all connections and their buffers.
+    pub(super) fn connection_bytes(&self) -> usize {
+        bytes_of(self.usage()).saturating_sub(self.of_services() * FRONT_BYTES)
+    }
+
+    /// The number of clients that are being served.
+    pub(super) fn accepted(&self) -> usize {
+        self.connections.len() - self.outgoing
+    }
+
+    /// Whether a service may open a connection. They have a limit of their own, so that a proxy cannot use up
+    /// the room for its clients.
+    pub(super) fn may_connect(&self) -> bool {
+        self.outgoing < self.budget.clients / CLIENTS_PER_OUTGOING && self.has_memory()
+    }
+
+    /// Whether another connection fits.
+    fn has_memory(&self) -> bool {
+        self.connections.len() < self.budget.with_savings(self.of_services()).clients
+    }
+
+    /// The number of connections of services, including handshakes.
+    fn of_services(&self) -> usize {
+        self.stacks.iter().map(|(_, stack)| stack.other_connections()).sum()
+    }
+
     /// The connections on all cards.
-    pub(super) fn usage(&self) -> Capacity {
+    fn usage(&self) -> Capacity {
         self.stacks.iter().fold(Capacity::default(), |sum, (_, stack)| Capacity {
             connections: sum.connections + stack.usage().connections,
             large: sum.large + stack.usage().large,
@@ -59,7 +100,7 @@ impl Clients {
     /// Allows each stack what the others leave.
     pub(super) fn share_capacity(&mut self) {
         let usage = self.usage();
-        let all = self.budget.capacity(usage);
+        let all = self.budget.with_savings(self.of_services()).capacity(usage);
         for (_, stack) in &mut self.stacks {
             let own = stack.usage();
             stack.set_capacity(Capacity {
@@ -72,16 +113,18 @@ impl Clients {
     /// A client has connected to this port.
     pub(super) fn accept(&mut self, place: Place, port: u16, kv: &mut KvService, now: Instant) {
         // A service may have given up its port during the handshake.
-        let is_served = matches!(port, RESP_PORT | HTTP_PORT) || self.listener(port).is_some();
-        if self.connections.len() >= self.budget.clients || !is_served {
+        let listener = self.listener(port);
+        let is_served = matches!(port, RESP_PORT | HTTP_PORT) || listener.is_some();
+        let has_room = self.accepted() < self.budget.clients && self.has_memory();
+        if !is_served || !has_room {
             return self.reject(place, port);
         }
         let stack = stack_mut(&mut self.stacks, place.0);
         let Some(address) = stack.and_then(|stack| stack.remote(place.1)) else { return };
-        let client = if let Some(service) = self.listener(port) {
+        let client = if let Some(service) = listener {
             self.stream_news.push((place, service, StreamNews::Accepted));
             self.touched.insert(place);
-            Client::Service { service, opening: None }
+            Client::Service { service, opening: None, is_outgoing: false }
         } else {
             let id = self.next_id();
             self.places.insert(id, place);
@@ -120,7 +163,8 @@ impl Clients {
                 kv.close(client.account(), now);
                 self.pages.forget(place, &client);
             }
-            Some(Client::Service { service, opening }) => {
+            Some(Client::Service { service, opening, is_outgoing }) => {
+                self.outgoing -= usize::from(is_outgoing);
                 self.stream_news.push((place, service, StreamNews::of_closed(opening)));
             }
             None => {}
@@ -154,6 +198,32 @@ mod tests {
             world.metric("coterie_connections_rejected_total")
                 >= 2 + limits::CONNECTIONS_EXCESS_MAX
         );
+    }
+
+    #[test]
+    fn connections_to_instances_leave_room_for_all_clients() {
+        const CLIENTS: usize = limits::CONNECTIONS_SMALL_NODE_MAX;
+        let mut world = World::start();
+        let admin = world.connect();
+        let service = r#"{"connect_timeout_ms":30000,"check":{"enabled":false}}"#;
+        for (path, body) in [("a", service), ("a/instances/a", r#"{"address":"10.77.0.2:4318"}"#)] {
+            let head = format!("PUT /v1/mesh/services/{path} HTTP/1.1\r\nHost: node\r\n");
+            let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
+            assert_eq!(statuses(&world.send(admin, &request)), ["200"]);
+        }
+        world.machine.abort(admin);
+        let mut clients = world.connect_many(mesh::MESH_PORT, 700);
+        world.send_all(&clients, "CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n");
+        world.pass_ms(1_000);
+        assert_eq!(world.metric("coterie_connections_outgoing"), CLIENTS / CLIENTS_PER_OUTGOING);
+        clients.extend(world.connect_many(mesh::MESH_PORT, CLIENTS - 700));
+        assert_eq!(clients.iter().position(|it| world.is_closed(*it)), None);
+        let excess = world.connect_many(mesh::MESH_PORT, 1)[0];
+        assert!(world.is_closed(excess));
+        clients.iter().for_each(|it| world.machine.abort(*it));
+        world.pass_ms(5_000);
+        assert_eq!(world.metric("coterie_connections"), 1);
+        assert_eq!(world.metric("coterie_connections_outgoing"), 0);
     }
 
     #[test]

@@ -60,13 +60,15 @@ impl Clients {
         to: SocketAddr,
         ticket: impl FnOnce(StreamId) -> Ticket,
     ) -> Result<StreamId, ConnectError> {
-        if self.connections.len() >= self.budget.clients {
+        if !self.may_connect() {
             return Err(ConnectError::TooMany);
         }
         let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
         let id = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?.connect(to)?;
         let opening = Some(ticket(StreamId(card, id)));
-        self.connections.insert((card, id), Client::Service { service, opening });
+        self.connections
+            .insert((card, id), Client::Service { service, opening, is_outgoing: true });
+        self.outgoing += 1;
         Ok(StreamId(card, id))
     }
 
@@ -93,7 +95,7 @@ impl Clients {
 
     /// An outgoing connection is established.
     pub(super) fn note_connected(&mut self, place: Place) {
-        if let Some(Client::Service { service, opening }) = self.connections.get_mut(&place)
+        if let Some(Client::Service { service, opening, .. }) = self.connections.get_mut(&place)
             && let Some(ticket) = opening.take()
         {
             self.stream_news.push((place, *service, StreamNews::Connected(ticket, Ok(()))));

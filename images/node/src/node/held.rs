@@ -53,7 +53,8 @@ impl Held {
 
     /// The oldest command that the cluster's version enables, or that has waited long enough.
     pub(super) fn pop(&mut self, version: impl Fn() -> u32, now: Instant) -> Option<HeldCommand> {
-        let place = self.0.iter().position(|(end, it)| *end <= now || it.is_enabled_by(version()))?;
+        let place =
+            self.0.iter().position(|(end, it)| *end <= now || it.is_enabled_by(version()))?;
         self.0.remove(place).map(|(_, command)| command)
     }
 
@@ -84,7 +85,7 @@ mod tests {
         for (number, now) in [START, later, later].into_iter().enumerate() {
             held.push(command(number, 1), now).unwrap();
         }
-        assert_eq!(released(&mut held, 0, later), []);
+        assert!(released(&mut held, 0, later).is_empty());
         assert_eq!(held.poll_timeout(), Some(START + HOLD_FOR));
         assert_eq!(released(&mut held, 0, START + HOLD_FOR), [0]);
         assert_eq!(released(&mut held, VERSION, START + HOLD_FOR), [1, 2]);

@@ -42,11 +42,11 @@ impl Node {
             _ => Some(command),
         };
         if let Some(command) = unheld {
-            self.submit(&command, now);
+            self.submit_for(&command, now);
         }
     }
 
-    fn submit(&mut self, command: &HeldCommand, now: Instant) {
+    fn submit_for(&mut self, command: &HeldCommand, now: Instant) {
         let HeldCommand { service, ticket, ref bytes } = *command;
         let submitted = match self.state.serving_mut() {
             None => Err(READING_DISK),
@@ -98,7 +98,7 @@ impl Node {
     /// services.
     pub(super) fn finish_proposals(&mut self, now: Instant) {
         while let Some(command) = self.held.pop(|| self.state.machine().settings().version, now) {
-            self.submit(&command, now);
+            self.submit_for(&command, now);
         }
         while let Some(completion) = self.state.serving_mut().and_then(KvService::poll_completion) {
             let (ticket, outcome) = match completion {

@@ -217,6 +217,7 @@ pub const ALL: &[Story] = &[
         "instances die, restart or fail as canaries",
     ),
     story("mesh-regions", 90, mesh::regions::spill_over, "traffic spills over to another cluster"),
+    story("mesh-smallest", 90, mesh::smallest::serves, "1,000 clients on nodes of 32 MiB"),
     story("netio", 60, netio::numbers, "network statistics and rate limits in the shell"),
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),
     story("nonsense", 40, nonsense::from_clients, "invalid requests are rejected and harm nobody"),

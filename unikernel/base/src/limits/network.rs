@@ -88,7 +88,7 @@ pub const SHAPE_BURST_MIN_BYTES: u64 = 128 * 1024;
 /// Default number of flows that `netio flows` lists.
 pub const FLOWS_LISTED: usize = 32;
 
-/// Maximum number of TCP connections of a node with 64 MiB of memory, for all protocols together …
+/// Maximum number of clients of a node with up to 64 MiB of memory, for all protocols together …
 pub const CONNECTIONS_SMALL_NODE_MAX: usize = 1_024;
 
 /// … and of a node with any amount of memory.

@@ -112,6 +112,8 @@ struct Port {
     number: u16,
     /// Number of frames that its connections may still emit.
     room: usize,
+    /// Number of its connections, including those that are being opened.
+    connections: usize,
     /// Its connections that may have something to send. Invariant: a connection is here if it says so, and
     /// only once.
     queue: VecDeque<ConnectionId>,
@@ -180,7 +182,12 @@ impl HostStack {
             device,
             neighbours: Neighbours::new(config.mac, config.address),
             ports: ports
-                .map(|number| Port { number, room: usize::MAX, queue: VecDeque::new() })
+                .map(|number| Port {
+                    number,
+                    room: usize::MAX,
+                    connections: 0,
+                    queue: VecDeque::new(),
+                })
                 .collect(),
             other_ports: Vec::new(),
             no_sockets: SocketSet::new(Vec::new()),
@@ -327,6 +334,7 @@ impl HostStack {
     fn remove(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.remove(&id) else { return };
         self.addresses.remove(&connection.key);
+        self.ports[connection.port].connections -= 1;
         self.news.remove(&id);
         self.unresolved.remove(&id);
         self.accepting.remove(&id);

@@ -76,6 +76,11 @@ impl HostStack {
         self.other_ports = ports;
     }
 
+    /// The number of outgoing connections and of those to the other ports, including handshakes.
+    pub fn other_connections(&self) -> usize {
+        self.ports.last().map_or(0, |port| port.connections)
+    }
+
     /// A local port without a connection to this endpoint.
     fn free_port(&mut self, remote: IpEndpoint) -> Option<u16> {
         for _ in EPHEMERAL_PORTS {
@@ -135,6 +140,7 @@ impl HostStack {
         let id = ConnectionId(self.next_connection);
         self.next_connection += 1;
         self.addresses.insert(connection.key, id);
+        self.ports[connection.port].connections += 1;
         if connection.buffers == Buffers::Large {
             // The first request is probably on its way, and would not fit into a smaller window.
             connection.busy_until = self.now + BUSY_FOR;

@@ -21,6 +21,7 @@ use crate::node::MachineReport;
 const NOW: Instant = Instant::ORIGIN;
 
 const NOBODY: ClientCounts = ClientCounts {
+    outgoing: 0,
     connection_bytes: 0,
     rejected: 0,
     http_bytes: 0,

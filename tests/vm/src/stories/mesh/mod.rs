@@ -5,6 +5,7 @@ pub mod failures;
 mod load;
 pub mod regions;
 mod rig;
+pub mod smallest;
 mod traffic;
 
 use std::io::{Read, Write};

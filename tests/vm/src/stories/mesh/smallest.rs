@@ -1,0 +1,57 @@
+//! The smallest machines, with a full store and nearly all the clients that they accept.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use anyhow::{Context, ensure};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+use super::backend::Kind;
+use super::rig::{NODES, Rig};
+use crate::client;
+use crate::stories::{Ending, World};
+
+const CLIENTS: usize = 1_000;
+/// Together with the clients, their connections to the instance are more than a node has for clients.
+const AT_ONCE: usize = 100;
+const VALUE_BYTES: usize = 10_000;
+
+/// Nodes of 32 MiB serve all clients, and keep their data.
+pub fn serves(world: &mut World) -> anyhow::Result<Ending> {
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max)?;
+    let rig = Rig { cluster: world.boot(&["--memory", "32"])? };
+    let instance = rig.backend("a", 0, Kind::Http)?;
+    rig.add("orders", instance.id, instance.port)?;
+    let (cluster, value) = (&rig.cluster, "x".repeat(VALUE_BYTES));
+    let mut redis = cluster.redis(1)?;
+    let refusal = (0..1_000)
+        .find_map(|key| Some(key).zip(client::set(&mut redis, &key.to_string(), &value).err()));
+    let (stored, error) = refusal.context("the store is never full")?;
+    ensure!(stored >= 50 && error.to_string().contains("OOM"), "after {stored} values: {error}");
+    crowd(cluster.mesh_port(2))?;
+    NODES.iter().try_for_each(|node| cluster.order("kill", *node))?;
+    cluster.up(&[])?;
+    cluster.expect(&NODES, &(stored - 1).to_string(), &value)?;
+    rig.answers(3, "orders", 1)?;
+    Ok(Ending::Good)
+}
+
+/// Each client sends a request, and keeps its connection.
+fn crowd(port: u16) -> anyhow::Result<()> {
+    let mut clients = Vec::new();
+    while clients.len() < CLIENTS {
+        for _ in 0..AT_ONCE {
+            let mut client = TcpStream::connect(("127.0.0.1", port))?;
+            client.set_read_timeout(Some(client::TIMEOUT))?;
+            client.write_all(b"GET /work HTTP/1.1\r\nHost: orders\r\n\r\n")?;
+            clients.push(client);
+        }
+        for (number, mut client) in clients.iter().enumerate().skip(clients.len() - AT_ONCE) {
+            let mut start = [0; 12];
+            client.read_exact(&mut start).with_context(|| format!("client {number}"))?;
+            ensure!(start == *b"HTTP/1.1 200", "client {number} gets {}", start.escape_ascii());
+        }
+    }
+    Ok(())
+}
