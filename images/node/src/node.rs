@@ -70,6 +70,8 @@ pub struct Hardware {
     pub ledger: Option<LedgerHardware>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
     pub has_continuous_clock: bool,
+    /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
+    pub entropy: u128,
     /// What the machine offers for tracing, unless it is simulated.
     pub instruments: Option<Instruments>,
 }

@@ -43,6 +43,7 @@ impl World {
             Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
         let (raft, packets) = (settings.consensus(), Pool::on_heap(4_096, PAGE_BYTES));
         let hardware = Hardware {
+            entropy: 1,
             instruments: None,
             packets: packets.clone(),
             blocks: Pool::on_heap(4, 4 * PAGE_BYTES),

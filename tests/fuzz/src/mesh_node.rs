@@ -34,7 +34,7 @@ impl MeshNode {
     pub(crate) fn new(index: usize) -> MeshNode {
         let locality = Locality { node: node_id(index), region: None, zone: None };
         MeshNode {
-            mesh: ServiceMesh::new(locality, index as u64, Instant::ORIGIN),
+            mesh: ServiceMesh::new(locality, index as u64, index as u128, Instant::ORIGIN),
             proxy: Proxy::new(Config { memory_bytes: PROXY_MEMORY_BYTES, via: "coterie-1".into() }),
             network: MemoryNetwork::new(BUFFER_BYTES),
         }

@@ -4,11 +4,12 @@
 //! region's own services, and keeps it in memory until it expires. Nothing that is learned is logged or
 //! passed on, so no region can delete the entries of another.
 
-pub(crate) mod marker;
+mod marker;
 mod remote;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
+mod token;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,9 +19,11 @@ use base::{Duration, Instant, Prng};
 
 use crate::balancer::Capacity;
 use crate::config::{Address, Name, Protocol, Region};
+pub(crate) use marker::Marker;
 pub use remote::{RegionState, Remote};
 pub use summary::SUMMARY_HOST;
 use summary::{Poll, Progress};
+pub use token::Token;
 
 /// The time between two polls of a region is at least this …
 const INTERVAL_MIN: Duration = Duration::from_millis(800);
@@ -31,6 +34,8 @@ const INTERVAL_MAX: Duration = Duration::from_millis(1_200);
 pub(crate) enum Output {
     /// Make the next request of this poll, and hand it back to [`Federation::handle_poll`].
     Request(Poll),
+    /// Propose this token for the region.
+    Propose(Token),
     /// Tell operators about the state of a region.
     Changed(Name, RegionState),
 }
@@ -40,12 +45,23 @@ pub struct Federation {
     /// In the order of their names.
     regions: Vec<Remote>,
     prng: Prng,
+    /// The secret from which this node derives tokens, and the number of those.
+    entropy: u128,
+    proposals: u64,
+    is_leader: bool,
     outputs: VecDeque<Output>,
 }
 
 impl Federation {
-    pub(crate) fn new(seed: u64) -> Federation {
-        Federation { regions: Vec::new(), prng: Prng::new(seed), outputs: VecDeque::new() }
+    pub(crate) fn new(seed: u64, entropy: u128) -> Federation {
+        Federation {
+            regions: Vec::new(),
+            prng: Prng::new(seed),
+            entropy,
+            proposals: 0,
+            is_leader: false,
+            outputs: VecDeque::new(),
+        }
     }
 
     /// The registered regions, in the order of their names.
@@ -72,13 +88,31 @@ impl Federation {
         true
     }
 
+    pub(crate) fn set_leading(&mut self, is_leader: bool) {
+        self.is_leader = is_leader;
+    }
+
+    /// Whether this is the token of a registered region. An expired summary will do: that region may still be
+    /// able to reach this one.
+    pub(crate) fn recognises(&self, token: Token) -> bool {
+        let fingerprint = Some(token.fingerprint());
+        let mut summaries = self.regions.iter().filter_map(|region| region.summary.as_ref());
+        summaries.any(|summary| summary.fingerprint == fingerprint)
+    }
+
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.regions.iter().map(|region| region.poll_at).min()
     }
 
     /// Polls the addresses that work in turn, and beside them those that have failed. So a dead address
     /// neither delays the summary, nor needs a client's request to find out that it is back.
-    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+    ///
+    /// Until the region has a token, the leader proposes one with each poll.
+    pub(crate) fn handle_timeout(&mut self, has_token: bool, now: Instant) {
+        if self.is_leader && !has_token && self.poll_timeout().is_some_and(|due| due <= now) {
+            self.proposals += 1;
+            self.outputs.push_back(Output::Propose(Token::derive(self.entropy, self.proposals)));
+        }
         for region in self.regions.iter_mut().filter(|region| region.poll_at <= now) {
             region.poll_at = now + self.prng.duration_between(INTERVAL_MIN, INTERVAL_MAX);
             self.outputs.extend(region.begin_poll(|it| !it.has_failed, now).map(Output::Request));

@@ -141,7 +141,10 @@ impl Remote {
             // The answer may have been overtaken.
             Some(old) if new.version <= old.version && new.asked_at < old.asked_at => true,
             Some(old) if new.version < old.version => false,
-            _ => {
+            old => {
+                // A token changes no version, so a node that lags may not have it yet.
+                let same = old.filter(|old| old.version == new.version);
+                new.fingerprint = new.fingerprint.or(same.and_then(|old| old.fingerprint));
                 new.offers.shrink_to_fit();
                 self.summary = Some(new);
                 true

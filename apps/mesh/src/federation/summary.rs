@@ -6,6 +6,7 @@
 //! GET /?after=billing HTTP/1.1            HTTP/1.1 200 OK
 //! host: summary.federation.mesh           coterie-version: 17
 //!                                         coterie-ttl-ms: 5000
+//!                                         coterie-fingerprint: 6b86b273ff34fce19d6b804eff5a3f57
 //!                                         coterie-services: cache tcp 1 100,orders http 2 200
 //! ```
 //!
@@ -21,6 +22,7 @@ use base::limits::{MESH_SERVICE_INSTANCES_MAX, MESH_SERVICES_MAX};
 use base::{Duration, Instant};
 use proxy::{Fields, LocalResponse, Plan, RequestHead, ResponseHead};
 
+use super::token::{Fingerprint, Token};
 use crate::balancer::Capacity;
 use crate::config::{Address, Name, Protocol};
 
@@ -38,6 +40,7 @@ const PAGE_SERVICES: usize = 64;
 
 const VERSION_FIELD: &str = "coterie-version";
 const TTL_FIELD: &str = "coterie-ttl-ms";
+const FINGERPRINT_FIELD: &str = "coterie-fingerprint";
 const SERVICES_FIELD: &str = "coterie-services";
 const AFTER: &str = "/?after=";
 const PROTOCOLS: [(Protocol, &str); 3] =
@@ -59,6 +62,8 @@ pub(super) struct Offer {
 pub(super) struct Summary {
     /// The version of that region's registry, at the first page.
     pub version: u64,
+    /// That of the region's token, if it has one.
+    pub fingerprint: Option<Fingerprint>,
     /// When it was asked for. Its age counts from here, so that a delay does not prolong its life.
     pub asked_at: Instant,
     pub expires_at: Instant,
@@ -82,6 +87,7 @@ pub(crate) fn page_start(head: &RequestHead) -> &str {
 /// The page that begins with the first of these services.
 pub(crate) fn page(
     version: u64,
+    token: Option<Token>,
     services: &mut dyn Iterator<Item = (&Name, Protocol, Capacity)>,
 ) -> LocalResponse {
     let mut list = String::new();
@@ -98,6 +104,9 @@ pub(crate) fn page(
     let mut fields = Fields::default();
     fields.add(VERSION_FIELD, version.to_string().as_bytes());
     fields.add(TTL_FIELD, TTL.as_millis().to_string().as_bytes());
+    if let Some(token) = token {
+        fields.add(FINGERPRINT_FIELD, token.fingerprint().to_string().as_bytes());
+    }
     fields.add(SERVICES_FIELD, list.as_bytes());
     LocalResponse { status: 200, fields, text: String::new(), failure: None }
 }
@@ -134,7 +143,13 @@ impl Poll {
     };
 
     pub(super) fn new(region: Name, address: Address, now: Instant) -> Poll {
-        let summary = Summary { version: 0, asked_at: now, expires_at: now, offers: Vec::new() };
+        let summary = Summary {
+            version: 0,
+            fingerprint: None,
+            asked_at: now,
+            expires_at: now,
+            offers: Vec::new(),
+        };
         Poll { region, address, summary, progress: Progress::Unanswered }
     }
 
@@ -174,6 +189,8 @@ impl Poll {
         let is_last = offers.len() < before + PAGE_SERVICES;
         if before == 0 {
             self.summary.version = version;
+            self.summary.fingerprint =
+                head.fields.get(FINGERPRINT_FIELD).and_then(Fingerprint::parse);
             self.summary.expires_at =
                 asked_at + Duration::from_millis(ttl_ms.min(TTL_MAX.as_millis()));
         }

@@ -19,6 +19,7 @@ use crate::config::{
     Canary, ConfigError, Manifest, Name, NameMap, Phase, Region, RouteTable, ServiceInstance,
     TrafficPolicy,
 };
+use crate::federation::Token;
 
 /// A change of the registry. Deleting what does not exist is not an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,6 +49,8 @@ pub enum Command {
     PutRegion { name: Name, region: Region },
     /// Deletes another region.
     DeleteRegion { name: Name },
+    /// Gives this region its token, if it has none and another region is registered. The version stays.
+    SetToken { token: Token },
     /// Deletes the instances that still have these leases, of at most [`MESH_EXPIRED_PER_COMMAND_MAX`].
     Expire { leases: Vec<LeaseId> },
     /// Applies all of a manifest or nothing, and only to the expected version if there is one.
@@ -76,6 +79,7 @@ const EXPIRE: u8 = 10;
 const APPLY_MANIFEST: u8 = 11;
 const PUT_REGION: u8 = 12;
 const DELETE_REGION: u8 = 13;
+const SET_TOKEN: u8 = 14;
 
 impl Command {
     /// The command as bytes for [`super::Registry::apply`].
@@ -112,6 +116,7 @@ impl Command {
                 write_named(writer.u8(PUT_REGION), name, &region.to_json())
             }
             Command::DeleteRegion { name } => write_name(writer.u8(DELETE_REGION), name),
+            Command::SetToken { token } => Token::encode(Some(*token), writer.u8(SET_TOKEN)),
             Command::Expire { leases } => {
                 write_count(writer.u8(EXPIRE), leases.len());
                 for lease in leases {
@@ -140,6 +145,7 @@ impl Command {
                     (0..count).map(|_| reader.u32().map(LeaseId)).collect::<Result<_, _>>()?;
                 Command::Expire { leases }
             }
+            SET_TOKEN => Command::SetToken { token: Token::decode(reader)?.ok_or(DecodeError)? },
             APPLY_MANIFEST => Command::ApplyManifest {
                 prune: if reader.bool()? { Prune::Yes } else { Prune::No },
                 expected_version: reader.bool()?.then_some(reader.u64()?),

@@ -16,6 +16,7 @@ use crate::config::{
     Canary, ConfigError, InstanceKey, Manifest, Name, NameMap, Phase, Region, Registered, Release,
     RouteTable, ServiceInstance, TrafficPolicy,
 };
+use crate::federation::Token;
 
 /// Changed copies of some entries of a registry. Its methods take valid settings.
 pub(super) struct Edit<'a> {
@@ -23,11 +24,12 @@ pub(super) struct Edit<'a> {
     /// An empty entry stands for one that is deleted.
     pub(super) staged: NameMap<Entry>,
     pub(super) counters: Counters,
+    pub(super) token: Option<Token>,
 }
 
 impl<'a> Edit<'a> {
     pub(super) fn new(base: &'a Registry) -> Edit<'a> {
-        Edit { base, staged: NameMap::default(), counters: base.counters }
+        Edit { base, staged: NameMap::default(), counters: base.counters, token: base.token }
     }
 
     /// The entry as it is with the changes so far.
@@ -157,6 +159,12 @@ impl<'a> Edit<'a> {
         }
         self.change(name).0.region = None;
         Effect::Deleted
+    }
+
+    /// Operators see no change, so a manifest that was compared just before still has the right version.
+    pub(super) fn set_token(&mut self, token: Token) -> Effect {
+        self.token.get_or_insert(token);
+        Effect::Unchanged
     }
 
     pub(super) fn start_canary(

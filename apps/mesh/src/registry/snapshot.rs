@@ -18,11 +18,12 @@ use super::{LeaseId, Registry, Route, Service};
 use crate::config::{
     Canary, InstanceKey, Name, Phase, Region, Registered, Release, RouteTable, TrafficPolicy,
 };
+use crate::federation::Token;
 
 const FORMAT: u8 = 1;
 
-/// The format and the counters.
-pub(super) const HEADER_BYTES: usize = 1 + 8 + 4 + 4;
+/// The format, the counters and the token.
+pub(super) const HEADER_BYTES: usize = 1 + 8 + 4 + 4 + Token::ENCODED_BYTES;
 
 /// The saved size of an entry, with room for the longest reason: a full registry must not prevent a rollback.
 pub(super) fn reserved_bytes(name: &Name, entry: &Entry) -> usize {
@@ -54,6 +55,7 @@ impl Registry {
         let writer = &mut Writer::new(&mut bytes);
         let Counters { version, keys, leases } = self.counters;
         writer.u8(FORMAT).u64(version).u32(keys).u32(leases);
+        Token::encode(self.token, writer);
         for (name, entry) in self.entries.iter() {
             write_name(writer, name);
             write_entry(writer, entry);
@@ -130,7 +132,7 @@ fn read_registry(state: &[u8]) -> Result<Registry, DecodeError> {
     ensure(reader.u8()? == FORMAT)?;
     let counters = Counters { version: reader.u64()?, keys: reader.u32()?, leases: reader.u32()? };
     let mut registry = Registry::new();
-    registry.counters = counters;
+    (registry.counters, registry.token) = (counters, Token::decode(reader)?);
     while reader.remaining() > 0 {
         let name = read_name(reader)?;
         let mut entry = read_entry(reader, counters)?;

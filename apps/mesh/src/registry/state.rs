@@ -8,6 +8,7 @@ use super::interner::Interner;
 use super::usage::{Resource, SHARED_OVERHEAD_BYTES, Usage};
 use super::{Applied, Command, Effect, LeaseId, Refusal, RefusalKind, Route, Service};
 use crate::config::{Manifest, Name, NameMap, Region, Registered, Release, ServiceInstance};
+use crate::federation::Token;
 
 /// The replicated numbers that only grow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -24,6 +25,7 @@ pub(super) struct Counters {
 pub struct Registry {
     pub(super) entries: NameMap<Entry>,
     pub(super) counters: Counters,
+    pub(super) token: Option<Token>,
     pub(super) usage: Usage,
     pub(super) interner: Interner,
     pub(super) changed: NameMap<()>,
@@ -89,6 +91,11 @@ impl Registry {
         self.entry(name).region()
     }
 
+    /// The secret by which other regions recognise this one. There is none without other regions.
+    pub(crate) fn token(&self) -> Option<Token> {
+        self.token
+    }
+
     /// The lease to renew in place of this registration, if the instance has a TTL and is registered with
     /// exactly these settings.
     pub fn renewable(
@@ -116,8 +123,9 @@ impl Registry {
         let mut edit = Edit::new(self);
         let applied = self.stage(&mut edit, Command::decode(command)?)?;
         let usage = edit.check()?;
-        let Edit { mut staged, counters, .. } = edit;
+        let Edit { mut staged, counters, token, .. } = edit;
         (self.counters, self.usage) = (counters, usage);
+        self.token = token.filter(|_| usage.get(Resource::Regions) > 0);
         while let Some((name, mut entry)) = staged.pop() {
             if entry.is_empty() {
                 self.entries.remove(name.as_str());
@@ -158,6 +166,7 @@ impl Registry {
             }
             Command::PutRegion { name, region } => edit.put_region(&name, &region),
             Command::DeleteRegion { name } => edit.delete_region(&name),
+            Command::SetToken { token } => edit.set_token(token),
             Command::Expire { leases } => edit.expire(&leases),
             Command::ApplyManifest { manifest, prune, expected_version } => {
                 expected_version.map_or(Ok(()), |expected| self.check_version(expected))?;

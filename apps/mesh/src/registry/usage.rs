@@ -21,6 +21,7 @@ pub(super) enum Resource {
     Instances = 1,
     RouteMemory = 4,
     SavedBytes = 5,
+    Regions = 6,
 }
 
 /// The limit and the unit of each amount.

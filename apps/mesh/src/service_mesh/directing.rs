@@ -21,7 +21,7 @@ use super::{Host, MESH_PORT, ServiceMesh};
 use crate::balancer::{Balancer, Lease};
 use crate::config::{Address, InstanceKey, Name, Protocol, TrafficPolicy};
 use crate::detector::ProbeResult;
-use crate::federation::marker;
+use crate::federation::Marker;
 use crate::federation::summary::Poll;
 use crate::routing::{self, Decision, Routed, RuleId, Selection};
 
@@ -54,6 +54,8 @@ pub(super) struct Delivery {
     attempts: usize,
     /// Whether an attempt has gone to another region.
     has_spilled: bool,
+    /// Whether the request has said that it comes from another region, and so must not go to a third.
+    is_confined: bool,
     started: Instant,
     /// When the last response began, or the TCP connection was established.
     answered: Option<Instant>,
@@ -161,6 +163,7 @@ impl ServiceMesh {
             tried: [InstanceKey(0); MESH_TRIED_MAX],
             attempts: 0,
             has_spilled: false,
+            is_confined: false,
             started: now,
             answered: None,
             has_grpc_error: false,
@@ -222,13 +225,18 @@ impl Director for ServiceMesh {
         client: SocketAddr,
         now: Instant,
     ) -> (Request, Routing<Request>) {
+        // Even a region that does not know the sender must keep its token from instances.
+        let marker = Marker::take(head);
         let Some(name) = routing::host_name(&head.authority) else {
             const HINT: &str =
                 "no such service; put its name into the Host field, as in 'Host: orders'";
             return self.route_summary(head, now).unwrap_or_else(|| no_route(HINT.into()));
         };
-        if !self.federation.is_empty() && marker::is_marked(head) {
-            return self.route_spilled(self.hosts.find(&name), head, client, now);
+        let is_marked = marker.is_some();
+        if let Some(marker) =
+            marker.filter(|it| it.token.is_some_and(|it| self.federation.recognises(it)))
+        {
+            return self.route_spilled(self.hosts.find(&name), marker, head, client, now);
         }
         let host = match self.hosts.find(&name).filter(|slot| self.hosts[*slot].is_registered) {
             Some(slot) if self.hosts[slot].takes_requests() => slot,
@@ -239,7 +247,11 @@ impl Director for ServiceMesh {
             },
         };
         let decision = self.hosts[host].router.route(head, client, &mut self.prng, now);
-        self.carry_out(host, decision, (Some(head), client), now)
+        let mut routed = self.carry_out(host, decision, (Some(head), client), now);
+        if let Purpose::Forwarded(.., delivery) = &mut routed.0.0 {
+            delivery.is_confined = is_marked;
+        }
+        routed
     }
 
     fn route_connection(
@@ -281,7 +293,8 @@ impl Director for ServiceMesh {
                 if !self.hosts[*host].router.admit_attempt(routed, kind, now) {
                     return Err(Failure::Overloaded);
                 }
-                match head.filter(|_| !self.federation.is_empty() || delivery.has_spilled) {
+                let has_regions = !self.federation.is_empty() || delivery.has_spilled;
+                match head.filter(|_| has_regions && !delivery.is_confined) {
                     Some(head) => self.pick_anywhere(&routed.selection, delivery, head, now),
                     None => self.pick(&routed.selection, delivery, Balancer::pick, now),
                 }
@@ -373,11 +386,8 @@ impl Director for ServiceMesh {
             }
             Purpose::Summary => return,
             Purpose::Probe(mut probe) => {
-                return probe.report(
-                    &mut self.detector,
-                    Probe::judge_failure(outcome.failure),
-                    now,
-                );
+                let result = probe.judge_failure(outcome.failure, now);
+                return probe.report(&mut self.detector, result, now);
             }
         }
         self.counters.requests += 1;

@@ -74,8 +74,9 @@ pub struct ServiceMesh {
 }
 
 impl ServiceMesh {
-    /// An empty mesh. `seed` must differ between nodes and between starts.
-    pub fn new(locality: Locality, seed: u64, now: Instant) -> ServiceMesh {
+    /// An empty mesh. `seed` must differ between nodes and between starts. Secrets come from `entropy`, which
+    /// must be unpredictable and used for nothing else.
+    pub fn new(locality: Locality, seed: u64, entropy: u128, now: Instant) -> ServiceMesh {
         let (mut prng, node) = (Prng::new(seed), locality.node);
         ServiceMesh {
             registry: Registry::new(),
@@ -85,7 +86,7 @@ impl ServiceMesh {
             leases: Leases::new(node, prng.next_u64()),
             removals: Removals::new(node, prng.next_u64()),
             canaries: Canaries::new(node),
-            federation: Federation::new(prng.next_u64()),
+            federation: Federation::new(prng.next_u64(), entropy),
             reporting: Vec::new(),
             locality,
             peers: Vec::new(),
@@ -123,6 +124,7 @@ impl ServiceMesh {
     pub fn handle_leader(&mut self, leader: Option<NodeId>, now: Instant) {
         self.leases.handle_leader(now, leader, &self.registry);
         self.canaries.handle_leader(leader, now);
+        self.federation.set_leading(leader == Some(self.locality.node));
     }
 
     /// Takes a hint that a node is gone.
@@ -160,7 +162,7 @@ impl ServiceMesh {
         self.leases.handle_timeout(now);
         self.removals.handle_timeout(now);
         self.canaries.handle_timeout(now);
-        self.federation.handle_timeout(now);
+        self.federation.handle_timeout(self.registry.token().is_some(), now);
         self.report_demand(now);
     }
 

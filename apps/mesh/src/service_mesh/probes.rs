@@ -16,6 +16,7 @@ pub(super) struct Probe {
     /// Until the result is reported.
     ticket: Option<Ticket>,
     pub(super) target: Target,
+    deadline: Instant,
     /// The field of the response that must have the ID of the instance.
     identity: Option<(String, Name)>,
 }
@@ -41,8 +42,12 @@ impl Probe {
         }
     }
 
-    pub(super) fn judge_failure(failure: Option<Failure>) -> ProbeResult {
+    pub(super) fn judge_failure(&self, failure: Option<Failure>, now: Instant) -> ProbeResult {
         match failure {
+            // Unlike a refusal, this may be the fault of a starved node.
+            Some(Failure::ConnectFailed) if now >= self.deadline => {
+                ProbeResult::Failed(Reason::Timeout)
+            }
             Some(Failure::ConnectFailed | Failure::InstanceReset) => {
                 ProbeResult::Failed(Reason::Refused)
             }
@@ -84,6 +89,7 @@ impl ServiceMesh {
         };
         let probe = Probe {
             ticket: Some(ticket),
+            deadline: now + timeout,
             target: Target {
                 address: registered.instance.address.socket().into(),
                 wire: wire_of(Some(policy.protocol)),
@@ -99,5 +105,24 @@ impl ServiceMesh {
             head,
             plan,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_that_fails_at_the_deadline_is_a_timeout() {
+        let target = Target { address: ([10, 0, 0, 1], 80).into(), wire: proxy::Wire::Http1 };
+        let probe =
+            Probe { ticket: None, target, deadline: Instant::from_millis(1_200), identity: None };
+        for (millis, reason) in
+            [(1_199, Reason::Refused), (1_200, Reason::Timeout), (9_000, Reason::Timeout)]
+        {
+            let result =
+                probe.judge_failure(Some(Failure::ConnectFailed), Instant::from_millis(millis));
+            assert_eq!(result, ProbeResult::Failed(reason));
+        }
     }
 }

@@ -48,7 +48,8 @@ impl Node {
     pub fn new(index: usize, size: usize, context: &mut Context) -> Node {
         let zone = ["east", "west"][index % 2].parse().ok();
         let locality = Locality { node: node_id(index), region: None, zone };
-        let mut mesh = ServiceMesh::new(locality, context.prng.next_u64(), context.now);
+        let seed = context.prng.next_u64();
+        let mut mesh = ServiceMesh::new(locality, seed, seed.into(), context.now);
         let peers = (0..size).filter(|peer| *peer != index).map(node_id);
         mesh.set_peers(&peers.collect::<BTreeSet<_>>(), context.now);
         let is_short_of_memory = context.scenario == Scenario::Chaos && context.prng.chance(1, 5);

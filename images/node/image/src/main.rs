@@ -126,6 +126,7 @@ fn start<T: Transport>(
         disk_sectors: all_sectors,
         region,
         has_continuous_clock: clock.is_continuous(),
+        entropy: u128::from(entropy::random_u64()) << 64 | u128::from(entropy::random_u64()),
         instruments: Some(INSTRUMENTS),
     };
     let node = Node::new(settings, raft, hardware, entropy::random_u64(), clock.now());

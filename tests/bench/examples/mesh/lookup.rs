@@ -49,7 +49,7 @@ impl Bench {
     fn new() -> Bench {
         let names: Vec<_> = (0..SERVICES).map(|number| format!("service-{number}")).collect();
         let mut now = Instant::from_millis(1);
-        let mut mesh = ServiceMesh::new(locality(), 1, now);
+        let mut mesh = ServiceMesh::new(locality(), 1, 1, now);
         for (name, first) in names.iter().zip((0..).step_by(INSTANCES as usize)) {
             for number in first..first + INSTANCES {
                 let command = Command::PutInstance {

@@ -1,6 +1,7 @@
 //! Tests of federation, with one node for each region and a stand-in for the proxy between them.
 
 mod summaries;
+mod tokens;
 mod traffic;
 
 use core::net::SocketAddr;
@@ -56,9 +57,10 @@ impl World {
     fn new(manifests: &[Value]) -> World {
         let now = Instant::from_millis(1_000);
         let locality = Locality { node: NodeId::new(1).unwrap(), region: None, zone: None };
-        let nodes =
-            (0..manifests.len() as u64).map(|seed| ServiceMesh::new(locality.clone(), seed, now));
+        let nodes = (0..manifests.len() as u64)
+            .map(|seed| ServiceMesh::new(locality.clone(), seed, seed.into(), now));
         let mut world = World { nodes: nodes.collect(), now, closed: vec![], attempts: vec![] };
+        world.nodes.iter_mut().for_each(|node| node.handle_leader(Some(locality.node), now));
         manifests.iter().enumerate().for_each(|(node, manifest)| world.apply(node, manifest));
         world
     }
@@ -98,7 +100,9 @@ impl World {
                     self.nodes[node].handle_timeout(self.now);
                 }
                 while let Some(output) = self.nodes[node].poll_output(self.now) {
-                    if let Output::Probe { request, head, .. } = output {
+                    if let Output::Propose(command) = output {
+                        self.nodes[node].apply(&command).unwrap();
+                    } else if let Output::Probe { request, head, .. } = output {
                         let attempts = self.attempts.len();
                         self.forward(node, *request, head.unwrap());
                         self.attempts.truncate(attempts);

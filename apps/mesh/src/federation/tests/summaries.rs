@@ -91,7 +91,7 @@ fn summaries_of_all_sizes_arrive_in_pages() {
             (0..count).map(|number| (format!("{number:063}"), json!({}))).collect();
         let world = World::federated(&[json!({}), json!({ "services": services })]);
         assert_eq!((world.state(), world.remote().services().count()), (RegionState::Fresh, count));
-        assert!(world.nodes[0].federation().memory_bytes() < 200 + 64 * count);
+        assert!(world.nodes[0].federation().memory_bytes() < 220 + 64 * count);
     }
 }
 

@@ -11,7 +11,8 @@ use proxy::{Failure, LocalResponse, Plan, RequestHead, Routing, Target};
 use super::{Attempt, Delivery, Purpose, Request, Slot, wire_of};
 use crate::balancer::{Balancer, Capacity};
 use crate::config::{Labels, Name, Protocol, Rule};
-use crate::federation::{self, marker, summary};
+use crate::federation::{self, Marker, summary};
+use crate::registry::Command;
 use crate::routing::Selection;
 use crate::{Event, Output, ServiceMesh};
 
@@ -25,8 +26,10 @@ impl ServiceMesh {
         now: Instant,
     ) -> Result<(Attempt, Target), Failure> {
         let is_first = delivery.attempts == 0 && !delivery.has_spilled;
-        if delivery.has_spilled {
-            marker::unmark(head);
+        if delivery.has_spilled
+            && let Some(marker) = Marker::take(head)
+        {
+            marker.restore_host(head);
         }
         let host = delivery.service.map(|slot| &self.hosts[slot]);
         let balancer = host.map(|host| &host.balancer);
@@ -53,7 +56,7 @@ impl ServiceMesh {
         }
         let (address, protocol) =
             self.federation.choose(service, relief, &mut prng, now).ok_or(Failure::NoInstance)?;
-        marker::mark(head, &selection.service);
+        Marker::put(head, &selection.service, self.registry.token());
         delivery.has_spilled = true;
         let target = Target { address: address.socket().into(), wire: wire_of(Some(protocol)) };
         Ok((Attempt { entrance: Some(address), ..Attempt::default() }, target))
@@ -91,6 +94,7 @@ impl ServiceMesh {
     pub(super) fn route_spilled(
         &mut self,
         host: Option<Slot>,
+        marker: Marker,
         head: &mut RequestHead,
         client: SocketAddr,
         now: Instant,
@@ -102,7 +106,7 @@ impl ServiceMesh {
         };
         let selection =
             Selection { service: host.name.clone(), include: Labels::NONE, exclude: Labels::NONE };
-        marker::unmark(head);
+        marker.restore_host(head);
         let delivery = self.begin_delivery(&selection, Some(head), client, now);
         let plan = Plan {
             timeout: None,
@@ -154,7 +158,7 @@ impl ServiceMesh {
             let capacity = self.host(name.as_str()).map(|host| host.balancer.capacity(now));
             (name, service.policy.protocol, capacity.unwrap_or_default())
         });
-        summary::page(self.version(), &mut services)
+        summary::page(self.version(), self.registry.token(), &mut services)
     }
 
     pub(in crate::service_mesh) fn collect_polls(&mut self) {
@@ -165,6 +169,9 @@ impl ServiceMesh {
                     request: Box::new(Request(Purpose::Poll(poll))),
                     plan: summary::Poll::PLAN,
                 },
+                federation::Output::Propose(token) => {
+                    Output::Propose(Command::SetToken { token }.encode())
+                }
                 federation::Output::Changed(name, state) => {
                     Output::Event(name, Event::Region(state))
                 }

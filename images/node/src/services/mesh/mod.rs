@@ -94,7 +94,7 @@ struct MeshService {
 
 impl MeshService {
     fn new(start: &Start<'_>) -> MeshService {
-        let Start { settings, probe, memory, seed, .. } = start;
+        let Start { settings, hardware, probe, memory, seed } = start;
         let locality = Locality {
             node: settings.id,
             region: settings.region.clone(),
@@ -104,7 +104,7 @@ impl MeshService {
             proxy::Config { memory_bytes: memory.proxy, via: format!("coterie-{}", settings.id) };
         MeshService {
             director: Traced::new(
-                ServiceMesh::new(locality, *seed, Instant::ORIGIN),
+                ServiceMesh::new(locality, *seed, hardware.entropy, Instant::ORIGIN),
                 (*probe).clone(),
             ),
             proxy: Proxy::new(config),
