@@ -76,7 +76,7 @@ pub struct Attempt {
 
 impl Request {
     /// Whether it is a health check, or part of the exchange of summaries between regions.
-    pub fn is_probe(&self) -> bool {
+    pub fn is_internal(&self) -> bool {
         matches!(self.0, Purpose::Probe(_) | Purpose::Poll(_) | Purpose::Summary)
     }
 }
@@ -99,6 +99,14 @@ fn no_route(text: String) -> (Request, Routing<Request>) {
         text,
         failure: Some(Failure::NoRoute),
     };
+    (Request(Purpose::Answered(None, None)), Routing::Respond(response))
+}
+
+fn unknown_yet(name: &str) -> (Request, Routing<Request>) {
+    let text = format!(
+        "this node does not know '{name}', but has not reached a majority since it started; try another node"
+    );
+    let response = LocalResponse { text, ..Failure::NoInstance.into() };
     (Request(Purpose::Answered(None, None)), Routing::Respond(response))
 }
 
@@ -243,6 +251,7 @@ impl Director for ServiceMesh {
             Some(_) => return no_route(format!("{name} is a TCP service; connect to its port")),
             None => match self.remote_host(&name) {
                 Some(slot) => slot,
+                None if self.is_stale => return unknown_yet(&name),
                 None => return no_route(format!("there is no service '{name}'; {LISTED}")),
             },
         };

@@ -68,6 +68,7 @@ pub struct ServiceMesh {
     reporting: Vec<Name>,
     locality: Locality,
     peers: Vec<NodeId>,
+    is_stale: bool,
     prng: Prng,
     counters: Counters,
     outputs: VecDeque<Output>,
@@ -89,6 +90,7 @@ impl ServiceMesh {
             federation: Federation::new(prng.next_u64(), entropy),
             reporting: Vec::new(),
             locality,
+            is_stale: false,
             peers: Vec::new(),
             prng,
             counters: Counters::default(),
@@ -112,6 +114,11 @@ impl ServiceMesh {
     pub fn restore(&mut self, state: &[u8]) -> Result<(), DecodeError> {
         self.synchronizer.is_behind = true;
         self.registry.restore(state)
+    }
+
+    /// Sets whether the registry may lack committed services. Then unknown names get 503 instead of 404.
+    pub fn set_stale(&mut self, is_stale: bool) {
+        self.is_stale = is_stale;
     }
 
     /// Sets the other members of the cluster.

@@ -239,7 +239,7 @@ impl Director for Observer {
         });
         let mut subject = None;
         match (target.address.port(), head) {
-            _ if request.inner.is_probe() => {}
+            _ if request.inner.is_internal() => {}
             (ENTRANCE_PORT, Some(head)) => self.check_spill(request, &head.authority, kind, now),
             _ => subject = Some(self.begin(target.address, kind, now)),
         }

@@ -5,6 +5,7 @@ mod changes;
 mod definition;
 mod documents;
 mod explain;
+mod freshness;
 mod metrics;
 mod network;
 mod queries;
@@ -36,6 +37,7 @@ use crate::service::{
 };
 use changes::Change;
 pub(crate) use definition::DEFINITION;
+use freshness::Freshness;
 use network::{Tcp, proxy_id};
 use queries::Queries;
 use spans::Traced;
@@ -53,16 +55,6 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn ticket_of(id: RequestId) -> Ticket {
     Ticket(OF_REQUEST | id.0)
-}
-
-/// After a start, the registry is as old as the last snapshot, and may have instances that were told that
-/// they can stop. So the first request waits until it has caught up, or no majority has answered.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Freshness {
-    Unknown,
-    Reading,
-    Synchronizing,
-    Fresh,
 }
 
 struct MeshService {
@@ -204,35 +196,31 @@ impl MeshService {
         if now >= self.second_ends {
             (self.second_ends, self.log_lines) = (now + SECOND, 0);
             self.borrow_memory();
+            if self.freshness.is_stale() && self.freshness.begin_read() {
+                self.effects.push_back(Effect::Read(CATCHING_UP));
+            }
         }
     }
 
     /// The effect that lets the proxy work, or prepares that.
     fn poll_relay(&mut self) -> Option<Effect> {
-        if self.has_relayed || !(self.proxy.has_work() || self.is_relay_due) {
-            return None;
-        }
         if self.freshness == Freshness::Synchronizing
             && self.mesh().version() == self.mesh().registry().version()
         {
             self.freshness = Freshness::Fresh;
         }
-        match self.freshness {
-            Freshness::Unknown => {
-                self.freshness = Freshness::Reading;
-                Some(Effect::Read(CATCHING_UP))
-            }
-            Freshness::Reading | Freshness::Synchronizing => None,
-            Freshness::Fresh => Some(Effect::Relay),
+        if self.has_relayed || !(self.proxy.has_work() || self.is_relay_due) {
+            return None;
         }
+        if self.freshness.may_relay() {
+            return Some(Effect::Relay);
+        }
+        self.freshness.begin_read().then_some(Effect::Read(CATCHING_UP))
     }
 
     fn proxy_timeout(&self, now: Instant) -> Option<Instant> {
-        match self.freshness {
-            Freshness::Fresh if self.proxy.has_work() => Some(now),
-            Freshness::Fresh => self.proxy.poll_timeout(),
-            Freshness::Unknown | Freshness::Reading | Freshness::Synchronizing => None,
-        }
+        let due = if self.proxy.has_work() { Some(now) } else { self.proxy.poll_timeout() };
+        due.filter(|_| self.freshness.may_relay())
     }
 
     #[inline(never)]
@@ -335,7 +323,11 @@ impl Service for MeshService {
         self.is_stirred = true;
         match (ticket, outcome) {
             (UNAWAITED, _) => {}
-            (CATCHING_UP, _) => self.freshness = Freshness::Synchronizing,
+            (CATCHING_UP, outcome) => {
+                let is_stale = outcome != Outcome::Readable;
+                self.freshness = if is_stale { Freshness::Stale } else { Freshness::Synchronizing };
+                self.mesh_mut().set_stale(is_stale);
+            }
             (_, Outcome::Connected(id)) => self.proxy_mut().handle_connected(proxy_id(id)),
             (Ticket(number @ ..OF_REQUEST), _) => {
                 self.proxy_mut().handle_closed(proxy::StreamId(number))

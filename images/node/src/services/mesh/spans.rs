@@ -127,7 +127,7 @@ impl Traced {
     ) -> (Request, Routing<Request>) {
         let mut request = Traced::untraced(inner);
         let telemetry = &mut *self.probe.get();
-        if telemetry.is_on() && !request.inner.is_probe() {
+        if telemetry.is_on() && !request.inner.is_internal() {
             let incoming = head.filter(|head| head.fields.get("traceparent").is_some());
             let Incoming { parent, state, rejected, .. } =
                 incoming.map(|head| propagation::extract(head.fields.iter())).unwrap_or_default();

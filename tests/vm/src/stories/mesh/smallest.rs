@@ -8,8 +8,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::backend::Kind;
 use super::rig::{NODES, Rig};
-use crate::client;
 use crate::stories::{Ending, World};
+use crate::{client, clock};
 
 const CLIENTS: usize = 1_000;
 /// Together with the clients, their connections to the instance are more than a node has for clients.
@@ -31,8 +31,14 @@ pub fn serves(world: &mut World) -> anyhow::Result<Ending> {
     ensure!(stored >= 50 && error.to_string().contains("OOM"), "after {stored} values: {error}");
     crowd(cluster.mesh_port(2))?;
     NODES.iter().try_for_each(|node| cluster.order("kill", *node))?;
+    cluster.order("start", 3)?;
+    let alone = rig.proxy(3, "unknown", "/")?;
+    ensure!(alone.status == 503, "a node without a majority cannot know, but says {alone}");
     cluster.up(&[])?;
     cluster.expect(&NODES, &(stored - 1).to_string(), &value)?;
+    clock::wait("node 3 trusts its registry", client::TIMEOUT, || {
+        Ok(rig.proxy(3, "unknown", "/")?.status == 404)
+    })?;
     rig.answers(3, "orders", 1)?;
     Ok(Ending::Good)
 }
