@@ -24,6 +24,12 @@ impl Choice<'_> {
     /// The first attempt of a request that any instance may serve.
     pub const ANY: Choice<'static> =
         Choice { include: &Labels::NONE, exclude: &Labels::NONE, hash: 0, tried: &[] };
+
+    /// Whether it is a first attempt that asks for no metadata.
+    #[inline]
+    pub(super) fn is_plain(&self) -> bool {
+        self.tried.is_empty() && self.include.is_empty() && self.exclude.is_empty()
+    }
 }
 
 /// Why no instance was chosen.

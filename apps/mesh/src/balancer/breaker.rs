@@ -101,15 +101,16 @@ enum State {
 }
 
 #[derive(Clone, Debug)]
+#[repr(C)]
 pub(super) struct Breaker {
     state: State,
-    /// When it has closed, or when its back-off has begun.
-    since: Stamp,
     /// How often it has opened without sustained success in between.
     trips: u8,
     /// Counts transitions, so that the attempts from before one can be ignored.
     epoch: u8,
     window: Window,
+    /// When it has closed, or when its back-off has begun.
+    since: Stamp,
 }
 
 /// The number of such errors in a row that opens a breaker; 0 is never.
@@ -231,6 +232,7 @@ impl Breaker {
     }
 
     /// Counts the end of an attempt of this epoch.
+    #[inline]
     pub fn handle_end(&mut self, lease: &Lease) -> Option<Reason> {
         match (&mut self.state, lease.progress) {
             (State::Closed(streaks), Progress::Answered { .. }) => streaks.late = 0,

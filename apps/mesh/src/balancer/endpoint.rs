@@ -42,22 +42,24 @@ pub struct Totals {
     pub remote_errors: u32,
 }
 
+/// What each attempt needs comes first, to share a cache line.
 #[derive(Debug)]
+#[repr(C)]
 pub(super) struct Endpoint {
     pub key: InstanceKey,
-    pub id: Name,
     pub address: Address,
-    pub metadata: Labels,
     pub weight: u16,
-    pub priority: u8,
-    pub distance: Distance,
-    pub health: HealthStatus,
-    pub breaker: Breaker,
-    pub latency: Latency,
     pub in_progress: u32,
     /// The attempts in progress that have no answer yet.
     pub waiting: Ages,
+    pub latency: Latency,
     pub totals: Totals,
+    pub breaker: Breaker,
+    pub health: HealthStatus,
+    pub priority: u8,
+    pub distance: Distance,
+    pub id: Name,
+    pub metadata: Labels,
 }
 
 impl Endpoint {
@@ -100,6 +102,7 @@ impl Endpoint {
         self.waiting.mean_ms(now).saturating_sub(1).saturating_mul(2_000)
     }
 
+    #[inline]
     pub fn begin(&mut self, index: u8, admission: Admission, now: Instant) -> Lease {
         self.in_progress += 1;
         self.waiting.add(now);
@@ -168,6 +171,7 @@ impl Endpoint {
         reason
     }
 
+    #[inline]
     pub fn end(&mut self, lease: &Lease, now: Instant) -> Option<Reason> {
         self.in_progress = self.in_progress.saturating_sub(1);
         if lease.progress == Progress::Waiting {

@@ -68,14 +68,15 @@ impl Settings {
 }
 
 #[derive(Debug)]
+#[repr(C)]
 pub(super) struct Fleet {
-    pub settings: Settings,
-    /// `None` before the first update.
-    pub node: Option<NodeId>,
     /// In the order of their IDs, so that an index means the same on all nodes.
     pub endpoints: Vec<Endpoint>,
     /// Instances that are no longer registered, and still have attempts in progress.
     pub removed: Vec<Endpoint>,
+    pub settings: Settings,
+    /// `None` before the first update.
+    pub node: Option<NodeId>,
     /// The instances in slow start, and since when.
     warming: Vec<(InstanceKey, Instant)>,
 }
@@ -126,10 +127,16 @@ impl Fleet {
             }
             self.endpoints.push(endpoint);
         }
-        old.retain(|endpoint| endpoint.in_progress > 0);
-        old.shrink_to_fit();
         self.removed = old;
+        self.forget_drained();
         self.warming.retain(|&(key, _)| self.endpoints.iter().any(|endpoint| endpoint.key == key));
+    }
+
+    /// Forgets the removed instances whose attempts have ended.
+    #[cold]
+    pub fn forget_drained(&mut self) {
+        self.removed.retain(|endpoint| endpoint.in_progress > 0);
+        self.removed.shrink_to_fit();
     }
 
     fn distance(&self, locality: &Locality, instance: &ServiceInstance) -> Distance {
@@ -171,6 +178,7 @@ impl Fleet {
     }
 
     /// The instance of a lease, even if it was removed, and the rules for its breaker.
+    #[inline]
     pub fn find(&mut self, lease: &Lease) -> Option<(&mut Endpoint, &Breaker)> {
         let is_leased = |endpoint: &Endpoint| endpoint.key == lease.key;
         let endpoint = if self.endpoints.get(usize::from(lease.index)).is_some_and(is_leased) {

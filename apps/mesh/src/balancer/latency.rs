@@ -34,6 +34,7 @@ pub(super) struct Latency {
 
 impl Latency {
     /// The estimate in microseconds, at least 1.
+    #[inline]
     pub fn micros(&self, now: Instant) -> Option<u32> {
         let hold_ms = (self.micros / (1_000 / HOLD_FACTOR)).min(HOLD_MAX_MS);
         let age_ms = self.updated.age_ms(now).saturating_sub(hold_ms);
@@ -51,6 +52,7 @@ impl Latency {
     }
 
     /// A response would have taken at least this time.
+    #[inline]
     pub fn add_lower_bound(&mut self, waited: Duration, now: Instant) {
         if to_micros(waited) > self.micros(now).unwrap_or(PENALTY_MIN_MICROS) {
             self.set(to_micros(waited), now);

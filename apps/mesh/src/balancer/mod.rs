@@ -4,6 +4,7 @@
 //! by availability (active checks and circuit breakers), to a tier (priority and locality), to this node's
 //! subset, and then to one by the policy. All steps but the last are worked out when something has changed,
 //! by the next request that needs them. So a pick allocates nothing otherwise, and there are no timers.
+//! Usually those steps leave one group of available instances, and a choice is one turn of its wheel.
 
 mod attempt;
 mod breaker;
@@ -22,6 +23,7 @@ mod tiers;
 mod wheel;
 mod window;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -33,7 +35,7 @@ use attempt::{Admission, Progress};
 use endpoint::Endpoint;
 use fleet::Fleet;
 use hashing::Table;
-use pool::Pool;
+use pool::{Pool, Shortcut};
 
 pub use attempt::{Answer, Choice, Lease, PickError};
 pub use breaker::{BreakerState, Reason};
@@ -45,18 +47,21 @@ pub use status::{EndpointStatus, Event, InstancePreview, Preview, Standing, Tier
 /// The load balancer and the circuit breakers of one service on one node.
 ///
 /// The time that is passed to it must never go back.
+// What most requests need comes first, to share cache lines.
 #[derive(Debug)]
+#[repr(C)]
 pub struct Balancer {
-    fleet: Fleet,
-    /// One for each selection of metadata that requests have asked for.
-    pools: Vec<Pool>,
-    /// For consistent hashing, from the first request on.
-    table: Option<Table>,
+    shortcut: Shortcut,
     /// The leases that are not released yet.
     in_progress: u32,
     is_in_panic: bool,
     /// Whether the available instances can take all traffic.
     is_sufficient: bool,
+    fleet: Fleet,
+    /// One for each selection of metadata that requests have asked for.
+    pools: Vec<Pool>,
+    /// For consistent hashing, from the first request on.
+    table: Option<Box<Table>>,
     events: VecDeque<Event>,
     prng: Prng,
 }
@@ -65,6 +70,7 @@ impl Balancer {
     /// A balancer without instances. Nodes need different seeds, or they all start with the same instance.
     pub fn new(seed: u64) -> Balancer {
         Balancer {
+            shortcut: Shortcut::default(),
             fleet: Fleet::new(),
             pools: Vec::new(),
             table: None,
@@ -131,31 +137,16 @@ impl Balancer {
     ///
     /// # Errors
     /// If too many attempts are in progress, or no instance matches.
+    #[inline]
     pub fn pick(&mut self, choice: &Choice, now: Instant) -> Result<Lease, PickError> {
         if self.is_full() {
             return Err(PickError::Overloaded);
         }
-        let number = match self.pools.iter().position(|pool| pool.serves(choice)) {
-            Some(number) => number,
-            None => self.add_pool(choice),
-        };
-        let pool = &mut self.pools[number];
-        if now >= pool.stale_at {
-            self.fleet.end_warming(now);
-            pool.refresh(&self.fleet, &mut self.prng, now);
-        }
-        let chosen = if self.fleet.settings.is_hashed() {
-            let table = self.table.get_or_insert_with(|| Table::new(&self.fleet));
-            pool.look_up(&self.fleet, table, choice)
+        let (index, admission) = if now < self.shortcut.until && choice.is_plain() {
+            (self.shortcut.wheel.choose(&self.fleet, &mut self.prng, now), Admission::Available)
         } else {
-            pool.choose(&self.fleet, choice, &mut self.prng, now)
+            self.choose_from_pool(choice, now).ok_or(PickError::NoInstance)?
         };
-        let index = chosen.ok_or(PickError::NoInstance)?;
-        let admission = self.admission(index, now);
-        if admission == Admission::Trial {
-            self.fleet.endpoints[usize::from(index)].breaker.start_trial();
-            self.handle_transition(self.fleet[index].key, Reason::TrialStarted, now);
-        }
         self.in_progress += 1;
         Ok(self.fleet.endpoints[usize::from(index)].begin(index, admission, now))
     }
@@ -182,13 +173,13 @@ impl Balancer {
     }
 
     /// Ends an attempt. One without an answer was cancelled: it is neither a success nor a failure.
+    #[inline]
     pub fn release(&mut self, lease: Lease, now: Instant) {
         let Some((endpoint, _)) = self.fleet.find(&lease) else { return };
         let transition = endpoint.end(&lease, now);
         self.in_progress = self.in_progress.saturating_sub(1);
         if endpoint.in_progress == 0 && !self.fleet.removed.is_empty() {
-            self.fleet.removed.retain(|endpoint| endpoint.in_progress > 0);
-            self.fleet.removed.shrink_to_fit();
+            self.fleet.forget_drained();
         }
         if let Some(reason) = transition {
             self.handle_transition(lease.key, reason, now);
@@ -229,10 +220,11 @@ impl Balancer {
     /// Its size in bytes, without the names and labels that it shares with the registry.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Balancer>()
+            + self.shortcut.wheel.heap_bytes()
             + self.fleet.heap_bytes()
             + self.pools.capacity() * size_of::<Pool>()
             + self.pools.iter().map(Pool::heap_bytes).sum::<usize>()
-            + self.table.as_ref().map_or(0, Table::heap_bytes)
+            + self.table.as_ref().map_or(0, |table| size_of::<Table>() + table.heap_bytes())
             + self.events.capacity() * size_of::<Event>()
     }
 
@@ -259,6 +251,12 @@ impl Balancer {
                 && self.events.len() <= MESH_BALANCER_EVENTS_MAX
         );
         assert_eq!(self.is_in_panic, self.is_any_selection_in_panic());
+        if self.shortcut.until > Instant::ORIGIN {
+            let all = self.fleet.matching(&Labels::NONE, &Labels::NONE);
+            let planned = tiers::Plan::new(&self.fleet, &all).shares;
+            assert!(planned.iter().map(|share| share.members).eq([self.shortcut.wheel.members()]));
+            assert!(!self.fleet.is_in_panic(&all), "the shortcut is out of date");
+        }
         for pool in self.pools.iter().filter(|pool| pool.stale_at > Instant::ORIGIN) {
             let planned = tiers::Plan::new(&self.fleet, &pool.matching).shares;
             assert!(
@@ -270,8 +268,41 @@ impl Balancer {
         }
     }
 
+    #[inline]
     fn is_full(&self) -> bool {
         (1..=self.in_progress).contains(&self.fleet.settings.requests_max)
+    }
+
+    fn choose_from_pool(&mut self, choice: &Choice, now: Instant) -> Option<(u8, Admission)> {
+        let number = match self.pools.iter().position(|pool| pool.serves(choice)) {
+            Some(number) => number,
+            None => self.add_pool(choice),
+        };
+        let pool = &mut self.pools[number];
+        if now >= pool.stale_at {
+            self.fleet.end_warming(now);
+            pool.refresh(&self.fleet, &mut self.prng, now);
+        }
+        let index = if self.fleet.settings.is_hashed() {
+            let table = self.table.get_or_insert_with(|| Box::new(Table::new(&self.fleet)));
+            pool.look_up(&self.fleet, table, choice)?
+        } else {
+            pool.choose(&self.fleet, choice, &mut self.prng, now)?
+        };
+        if choice.is_plain()
+            && !self.is_in_panic
+            && let Some(shortcut) = pool.take_shortcut()
+        {
+            self.shortcut = shortcut;
+            self.pools.swap_remove(number);
+            self.pools.shrink_to_fit();
+        }
+        let admission = self.admission(index, now);
+        if admission == Admission::Trial {
+            self.fleet.endpoints[usize::from(index)].breaker.start_trial();
+            self.handle_transition(self.fleet[index].key, Reason::TrialStarted, now);
+        }
+        Some((index, admission))
     }
 
     fn admission(&self, index: u8, now: Instant) -> Admission {
@@ -310,6 +341,7 @@ impl Balancer {
 
     /// The availability of an instance, or the time of its trial, may have changed.
     fn handle_change(&mut self) {
+        self.shortcut = Shortcut::default();
         self.pools.iter_mut().for_each(|pool| pool.stale_at = Instant::ORIGIN);
         self.update_sufficiency();
         self.update_panic();

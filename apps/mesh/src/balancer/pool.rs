@@ -10,7 +10,7 @@ use super::hashing::{Table, scale};
 use super::set::Set;
 use super::tiers::{Plan, Share, WHOLE};
 use super::wheel::{Wheel, better, draw};
-use crate::config::{HealthStatus, Labels, LoadBalancingPolicy};
+use crate::config::{HealthStatus, Labels};
 
 #[derive(Debug)]
 pub(super) struct Tier {
@@ -29,6 +29,14 @@ pub(super) struct Pool {
     trials: Set,
     /// The tiers and trials must be worked out again from this time on.
     pub stale_at: Instant,
+}
+
+/// What is left of the pool of all instances if it has one tier, no trial and no panic.
+#[derive(Debug, Default)]
+pub(super) struct Shortcut {
+    /// It is valid before this time.
+    pub until: Instant,
+    pub wheel: Wheel,
 }
 
 /// The 64 bits that decide about a key: the lower half its tier, the upper half its position in the table.
@@ -108,14 +116,14 @@ impl Pool {
         if let Some(trial) = self.next_trial() {
             return Some(trial);
         }
-        let wheel = self.tiers.get_mut(tier)?.wheel.as_mut()?;
-        match fleet.settings.balancing {
-            LoadBalancingPolicy::LeastConnection | LoadBalancingPolicy::PeakEwma => {
-                let (first, second) = wheel.draw_two(prng.next_u64());
-                Some(better(fleet, first, second, now))
-            }
-            _ => Some(wheel.turn()),
-        }
+        Some(self.tiers.get_mut(tier)?.wheel.as_mut()?.choose(fleet, prng, now))
+    }
+
+    /// Gives up its wheel, if that is all that first attempts need. The pool is then useless.
+    pub fn take_shortcut(&mut self) -> Option<Shortcut> {
+        let [tier] = &mut *self.tiers else { return None };
+        let wheel = tier.wheel.take_if(|_| self.trials.is_empty())?;
+        Some(Shortcut { until: self.stale_at, wheel })
     }
 
     /// Chooses by consistent hashing.

@@ -30,11 +30,13 @@ pub(super) struct Ages {
 }
 
 impl Ages {
+    #[inline]
     pub fn add(&mut self, started: Instant) {
         self.count += 1;
         self.sum = self.sum.wrapping_add(Stamp::at(started).0);
     }
 
+    #[inline]
     pub fn remove(&mut self, started: Instant) {
         self.count = self.count.saturating_sub(1);
         self.sum = self.sum.wrapping_sub(Stamp::at(started).0);

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use base::Instant;
+use base::{Instant, Prng};
 
 use super::fleet::Fleet;
 use super::hashing::scale;
@@ -31,8 +31,9 @@ struct Sector {
 /// The cursor advances by a stride that is coprime to the length, so a round visits each position once and
 /// the proportions are exact. The stride is near the golden section, which spreads the visits to each sector
 /// most evenly. Unlike a credit for each instance, this needs no pass over all of them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Wheel {
+    /// None in the usual case, in which each position is the index of its instance.
     sectors: Box<[Sector]>,
     length: u32,
     stride: u32,
@@ -48,25 +49,44 @@ impl Wheel {
             length += fleet.effective_weight(index, now) / unit;
             Sector { end: length, index }
         };
-        let sectors: Box<[Sector]> = members.iter().map(to_sector).collect();
+        let mut sectors: Box<[Sector]> = members.iter().map(to_sector).collect();
+        if sectors
+            .iter()
+            .zip(0..)
+            .all(|(it, place)| (it.end, it.index.into()) == (place + 1, place))
+        {
+            sectors = Box::default();
+        }
         let ideal = if length == members.len() { 1 } else { scale(GOLDEN_SECTION, length) };
         let stride = (ideal..length).find(|&stride| gcd(stride, length) == 1).unwrap_or(1);
         Wheel { sectors, length, stride, cursor: scale(random, length) }
     }
 
-    /// The next instance in turn.
-    pub fn turn(&mut self) -> u8 {
-        self.cursor += self.stride;
-        if self.cursor >= self.length {
-            self.cursor -= self.length;
+    /// Chooses by any policy but consistent hashing.
+    #[inline]
+    pub fn choose(&mut self, fleet: &Fleet, prng: &mut Prng, now: Instant) -> u8 {
+        match fleet.settings.balancing {
+            LoadBalancingPolicy::LeastConnection | LoadBalancingPolicy::PeakEwma => {
+                let (first, second) = self.draw_two(prng.next_u64());
+                better(fleet, first, second, now)
+            }
+            _ => self.turn(),
         }
-        self.sectors[self.sector_at(self.cursor)].index
+    }
+
+    /// The next instance in turn.
+    #[inline]
+    fn turn(&mut self) -> u8 {
+        // A branch would be mispredicted once in each round.
+        let next = self.cursor + self.stride;
+        self.cursor = next.min(next.wrapping_sub(self.length));
+        self.contender(self.sector_at(self.cursor)).index
     }
 
     /// Two distinct instances, if there are two. The first is drawn by weight and wins a tie, so that an idle
     /// service follows the weights too.
-    pub fn draw_two(&self, random: u64) -> (Contender, Contender) {
-        let count = self.sectors.len();
+    fn draw_two(&self, random: u64) -> (Contender, Contender) {
+        let count = self.count();
         let first = self.sector_at(scale(random as u32, self.length));
         let second = first + 1 + scale((random >> 32) as u32, count as u32 - 1) as usize;
         (
@@ -79,16 +99,29 @@ impl Wheel {
         size_of_val(&*self.sectors)
     }
 
+    pub fn members(&self) -> Set {
+        (0..self.count()).map(|sector| self.contender(sector).index).collect()
+    }
+
+    #[inline]
+    fn count(&self) -> usize {
+        if self.sectors.is_empty() { self.length as usize } else { self.sectors.len() }
+    }
+
+    #[inline]
     fn sector_at(&self, position: u32) -> usize {
-        if self.length as usize == self.sectors.len() {
+        if self.length as usize == self.count() {
             return position as usize;
         }
         self.sectors.partition_point(|sector| sector.end <= position)
     }
 
+    #[inline]
     fn contender(&self, sector: usize) -> Contender {
+        let Some(&Sector { end, index }) = self.sectors.get(sector) else {
+            return Contender { index: sector as u8, weight: 1 };
+        };
         let start = sector.checked_sub(1).map_or(0, |before| self.sectors[before].end);
-        let Sector { end, index } = self.sectors[sector];
         Contender { index, weight: end - start }
     }
 }
@@ -129,10 +162,10 @@ pub(super) fn better(fleet: &Fleet, first: Contender, second: Contender, now: In
     if is_second_better { second.index } else { first.index }
 }
 
-/// The latency counts twice. In the plain product, an instance that is ten times slower than the others wins
+/// The latency is cubed. In the plain product, an instance that is ten times slower than the others wins
 /// whenever they have ten attempts in progress, which is normal for a busy service.
 fn cost(latency_micros: u32, load: u64) -> u128 {
-    u128::from(u64::from(latency_micros) * u64::from(latency_micros)) * u128::from(load)
+    u128::from(latency_micros).pow(3).saturating_mul(load.into())
 }
 
 fn gcd(mut a: u32, mut b: u32) -> u32 {

@@ -6,8 +6,8 @@ use core::ops::{Index, IndexMut};
 
 use base::Duration;
 use proxy::Failure;
-use xxhash_rust::xxh64::xxh64;
 
+use super::name_index::{NameIndex, Outline};
 use crate::balancer::Balancer;
 use crate::config::{Name, Protocol, RequestKey, TrafficPolicy};
 use crate::routing::Router;
@@ -17,13 +17,16 @@ use crate::routing::Router;
 pub(super) struct Slot(u32);
 
 /// A name that has a service, a route table or a release, or that another region serves.
+// What a lookup and a choice need comes first, to share cache lines.
+#[repr(C, align(64))]
 pub struct Host {
+    outline: Outline,
+    /// Chooses among the instances of its service.
+    pub balancer: Balancer,
     /// The name.
     pub name: Name,
     /// Routes the requests that have it as their host.
     pub router: Router,
-    /// Chooses among the instances of its service.
-    pub balancer: Balancer,
     /// The requests for its service that have ended on this node, …
     pub requests: u64,
     /// … and those that have failed, in the order of [`Failure::ALL`].
@@ -45,6 +48,7 @@ pub struct Host {
 impl Host {
     fn new(name: &Name, seed: u64) -> Host {
         Host {
+            outline: Outline::of(name.as_str()),
             name: name.clone(),
             router: Router::new(name.clone()),
             balancer: Balancer::new(seed),
@@ -67,24 +71,22 @@ impl Host {
     }
 }
 
-/// All hosts. A lookup compares hashes, and only then one name.
+/// All hosts.
 #[derive(Default)]
 pub(super) struct Hosts {
     slots: Vec<Option<Box<Host>>>,
-    /// In the order of the hashes.
-    index: Vec<(u32, Slot)>,
-}
-
-fn hash(name: &str) -> u32 {
-    xxh64(name.as_bytes(), 0) as u32
+    index: NameIndex,
 }
 
 impl Hosts {
+    #[inline]
     pub(super) fn find(&self, name: &str) -> Option<Slot> {
-        let hash = hash(name);
-        let start = self.index.partition_point(|(other, _)| *other < hash);
-        let alike = self.index[start..].iter().take_while(|(other, _)| *other == hash);
-        alike.map(|(_, slot)| *slot).find(|slot| self[*slot].name.as_str() == name)
+        let outline = Outline::of(name);
+        let is_meant = |number| {
+            let host = &self[Slot(number)];
+            host.outline == outline && (outline.is_complete() || host.name.as_str() == name)
+        };
+        self.index.find(outline.hash(name), is_meant).map(Slot)
     }
 
     /// Finds a host, and keeps it until [`Hosts::release`].
@@ -108,15 +110,15 @@ impl Hosts {
             self.slots.len() - 1
         });
         self.slots[free] = Some(Box::new(Host::new(name, seed)));
-        let (hash, slot) = (hash(name.as_str()), Slot(free as u32));
-        self.index.insert(self.index.partition_point(|(other, _)| *other < hash), (hash, slot));
+        let slot = Slot(free as u32);
+        self.index.insert(self[slot].outline.hash(name.as_str()), slot.0);
         slot
     }
 
     pub(super) fn remove_if_unused(&mut self, slot: Slot) {
         if !self[slot].is_needed() {
             self.slots[slot.0 as usize] = None;
-            self.index.retain(|(_, other)| *other != slot);
+            self.index.remove(slot.0);
         }
     }
 
@@ -139,19 +141,22 @@ impl Hosts {
         let of_host =
             |host: &Host| beside + host.router.memory_bytes() + host.balancer.memory_bytes();
         self.iter().map(of_host).sum::<usize>()
-            + 8 * (self.slots.capacity() + self.index.capacity())
+            + self.slots.capacity() * size_of::<Option<Box<Host>>>()
+            + self.index.memory_bytes()
     }
 }
 
 impl Index<Slot> for Hosts {
     type Output = Host;
 
+    #[inline]
     fn index(&self, slot: Slot) -> &Host {
         self.slots[slot.0 as usize].as_deref().expect("a host stays while it has users")
     }
 }
 
 impl IndexMut<Slot> for Hosts {
+    #[inline]
     fn index_mut(&mut self, slot: Slot) -> &mut Host {
         self.slots[slot.0 as usize].as_deref_mut().expect("a host stays while it has users")
     }

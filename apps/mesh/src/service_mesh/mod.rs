@@ -12,6 +12,7 @@ mod directing;
 mod explain;
 mod hosts;
 mod messages;
+mod name_index;
 mod output;
 mod probes;
 mod synchronizing;
@@ -217,6 +218,7 @@ impl ServiceMesh {
 
     /// The balancer of a service, for benchmarks.
     #[cfg(feature = "simulation")]
+    #[inline]
     pub fn balancer_mut(&mut self, name: &str) -> Option<&mut crate::balancer::Balancer> {
         self.hosts.find(name).map(|slot| &mut self.hosts[slot].balancer)
     }

@@ -7,14 +7,17 @@ use crate::bench::core;
 use crate::bench::figures::Target::{AtLeast, AtMost};
 use crate::bench::figures::{Figures, Target};
 
-const LOOKUP: [(&str, &str, Option<Target>); 7] = [
+const LOOKUP: [(&str, &str, Option<Target>); 10] = [
     ("lookup_p50_ns", "ns", None),
+    ("lookup_p99_ns", "ns", None),
     ("lookup_p999_ns", "ns", Some(AtMost(50.0))),
     ("one_service_lookup_p50_ns", "ns", None),
     ("one_service_lookup_p999_ns", "ns", None),
     ("decision_p50_ns", "ns", None),
     ("decision_p999_ns", "ns", None),
     ("clock_p999_ns", "ns", None),
+    ("counter_p999_ns", "ns", None),
+    ("tables_bytes", "bytes", None),
 ];
 const SLOW_INSTANCE: [(&str, &str, Option<Target>); 3] = [
     ("timely_peak_ewma_percent", "%", Some(AtLeast(99.9))),
@@ -35,8 +38,9 @@ pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<(
         "lookup",
         format!(
             "on the host, a random one of 256 services with 16 instances, default policy; lookup is find, \
-             pick and release; decision adds routing and accounting; each is timed alone, minus the median \
-             of an empty one, whose own p99.9 is clock; medians of {rounds} rounds of 200,000"
+             pick and release; decision adds routing, a response and accounting; each is timed alone, minus \
+             the median of an empty one, whose own p99.9 is clock; counter only increments a number of a \
+             random instance; medians of {rounds} rounds of 200,000"
         ),
     );
     figures.add_printed(&printed, &LOOKUP)?;
