@@ -11,8 +11,8 @@ use super::edit::Edit;
 use super::entry::Entry;
 use super::{Prune, Refusal, Registry};
 use crate::config::{
-    Canary, Manifest, Name, Region, RouteTable, ServiceInstance, TrafficPolicy, compact_field,
-    to_tree,
+    Canary, Manifest, Name, Region, Registered, RouteTable, ServiceInstance, TrafficPolicy,
+    compact_field, to_tree,
 };
 
 /// A change of one service, instance, route table, canary or region.
@@ -82,6 +82,8 @@ pub struct Difference {
     pub changes: Vec<Change>,
     /// The number of further ones.
     pub more: usize,
+    /// The number of instances that are deleted or get another address, listed or not.
+    pub removed: usize,
 }
 
 const LISTED_FIELDS_MAX: usize = 1_024;
@@ -119,6 +121,9 @@ impl Changes {
             [old, new].map(Entry::policy),
             TrafficPolicy::to_compact_tree,
         );
+        let is_removed =
+            |it: &&Registered| new.instance(it.id.as_str()).is_none_or(|new| new.key != it.key);
+        self.difference.removed += old.instances().iter().filter(is_removed).count();
         let created = new
             .instances()
             .iter()

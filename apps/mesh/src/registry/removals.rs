@@ -34,9 +34,9 @@ const ANSWER: u8 = 2;
 pub struct Drain {
     /// A version of the registry in which it is deleted.
     pub version: u64,
-    /// The service.
-    pub service: Name,
-    /// The instance, or `None` for all deleted instances of the service.
+    /// The service, or `None` for all, including deleted ones.
+    pub service: Option<Name>,
+    /// The instance, or `None` for all deleted instances.
     pub id: Option<Name>,
 }
 
@@ -175,8 +175,11 @@ impl Removals {
         let mut message = Vec::new();
         let writer = &mut Writer::new(&mut message);
         let Drain { version, service, id } = &removal.drain;
-        writer.u8(QUESTION).u64(removal.number).u64(*version).bool(id.is_some());
-        [service].into_iter().chain(id).for_each(|name| write_name(writer, name));
+        writer.u8(QUESTION).u64(removal.number).u64(*version);
+        for name in [service, id] {
+            writer.bool(name.is_some());
+            name.iter().for_each(|name| write_name(writer, name));
+        }
         for &(node, _) in &removal.pending {
             self.send(now, node, message.clone());
         }
@@ -237,17 +240,17 @@ impl Removals {
     /// a deleted instance has ended; once per turn of the event loop does all that.
     ///
     /// `version` is that of the table from which this node picks instances. `in_progress` counts the attempts
-    /// on deleted instances of a service: on those that had an ID, or on all.
+    /// on the deleted instances that have a service and an ID, where `None` stands for any.
     pub fn handle_progress(
         &mut self,
         now: Instant,
         version: u64,
-        in_progress: &dyn Fn(&Name, Option<&Name>) -> u32,
+        in_progress: &dyn Fn(Option<&Name>, Option<&Name>) -> u32,
     ) {
         for mut question in core::mem::take(&mut self.questions) {
             let drain = &question.drain;
-            let answer =
-                (version >= drain.version).then(|| in_progress(&drain.service, drain.id.as_ref()));
+            let answer = (version >= drain.version)
+                .then(|| in_progress(drain.service.as_ref(), drain.id.as_ref()));
             if answer == CONFIRMED || !question.is_answered {
                 let mut message = Vec::new();
                 let writer = &mut Writer::new(&mut message);
@@ -341,10 +344,9 @@ fn decode(bytes: &[u8]) -> Result<(u64, Message), DecodeError> {
     let (kind, number) = (reader.u8()?, reader.u64()?);
     let message = match kind {
         QUESTION => {
-            let (version, has_id, service) =
-                (reader.u64()?, reader.bool()?, read_name(&mut reader)?);
-            let id = has_id.then(|| read_name(&mut reader)).transpose()?;
-            Message::Question(Drain { version, service, id })
+            let version = reader.u64()?;
+            let mut name = || reader.bool()?.then(|| read_name(&mut reader)).transpose();
+            Message::Question(Drain { version, service: name()?, id: name()? })
         }
         ANSWER => Message::Answer(reader.bool()?.then_some(reader.u32()?)),
         _ => return Err(DecodeError),

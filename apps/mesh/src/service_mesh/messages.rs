@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use base::codec::DecodeError;
 use base::{Instant, NodeId};
 
-use super::{Event, Output, ServiceMesh};
+use super::{Event, Host, Output, ServiceMesh};
 use crate::config::{HealthStatus, InstanceKey, Name};
 use crate::registry::{Command, LeaseOutput, RemovalOutput};
 use crate::{canary, detector, routing};
@@ -103,8 +103,12 @@ impl ServiceMesh {
         if self.removals.has_questions() {
             let hosts = &self.hosts;
             self.removals.handle_progress(now, self.synchronizer.version, &|service, id| {
-                let balancer = hosts.find(service.as_str()).map(|slot| &hosts[slot].balancer);
-                balancer.map_or(0, |balancer| balancer.in_progress_on_removed(id.map(Name::as_str)))
+                let count =
+                    |host: &Host| host.balancer.in_progress_on_removed(id.map(Name::as_str));
+                match service {
+                    Some(name) => hosts.find(name.as_str()).map_or(0, |slot| count(&hosts[slot])),
+                    None => hosts.iter().map(count).sum(),
+                }
             });
         }
         while let Some(output) = self.removals.poll_output() {

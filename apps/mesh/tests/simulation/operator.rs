@@ -131,7 +131,7 @@ impl Operator {
             (self.token, self.stage) = (context.next_number(), Stage::Draining(index, node.start));
             let drain = Drain {
                 version: node.mesh().registry().version(),
-                service: name(self.instance.service),
+                service: Some(name(self.instance.service)),
                 id: Some(self.id.clone()),
             };
             node.mesh()

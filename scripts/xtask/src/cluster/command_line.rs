@@ -16,7 +16,7 @@ use super::up::Options;
 use super::{absolute, config, tracing};
 use values::{
     parse_accel, parse_clients, parse_format, parse_groups, parse_machine, parse_net,
-    parse_probability, parse_reads, parse_services,
+    parse_probability, parse_reads, parse_services, parse_timeout,
 };
 
 /// scripts/cluster prints the same file, so that its help needs no build.
@@ -48,7 +48,7 @@ const USAGE: &str = "\
   allow PORT
   deny PORT
   allowed [--json]
-  apply FILE [--dry-run] [--prune] [--json]
+  apply FILE [--dry-run] [--prune] [--timeout SECONDS] [--json]
   get [-o toml|json]
   expose SERVICE PORT
   unexpose PORT
@@ -192,6 +192,7 @@ impl Arguments {
             "output" => self.output = Some(parser.value()?.into()),
             "dry-run" => self.apply.is_dry_run = true,
             "prune" => self.apply.prunes = true,
+            "timeout" => self.apply.timeout_s = Some(parser.value()?.parse_with(parse_timeout)?),
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
             "keep-disk" => self.keeps_disk = true,
@@ -349,7 +350,7 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "json" => &["status", "net", "add", "allowed", "trace", "apply", "get", "exposed"],
         "format" => &["trace"],
         "output" => &["trace", "get"],
-        "dry-run" | "prune" => &["apply"],
+        "dry-run" | "prune" | "timeout" => &["apply"],
         "check" => &["status"],
         "keep-disk" => &["remove"],
         "follow" => &["logs"],

@@ -89,7 +89,7 @@ impl Cluster {
                 }
             }
             DRAIN => {
-                let service = "web".parse().expect("the name is valid");
+                let service = Some("web".parse().expect("the name is valid"));
                 let drain = Drain { version: input.below(3).into(), service, id: None };
                 mesh.drain(drain, Duration::from_secs(1), token, now).expect("there are few steps");
             }

@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     fn start(&mut self, token: u64, timeout_seconds: u64) -> Result<(), TooManyRemovals> {
-        let drain = Drain { version: DELETED, service: name("orders"), id: Some(name("a")) };
+        let drain = Drain { version: DELETED, service: Some(name("orders")), id: Some(name("a")) };
         let timeout = Duration::from_secs(timeout_seconds);
         self.members[0].removals.start(self.now, token, drain, &[1, 2, 3, 4].map(node), timeout)
     }
@@ -49,7 +49,7 @@ impl Cluster {
     fn turn(&mut self, index: usize) -> bool {
         let Member { removals, version, attempts, loss_percent } = &mut self.members[index];
         removals.handle_progress(self.now, *version, &|service, id| {
-            if (service, id) == (&name("orders"), Some(&name("a"))) { *attempts } else { 0 }
+            if (service, id) == (Some(&name("orders")), Some(&name("a"))) { *attempts } else { 0 }
         });
         removals.check_invariants();
         let is_lost = self.prng.chance(*loss_percent, 100);

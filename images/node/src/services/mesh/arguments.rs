@@ -85,7 +85,7 @@ impl<'a> Arguments<'a> {
     pub(super) fn of(request: &'a Request) -> Result<Arguments<'a>, ServiceError> {
         let known: &[&str] = match request.command {
             "services" | "service.get" | "table.get" => &["watch", "timeout"],
-            "service.delete" | "instance.delete" => &["timeout"],
+            "service.delete" | "instance.delete" | "removals.await" => &["timeout"],
             "config.put" => &["dry_run", "prune"],
             _ => &[],
         };

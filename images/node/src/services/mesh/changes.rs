@@ -1,4 +1,4 @@
-//! Requests that change the registry.
+//! Requests that change the registry, or wait until removed instances may stop.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -10,7 +10,7 @@ use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
 use mesh::config::{Canary, Manifest, Name, Region, RouteTable};
 use mesh::registry::{
-    self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, Verdict,
+    self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, TooManyRemovals, Verdict,
 };
 use mesh::{ServiceInstance, TrafficPolicy};
 use net::http;
@@ -28,8 +28,10 @@ pub(super) enum Change {
     Command,
     /// The same; then the service, or its instance with this ID, is drained for at most this long.
     Deletion(Name, Option<Name>, Duration),
-    /// The confirmations of all nodes.
-    Drain(Applied),
+    /// A read; then all instances that were removed so far are drained for at most this long.
+    Removals(Duration),
+    /// The confirmations of all nodes. The response begins with these fields.
+    Drain(String),
     /// The leader's answer to a renewal. If the lease has lapsed, this command registers it again.
     Renewal(Vec<u8>),
     /// A read, so that a manifest is compared with the current registry.
@@ -39,7 +41,7 @@ pub(super) enum Change {
 }
 
 pub(super) fn is_change(command: &str) -> bool {
-    [".put", ".delete", ".start"].iter().any(|end| command.ends_with(end))
+    [".put", ".delete", ".start", ".await"].iter().any(|end| command.ends_with(end))
 }
 
 fn explain(refusal: Refusal) -> ServiceError {
@@ -122,6 +124,11 @@ impl MeshService {
             self.changes.insert(id, Change::Comparison(request));
             return Ok(());
         }
+        if request.command == "removals.await" {
+            self.changes.insert(id, Change::Removals(arguments.timeout(DRAIN_DEFAULT, DRAIN_MAX)?));
+            self.effects.push_back(Effect::Read(ticket_of(id)));
+            return Ok(());
+        }
         let (command, change) = parse(request.command, arguments)?;
         if let Command::PutInstance { service, id: instance_id, instance } = &command
             && let Some(lease) =
@@ -155,6 +162,12 @@ impl MeshService {
                 registry::decode_result(&result).expect("this node has encoded it")
             }
             (_, Change::Comparison(request)) => return self.compare(id, Arguments::of(request)?),
+            (_, &Change::Removals(timeout)) => {
+                let version = self.mesh().registry().version();
+                let drain = Drain { version, service: None, id: None };
+                let started = self.drain(id, drain, timeout, format!("\"version\":{version}"), now);
+                return started.map_err(|error| ServiceError::of(ErrorCode::Busy, error));
+            }
             _ => unreachable!("it has only asked for a read or a command"),
         };
         match (change, result) {
@@ -164,19 +177,31 @@ impl MeshService {
             ),
             (_, Err(refusal)) => Err(explain(refusal)),
             (Change::Deletion(service, instance, timeout), Ok(applied)) => {
-                let drain = Drain { version: applied.version, service, id: instance };
+                let drain = Drain { version: applied.version, service: Some(service), id: instance };
                 let too_many =
                     |error| ServiceError::of(ErrorCode::Busy, format_args!("deleted, but {error}"));
-                self.mesh_mut().drain(drain, timeout, id.0, now).map_err(too_many)?;
-                self.changes.insert(id, Change::Drain(applied));
-                self.effects.push_back(Effect::Defer(id));
-                Ok(None)
+                self.drain(id, drain, timeout, fields_of(&applied), now).map_err(too_many)
             }
             (Change::Manifest(changes), Ok(applied)) => {
                 Ok(Some(object(&(fields_of(&applied) + "," + &changes))))
             }
             (_, Ok(applied)) => Ok(Some(object(&fields_of(&applied)))),
         }
+    }
+
+    /// Asks all nodes to confirm a removal. The response, which begins with `fields`, waits for that.
+    fn drain(
+        &mut self,
+        id: RequestId,
+        drain: Drain,
+        timeout: Duration,
+        fields: String,
+        now: Instant,
+    ) -> Result<Option<Response>, TooManyRemovals> {
+        self.mesh_mut().drain(drain, timeout, id.0, now)?;
+        self.changes.insert(id, Change::Drain(fields));
+        self.effects.push_back(Effect::Defer(id));
+        Ok(None)
     }
 
     /// Finds out what a manifest changes, and applies it to exactly this version of the registry.
@@ -188,11 +213,11 @@ impl MeshService {
         let prune = if arguments.flag("prune")? { Prune::Yes } else { Prune::No };
         let (is_dry_run, registry) = (arguments.flag("dry_run")?, self.mesh().registry());
         let manifest = Manifest::parse(arguments.body()).map_err(invalid)?;
-        let Difference { changes: list, more } =
+        let Difference { changes: list, more, removed } =
             registry.diff(&manifest, prune).map_err(explain)?;
         let listed = list.iter().map(registry::Change::to_json).collect::<Vec<_>>().join(",");
         let (changes, version) =
-            (format!("\"changes\":[{listed}],\"more\":{more}"), registry.version());
+            (format!("\"changes\":[{listed}],\"more\":{more},\"removed\":{removed}"), registry.version());
         if is_dry_run || list.is_empty() {
             return Ok(Some(object(&format!(
                 "\"version\":{version},\"result\":\"unchanged\",{changes}"
@@ -219,8 +244,7 @@ impl MeshService {
     }
 
     pub(super) fn handle_drained(&mut self, id: RequestId, verdict: Verdict) {
-        let Some(Change::Drain(applied)) = self.changes.remove(&id) else { return };
-        let fields = fields_of(&applied);
+        let Some(Change::Drain(fields)) = self.changes.remove(&id) else { return };
         let response = match verdict {
             Verdict::MayStop => object(&(fields + ",\"may_stop\":true")),
             Verdict::TimedOut(stragglers) => {

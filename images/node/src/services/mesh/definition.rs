@@ -66,6 +66,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         },
         route("GET", "/v1/mesh/config", "config.get"),
         route("PUT", "/v1/mesh/config", "config.put"),
+        route("GET", "/v1/mesh/removals", "removals.await"),
         route("GET", SERVICE, "service.get"),
         route("PUT", SERVICE, "service.put"),
         route("DELETE", SERVICE, "service.delete"),

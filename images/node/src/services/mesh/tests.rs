@@ -102,6 +102,26 @@ fn a_deletion_is_answered_when_the_last_request_has_ended() {
 }
 
 #[test]
+fn what_a_manifest_removes_may_stop_when_its_last_request_has_ended() {
+    let moved = r#"{"instances":{"orders":{"a":{"address":"10.77.0.2:1"}}}}"#;
+    let emptied = r#"{"services":{"orders":{}}}"#;
+    for (query, manifest) in [("?prune=true", "{}"), ("?prune=true", emptied), ("", moved)] {
+        let mut world = with_orders();
+        let (_, instance, _) = forward(&mut world, "");
+        assert_eq!(json(&mut world, "GET", "/removals", "")["may_stop"], true, "none so far");
+        assert_eq!(json(&mut world, "PUT", &format!("/config{query}"), manifest)["removed"], 1);
+        let operator = world.connect();
+        assert_eq!(world.send(operator, &request("GET", "/removals?timeout=1", "")), "");
+        world.pass_ms(1_000);
+        let (status, body) = split(&world.send(operator, ""));
+        assert!(status == 504 && body.contains("\"requests\":1"), "{manifest}: {body}");
+        assert_eq!(world.send(operator, &request("GET", "/removals", "")), "");
+        world.send(instance, "HTTP/1.1 204 No Content\r\n\r\n");
+        assert_eq!(split(&world.send(operator, "")).1, "{\"version\":3,\"may_stop\":true}\n");
+    }
+}
+
+#[test]
 fn a_watch_ends_with_a_change_or_its_timeout() {
     let mut world = with_orders();
     let watchers = world.connect_many(crate::clients::HTTP_PORT, 100);

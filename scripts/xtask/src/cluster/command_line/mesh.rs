@@ -79,7 +79,9 @@ mod tests {
     fn mistakes() {
         let files = ["apply", "apply a -o json", "get -o yaml", "get --prune"];
         let ports = ["expose db", "expose db 0", "expose a/b 1", "unexpose db"];
-        for line in files.into_iter().chain(ports) {
+        let timeouts = ["apply a --timeout 0", "apply a --timeout 301", "get --timeout 1"];
+        assert!(command("apply a --timeout 300").is_ok());
+        for line in files.into_iter().chain(ports).chain(timeouts) {
             let error = command(line).expect_err(line);
             assert!(error.downcast_ref::<lexopt::Error>().is_some(), "{line}: {error}");
         }

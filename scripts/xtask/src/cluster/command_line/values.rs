@@ -1,5 +1,7 @@
 //! The values of options.
 
+use base::limits::MESH_REMOVAL_TIMEOUT_MAX_MS;
+
 use crate::cluster::state::{Clients, Machine, Net, Reads, Services};
 use crate::cluster::traces::Format;
 use crate::cluster::up::AccelOption;
@@ -24,6 +26,13 @@ pub(super) fn parse_probability(text: &str) -> Result<u16, String> {
     }
     // Between 0 and 1000.
     Ok((probability * 1_000.0).round() as u16)
+}
+
+/// How many seconds to wait for removed instances.
+pub(super) fn parse_timeout(text: &str) -> Result<u64, String> {
+    let most = MESH_REMOVAL_TIMEOUT_MAX_MS / 1_000;
+    let seconds = text.parse().ok().filter(|seconds| (1..=most).contains(seconds));
+    seconds.ok_or_else(|| format!("expected seconds from 1 to {most}"))
 }
 
 pub(super) fn parse_net(text: &str) -> Result<Net, String> {

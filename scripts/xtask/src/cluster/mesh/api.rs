@@ -50,6 +50,19 @@ pub(super) fn ask(
     path: &str,
     body: Option<&str>,
 ) -> anyhow::Result<Answer> {
+    ask_and_wait(description, path, body, Duration::ZERO)
+}
+
+/// The same for a request that a node holds for up to `wait`.
+///
+/// # Errors
+/// If no node serves it.
+pub(super) fn ask_and_wait(
+    description: &Description,
+    path: &str,
+    body: Option<&str>,
+    wait: Duration,
+) -> anyhow::Result<Answer> {
     let mut nodes = status::of(description);
     let leader = status::leader(&nodes);
     nodes.retain(|node| node.state == "running");
@@ -61,7 +74,7 @@ pub(super) fn ask(
     // The leader knows the latest changes.
     nodes.sort_by_key(|node| (node.raft.is_none(), Some(node.node) != leader));
     let ports: Vec<_> = nodes.iter().map(|node| description.http_port(node.node)).collect();
-    ask_any(&ports, RETRY_FOR, |port| client::request(port, path, body, ANSWER_WITHIN))
+    ask_any(&ports, RETRY_FOR, |port| client::request(port, path, body, wait + ANSWER_WITHIN))
         .with_context(|| {
             format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
         })
@@ -80,7 +93,8 @@ fn ask_any(
             match send(*port).map(|(status, text)| (status, text.trim_end().to_owned())) {
                 Ok((503, text)) => unavailable = Some(anyhow::Error::msg(text)),
                 Ok((404, text)) => return Ok(Answer::NotFound(text)),
-                Ok((400.., text)) => return Ok(Answer::Refused(text)),
+                // Status 504 comes with a document that says what the node has waited for.
+                Ok((status @ 400.., text)) if status != 504 => return Ok(Answer::Refused(text)),
                 Ok((_, text)) => {
                     return serde_json::from_str(&text)
                         .map(Answer::Document)

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::api;
 use super::changes::Changes;
 use super::manifest::Manifest;
+use super::removals;
 use crate::cluster::enter;
 use crate::cluster::state::{Description, Folder};
 use crate::script;
@@ -23,6 +24,8 @@ pub(in crate::cluster) struct Apply {
     pub(in crate::cluster) is_dry_run: bool,
     /// Whether what the file does not name is deleted.
     pub(in crate::cluster) prunes: bool,
+    /// How long to wait until removed instances may stop.
+    pub(in crate::cluster) timeout_s: Option<u64>,
     pub(in crate::cluster) is_json: bool,
 }
 
@@ -34,6 +37,11 @@ impl Apply {
             (true, false) => "?dry_run=true",
             (true, true) => "?dry_run=true&prune=true",
         }
+    }
+
+    /// An earlier run may have made the changes, and ended before its instances could stop.
+    fn waits(&self, changes: &Changes) -> bool {
+        !self.is_dry_run && (changes.removed > 0 || self.prunes || self.timeout_s.is_some())
     }
 
     fn summary(&self, changes: &Changes) -> String {
@@ -56,16 +64,23 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
         manifest.name
     );
     let description = enter(folder)?;
-    let answer = api::config(&description, options.query(), Some(&manifest.json))
+    let mut answer = api::config(&description, options.query(), Some(&manifest.json))
         .context(manifest.name.clone())?;
-    if options.is_json {
-        writeln!(stdout(), "{answer}")?;
-    } else {
-        let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
+    let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
+    if !options.is_json {
         writeln!(stdout(), "{changes}{}", options.summary(&changes))?;
     }
     if !options.is_dry_run {
         hints(&description, &manifest).iter().for_each(|hint| eprintln!("hint: {hint}"));
+    }
+    let waits = options.waits(&changes);
+    let outcome = waits.then(|| removals::wait(&description, options.timeout_s));
+    if options.is_json {
+        outcome.iter().for_each(|outcome| outcome.add_to(&mut answer));
+        writeln!(stdout(), "{answer}")?;
+    }
+    if outcome.map(removals::Outcome::into_result).transpose()?.is_some() && !options.is_json {
+        writeln!(stdout(), "removed instances may stop")?;
     }
     Ok(())
 }

@@ -14,6 +14,9 @@ pub(super) struct Changes {
     /// How many are not listed.
     #[serde(default)]
     more: usize,
+    /// How many instances are deleted or get another address.
+    #[serde(default)]
+    pub(super) removed: usize,
 }
 
 #[derive(Debug, Deserialize)]

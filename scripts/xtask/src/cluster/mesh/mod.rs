@@ -6,6 +6,7 @@ mod changes;
 mod exposed;
 mod manifest;
 pub(super) mod port;
+mod removals;
 
 use std::io::{Write, stdout};
 

@@ -126,7 +126,8 @@ fn round_trip(rig: &Rig) -> anyhow::Result<()> {
             .command(&["apply", "-", "--prune"])
             .stdin(fs::File::open(&file)?)
             .output()?;
-        ensure!(output.stdout == b"nothing to change\n", "applying 'get -o {syntax}': {output:?}");
+        let expected = b"nothing to change\nremoved instances may stop\n";
+        ensure!(output.stdout == expected, "applying 'get -o {syntax}': {output:?}");
     }
     Ok(())
 }
