@@ -29,6 +29,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(300);
 /// The same while the node's window is closed. smoltcp 0.14 does not probe it after a retransmission timeout,
 /// so a lost window update would stall the connection.
 const ZERO_WINDOW_KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// How long the node has to take what a server has sent before it reset the connection.
+const LAST_WORDS_WITHIN: Duration = Duration::from_secs(1);
 /// How many segments a connection sends before others have their turn.
 const TURN_SEGMENTS: usize = 8;
 
@@ -57,6 +59,8 @@ pub(crate) struct Connection {
     is_tcp_over: bool,
     /// The host's socket has failed, or is no longer allowed.
     is_aborted: bool,
+    /// A server has reset its socket. The node hears of that after the server's data, or at this time.
+    reset_at: Option<Duration>,
 }
 
 impl Connection {
@@ -85,6 +89,7 @@ impl Connection {
             has_node_finished: false,
             is_tcp_over: false,
             is_aborted: false,
+            reset_at: None,
         })
     }
 
@@ -127,8 +132,7 @@ impl Connection {
     pub(crate) fn handle_events(&mut self, events: EventSet) {
         self.ready |= events;
         let was_connecting = std::mem::take(&mut self.is_connecting);
-        if events.contains(EventSet::ERROR) || was_connecting && events.contains(EventSet::HANG_UP)
-        {
+        if was_connecting && events.intersects(EventSet::ERROR | EventSet::HANG_UP) {
             self.abort();
         }
     }
@@ -172,15 +176,36 @@ impl Connection {
 
     /// Resets both sides.
     pub(crate) fn abort(&mut self) {
-        (self.is_aborted, self.is_connecting) = (true, false);
+        (self.is_aborted, self.is_connecting, self.reset_at) = (true, false, None);
         self.tcp_mut().abort();
     }
 
     /// Moves data in both directions, as far as there is room.
-    pub(crate) fn relay(&mut self) {
-        if !self.is_aborted && self.write_host().and_then(|()| self.read_host()).is_err() {
+    pub(crate) fn relay(&mut self, now: Duration) {
+        if self.is_aborted {
+            return;
+        }
+        let has_failed = self.reset_at.is_some() || self.ready.contains(EventSet::ERROR);
+        if !has_failed && self.write_host().and_then(|()| self.read_host()).is_ok() {
+            return;
+        }
+        if !self.is_outgoing {
+            return self.abort();
+        }
+        // A server that refuses an upload responds and closes, and the unread rest turns that into a reset.
+        let deadline = *self.reset_at.get_or_insert(now + LAST_WORDS_WITHIN);
+        self.read_last_words();
+        if self.tcp().send_queue() == 0 || now >= deadline {
             self.abort();
         }
+    }
+
+    /// Reads what a socket has received before its reset. Its end is not passed on as a proper one.
+    fn read_last_words(&mut self) {
+        let tcp: &mut tcp::Socket<'_> = self.sockets.get_mut(self.handle);
+        while tcp.can_send()
+            && matches!(tcp.send(|room| counted(self.host.read(room))), Ok(Ok(1..)))
+        {}
     }
 
     fn write_host(&mut self) -> io::Result<()> {
@@ -243,7 +268,7 @@ impl Connection {
         match self.tcp().state() {
             _ if self.is_connecting || self.is_tcp_over => None,
             State::TimeWait => Some(now),
-            _ => stack.due(&self.sockets, now),
+            _ => stack.due(&self.sockets, now).into_iter().chain(self.reset_at).min(),
         }
     }
 

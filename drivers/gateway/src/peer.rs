@@ -302,7 +302,7 @@ impl Peer {
     /// Moves the data of a connection, and then queues it, sets its timer or removes it.
     fn visit(&mut self, ports: Ports, now: Duration) {
         let Some(connection) = self.connections.get_mut(&ports) else { return };
-        connection.relay();
+        connection.relay(now);
         if let Some(due) = connection.timer.take() {
             self.timers.remove(&(due, ports));
         }

@@ -76,6 +76,31 @@ fn resets_pass_through() {
 }
 
 #[test]
+fn a_server_is_heard_before_its_reset() {
+    let rig = Rig::new();
+    // The largest is more than the gateway reads at once.
+    for bytes in [1, 500, 40_000] {
+        let (client, mut server) = rig.pair();
+        server.write_all(&pattern(bytes)).unwrap();
+        SockRef::from(&server).set_linger(Some(Duration::ZERO)).unwrap();
+        drop(server);
+        expect(&client, &pattern(bytes));
+        assert_reset(Ok(client));
+    }
+}
+
+#[test]
+fn a_reset_does_not_wait_for_a_node_that_does_not_read() {
+    let rig = Rig::new();
+    let (client, mut server) = rig.pair();
+    server.set_write_timeout(Some(A_WHILE)).unwrap();
+    while server.write(&[0; 1 << 16]).is_ok() {}
+    SockRef::from(&server).set_linger(Some(Duration::ZERO)).unwrap();
+    drop(server);
+    rig::wait_until(|| client.take_error().unwrap().is_some());
+}
+
+#[test]
 fn a_slow_reader_holds_up_its_writer_and_nobody_else() {
     let rig = Rig::new();
     let (mut client, mut server) = rig.pair();
