@@ -39,9 +39,10 @@ impl From<Failure> for LocalResponse {
             Failure::NoRoute => {
                 (404, "No service or rule matches the request: check its host and path.")
             }
-            Failure::NoInstance => {
-                (503, "No instance of the service is available: check their health.")
-            }
+            Failure::NoInstance => (
+                503,
+                "No instance is available: check that one is registered with a weight and the rule's metadata.",
+            ),
             Failure::RateLimited => (429, "The rate limit is exceeded: try again later."),
             Failure::Overloaded => {
                 (503, "The node or the service has too many requests: try again later.")
@@ -55,9 +56,10 @@ impl From<Failure> for LocalResponse {
             Failure::InstanceReset => {
                 (502, "The instance has closed the connection before its response was complete.")
             }
-            Failure::BadResponse => {
-                (502, "The instance's response is not valid HTTP: check its protocol.")
-            }
+            Failure::BadResponse => (
+                502,
+                "The instance's response is not valid HTTP, or its head is too large: check its protocol.",
+            ),
             Failure::Timeout => (504, "The instance has not responded within the route's timeout."),
             Failure::Idle => (504, "No bytes have moved within the route's idle timeout."),
             Failure::ClientGone => (400, "The request has ended before its body was complete."),

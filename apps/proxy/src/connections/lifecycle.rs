@@ -233,6 +233,7 @@ impl Connection {
                 return Next::Again;
             }
             has_moved = multiplexed.flush(&self.socket, io) | multiplexed.receive(&self.socket, io);
+            has_moved |= multiplexed.relieve(task, io);
             request = multiplexed.handle_events(task, io);
         }
         if let Some((key, request)) = request {

@@ -69,6 +69,11 @@ impl Connections {
         }
     }
 
+    /// Whether the peer has closed its side of the connection, and all of its bytes are read.
+    pub(crate) fn is_at_end(&mut self, link: Link, io: &Io) -> bool {
+        self.linked(link).socket.is_at_end(io.network)
+    }
+
     /// The next head of a response, interim or final.
     pub(crate) fn read_response(
         &mut self,

@@ -165,6 +165,8 @@ pub(crate) struct Connections {
     pub clients: usize,
     /// How many connections to instances have no request.
     pub idle: usize,
+    /// How many clients have closed their side before the response, and are taken to be still listening.
+    pub half_closed: usize,
     /// How many were accepted since the start.
     pub accepted_total: u64,
     /// How many were opened.
@@ -180,6 +182,7 @@ impl Connections {
             queue: waiting::Queue::default(),
             clients: 0,
             idle: 0,
+            half_closed: 0,
             accepted_total: 0,
             opened_total: 0,
         }

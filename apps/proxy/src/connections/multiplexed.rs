@@ -3,15 +3,16 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::limits::{PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES};
+use base::limits::{PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES, PROXY_SLOW_CLIENT_MS};
+use base::{Duration, Instant};
 
 use super::Io;
 use super::socket::Socket;
-use crate::http2::{self, Body, ErrorCode, Event, STREAMS_MAX};
+use crate::http2::{self, Body, ErrorCode, Event};
 use crate::message::{
     Broken, Framing, Head, Piece, Request, Response, Version, status_allows_body,
 };
-use crate::schedule::Task;
+use crate::schedule::{NEVER, Task};
 use crate::{Fields, RequestHead};
 
 /// The use of the connection by one exchange.
@@ -39,6 +40,8 @@ pub(super) struct Multiplexed {
     /// Whether the instance has responded to any request.
     pub has_responded: bool,
     has_failed: bool,
+    /// When to widen the window, if streams that nobody reads hold up others until then.
+    widen_at: Instant,
 }
 
 impl Multiplexed {
@@ -50,6 +53,7 @@ impl Multiplexed {
             has_started: false,
             has_responded: false,
             has_failed: false,
+            widen_at: NEVER,
         }
     }
 
@@ -59,7 +63,7 @@ impl Multiplexed {
 
     /// Whether another request can be sent to the instance.
     pub(super) fn has_vacancy(&self) -> bool {
-        self.codec.can_open() && self.streams.len() < STREAMS_MAX
+        self.codec.can_open() && self.streams.len() < self.codec.streams_max()
     }
 
     /// Adds a stream, and returns its key.
@@ -128,6 +132,25 @@ impl Multiplexed {
         total > 0
     }
 
+    /// Keeps streams going whose neighbours have filled the window, as far as memory allows. Those are often
+    /// the responses of other clients. Returns whether there is something new to send.
+    pub(super) fn relieve(&mut self, task: Task, io: &mut Io) -> bool {
+        if !self.codec.is_starving() {
+            self.widen_at = NEVER;
+            return false;
+        }
+        let is_due = io.now >= self.widen_at;
+        if is_due || self.widen_at == NEVER {
+            self.widen_at = io.now + Duration::from_millis(PROXY_SLOW_CLIENT_MS);
+        }
+        io.schedule.wake_by(task, self.widen_at);
+        let widens = is_due && io.memory.can_spare(http2::WIDENING_BYTES);
+        if widens {
+            self.codec.widen();
+        }
+        widens
+    }
+
     /// Sends what the network takes. Returns whether that was anything.
     pub(super) fn flush(&mut self, socket: &Socket, io: &mut Io) -> bool {
         if self.codec.output().is_empty() {
@@ -162,13 +185,11 @@ impl Multiplexed {
                 }
                 Event::Readable(id) | Event::Writable(id) => _ = self.notify(id, io),
                 Event::Reset { stream, code } => {
-                    let is_draining = self.codec.is_draining();
+                    let is_first = stream == http2::StreamId::FIRST;
                     let Some(stream) = self.notify(stream, io) else { continue };
                     stream.broken = Some(match code {
-                        ErrorCode::REFUSED_STREAM if is_draining && stream.may_be_stale => {
-                            Broken::Retired
-                        }
-                        ErrorCode::REFUSED_STREAM => Broken::Refused,
+                        ErrorCode::REFUSED_STREAM if is_first => Broken::Refused,
+                        ErrorCode::REFUSED_STREAM => Broken::Retired,
                         ErrorCode::PROTOCOL_ERROR => Broken::Malformed,
                         _ => Broken::Reset,
                     });

@@ -22,6 +22,8 @@ pub(crate) enum Reuse {
     Any,
     /// Only one that has not completed a request, and so cannot have gone stale.
     Never,
+    /// Only one on which it is the first request, which no limit of the instance excludes.
+    First,
 }
 
 impl Connections {
@@ -55,7 +57,7 @@ impl Connections {
     ) -> Option<Link> {
         let index = match (target.wire, reuse) {
             (Wire::Http1, Reuse::Any) if self.idle > spare => self.take_idle(target, io),
-            (Wire::Http1, _) => None,
+            (Wire::Http1, _) | (_, Reuse::First) => None,
             (Wire::Http2, _) => self.find_vacancy(target, reuse),
         }?;
         self.table.get_mut(index)?.serial.may_be_stale = true;

@@ -17,7 +17,7 @@ use crate::schedule::{NEVER, Task};
 use crate::{AttemptKind, AttemptOutcome, Director, Failure, Plan, ResponseHead, Target, Wire};
 
 /// How often an attempt moves on from a stale connection. HTTP/2 may need more than one time, because
-/// several requests compete for the streams of a new connection.
+/// several requests compete for the streams of a new connection. The last time, it gets one of its own.
 const REOPENINGS_MAX: u8 = 3;
 
 impl<D: Director> Engine<'_, D> {
@@ -285,9 +285,10 @@ impl<D: Director> Engine<'_, D> {
         if attempt.reopenings == REOPENINGS_MAX {
             return false;
         }
+        let is_last = attempt.reopenings + 1 == REOPENINGS_MAX;
         let Some(access) = self.connections.acquire(
             attempt.target,
-            Reuse::Never,
+            if is_last { Reuse::First } else { Reuse::Never },
             exchange.priority,
             task,
             &mut self.io,

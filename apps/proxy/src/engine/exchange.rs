@@ -40,6 +40,17 @@ pub(super) enum Stage {
     HalfClosed,
 }
 
+/// What is known about a client that waits for a response. One that has given up and one that has only closed
+/// its side look the same, until something is sent to them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    Connected,
+    /// It has closed its side, and counts towards the limit of such clients.
+    Assumed,
+    /// It has got an interim response, which it answers with a reset if it has left.
+    Asked,
+}
+
 /// How far an attempt has sent the request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sent {
@@ -86,6 +97,7 @@ pub(super) struct Exchange<D: Director> {
     pub stage: Stage,
     /// Mirrors and health checks have none.
     pub client: Option<Link>,
+    pub presence: Presence,
     /// It is emptied once no attempt can need it any more.
     pub message: Request,
     pub upload: Upload,
@@ -119,6 +131,7 @@ impl<D: Director> Exchange<D> {
             style: Style::Text,
             stage: Stage::New,
             client: None,
+            presence: Presence::Connected,
             message: Request::default(),
             upload: Upload::empty(),
             attempts: [None, None],

@@ -22,7 +22,7 @@ use crate::memory::Memory;
 use crate::schedule::{Schedule, Task};
 use crate::slab::Slab;
 use crate::{Director, Failure, Network, Plan, RequestHead, StreamId};
-use exchange::{Exchange, Kind};
+use exchange::{Exchange, Kind, Presence};
 
 /// How many tasks get a turn in one call of [`Proxy::work`].
 const TURNS_MAX: usize = 128;
@@ -248,6 +248,8 @@ impl<D: Director> Proxy<D> {
             self.exchanges.iter().flat_map(|(_, exchange)| exchange.attempts.iter().flatten());
         let queued = attempts.filter(|attempt| attempt.access.link().is_none()).count();
         assert!(queued == self.connections.queued());
+        let assumed = self.exchanges.iter().filter(|(_, it)| it.presence == Presence::Assumed);
+        assert!(assumed.count() == self.connections.half_closed);
         assert!(self.exchanges.iter().count() == self.exchanges.len());
     }
 }

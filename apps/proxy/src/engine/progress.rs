@@ -2,13 +2,15 @@
 
 use alloc::boxed::Box;
 
+use base::limits::PROXY_HALF_CLOSED_MAX;
+
 use super::Engine;
-use super::exchange::{Exchange, HEDGE, Kind, MAIN, Sent, Stage};
+use super::exchange::{Exchange, HEDGE, Kind, MAIN, Presence, Sent, Stage};
 use crate::connections::Release;
 use crate::local::{self, Style};
 use crate::memory::MODEST_BYTES;
-use crate::message::Piece;
-use crate::{AttemptKind, AttemptOutcome, Director, Failure, Outcome};
+use crate::message::{Head, Piece, Response, Version};
+use crate::{AttemptKind, AttemptOutcome, Director, Failure, Outcome, ResponseHead};
 
 /// A client that moves this much is not slow, and its waiting time starts anew.
 const GOOD_PROGRESS_BYTES: usize = 4 * 1_024;
@@ -65,10 +67,34 @@ impl<D: Director> Engine<'_, D> {
                 self.await_response(exchange, slot)?;
             }
         }
-        if matches!(exchange.stage, Stage::Holding(..) | Stage::Streaming) {
-            self.download(exchange)?;
+        match exchange.stage {
+            Stage::Waiting => self.check_presence(exchange),
+            Stage::Holding(..) | Stage::Streaming => self.download(exchange)?,
+            Stage::New | Stage::HalfClosed => {}
         }
         if exchange.kind == Kind::Relay { self.check_relay(exchange) } else { Ok(()) }
+    }
+
+    /// Keeps clients that give up on a hanging instance from using up the node's connections. A few of their
+    /// requests go on, so that timeouts still open the instance's breaker.
+    fn check_presence(&mut self, exchange: &mut Exchange<D>) {
+        let Some(client) = exchange.client else { return };
+        let can_be_asked = exchange.kind == Kind::Http
+            && exchange.message.version == Version::Http11
+            && exchange.presence == Presence::Connected;
+        if !can_be_asked || !self.connections.is_at_end(client, &self.io) {
+            return;
+        }
+        if self.connections.half_closed < PROXY_HALF_CLOSED_MAX {
+            self.connections.half_closed += 1;
+            exchange.presence = Presence::Assumed;
+            return;
+        }
+        let head = ResponseHead { status: 100, ..ResponseHead::default() };
+        let response = Response { head, ..Response::default() };
+        let piece = Piece { head: Some(Head::Response(&response)), data: &[], end: None };
+        self.connections.send(client, &mut self.io, piece);
+        exchange.presence = Presence::Asked;
     }
 
     /// Ends a relay when both directions have ended, or the instance has reset it.
@@ -178,6 +204,7 @@ impl<D: Director> Engine<'_, D> {
         if let Some(mirrors) = exchange.mirrors.take() {
             self.drop_mirrors(mirrors.requests);
         }
+        self.connections.half_closed -= usize::from(exchange.presence == Presence::Assumed);
         self.io.memory.close(&mut exchange.account);
         self.exchanges.free(exchange.index);
         self.director.end_request(exchange.request, Outcome { status, failure }, self.io.now);

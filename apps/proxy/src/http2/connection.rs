@@ -19,6 +19,12 @@ use crate::Fields;
 /// streams to block the others.
 pub const CONNECTION_WINDOW: i32 = 8 * STREAM_WINDOW;
 
+/// How much [`Connection::widen`] adds to that.
+pub const WIDENING_BYTES: usize = 4 * STREAM_WINDOW as usize;
+
+/// The window is widened only while it is nearly full, and streams cannot fill more than this.
+const WIDEST_WINDOW: i32 = STREAMS_MAX as i32 * DEFAULT_WINDOW + CONNECTION_WINDOW;
+
 /// Which end of the connection we are.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -48,6 +54,8 @@ pub struct Connection {
     pub(super) last_sender: StreamId,
     pub(super) send_window: i32,
     pub(super) receive_window: i32,
+    /// What the receive window and the unconsumed data may add up to.
+    window_size: i32,
     /// The unconsumed data of all streams.
     pub(super) buffered_bytes: usize,
     pub(super) peer_stream_window: i32,
@@ -92,6 +100,7 @@ impl Connection {
             last_sender: CONNECTION,
             send_window: DEFAULT_WINDOW,
             receive_window: DEFAULT_WINDOW,
+            window_size: CONNECTION_WINDOW,
             buffered_bytes: 0,
             peer_stream_window: DEFAULT_WINDOW,
             peer_streams_max: STREAMS_MAX,
@@ -159,6 +168,20 @@ impl Connection {
         trailers
     }
 
+    /// Whether unconsumed data fills the window while a stream that has none waits for more.
+    pub fn is_starving(&self) -> bool {
+        self.buffered_bytes as i32 > self.window_size - STREAM_WINDOW
+            && self.streams.iter().any(|it| it.receiving != Phase::Ended && it.data.len() == 0)
+    }
+
+    /// Lets the peer of a starving connection send [`WIDENING_BYTES`] more, until most data is consumed.
+    pub fn widen(&mut self) {
+        if self.is_starving() {
+            self.window_size += WIDENING_BYTES as i32;
+            self.return_connection_credit();
+        }
+    }
+
     /// The number of streams that are not gone.
     pub fn open_streams(&self) -> usize {
         self.streams.len()
@@ -193,7 +216,7 @@ impl Connection {
                 == self.streams.iter().map(|stream| stream.data.len()).sum::<usize>()
         );
         assert!(self.send_window >= 0 && self.receive_window >= 0);
-        assert!(self.receive_window + self.buffered_bytes as i32 <= CONNECTION_WINDOW);
+        assert!(self.receive_window + self.buffered_bytes as i32 <= WIDEST_WINDOW);
         for stream in &self.streams {
             assert!(stream.id <= self.last_opened && !stream.is_finished());
             assert!(stream.receive_window + stream.data.len() as i32 <= STREAM_WINDOW);
@@ -286,7 +309,10 @@ impl Connection {
 
     /// Reopens the window in batches, which get smaller when stalled streams hold most of it.
     pub(super) fn return_connection_credit(&mut self) {
-        let credit = CONNECTION_WINDOW - self.receive_window - self.buffered_bytes as i32;
+        if self.buffered_bytes as i32 <= CONNECTION_WINDOW / 2 {
+            self.window_size = CONNECTION_WINDOW;
+        }
+        let credit = self.window_size - self.receive_window - self.buffered_bytes as i32;
         if credit >= CONNECTION_WINDOW / 4 || credit > self.receive_window {
             self.receive_window += credit;
             self.write(kind::WINDOW_UPDATE, 0, CONNECTION, &credit.to_be_bytes());

@@ -23,9 +23,9 @@
 //!
 //! # Memory
 //! Received data waits in the connection until it is consumed, and only then may the peer send more. So a
-//! stream holds at most 16 KiB (64 KiB until the peer has seen our settings), and a connection 128 KiB. Data
-//! is accepted for sending while less than 16 KiB of output wait. An idle connection keeps only the peer's
-//! HPACK table, of at most 4 KiB.
+//! stream holds at most 16 KiB (64 KiB until the peer has seen our settings), and a connection 128 KiB
+//! unless its owner calls [`Connection::widen`]. Data is accepted for sending while less than 16 KiB of output
+//! wait. An idle connection keeps only the peer's HPACK table, of at most 4 KiB.
 //!
 //! # Invalid input
 //! A malformed message resets its stream, and the owner never sees the malformed part. A server answers a
@@ -50,7 +50,7 @@ use core::fmt;
 
 use crate::{RequestHead, ResponseHead};
 
-pub use connection::Connection;
+pub use connection::{Connection, WIDENING_BYTES};
 
 /// The bytes with which a client starts a connection. [`Connection::receive`] of a server expects them.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -61,6 +61,11 @@ pub const STREAMS_MAX: usize = 100;
 /// Identifies a stream within its connection. It is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct StreamId(u32);
+
+impl StreamId {
+    /// The first stream that a client opens.
+    pub const FIRST: StreamId = StreamId(1);
+}
 
 /// Whether a message goes on after its head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -49,6 +49,11 @@ impl Connection {
             && self.buffered_bytes as i32 <= CONNECTION_WINDOW - STREAM_WINDOW
     }
 
+    /// How many streams the peer allows at a time, as far as that is known yet.
+    pub fn streams_max(&self) -> usize {
+        self.peer_streams_max
+    }
+
     /// Opens a stream with a request. Returns `None` unless [`Connection::can_open`].
     pub fn send_request(
         &mut self,

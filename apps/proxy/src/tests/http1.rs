@@ -148,6 +148,27 @@ fn a_client_that_closes_its_side_gets_its_response() {
 }
 
 #[test]
+fn beyond_a_few_half_closed_clients_those_that_have_left_are_found() {
+    const LIMIT: usize = base::limits::PROXY_HALF_CLOSED_MAX;
+    for count in [LIMIT, LIMIT + 1, 8 * LIMIT] {
+        let mut bench = Bench::new();
+        let pairs: Vec<_> = (0..count).map(|_| bench.forward(GET)).collect();
+        pairs.iter().for_each(|(client, ..)| bench.finish(*client));
+        for (number, &(client, server, _)) in pairs.iter().enumerate() {
+            let question = if number < LIMIT { "" } else { "HTTP/1.1 100 Continue\r\n\r\n" };
+            assert_eq!(bench.read(client), question);
+            if number <= LIMIT {
+                assert_eq!(bench.answer(server, OK, client), OK);
+            } else {
+                // So does a closed socket.
+                bench.reset(client);
+                bench.expect_state(server, PeerState::Reset);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_client_that_leaves_cancels_its_attempt() {
     for leave in [Bench::reset, Bench::finish] {
         let mut bench = Bench::new();

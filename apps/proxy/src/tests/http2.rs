@@ -136,6 +136,48 @@ fn an_instance_that_retires_a_used_connection_is_not_blamed() {
 }
 
 #[test]
+fn an_instance_that_takes_one_request_per_connection_serves_a_burst() {
+    let mut bench = Bench::with_http2_instances();
+    let clients: Vec<_> = (0..30).map(|_| bench.request(POST)).collect();
+    let mut served = 0;
+    while let Some((id, _)) = bench.network.accept() {
+        // The settings, and a GOAWAY that accepts only stream 1.
+        bench.write(id, b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\x01\0\0\0\0");
+        // Its response: the status 200, and the end.
+        bench.write(id, b"\0\0\x01\x01\x05\0\0\0\x01\x88");
+        served += 1;
+    }
+    for client in clients {
+        assert_eq!(bench.read(client), "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
+    }
+    assert_eq!(served, 30);
+    bench.expect_attempts(&[(First, COMPLETED); 30]);
+}
+
+#[test]
+fn clients_that_do_not_read_leave_others_on_their_connection_going() {
+    for stalled in [7, 8, 30] {
+        let mut bench = Bench::with(4_096, 1_536 * 1_024);
+        bench.script.wires = [Wire::Http2; 3];
+        let clients: Vec<_> = (0..=stalled).map(|_| bench.request(GET)).collect();
+        let mut server = bench.http2_server();
+        let (last, _) = server.inbox.pop_back().unwrap();
+        assert_eq!(server.inbox.len(), stalled);
+        while let Some((stream, _)) = server.inbox.pop_front() {
+            server.respond(stream, Message::response(200, &[7; 100_000]));
+        }
+        bench.talk(&mut [&mut server]);
+        server.respond(last, Message { length: Some(2), ..Message::response(200, b"ok") });
+        for _ in 0..stalled / 4 {
+            bench.talk(&mut [&mut server]);
+            bench.pass(base::limits::PROXY_SLOW_CLIENT_MS);
+        }
+        bench.talk(&mut [&mut server]);
+        assert_eq!(bench.read(clients[stalled]), OK, "next to {stalled}");
+    }
+}
+
+#[test]
 fn bodies_that_nobody_takes_cannot_exceed_the_budget() {
     const BUDGET_BYTES: usize = 256 * 1_024;
     let mut bench = Bench::with(4_096, BUDGET_BYTES);

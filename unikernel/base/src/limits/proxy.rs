@@ -48,6 +48,10 @@ pub const PROXY_LINGER_MS: u64 = 30_000;
 /// How long the head of a short response waits for the body, so that a crash between them can be retried.
 pub const PROXY_HOLD_MS: u64 = 100;
 
+/// So many clients may wait for a response after closing their side. Further ones are asked whether they are
+/// still there.
+pub const PROXY_HALF_CLOSED_MAX: usize = 32;
+
 /// When memory is short, a client that has kept buffers waiting for this time is dropped.
 pub const PROXY_SLOW_CLIENT_MS: u64 = 500;
 

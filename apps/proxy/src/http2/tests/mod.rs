@@ -17,7 +17,7 @@ type Field<'a> = (&'a str, &'a str);
 const POST: [Field; 4] =
     [(":method", "POST"), (":scheme", "http"), (":authority", "shop"), (":path", "/")];
 const OK: [Field; 1] = [(":status", "200")];
-const FIRST: StreamId = StreamId(1);
+const FIRST: StreamId = StreamId::FIRST;
 
 fn request(method: &str) -> RequestHead {
     let fields = Fields::default();
