@@ -39,6 +39,8 @@ pub(super) struct Multiplexed {
     pub has_started: bool,
     /// Whether the instance has responded to any request.
     pub has_responded: bool,
+    /// Whether it takes no further stream until its first one has begun, so that none can overtake that.
+    pub is_reserved: bool,
     has_failed: bool,
     /// When to widen the window, if streams that nobody reads hold up others until then.
     widen_at: Instant,
@@ -52,6 +54,7 @@ impl Multiplexed {
             last_key: 0,
             has_started: false,
             has_responded: false,
+            is_reserved: false,
             has_failed: false,
             widen_at: NEVER,
         }
@@ -63,7 +66,7 @@ impl Multiplexed {
 
     /// Whether another request can be sent to the instance.
     pub(super) fn has_vacancy(&self) -> bool {
-        self.codec.can_open() && self.streams.len() < self.codec.streams_max()
+        !self.is_reserved && self.codec.can_open() && self.streams.len() < self.codec.streams_max()
     }
 
     /// Adds a stream, and returns its key.
@@ -90,6 +93,7 @@ impl Multiplexed {
         self.streams.retain(|stream| stream.key != key);
         if self.streams.is_empty() {
             self.streams = Vec::new();
+            self.is_reserved = false;
         }
     }
 
@@ -303,6 +307,7 @@ impl Multiplexed {
     }
 
     fn send_request(&mut self, key: u32, request: &Request, body: Body) {
+        self.is_reserved = false;
         let id = if request.accepts_trailers {
             let mut head = request.head.clone();
             head.fields.add("te", b"trailers");

@@ -42,7 +42,11 @@ impl Connections {
         }
         let index = self.connect(target, owner, spare, io)?;
         let link = self.link(index, owner);
-        self.table.get_mut(index)?.settle(io);
+        let connection = self.table.get_mut(index)?;
+        if let Phase::Multiplexed(multiplexed) = &mut connection.phase {
+            multiplexed.is_reserved = reuse == Reuse::First;
+        }
+        connection.settle(io);
         link
     }
 
