@@ -23,6 +23,7 @@ pub use compact::to_tree;
 pub use error::ConfigError;
 pub use manifest::Manifest;
 pub use name_map::NameMap;
+pub use parse::in_plain_words;
 pub use records::{InstanceKey, Registered, Release};
 pub use region::Region;
 pub use route::{

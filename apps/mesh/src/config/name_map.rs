@@ -93,7 +93,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for MapVisitor<'_, T> {
         let mut map = NameMap::default();
         while let Some(name) = access.next_key::<Name>()? {
             if map.get(name.as_str()).is_some() {
-                return Err(A::Error::custom("appears twice"));
+                return Err(A::Error::custom(format_args!("'{name}' appears twice")));
             }
             if map.len() == MESH_SERVICES_MAX {
                 return Err(too_many(MESH_SERVICES_MAX));

@@ -89,12 +89,17 @@ fn explain(json: &[u8], error: &serde_json::Error) -> ConfigError {
         let missing = ConfigError::new(field.trim_end_matches('`'), "is required");
         return if path.is_empty() { missing } else { missing.within(&path) };
     }
+    ConfigError::new(&path, &in_plain_words(problem))
+}
+
+/// The message of a deserializer, without the name of the type that it has expected.
+pub fn in_plain_words(problem: &str) -> String {
     if let Some((found, expected)) = problem.rsplit_once(", expected ")
         && let Some((_, plain)) = EXPECTATIONS.iter().find(|(rust, _)| expected.starts_with(rust))
     {
-        return ConfigError::new(&path, &format!("{found}, expected {plain}"));
+        return format!("{found}, expected {plain}");
     }
-    ConfigError::new(&path, problem)
+    problem.into()
 }
 
 /// Where a scan is within an object or a list.

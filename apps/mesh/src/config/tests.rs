@@ -161,6 +161,7 @@ fn rules_are_validated() {
             "matches[0].path.exact: must start with /",
         ),
         (json!({"matches": [{"path": {"prefix": "/a/../b"}}]}), "matches[0].path.prefix:"),
+        (json!({"matches": [{"path": {"prefix": "/a/*"}}]}), "matches[0].path.prefix: has no wild"),
         (json!({"matches": [{"method": "get"}]}), "matches[0].method:"),
         (
             json!({"matches": [{"headers": {"A": "1", "a": "2"}}]}),
@@ -207,7 +208,10 @@ fn steps_must_ascend_and_names_be_unique() {
     assert_error(canary(json!([step, step])), "canaries.a.steps[1].percent: must exceed");
     assert_error(canary(json!([step, {"percent": 6}])), "canaries.a.steps[1].seconds: is required");
     assert_error(canary(json!([])), "canaries.a.steps: must have at least");
-    assert_error(Manifest::parse(br#"{"services":{"a":{},"a":{}}}"#), "services.a: appears twice");
+    assert_error(
+        Manifest::parse(br#"{"services":{"a":{},"a":{}}}"#),
+        "services.a: 'a' appears twice",
+    );
     assert_error(Manifest::parse(br#"{"services":{"a":{},"B":{}}}"#), "services.B: a name has");
 }
 

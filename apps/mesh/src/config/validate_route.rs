@@ -174,7 +174,11 @@ impl Match {
     fn validate(&self) -> Validity {
         match &self.path {
             Some(PathMatch::Exact(path)) => syntax::path("path.exact", path)?,
-            Some(PathMatch::Prefix(path)) => syntax::path("path.prefix", path)?,
+            Some(PathMatch::Prefix(path)) => {
+                syntax::path("path.prefix", path)?;
+                // Other proxies write prefixes like this. Here it would silently match nothing.
+                require(!path.ends_with('*'), "path.prefix", "has no wildcards; leave out the *")?;
+            }
             None => {}
         }
         if let Some(method) = &self.method {

@@ -53,6 +53,9 @@ pub(super) fn explained(words: &[Bytes]) -> Result<RequestHead, ServiceError> {
     let method = method.ok_or_else(|| invalid("expected a method such as GET"))?;
     let url = text(1).filter(|url| !url.is_empty() && url.bytes().all(|it| it.is_ascii_graphic()));
     let url = url.ok_or_else(|| invalid("expected a URL such as http://orders/cart"))?;
+    if url.starts_with("https://") {
+        return Err(invalid("expected http://, because nodes cannot see the requests within TLS"));
+    }
     let url = url.strip_prefix("http://").unwrap_or(url);
     let (authority, target) = url.split_at(url.find(['/', '?']).unwrap_or(url.len()));
     let mut head = RequestHead {

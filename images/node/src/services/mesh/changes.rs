@@ -212,6 +212,10 @@ impl MeshService {
     ) -> Result<Option<Response>, ServiceError> {
         let prune = if arguments.flag("prune")? { Prune::Yes } else { Prune::No };
         let (is_dry_run, registry) = (arguments.flag("dry_run")?, self.mesh().registry());
+        // That is what curl sends for a file that is missing.
+        if prune == Prune::Yes && arguments.body().trim_ascii().is_empty() {
+            return Err(invalid("the body is empty; to delete everything, send {}"));
+        }
         let manifest = Manifest::parse(arguments.body()).map_err(invalid)?;
         let Difference { changes: list, more, removed } =
             registry.diff(&manifest, prune).map_err(explain)?;

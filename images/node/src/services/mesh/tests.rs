@@ -171,6 +171,7 @@ fn mistakes_are_named_and_change_nothing() {
         ("PUT", "/services/a", r#"{"protocol":"tcp","port":5432}"#, 409, "port"),
         ("PUT", "/routes/a", "[", 400, ""),
         ("PUT", "/config?prune=yes", "{}", 400, "prune"),
+        ("PUT", "/config?prune=true", "\n", 400, "empty"),
         (
             "PUT",
             "/config",
@@ -183,6 +184,7 @@ fn mistakes_are_named_and_change_nothing() {
         ("GET", "/services/a", "", 404, "'a'"),
         ("GET", "/routes/orders/canary", "", 404, "'orders'"),
         ("GET", "/explain", "", 400, "URL"),
+        ("GET", "/explain?url=https://orders/", "", 400, "TLS"),
         ("GET", "/explain?url=db", "", 404, "404"),
     ] {
         let answer = call(&mut world, method, path, body);

@@ -34,10 +34,10 @@ pub(super) fn config(
 ) -> anyhow::Result<Value> {
     match ask(description, &format!("/v1/mesh/config{query}"), body)? {
         Answer::Document(document) => Ok(document),
-        Answer::NotFound(text) if body.is_none() => {
-            anyhow::bail!("{text}; nodes of earlier versions have no service mesh")
+        Answer::NotFound(_) => {
+            anyhow::bail!("a node runs a version without the service mesh; upgrade all nodes first")
         }
-        Answer::NotFound(text) | Answer::Refused(text) => anyhow::bail!("{text}"),
+        Answer::Refused(text) => anyhow::bail!("{text}"),
     }
 }
 

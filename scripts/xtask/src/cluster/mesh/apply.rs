@@ -102,6 +102,13 @@ fn hints(description: &Description, manifest: &Manifest) -> Vec<String> {
             let expose = command(format!("expose {service} {port}"));
             hints
                 .push(format!("the port of service '{service}' has changed; run '{expose}' again"));
+        } else if let Some(other) = manifest.service_at(exposure.node_port)
+            && other != service
+        {
+            let unexpose = command(format!("unexpose {port}"));
+            hints.push(format!(
+                "port {port} now leads to service '{other}' instead of '{service}'; run '{unexpose}'"
+            ));
         }
     }
     hints
@@ -131,6 +138,16 @@ mod tests {
             "{hints:?}"
         );
         assert!(hints[6].contains("expose db 5000"), "{hints:?}");
+    }
+
+    #[test]
+    fn a_hint_says_that_an_exposed_port_leads_to_another_service() {
+        let manifest = Manifest::read_from("a.toml", &b"services.new.port = 7000"[..]).unwrap();
+        let exposed = [(5_000, Exposure { service: "old".into(), node_port: 7_000 })].into();
+        let hints = hints(&Description { exposed, ..Description::example("a") }, &manifest);
+        assert!(
+            hints[0].contains("'new' instead of 'old'") && hints[0].ends_with("unexpose 5000'")
+        );
     }
 
     #[test]

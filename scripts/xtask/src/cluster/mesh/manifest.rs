@@ -59,7 +59,8 @@ impl Manifest {
             anyhow::anyhow!("{name}:{line}: invalid UTF-8; save the file in that encoding")
         })?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let content = parse(name, text)?;
+        let content = parse(name, text)
+            .map_err(|error| anyhow::Error::msg(config::in_plain_words(&error.to_string())))?;
         let json = parse::<Value>(name, text)?.to_string();
         anyhow::ensure!(json.len() <= JSON_MAX_BYTES, "{name}: more than 1 MiB as JSON; split it");
         Ok(Manifest { name: name.into(), json, content })
@@ -81,6 +82,12 @@ impl Manifest {
     /// The port that it gives to a service.
     pub(super) fn port_of(&self, service: &str) -> Option<u16> {
         self.content.services.get(service)?.port
+    }
+
+    /// The service to which it gives a port.
+    pub(super) fn service_at(&self, port: u16) -> Option<&str> {
+        let found = self.content.services.iter().find(|(_, policy)| policy.port == Some(port));
+        found.map(|(name, _)| name.as_str())
     }
 }
 
@@ -184,7 +191,7 @@ steps = [{ percent = 5, seconds = 60 }]
         for (text, line, reason) in [
             (&b"\n[service.a]\n"[..], 2, "unknown field `service`"),
             (b"[services.a]\n\nbalancer = 'x'\n", 3, "unknown field `balancer`"),
-            (b"[services.a]\r\nport = 70000\r\n", 2, "70000"),
+            (b"[services.a]\r\nport = 70000\r\n", 2, "`70000`, expected a whole number from 0 to"),
             (b"[services.a]\nport = 1979-05-27\n", 2, "invalid type"),
             (b"\n\n[services.Orders]\n", 3, "lower-case"),
             (b"[instances.a.b]\naddress = '127.0.0.1:80'\n", 2, "host:PORT"),
