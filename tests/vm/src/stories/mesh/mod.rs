@@ -5,6 +5,7 @@ pub mod failures;
 mod load;
 pub mod regions;
 mod rig;
+mod servers;
 pub mod smallest;
 mod traffic;
 
@@ -35,11 +36,14 @@ pub fn serves(world: &mut World) -> anyhow::Result<Ending> {
     refusals(&rig)?;
     traffic::upgrade(&rig).context("an upgrade")?;
     traffic::bodies(&rig)?;
-    traffic::other_servers(&rig)?;
+    servers::python_and_node(&rig)?;
+    servers::nginx(&rig).context("nginx")?;
+    servers::tls(&rig).context("TLS")?;
     let _tcp = apply(&rig).context("a configuration file")?;
     round_trip(&rig)?;
     route(&rig)?;
     expose(&rig).context("a TCP service")?;
+    prune(&rig).context("pruning")?;
     restart(&rig).context("the loss of nodes")?;
     Ok(Ending::Good)
 }
@@ -176,6 +180,25 @@ fn echo(rig: &Rig) -> anyhow::Result<()> {
         let answer = std::io::read_to_string(stream).context("no answer after the half-close")?;
         ensure!(answer == message, "{} bytes have returned of {}", answer.len(), message.len());
     }
+    Ok(())
+}
+
+/// `apply` does not let an instance stop while it has a connection.
+fn prune(rig: &Rig) -> anyhow::Result<()> {
+    let file = rig.cluster.folder().join("before.toml");
+    fs::write(&file, rig.cluster.run(&["get"])?)?;
+    rig.register(1, "extra", "a", rig.spare_port(TCP_INSTANCE))?;
+    rig.get(2, "services/extra")?;
+    let mut tunnel = TcpStream::connect(("127.0.0.1", rig.cluster.mesh_port(2)))?;
+    tunnel.set_read_timeout(Some(client::TIMEOUT))?;
+    tunnel.write_all(b"CONNECT extra:1 HTTP/1.1\r\n\r\n")?;
+    tunnel.read_exact(&mut [0])?;
+    let path = file.to_string_lossy();
+    let complaint = rig.cluster.run_in_vain(&["apply", &path, "--prune", "--timeout", "1"])?;
+    ensure!(complaint.contains("node 2 still has a request or connection"), "{complaint}");
+    drop(tunnel);
+    let text = rig.cluster.run(&["apply", &path, "--prune"])?;
+    ensure!(text.contains("nothing to change\nremoved instances may stop"), "{text}");
     Ok(())
 }
 

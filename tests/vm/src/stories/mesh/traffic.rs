@@ -1,8 +1,8 @@
-//! What passes through the proxy, with curl and with other people's servers.
+//! What passes through the proxy, with curl.
 
-use std::io::{BufReader, ErrorKind, Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::{fs, thread};
 
 use anyhow::{Context, ensure};
@@ -10,11 +10,10 @@ use serde_json::Value;
 
 use super::backend::{field, large, read_head};
 use super::rig::{NODES, Rig};
-use crate::stories::libraries::Program;
 use crate::{client, clock};
 
 /// Runs curl, and returns the body of a successful response.
-fn curl(words: &[&str]) -> anyhow::Result<Vec<u8>> {
+pub fn curl(words: &[&str]) -> anyhow::Result<Vec<u8>> {
     println!("$ curl {}", words.join(" "));
     let options = ["-q", "-sS", "--fail-with-body", "--max-time", "90"];
     let output = Command::new("curl").args(options).args(words).output().context("curl")?;
@@ -24,7 +23,13 @@ fn curl(words: &[&str]) -> anyhow::Result<Vec<u8>> {
 }
 
 /// Runs curl for a path of a service, on the mesh port of a node.
-fn call(rig: &Rig, node: u16, host: &str, path: &str, options: &[&str]) -> anyhow::Result<Vec<u8>> {
+pub fn call(
+    rig: &Rig,
+    node: u16,
+    host: &str,
+    path: &str,
+    options: &[&str],
+) -> anyhow::Result<Vec<u8>> {
     let url = format!("http://127.0.0.1:{}{path}", rig.cluster.mesh_port(node));
     curl(&[&["--noproxy", "*", "-H", &format!("Host: {host}"), &url], options].concat())
 }
@@ -110,48 +115,4 @@ pub fn trace(rig: &Rig) -> anyhow::Result<()> {
         Ok(true)
     })?;
     rig.cluster.run(&["trace", TRACE]).map(drop)
-}
-
-/// Python's server speaks HTTP/1.0 and closes each connection, and Node's speaks HTTP/2.
-pub fn other_servers(rig: &Rig) -> anyhow::Result<()> {
-    let (python_port, node_port) = (rig.allow(10)?, rig.allow(11)?);
-    let server = format!("-m http.server {python_port} --bind 127.0.0.1 --directory tests/vm");
-    let python = start("python3", &server.split(' ').collect::<Vec<_>>())?.map(Program);
-    let script = format!(
-        "require('http2').createServer((request, response) => response.end('HTTP/' + request.httpVersion))
-         .on('sessionError', () => {{}}).listen({node_port}, '127.0.0.1')"
-    );
-    let node = start("node", &["-e", &script])?.map(Program);
-    if python.is_some() {
-        add_when_listening(rig, "python", "{}", python_port)?;
-        let file = call(rig, 1, "python", "/Cargo.toml", &[])?;
-        ensure!(file == fs::read("tests/vm/Cargo.toml")?, "Python sends '{}'", file.escape_ascii());
-    }
-    if node.is_some() {
-        add_when_listening(rig, "node", r#"{"protocol":"http2"}"#, node_port)?;
-        for version in ["--http1.1", "--http2-prior-knowledge"] {
-            let body = call(rig, 2, "node", "/", &[version])?;
-            ensure!(body == b"HTTP/2.0", "with {version}, Node sends '{}'", body.escape_ascii());
-        }
-    }
-    Ok(())
-}
-
-/// Starts a program, if it is installed.
-fn start(program: &str, words: &[&str]) -> anyhow::Result<Option<Child>> {
-    match Command::new(program).args(words).stdin(Stdio::null()).spawn() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            println!("{program} is not installed, so its server is left out");
-            Ok(None)
-        }
-        child => Ok(Some(child.context(program.to_owned())?)),
-    }
-}
-
-fn add_when_listening(rig: &Rig, service: &str, policy: &str, port: u16) -> anyhow::Result<()> {
-    clock::wait(&format!("{service} listens"), client::TIMEOUT, || {
-        Ok(TcpStream::connect(("127.0.0.1", port)).is_ok())
-    })?;
-    rig.change(1, "PUT", &format!("services/{service}"), policy)?;
-    rig.add(service, "a", port)
 }
