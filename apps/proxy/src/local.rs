@@ -41,7 +41,7 @@ impl From<Failure> for LocalResponse {
             }
             Failure::NoInstance => (
                 503,
-                "No instance is available: check that one is registered with a weight and the rule's metadata.",
+                "No instance is available: register one with a weight and the rule's metadata.",
             ),
             Failure::RateLimited => (429, "The rate limit is exceeded: try again later."),
             Failure::Overloaded => {

@@ -24,8 +24,8 @@
 //! # Memory
 //! Received data waits in the connection until it is consumed, and only then may the peer send more. So a
 //! stream holds at most 16 KiB (64 KiB until the peer has seen our settings), and a connection 128 KiB
-//! unless its owner calls [`Connection::widen`]. Data is accepted for sending while less than 16 KiB of output
-//! wait. An idle connection keeps only the peer's HPACK table, of at most 4 KiB.
+//! unless its owner calls [`Connection::widen`]. Data is accepted for sending while less than 16 KiB of
+//! output wait. An idle connection keeps only the peer's HPACK table, of at most 4 KiB.
 //!
 //! # Invalid input
 //! A malformed message resets its stream, and the owner never sees the malformed part. A server answers a
