@@ -18,7 +18,7 @@ pub(super) struct Slot(u32);
 
 /// A name that has a service, a route table or a release, or that another region serves.
 // What a lookup and a choice need comes first, to share cache lines.
-#[repr(C, align(64))]
+#[repr(C)]
 pub struct Host {
     outline: Outline,
     /// Chooses among the instances of its service.
