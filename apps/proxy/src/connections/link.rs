@@ -56,6 +56,8 @@ impl Connections {
             _ if !socket.is_connected => Ok(false),
             Phase::Multiplexed(multiplexed) if !multiplexed.codec.can_open() => Err(Broken::Stale),
             _ if socket.is_closed => Err(Broken::Stale),
+            // Python's gRPC server does not refuse streams beyond its limit: it fails them.
+            Phase::Multiplexed(multiplexed) => Ok(!multiplexed.codec.awaits_settings()),
             _ => Ok(true),
         }
     }

@@ -126,13 +126,16 @@ impl Multiplexed {
 
     /// Passes a portion of what has arrived to the codec. Returns whether there was anything.
     pub(super) fn receive(&mut self, socket: &Socket, io: &mut Io) -> bool {
-        let mut total = 0;
+        let (mut total, awaited_settings) = (0, self.codec.awaits_settings());
         socket.receive(io.network, &mut |bytes| {
             let allowed = bytes.len().min(PROXY_PORTION_MAX_BYTES - total);
             let taken = self.codec.receive(&bytes[..allowed], io.now);
             total += taken;
             taken
         });
+        if awaited_settings && !self.codec.awaits_settings() {
+            self.wake_all(io);
+        }
         total > 0
     }
 

@@ -49,6 +49,11 @@ impl Connection {
             && self.buffered_bytes as i32 <= CONNECTION_WINDOW - STREAM_WINDOW
     }
 
+    /// Whether a client has sent a request, and does not know yet whether the server allows another one.
+    pub fn awaits_settings(&self) -> bool {
+        self.role == Role::Client && !self.has_peer_settings && self.last_opened >= StreamId::FIRST
+    }
+
     /// How many streams the peer allows at a time, as far as that is known yet.
     pub fn streams_max(&self) -> usize {
         self.peer_streams_max

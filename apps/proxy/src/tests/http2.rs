@@ -155,6 +155,21 @@ fn an_instance_that_takes_one_request_per_connection_serves_a_burst() {
 }
 
 #[test]
+fn no_more_streams_are_opened_than_an_instance_will_allow() {
+    for (limit, expected) in [(1, 1), (4, 4), (10, 10), (200, 10)] {
+        let mut bench = Bench::with_http2_instances();
+        (0..10).for_each(|_| _ = bench.request(GET));
+        let mut server = Http2Peer::new(bench.accept(), Connection::server());
+        // Other settings take the place of its own.
+        server.codec.advance_output(server.codec.output().len());
+        bench.write(server.id, [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, limit]);
+        bench.talk(&mut [&mut server]);
+        assert_eq!(server.inbox.len(), expected);
+        bench.expect_attempts(&[]);
+    }
+}
+
+#[test]
 fn clients_that_do_not_read_leave_others_on_their_connection_going() {
     for stalled in [7, 8, 30] {
         let mut bench = Bench::with(4_096, 1_536 * 1_024);
