@@ -8,12 +8,14 @@ mod mesh;
 mod network;
 mod proxy;
 mod tracing;
+mod wasm;
 
 pub use liars::*;
 pub use mesh::*;
 pub use network::*;
 pub use proxy::*;
 pub use tracing::*;
+pub use wasm::*;
 
 // ---- Cluster ----------------------------------------------------------------------------------
 

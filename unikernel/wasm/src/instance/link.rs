@@ -1,0 +1,274 @@
+//! Instantiates modules, and connects their imports to the exports of earlier ones.
+//!
+//! A container has one module. The specification's tests link several, which then share an [`Instance`].
+
+use alloc::rc::Rc;
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::{CallError, Instance};
+use crate::code::LEAVE_PC;
+use crate::heap::{self, OutOfMemory};
+use crate::interpreter::{Frame, Table};
+use crate::memory::Memory;
+use crate::module::{Constant, Import, Module};
+use crate::trap::Trap;
+use crate::types::{Bounds, ExternType, TableType, Value};
+
+/// One of the modules in an instance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LinkedModule(usize);
+
+impl LinkedModule {
+    /// The one with which the instance was made.
+    pub const FIRST: LinkedModule = LinkedModule(0);
+}
+
+/// An export of a module in an instance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Extern<'a> {
+    /// The module.
+    pub module: LinkedModule,
+    /// The name of its export.
+    pub name: &'a str,
+}
+
+/// A module cannot be instantiated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum InstantiateError {
+    /// Nothing is provided for the import with this index.
+    UnknownImport(usize),
+    /// What is provided for the import with this index has another type.
+    IncompatibleImport(usize),
+    /// The initial size of the memory exceeds [`Limits::memory_bytes`](crate::Limits).
+    MemoryTooLarge,
+    /// The initial sizes of the tables exceed [`Limits::table_elements`](crate::Limits).
+    TablesTooLarge,
+    /// The allocator has no room.
+    OutOfMemory,
+    /// A call is in progress.
+    Busy,
+}
+
+/// A module in an instance, and the positions of its things in the instance's arrays.
+pub(crate) struct Member {
+    pub(crate) module: Rc<Module>,
+    /// The reference to its first function. The others follow.
+    pub(super) first_function: u32,
+    /// For each imported function, a reference, or `None` if it is the embedder's.
+    pub(super) functions: Vec<Option<u32>>,
+    pub(super) memory: usize,
+    pub(super) tables: Vec<u32>,
+    pub(super) globals: Vec<u32>,
+    /// For each segment.
+    pub(crate) dropped: Vec<bool>,
+}
+
+impl Member {
+    pub(super) fn reference(&self, function: u32) -> u32 {
+        let imported = self.functions.get(function as usize).copied().flatten();
+        imported.unwrap_or(self.first_function + function)
+    }
+}
+
+impl Instance {
+    /// Adds a module and prepares its initialisation, as [`Instance::new`] does. An imported function that
+    /// `resolve` does not find goes to the embedder. An instance with several modules has no snapshots.
+    ///
+    /// # Errors
+    /// If an import is missing or does not match, a limit is exceeded, or a call is in progress.
+    pub fn link<'a>(
+        &mut self,
+        module: Rc<Module>,
+        mut resolve: impl FnMut(Import<'_>) -> Option<Extern<'a>>,
+    ) -> Result<LinkedModule, InstantiateError> {
+        if self.is_busy() {
+            return Err(InstantiateError::Busy);
+        }
+        let mut member = Member {
+            first_function: self.references_end(),
+            functions: heap::with_capacity(module.imported_functions)?,
+            memory: self.memories.len(),
+            tables: heap::with_capacity(module.tables.len())?,
+            globals: heap::with_capacity(module.globals.len())?,
+            dropped: Vec::new(),
+            module: module.clone(),
+        };
+        heap::extend_to(&mut member.dropped, module.segments.len())?;
+        for (dropped, segment) in member.dropped.iter_mut().zip(&module.segments) {
+            *dropped = matches!(segment.mode, crate::module::Mode::Dropped);
+        }
+        for (index, import) in module.imports().enumerate() {
+            match (resolve(import), import.ty) {
+                (Some(export), wanted) => self.import(&mut member, index, wanted, export)?,
+                (None, ExternType::Function(_)) => member.functions.push(None),
+                (None, _) => return Err(InstantiateError::UnknownImport(index)),
+            }
+        }
+        self.define(&mut member)?;
+        self.members.push(member);
+        // The argument is the segment with which to begin.
+        self.start(self.members.len() - 1, module.function_count(), &[Value::I32(0)]);
+        Ok(LinkedModule(self.members.len() - 1))
+    }
+
+    fn import(
+        &self,
+        member: &mut Member,
+        index: usize,
+        wanted: ExternType<'_>,
+        export: Extern<'_>,
+    ) -> Result<(), InstantiateError> {
+        let unknown = InstantiateError::UnknownImport(index);
+        let owner = self.members.get(export.module.0).ok_or(unknown)?;
+        let export = owner.module.exports().find(|it| it.name == export.name).ok_or(unknown)?;
+        let position = export.index as usize;
+        let matches = match (wanted, export.ty) {
+            (ExternType::Function(wanted), ExternType::Function(found)) => {
+                member.functions.push(Some(owner.reference(export.index)));
+                wanted == found
+            }
+            (ExternType::Global(wanted), ExternType::Global(found)) => {
+                member.globals.push(owner.globals[position]);
+                wanted == found
+            }
+            (ExternType::Table(TableType { element, bounds }), ExternType::Table(_)) => {
+                member.tables.push(owner.tables[position]);
+                let Table { ty, elements } = &self.tables[owner.tables[position] as usize];
+                element == ty.element && satisfies(bounds, elements.len() as u32, ty.bounds.max)
+            }
+            (ExternType::Memory(bounds), ExternType::Memory(_)) => {
+                member.memory = owner.memory;
+                let memory = &self.memories[owner.memory];
+                satisfies(bounds, memory.pages(), memory.declared_max)
+            }
+            _ => false,
+        };
+        if matches { Ok(()) } else { Err(InstantiateError::IncompatibleImport(index)) }
+    }
+
+    /// Adds the memory, tables and globals that a module does not import, and makes room for the member.
+    fn define(&mut self, member: &mut Member) -> Result<(), InstantiateError> {
+        let module = member.module.clone();
+        let memory = (member.memory == self.memories.len())
+            .then(|| Memory::new(&module, &self.limits).ok_or(InstantiateError::MemoryTooLarge))
+            .transpose()?;
+        let types = &module.tables[member.tables.len()..];
+        if types.iter().map(|ty| ty.bounds.min as usize).sum::<usize>() > self.spare_elements() {
+            return Err(InstantiateError::TablesTooLarge);
+        }
+        let mut tables = heap::with_capacity(types.len())?;
+        for ty in types {
+            let mut elements = Vec::new();
+            heap::extend_to(&mut elements, ty.bounds.min as usize)?;
+            tables.push(Table { ty: *ty, elements });
+        }
+        heap::reserve(&mut self.members, 1)?;
+        heap::reserve(&mut self.memories, 1)?;
+        heap::reserve(&mut self.tables, tables.len())?;
+        heap::reserve(&mut self.globals, module.globals.len())?;
+        self.memories.extend(memory);
+        for table in tables {
+            member.tables.push(self.tables.len() as u32);
+            self.tables.push(table);
+        }
+        for initial in module.globals.iter().filter_map(|global| global.initial) {
+            member.globals.push(self.globals.len() as u32);
+            self.globals.push(self.evaluate(member, initial));
+        }
+        Ok(())
+    }
+
+    /// [`Instance::call`] for any of its modules.
+    ///
+    /// # Errors
+    /// As for [`Instance::call`].
+    pub fn call_linked(
+        &mut self,
+        module: LinkedModule,
+        function: u32,
+        arguments: &[Value],
+    ) -> Result<(), CallError> {
+        if self.is_busy() {
+            return Err(CallError::Busy);
+        }
+        let ty = self.members.get(module.0).and_then(|it| it.module.function_type(function));
+        self.check_values(arguments, ty.ok_or(CallError::UnknownFunction)?.params)?;
+        self.start(module.0, function, arguments);
+        Ok(())
+    }
+
+    /// [`Instance::global`] for any of its modules.
+    pub fn linked_global(&self, module: LinkedModule, index: u32) -> Option<Value> {
+        let member = self.members.get(module.0)?;
+        let bits = self.globals[*member.globals.get(index as usize)? as usize];
+        Some(Value::from_bits(member.module.globals[index as usize].ty.value, bits))
+    }
+
+    pub(super) fn evaluate(&self, member: &Member, constant: Constant) -> u64 {
+        match constant {
+            Constant::Bits(bits) => bits,
+            Constant::Function(function) => member.reference(function).into(),
+            Constant::Global(global) => self.globals[member.globals[global as usize] as usize],
+        }
+    }
+
+    /// The first number that is neither null nor a reference to a function.
+    pub(super) fn references_end(&self) -> u32 {
+        self.members.last().map_or(1, |last| last.first_function + last.module.function_count())
+    }
+
+    /// The member and the index of the function that a reference stands for.
+    pub(super) fn resolve(&self, reference: u32) -> Option<(usize, u32)> {
+        let following = self.members.partition_point(|member| member.first_function <= reference);
+        let member = following.checked_sub(1).filter(|_| reference < self.references_end())?;
+        Some((member, reference - self.members[member].first_function))
+    }
+
+    /// Calls a function of another member. It returns to [`LEAVE_PC`], which switches back and returns again.
+    pub(super) fn call_across(
+        &mut self,
+        reference: u32,
+        return_pc: u32,
+        arguments: u16,
+    ) -> Result<(), Trap> {
+        let (member, function) = self.resolve(reference).ok_or(Trap::Internal)?;
+        let caller = Frame { pc: return_pc, base: self.registers.base };
+        let base = caller.base + u32::from(arguments);
+        let frame_slots = self.members[member].module.functions[function as usize].frame_slots;
+        self.make_room(base as usize + usize::from(frame_slots), 2)?;
+        heap::reserve(&mut self.callers, 1)?;
+        self.frames[self.registers.depth as usize] = caller;
+        self.registers.depth += 1;
+        self.callers.push(core::mem::replace(&mut self.current, member));
+        self.enter(member, function, LEAVE_PC, base)
+    }
+}
+
+/// Whether a table or memory of the given size and declared maximum may be imported as `wanted`.
+fn satisfies(wanted: Bounds, size: u32, max: Option<u32>) -> bool {
+    size >= wanted.min && wanted.max.is_none_or(|wanted| max.is_some_and(|max| max <= wanted))
+}
+
+impl From<OutOfMemory> for InstantiateError {
+    fn from(_: OutOfMemory) -> InstantiateError {
+        InstantiateError::OutOfMemory
+    }
+}
+
+impl fmt::Display for InstantiateError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownImport(index) => write!(f, "unknown import (number {index})"),
+            Self::IncompatibleImport(index) => {
+                write!(f, "incompatible import type (number {index})")
+            }
+            Self::MemoryTooLarge => f.write_str("the module's initial memory exceeds the limit"),
+            Self::TablesTooLarge => f.write_str("the module's initial tables exceed the limit"),
+            Self::OutOfMemory => f.write_str("not enough free memory for the instance"),
+            Self::Busy => CallError::Busy.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for InstantiateError {}

@@ -1,0 +1,54 @@
+//! A WebAssembly runtime whose complete state is plain data, so that a program can be paused at any
+//! instruction, hashed, sent to another machine and resumed there.
+//!
+//! It runs WebAssembly 2.0 without SIMD, plus tail calls. It has no clock, does no I/O and never calls its
+//! embedder, and each call does a bounded amount of work.
+//!
+//! - A [`Translator`] validates a binary piece by piece and produces a [`Module`], which instances share.
+//! - An [`Instance`] runs for a given amount of fuel, and [stops](Stop) when it calls an import.
+//! - [`Instance::take_chunk`] and [`Instance::save_state`] produce a snapshot, and a [`Restorer`] checks it.
+//!
+//! ```
+//! use std::rc::Rc;
+//! use wasm::{Instance, Limits, Module, Stop, Value};
+//!
+//! // (func (export "f") (result i32) i32.const 7)
+//! let binary = b"\0asm\x01\0\0\0\x01\x05\x01\x60\0\x01\x7f\x03\x02\x01\0\x07\x05\x01\x01f\0\0\
+//!                \x0a\x06\x01\x04\0\x41\x07\x0b";
+//! let module = Rc::new(Module::translate(binary, &Limits::default())?);
+//! let mut instance = Instance::new(module.clone(), Limits::default())?;
+//! assert_eq!(instance.run(1_000), Stop::Returned); // Segments and the start function.
+//! instance.call(module.exported_function("f").unwrap(), &[])?;
+//! assert_eq!(instance.run(1_000), Stop::Returned);
+//! assert!(instance.results().eq([Value::I32(7)]));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod code;
+mod error;
+mod fuel;
+mod heap;
+mod instance;
+mod interpreter;
+mod limits;
+mod memory;
+mod module;
+mod snapshot;
+mod translate;
+mod trap;
+mod types;
+
+pub use error::{Problem, Proposal, TranslateError};
+pub use fuel::FUEL_OVERDRAFT_MAX;
+pub use instance::{CallError, Extern, Instance, InstantiateError, LinkedModule, StackFrame, Stop};
+pub use limits::Limits;
+pub use memory::{CHUNK_BYTES, Chunks, Memory, PAGE_BYTES};
+pub use module::{Export, Import, Module};
+pub use snapshot::{Restorer, SnapshotError};
+pub use translate::Translator;
+pub use trap::Trap;
+pub use types::{Bounds, ExternKind, ExternType, FuncType, GlobalType, TableType, ValType, Value};

@@ -1,0 +1,317 @@
+//! Linear memory, in chunks that are allocated on their first write.
+
+use alloc::boxed::Box;
+use alloc::rc::Rc;
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Range;
+
+use crypto::{Digest, Hasher};
+
+use crate::heap;
+use crate::limits::Limits;
+use crate::module::Module;
+use crate::trap::Trap;
+use crate::types::Bounds;
+
+/// The unit in which memory is allocated, hashed and copied to another machine.
+pub const CHUNK_BYTES: usize = 4_096;
+
+/// The unit in which WebAssembly counts memory.
+pub const PAGE_BYTES: u64 = 65_536;
+
+/// The most pages that 32 bits can address.
+pub(crate) const PAGES_MAX: u32 = 65_536;
+
+pub(crate) type Bytes = [u8; CHUNK_BYTES];
+
+static ZEROS: Bytes = [0; CHUNK_BYTES];
+
+/// Bits of [`Chunk::dirty`]. A write sets both with one store.
+const UNHASHED: u8 = 1;
+const UNTAKEN: u8 = 2;
+
+#[repr(C)]
+struct Chunk {
+    bytes: Bytes,
+    dirty: u8,
+    digest: Digest,
+}
+
+/// Which chunks to take for a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Chunks {
+    /// All that were ever written: the first round of a copy.
+    All,
+    /// Those that were written since they were last taken or restored: the later rounds.
+    Changed,
+}
+
+/// The memory of an instance. An instance without one has an empty memory.
+#[derive(Default)]
+pub struct Memory {
+    /// Reaches only as far as needed for the highest written chunk, so growing the memory costs nothing.
+    chunks: Vec<Option<Box<[Chunk; 1]>>>,
+    /// The module whose image shows through where nothing was written.
+    module: Option<Rc<Module>>,
+    pages: u32,
+    pages_max: u32,
+    touched: usize,
+    touched_max: usize,
+    /// The declared maximum, which an importing module may ask for.
+    pub(crate) declared_max: Option<u32>,
+}
+
+impl Memory {
+    /// The memory that a module defines, or `None` if its initial size exceeds the limit.
+    pub(crate) fn new(module: &Rc<Module>, limits: &Limits) -> Option<Memory> {
+        let Bounds { min, max } = module.memory.unwrap_or(Bounds { min: 0, max: Some(0) });
+        let pages_max = (limits.memory_bytes / PAGE_BYTES).min(max.unwrap_or(PAGES_MAX).into());
+        (u64::from(min) <= pages_max).then(|| Memory {
+            chunks: Vec::new(),
+            module: Some(module.clone()),
+            pages: min,
+            pages_max: pages_max as u32,
+            touched: 0,
+            touched_max: (limits.touched_bytes / CHUNK_BYTES as u64) as usize,
+            declared_max: max,
+        })
+    }
+
+    /// Its size in bytes.
+    pub fn size(&self) -> u64 {
+        u64::from(self.pages) * PAGE_BYTES
+    }
+
+    /// The total size in bytes of the chunks that have been written.
+    pub fn touched_bytes(&self) -> u64 {
+        (self.touched * CHUNK_BYTES) as u64
+    }
+
+    /// The total size in bytes of the chunks that [`Chunks::Changed`] selects.
+    pub fn changed_bytes(&self) -> u64 {
+        let changed = self.chunks.iter().flatten().filter(|chunk| chunk[0].dirty & UNTAKEN != 0);
+        (changed.count() * CHUNK_BYTES) as u64
+    }
+
+    /// The `length` bytes at `address`, in pieces, without copying them.
+    ///
+    /// # Errors
+    /// [`Trap::MemoryOutOfBounds`].
+    pub fn slices(&self, address: u32, length: u32) -> Result<impl Iterator<Item = &[u8]>, Trap> {
+        let pieces = self.pieces(address.into(), length as usize)?;
+        Ok(pieces.map(|(index, range)| &self.chunk(index)[range]))
+    }
+
+    /// Fills `buffer` with the bytes at `address`.
+    ///
+    /// # Errors
+    /// [`Trap::MemoryOutOfBounds`].
+    pub fn read(&self, address: u32, mut buffer: &mut [u8]) -> Result<(), Trap> {
+        for (index, range) in self.pieces(address.into(), buffer.len())? {
+            let (piece, rest) = buffer.split_at_mut(range.len());
+            piece.copy_from_slice(&self.chunk(index)[range]);
+            buffer = rest;
+        }
+        Ok(())
+    }
+
+    /// Writes `bytes` at `address`.
+    ///
+    /// # Errors
+    /// [`Trap::MemoryOutOfBounds`], [`Trap::MemoryLimit`] or [`Trap::OutOfMemory`]. No byte is written then.
+    pub fn write(&mut self, address: u32, mut bytes: &[u8]) -> Result<(), Trap> {
+        let pieces = self.pieces(address.into(), bytes.len())?;
+        let missing = pieces.clone().filter(|(index, _)| self.written(*index).is_none()).count();
+        if missing > self.touched_max - self.touched {
+            return Err(Trap::MemoryLimit);
+        }
+        if missing > 0 {
+            pieces.clone().try_for_each(|(index, _)| self.chunk_mut(index).map(drop))?;
+        }
+        for (index, range) in pieces {
+            let (piece, rest) = bytes.split_at(range.len());
+            self.chunk_mut(index)?[range].copy_from_slice(piece);
+            bytes = rest;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn pages(&self) -> u32 {
+        self.pages
+    }
+
+    pub(crate) fn touched_chunks(&self) -> usize {
+        self.touched
+    }
+
+    /// Adds pages and returns the previous number, or `None` if that exceeds the maximum.
+    pub(crate) fn grow(&mut self, pages: u32) -> Option<u32> {
+        let grown = self.pages.checked_add(pages).filter(|grown| *grown <= self.pages_max)?;
+        Some(core::mem::replace(&mut self.pages, grown))
+    }
+
+    #[inline]
+    pub(crate) fn check(&self, address: u64, length: u64) -> Result<(), Trap> {
+        if address + length <= self.size() { Ok(()) } else { Err(Trap::MemoryOutOfBounds) }
+    }
+
+    /// A range of addresses as chunks and ranges within them.
+    fn pieces(
+        &self,
+        address: u64,
+        length: usize,
+    ) -> Result<impl Iterator<Item = (usize, Range<usize>)> + Clone + use<>, Trap> {
+        self.check(address, length as u64)?;
+        let (mut next, end) = (address as usize, address as usize + length);
+        Ok(core::iter::from_fn(move || {
+            let (index, offset) = (next / CHUNK_BYTES, next % CHUNK_BYTES);
+            let length = (end - next).min(CHUNK_BYTES - offset);
+            next += length;
+            (length > 0).then_some((index, offset..offset + length))
+        }))
+    }
+
+    /// A chunk that has been written. Such a chunk is always within bounds.
+    #[inline(always)]
+    pub(crate) fn written(&self, index: usize) -> Option<&Bytes> {
+        Some(&self.chunks.get(index)?.as_ref()?[0].bytes)
+    }
+
+    /// A chunk that has been written, which is marked as dirty.
+    #[inline(always)]
+    pub(crate) fn written_mut(&mut self, index: usize) -> Option<&mut Bytes> {
+        let [chunk] = &mut **self.chunks.get_mut(index)?.as_mut()?;
+        chunk.dirty = UNHASHED | UNTAKEN;
+        Some(&mut chunk.bytes)
+    }
+
+    /// A chunk of the module's image. Such a chunk is always within bounds.
+    #[inline(always)]
+    fn initial(&self, index: usize) -> Option<&Bytes> {
+        Some(&self.module.as_ref()?.image.get(index)?.as_ref()?[0])
+    }
+
+    /// The current contents of a chunk; the caller checks the bounds.
+    #[inline(always)]
+    pub(crate) fn chunk(&self, index: usize) -> &Bytes {
+        self.written(index).or_else(|| self.initial(index)).unwrap_or(&ZEROS)
+    }
+
+    /// A chunk for writing; the caller checks the bounds.
+    #[inline]
+    fn chunk_mut(&mut self, index: usize) -> Result<&mut Bytes, Trap> {
+        if self.written(index).is_none() {
+            self.allocate(index)?;
+        }
+        self.written_mut(index).ok_or(Trap::Internal)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn allocate(&mut self, index: usize) -> Result<(), Trap> {
+        if self.touched >= self.touched_max {
+            return Err(Trap::MemoryLimit);
+        }
+        if index >= self.chunks.len() {
+            let length = (index + 1 + index / 2).min(self.chunks_max());
+            heap::extend_to(&mut self.chunks, length)?;
+        }
+        let chunk = Chunk { bytes: *self.chunk(index), dirty: 0, digest: Digest::default() };
+        self.chunks[index] = Some(heap::boxed(chunk)?);
+        self.touched += 1;
+        Ok(())
+    }
+
+    fn chunks_max(&self) -> usize {
+        self.pages_max as usize * (PAGE_BYTES as usize / CHUNK_BYTES)
+    }
+
+    /// Fills a range that is within bounds, up to the end of its first chunk. Returns the length filled.
+    pub(crate) fn fill_step(&mut self, to: usize, byte: u8, length: usize) -> Result<usize, Trap> {
+        let (index, offset) = (to / CHUNK_BYTES, to % CHUNK_BYTES);
+        let length = length.min(CHUNK_BYTES - offset);
+        // `calloc` should not make untouched memory count as touched.
+        if byte != 0 || self.written(index).is_some() || self.initial(index).is_some() {
+            self.chunk_mut(index)?[offset..offset + length].fill(byte);
+        }
+        Ok(length)
+    }
+
+    /// Copies bytes from within one chunk to within one chunk. Both are within bounds.
+    pub(crate) fn copy_step(&mut self, to: usize, from: usize, length: usize) -> Result<(), Trap> {
+        let (index, offset) = (to / CHUNK_BYTES, to % CHUNK_BYTES);
+        let source = from % CHUNK_BYTES..from % CHUNK_BYTES + length;
+        let bytes = self.chunk_mut(index)?;
+        if index == from / CHUNK_BYTES {
+            bytes.copy_within(source, offset);
+        } else if let Some(mut chunk) = self.chunks[index].take() {
+            let source = &self.chunk(from / CHUNK_BYTES)[source];
+            chunk[0].bytes[offset..offset + length].copy_from_slice(source);
+            self.chunks[index] = Some(chunk);
+        }
+        Ok(())
+    }
+
+    /// The first selected chunk from index `from` on. It is hashed, and no longer counts as changed.
+    pub(crate) fn take(&mut self, which: Chunks, from: usize) -> Option<(usize, &Bytes)> {
+        let mut chunks = self.chunks.iter_mut().enumerate().skip(from);
+        let (index, chunk) = chunks.find_map(|(index, chunk)| {
+            let [chunk] = &mut **chunk.as_mut()?;
+            (which == Chunks::All || chunk.dirty & UNTAKEN != 0).then_some((index, chunk))
+        })?;
+        chunk.hash();
+        chunk.dirty = 0;
+        Some((index, &chunk.bytes))
+    }
+
+    /// Replaces a chunk, which may lie beyond the current size but not beyond the maximum.
+    pub(crate) fn restore(&mut self, index: usize, bytes: &Bytes) -> Result<(), Trap> {
+        if index >= self.chunks_max() {
+            return Err(Trap::MemoryOutOfBounds);
+        }
+        *self.chunk_mut(index)? = *bytes;
+        self.take(Chunks::All, index);
+        Ok(())
+    }
+
+    /// Whether all written chunks lie within the current size.
+    pub(crate) fn is_within_bounds(&self) -> bool {
+        self.chunks.iter().skip(self.size() as usize / CHUNK_BYTES).all(Option::is_none)
+    }
+
+    /// Hashes up to `count` chunks whose digests are outdated, and tells whether that was all of them.
+    pub(crate) fn hash_chunks(&mut self, count: usize) -> bool {
+        let chunks = self.chunks.iter_mut().flatten();
+        let mut outdated = chunks.filter(|chunk| chunk[0].dirty & UNHASHED != 0);
+        outdated.by_ref().take(count).for_each(|chunk| chunk[0].hash());
+        outdated.next().is_none()
+    }
+
+    /// The digest of the indices and digests of all written chunks.
+    pub(crate) fn digest(&mut self) -> Digest {
+        let mut hasher = Hasher::new();
+        for (index, chunk) in self.chunks.iter_mut().enumerate() {
+            if let Some([chunk]) = chunk.as_deref_mut() {
+                chunk.hash();
+                hasher.update(&(index as u32).to_le_bytes()).update(&chunk.digest.0);
+            }
+        }
+        hasher.finish()
+    }
+}
+
+impl Chunk {
+    fn hash(&mut self) {
+        if self.dirty & UNHASHED != 0 {
+            self.digest = Digest::of(&self.bytes);
+            self.dirty &= !UNHASHED;
+        }
+    }
+}
+
+impl fmt::Debug for Memory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Memory({} pages, {} chunks written)", self.pages, self.touched)
+    }
+}

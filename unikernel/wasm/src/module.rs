@@ -1,0 +1,257 @@
+//! A translated module: everything that its instances share.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Range;
+
+use crypto::Digest;
+
+use crate::code::Instr;
+use crate::memory::Bytes;
+use crate::types::{Bounds, ExternKind, ExternType, FuncType, GlobalType, TableType, ValType};
+
+/// A validated and translated module. It is immutable: share it among instances in an `Rc`.
+#[derive(Default)]
+pub struct Module {
+    pub(crate) digest: Digest,
+    /// A checksum of the code, which differs between translators that disagree.
+    pub(crate) fingerprint: u64,
+    pub(crate) heap_bytes: usize,
+    pub(crate) code: Vec<Instr>,
+    pub(crate) constants: Vec<u64>,
+    pub(crate) types: Vec<TypeEntry>,
+    pub(crate) val_types: Vec<ValType>,
+    /// Imports, defined functions, and the one that initialises an instance, in the order of their code.
+    pub(crate) functions: Vec<Function>,
+    pub(crate) imported_functions: usize,
+    pub(crate) tables: Vec<TableType>,
+    pub(crate) memory: Option<Bounds>,
+    pub(crate) globals: Vec<Global>,
+    pub(crate) imports: Vec<ImportEntry>,
+    /// Sorted by name.
+    pub(crate) exports: Vec<ExportEntry>,
+    /// Element segments, then data segments.
+    pub(crate) segments: Vec<Segment>,
+    pub(crate) element_segments: usize,
+    pub(crate) elements: Vec<Constant>,
+    pub(crate) data: Vec<u8>,
+    /// The initial contents of the memory by chunk, which instances read until they write.
+    pub(crate) image: Vec<Option<Box<[Bytes; 1]>>>,
+    /// Sorted by function.
+    pub(crate) function_names: Vec<(u32, Span)>,
+    pub(crate) strings: String,
+}
+
+/// A part of one of the module's arrays.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Span {
+    pub(crate) start: u32,
+    pub(crate) length: u32,
+}
+
+impl Span {
+    pub(crate) fn new(start: usize, length: usize) -> Span {
+        Span { start: start as u32, length: length as u32 }
+    }
+
+    pub(crate) fn range(self) -> Range<usize> {
+        self.start as usize..self.start as usize + self.length as usize
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TypeEntry {
+    /// Where in `val_types` the parameters begin; the results follow.
+    pub(crate) start: u32,
+    pub(crate) params: u8,
+    pub(crate) results: u8,
+    /// The first type that is equal to this one.
+    pub(crate) canonical: u16,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Function {
+    pub(crate) entry: u32,
+    pub(crate) frame_slots: u16,
+    /// A canonical type index.
+    pub(crate) ty: u16,
+    pub(crate) params: u8,
+    /// Whether it is named outside function bodies, so that `ref.func` may name it.
+    pub(crate) is_declared: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Global {
+    pub(crate) ty: GlobalType,
+    /// `None` for an import.
+    pub(crate) initial: Option<Constant>,
+}
+
+/// A constant expression.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Constant {
+    Bits(u64),
+    Function(u32),
+    Global(u32),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Segment {
+    /// The type of its elements, or `None` for data.
+    pub(crate) element: Option<ValType>,
+    pub(crate) mode: Mode,
+    /// A part of `elements` or `data`.
+    pub(crate) items: Span,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mode {
+    Passive,
+    Active {
+        table: u32,
+        offset: Constant,
+    },
+    /// Declarative elements, and data that is in the image.
+    Dropped,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ImportEntry {
+    pub(crate) module: Span,
+    pub(crate) name: Span,
+    pub(crate) kind: ExternKind,
+    pub(crate) index: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ExportEntry {
+    pub(crate) name: Span,
+    pub(crate) kind: ExternKind,
+    pub(crate) index: u32,
+}
+
+/// Something that a module needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Import<'a> {
+    /// The first part of its name, such as `wasi_snapshot_preview1`.
+    pub module: &'a str,
+    /// The second part of its name.
+    pub name: &'a str,
+    /// Its type.
+    pub ty: ExternType<'a>,
+}
+
+/// Something that a module offers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Export<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// Its index among the things of its kind.
+    pub index: u32,
+    /// Its type.
+    pub ty: ExternType<'a>,
+}
+
+impl Module {
+    /// The SHA-256 digest of the binary.
+    pub fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    /// The heap memory that it occupies, in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        self.heap_bytes
+    }
+
+    /// Its imports, in their order in the binary.
+    pub fn imports(&self) -> impl ExactSizeIterator<Item = Import<'_>> {
+        self.imports.iter().map(|entry| Import {
+            module: self.string(entry.module),
+            name: self.string(entry.name),
+            ty: self.extern_type(entry.kind, entry.index),
+        })
+    }
+
+    /// Its exports, sorted by name.
+    pub fn exports(&self) -> impl ExactSizeIterator<Item = Export<'_>> {
+        self.exports.iter().map(|entry| Export {
+            name: self.string(entry.name),
+            index: entry.index,
+            ty: self.extern_type(entry.kind, entry.index),
+        })
+    }
+
+    /// The index of the function that is exported under this name.
+    pub fn exported_function(&self, name: &str) -> Option<u32> {
+        let entry = self.exports[self.find_export(name).ok()?];
+        (entry.kind == ExternKind::Function).then_some(entry.index)
+    }
+
+    /// The type of a function, or `None` if there is none with this index.
+    pub fn function_type(&self, function: u32) -> Option<FuncType<'_>> {
+        (function < self.function_count()).then(|| self.signature(function))
+    }
+
+    /// The name of a function: from the name section, else its name as an import or export.
+    pub fn function_name(&self, function: u32) -> Option<&str> {
+        let is_it = |kind, index| kind == ExternKind::Function && index == function;
+        let found = self.function_names.binary_search_by_key(&function, |(index, _)| *index);
+        let name = (found.ok().map(|place| self.function_names[place].1))
+            .or_else(|| Some(self.imports.iter().find(|it| is_it(it.kind, it.index))?.name))
+            .or_else(|| Some(self.exports.iter().find(|it| is_it(it.kind, it.index))?.name))?;
+        Some(self.string(name))
+    }
+
+    /// The declared size of its memory, if it has one.
+    pub fn memory(&self) -> Option<Bounds> {
+        self.memory
+    }
+
+    /// The number of functions in the binary, and so the index of the one that initialises an instance.
+    pub(crate) fn function_count(&self) -> u32 {
+        self.functions.len() as u32 - 1
+    }
+
+    /// The function whose code includes `pc`.
+    pub(crate) fn function_at(&self, pc: u32) -> Option<u32> {
+        let following = self.functions.partition_point(|function| function.entry <= pc);
+        let is_padding = pc as usize + crate::code::BURST >= self.code.len();
+        (following as u32).checked_sub(1).filter(|_| !is_padding)
+    }
+
+    pub(crate) fn signature(&self, function: u32) -> FuncType<'_> {
+        self.func_type(self.functions[function as usize].ty)
+    }
+
+    pub(crate) fn func_type(&self, index: u16) -> FuncType<'_> {
+        let entry = self.types[usize::from(index)];
+        let (params, rest) = self.val_types[entry.start as usize..].split_at(entry.params.into());
+        FuncType { params, results: &rest[..entry.results.into()] }
+    }
+
+    pub(crate) fn string(&self, span: Span) -> &str {
+        &self.strings[span.range()]
+    }
+
+    /// Where an export is in `exports`, or where it would have to be inserted.
+    pub(crate) fn find_export(&self, name: &str) -> Result<usize, usize> {
+        self.exports.binary_search_by(|entry| self.string(entry.name).cmp(name))
+    }
+
+    fn extern_type(&self, kind: ExternKind, index: u32) -> ExternType<'_> {
+        match kind {
+            ExternKind::Function => ExternType::Function(self.signature(index)),
+            ExternKind::Table => ExternType::Table(self.tables[index as usize]),
+            ExternKind::Memory => ExternType::Memory(self.memory.expect("validation found it")),
+            ExternKind::Global => ExternType::Global(self.globals[index as usize].ty),
+        }
+    }
+}
+
+impl fmt::Debug for Module {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Module({:?})", self.digest)
+    }
+}

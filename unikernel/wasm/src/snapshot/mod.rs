@@ -1,0 +1,158 @@
+//! Snapshots: the written chunks of the memory, and a record of all other state.
+//!
+//! ```text
+//! record   magic, versions of the format and the code, the module's digest, the code's fingerprint,
+//!          status, fuel used, entry function, registers, frames, stack, globals, tables, dropped segments,
+//!          pages, the digest of the chunks' digests, and the digest of everything before it
+//! ```
+//!
+//! Equal states have equal records, however they were sliced and wherever they ran.
+
+mod calls;
+mod restore;
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use base::codec::{DecodeError, Writer};
+use crypto::{DIGEST_BYTES, Digest};
+
+pub use restore::Restorer;
+
+use crate::code;
+use crate::heap::{self, OutOfMemory};
+use crate::instance::{Instance, Stop};
+use crate::interpreter::Registers;
+use crate::memory::{CHUNK_BYTES, Chunks};
+
+const MAGIC: &[u8; 4] = b"WSNP";
+const FORMAT_VERSION: u32 = 1;
+
+/// More than the fields of a record that have a fixed size.
+const FIXED_BYTES: usize = 256;
+
+/// A snapshot cannot be made or restored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SnapshotError {
+    /// The instance has several modules.
+    Linked,
+    /// The record is no snapshot, or is damaged.
+    Damaged,
+    /// It has another format, or its module was translated into other code.
+    OtherVersion,
+    /// It belongs to another module.
+    OtherModule,
+    /// The chunks are not those that the record describes: one is missing, outdated or damaged.
+    WrongChunks,
+    /// It describes a state that the module cannot be in.
+    Inconsistent(&'static str),
+    /// It needs more of this than the limits allow.
+    TooLarge(&'static str),
+    /// The allocator has no room.
+    OutOfMemory,
+}
+
+impl Instance {
+    /// The first selected chunk from index `from` on, and its index. It no longer counts as changed.
+    ///
+    /// To copy a running instance, take [all](Chunks::All) chunks, then the [changed](Chunks::Changed) ones
+    /// in as many rounds as are worthwhile; it may run between any two calls. Then stop running it, take the
+    /// changed ones a last time, and [save the state](Instance::save_state). A call hashes at most one chunk.
+    pub fn take_chunk(&mut self, which: Chunks, from: u32) -> Option<(u32, &[u8; CHUNK_BYTES])> {
+        let (index, bytes) = self.memories[0].take(which, from as usize)?;
+        Some((index as u32, bytes))
+    }
+
+    /// Hashes up to `count` chunks that have changed since they were last hashed, and tells whether that was
+    /// all of them. This spreads the work of [`Instance::digest`] when no chunks are taken.
+    pub fn hash_chunks(&mut self, count: usize) -> bool {
+        self.memories[0].hash_chunks(count)
+    }
+
+    /// The digest of the complete state, which is also the end of its record.
+    ///
+    /// # Errors
+    /// As for [`Instance::save_state`].
+    pub fn digest(&mut self) -> Result<Digest, SnapshotError> {
+        let record = self.save_state()?;
+        record.last_chunk().copied().map(Digest).ok_or(SnapshotError::Damaged)
+    }
+
+    /// The record of everything but the chunks. It is valid at every [`Stop`].
+    ///
+    /// Its size is bounded by the limits on the stack, the call depth and the tables. Chunks that have changed
+    /// since they were taken or hashed are hashed now.
+    ///
+    /// # Errors
+    /// If the instance has several modules, or the allocator has no room.
+    pub fn save_state(&mut self) -> Result<Vec<u8>, SnapshotError> {
+        let [member] = &self.members[..] else { return Err(SnapshotError::Linked) };
+        let frames = &self.frames[..self.registers.depth as usize];
+        // Dead slots are included: a later frame may cover them, and its record must not differ.
+        let stack =
+            &self.stack[..self.stack.iter().rposition(|slot| *slot != 0).map_or(0, |i| i + 1)];
+        let elements: usize = self.tables.iter().map(|table| 1 + table.elements.len()).sum();
+        let words = frames.len() + stack.len() + self.globals.len();
+        let mut record =
+            heap::with_capacity(FIXED_BYTES + 8 * words + 4 * elements + member.dropped.len())?;
+        let w = &mut Writer::new(&mut record);
+        w.bytes(MAGIC).u32(FORMAT_VERSION).u32(code::VERSION);
+        w.bytes(&member.module.digest.0).u64(member.module.fingerprint);
+        match self.status {
+            Stop::Returned => w.u8(0).u32(0),
+            Stop::OutOfFuel => w.u8(1).u32(0),
+            Stop::HostCall { import } => w.u8(2).u32(import),
+            Stop::Trap(trap) => w.u8(3).u32(trap as u32),
+        };
+        let Registers { pc, base, depth, progress, acc } = self.registers;
+        w.u64(self.fuel_used).u32(self.entry).u32(pc).u32(base).u32(progress).u64(acc).u32(depth);
+        for frame in frames {
+            w.u32(frame.pc).u32(frame.base);
+        }
+        w.u32(stack.len() as u32);
+        for word in stack.iter().chain(&self.globals) {
+            w.u64(*word);
+        }
+        for table in &self.tables {
+            table.elements.iter().fold(w.u32(table.elements.len() as u32), |w, it| w.u32(*it));
+        }
+        for dropped in &member.dropped {
+            w.bool(*dropped);
+        }
+        w.u32(self.memories[0].pages()).bytes(&self.memories[0].digest().0);
+        let digest: [u8; DIGEST_BYTES] = Digest::of(&record).0;
+        record.extend_from_slice(&digest);
+        Ok(record)
+    }
+}
+
+impl From<OutOfMemory> for SnapshotError {
+    fn from(_: OutOfMemory) -> SnapshotError {
+        SnapshotError::OutOfMemory
+    }
+}
+
+impl From<DecodeError> for SnapshotError {
+    fn from(_: DecodeError) -> SnapshotError {
+        SnapshotError::Damaged
+    }
+}
+
+impl fmt::Display for SnapshotError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Linked => f.write_str("an instance with several modules has no snapshots"),
+            Self::Damaged => f.write_str("the snapshot is damaged"),
+            Self::OtherVersion => {
+                f.write_str("the snapshot is from another version of the runtime")
+            }
+            Self::OtherModule => f.write_str("the snapshot belongs to another module"),
+            Self::WrongChunks => f.write_str("the memory does not match the snapshot's digest"),
+            Self::Inconsistent(what) => write!(f, "the snapshot has an invalid {what}"),
+            Self::TooLarge(what) => write!(f, "the snapshot exceeds the limit on {what}"),
+            Self::OutOfMemory => f.write_str("not enough free memory for the snapshot"),
+        }
+    }
+}
+
+impl core::error::Error for SnapshotError {}

@@ -1,0 +1,248 @@
+//! The operand stack: the types of its values, and where they are.
+
+use base::limits::WASM_OPERANDS_MAX;
+
+use super::{Body, Result, at_most};
+use crate::code::{Instr, SCRATCH_SLOTS, form, op};
+use crate::error::Problem::TypeMismatch;
+use crate::types::ValType;
+
+/// Only this many operands at the top may still be in a local, which bounds the search for them.
+const LAZY_OPERANDS: usize = 16;
+
+/// The scratch slot for moves, which must not disturb the two operands of a pending comparison.
+const MOVE_SCRATCH: u8 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Place {
+    /// The slot of its position in the operand stack.
+    Stack(u16),
+    /// The slot of a local that has not changed since.
+    Local(u16),
+    Constant(u64),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Operand {
+    /// `None` in unreachable code, where it may be any.
+    pub(super) ty: Option<ValType>,
+    pub(super) place: Place,
+}
+
+/// The last instruction, if all that it does is compute an operand. It may still be rewritten.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Producer {
+    slot: u16,
+    acc_before: Option<u8>,
+}
+
+impl Body<'_> {
+    pub(super) fn scratch_slot(&self, number: u8) -> u8 {
+        self.stacks.params as u8 + number
+    }
+
+    pub(super) fn local_slot(&self, index: usize) -> u16 {
+        (if index < self.stacks.params { index } else { index + SCRATCH_SLOTS + 1 }) as u16
+    }
+
+    pub(super) fn operand_slot(&self, height: usize) -> u16 {
+        self.local_slot(self.stacks.locals.len() + height)
+    }
+
+    /// The slot of the next operand to be pushed.
+    pub(super) fn top_slot(&self) -> u16 {
+        self.operand_slot(self.stacks.operands.len())
+    }
+
+    pub(super) fn push(&mut self, ty: Option<ValType>, place: Place) -> Result<()> {
+        let height = self.stacks.operands.len();
+        if let Some(old) = height.checked_sub(LAZY_OPERANDS)
+            && matches!(self.stacks.operands[old].place, Place::Local(_))
+        {
+            self.settle(old)?;
+        }
+        self.insert(height, Operand { ty, place })
+    }
+
+    fn insert(&mut self, height: usize, operand: Operand) -> Result<()> {
+        let count = self.stacks.operands.len() + 1;
+        at_most(count, WASM_OPERANDS_MAX, "operands on the stack")?;
+        self.stacks.operands_max = self.stacks.operands_max.max(count);
+        self.budget.work += 1;
+        self.budget.insert(&mut self.stacks.operands, height, operand)
+    }
+
+    /// Pushes a value that is in its slot already.
+    pub(super) fn push_settled(&mut self, ty: ValType) -> Result<()> {
+        self.push(Some(ty), Place::Stack(self.top_slot()))
+    }
+
+    /// Checks the type of the operand at `depth` below the top. Check them from the top down.
+    pub(super) fn check(&mut self, depth: usize, expected: Option<ValType>) -> Result<()> {
+        let block = self.innermost();
+        self.budget.work += 1;
+        if self.stacks.operands.len() <= block.height + depth {
+            if !block.is_unreachable {
+                return Err(TypeMismatch { expected, found: None });
+            }
+            return self.insert(block.height, Operand { ty: None, place: Place::Constant(0) });
+        }
+        let found = self.stacks.operands[self.stacks.operands.len() - 1 - depth].ty;
+        if expected.is_some() && found.is_some() && expected != found {
+            return Err(TypeMismatch { expected, found });
+        }
+        Ok(())
+    }
+
+    pub(super) fn pop(&mut self, expected: Option<ValType>) -> Result<Operand> {
+        self.check(0, expected)?;
+        self.stacks.operands.pop().ok_or(TypeMismatch { expected, found: None })
+    }
+
+    pub(super) fn pop_place(&mut self, expected: ValType) -> Result<Place> {
+        Ok(self.pop(Some(expected))?.place)
+    }
+
+    /// Puts the operand at `height` into its own slot.
+    fn settle(&mut self, height: usize) -> Result<()> {
+        let slot = self.operand_slot(height);
+        let place = core::mem::replace(&mut self.stacks.operands[height].place, Place::Stack(slot));
+        self.copy(slot, place)
+    }
+
+    /// Puts the top `count` operands into their own slots, and returns the first of these.
+    pub(super) fn settle_top(&mut self, count: usize) -> Result<u16> {
+        let first = self.stacks.operands.len() - count;
+        (first..first + count).try_for_each(|height| self.settle(height))?;
+        Ok(self.operand_slot(first))
+    }
+
+    /// Pops the top `count` operands, leaves them in their own slots, and returns the first of these.
+    pub(super) fn pop_settled(&mut self, count: usize) -> Result<u16> {
+        let first = self.settle_top(count)?;
+        self.stacks.operands.truncate(self.stacks.operands.len() - count);
+        Ok(first)
+    }
+
+    /// Settles the operands that are in a given local, or in any, because it may change.
+    pub(super) fn settle_locals(&mut self, only: Option<u16>) -> Result<()> {
+        let count = self.stacks.operands.len();
+        for height in count.saturating_sub(LAZY_OPERANDS)..count {
+            if let Place::Local(slot) = self.stacks.operands[height].place
+                && only.is_none_or(|only| only == slot)
+            {
+                self.settle(height)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Emits an instruction that leaves the accumulator and its slot alone.
+    pub(super) fn emit(&mut self, instr: Instr) -> Result<()> {
+        self.stacks.producer = None;
+        self.emitter.push(self.budget, instr)
+    }
+
+    /// Emits an instruction after which the accumulator is unknown.
+    pub(super) fn emit_clobbering(&mut self, instr: Instr) -> Result<()> {
+        self.stacks.acc = None;
+        self.emit(instr)
+    }
+
+    /// Emits an instruction that computes a value, and has it end up in `slot`.
+    fn emit_into(&mut self, slot: u16, instr: Instr) -> Result<()> {
+        let near = u8::try_from(slot).unwrap_or(self.scratch_slot(MOVE_SCRATCH));
+        self.emit(instr.with_d(near))?;
+        self.stacks.acc = Some(near);
+        self.move_slots(slot, near.into(), 1)
+    }
+
+    /// Emits an instruction that computes a value, and pushes that.
+    pub(super) fn produce(&mut self, instr: Instr, ty: Option<ValType>) -> Result<()> {
+        let (slot, acc_before) = (self.top_slot(), self.stacks.acc);
+        self.emit_into(slot, instr)?;
+        self.stacks.producer = u8::try_from(slot).ok().map(|_| Producer { slot, acc_before });
+        self.push(ty, Place::Stack(slot))
+    }
+
+    /// The last instruction, if it computes the value at `place` and nothing else has used that.
+    pub(super) fn producer_of(&self, place: Place) -> Option<Instr> {
+        self.stacks.producer.filter(|producer| place == Place::Stack(producer.slot))?;
+        self.emitter.code.last().copied()
+    }
+
+    /// Takes back the instruction that [`Body::producer_of`] has found.
+    pub(super) fn retract(&mut self) {
+        if let Some(producer) = self.stacks.producer.take() {
+            self.emitter.code.pop();
+            self.stacks.acc = producer.acc_before;
+        }
+    }
+
+    /// Stores a value that has been popped in a local.
+    pub(super) fn assign(&mut self, slot: u16, place: Place) -> Result<()> {
+        if place == Place::Local(slot) {
+            return Ok(());
+        }
+        self.settle_locals(Some(slot))?;
+        match self.producer_of(place) {
+            Some(instr) => {
+                self.retract();
+                self.emit_into(slot, instr)
+            }
+            None => self.copy(slot, place),
+        }
+    }
+
+    pub(super) fn copy(&mut self, to: u16, place: Place) -> Result<()> {
+        match place {
+            Place::Stack(from) | Place::Local(from) => match (u8::try_from(to), u8::try_from(from))
+            {
+                (Ok(_), Ok(near)) if to != from => self.emit_into(to, self.reading(op::COPY, near)),
+                _ => self.move_slots(to, from, 1),
+            },
+            Place::Constant(bits) => {
+                let instr = match u32::try_from(bits) {
+                    Ok(imm) => Instr::new(op::CONST).with_imm(imm),
+                    Err(_) => {
+                        let index = self.module.constants.len() as u32;
+                        self.budget.push(&mut self.module.constants, bits)?;
+                        Instr::new(op::CONST_WIDE).with_imm(index)
+                    }
+                };
+                self.emit_into(to, instr)
+            }
+        }
+    }
+
+    pub(super) fn move_slots(&mut self, to: u16, from: u16, count: usize) -> Result<()> {
+        if to == from || count == 0 {
+            return Ok(());
+        }
+        self.emit_clobbering(Instr::new(op::MOVE).with_x(to).with_y(from).with_z(count as u16))
+    }
+
+    /// A slot within the window that holds the value; if need be, the scratch slot with the given number.
+    pub(super) fn source(&mut self, place: Place, scratch: u8) -> Result<u8> {
+        match place {
+            Place::Stack(slot @ 0..=255) | Place::Local(slot @ 0..=255) => Ok(slot as u8),
+            Place::Constant(0) => Ok(self.scratch_slot(SCRATCH_SLOTS as u8)),
+            _ => {
+                let slot = self.scratch_slot(scratch);
+                self.copy(slot.into(), place).map(|()| slot)
+            }
+        }
+    }
+
+    /// An instruction with operand `a`, which it takes from the accumulator if it is there.
+    pub(super) fn reading(&self, op: u8, a: u8) -> Instr {
+        let form = if self.stacks.acc == Some(a) { form::ACC } else { form::SLOTS };
+        Instr::new(op).with_a(a).with_form(form)
+    }
+
+    /// Notes that branches arrive at the next instruction, and returns its address.
+    pub(super) fn join(&mut self) -> u32 {
+        (self.stacks.acc, self.stacks.producer) = (None, None);
+        self.emitter.pc()
+    }
+}

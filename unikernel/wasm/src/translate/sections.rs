@@ -1,0 +1,251 @@
+//! The headers of sections, and the entries that declare something.
+
+use base::limits::{WASM_ARITY_MAX, WASM_FUNCTIONS_MAX, WASM_ITEMS_MAX, WASM_TABLES_MAX};
+
+use super::reader::{Reader, val_type};
+use super::{Expect, Parser, Result, at_most};
+use crate::error::Problem::{Invalid, Malformed, Unsupported};
+use crate::error::Proposal;
+use crate::memory::PAGES_MAX;
+use crate::module::{ExportEntry, Function, Global, ImportEntry, TypeEntry};
+use crate::types::{ExternKind, FuncType};
+
+/// In the order in which they must appear.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Section {
+    None,
+    Type,
+    Import,
+    Function,
+    Table,
+    Memory,
+    Global,
+    Export,
+    Start,
+    Element,
+    DataCount,
+    Code,
+    Data,
+}
+
+impl Parser {
+    pub(super) fn section_header(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
+        let section = match r.byte()? {
+            0 => Section::None,
+            1 => Section::Type,
+            2 => Section::Import,
+            3 => Section::Function,
+            4 => Section::Table,
+            5 => Section::Memory,
+            6 => Section::Global,
+            7 => Section::Export,
+            8 => Section::Start,
+            9 => Section::Element,
+            10 => Section::Code,
+            11 => Section::Data,
+            12 => Section::DataCount,
+            13 => return Err(Unsupported(Proposal::ExceptionHandling)),
+            _ => return Err(Malformed("unknown section")),
+        };
+        self.section_end = r.sized()?;
+        at_most(self.section_end, self.module_bytes_max, "bytes")?;
+        if section == Section::None {
+            return Ok(Expect::CustomName);
+        }
+        if section <= self.section {
+            return Err(Malformed("a section is repeated or out of order"));
+        }
+        if section == Section::Data && self.bodies != self.defined_functions() {
+            return Err(Malformed("the code section is missing"));
+        }
+        self.section = section;
+        Ok(Expect::Count)
+    }
+
+    /// The number with which each section begins.
+    pub(super) fn count(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
+        let number = r.u32()?;
+        let (count, module) = (number as usize, &self.module);
+        self.entries_left = number;
+        match self.section {
+            Section::Type => at_most(count, WASM_ITEMS_MAX, "types")?,
+            Section::Import => at_most(count, WASM_ITEMS_MAX, "imports")?,
+            Section::Export => at_most(count, WASM_ITEMS_MAX, "exports")?,
+            Section::Element => at_most(count, WASM_ITEMS_MAX, "element segments")?,
+            Section::Global => at_most(module.globals.len() + count, WASM_ITEMS_MAX, "globals")?,
+            Section::Function => {
+                at_most(module.functions.len() + count, WASM_FUNCTIONS_MAX, "functions")?;
+            }
+            Section::Start => self.start(number)?,
+            Section::DataCount => {
+                at_most(count, WASM_ITEMS_MAX, "data segments")?;
+                (self.data_count, self.entries_left) = (Some(count), 0);
+            }
+            Section::Data if self.data_count.is_some_and(|declared| declared != count) => {
+                return Err(Malformed("the data count differs from the number of segments"));
+            }
+            Section::Data => at_most(count, WASM_ITEMS_MAX, "data segments")?,
+            Section::Code if count != self.defined_functions() => {
+                return Err(Malformed("the numbers of functions and bodies differ"));
+            }
+            Section::Code => {
+                self.emitter.expect(&mut self.budget, self.section_end - r.offset())?
+            }
+            Section::None | Section::Table | Section::Memory => {}
+        }
+        Ok(Expect::Entry)
+    }
+
+    pub(super) fn entry(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
+        match self.section {
+            Section::Type => self.func_type(r)?,
+            Section::Import => self.import(r)?,
+            Section::Function => drop(self.function(r)?),
+            Section::Table => drop(self.table(r)?),
+            Section::Memory => drop(self.memory(r)?),
+            Section::Global => {
+                let ty = r.global_type()?;
+                let initial = Some(self.constant(r, ty.value)?);
+                self.budget.push(&mut self.module.globals, Global { ty, initial })?;
+            }
+            Section::Export => self.export(r)?,
+            Section::Element => return self.element_segment(r),
+            Section::Data => return self.data_segment(r),
+            Section::Code => {
+                let (end, function) = (r.sized()?, self.module.imported_functions + self.bodies);
+                self.bodies += 1;
+                self.body().begin(function)?;
+                return Ok(Expect::Body { end });
+            }
+            Section::None | Section::Start | Section::DataCount => {}
+        }
+        Ok(Expect::Entry)
+    }
+
+    fn func_type(&mut self, r: &mut Reader<'_>) -> Result<()> {
+        match r.byte()? {
+            0x60 => {}
+            0x4e..=0x50 | 0x5e | 0x5f => return Err(Unsupported(Proposal::Gc)),
+            0x5d => return Err(Unsupported(Proposal::StackSwitching)),
+            _ => return Err(Malformed("unknown form of type")),
+        }
+        let (params, results) = (type_list(r, "parameters")?, type_list(r, "results")?);
+        let Parser { module, budget, distinct_types, .. } = self;
+        let (start, index) = (module.val_types.len(), module.types.len() as u16);
+        for byte in params.iter().chain(results) {
+            budget.push(&mut module.val_types, val_type(*byte)?)?;
+        }
+        budget.work += params.len() + results.len();
+        let lists = module.val_types[start..].split_at(params.len());
+        let ty = FuncType { params: lists.0, results: lists.1 };
+        let found = distinct_types.binary_search_by(|other| module.func_type(*other).cmp(&ty));
+        let canonical = match found {
+            Ok(place) => distinct_types[place],
+            Err(place) => budget.insert(distinct_types, place, index).map(|()| index)?,
+        };
+        let (params, results) = (params.len() as u8, results.len() as u8);
+        budget
+            .push(&mut module.types, TypeEntry { start: start as u32, params, results, canonical })
+    }
+
+    fn import(&mut self, r: &mut Reader<'_>) -> Result<()> {
+        let (module, name, kind) = (r.name()?, r.name()?, extern_kind(r)?);
+        let index = match kind {
+            ExternKind::Function => {
+                let function = self.function(r)?;
+                self.module.imported_functions += 1;
+                self.emitter.import(&mut self.module, &mut self.budget, function)?;
+                function
+            }
+            ExternKind::Table => self.table(r)?,
+            ExternKind::Memory => self.memory(r)?,
+            ExternKind::Global => {
+                let global = Global { ty: r.global_type()?, initial: None };
+                self.budget.push(&mut self.module.globals, global)?;
+                self.module.globals.len() as u32 - 1
+            }
+        };
+        // Through these, others could see a memory that is initialised only in part.
+        self.is_image_open &= !matches!(kind, ExternKind::Table | ExternKind::Memory);
+        let module = self.budget.push_str(&mut self.module.strings, module)?;
+        let name = self.budget.push_str(&mut self.module.strings, name)?;
+        self.budget.push(&mut self.module.imports, ImportEntry { module, name, kind, index })
+    }
+
+    fn function(&mut self, r: &mut Reader<'_>) -> Result<u32> {
+        let ty = self.module.types[r.index(self.module.types.len(), "unknown type")?];
+        let function = Function { ty: ty.canonical, params: ty.params, ..Function::default() };
+        self.budget.push(&mut self.module.functions, function)?;
+        Ok(self.module.functions.len() as u32 - 1)
+    }
+
+    fn table(&mut self, r: &mut Reader<'_>) -> Result<u32> {
+        let ty = r.table_type()?;
+        at_most(self.module.tables.len() + 1, WASM_TABLES_MAX, "tables")?;
+        self.budget.push(&mut self.module.tables, ty)?;
+        Ok(self.module.tables.len() as u32 - 1)
+    }
+
+    fn memory(&mut self, r: &mut Reader<'_>) -> Result<u32> {
+        let bounds = r.bounds()?;
+        if bounds.max.unwrap_or(bounds.min) > PAGES_MAX {
+            return Err(Invalid("a memory is larger than 4 GiB"));
+        }
+        match self.module.memory.replace(bounds) {
+            None => Ok(0),
+            Some(_) => Err(Unsupported(Proposal::MultiMemory)),
+        }
+    }
+
+    fn export(&mut self, r: &mut Reader<'_>) -> Result<()> {
+        let (name, kind, module) = (r.name()?, extern_kind(r)?, &self.module);
+        let index = match kind {
+            ExternKind::Function => self.declared_function(r)? as usize,
+            ExternKind::Table => r.index(module.tables.len(), "unknown table")?,
+            ExternKind::Memory => r.index(module.memory.iter().len(), "unknown memory")?,
+            ExternKind::Global => r.index(module.globals.len(), "unknown global")?,
+        };
+        let place = self.module.find_export(name).err().ok_or(Invalid("duplicate export name"))?;
+        let name = self.budget.push_str(&mut self.module.strings, name)?;
+        let entry = ExportEntry { name, kind, index: index as u32 };
+        self.budget.insert(&mut self.module.exports, place, entry)
+    }
+
+    /// Reads the index of a function, and allows `ref.func` to name it.
+    pub(super) fn declared_function(&mut self, r: &mut Reader<'_>) -> Result<u32> {
+        let index = r.index(self.module.functions.len(), "unknown function")?;
+        self.module.functions[index].is_declared = true;
+        Ok(index as u32)
+    }
+
+    fn start(&mut self, function: u32) -> Result<()> {
+        if function as usize >= self.module.functions.len() {
+            return Err(Invalid("unknown function"));
+        }
+        if self.module.signature(function) != (FuncType { params: &[], results: &[] }) {
+            return Err(Invalid("the start function has parameters or results"));
+        }
+        (self.start, self.entries_left) = (Some(function), 0);
+        Ok(())
+    }
+}
+
+/// The encoded value types of a list.
+fn type_list<'a>(r: &mut Reader<'a>, what: &'static str) -> Result<&'a [u8]> {
+    let count = r.u32()? as usize;
+    at_most(count, WASM_ARITY_MAX, what)?;
+    let bytes = r.bytes(count)?;
+    bytes.iter().try_for_each(|byte| val_type(*byte).map(drop))?;
+    Ok(bytes)
+}
+
+fn extern_kind(r: &mut Reader<'_>) -> Result<ExternKind> {
+    match r.byte()? {
+        0 => Ok(ExternKind::Function),
+        1 => Ok(ExternKind::Table),
+        2 => Ok(ExternKind::Memory),
+        3 => Ok(ExternKind::Global),
+        4 => Err(Unsupported(Proposal::ExceptionHandling)),
+        _ => Err(Malformed("unknown kind of import or export")),
+    }
+}
