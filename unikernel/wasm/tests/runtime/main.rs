@@ -1,4 +1,9 @@
 //! The runtime through its public interface. One program, so that the text format is linked only once.
 
+mod calls;
+mod fuel;
+mod limits;
+mod modules;
+mod snapshots;
 mod spec;
 mod support;

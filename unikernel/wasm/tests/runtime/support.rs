@@ -2,7 +2,9 @@
 
 use std::rc::Rc;
 
-use wasm::{Chunks, Instance, Limits, Module, Restorer, TranslateError, Translator};
+use wasm::{
+    Chunks, Instance, Limits, Module, Restorer, Stop, TranslateError, Translator, Trap, Value,
+};
 
 /// Translates a binary in pieces of the given size.
 pub fn translate_in_pieces(
@@ -40,4 +42,32 @@ pub fn migrate(instance: &mut Instance, limits: Limits) -> Instance {
 pub fn assemble(text: &str) -> Vec<u8> {
     let buffer = wast::parser::ParseBuffer::new(text).unwrap();
     wast::parser::parse::<wast::Wat<'_>>(&buffer).unwrap().encode().unwrap()
+}
+
+/// A module in the text format, translated.
+pub fn module(text: &str) -> Rc<Module> {
+    Rc::new(Module::translate(&assemble(text), &Limits::default()).unwrap())
+}
+
+/// An initialised instance of a module in the text format.
+pub fn instance(text: &str, limits: Limits) -> Instance {
+    let mut instance = Instance::new(module(text), limits).unwrap();
+    assert_eq!(instance.run(u64::MAX), Stop::Returned);
+    instance
+}
+
+/// Prepares a call of an export that takes 32-bit integers.
+pub fn begin(instance: &mut Instance, name: &str, arguments: &[i32]) {
+    let arguments: Vec<_> = arguments.iter().copied().map(Value::I32).collect();
+    instance.call(instance.module().exported_function(name).unwrap(), &arguments).unwrap();
+}
+
+/// Calls an export that takes 32-bit integers, and returns its first result, or 0.
+pub fn call(instance: &mut Instance, name: &str, arguments: &[i32]) -> Result<i32, Trap> {
+    begin(instance, name, arguments);
+    match instance.run(u64::MAX) {
+        Stop::Returned => Ok(instance.results().next().map_or(0, |value| value.to_bits() as i32)),
+        Stop::Trap(trap) => Err(trap),
+        other => panic!("{other:?}"),
+    }
 }
