@@ -124,12 +124,13 @@ pub(crate) const fn handler_number(op: u8, form: u8) -> u16 {
 #[repr(C, align(8))]
 pub(crate) struct Instr {
     pub(crate) handler: u16,
-    bytes: [u8; 6],
+    bytes: [u8; 2],
+    imm: u32,
 }
 
 impl Instr {
     pub(crate) const fn new(op: u8) -> Instr {
-        Instr { handler: handler_number(op, form::SLOTS), bytes: [0; 6] }
+        Instr { handler: handler_number(op, form::SLOTS), bytes: [0; 2], imm: 0 }
     }
 
     /// The operation, or `None` if the handler is that of a pair.
@@ -152,11 +153,17 @@ impl Instr {
 
     #[inline(always)]
     pub(crate) fn target(&self) -> u32 {
-        self.imm() >> 8
+        self.imm >> 8
     }
 
     pub(crate) fn with_target(self, target: u32) -> Instr {
         self.with_imm(target << 8 | u32::from(self.b()))
+    }
+
+    #[inline(always)]
+    fn operands(&self) -> [u8; 6] {
+        let ([a, d], [b, c, e, f]) = (self.bytes, self.imm.to_le_bytes());
+        [a, d, b, c, e, f]
     }
 }
 
@@ -165,12 +172,14 @@ macro_rules! fields {
         impl Instr {$(
             #[inline(always)]
             pub(crate) fn $get(&self) -> $ty {
-                <$ty>::from_le_bytes([$(self.bytes[$byte]),+])
+                <$ty>::from_le_bytes([$(self.operands()[$byte]),+])
             }
 
-            pub(crate) fn $with(mut self, value: $ty) -> Instr {
-                [$(self.bytes[$byte]),+] = value.to_le_bytes();
-                self
+            pub(crate) fn $with(self, value: $ty) -> Instr {
+                let mut operands = self.operands();
+                [$(operands[$byte]),+] = value.to_le_bytes();
+                let [a, d, imm @ ..] = operands;
+                Instr { bytes: [a, d], imm: u32::from_le_bytes(imm), ..self }
             }
         )*}
     };

@@ -173,6 +173,8 @@ impl Instance {
     }
 
     /// The active calls, from the innermost outwards. After a trap, those that were active then.
+    ///
+    /// An entry may search the imports and exports for its name, so take only as many as will be shown.
     pub fn stack_trace(&self) -> impl Iterator<Item = StackFrame<'_>> {
         let frames = self.frames[..self.registers.depth as usize].iter().rev();
         let (mut member, mut callers) = (self.current, self.callers.iter().rev());

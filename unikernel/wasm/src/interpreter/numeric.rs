@@ -1,8 +1,8 @@
 //! Arithmetic, comparisons, conversions, and branches on comparisons.
 
 use super::table::{Handlers, register};
-use super::{first, get, handler, jump, produce, trap};
-use crate::code::{form, op};
+use super::{Dispatch, Exit, Machine, Slots, first, get, handler, jump, produce, trap};
+use crate::code::{Instr, form, op};
 use crate::trap::Trap;
 
 /// A type as which slots are read and written.
@@ -10,6 +10,12 @@ pub(super) trait Word: Copy {
     fn from_slot(bits: u64) -> Self;
 
     fn to_slot(self) -> u64;
+
+    /// The slot for the result of an operator.
+    #[inline(always)]
+    fn to_result(self) -> Result<u64, Unusual> {
+        Ok(self.to_slot())
+    }
 
     /// The slot that an immediate stands for; `translate` has the inverse.
     #[inline(always)]
@@ -47,9 +53,6 @@ impl Word for bool {
     }
 }
 
-// Processors differ in the NaNs that they compute, so each is replaced. The optimiser regards all NaNs as
-// interchangeable and could drop a plain replacement, so it is hidden from it; this also makes the test a
-// branch, which does not delay the result.
 macro_rules! float_words {
     ($($ty:ident $bits:ident $nan:literal $shift:literal),*) => {$(
         impl Word for $ty {
@@ -60,12 +63,17 @@ macro_rules! float_words {
 
             #[inline(always)]
             fn to_slot(self) -> u64 {
+                self.to_bits().into()
+            }
+
+            #[inline(always)]
+            fn to_result(self) -> Result<u64, Unusual> {
                 // Without a floating-point unit, a comparison of floats is a call.
                 let is_nan = match cfg!(target_os = "none") {
                     true => self.to_bits() << 1 > $ty::INFINITY.to_bits() << 1,
                     false => self.is_nan(),
                 };
-                if is_nan { opaque($nan) } else { self.to_bits().into() }
+                if is_nan { Err(Unusual::Nan($nan)) } else { Ok(self.to_slot()) }
             }
 
             #[inline(always)]
@@ -77,10 +85,25 @@ macro_rules! float_words {
 }
 float_words!(f32 u32 0x7fc0_0000 0, f64 u64 0x7ff8_0000_0000_0000 32);
 
+/// An operator has no ordinary result.
+pub(super) enum Unusual {
+    Trap(Trap),
+    /// Processors differ in the NaNs that they compute, so each is replaced by these bits.
+    Nan(u64),
+}
+
+impl From<Trap> for Unusual {
+    #[inline(always)]
+    fn from(trap: Trap) -> Unusual {
+        Unusual::Trap(trap)
+    }
+}
+
+/// A function of its own, because the optimiser regards NaNs as interchangeable and might drop a replacement.
 #[cold]
 #[inline(never)]
-fn opaque(bits: u64) -> u64 {
-    core::hint::black_box(bits)
+fn produce_nan<'a>(m: &mut Machine<'a>, code: &'a [Instr], s: &'a Slots, bits: u64) -> Exit {
+    produce::<Dispatch>(m, code, s, bits)
 }
 
 /// A function of one or two values.
@@ -88,7 +111,7 @@ pub(super) trait Operator {
     const OP: u8;
     type Operand: Word;
 
-    fn apply(a: u64, b: u64) -> Result<u64, Trap>;
+    fn apply(a: u64, b: u64) -> Result<u64, Unusual>;
 }
 
 handler! {
@@ -97,7 +120,8 @@ handler! {
         let b = if F & form::IMM != 0 { O::Operand::widen(i.imm()) } else { get(s, i.b()) };
         match O::apply(first::<F>(i, s, acc), b) {
             Ok(value) => produce::<N>(m, code, s, value),
-            Err(why) => trap(m, code, s, why),
+            Err(Unusual::Trap(why)) => trap(m, code, s, why),
+            Err(Unusual::Nan(bits)) => produce_nan(m, code, s, bits),
         }
     }
 }
@@ -124,9 +148,9 @@ macro_rules! operators {
                 type Operand = $ty;
 
                 #[inline(always)]
-                fn apply(a: u64, b: u64) -> Result<u64, Trap> {
+                fn apply(a: u64, b: u64) -> Result<u64, Unusual> {
                     let ($a, $b) = (<$ty>::from_slot(a), <$ty>::from_slot(b));
-                    Ok($value.to_slot())
+                    $value.to_result()
                 }
             }
         )*

@@ -6,7 +6,7 @@ use crate::code::Instr;
 /// A power of two, so that a mask replaces the bounds check. The second half is for pairs.
 pub(super) const HANDLER_COUNT: usize = 2_048;
 
-type Run = for<'a> fn(&mut Machine<'a>, &'a [Instr], &'a Slots, u64) -> Exit;
+pub(super) type Run = for<'a> fn(&mut Machine<'a>, &'a [Instr], &'a Slots, u64) -> Exit;
 
 pub(super) type Handlers = [Run; HANDLER_COUNT];
 

@@ -80,8 +80,8 @@ impl Instance {
 
     /// The record of everything but the chunks. It is valid at every [`Stop`].
     ///
-    /// Its size is bounded by the limits on the stack, the call depth and the tables. Chunks that have changed
-    /// since they were taken or hashed are hashed now.
+    /// Its size is bounded by the limits on the stack, the call depth and the tables. Chunks that have
+    /// changed since they were taken or hashed are hashed now.
     ///
     /// # Errors
     /// If the instance has several modules, or the allocator has no room.

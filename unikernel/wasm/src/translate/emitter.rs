@@ -93,9 +93,11 @@ impl Emitter {
     }
 
     pub(super) fn finish(&mut self, module: &mut Module, budget: &mut Budget) -> Result<()> {
+        let end = self.code.len();
         budget.reserve(&mut self.code, BURST)?;
-        for _ in 0..BURST {
-            self.push(budget, Instr::new(op::UNREACHABLE))?;
+        self.code.resize(end + BURST, Instr::new(op::UNREACHABLE));
+        while self.sealed < end {
+            self.seal_next();
         }
         (module.code, module.fingerprint) = (core::mem::take(&mut self.code), self.fingerprint);
         Ok(())

@@ -14,7 +14,8 @@ fn memory_size() {
     let initially = |pages| instantiate(&format!("(module (memory {pages}))"), limits);
     let too_large = Err(InstantiateError::MemoryTooLarge);
     assert_eq!([5, 6, 65_536].map(initially), [Ok(()), too_large, too_large]);
-    let text = r#"(module (memory 1) (func (export "grow") (param i32) (result i32) (memory.grow (local.get 0))))"#;
+    let text = r#"(module (memory 1)
+        (func (export "grow") (param i32) (result i32) (memory.grow (local.get 0))))"#;
     let mut instance = instance(text, limits);
     let grown =
         [-1, 65_535, 5, 4, 1, 0].map(|pages| call(&mut instance, "grow", &[pages]).unwrap());
@@ -47,8 +48,10 @@ fn touched_memory() {
 fn recursion(locals: usize) -> String {
     format!(
         r#"(module (func $f (export "f") (param i32) (local {})
-            (if (i32.gt_s (local.get 0) (i32.const 1)) (then (call $f (i32.sub (local.get 0) (i32.const 1))) return))
-            (if (i32.gt_s (local.get 0) (i32.const -500)) (then (return_call $f (i32.sub (local.get 0) (i32.const 1)))))))"#,
+            (if (i32.gt_s (local.get 0) (i32.const 1))
+                (then (call $f (i32.sub (local.get 0) (i32.const 1))) return))
+            (if (i32.gt_s (local.get 0) (i32.const -500))
+                (then (return_call $f (i32.sub (local.get 0) (i32.const 1)))))))"#,
         "i64 ".repeat(locals)
     )
 }

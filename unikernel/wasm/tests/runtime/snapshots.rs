@@ -8,13 +8,15 @@ use crate::support::{begin, call, instance, module, send_chunks};
 /// `run` stops in an import, three calls deep, after it has changed every kind of state.
 const PROGRAM: &str = r#"(module (import "host" "wait" (func $wait))
     (memory 1 4) (table 2 9 funcref) (elem (i32.const 0) $inner) (data (i32.const 0) "x") (data "passive")
-    (global $count (mut i32) (i32.const 0)) (global i32 (i32.const 5)) (global (mut funcref) (ref.func $inner))
+    (global $count (mut i32) (i32.const 0)) (global i32 (i32.const 5))
+    (global (mut funcref) (ref.func $inner))
     (func $inner (param i32) (result i32) call $wait (i32.load (local.get 0)))
     (func (export "run") (result i32)
         (drop (memory.grow (i32.const 1))) (drop (table.grow (ref.func $inner) (i32.const 2))) (data.drop 1)
         (i32.store (i32.const 70000) (i32.const 11)) (i32.store (i32.const 4) (i32.const 1))
         (global.set $count (i32.const 30))
-        (i32.add (call_indirect (param i32) (result i32) (i32.const 70000) (i32.const 3)) (global.get $count)))
+        (i32.add (call_indirect (param i32) (result i32) (i32.const 70000) (i32.const 3))
+                 (global.get $count)))
     (func (export "store") (param i32) (i32.store8 (local.get 0) (i32.const 1))))"#;
 
 // Offsets in a record.
