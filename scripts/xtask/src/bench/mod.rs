@@ -20,6 +20,7 @@ mod soak;
 mod speed;
 mod tracing;
 mod turns;
+mod wasm;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -84,6 +85,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("speed") => speed::measure(is_quick, against)?,
         Some("trace") => tracing::measure(is_quick, against)?,
         Some("mesh") => mesh::measure(&parts, is_quick)?,
+        Some("wasm") => wasm::measure(is_quick)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,

@@ -1,0 +1,135 @@
+//! Compares our runtime with wasmi on random modules, and with itself in slices and through snapshots.
+//!
+//! Usage: differential FIRST_SEED COUNT [FILE]
+//!
+//! It prints each seed that shows a difference. FILE receives the module of the last seed.
+
+#![forbid(unsafe_code)]
+
+mod generate;
+mod ours;
+mod reference;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+use std::rc::Rc;
+
+use base::Prng;
+use wasm::{ExternType, Limits, Module, Problem, Trap, ValType, Value};
+
+/// The visible results of a call, or its trap.
+type Ending = Result<Vec<u64>, Trap>;
+
+struct Call {
+    name: String,
+    arguments: Vec<Value>,
+}
+
+#[derive(Default, PartialEq)]
+struct Observed {
+    /// Of the instantiation, and of each call.
+    endings: Vec<Ending>,
+    host_calls: Vec<Vec<u64>>,
+    globals: Vec<u64>,
+    memory: Vec<u8>,
+}
+
+#[derive(Default, Debug)]
+struct Totals {
+    modules: u64,
+    calls_returned: usize,
+    calls_trapped: usize,
+    fuel: u64,
+    snapshots: u64,
+    valid_mutants: u64,
+    differences: u64,
+}
+
+/// What can be compared of a value: of a reference, only whether it is null.
+fn visible(value: Value) -> u64 {
+    match value {
+        Value::FuncRef(reference) | Value::ExternRef(reference) => (reference != 0).into(),
+        number => number.to_bits(),
+    }
+}
+
+fn random_values(prng: &mut Prng, types: &[ValType]) -> Vec<Value> {
+    let value = |ty: &ValType| match ty {
+        ValType::FuncRef | ValType::ExternRef => Value::from_bits(*ty, 0),
+        _ => Value::from_bits(*ty, (prng.next_u64() as i64 >> prng.below(64)) as u64),
+    };
+    types.iter().map(value).collect()
+}
+
+/// What the call of an import with the given number returns.
+fn host_results(number: usize, types: &[ValType]) -> Vec<Value> {
+    random_values(&mut Prng::new(number as u64), types)
+}
+
+fn assert_same(ours: &Observed, other: &Observed, who: &str) {
+    assert_eq!(ours.endings, other.endings, "results differ from {who}");
+    assert_eq!(ours.host_calls, other.host_calls, "calls of imports differ from {who}");
+    assert_eq!(ours.globals, other.globals, "globals differ from {who}");
+    assert!(ours == other, "the memory differs from {who}");
+}
+
+fn compare_runs(binary: &[u8], prng: &mut Prng, totals: &mut Totals) {
+    let module = Rc::new(Module::translate(binary, &Limits::default()).unwrap());
+    let calls = module.exports().filter_map(|export| {
+        let ExternType::Function(ty) = export.ty else { return None };
+        Some(Call { name: export.name.into(), arguments: random_values(prng, ty.params) })
+    });
+    let calls: Vec<_> = calls.collect();
+    let mut whole = ours::Run::new(&module, None);
+    let mut sliced = ours::Run::new(&module, Some(prng.fork()));
+    let observed = whole.observe(&calls);
+    assert_same(&observed, &sliced.observe(&calls), "the run in slices");
+    assert_eq!(whole.instance.digest(), sliced.instance.digest(), "slices change the state");
+    assert_same(&observed, &reference::observe(binary, &module, &calls), "wasmi");
+    let returned = observed.endings[1..].iter().flatten().count();
+    totals.calls_returned += returned;
+    totals.calls_trapped += observed.endings.len() - 1 - returned;
+    totals.fuel += whole.instance.fuel_used();
+    totals.snapshots += sliced.snapshots;
+}
+
+/// Changes a byte, and checks that both validators agree.
+fn compare_validation(binary: &[u8], prng: &mut Prng, totals: &mut Totals) {
+    let mut mutant = binary.to_vec();
+    let byte = &mut mutant[prng.below(binary.len() as u64) as usize];
+    *byte = if prng.chance(1, 2) { prng.next_u64() as u8 } else { *byte ^ 1 << prng.below(3) };
+    let ours = Module::translate(&mutant, &Limits::default()).map_err(|error| error.problem);
+    let theirs = wasmi::Module::validate(&reference::engine(), &mutant);
+    if !matches!(ours, Err(Problem::TooLarge { .. })) {
+        assert_eq!(ours.is_ok(), theirs.is_ok(), "validation: {ours:?}, but wasmi: {theirs:?}");
+    }
+    totals.valid_mutants += u64::from(ours.is_ok());
+}
+
+fn main() -> ExitCode {
+    let arguments: Vec<_> = std::env::args().collect();
+    let number = |index: usize| arguments.get(index).and_then(|text| text.parse::<u64>().ok());
+    let (Some(first), Some(count)) = (number(1), number(2)) else {
+        eprintln!("usage: differential FIRST_SEED COUNT [FILE]");
+        return ExitCode::from(2);
+    };
+    let mut totals = Totals::default();
+    for seed in first..first + count {
+        let mut prng = Prng::new(seed);
+        let binary = generate::module(&mut prng);
+        if let Some(file) = arguments.get(3) {
+            std::fs::write(file, &binary).unwrap();
+        }
+        let compare = AssertUnwindSafe(|| {
+            compare_runs(&binary, &mut prng, &mut totals);
+            compare_validation(&binary, &mut prng, &mut totals);
+        });
+        if catch_unwind(compare).is_err() {
+            println!("seed {seed} shows a difference");
+            totals.differences += 1;
+        }
+        totals.modules += 1;
+    }
+    println!("{totals:?}");
+    if totals.differences == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
