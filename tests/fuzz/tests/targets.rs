@@ -139,6 +139,16 @@ fn console() {
 }
 
 #[test]
+fn wasm_module() {
+    run("wasm_module");
+}
+
+#[test]
+fn wasm_snapshot() {
+    run("wasm_snapshot");
+}
+
+#[test]
 fn resp() {
     run("resp");
 }

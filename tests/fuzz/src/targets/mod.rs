@@ -32,6 +32,8 @@ mod stream;
 mod traceparent;
 mod vhost;
 mod volume;
+mod wasm_module;
+mod wasm_snapshot;
 
 use crate::Target;
 
@@ -78,6 +80,18 @@ pub(crate) const ALL: &[Target] = &[
     target("http", "requests: cut anywhere they are the same", 100_000, http::run),
     target("store", "a disk image: read back or reported, never anything else", 1_500, store::run),
     target("console", "keys and requests: the screen stays in order", 15_000, console::run),
+    target(
+        "wasm_module",
+        "WebAssembly binaries: refused, or they run the same in slices and from snapshots",
+        5_000,
+        wasm_module::run,
+    ),
+    target(
+        "wasm_snapshot",
+        "forged snapshots: refused, or they run within their limits",
+        5_000,
+        wasm_snapshot::run,
+    ),
     // apps
     target("resp", "commands of clients: cut anywhere they are the same", 50_000, resp::run),
     target(
