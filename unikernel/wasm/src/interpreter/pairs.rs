@@ -5,12 +5,12 @@
 
 use core::marker::PhantomData;
 
-use super::access::{Load, Load8, Load16, Load32, Load64, Store, Store8, Store32, Store64};
+use super::access::{Load, Load8, Load16, Load32, Load64, Store, Store32, Store64};
 use super::calls::{Br, BrTable, Call};
 use super::moves::{Const, ConstWide, CopySlot, GlobalGet, GlobalSet, Select};
 use super::numeric::{
     Branch, Compute, F32Add, F32Mul, F32Sub, F64Add, F64Mul, F64Sub, I32Add, I32And, I32Eq, I32Mul,
-    I32Ne, I32Shl, I32ShrU, I32Sub, I32Xor,
+    I32Ne, I32Shl, I32ShrU, I32Sub,
 };
 use super::table::{HANDLER_COUNT, Handlers, Run};
 use super::{Dispatch, Exit, Handler, Machine, Next, Slots};
@@ -47,14 +47,14 @@ macro_rules! groups {
     (@row $first:ty, [$($second:ty),* $(,)?]) => { &[$(<$first>::run::<Then<$second>>),*] };
 }
 
-// The most frequent instructions in compiled C and Rust. Each pair adds about 130 bytes to the image. Calls
+// The most frequent instructions in compiled C and Rust. Each pair adds about 170 bytes to the image. Calls
 // and instructions with steps must not come first: snapshots are checked against their handler numbers.
 groups! {
     // What is likely to use the result of the first.
     [
         Compute<I32Add, IMM>, Compute<I32Add, ACC_IMM>, Compute<I32Add, SLOTS>, Compute<I32Add, ACC>,
         Compute<I32And, IMM>, Compute<I32And, ACC_IMM>, Compute<I32Shl, IMM>, Compute<I32Shl, ACC_IMM>,
-        Compute<I32ShrU, IMM>, Compute<I32ShrU, ACC_IMM>, Compute<I32Mul, ACC>, Compute<I32Xor, ACC>,
+        Compute<I32ShrU, IMM>, Compute<I32ShrU, ACC_IMM>, Compute<I32Mul, ACC>,
         Load<Load32, SLOTS>, Load<Load32, ACC>, Load<Load8, SLOTS>, Load<Load8, ACC>, Load<Load16, ACC>,
         CopySlot<SLOTS>, Const,
     ] then [
@@ -67,9 +67,8 @@ groups! {
         Compute<I32Add, IMM>, Compute<I32Add, ACC_IMM>, Compute<I32Add, SLOTS>, Compute<I32Add, ACC>,
         Compute<I32And, ACC_IMM>, Load<Load32, SLOTS>, Load<Load32, ACC>, Load<Load8, SLOTS>,
         Load<Load8, ACC>, Store<Store32, SLOTS>, Store<Store32, ACC_VALUE>, Store<Store64, ACC_VALUE>,
-        Store<Store8, ACC_VALUE>, CopySlot<SLOTS>, CopySlot<ACC>, Const, Select<ACC>, GlobalSet<ACC>,
-        Branch<I32Eq, ACC_IMM>, Branch<I32Ne, ACC_IMM>, Branch<I32Ne, ACC>, Branch<I32Eq, IMM>,
-        Branch<I32Ne, IMM>,
+        CopySlot<SLOTS>, Const, Select<ACC>,
+        Branch<I32Eq, ACC_IMM>, Branch<I32Ne, ACC_IMM>, Branch<I32Ne, ACC>, Branch<I32Ne, IMM>,
     ] then [
         Compute<I32Add, IMM>, Compute<I32Add, SLOTS>, Compute<I32And, IMM>, Compute<I32ShrU, IMM>,
         Load<Load32, SLOTS>, Load<Load8, SLOTS>, Store<Store32, SLOTS>, CopySlot<SLOTS>, Const,
