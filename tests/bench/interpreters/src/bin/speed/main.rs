@@ -22,7 +22,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const PROGRAMS: [&str; 6] = ["coremark", "lua", "zlib", "json", "orbits", "rays"];
 
-/// The fuel of a slice: about ten microseconds.
+/// The fuel of a slice: some tens of microseconds.
 const SLICE: u64 = 10_000;
 
 struct Figures(Map<String, Value>);
