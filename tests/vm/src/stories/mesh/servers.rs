@@ -56,7 +56,10 @@ pub fn nginx(rig: &Rig) -> anyhow::Result<()> {
     );
     fs::write(folder.join("nginx.conf"), settings)?;
     let words = ["-e", "stderr", "-p", &folder.to_string_lossy(), "-c", "nginx.conf"];
-    let Some(_nginx) = start("/usr/sbin/nginx", &words)?.map(Program) else { return Ok(()) };
+    // If this cannot install it, it is not found.
+    Command::new("tests/vm/clients/run").args(["nginx", "0"]).status()?;
+    let nginx = start("target/clients/nginx/usr/sbin/nginx", &words)?;
+    let Some(_nginx) = nginx.map(Program) else { return Ok(()) };
     add_when_listening(rig, "nginx", "{}", http1)?;
     add_when_listening(rig, "nginx2", r#"{"protocol":"http2"}"#, http2)?;
     let file = fs::read(root.join("Cargo.toml"))?;
