@@ -1,7 +1,7 @@
 //! The field that marks a request as spilled over from another region.
 //!
-//! Such a request has the name of its service as its host. The field has the token of the region, a space, and
-//! the host that the instance is to see, which differs after a rewrite, or if a rule has chosen the service.
+//! Such a request has the name of its service as its host. The field has the token of the region, a space,
+//! and the host that the instance is to see, which differs after a rewrite or if a rule chose the service.
 
 use alloc::format;
 use alloc::string::String;

@@ -1,8 +1,8 @@
 //! The time to find a service by its name and to choose one of its instances.
 //!
 //! Each operation is timed on its own, because batches would hide the slow ones. The median time of an empty
-//! operation is subtracted, so the high percentiles still include the jitter of the clock. The times go into a
-//! histogram: a list of them would push the mesh out of the cache.
+//! operation is subtracted, so the high percentiles still include the jitter of the clock. The times go into
+//! a histogram: a list of them would push the mesh out of the cache.
 
 use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -30,9 +30,9 @@ pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<(
     figures.condition(
         "balancing",
         format!(
-            "one node, {INSTANCES} instances with log-normal latencies (median 167 ms, p99 500 ms); open loop, \
-             {RATE} requests/s for {duration:?}; one instance takes {SLOW:?} during the middle half; \
-             responses with status 200 within {TIMELY_MS} ms"
+            "one node, {INSTANCES} instances with log-normal latencies (median 167 ms, p99 500 ms); \
+             open loop, {RATE} requests/s for {duration:?}; one instance takes {SLOW:?} during the middle \
+             half; responses with status 200 within {TIMELY_MS} ms"
         ),
     );
     let backends = (0..INSTANCES).map(|_| Backend::start(0)).collect::<Result<Vec<_>, _>>()?;
