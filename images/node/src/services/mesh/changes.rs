@@ -10,7 +10,8 @@ use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
 use mesh::config::{Canary, Manifest, Name, Region, RouteTable};
 use mesh::registry::{
-    self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, TooManyRemovals, Verdict,
+    self, Applied, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal,
+    TooManyRemovals, Verdict,
 };
 use mesh::{ServiceInstance, TrafficPolicy};
 use net::http;
@@ -177,7 +178,8 @@ impl MeshService {
             ),
             (_, Err(refusal)) => Err(explain(refusal)),
             (Change::Deletion(service, instance, timeout), Ok(applied)) => {
-                let drain = Drain { version: applied.version, service: Some(service), id: instance };
+                let drain =
+                    Drain { version: applied.version, service: Some(service), id: instance };
                 let too_many =
                     |error| ServiceError::of(ErrorCode::Busy, format_args!("deleted, but {error}"));
                 self.drain(id, drain, timeout, fields_of(&applied), now).map_err(too_many)
@@ -220,8 +222,10 @@ impl MeshService {
         let Difference { changes: list, more, removed } =
             registry.diff(&manifest, prune).map_err(explain)?;
         let listed = list.iter().map(registry::Change::to_json).collect::<Vec<_>>().join(",");
-        let (changes, version) =
-            (format!("\"changes\":[{listed}],\"more\":{more},\"removed\":{removed}"), registry.version());
+        let (changes, version) = (
+            format!("\"changes\":[{listed}],\"more\":{more},\"removed\":{removed}"),
+            registry.version(),
+        );
         if is_dry_run || list.is_empty() {
             return Ok(Some(object(&format!(
                 "\"version\":{version},\"result\":\"unchanged\",{changes}"

@@ -235,11 +235,8 @@ impl MeshService {
         }
         let effect = self.effects.pop_front().or_else(|| self.poll_relay());
         if effect.is_none() {
-            let timeouts = [
-                self.mesh().poll_timeout(),
-                self.queries.poll_timeout(),
-                self.proxy_timeout(now),
-            ];
+            let timeouts =
+                [self.mesh().poll_timeout(), self.queries.poll_timeout(), self.proxy_timeout(now)];
             (self.is_stirred, self.due) = (false, Instant::earliest(timeouts));
         }
         effect

@@ -7,7 +7,8 @@ use proxy::Network;
 use crate::service::{Stream, StreamId, Streams};
 
 // The mesh does not depend on the network stack, so it has its own copy of the address.
-const _: () = assert!(mesh::config::Address::HOST.to_bits() == net::addresses::GATEWAY_IP.to_bits());
+const _: () =
+    assert!(mesh::config::Address::HOST.to_bits() == net::addresses::GATEWAY_IP.to_bits());
 
 pub(super) struct Tcp<'a>(pub(super) &'a mut dyn Streams);
 
