@@ -15,7 +15,6 @@ const SEEDS_MAX: u64 = 500;
 fn likely_seed(bug: Bug) -> Option<u64> {
     match bug.name().as_str() {
         "LeaseWithoutDriftMargin" => Some(80),
-        "LeaseKeptAcrossPause" => Some(392),
         _ => None,
     }
 }

@@ -347,6 +347,10 @@ fn shape_leases(plan: &mut Plan, prng: &mut Prng) {
         (1, Trouble::Power(Who::Follower)),
         (3, Trouble::Restore),
     ];
+    // The runs with the worst clocks are left to leases that run out.
+    if plan.tuning.clock_error_min_ppm == 0 {
+        plan.troubles.push((4, Trouble::PauseAfterHeartbeat));
+    }
 }
 
 fn shape_orders(plan: &mut Plan, prng: &mut Prng) {

@@ -36,6 +36,9 @@ pub enum Trouble {
     Arrange(Topology),
     /// Pauses a node for a while.
     Pause(Who),
+    /// Pauses the leader right after its next heartbeat, and partitions it once the answers are on their way.
+    /// It gets them when it resumes, but does not hear of its successor.
+    PauseAfterHeartbeat,
     /// Hangs a disk for a while.
     HangDisk(Who),
     /// Hangs a disk until its machine loses power.

@@ -68,6 +68,7 @@ impl World {
             Trouble::OneWaySplit => self.split_one_way(),
             Trouble::Arrange(topology) => self.arrange(topology),
             Trouble::Pause(who) => self.pause(who),
+            Trouble::PauseAfterHeartbeat => self.about_to_pause = Some(self.choose(Who::Leader)),
             Trouble::HangDisk(who) => {
                 let id = self.choose(who);
                 self.hang_disk(id);
@@ -171,6 +172,16 @@ impl World {
             self.machine_mut(id).clock.halt(now);
         }
         self.stand_still(id, span);
+    }
+
+    /// The timer of a node's Raft has fired, so a leader has just sent heartbeats.
+    pub(super) fn pause_after_heartbeat(&mut self, id: NodeId) {
+        if self.about_to_pause.take_if(|it| *it == id).is_some() && self.is_troubled {
+            let span = self.prng.duration_between(ELECTION, PAUSE_MAX);
+            self.stand_still(id, span);
+            let answered = self.now + self.plan.weather.delay_max.times(2);
+            self.queue.push(answered, Event::Act(Deed { act: Act::CutOff, id }));
+        }
     }
 
     /// Pauses a node for this time. Its clock continues.

@@ -75,6 +75,8 @@ pub struct World {
     queue: Queue,
     /// Events for paused nodes, in order.
     held: Vec<(NodeId, Event)>,
+    /// The node that is paused after its next heartbeat.
+    about_to_pause: Option<NodeId>,
     trace: Trace,
     /// A buffer for the terms of the log that is being checked.
     terms: Vec<(LogIndex, Term)>,
@@ -113,6 +115,7 @@ impl World {
             gone: BTreeSet::new(),
             queue: Queue::default(),
             held: Vec::new(),
+            about_to_pause: None,
             trace,
             terms: Vec::new(),
             steps: 0,

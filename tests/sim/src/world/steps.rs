@@ -133,9 +133,13 @@ impl World {
         machine.wake = None;
         let local = machine.local(now);
         let Some(node) = &mut machine.node else { return };
+        let raft_due = node.raft().and_then(|raft| raft.poll_timeout());
         node.handle_timeout(local);
         self.trace.mix(now, WAKE, id, &[]);
         self.drain(id);
+        if raft_due.is_some_and(|due| due <= local) {
+            self.pause_after_heartbeat(id);
+        }
     }
 
     /// Sends the next request of a client. Tries again later if its node is not ready.
