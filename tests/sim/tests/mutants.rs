@@ -127,7 +127,7 @@ fn a_lease_that_is_as_long_as_the_promise_by_the_wrong_clock() {
 #[test]
 fn a_lease_that_is_kept_across_a_pause() {
     let bug = Bug::Raft(raft::Mutant::LeaseKeptAcrossPause);
-    must_be_found_in(Some(Profile::Leases), bug, "linearizability");
+    must_be_found_in(Some(Profile::PausedLeases), bug, "linearizability");
 }
 
 #[test]
