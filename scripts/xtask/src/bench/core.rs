@@ -54,18 +54,20 @@ pub fn measure() -> anyhow::Result<Figures> {
 
 /// Runs a program of `tests/bench`, and returns what it prints.
 pub(super) fn run(options: &[&str]) -> anyhow::Result<Value> {
-    let root = image::root()?;
     eprintln!("building tests/bench; this takes a minute or two the first time");
+    run_in("tests/bench", &[&["--target-dir", "target/core-bench"], options].concat())
+}
+
+/// Runs a program of the workspace in this folder with these options for cargo, and returns the JSON that it
+/// prints. Paths are relative to the repository.
+pub(super) fn run_in(folder: &str, options: &[&str]) -> anyhow::Result<Value> {
     let output = Command::new("cargo")
-        .args(["run", "--quiet", "--release", "--manifest-path"])
-        .arg(root.join("tests/bench/Cargo.toml"))
-        .arg("--target-dir")
-        .arg(root.join("target/core-bench"))
+        .args(["run", "--quiet", "--release", "--manifest-path", &format!("{folder}/Cargo.toml")])
         .args(options)
         // The working directory may be that of a deleted cluster.
-        .current_dir(&root)
+        .current_dir(image::root()?)
         .stderr(Stdio::inherit())
         .output()?;
-    anyhow::ensure!(output.status.success(), "tests/bench failed ({})", output.status);
-    serde_json::from_slice(&output.stdout).context("invalid output of tests/bench")
+    anyhow::ensure!(output.status.success(), "{folder} failed ({})", output.status);
+    serde_json::from_slice(&output.stdout).with_context(|| format!("invalid output of {folder}"))
 }

@@ -75,7 +75,7 @@ impl Figures {
     pub fn add_printed(
         &mut self,
         printed: &Value,
-        wanted: &[(&'static str, &'static str, Option<Target>)],
+        wanted: &[(&str, &'static str, Option<Target>)],
     ) -> anyhow::Result<()> {
         for (name, unit, target) in wanted {
             let value =

@@ -1,13 +1,13 @@
 //! `scripts/bench wasm`: the WebAssembly runtime on the host, measured by `tests/bench/interpreters`.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde_json::Value;
 
-use super::conditions;
 use super::figures::Target::{AtLeast, AtMost};
 use super::figures::{Figures, Target};
+use super::{conditions, core};
 use crate::image;
 
 const PROGRAMS: [&str; 6] = ["coremark", "lua", "zlib", "json", "orbits", "rays"];
@@ -59,9 +59,7 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
     for program in PROGRAMS {
         for (kind, unit, target) in PER_PROGRAM {
             let name = format!("{program}_{kind}");
-            let value =
-                printed[&name].as_f64().with_context(|| format!("no {name} in the output"))?;
-            figures.add(&name, value, unit, target);
+            figures.add_printed(&printed, &[(&name, unit, target)])?;
         }
     }
     figures.add_printed(&printed, &OTHERS)?;
@@ -76,18 +74,6 @@ fn run(rounds: &str) -> anyhow::Result<Value> {
     // Its standard output must not end up among the figures.
     let built = Command::new(root.join("tests/guests/build")).stdout(std::io::stderr()).status()?;
     ensure!(built.success(), "tests/guests/build failed ({built})");
-    let output = Command::new("cargo")
-        .args(["run", "--quiet", "--release", "--locked", "--bin", "speed"])
-        .args([
-            "--manifest-path",
-            "tests/bench/interpreters/Cargo.toml",
-            "--",
-            "target/guests",
-            rounds,
-        ])
-        .current_dir(&root)
-        .stderr(Stdio::inherit())
-        .output()?;
-    ensure!(output.status.success(), "tests/bench/interpreters failed ({})", output.status);
-    serde_json::from_slice(&output.stdout).context("invalid output of tests/bench/interpreters")
+    let options = ["--locked", "--bin", "speed", "--", "target/guests", rounds];
+    core::run_in("tests/bench/interpreters", &options)
 }

@@ -1,7 +1,5 @@
 //! The figures of `tests/bench/examples/mesh`, which needs no machines.
 
-use anyhow::Context;
-
 use super::Effort;
 use crate::bench::core;
 use crate::bench::figures::Target::{AtLeast, AtMost};
@@ -64,9 +62,7 @@ pub(super) fn measure(figures: &mut Figures, effort: Effort) -> anyhow::Result<(
     for scenario in SCENARIOS {
         for (kind, unit, limit) in [("false_percent", "%", 0.1), ("misses", "", 0.0)] {
             let name = format!("detector_{scenario}_{kind}");
-            let value =
-                printed[&name].as_f64().with_context(|| format!("no {name} in the output"))?;
-            figures.add(&name, value, unit, Some(AtMost(limit)));
+            figures.add_printed(&printed, &[(&name, unit, Some(AtMost(limit)))])?;
         }
     }
     figures.add_printed(&printed, &DETECTOR)
