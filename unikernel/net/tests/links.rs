@@ -189,13 +189,7 @@ fn urgent_messages_do_not_wait_for_bulk() {
 /// Acknowledgements of later frames do not restart the retransmission timer of the first one (RFC 6298, 5.3).
 #[test]
 fn a_frame_that_is_lost_twice_is_sent_again_though_later_ones_arrive() {
-    let mut network = Network::new(2, 1);
-    for number in 0..60 {
-        // Opens the window.
-        network.send(1, 2, Lane::Urgent, content(number, 100)).unwrap();
-        network.run(Duration::from_millis(1));
-    }
-    network.run(Duration::from_millis(10));
+    let mut network = with_open_window();
     network.loss = 1000;
     network.send(1, 2, Lane::Urgent, content(60, 100)).unwrap();
     network.run(Duration::from_millis(25));
@@ -205,6 +199,45 @@ fn a_frame_that_is_lost_twice_is_sent_again_though_later_ones_arrive() {
         network.run(Duration::from_millis(15));
     }
     assert_eq!(numbers(&network.received[&node(2)]), (0..71).collect::<Vec<_>>());
+}
+
+/// Two nodes, the first of which has sent 60 messages and may have a full window in flight.
+fn with_open_window() -> Network {
+    let mut network = Network::new(2, 1);
+    for number in 0..60 {
+        network.send(1, 2, Lane::Urgent, content(number, 100)).unwrap();
+        network.run(Duration::from_millis(1));
+    }
+    network.run(Duration::from_millis(30));
+    network
+}
+
+#[test]
+fn a_window_that_is_lost_as_a_whole_costs_one_timeout() {
+    let mut network = with_open_window();
+    network.loss = 1000;
+    (60..92).for_each(|number| network.send(1, 2, Lane::Urgent, content(number, 100)).unwrap());
+    network.loss = 0;
+    network.run(Duration::from_millis(90));
+    assert_eq!(numbers(&network.received[&node(2)]), (0..92).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_window_that_is_only_late_is_not_sent_again() {
+    let mut network = with_open_window();
+    (60..92).for_each(|number| network.send(1, 2, Lane::Urgent, content(number, 100)).unwrap());
+    let (late, frames) = (std::mem::take(&mut network.queue), network.frames);
+    network.loss = 1000;
+    network.run(Duration::from_millis(60));
+    network.loss = 0;
+    let mut late: Vec<_> = late.into_iter().collect();
+    late.sort_by_key(|((_, number), _)| *number);
+    for (_, (to, bytes)) in late {
+        network.deliver(to, &bytes);
+    }
+    network.run(Duration::from_secs(1));
+    assert_eq!(network.received[&node(2)].len(), 92);
+    assert!(network.frames - frames <= 4, "only acknowledgements");
 }
 
 #[test]

@@ -39,6 +39,8 @@ pub enum Profile {
     Clocks,
     /// Reads by lease, with the maximum clock drift, and leaders that are partitioned or paused.
     Leases,
+    /// The same, with leaders that are paused while their heartbeat is answered.
+    PausedLeases,
     /// Leadership transfers and ordered shutdowns, while machines fail.
     Orders,
     /// A random mixture of faults.
@@ -51,9 +53,6 @@ pub enum Profile {
     Members,
     /// A cluster of 32 nodes, less than half of which fail.
     Large,
-    /// Like `Leases`, with leaders that are paused while their heartbeat is answered. No seed draws it yet:
-    /// a few of its runs fail, because links recover slowly from such a pause (docs/testing.md).
-    PausedLeases,
 }
 
 impl Profile {
@@ -74,8 +73,8 @@ impl Profile {
         )
     }
 
-    /// All profiles that seeds draw.
-    pub const ALL: [Profile; 20] = [
+    /// All profiles.
+    pub const ALL: [Profile; 21] = [
         Profile::Calm,
         Profile::Lossy,
         Profile::Partitions,
@@ -90,6 +89,7 @@ impl Profile {
         Profile::HungDisks,
         Profile::Clocks,
         Profile::Leases,
+        Profile::PausedLeases,
         Profile::Orders,
         Profile::Mixed,
         Profile::Rot,
@@ -100,8 +100,7 @@ impl Profile {
 
     /// The profile with this name, as `Debug` prints it, ignoring case.
     pub fn parse(name: &str) -> Option<Profile> {
-        let mut all = Profile::ALL.into_iter().chain([Profile::PausedLeases]);
-        all.find(|profile| format!("{profile:?}").eq_ignore_ascii_case(name))
+        Profile::ALL.into_iter().find(|profile| format!("{profile:?}").eq_ignore_ascii_case(name))
     }
 
     /// Draws a profile. Large clusters take long to simulate, so they are rare.

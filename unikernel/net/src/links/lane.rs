@@ -210,8 +210,12 @@ impl LaneState {
             // Outdated or invalid.
             return false;
         }
-        for frame in sending.in_flight.drain(..count) {
-            if !frame.is_resent && !frame.has_arrived {
+        let (mut resent_at, mut has_original) = (None, false);
+        for frame in sending.in_flight.drain(..count).filter(|frame| !frame.has_arrived) {
+            if frame.is_resent {
+                resent_at = resent_at.max(Some(frame.sent));
+            } else {
+                has_original = true;
                 rtt.measure(now.since(frame.sent));
             }
         }
@@ -224,6 +228,10 @@ impl LaneState {
             }
         }
         sending.find_overtaken();
+        // If an original has arrived too, the peer may only be late, and the others still on their way.
+        if let Some(resent_at) = resent_at.filter(|_| !has_original) {
+            sending.give_up_before(resent_at);
+        }
         sending.count_lost();
         if is_news {
             rtt.relax();
@@ -398,6 +406,14 @@ impl Sending {
 
     fn count_lost(&mut self) {
         self.lost = self.in_flight.iter().filter(|frame| frame.is_lost).count();
+    }
+
+    /// Marks the missing frames as lost that were sent before one that has arrived. Otherwise a burst of
+    /// losses would cost a timeout for every `RESEND_MAX` frames.
+    fn give_up_before(&mut self, sent: Instant) {
+        for frame in &mut self.in_flight {
+            frame.is_lost |= !frame.has_arrived && frame.sent < sent;
+        }
     }
 
     /// Marks frames as lost that enough later ones have overtaken; each frame is marked only once.
