@@ -64,7 +64,7 @@ impl World {
             mtu: 1500,
         };
         let mut machine = HostStack::new(config, packets.clone(), 2, now);
-        machine.set_capacity(Capacity { connections: 5_000, large: 10_000 });
+        machine.set_capacity(Capacity { connections: 5_000, buffer_bytes: 256 << 20 });
         let mut world = World { node, disk: Disk::default(), packets, machine, now };
         world.pass_ms(1_000);
         world

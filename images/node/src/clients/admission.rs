@@ -19,10 +19,10 @@ const FRONT_BYTES: usize = 720;
 const CLIENTS_PER_OUTGOING: usize = 2;
 // If all connections belong to services, the memory suffices for all clients and all outgoing connections.
 const _: () = assert!(FRONT_BYTES * (CLIENTS_PER_OUTGOING + 1) > CONNECTION_BYTES);
-/// Memory for this many new connections is kept free, because taking large buffers back takes a few turns.
+/// Memory for this many new connections is kept free, because taking buffers back takes a few turns.
 const HEADROOM: usize = 128;
 
-/// The limits for the connections on all cards. Memory that connections leave is used for large buffers.
+/// The limits for the connections on all cards. Memory that connections leave is used for larger buffers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ConnectionBudget {
     /// Maximum number of clients that are served.
@@ -35,7 +35,8 @@ impl ConnectionBudget {
     /// A budget for this many `clients`, of which at least `large` can have large buffers.
     pub(crate) fn new(clients: usize, large: usize) -> ConnectionBudget {
         let connections = clients + limits::CONNECTIONS_EXCESS_MAX;
-        ConnectionBudget { clients, bytes: bytes_of(Capacity { connections, large }) }
+        let buffer_bytes = large * LARGE_BUFFERS_BYTES;
+        ConnectionBudget { clients, bytes: bytes_of(Capacity { connections, buffer_bytes }) }
     }
 
     /// Counts the memory that so many connections of services do not need as if the budget were larger.
@@ -51,15 +52,15 @@ impl ConnectionBudget {
     fn capacity(self, usage: Capacity) -> Capacity {
         let most = self.clients + limits::CONNECTIONS_EXCESS_MAX;
         let reserved = most.min(usage.connections + HEADROOM);
-        let large = (self.bytes - reserved * CONNECTION_BYTES) / LARGE_BUFFERS_BYTES;
-        let left = self.bytes.saturating_sub(large.max(usage.large) * LARGE_BUFFERS_BYTES);
-        Capacity { connections: most.min(left / CONNECTION_BYTES), large }
+        let buffer_bytes = self.bytes - reserved * CONNECTION_BYTES;
+        let left = self.bytes.saturating_sub(buffer_bytes.max(usage.buffer_bytes));
+        Capacity { connections: most.min(left / CONNECTION_BYTES), buffer_bytes }
     }
 }
 
 /// The memory of so many connections.
 fn bytes_of(usage: Capacity) -> usize {
-    usage.connections * CONNECTION_BYTES + usage.large * LARGE_BUFFERS_BYTES
+    usage.connections * CONNECTION_BYTES + usage.buffer_bytes
 }
 
 impl Clients {
@@ -93,7 +94,7 @@ impl Clients {
     fn usage(&self) -> Capacity {
         self.stacks.iter().fold(Capacity::default(), |sum, (_, stack)| Capacity {
             connections: sum.connections + stack.usage().connections,
-            large: sum.large + stack.usage().large,
+            buffer_bytes: sum.buffer_bytes + stack.usage().buffer_bytes,
         })
     }
 
@@ -105,7 +106,8 @@ impl Clients {
             let own = stack.usage();
             stack.set_capacity(Capacity {
                 connections: (all.connections + own.connections).saturating_sub(usage.connections),
-                large: (all.large + own.large).saturating_sub(usage.large),
+                buffer_bytes: (all.buffer_bytes + own.buffer_bytes)
+                    .saturating_sub(usage.buffer_bytes),
             });
         }
     }
@@ -245,14 +247,21 @@ mod tests {
     #[test]
     fn connections_and_large_buffers_share_their_memory() {
         let budget = ConnectionBudget::new(1_024, 40);
-        let capacity = |connections, large| budget.capacity(Capacity { connections, large });
+        let of = |connections, large| Capacity {
+            connections,
+            buffer_bytes: large * LARGE_BUFFERS_BYTES,
+        };
+        let capacity = |connections, large| budget.capacity(of(connections, large));
         for connections in 0..=1_088 {
             assert!(bytes_of(capacity(connections, 0)) <= budget.bytes);
             assert!(capacity(connections, 0).connections >= 1_088.min(connections + HEADROOM));
         }
-        assert!(capacity(100, 100).large >= 100, "each of a few clients gets large buffers");
-        assert_eq!(capacity(1_024, 40), Capacity { connections: 1_088, large: 40 });
-        let stuck = Capacity { large: 100, ..capacity(1_000, 100) };
+        assert!(
+            capacity(100, 100).buffer_bytes >= 100 * LARGE_BUFFERS_BYTES,
+            "each of a few clients gets large buffers"
+        );
+        assert_eq!(capacity(1_024, 40), of(1_088, 40));
+        let stuck = of(capacity(1_000, 100).connections, 100);
         assert!(bytes_of(stuck) <= budget.bytes, "buffers that cannot be taken back count");
     }
 }

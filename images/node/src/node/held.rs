@@ -52,9 +52,8 @@ impl Held {
     }
 
     /// The oldest command that the cluster's version enables, or that has waited long enough.
-    pub(super) fn pop(&mut self, version: impl Fn() -> u32, now: Instant) -> Option<HeldCommand> {
-        let place =
-            self.0.iter().position(|(end, it)| *end <= now || it.is_enabled_by(version()))?;
+    pub(super) fn pop(&mut self, version: u32, now: Instant) -> Option<HeldCommand> {
+        let place = self.0.iter().position(|(end, it)| *end <= now || it.is_enabled_by(version))?;
         self.0.remove(place).map(|(_, command)| command)
     }
 
@@ -76,7 +75,7 @@ mod tests {
     }
 
     fn released(held: &mut Held, version: u32, now: Instant) -> Vec<u64> {
-        core::iter::from_fn(|| held.pop(|| version, now)).map(|it| it.ticket.0).collect()
+        core::iter::from_fn(|| held.pop(version, now)).map(|it| it.ticket.0).collect()
     }
 
     #[test]

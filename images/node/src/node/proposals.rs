@@ -97,7 +97,7 @@ impl Node {
     /// Submits the commands that need not be held any longer, and passes finished commands and reads to their
     /// services.
     pub(super) fn finish_proposals(&mut self, now: Instant) {
-        while let Some(command) = self.held.pop(|| self.state.machine().settings().version, now) {
+        while let Some(command) = self.held.pop(self.state.machine().settings().version, now) {
             self.submit_for(&command, now);
         }
         while let Some(completion) = self.state.serving_mut().and_then(KvService::poll_completion) {

@@ -12,26 +12,19 @@ use smoltcp::socket::tcp::{Socket, SocketBuffer, State};
 use smoltcp::time::Duration;
 use smoltcp::wire::IpEndpoint;
 
+use super::buffers::{Buffers, Demand, SMALL_BYTES};
 use super::transplant::Position;
 
-/// Size of each of the two small buffers: enough for most commands and replies.
-pub(super) const SMALL_BYTES: usize = 256;
-/// Size of the large receive buffer …
-const RECEIVE_BYTES: usize = 8 * 1024;
-/// … and of the large send buffer.
-const SEND_BYTES: usize = 16 * 1024;
 /// Approximate size of a connection's entries in the tables of the stack.
 const TABLE_BYTES: usize = 160;
-/// Memory usage of a connection with small buffers …
+/// Memory usage of a connection with small buffers.
 pub const CONNECTION_BYTES: usize =
     size_of::<Connection>() + size_of::<SocketStorage<'_>>() + TABLE_BYTES + 2 * SMALL_BYTES;
-/// … and what large buffers add.
-pub const LARGE_BUFFERS_BYTES: usize = RECEIVE_BYTES + SEND_BYTES - 2 * SMALL_BYTES;
 /// Most replies are ready within this time and carry the acknowledgement, which saves half of the frames.
 pub(super) const ACK_DELAY: Duration = Duration::from_millis(20);
 /// The keep-alive interval with large buffers …
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// … and with small ones: there may be so many of these that their probes would keep the node busy.
+/// … and with others: there may be so many of these that their probes would keep the node busy.
 const KEEP_ALIVE_SMALL: Duration = Duration::from_secs(60);
 /// A connection is closed when the peer does not respond for this many intervals.
 const PROBES: u32 = 3;
@@ -65,22 +58,12 @@ pub(super) enum Remainder {
     Kept,
 }
 
-/// The size of a socket's buffers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Buffers {
-    Small,
-    Large,
-}
-
 impl Buffers {
     /// A closed socket with these buffers, alone in its set.
     pub(super) fn socket(self) -> (SocketSet<'static>, SocketHandle) {
-        let (receive, send, keep_alive) = match self {
-            Buffers::Small => (SMALL_BYTES, SMALL_BYTES, KEEP_ALIVE_SMALL),
-            Buffers::Large => (RECEIVE_BYTES, SEND_BYTES, KEEP_ALIVE),
-        };
-        let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
-        let mut socket = Socket::new(buffer(receive), buffer(send));
+        let keep_alive = if self == Buffers::LARGE { KEEP_ALIVE } else { KEEP_ALIVE_SMALL };
+        let buffer = |bytes: u16| SocketBuffer::new(vec![0; bytes.into()]);
+        let mut socket = Socket::new(buffer(self.receive), buffer(self.send));
         socket.set_nagle_enabled(false);
         socket.set_keep_alive(Some(keep_alive));
         let mut sockets = SocketSet::new(Vec::with_capacity(1));
@@ -105,8 +88,7 @@ pub(super) struct Connection {
     pub(super) is_dismissed: bool,
     pub(super) remainder: Remainder,
     pub(super) buffers: Buffers,
-    /// Until this time, it keeps large buffers even if another connection needs them.
-    pub(super) busy_until: Instant,
+    pub(super) demand: Demand,
     pub(super) position: Position,
     pub(super) sockets: SocketSet<'static>,
     pub(super) handle: SocketHandle,
@@ -128,7 +110,7 @@ impl Connection {
             is_dismissed: false,
             remainder: Remainder::Discard,
             buffers,
-            busy_until: Instant::ORIGIN,
+            demand: Demand::NONE,
             position: Position::default(),
             sockets,
             handle,

@@ -34,8 +34,10 @@ use smoltcp::wire::{EthernetAddress, HardwareAddress, IpCidr, Ipv4Address, Ipv4C
 
 use crate::device::FrameDevice;
 use crate::packet;
-use connection::{ACK_DELAY, Buffers, Connection, Phase, Remainder};
-pub use connection::{CONNECTION_BYTES, LARGE_BUFFERS_BYTES};
+pub use buffers::LARGE_BUFFERS_BYTES;
+use buffers::{Buffers, Direction};
+pub use connection::CONNECTION_BYTES;
+use connection::{ACK_DELAY, Connection, Phase, Remainder};
 use neighbours::Neighbours;
 pub use opening::ConnectError;
 
@@ -92,18 +94,19 @@ pub struct Counters {
     pub bad_checksum: u64,
 }
 
-/// A number of connections, as a limit or as the current usage.
+/// Connections and their buffers, as a limit or as the current usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capacity {
     /// All connections, including those that are being opened. Each takes [`CONNECTION_BYTES`].
     pub connections: usize,
-    /// Those with large buffers, which take [`LARGE_BUFFERS_BYTES`] more.
-    pub large: usize,
+    /// What larger buffers add to that, in bytes: up to [`LARGE_BUFFERS_BYTES`] for a connection.
+    pub buffer_bytes: usize,
 }
 
 impl Capacity {
     /// The limit of a new stack.
-    pub const INITIAL: Capacity = Capacity { connections: 128, large: 128 };
+    pub const INITIAL: Capacity =
+        Capacity { connections: 128, buffer_bytes: 128 * LARGE_BUFFERS_BYTES };
 }
 
 /// A local port, or all those of outgoing connections.
@@ -132,8 +135,12 @@ pub struct HostStack {
     no_sockets: SocketSet<'static>,
     connections: BTreeMap<ConnectionId, Box<Connection>>,
     capacity: Capacity,
-    /// The connections with large buffers, in the order in which they are asked to give them up.
-    large: VecDeque<ConnectionId>,
+    /// The connections with more than small buffers …
+    enlarged: BTreeSet<ConnectionId>,
+    /// … what these add, in bytes …
+    buffer_bytes: usize,
+    /// … and where the search for unused ones continues.
+    next_candidate: ConnectionId,
     /// The time of the last call that was told it.
     now: Instant,
     /// The connections by their addresses.
@@ -193,7 +200,9 @@ impl HostStack {
             no_sockets: SocketSet::new(Vec::new()),
             connections: BTreeMap::new(),
             capacity: Capacity::INITIAL,
-            large: VecDeque::new(),
+            enlarged: BTreeSet::new(),
+            buffer_bytes: 0,
+            next_candidate: ConnectionId(0),
             now,
             addresses: BTreeMap::new(),
             accepting: BTreeSet::new(),
@@ -215,16 +224,16 @@ impl HostStack {
         }
     }
 
-    /// The current number of connections.
+    /// The current connections and buffers.
     pub fn usage(&self) -> Capacity {
-        Capacity { connections: self.connections.len(), large: self.large.len() }
+        Capacity { connections: self.connections.len(), buffer_bytes: self.buffer_bytes }
     }
 
-    /// Sets the maximum number of connections. Those that are open stay open. If too many have large
-    /// buffers, each call takes those of a few.
+    /// Sets the maximum number of connections. Those that are open stay open. If their buffers are too
+    /// large, each call reduces those of a few.
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.capacity = capacity;
-        self.reclaim(capacity.large, |_| true);
+        self.reclaim_excess();
     }
 
     /// Sets the maximum number of frames that the connections of each port may emit from now on; the
@@ -280,8 +289,9 @@ impl HostStack {
         if let Some((id, segment)) = id.zip(segment) {
             return self.take_segment(id, &segment);
         }
-        // There will be room when large buffers have been taken back, so the client should try again.
-        if segment.is_some_and(|it| it.is_opening) && self.large.len() > self.capacity.large {
+        // There will be room when buffers have been taken back, so the client should try again.
+        if segment.is_some_and(|it| it.is_opening) && self.buffer_bytes > self.capacity.buffer_bytes
+        {
             return self.device.received.pop_front().is_some();
         }
         let at = smol_instant(now);
@@ -300,14 +310,18 @@ impl HostStack {
 
     /// Passes the oldest received frame to its connection; returns false if it had to be dropped.
     fn take_segment(&mut self, id: ConnectionId, segment: &packet::Segment) -> bool {
-        let has_grown = self.note_demand(id, segment.data_bytes);
-        let both = self.connections.get_mut(&id).zip(self.device.received.front_mut());
-        let Some((connection, frame)) = both else { return false };
+        let Some(mut connection) = self.connections.get_mut(&id) else { return false };
+        let mut has_grown = false;
+        if connection.note_demand(Direction::Receive, segment.data_bytes, self.now) {
+            has_grown = self.grow(id);
+            connection = self.connections.get_mut(&id).expect("growing closes no connection");
+        }
+        let Some(frame) = self.device.received.front_mut() else { return false };
         connection.translate_incoming(frame, segment);
         // Otherwise a socket that is closed after this segment was reset.
         let has_all_data = matches!(connection.socket().state(), State::LastAck | State::TimeWait);
         let (at, queued) = (smol_instant(self.now), self.device.outgoing.len());
-        // The peer has filled the small window, and waits to hear of the large one.
+        // The peer has filled the window, and waits to hear of the larger one.
         connection.socket_mut().set_ack_delay((!has_grown).then_some(ACK_DELAY));
         let result =
             self.interface.poll_ingress_single(at, &mut self.device, &mut connection.sockets);
@@ -342,11 +356,9 @@ impl HostStack {
             self.timers.remove(&(due, id));
         }
         if connection.is_queued {
-            remove_from(&mut self.ports[connection.port].queue, id);
+            self.ports[connection.port].queue.retain(|other| *other != id);
         }
-        if connection.buffers == Buffers::Large {
-            remove_from(&mut self.large, id);
-        }
+        self.count_buffers(id, connection.buffers, Buffers::SMALL);
         if matches!(connection.phase, Phase::Connecting | Phase::Open) {
             self.events.push_back(Event::Closed(id));
         }
@@ -437,10 +449,6 @@ impl HostStack {
             ..self.counters
         }
     }
-}
-
-fn remove_from(queue: &mut VecDeque<ConnectionId>, id: ConnectionId) {
-    queue.retain(|other| *other != id);
 }
 
 fn smol_instant(now: Instant) -> SmolInstant {

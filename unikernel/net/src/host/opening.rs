@@ -9,8 +9,7 @@ use core::ops::RangeInclusive;
 use base::{Duration, Instant};
 use smoltcp::wire::IpEndpoint;
 
-use super::buffers::BUSY_FOR;
-use super::connection::{Buffers, Connection, Phase};
+use super::connection::{Connection, Phase};
 use super::{ConnectionId, HostStack};
 use crate::packet;
 
@@ -141,11 +140,7 @@ impl HostStack {
         self.next_connection += 1;
         self.addresses.insert(connection.key, id);
         self.ports[connection.port].connections += 1;
-        if connection.buffers == Buffers::Large {
-            // The first request is probably on its way, and would not fit into a smaller window.
-            connection.busy_until = self.now + BUSY_FOR;
-            self.large.push_back(id);
-        }
+        self.count_initial_buffers(id, &mut connection);
         self.connections.insert(id, Box::new(connection));
         self.activate(id);
         id

@@ -4,7 +4,8 @@ use core::net::SocketAddr;
 
 use smoltcp::socket::tcp::Socket;
 
-use super::connection::{Connection, Remainder, SMALL_BYTES};
+use super::buffers::{Direction, SMALL_BYTES};
+use super::connection::{Connection, Remainder};
 use super::{ConnectionId, HostStack};
 
 impl HostStack {
@@ -48,7 +49,7 @@ impl HostStack {
     }
 
     /// How many bytes to offer to [`HostStack::send`]: those that fit, but at least enough to show that a
-    /// connection needs large buffers.
+    /// connection needs larger buffers.
     pub fn send_portion(&self, connection: ConnectionId) -> usize {
         let room = self
             .socket(connection)
@@ -62,8 +63,11 @@ impl HostStack {
         if bytes.is_empty() {
             return 0;
         }
-        self.note_demand(id, bytes.len());
-        let Some(connection) = self.connections.get_mut(&id) else { return 0 };
+        let Some(mut connection) = self.connections.get_mut(&id) else { return 0 };
+        if connection.note_demand(Direction::Send, bytes.len(), self.now) {
+            self.grow(id);
+            connection = self.connections.get_mut(&id).expect("growing closes no connection");
+        }
         let count = connection.socket_mut().send_slice(bytes).unwrap_or(0);
         connection.position.written += count;
         if core::mem::replace(&mut connection.is_full, count < bytes.len()) {

@@ -11,7 +11,8 @@ use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::socket::tcp::{Socket, State};
 use smoltcp::wire::{IpAddress, TcpControl, TcpPacket, TcpRepr, TcpSeqNumber};
 
-use super::connection::{Buffers, Connection};
+use super::buffers::Buffers;
+use super::connection::Connection;
 use super::{ConnectionId, HostStack, smol_instant};
 use crate::packet::{self, Segment};
 
@@ -83,7 +84,7 @@ impl Connection {
 
     /// Whether the socket holds nothing that a new one would lack. Data behind a gap does not count: the peer
     /// sends it again.
-    fn is_drained(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         let socket = self.socket();
         socket.state() == State::Established && socket.recv_queue() + socket.send_queue() == 0
     }
@@ -150,9 +151,11 @@ impl HostStack {
             return None;
         }
         let connection = self.connections.get_mut(&id)?;
-        (connection.sockets, connection.handle, connection.buffers) = (sockets, handle, buffers);
+        let before = core::mem::replace(&mut connection.buffers, buffers);
+        (connection.sockets, connection.handle) = (sockets, handle);
         connection.position.shift = position.written.0.wrapping_sub(first.0);
         connection.watch_peer();
+        self.count_buffers(id, before, buffers);
         self.activate(id);
         Some(())
     }

@@ -1,4 +1,6 @@
-//! Connections that share a few large buffers.
+//! Connections that share the memory for buffers.
+
+use net::host::LARGE_BUFFERS_BYTES;
 
 use super::*;
 
@@ -18,10 +20,12 @@ pub(super) fn echo(stack: &mut HostStack, id: ConnectionId, unsent: &mut Vec<u8>
     }
 }
 
-/// A node with this many large buffers, and connected clients of both address families.
+/// A node with memory for this many large buffers, and connected clients of both address families.
 fn crowd(large: usize, clients: u16) -> (World, Vec<SocketHandle>) {
     let mut world = World::new(512);
-    world.stack.set_capacity(Capacity { connections: 100, large });
+    world
+        .stack
+        .set_capacity(Capacity { connections: 100, buffer_bytes: large * LARGE_BUFFERS_BYTES });
     world.unsent = Some(BTreeMap::new());
     let connect = |client: u16| {
         let address = if client.is_multiple_of(2) { NODE.into() } else { NODE_IPV6.into() };
@@ -48,19 +52,53 @@ fn transfer_time(world: &mut World, handle: SocketHandle) -> Duration {
     world.now.since(start)
 }
 
+/// Each client sends a message that fits into a segment.
+fn echo_short_messages(world: &mut World, handles: &[SocketHandle]) {
+    for handle in handles {
+        world.echo(*handle, 1_200);
+    }
+}
+
 #[test]
 fn large_buffers_go_to_the_connection_that_needs_them() {
     let (mut world, handles) = crowd(1, 4);
-    assert_eq!(world.stack.usage(), Capacity { connections: 4, large: 0 });
+    assert_eq!(world.stack.usage(), Capacity { connections: 4, buffer_bytes: 0 });
     for handle in handles.iter().cycle().take(12) {
         pause(&mut world, 1_000);
         assert!(transfer_time(&mut world, *handle) < Duration::from_millis(15));
-        assert_eq!(world.stack.usage().large, 1);
+        assert_eq!(world.stack.usage().buffer_bytes, LARGE_BUFFERS_BYTES);
     }
     // The last one is still busy, so this one makes do with small buffers, but loses no segment.
     let slow = transfer_time(&mut world, handles[0]).as_millis();
     assert!((30..200).contains(&slow), "{slow} ms");
     assert_eq!((world.closed, world.pool.free()), (0, 512));
+}
+
+#[test]
+fn many_busy_connections_move_a_short_message_in_one_segment() {
+    let (mut world, handles) = crowd(4, 40);
+    for _ in 0..3 {
+        echo_short_messages(&mut world, &handles);
+        pause(&mut world, 300);
+    }
+    let before = world.stack.counters().sent;
+    echo_short_messages(&mut world, &handles);
+    // An acknowledgement and the echo. With small buffers it would be five of each.
+    let frames = world.stack.counters().sent - before;
+    assert!(frames <= 2 * 40, "{frames} frames");
+    assert!(world.stack.usage().buffer_bytes <= 4 * LARGE_BUFFERS_BYTES);
+}
+
+#[test]
+fn a_stream_gets_large_buffers_from_connections_with_short_messages() {
+    let (mut world, handles) = crowd(2, 3);
+    world.echo(handles[0], 20_000);
+    world.echo(handles[1], 20_000);
+    for _ in 0..3 {
+        echo_short_messages(&mut world, &handles[..2]);
+        pause(&mut world, 300);
+    }
+    assert!(transfer_time(&mut world, handles[2]) < Duration::from_millis(15));
 }
 
 #[test]
@@ -95,7 +133,7 @@ fn streams_stay_intact_while_buffers_change_hands_over_a_bad_wire() {
             world.echo(handle, length);
             let millis = world.prng.below(700);
             pause(&mut world, millis);
-            assert!(world.stack.usage().large <= 2);
+            assert!(world.stack.usage().buffer_bytes <= 2 * LARGE_BUFFERS_BYTES);
         }
         world.loss = 0;
         // Keep-alive probes and the end of the stream are translated, too.

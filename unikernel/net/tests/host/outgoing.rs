@@ -74,6 +74,8 @@ fn what_cannot_be_reached_is_refused_at_once() {
     let connections = (0..).map_while(|_| world.stack.connect(server(8080)).ok());
     assert_eq!(connections.count(), Capacity::INITIAL.connections);
     assert_eq!(world.stack.connect(server(8080)), Err(ConnectError::TooMany));
-    world.stack.set_capacity(Capacity { connections: Capacity::INITIAL.connections + 1, large: 0 });
+    world
+        .stack
+        .set_capacity(Capacity { connections: Capacity::INITIAL.connections + 1, buffer_bytes: 0 });
     assert!(world.stack.connect(server(8080)).is_ok());
 }
