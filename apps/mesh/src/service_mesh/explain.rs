@@ -57,7 +57,10 @@ impl ServiceMesh {
             let (include, exclude) = (&selection.include, &selection.exclude);
             let choice = Choice { include, exclude, hash: hash.unwrap_or(0), tried: &[] };
             let mut preview = service.balancer.preview(&choice, now);
-            if service.hash_key.is_some() && hash.is_none() {
+            // Panic does not apply while other regions help, so its choice would not be made.
+            let is_relieved = preview.is_in_panic && !spill_over.is_empty();
+            preview.is_in_panic &= !is_relieved;
+            if is_relieved && !preview.is_trial || service.hash_key.is_some() && hash.is_none() {
                 preview.outcome = preview.outcome.map(|_| None);
             }
             balancing = Some((service, preview));

@@ -45,7 +45,11 @@ pub(super) fn show(
         .with("rule", routing.winner.as_ref().map(Value::text));
     let record = with_routing(record, &routing).with("spill_over", regions::shares(&spill_over));
     let record = match (&balancing, &routing.action) {
-        (Some((service, preview)), _) => with_balancing(record, service, preview, now),
+        (Some((service, preview)), _) => {
+            let is_remote = !spill_over.is_empty() && service.balancer.capacity(now).share() == 0;
+            let choice = if is_remote { "another region".into() } else { choice(preview) };
+            with_balancing(record, service, preview, choice, now)
+        }
         (None, Action::Forward { .. }) => {
             record.with("choice", "none: this region has no such service")
         }
@@ -91,15 +95,18 @@ fn with_routing(record: Record, routing: &Explanation) -> Record {
         .with("other_rules", Value::Listing(losers))
 }
 
-fn with_balancing(record: Record, service: &Host, preview: &Preview, now: Instant) -> Record {
-    let choice = match preview.outcome {
+fn choice(preview: &Preview) -> String {
+    match preview.outcome {
         Ok(Some(key)) => {
             let id = preview.instances.iter().find(|it| it.key == key).map(|it| it.id.to_string());
             id.unwrap_or_default() + if preview.is_trial { ", as its breaker's trial" } else { "" }
         }
         Ok(None) => "one of the candidates".into(),
         Err(error) => format!("none: {error}"),
-    };
+    }
+}
+
+fn with_balancing(record: Record, service: &Host, preview: &Preview, choice: String, now: Instant) -> Record {
     let mut instances = Listing::new(&[
         "id",
         "address",

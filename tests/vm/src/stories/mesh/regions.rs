@@ -39,6 +39,12 @@ pub fn spill_over(world: &mut World) -> anyhow::Result<Ending> {
     ensure!(row["services"] == 256 && row["requests"].as_u64() >= Some(11), "{listing}");
     let shown = east.cluster.run(&["sh", "1", "mesh explain GET http://billing/"])?;
     ensure!(shown.contains("100 % to west"), "mesh explain says {shown}");
+    let shown = east.cluster.run(&["sh", "1", "mesh explain GET http://orders/"])?;
+    ensure!(
+        // Requests stay in the region while the breaker's trial is due.
+        shown.contains("another region") == shown.contains("100 % to west"),
+        "without local instances, mesh explain says {shown}"
+    );
 
     partition(&east, &west).context("a partition")?;
     ensure!(east.answers(1, "billing", 3)? == [far.id; 3], "the region has not come back");
