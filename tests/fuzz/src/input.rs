@@ -50,6 +50,15 @@ impl<'a> Input<'a> {
         u64::from_le_bytes(self.number())
     }
 
+    /// Changes `bytes` with all that is left. Each change is a place of 16 bits, and the bits to flip there.
+    pub(crate) fn flip_bits(&mut self, mut bytes: Vec<u8>) -> Vec<u8> {
+        while !self.is_empty() && !bytes.is_empty() {
+            let place = usize::from(self.u16()) % bytes.len();
+            bytes[place] ^= self.u8();
+        }
+        bytes
+    }
+
     /// A small number, below `bound`.
     pub(crate) fn below(&mut self, bound: u8) -> u8 {
         self.u8() % bound

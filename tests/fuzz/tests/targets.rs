@@ -174,6 +174,11 @@ fn raft() {
 }
 
 #[test]
+fn sched() {
+    run("sched");
+}
+
+#[test]
 fn settings() {
     run("settings");
 }

@@ -7,6 +7,7 @@ mod liars;
 mod mesh;
 mod network;
 mod proxy;
+mod sched;
 mod tracing;
 mod wasm;
 
@@ -14,6 +15,7 @@ pub use liars::*;
 pub use mesh::*;
 pub use network::*;
 pub use proxy::*;
+pub use sched::*;
 pub use tracing::*;
 pub use wasm::*;
 

@@ -22,7 +22,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ("rand_xoshiro", "base vswitch"),
     ("raw-cpuid", "platform"),
     ("serde", "shell trace mesh vswitch xtask"),
-    ("serde_json", "shell trace mesh node vswitch xtask bench interpreters guests fuzz sim vm"),
+    (
+        "serde_json",
+        "shell trace mesh sched node vswitch xtask bench interpreters guests fuzz sim vm",
+    ),
     ("sha2", "crypto"),
     ("siphasher", "sessions kv netio"),
     ("smoltcp", "net netio pktgen gateway"),

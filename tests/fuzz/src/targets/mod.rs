@@ -26,6 +26,7 @@ mod pci;
 mod proxy;
 mod raft;
 mod resp;
+mod sched;
 mod settings;
 mod store;
 mod stream;
@@ -147,6 +148,12 @@ pub(crate) const ALL: &[Target] = &[
         "meshes whose messages are forged: they stay sound",
         500,
         mesh_messages::run,
+    ),
+    target(
+        "sched",
+        "a scheduler with forged commands, snapshots, messages and JSON: it stays sound",
+        500,
+        sched::run,
     ),
     // images
     target(

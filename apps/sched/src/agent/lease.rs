@@ -1,0 +1,70 @@
+//! A node's side of its lease.
+
+use base::limits::{SCHED_LEASE_MARGIN_MS, SCHED_LEASE_MS, SCHED_RENEW_AFTER_MS};
+use base::{Duration, Instant, LogIndex};
+
+use crate::NodeKey;
+use crate::message::Message;
+use crate::output::Outbox;
+use crate::planted::Bug;
+use crate::state::{Reign, State};
+
+const RENEW_AFTER: Duration = Duration::from_millis(SCHED_RENEW_AFTER_MS);
+const REPEAT_AFTER: Duration = Duration::from_millis(200);
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    session: LogIndex,
+    /// When the latest renewal that was granted had been sent. The leader counts from a later moment.
+    renewed: Option<Instant>,
+    /// When the last renewal was sent, to whom, and during which reign.
+    asked: Option<(Instant, NodeKey, Option<Reign>)>,
+}
+
+impl Lease {
+    pub(super) fn new(session: LogIndex) -> Lease {
+        Lease { session, renewed: None, asked: None }
+    }
+
+    pub(super) fn session(&self) -> LogIndex {
+        self.session
+    }
+
+    /// When nothing may run here any more.
+    pub(super) fn end(&self) -> Option<Instant> {
+        let margin_ms = if Bug::NoDriftMargin.is_planted() { 0 } else { SCHED_LEASE_MARGIN_MS };
+        Some(self.renewed? + Duration::from_millis(SCHED_LEASE_MS - margin_ms))
+    }
+
+    pub(super) fn handle_grant(&mut self, session: LogIndex, sent: Instant, now: Instant) {
+        if session == self.session && self.asked.is_some_and(|(last, ..)| sent <= last) {
+            let start = if Bug::LeaseCountedFromGrant.is_planted() { now } else { sent };
+            self.renewed = self.renewed.max(Some(start));
+        }
+    }
+
+    /// Renews the lease when it is time, and returns whether it is valid.
+    pub(super) fn advance(
+        &mut self,
+        state: &State,
+        leader: Option<NodeKey>,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) -> bool {
+        if let Some(leader) = leader {
+            let usual = self.renewed.map_or(now, |renewed| renewed + RENEW_AFTER);
+            let next = match self.asked {
+                Some((at, to, reign)) if (to, reign) == (leader, state.reign()) => {
+                    at + REPEAT_AFTER
+                }
+                _ => now,
+            };
+            if outbox.is_due(usual.max(next), now) {
+                self.asked = Some((now, leader, state.reign()));
+                outbox.send(leader, Message::Renew { session: self.session, sent: now.as_nanos() });
+                outbox.is_due(now + REPEAT_AFTER, now);
+            }
+        }
+        self.end().is_some_and(|end| !outbox.is_due(end, now))
+    }
+}

@@ -1,0 +1,214 @@
+//! The part that runs on every node: it makes what runs here follow the state, and reports back.
+
+mod images;
+mod lease;
+mod run;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use base::limits::{SCHED_BATCH_MAX, SCHED_REPORT_GAP_MS, SCHED_RESTART_REPORT_GAP_MS};
+use base::{Duration, Instant, LogIndex, Prng};
+use crypto::Digest;
+
+use crate::output::{Outbox, Proposer};
+use crate::planted::Bug;
+use crate::state::{Command, Node, Observation, State};
+use crate::{Config, Epoch, NodeKey, Ticket};
+use images::Images;
+use lease::Lease;
+pub use run::Event;
+use run::{News, Run};
+
+const REPORT_GAP: Duration = Duration::from_millis(SCHED_REPORT_GAP_MS);
+const RESTART_REPORT_GAP: Duration = Duration::from_millis(SCHED_RESTART_REPORT_GAP_MS);
+
+/// A node that is refused, because the state is full, asks again after this time.
+const JOIN_GAP: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Agent {
+    config: Config,
+    prng: Prng,
+    leader: Option<NodeKey>,
+    lease: Option<Lease>,
+    runs: BTreeMap<Epoch, Run>,
+    images: Images,
+    joins: Proposer,
+    reports: Proposer,
+    reported_at: Instant,
+    /// Whether the runs and images have to be compared with the state, and when at the latest. Renewals
+    /// alone do not lead to that work.
+    is_stale: bool,
+    next_look: Option<Instant>,
+    had_lease: bool,
+}
+
+impl Agent {
+    pub(crate) fn new(config: Config, prng: Prng) -> Agent {
+        Agent {
+            config,
+            prng,
+            leader: None,
+            lease: None,
+            runs: BTreeMap::new(),
+            images: Images::default(),
+            joins: Proposer::default(),
+            reports: Proposer::default(),
+            reported_at: Instant::ORIGIN,
+            is_stale: true,
+            next_look: None,
+            had_lease: false,
+        }
+    }
+
+    pub(crate) fn lease_end(&self) -> Option<Instant> {
+        self.lease.as_ref()?.end()
+    }
+
+    pub(crate) fn may_run(&self, epoch: Epoch, now: Instant) -> bool {
+        self.lease_end().is_some_and(|end| now < end)
+            && self.runs.get(&epoch).is_some_and(Run::is_started)
+    }
+
+    pub(crate) fn started(&self) -> usize {
+        self.runs.values().filter(|run| run.is_started()).count()
+    }
+
+    pub(crate) fn handle_state_change(&mut self) {
+        self.is_stale = true;
+    }
+
+    pub(crate) fn handle_leader(&mut self, leader: Option<NodeKey>) {
+        self.leader = leader;
+    }
+
+    pub(crate) fn handle_grant(&mut self, session: LogIndex, sent: Instant, now: Instant) {
+        if let Some(lease) = &mut self.lease {
+            lease.handle_grant(session, sent, now);
+        }
+    }
+
+    pub(crate) fn handle_outcome(&mut self, ticket: Ticket, is_done: bool, now: Instant) {
+        self.joins.handle_outcome(ticket, is_done, now);
+        self.is_stale |= self.reports.handle_outcome(ticket, is_done, now);
+    }
+
+    pub(crate) fn handle_event(
+        &mut self,
+        epoch: Epoch,
+        event: Event,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) {
+        if let Some(run) = self.runs.get_mut(&epoch) {
+            run.handle_event(event, &mut self.prng, outbox, now);
+            self.is_stale = true;
+        }
+    }
+
+    pub(crate) fn handle_image(&mut self, digest: Digest, is_stored: bool, now: Instant) {
+        self.images.handle_image(digest, is_stored, &mut self.prng, now);
+        self.is_stale = true;
+    }
+
+    pub(crate) fn advance(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
+        let known = state.nodes().get(&self.config.id);
+        let is_own =
+            |node: &Node| node.boot == self.config.boot || Bug::SessionSurvivesRestart.is_planted();
+        let Some(node) = known.filter(|node| node.is_live && is_own(node)) else {
+            self.leave(outbox);
+            if self.leader.is_some() && self.joins.is_ready(outbox, now) {
+                let Config { id, boot, resources: capacity, .. } = self.config;
+                let previous = known.map(|node| node.session).unwrap_or_default();
+                let join = Command::Join { node: id, boot, previous, capacity };
+                self.joins.propose(&join, now + JOIN_GAP, outbox);
+            }
+            return;
+        };
+        if self.lease.as_ref().is_some_and(|lease| lease.session() != node.session) {
+            self.leave(outbox);
+        }
+        let lease = self.lease.get_or_insert_with(|| Lease::new(node.session));
+        let has_lease = lease.advance(state, self.leader, outbox, now);
+        if has_lease != self.had_lease {
+            outbox.counters.lapses += u64::from(self.had_lease);
+            (self.had_lease, self.is_stale) = (has_lease, true);
+        }
+        if self.is_stale || self.next_look.is_some_and(|at| at <= now) {
+            let others = outbox.wake.take();
+            self.look(state, node, outbox, now);
+            (self.is_stale, self.next_look, outbox.wake) = (false, outbox.wake, others);
+        }
+        outbox.wake = Instant::earliest([outbox.wake, self.next_look]);
+    }
+
+    fn leave(&mut self, outbox: &mut Outbox) {
+        outbox.counters.lapses += u64::from(self.had_lease);
+        (self.lease, self.had_lease, self.is_stale) = (None, false, true);
+        core::mem::take(&mut self.runs).values_mut().for_each(|run| run.discard(outbox));
+    }
+
+    fn look(&mut self, state: &State, node: &Node, outbox: &mut Outbox, now: Instant) {
+        self.runs.retain(|epoch, run| {
+            node.replicas.contains_key(epoch) || {
+                run.discard(outbox);
+                false
+            }
+        });
+        let (mut needed, mut news, mut urgent) = (Vec::new(), Vec::new(), 0);
+        for (&epoch, id) in &node.replicas {
+            let Some(container) = state.containers().get(&id.container) else { continue };
+            let Some(replica) = container.replicas.get(&id.number) else { continue };
+            let Some(revision) = container.revision(replica.revision) else { continue };
+            let run = self.runs.entry(epoch).or_insert_with(|| Run::new(id, epoch, revision));
+            let has_image = self.images.is_stored(&revision.digest);
+            if !has_image && !needed.contains(&revision.digest) {
+                needed.push(revision.digest);
+            }
+            run.advance(replica, &container.policy, self.had_lease, has_image, outbox, now);
+            match run.news(replica, &container.policy, outbox, now) {
+                Some(News::Urgent(observation)) => {
+                    news.push(observation);
+                    let last = news.len() - 1;
+                    news.swap(urgent, last);
+                    urgent += 1;
+                }
+                Some(News::Routine(observation)) => news.push(observation),
+                None => {}
+            }
+        }
+        let images =
+            self.images.advance(state, self.config.id, &needed, &mut self.prng, outbox, now);
+        let is_urgent = urgent > 0 || !images.is_empty();
+        if (is_urgent
+            || (!news.is_empty() && outbox.is_due(self.reported_at + RESTART_REPORT_GAP, now)))
+            && self.reports.is_ready(outbox, now)
+        {
+            self.report(state, node, news, images, outbox, now);
+        }
+    }
+
+    fn report(
+        &mut self,
+        state: &State,
+        node: &Node,
+        mut replicas: Vec<Observation>,
+        mut images: Vec<(Digest, bool)>,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) {
+        replicas.truncate(SCHED_BATCH_MAX);
+        images.truncate(SCHED_BATCH_MAX);
+        let (session, view) = (node.session, state.index());
+        let report = Command::Report { node: self.config.id, session, view, replicas, images };
+        self.reports.propose(&report, now + REPORT_GAP, outbox);
+        self.reported_at = now;
+    }
+}
+
+/// The wait after so many failures in a row: it doubles from `first` to `longest`, less up to half of it.
+fn back_off(failures: u32, first: Duration, longest: Duration, prng: &mut Prng) -> Duration {
+    let full = first.times(1 << failures.saturating_sub(1).min(32)).min(longest);
+    prng.duration_between(Duration::from_nanos(full.as_nanos() / 2), full)
+}

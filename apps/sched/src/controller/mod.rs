@@ -1,0 +1,106 @@
+//! The part that runs on the leader: it grants leases, and plans.
+//!
+//! A leader acts only after the log has recorded its reign, and its commands name that reign. So whoever
+//! wrongly believes to lead can neither grant a lease nor end one.
+
+mod images;
+mod leases;
+pub(crate) mod placement;
+mod planner;
+mod rollout;
+
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, LogIndex, Prng};
+
+use crate::output::{Outbox, Proposer};
+use crate::state::{Command, State};
+use crate::{NodeKey, Ticket};
+use leases::Leases;
+use planner::Planner;
+
+/// The shortest time between two claims, in case two nodes believe to lead.
+const CLAIM_GAP: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Controller {
+    id: NodeKey,
+    boot: u64,
+    prng: Prng,
+    is_leader: bool,
+    /// The members of the cluster, once they are known.
+    members: Option<Vec<NodeKey>>,
+    claims: Proposer,
+    /// The last reign that this node has taken up. It is never resumed, because what it promised is
+    /// forgotten.
+    reign: LogIndex,
+    office: Option<(Leases, Planner)>,
+}
+
+impl Controller {
+    pub(crate) fn new(id: NodeKey, boot: u64, prng: Prng) -> Controller {
+        let (claims, reign) = Default::default();
+        Controller { id, boot, prng, is_leader: false, members: None, claims, reign, office: None }
+    }
+
+    pub(crate) fn is_in_office(&self) -> bool {
+        self.office.is_some()
+    }
+
+    pub(crate) fn handle_leader(&mut self, leader: Option<NodeKey>) {
+        self.is_leader = leader == Some(self.id);
+        if !self.is_leader {
+            self.office = None;
+        }
+    }
+
+    pub(crate) fn handle_members(&mut self, members: Vec<NodeKey>) {
+        self.members = Some(members);
+        if let Some((_, planner)) = &mut self.office {
+            planner.look_again();
+        }
+    }
+
+    pub(crate) fn handle_renewal(
+        &mut self,
+        state: &State,
+        from: NodeKey,
+        session: LogIndex,
+        sent: u64,
+        outbox: &Outbox,
+    ) {
+        if let Some((leases, _)) = &mut self.office {
+            leases.handle_renewal(state, from, session, sent, outbox);
+        }
+    }
+
+    pub(crate) fn handle_outcome(&mut self, ticket: Ticket, is_done: bool, now: Instant) {
+        self.claims.handle_outcome(ticket, is_done, now);
+        if let Some((leases, planner)) = &mut self.office {
+            leases.handle_outcome(ticket, is_done, now);
+            planner.handle_outcome(ticket, is_done, now);
+        }
+    }
+
+    pub(crate) fn advance(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
+        if !self.is_leader {
+            return;
+        }
+        let latest = state.reign().map(|reign| reign.since).unwrap_or_default();
+        if latest != self.reign {
+            let is_own = state.reign().is_some_and(|it| (it.node, it.boot) == (self.id, self.boot));
+            self.office = None;
+            if is_own && latest > self.reign {
+                self.reign = latest;
+                self.office = Some((Leases::new(latest), Planner::new(latest, self.prng.fork())));
+            }
+        }
+        if let Some((leases, planner)) = &mut self.office {
+            leases.advance(state, outbox, now);
+            planner.advance(state, self.members.as_deref(), outbox, now);
+        } else if self.claims.is_ready(outbox, now) {
+            let claim = Command::Lead { node: self.id, boot: self.boot, previous: latest };
+            self.claims.propose(&claim, now + CLAIM_GAP, outbox);
+        }
+    }
+}

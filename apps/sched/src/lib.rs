@@ -1,0 +1,39 @@
+//! The control plane for containers: which replica runs where, with exactly one owner.
+//!
+//! Data flows one way through three parts, which a [`Scheduler`] combines on each node:
+//!
+//! - The [`state`] is replicated. It holds nodes, images, containers with their [`spec`], and replicas.
+//! - The controller runs on the leader. It reads the state, and proposes what should change.
+//! - The agent runs everywhere. It reads the state, and tells its node what to start and stop.
+//!
+//! The crate does no I/O, and reads no clock.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod agent;
+mod controller;
+mod encoding;
+mod ids;
+mod message;
+mod output;
+mod planted;
+mod resources;
+mod scheduler;
+// Part of the unit tests, because only those can plant bugs.
+#[cfg(test)]
+#[path = "../tests/simulation/mod.rs"]
+mod simulation;
+pub mod spec;
+pub mod state;
+pub mod status;
+#[cfg(test)]
+mod tests;
+
+pub use agent::Event;
+pub use ids::{Epoch, Name, NodeKey, ReplicaId};
+pub use output::{Output, Ticket};
+pub use resources::ResourceRequirement;
+pub use scheduler::{Config, Scheduler};
+pub use state::{Container, Node};

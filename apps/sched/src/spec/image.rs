@@ -1,0 +1,58 @@
+//! How a container refers to its image.
+
+use core::fmt;
+use core::str::FromStr;
+
+use crypto::Digest;
+
+use crate::Name;
+use crate::encoding::choice;
+
+/// `NAME`, `sha256:HEX` or `NAME@sha256:HEX`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum ImageReference {
+    /// Whichever image has this name when the command is applied.
+    Named { name: Name },
+    /// The image with this digest. The name only tells people where it came from.
+    Pinned { name: Option<Name>, digest: Digest },
+}
+
+choice!(ImageReference { 0 => Named { name }, 1 => Pinned { name, digest } });
+
+impl FromStr for ImageReference {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<ImageReference, &'static str> {
+        let (name, digest) = match text.split_once('@') {
+            Some((name, digest)) => (Some(name.parse()?), digest),
+            None if text.starts_with("sha256:") => (None, text),
+            None => return Ok(ImageReference::Named { name: text.parse()? }),
+        };
+        let digest = digest.strip_prefix("sha256:").and_then(parse_digest);
+        let digest = digest.ok_or("a digest is sha256: and 64 hexadecimal digits")?;
+        Ok(ImageReference::Pinned { name, digest })
+    }
+}
+
+fn parse_digest(hex: &str) -> Option<Digest> {
+    let (mut bytes, mut digits) = ([0; 32], hex.chars().map(|digit| digit.to_digit(16)));
+    for byte in &mut bytes {
+        *byte = (digits.next()?? << 4 | digits.next()??) as u8;
+    }
+    digits.next().is_none().then_some(Digest(bytes))
+}
+
+impl fmt::Display for ImageReference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ImageReference::Named { name } => name.fmt(f),
+            ImageReference::Pinned { name, digest } => {
+                if let Some(name) = name {
+                    write!(f, "{name}@")?;
+                }
+                write!(f, "sha256:{digest}")
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What users say about a container, with its JSON form.
+//!
+//! Fields that are left out have their default, and unknown fields are errors.
+
+mod image;
+mod json;
+mod validate;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+pub use image::ImageReference;
+pub use validate::SpecError;
+
+use crate::ResourceRequirement;
+use crate::encoding::{choice, record};
+
+/// The body of a `PUT`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Specification {
+    /// The program. It is resolved to a digest when the command is applied.
+    pub image: ImageReference,
+    /// How each replica runs. A change to it, or to the digest, starts a rolling update.
+    pub template: Template,
+    /// How many replicas there are, and how they are replaced. A change to it restarts nothing.
+    pub policy: Policy,
+}
+
+record!(Specification { image, template, policy });
+
+impl Specification {
+    /// A container of this image with the defaults.
+    pub fn of(image: ImageReference) -> Specification {
+        Specification { image, template: Template::default(), policy: Policy::default() }
+    }
+}
+
+/// How a replica runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Template {
+    /// The arguments after the program's name.
+    pub arguments: Vec<String>,
+    /// Names and values, in the order of the names.
+    pub environment: Vec<(String, String)>,
+    /// What each replica needs.
+    pub resources: ResourceRequirement,
+    /// What happens when the program ends.
+    pub restart: RestartPolicy,
+    /// The ports of its listeners. Without any, it is not registered in the mesh.
+    pub ports: Vec<u16>,
+    /// Without a check, a program is healthy while it runs.
+    pub check: Option<HealthCheck>,
+}
+
+record!(Template { arguments, environment, resources, restart, ports, check });
+
+impl Default for Template {
+    fn default() -> Template {
+        Template {
+            arguments: Vec::new(),
+            environment: Vec::new(),
+            resources: ResourceRequirement::new(50, 16 << 20, 1 << 20),
+            restart: RestartPolicy::Always,
+            ports: alloc::vec![80],
+            check: None,
+        }
+    }
+}
+
+/// When a program that has ended is started again. One whose node was lost always is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestartPolicy {
+    /// However it has ended.
+    Always,
+    /// After a trap, or an exit code other than 0.
+    OnFailure,
+    /// Not at all.
+    Never,
+}
+
+choice!(RestartPolicy { 0 => Always, 1 => OnFailure, 2 => Never });
+
+/// How the owner of a replica checks its first port.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HealthCheck {
+    /// The path for a `GET`. Without one, a check only opens a connection.
+    pub path: Option<String>,
+    /// The time between two checks.
+    pub interval_ms: u32,
+    /// The longest time for a check.
+    pub timeout_ms: u32,
+}
+
+record!(HealthCheck { path, interval_ms, timeout_ms });
+
+impl Default for HealthCheck {
+    fn default() -> HealthCheck {
+        HealthCheck { path: None, interval_ms: 1_000, timeout_ms: 1_000 }
+    }
+}
+
+/// How many replicas a container has, and how they are replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Policy {
+    /// The wanted number of replicas.
+    pub replicas: u16,
+    /// An update is rolled back if no further replica becomes healthy within this time.
+    pub deadline_ms: u32,
+    /// A replica counts as healthy when it has been so for this long without a break.
+    pub min_healthy_ms: u32,
+    /// A replica that drains is stopped after this time, even if it still has connections.
+    pub drain_ms: u32,
+    /// An update may run so many replicas more than wanted …
+    pub surge: u16,
+    /// … and so many healthy ones less, which lets it proceed in a cluster without spare room.
+    pub unavailable: u16,
+}
+
+record!(Policy { replicas, deadline_ms, min_healthy_ms, drain_ms, surge, unavailable });
+
+impl Default for Policy {
+    fn default() -> Policy {
+        Policy {
+            replicas: 1,
+            deadline_ms: 60_000,
+            min_healthy_ms: 1_000,
+            drain_ms: 10_000,
+            surge: 1,
+            unavailable: 0,
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The rules for a specification, whether it comes from JSON, a command or a snapshot.
+
+use alloc::format;
+use alloc::string::String;
+use core::fmt;
+
+use base::limits::{
+    SCHED_AMOUNT_MAX, SCHED_DURATION_MAX_MS, SCHED_LIST_MAX, SCHED_PATH_MAX_BYTES, SCHED_PORTS_MAX,
+    SCHED_TEXT_MAX_BYTES,
+};
+
+use super::{HealthCheck, Policy, Specification, Template};
+use crate::encoding::record;
+
+/// A page of WebAssembly's memory.
+const MEMORY_MIN_BYTES: u64 = 64 * 1_024;
+const CHECK_MIN_MS: u32 = 10;
+const DEADLINE_MIN_MS: u32 = 100;
+
+/// Errors may quote their input, so each part is cut to this length.
+const QUOTE_MAX_BYTES: usize = 256;
+
+/// Says which setting is wrong, and why.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SpecError {
+    /// The path of the field, such as `resources.cpu_millis`. It is empty for the document as a whole.
+    pub field: String,
+    /// What is wrong with it.
+    pub problem: String,
+}
+
+record!(SpecError { field, problem });
+
+impl SpecError {
+    pub(crate) fn new(field: &str, problem: &str) -> SpecError {
+        let [field, problem] = [field, problem]
+            .map(|text| String::from(&text[..text.floor_char_boundary(QUOTE_MAX_BYTES)]));
+        SpecError { field, problem }
+    }
+}
+
+impl fmt::Display for SpecError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.field.as_str() {
+            "" => f.write_str(&self.problem),
+            field => write!(f, "{field}: {}", self.problem),
+        }
+    }
+}
+
+impl core::error::Error for SpecError {}
+
+impl Specification {
+    /// Checks everything that does not depend on the state of the cluster.
+    ///
+    /// # Errors
+    /// The first field that is wrong.
+    pub fn validate(&self) -> Result<(), SpecError> {
+        self.template.validate()?;
+        self.policy.validate()
+    }
+}
+
+impl Template {
+    pub(crate) fn validate(&self) -> Result<(), SpecError> {
+        self.validate_texts()?;
+        let asked = &self.resources;
+        for (field, amount, min) in [
+            ("resources.cpu_millis", asked.cpu_millis, 1),
+            ("resources.memory_bytes", asked.memory_bytes, MEMORY_MIN_BYTES),
+            ("resources.bandwidth_bytes_per_second", asked.bandwidth_bytes_per_second, 1),
+        ] {
+            between(field, amount, min, SCHED_AMOUNT_MAX)?;
+        }
+        entries("ports", self.ports.len(), SCHED_PORTS_MAX)?;
+        for (index, port) in self.ports.iter().enumerate() {
+            let field = format!("ports[{index}]");
+            between(&field, (*port).into(), 1, u16::MAX.into())?;
+            reject(self.ports[..index].contains(port), &field, "appears twice")?;
+        }
+        reject(self.check.is_some() && self.ports.is_empty(), "check", "needs a port")?;
+        self.check.as_ref().map_or(Ok(()), HealthCheck::validate)
+    }
+
+    fn validate_texts(&self) -> Result<(), SpecError> {
+        entries("arguments", self.arguments.len(), SCHED_LIST_MAX)?;
+        entries("environment", self.environment.len(), SCHED_LIST_MAX)?;
+        let mut total = 0;
+        let mut check = |field: &str, text: &str| {
+            total += text.len();
+            if total > SCHED_TEXT_MAX_BYTES {
+                let problem = format!(
+                    "arguments and environment must have at most {SCHED_TEXT_MAX_BYTES} bytes together"
+                );
+                return Err(SpecError::new(field, &problem));
+            }
+            let has_control = text.bytes().any(|byte| byte < b' ' && !b"\t\n\r".contains(&byte));
+            reject(has_control, field, "must have no control characters but tabs and line breaks")
+        };
+        for (index, argument) in self.arguments.iter().enumerate() {
+            check(&format!("arguments[{index}]"), argument)?;
+        }
+        let mut previous = "";
+        for (name, value) in &self.environment {
+            let field = format!("environment.{name}");
+            reject(name.is_empty() || name.contains('='), &field, "needs a name without =")?;
+            reject(name.as_str() <= previous, &field, "appears twice, or out of order")?;
+            check(&field, name)?;
+            check(&field, value)?;
+            previous = name;
+        }
+        Ok(())
+    }
+}
+
+impl HealthCheck {
+    fn validate(&self) -> Result<(), SpecError> {
+        if let Some(path) = &self.path {
+            let too_long = format!("must have at most {SCHED_PATH_MAX_BYTES} bytes");
+            reject(path.len() > SCHED_PATH_MAX_BYTES, "check.path", &too_long)?;
+            reject(!path.starts_with('/'), "check.path", "must start with /")?;
+            let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic());
+            reject(
+                !is_plain,
+                "check.path",
+                "must be ASCII without spaces; percent-encode the rest",
+            )?;
+        }
+        duration("check.interval_ms", self.interval_ms, CHECK_MIN_MS)?;
+        duration("check.timeout_ms", self.timeout_ms, CHECK_MIN_MS)
+    }
+}
+
+impl Policy {
+    pub(crate) fn validate(&self) -> Result<(), SpecError> {
+        duration("update.deadline_ms", self.deadline_ms, DEADLINE_MIN_MS)?;
+        duration("update.drain_ms", self.drain_ms, 0)?;
+        let is_hopeless = self.min_healthy_ms >= self.deadline_ms;
+        reject(is_hopeless, "update.min_healthy_ms", "must be less than update.deadline_ms")?;
+        let is_stuck = self.surge == 0 && self.unavailable == 0;
+        reject(is_stuck, "update.surge", "must not be 0 while update.unavailable is 0")
+    }
+}
+
+fn reject(is_wrong: bool, field: &str, problem: &str) -> Result<(), SpecError> {
+    if is_wrong { Err(SpecError::new(field, problem)) } else { Ok(()) }
+}
+
+fn entries(field: &str, count: usize, max: usize) -> Result<(), SpecError> {
+    reject(count > max, field, &format!("must have at most {max} entries"))
+}
+
+fn duration(field: &str, millis: u32, min: u32) -> Result<(), SpecError> {
+    between(field, millis.into(), min.into(), SCHED_DURATION_MAX_MS.into())
+}
+
+fn between(field: &str, value: u64, min: u64, max: u64) -> Result<(), SpecError> {
+    reject(value < min || value > max, field, &format!("must be between {min} and {max}"))
+}

@@ -1,0 +1,128 @@
+//! The entries of the log.
+
+use alloc::vec::Vec;
+
+use base::LogIndex;
+use base::codec::DecodeError;
+use base::limits::{SCHED_BATCH_MAX, SCHED_COMMAND_MAX_BYTES};
+use crypto::Digest;
+
+use super::{Cause, Exit, Phase};
+use crate::encoding::{self, choice, ensure, record};
+use crate::spec::Specification;
+use crate::{Epoch, Name, NodeKey, ReplicaId, ResourceRequirement};
+
+/// A change to the state. The first four come from users; a [`crate::Scheduler`] proposes the others itself.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Command {
+    /// Starts to copy an image that a node has stored. It gets the name when enough nodes hold it.
+    PutImage { name: Name, digest: Digest, size_bytes: u32 },
+    /// Removes a name. The image stays while another name or a container uses it.
+    DeleteImage { name: Name },
+    /// Creates, scales or updates a container.
+    PutContainer { name: Name, specification: Specification },
+    /// Drains all replicas of a container, and then forgets it.
+    DeleteContainer { name: Name },
+    /// Begins a session of a node, if its last one is `previous` (0 for none). That one ends.
+    Join { node: NodeKey, boot: u64, previous: LogIndex, capacity: ResourceRequirement },
+    /// What a node runs and which images it holds, compared with the state at index `view`.
+    Report {
+        node: NodeKey,
+        session: LogIndex,
+        view: LogIndex,
+        replicas: Vec<Observation>,
+        images: Vec<(Digest, bool)>,
+    },
+    /// Begins the reign of a leader, if the last one is `previous` (0 for none).
+    Lead { node: NodeKey, boot: u64, previous: LogIndex },
+    /// Ends these sessions, whose leases have run out.
+    Expire { reign: LogIndex, sessions: Vec<(NodeKey, LogIndex)> },
+    /// What the controller has decided from the state at index `view`. Steps that are out of date are
+    /// skipped.
+    Plan { reign: LogIndex, view: LogIndex, steps: Vec<Step> },
+}
+
+choice!(Command {
+    0 => PutImage { name, digest, size_bytes },
+    1 => DeleteImage { name },
+    2 => PutContainer { name, specification },
+    3 => DeleteContainer { name },
+    4 => Join { node, boot, previous, capacity },
+    5 => Report { node, session, view, replicas, images },
+    6 => Lead { node, boot, previous },
+    7 => Expire { reign, sessions },
+    8 => Plan { reign, view, steps },
+});
+
+/// A decision of the controller.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Step {
+    /// Creates a replica of the container's target revision.
+    Place { replica: ReplicaId, node: NodeKey },
+    /// Tells the owner to drain and stop a replica.
+    Drain { replica: ReplicaId },
+    /// Ends an update whose replicas are all healthy.
+    Promote { container: Name },
+    /// Ends an update whose deadline has passed.
+    RollBack { container: Name, cause: Cause },
+    /// Tells a node to fetch an image.
+    Copy { digest: Digest, node: NodeKey },
+    /// Gives up the upload to this name, whose deadline has passed.
+    Abandon { name: Name },
+    /// Removes an image that nothing uses.
+    Collect { digest: Digest },
+    /// Removes a node that has no lease and has left the cluster.
+    Forget { node: NodeKey },
+}
+
+choice!(Step {
+    0 => Place { replica, node },
+    1 => Drain { replica },
+    2 => Promote { container },
+    3 => RollBack { container, cause },
+    4 => Copy { digest, node },
+    5 => Abandon { name },
+    6 => Collect { digest },
+    7 => Forget { node },
+});
+
+/// What an owner says about a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Observation {
+    /// Which one it is.
+    pub epoch: Epoch,
+    /// Its phase, or `None` if it was told to drain and has stopped.
+    pub phase: Option<Phase>,
+    /// How often its program was started again.
+    pub restarts: u32,
+    /// How its program has last ended.
+    pub last_exit: Option<Exit>,
+}
+
+record!(Observation { epoch, phase, restarts, last_exit });
+
+impl Command {
+    /// The bytes to propose.
+    pub fn encode(&self) -> Vec<u8> {
+        encoding::encode(self)
+    }
+
+    /// The inverse of [`Command::encode`].
+    ///
+    /// # Errors
+    /// If the bytes are malformed, too long, or of another version.
+    pub fn decode(bytes: &[u8]) -> Result<Command, DecodeError> {
+        ensure(bytes.len() <= SCHED_COMMAND_MAX_BYTES)?;
+        let command = encoding::decode(bytes)?;
+        let longest_list = match &command {
+            Command::Report { replicas, images, .. } => replicas.len().max(images.len()),
+            Command::Expire { sessions, .. } => sessions.len(),
+            Command::Plan { steps, .. } => steps.len(),
+            _ => 0,
+        };
+        ensure(longest_list <= SCHED_BATCH_MAX)?;
+        Ok(command)
+    }
+}

@@ -1,0 +1,221 @@
+//! A container with its revisions and replicas.
+
+use alloc::collections::BTreeMap;
+use alloc::rc::Rc;
+use alloc::vec::Vec;
+
+use base::LogIndex;
+use crypto::Digest;
+
+use super::capacities::CONTAINER_BYTES;
+use super::{Exit, Failure};
+use crate::encoding::{choice, encoded_bytes, record};
+use crate::spec::{ImageReference, Policy, Specification, Template};
+use crate::{Epoch, Name, NodeKey};
+
+/// A program that the cluster keeps running in a number of replicas.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Container {
+    /// How many replicas it has, and how they are replaced.
+    pub policy: Policy,
+    /// The revision that stays if an update fails.
+    pub stable: u32,
+    /// The update in progress.
+    pub update: Option<Update>,
+    /// Why the last update has failed, until another revision is put.
+    pub failure: Option<Failure>,
+    /// Whether it only waits for its replicas to drain.
+    pub is_deleted: bool,
+    /// The replicas that have been placed, by number. Pending ones are not stored.
+    pub replicas: BTreeMap<u16, Replica>,
+    /// The stable one, that of the update, and those that still have replicas, in ascending order.
+    pub(crate) revisions: Vec<Rc<Revision>>,
+    pub(super) last_revision: u32,
+    /// The last command that may have made a plan for it wrong.
+    pub(super) changed: LogIndex,
+}
+
+record!(Container {
+    policy,
+    stable,
+    update,
+    failure,
+    is_deleted,
+    replicas,
+    revisions,
+    last_revision,
+    changed
+});
+
+/// What the replicas of a container run. It never changes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Revision {
+    /// From 1 on.
+    pub number: u32,
+    /// The image.
+    pub digest: Digest,
+    /// The name by which the user has chosen it.
+    pub image_name: Option<Name>,
+    /// Everything else.
+    pub template: Template,
+}
+
+record!(Revision { number, digest, image_name, template });
+
+impl Revision {
+    /// A reference that leads to its image, whatever happens to the name.
+    pub fn image(&self) -> ImageReference {
+        ImageReference::Pinned { name: self.image_name.clone(), digest: self.digest }
+    }
+}
+
+/// A rolling update in progress.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Update {
+    /// The new revision.
+    pub revision: u32,
+    /// The most of its replicas that have been ready at once. One that comes and goes is no progress.
+    pub ready_max: u16,
+    /// The cluster's clock when it began or last made progress.
+    pub progress_ms: u64,
+}
+
+record!(Update { revision, ready_max, progress_ms });
+
+/// A replica that has been placed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Replica {
+    /// Its owner, or the node on which it has ended.
+    pub node: NodeKey,
+    /// Identifies this ownership.
+    pub epoch: Epoch,
+    /// What it runs.
+    pub revision: u32,
+    /// What it does.
+    pub phase: Phase,
+    /// How often its owner has started its program again.
+    pub restarts: u32,
+    /// How its program has last ended.
+    pub last_exit: Option<Exit>,
+}
+
+record!(Replica { node, epoch, revision, phase, restarts, last_exit });
+
+/// What a replica does, as far as the log knows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Phase {
+    /// Its owner has not started it, and may be fetching the image.
+    Starting,
+    /// It runs, but is not healthy, or not for long enough.
+    Running,
+    /// It is healthy.
+    Healthy,
+    /// Its program has ended, and will be started again.
+    BackingOff,
+    /// It is to finish its connections and stop.
+    Draining,
+    /// Its program has ended for good, with code 0.
+    Succeeded,
+    /// Its program has ended for good in another way.
+    Failed,
+}
+
+choice!(Phase {
+    0 => Starting,
+    1 => Running,
+    2 => Healthy,
+    3 => BackingOff,
+    4 => Draining,
+    5 => Succeeded,
+    6 => Failed,
+});
+
+impl Phase {
+    /// Whether the replica has ended for good. Then it has no owner and no resources.
+    pub fn is_final(self) -> bool {
+        matches!(self, Phase::Succeeded | Phase::Failed)
+    }
+
+    /// Whether the replica does or has done its job, and so can replace another.
+    pub fn is_ready(self) -> bool {
+        matches!(self, Phase::Healthy | Phase::Succeeded)
+    }
+
+    /// The word for users.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Phase::Starting => "starting",
+            Phase::Running => "running",
+            Phase::Healthy => "healthy",
+            Phase::BackingOff => "backing_off",
+            Phase::Draining => "draining",
+            Phase::Succeeded => "succeeded",
+            Phase::Failed => "failed",
+        }
+    }
+}
+
+impl Container {
+    /// The revision with this number, if it is still in use.
+    pub fn revision(&self, number: u32) -> Option<&Rc<Revision>> {
+        self.revisions.iter().find(|revision| revision.number == number)
+    }
+
+    /// The revision of new replicas: that of the update, or else the stable one.
+    ///
+    /// # Panics
+    /// If a caller has changed the numbers in a copy of the container.
+    pub fn target(&self) -> &Rc<Revision> {
+        self.revision(self.target_number()).expect("the target revision is kept")
+    }
+
+    /// What a `GET` returns. Putting it changes nothing. After a rollback it has the stable revision.
+    pub fn specification(&self) -> Specification {
+        let target = self.target();
+        Specification {
+            image: target.image(),
+            template: target.template.clone(),
+            policy: self.policy,
+        }
+    }
+
+    /// The cluster's clock at which the update is rolled back, unless it makes progress.
+    pub fn deadline_ms(&self) -> Option<u64> {
+        Some(self.update?.progress_ms.saturating_add(self.policy.deadline_ms.into()))
+    }
+
+    pub(super) fn target_number(&self) -> u32 {
+        self.update.map_or(self.stable, |update| update.revision)
+    }
+
+    /// The replicas of the target revision that are meant to stay.
+    pub(crate) fn current(&self) -> impl Iterator<Item = &Replica> {
+        let target = self.target_number();
+        let replicas = self.replicas.values();
+        replicas
+            .filter(move |replica| replica.revision == target && replica.phase != Phase::Draining)
+    }
+
+    /// How many of those are ready.
+    pub(crate) fn ready(&self) -> u16 {
+        self.current().filter(|replica| replica.phase.is_ready()).count() as u16
+    }
+
+    pub(super) fn is_in_use(&self, revision: u32) -> bool {
+        revision == self.stable
+            || revision == self.target_number()
+            || self.replicas.values().any(|replica| replica.revision == revision)
+    }
+
+    pub(super) fn drop_unused_revisions(&mut self) {
+        let mut revisions = core::mem::take(&mut self.revisions);
+        revisions.retain(|revision| self.is_in_use(revision.number));
+        self.revisions = revisions;
+    }
+
+    /// Its share of [`super::Capacities::settings_bytes`].
+    pub(super) fn settings_bytes(&self, name: &Name) -> usize {
+        let revisions: usize = self.revisions.iter().map(encoded_bytes).sum();
+        CONTAINER_BYTES + name.as_str().len() + revisions
+    }
+}

@@ -1,0 +1,191 @@
+//! The catalogue of images: their names, and which nodes hold them.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+
+use base::LogIndex;
+use base::limits::{SCHED_IMAGE_COPIES, SCHED_UPLOAD_TIMEOUT_MS, WASM_MODULE_MAX_BYTES};
+use crypto::Digest;
+
+use super::capacities::check_room;
+use super::{Effect, Outcome, Refusal, RefusalKind, State};
+use crate::encoding::{choice, record};
+use crate::planted::Bug;
+use crate::spec::ImageReference;
+use crate::{Name, NodeKey};
+
+/// What the cluster knows about the bytes with one digest.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Image {
+    /// Its size.
+    pub size_bytes: u32,
+    /// Whether enough nodes have held it. Only then can containers use it.
+    pub is_accepted: bool,
+    /// The nodes that have a copy, or are to fetch one.
+    pub holders: BTreeMap<NodeKey, Holding>,
+    /// The number of revisions that use it.
+    pub users: usize,
+    /// The index at which it entered the catalogue.
+    pub(super) since: LogIndex,
+}
+
+record!(Image { size_bytes, is_accepted, holders, since; users });
+
+/// A node's part in keeping an image.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Holding {
+    /// It is to fetch a copy.
+    Requested,
+    /// It has a copy.
+    Held,
+}
+
+choice!(Holding { 0 => Requested, 1 => Held });
+
+/// What a name stands for. At least one of the fields is set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ImageName {
+    /// The image that has the name.
+    pub current: Option<Digest>,
+    /// The image that gets it once it is accepted, and the cluster's clock at which that is given up.
+    pub upload: Option<(Digest, u64)>,
+}
+
+record!(ImageName { current, upload });
+
+impl ImageName {
+    pub(super) fn digests(&self) -> impl Iterator<Item = Digest> {
+        self.current.into_iter().chain(self.upload.map(|(digest, _)| digest))
+    }
+}
+
+/// What has become of an upload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Upload {
+    /// Too few nodes hold it so far.
+    Copying,
+    /// The name stands for it.
+    Accepted,
+    /// It was not copied in time, or the name was deleted or put again.
+    Abandoned,
+}
+
+impl State {
+    /// What has become of the upload of `digest` to `name`, after its command was applied.
+    pub fn upload(&self, name: &str, digest: Digest) -> Upload {
+        match self.image_names.get(name) {
+            Some(entry) if entry.current == Some(digest) => Upload::Accepted,
+            Some(entry) if entry.digests().any(|other| other == digest) => Upload::Copying,
+            _ => Upload::Abandoned,
+        }
+    }
+
+    /// The accepted image that a reference stands for.
+    pub fn resolve(&self, image: &ImageReference) -> Option<Digest> {
+        match image {
+            ImageReference::Named { name } => self.image_names.get(name)?.current,
+            ImageReference::Pinned { digest, .. } => {
+                self.images.get(digest)?.is_accepted.then_some(*digest)
+            }
+        }
+    }
+
+    /// The nodes from which an image can be fetched.
+    pub(crate) fn sources<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = NodeKey> + 'a {
+        let held = image.holders.iter().filter(|(_, holding)| **holding == Holding::Held);
+        held.map(|(node, _)| *node).filter(|node| self.is_live(*node))
+    }
+
+    pub(crate) fn is_garbage(&self, digest: &Digest) -> bool {
+        let has_users = |image: &Image| image.users > 0 && !Bug::UsedImageCollected.is_planted();
+        self.images.get(digest).is_some_and(|image| !has_users(image))
+            && !self.image_names.values().flat_map(ImageName::digests).any(|named| named == *digest)
+    }
+
+    /// A majority is up whenever the log works, so an upload never waits for a node that is down.
+    fn has_enough_copies(&self, digest: &Digest) -> bool {
+        let needed = SCHED_IMAGE_COPIES.min(self.nodes.len() / 2 + 1);
+        self.images.get(digest).is_some_and(|image| self.sources(image).count() >= needed)
+    }
+
+    pub(super) fn put_image(&mut self, name: Name, digest: Digest, size_bytes: u32) -> Outcome {
+        if !is_valid_size(size_bytes) {
+            let problem = format!("an image has 1 to {WASM_MODULE_MAX_BYTES} bytes");
+            return Err(Refusal::new(RefusalKind::Invalid, "", &problem));
+        }
+        let (known, before) = (self.images.get(&digest), self.image_names.get(&name).copied());
+        let is_same_size = known.is_none_or(|image| image.size_bytes == size_bytes);
+        Refusal::conflict_unless(is_same_size, "the image with this digest has another size")?;
+        let max = self.capacities.images;
+        check_room(self.images.len() + usize::from(known.is_none()), max, "images")?;
+        check_room(self.image_names.len() + usize::from(before.is_none()), max, "names of images")?;
+        let accepted = ImageName { current: Some(digest), upload: None };
+        if before == Some(accepted) {
+            return Ok(Effect::Unchanged);
+        }
+        let (since, holders) = (self.index, BTreeMap::new());
+        let image = Image { size_bytes, is_accepted: false, holders, users: 0, since };
+        self.images.entry(digest).or_insert(image);
+        let current = before.and_then(|entry| entry.current);
+        let upload = (current != Some(digest))
+            .then_some((digest, self.clock_ms.saturating_add(SCHED_UPLOAD_TIMEOUT_MS)));
+        self.image_names.insert(name.clone(), ImageName { current, upload });
+        self.accept_uploads();
+        Ok(match (self.upload(name.as_str(), digest), current) {
+            (Upload::Accepted, None) => Effect::Created,
+            (Upload::Accepted, Some(_)) => Effect::Updated,
+            _ => Effect::Copying,
+        })
+    }
+
+    pub(super) fn accept_uploads(&mut self) {
+        let mut names = core::mem::take(&mut self.image_names);
+        for entry in names.values_mut() {
+            if let Some((digest, _)) = entry.upload
+                && self.has_enough_copies(&digest)
+                && let Some(image) = self.images.get_mut(&digest)
+            {
+                image.is_accepted = true;
+                *entry = ImageName { current: Some(digest), upload: None };
+            }
+        }
+        self.image_names = names;
+    }
+
+    /// An image that is newer than `view` was collected and put again, and the node may have deleted it.
+    pub(super) fn note_holdings(&mut self, node: NodeKey, view: LogIndex, held: &[(Digest, bool)]) {
+        for (digest, is_held) in held {
+            match self.images.get_mut(digest).filter(|image| image.since <= view) {
+                Some(image) if *is_held => _ = image.holders.insert(node, Holding::Held),
+                Some(image) => _ = image.holders.remove(&node),
+                None => {}
+            }
+        }
+        if !held.is_empty() {
+            self.accept_uploads();
+        }
+    }
+
+    pub(super) fn request_copy(&mut self, digest: &Digest, node: NodeKey) -> Option<()> {
+        self.is_live(node).then_some(())?;
+        self.images.get_mut(digest)?.holders.entry(node).or_insert(Holding::Requested);
+        Some(())
+    }
+
+    pub(super) fn abandon_upload(&mut self, name: &Name) -> Option<()> {
+        let entry = self.image_names.get_mut(name)?;
+        entry.upload.take_if(|(_, deadline_ms)| *deadline_ms <= self.clock_ms)?;
+        if entry.current.is_none() {
+            self.image_names.remove(name);
+        }
+        Some(())
+    }
+
+    pub(super) fn collect(&mut self, digest: &Digest) -> Option<()> {
+        self.is_garbage(digest).then(|| _ = self.images.remove(digest))
+    }
+}
+
+pub(super) fn is_valid_size(size_bytes: u32) -> bool {
+    (1..=WASM_MODULE_MAX_BYTES).contains(&(size_bytes as usize))
+}

@@ -1,0 +1,121 @@
+//! Nodes, images, containers and replicas: a state machine on the replicated log.
+//!
+//! Users send a [`Command`] for images and containers, agents report, and the controller plans. Nothing
+//! that a proposer has checked is taken on trust, because the state may have changed since.
+
+mod apply;
+pub(crate) mod capacities;
+mod command;
+mod container;
+mod containers;
+mod images;
+mod nodes;
+mod outcome;
+mod reasons;
+mod replicas;
+mod snapshot;
+
+use alloc::collections::BTreeMap;
+
+use base::LogIndex;
+use crypto::Digest;
+
+pub use capacities::Capacities;
+use capacities::Usage;
+pub use command::{Command, Observation, Step};
+pub use container::{Container, Phase, Replica, Revision, Update};
+pub use images::{Holding, Image, ImageName, Upload};
+pub use nodes::{Node, Reign};
+pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
+pub use reasons::{Cause, Exit, Failure, Pending};
+
+use crate::{Epoch, Name, NodeKey, ReplicaId};
+
+/// The replicated state. Every node has a copy.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct State {
+    capacities: Capacities,
+    index: LogIndex,
+    clock_ms: u64,
+    last_epoch: Epoch,
+    reign: Option<Reign>,
+    nodes: BTreeMap<NodeKey, Node>,
+    images: BTreeMap<Digest, Image>,
+    image_names: BTreeMap<Name, ImageName>,
+    containers: BTreeMap<Name, Container>,
+    usage: Usage,
+}
+
+impl State {
+    /// An empty state. All copies must have the same capacities.
+    pub fn new(capacities: Capacities) -> State {
+        State {
+            capacities,
+            index: LogIndex(0),
+            clock_ms: 0,
+            last_epoch: Epoch(0),
+            reign: None,
+            nodes: BTreeMap::new(),
+            images: BTreeMap::new(),
+            image_names: BTreeMap::new(),
+            containers: BTreeMap::new(),
+            usage: Usage::default(),
+        }
+    }
+
+    /// How much it can hold.
+    pub fn capacities(&self) -> &Capacities {
+        &self.capacities
+    }
+
+    /// The index of the last command that was accepted.
+    pub fn index(&self) -> LogIndex {
+        self.index
+    }
+
+    /// The cluster's clock at that command.
+    pub fn clock_ms(&self) -> u64 {
+        self.clock_ms
+    }
+
+    /// Whose controller is obeyed.
+    pub fn reign(&self) -> Option<Reign> {
+        self.reign
+    }
+
+    /// The nodes that have joined, including those whose lease has expired.
+    pub fn nodes(&self) -> &BTreeMap<NodeKey, Node> {
+        &self.nodes
+    }
+
+    /// The images, including those that are being uploaded or are about to be collected.
+    pub fn images(&self) -> &BTreeMap<Digest, Image> {
+        &self.images
+    }
+
+    /// The names of images.
+    pub fn image_names(&self) -> &BTreeMap<Name, ImageName> {
+        &self.image_names
+    }
+
+    /// The containers, including deleted ones whose replicas still drain.
+    pub fn containers(&self) -> &BTreeMap<Name, Container> {
+        &self.containers
+    }
+
+    /// The replica with this name.
+    pub fn replica(&self, id: &ReplicaId) -> Option<&Replica> {
+        self.containers.get(&id.container)?.replicas.get(&id.number)
+    }
+
+    /// Whether `epoch` still owns the replica. Streams and writes on behalf of any other epoch must be
+    /// rejected. For a write, ask when it is applied: then the answer is exact, and the same on all nodes.
+    pub fn is_current(&self, id: &ReplicaId, epoch: Epoch) -> bool {
+        self.replica(id).is_some_and(|replica| replica.epoch == epoch && !replica.phase.is_final())
+    }
+
+    /// How many more replicas can be placed, whatever they need.
+    pub(crate) fn replicas_left(&self) -> usize {
+        self.capacities.placed_max().saturating_sub(self.usage.placed)
+    }
+}

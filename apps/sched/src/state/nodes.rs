@@ -1,0 +1,110 @@
+//! The sessions of nodes, and the reigns of leaders.
+
+use alloc::collections::BTreeMap;
+
+use base::LogIndex;
+
+use super::capacities::check_room;
+use super::{Effect, Holding, Outcome, Refusal, State};
+use crate::encoding::record;
+use crate::{Epoch, NodeKey, ReplicaId, ResourceRequirement};
+
+/// A node that runs containers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Node {
+    /// What it has reported to have for containers.
+    pub capacity: ResourceRequirement,
+    /// The index at which it has last joined. Its lease and its replicas belong to this session.
+    pub session: LogIndex,
+    /// Which start of the node has joined.
+    pub boot: u64,
+    /// Whether the session has not expired.
+    pub is_live: bool,
+    /// What its replicas have reserved.
+    pub used: ResourceRequirement,
+    /// The replicas that it owns.
+    pub replicas: BTreeMap<Epoch, ReplicaId>,
+}
+
+record!(Node { capacity, session, boot, is_live; used, replicas });
+
+impl Node {
+    /// What is not reserved.
+    pub fn free(&self) -> ResourceRequirement {
+        self.capacity.minus(&self.used)
+    }
+}
+
+/// The time during which one controller grants leases and makes plans.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Reign {
+    /// The index at which it began, which identifies it.
+    pub since: LogIndex,
+    /// The leader.
+    pub node: NodeKey,
+    /// Which start of that node.
+    pub boot: u64,
+}
+
+record!(Reign { since, node, boot });
+
+impl State {
+    pub(crate) fn is_live(&self, node: NodeKey) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.is_live)
+    }
+
+    pub(crate) fn has_session(&self, node: NodeKey, session: LogIndex) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.is_live && node.session == session)
+    }
+
+    /// A node joins only while it runs nothing, so its replicas are free at once. The comparison with
+    /// `previous` keeps a delayed command from ending a later session.
+    pub(super) fn join(
+        &mut self,
+        key: NodeKey,
+        boot: u64,
+        previous: LogIndex,
+        capacity: ResourceRequirement,
+    ) -> Outcome {
+        let last = self.nodes.get(&key).map(|node| node.session);
+        Refusal::conflict_unless(
+            last.unwrap_or_default() == previous,
+            "the node has joined since",
+        )?;
+        check_room(self.nodes.len() + usize::from(last.is_none()), self.capacities.nodes, "nodes")?;
+        self.end_session(key);
+        let (used, replicas) = Default::default();
+        let node = Node { capacity, session: self.index, boot, is_live: true, used, replicas };
+        self.nodes.insert(key, node);
+        Ok(Effect::Created)
+    }
+
+    /// The images of the node stay on record, because it may come back with its disk.
+    pub(super) fn end_session(&mut self, key: NodeKey) {
+        let Some(node) = self.nodes.get_mut(&key) else { return };
+        node.is_live = false;
+        for id in node.replicas.clone().values() {
+            self.remove_replica(id);
+        }
+        for image in self.images.values_mut() {
+            if image.holders.get(&key) == Some(&Holding::Requested) {
+                image.holders.remove(&key);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, key: NodeKey) -> Option<()> {
+        self.nodes.get(&key).filter(|node| !node.is_live)?;
+        self.nodes.remove(&key);
+        self.images.values_mut().for_each(|image| _ = image.holders.remove(&key));
+        self.accept_uploads();
+        Some(())
+    }
+
+    pub(super) fn lead(&mut self, node: NodeKey, boot: u64, previous: LogIndex) -> Outcome {
+        let last = self.reign.map(|reign| reign.since).unwrap_or_default();
+        Refusal::conflict_unless(last == previous, "another reign has begun since")?;
+        self.reign = Some(Reign { since: self.index, node, boot });
+        Ok(Effect::Updated)
+    }
+}

@@ -1,0 +1,102 @@
+//! Why a program has ended, a replica has no node, or an update has failed, in words for users.
+
+use core::fmt;
+
+use crate::encoding::{choice, record};
+
+/// How a program has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Exit {
+    /// By itself, with this code.
+    Code { code: u32 },
+    /// With a trap, or it could not be started. Its owner has the details.
+    Trap,
+}
+
+choice!(Exit { 0 => Code { code }, 1 => Trap });
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Exit::Code { code } => write!(f, "exited with code {code}"),
+            Exit::Trap => f.write_str("trapped"),
+        }
+    }
+}
+
+/// Why a replica cannot be placed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Pending {
+    /// No node has a lease.
+    NoNodes,
+    /// So many nodes lack each resource. A node counts for the first one that it lacks.
+    NoRoom { cpu: u16, memory: u16, bandwidth: u16 },
+    /// The state holds no further replica until others have drained.
+    TooManyReplicas,
+}
+
+choice!(Pending { 0 => NoNodes, 1 => NoRoom { cpu, memory, bandwidth }, 2 => TooManyReplicas });
+
+impl fmt::Display for Pending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Pending::NoNodes => f.write_str("no node is available"),
+            Pending::TooManyReplicas => f.write_str("the cluster has too many replicas"),
+            Pending::NoRoom { cpu, memory, bandwidth } => {
+                f.write_str("no node has room")?;
+                let counts = [(cpu, "CPU"), (memory, "memory"), (bandwidth, "bandwidth")];
+                let mut separator = ':';
+                for (count, resource) in counts.into_iter().filter(|(count, _)| *count > 0) {
+                    let verb = if count == 1 { "lacks" } else { "lack" };
+                    write!(f, "{separator} {count} {verb} {resource}")?;
+                    separator = ',';
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// What kept a new replica from becoming healthy in time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Cause {
+    /// It got no node.
+    Unplaced { pending: Pending },
+    /// Its node did not start it, usually for want of the image.
+    NotStarted,
+    /// Its program ended.
+    Ended { exit: Exit },
+    /// It ran, but did not pass its health check for long enough.
+    Unhealthy,
+}
+
+choice!(Cause { 0 => Unplaced { pending }, 1 => NotStarted, 2 => Ended { exit }, 3 => Unhealthy });
+
+/// An update that was rolled back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Failure {
+    /// The revision that was given up.
+    pub revision: u32,
+    /// Why.
+    pub cause: Cause,
+}
+
+record!(Failure { revision, cause });
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "revision {} was rolled back: ", self.revision)?;
+        match self.cause {
+            Cause::Unplaced { pending: pending @ Pending::NoRoom { .. } } => {
+                write!(f, "{pending}; set update.unavailable to stop old replicas first")
+            }
+            Cause::Unplaced { pending } => pending.fmt(f),
+            Cause::NotStarted => f.write_str("a replica was not started in time"),
+            Cause::Ended { exit } => write!(f, "a replica {exit}"),
+            Cause::Unhealthy => f.write_str("a replica did not become healthy in time"),
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Plain data for the shell, HTTP and metrics.
+
+use alloc::vec::Vec;
+
+use base::Duration;
+
+use crate::controller::placement::Room;
+use crate::spec::ImageReference;
+use crate::state::{Container, Failure, Pending, Replica, State};
+use crate::{Name, ReplicaId};
+
+/// The scheduler of one node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// Whether it grants leases and makes plans.
+    pub is_controller: bool,
+    /// For how long it may run containers without another renewal.
+    pub lease_left: Duration,
+    /// The number of programs that it has started and not stopped.
+    pub programs: usize,
+    /// What it has done.
+    pub counters: Counters,
+}
+
+/// What has happened on one node since its start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Counters {
+    /// Programs that were started, or started again.
+    pub starts: u64,
+    /// Programs that have trapped, or exited with a code other than 0.
+    pub failures: u64,
+    /// Attempts to fetch an image.
+    pub fetches: u64,
+    /// Times that its lease has run out.
+    pub lapses: u64,
+    /// Commands that it has proposed.
+    pub proposals: u64,
+    /// Renewals that it has granted as the leader.
+    pub grants: u64,
+    /// Expiries of leases that it has proposed as the leader.
+    pub expiries: u64,
+    /// Slices in which it has planned as the leader.
+    pub slices: u64,
+    /// Steps of any leader's plans that were out of date when they were applied.
+    pub skipped_steps: u64,
+    /// Messages that it could not read.
+    pub malformed_messages: u64,
+}
+
+/// A container in one word.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Condition {
+    /// All wanted replicas are healthy, or have succeeded.
+    Ready,
+    /// Some are not.
+    Incomplete,
+    /// An update is in progress.
+    Updating,
+    /// It is deleted, and its replicas drain.
+    Deleting,
+}
+
+impl Condition {
+    /// The word for users.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Condition::Ready => "ready",
+            Condition::Incomplete => "incomplete",
+            Condition::Updating => "updating",
+            Condition::Deleting => "deleting",
+        }
+    }
+}
+
+/// A container, as any node can tell from its copy of the state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ContainerStatus {
+    /// Its name.
+    pub name: Name,
+    /// The number of its target revision …
+    pub revision: u32,
+    /// … and the image of that.
+    pub image: ImageReference,
+    /// How it is doing.
+    pub condition: Condition,
+    /// The number of replicas that it should have …
+    pub wanted: u16,
+    /// … of those of the target revision that are ready …
+    pub ready: u16,
+    /// … and of those that have no node yet.
+    pub unplaced: u16,
+    /// Why the next of those cannot get one.
+    pub pending: Option<Pending>,
+    /// Why its last update was rolled back.
+    pub failure: Option<Failure>,
+    /// Its replicas of all revisions.
+    pub replicas: Vec<(ReplicaId, Replica)>,
+}
+
+/// All containers, in the order of their names.
+pub fn containers(state: &State) -> impl Iterator<Item = ContainerStatus> {
+    let room = Room::of(state);
+    state.containers().iter().map(move |(name, container)| describe(name, container, &room))
+}
+
+/// The container with this name.
+pub fn container(state: &State, name: &str) -> Option<ContainerStatus> {
+    let (name, container) = state.containers().get_key_value(name)?;
+    Some(describe(name, container, &Room::of(state)))
+}
+
+fn describe(name: &Name, container: &Container, room: &Room) -> ContainerStatus {
+    let (target, wanted, ready) =
+        (container.target(), container.policy.replicas, container.ready());
+    let unplaced = wanted.saturating_sub(container.current().count() as u16);
+    let condition = match container.update {
+        _ if container.is_deleted => Condition::Deleting,
+        Some(_) => Condition::Updating,
+        None if ready >= wanted => Condition::Ready,
+        None => Condition::Incomplete,
+    };
+    let id = |number| ReplicaId { container: name.clone(), number };
+    ContainerStatus {
+        name: name.clone(),
+        revision: target.number,
+        image: target.image(),
+        condition,
+        wanted,
+        ready,
+        unplaced,
+        pending: (unplaced > 0).then(|| room.obstacle(&target.template.resources)).flatten(),
+        failure: container.failure,
+        replicas: container.replicas.iter().map(|(number, it)| (id(*number), *it)).collect(),
+    }
+}

@@ -1,0 +1,125 @@
+//! Tests of single parts, and what they have in common.
+
+mod commands;
+mod leases;
+mod limits;
+mod planning;
+mod specifications;
+
+use base::LogIndex;
+use crypto::Digest;
+
+use crate::spec::Specification;
+use crate::state::{Capacities, Command, Effect, Observation, Outcome, Phase, State, Step};
+use crate::{Name, NodeKey, ReplicaId, ResourceRequirement};
+
+const PLENTY: ResourceRequirement = ResourceRequirement::new(1 << 50, 1 << 50, 1 << 50);
+
+pub(crate) fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+pub(crate) fn digest(number: u16) -> Digest {
+    let mut bytes = [0xab; 32];
+    bytes[..2].copy_from_slice(&number.to_be_bytes());
+    Digest(bytes)
+}
+
+pub(crate) fn specification(image: &str, replicas: u16) -> Specification {
+    let mut specification = Specification::of(image.parse().unwrap());
+    specification.policy.replicas = replicas;
+    specification
+}
+
+fn replica(container: &str, number: u16) -> ReplicaId {
+    ReplicaId { container: name(container), number }
+}
+
+fn place(container: &str, number: u16, node: u16) -> Step {
+    Step::Place { replica: replica(container, number), node: NodeKey(node) }
+}
+
+/// A state, with the test in the place of all proposers.
+struct Bench {
+    state: State,
+    clock_ms: u64,
+}
+
+impl Bench {
+    /// Node 1 has joined, leads, and holds the image `one`.
+    fn new(capacities: Capacities, capacity: ResourceRequirement) -> Bench {
+        let mut bench = Bench { state: State::new(capacities), clock_ms: 0 };
+        bench.join(1, capacity).unwrap();
+        bench.apply(&Command::Lead { node: NodeKey(1), boot: 1, previous: LogIndex(0) }).unwrap();
+        bench.put_image("one", 1).unwrap();
+        bench.report(1, vec![], vec![(digest(1), true)]).unwrap();
+        bench
+    }
+
+    fn usual() -> Bench {
+        Bench::new(Capacities::NODE, PLENTY)
+    }
+
+    fn apply(&mut self, command: &Command) -> Outcome {
+        self.state.apply(&command.encode(), self.state.index().next(), self.clock_ms)
+    }
+
+    /// Returns the reason, after checking that nothing has changed.
+    #[track_caller]
+    fn refused(&mut self, attempt: impl FnOnce(&mut Bench) -> Outcome) -> String {
+        let before = self.state.clone();
+        let refusal = attempt(self).unwrap_err();
+        assert!(self.state == before);
+        refusal.to_string()
+    }
+
+    fn session(&self, node: u16) -> LogIndex {
+        self.state.nodes().get(&NodeKey(node)).map(|node| node.session).unwrap_or_default()
+    }
+
+    fn join(&mut self, node: u16, capacity: ResourceRequirement) -> Outcome {
+        self.apply(&Command::Join {
+            node: NodeKey(node),
+            boot: 1,
+            previous: self.session(node),
+            capacity,
+        })
+    }
+
+    fn put_image(&mut self, image: &str, number: u16) -> Outcome {
+        self.apply(&Command::PutImage { name: name(image), digest: digest(number), size_bytes: 9 })
+    }
+
+    fn put(&mut self, container: &str, specification: Specification) -> Outcome {
+        self.apply(&Command::PutContainer { name: name(container), specification })
+    }
+
+    fn report(
+        &mut self,
+        node: u16,
+        replicas: Vec<Observation>,
+        images: Vec<(Digest, bool)>,
+    ) -> Outcome {
+        let (session, view) = (self.session(node), self.state.index());
+        self.apply(&Command::Report { node: NodeKey(node), session, view, replicas, images })
+    }
+
+    fn observe(&mut self, node: u16, id: &ReplicaId, phase: Option<Phase>) {
+        let epoch = self.state.replica(id).unwrap().epoch;
+        let observation = Observation { epoch, phase, restarts: 0, last_exit: None };
+        self.report(node, vec![observation], vec![]).unwrap();
+    }
+
+    /// Returns how many steps were skipped.
+    fn plan_from(&mut self, view: LogIndex, steps: Vec<Step>) -> u16 {
+        let reign = self.state.reign().unwrap().since;
+        match self.apply(&Command::Plan { reign, view, steps }) {
+            Ok(Effect::Planned { skipped }) => skipped,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn plan(&mut self, steps: Vec<Step>) -> u16 {
+        self.plan_from(self.state.index(), steps)
+    }
+}

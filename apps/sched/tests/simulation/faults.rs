@@ -1,0 +1,80 @@
+//! Breaks machines and the network, and repairs them.
+
+use super::world::{Happening, Input, World};
+
+impl World {
+    pub(super) fn change_leader(&mut self) {
+        if self.prng.chance(1, 3) {
+            self.elect();
+        }
+    }
+
+    pub(super) fn inject_fault(&mut self) {
+        let victim = if self.prng.chance(1, 3) { self.log.leader } else { self.any_machine() };
+        // Around the length of a lease, most races are open.
+        let millis = if self.prng.chance(1, 4) {
+            self.prng.below(1_000)
+        } else {
+            self.prng.between(3_500, 9_000)
+        };
+        match self.prng.below(12) {
+            0 => self.crash(victim),
+            1 => self.pause(victim),
+            2 => self.cut_off(victim),
+            3 => {
+                let companion = self.any_machine();
+                self.cut_off(victim);
+                self.cut_off(companion);
+                self.schedule(millis, Happening::Recover { machine: companion });
+            }
+            4 | 5 => self.machines[victim].is_mute = true,
+            6 => self.machines[victim].is_disk_full = true,
+            7 => return self.is_noisy = !self.is_noisy,
+            _ => return self.change_leader(),
+        }
+        self.note(format_args!("machine {victim} has a fault for {millis} ms"));
+        self.schedule(millis, Happening::Recover { machine: victim });
+    }
+
+    pub(super) fn crash(&mut self, index: usize) {
+        let machine = &mut self.machines[index];
+        (machine.scheduler, machine.backlog, machine.leader) = (None, None, None);
+        machine.was_paused = false;
+        machine.programs.clear();
+        self.count("crash");
+    }
+
+    pub(super) fn pause(&mut self, index: usize) {
+        if self.machines[index].scheduler.is_some() {
+            self.machines[index].backlog.get_or_insert_default();
+            self.machines[index].was_paused = true;
+            self.count("pause");
+        }
+    }
+
+    pub(super) fn cut_off(&mut self, index: usize) {
+        self.machines[index].is_cut_off = true;
+        self.count("partition");
+    }
+
+    pub(super) fn recover(&mut self, index: usize) {
+        self.note(format_args!("machine {index} recovers"));
+        let machine = &mut self.machines[index];
+        (machine.is_cut_off, machine.is_mute, machine.is_disk_full) = (false, false, false);
+        if machine.scheduler.is_none() {
+            return self.boot(index);
+        }
+        let Some(backlog) = machine.backlog.take() else { return };
+        let boot = machine.boot;
+        for input in backlog.into_iter().chain([Input::Timeout]) {
+            self.check_owners();
+            self.deliver(index, boot, input);
+        }
+        self.machines[index].was_paused = false;
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.is_noisy = false;
+        (0..self.machines.len()).for_each(|index| self.recover(index));
+    }
+}

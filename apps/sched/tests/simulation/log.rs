@@ -1,0 +1,166 @@
+//! A model of the replicated log. It promises no more than the real one: a command of any node, deposed or
+//! not, is committed at most once, perhaps long after its proposer has given up or crashed.
+
+use base::LogIndex;
+
+use super::world::{Happening, Input, World};
+use crate::Ticket;
+use crate::state::{Capacities, Command, Effect, Outcome, State, Step};
+
+/// The node's deadline for commands and reads.
+const OUTCOME_WITHIN: u64 = 3_000;
+const HEARTBEAT: u64 = 250;
+
+pub(super) struct Log {
+    /// The commands, with the cluster's clock and their outcome.
+    pub(super) entries: Vec<(Vec<u8>, u64, Outcome)>,
+    /// The state after all of them.
+    pub(super) state: State,
+    /// A length of the log, and the state at it.
+    pub(super) snapshot: (usize, Vec<u8>),
+    pub(super) leader: usize,
+    /// Until then, an election is in progress.
+    pub(super) leaderless_until: u64,
+}
+
+impl Log {
+    pub(super) fn new() -> Log {
+        let state = State::new(Capacities::NODE);
+        Log {
+            entries: Vec::new(),
+            state,
+            snapshot: (0, Vec::new()),
+            leader: 0,
+            leaderless_until: 0,
+        }
+    }
+}
+
+impl World {
+    fn has_leader(&self) -> bool {
+        self.machines[self.log.leader].is_in_touch() && self.now >= self.log.leaderless_until
+    }
+
+    pub(super) fn propose(&mut self, machine: usize, ticket: Option<Ticket>, command: Vec<u8>) {
+        let (boot, delay) = (self.machines[machine].boot, self.delay());
+        let deadline = self.now + OUTCOME_WITHIN;
+        self.schedule(delay, Happening::Commit { machine, boot, ticket, command, deadline });
+    }
+
+    pub(super) fn try_commit(&mut self, attempt: Happening) {
+        let Happening::Commit { machine, boot, mut ticket, command, deadline } = attempt else {
+            return;
+        };
+        let is_done = self.has_leader() && !self.machines[machine].is_cut_off;
+        if is_done {
+            if self.now > deadline {
+                self.count("late command");
+            }
+            _ = self.commit(command.clone());
+        }
+        if (is_done || self.now >= deadline)
+            && let Some(ticket) = ticket.take()
+        {
+            let length = if is_done { self.log.entries.len() } else { 0 };
+            let input = Input::Entries { length, outcome: Some((ticket, is_done)) };
+            let delay = self.delay();
+            self.schedule(delay, Happening::Input { machine, boot, input });
+        }
+        if !is_done && (self.now < deadline || self.prng.chance(49, 50)) {
+            self.schedule(100, Happening::Commit { machine, boot, ticket, command, deadline });
+        }
+    }
+
+    pub(super) fn commit(&mut self, command: Vec<u8>) -> Outcome {
+        let length = self.log.entries.len() + 1;
+        let outcome = self.log.state.apply(&command, LogIndex(length as u64), self.now);
+        let decoded = Command::decode(&command).expect("schedulers propose well-formed commands");
+        self.note(format_args!("{length}: {decoded:?} -> {outcome:?}"));
+        if let Ok(effect) = outcome {
+            self.count_effects(&decoded, effect);
+        }
+        self.log.entries.push((command, self.now, outcome.clone()));
+        self.check_commit();
+        if length.is_multiple_of(16) {
+            self.log.state.check_invariants();
+            self.log.snapshot = (length, self.log.state.save());
+        }
+        self.replicate();
+        outcome
+    }
+
+    fn count_effects(&mut self, command: &Command, effect: Effect) {
+        match (command, effect) {
+            (Command::Expire { .. }, _) => self.count("expiry"),
+            (_, Effect::Updating { .. }) => self.count("update"),
+            (_, Effect::Planned { skipped: 1.. }) => self.count("skipped step"),
+            (Command::Plan { steps, .. }, _) => steps.iter().for_each(|step| match step {
+                Step::Place { .. } => self.count("placement"),
+                Step::Promote { .. } => self.count("promotion"),
+                Step::RollBack { .. } => self.count("rollback"),
+                Step::Collect { .. } => self.count("collection"),
+                _ => {}
+            }),
+            _ => {}
+        }
+    }
+
+    fn replicate(&mut self) {
+        let length = self.log.entries.len();
+        for machine in 0..self.machines.len() {
+            if self.machines[machine].is_in_touch() && self.machines[machine].applied < length {
+                let delay = self.delay();
+                self.tell(machine, delay, Input::Entries { length, outcome: None });
+            }
+        }
+    }
+
+    /// A read also succeeds on a node that no longer leads, and shows nothing that was committed later.
+    pub(super) fn read(&mut self, machine: usize, ticket: Ticket) {
+        let (delay, length, is_done) =
+            if self.machines[self.log.leader].is_in_touch() && !self.machines[machine].is_cut_off {
+                let election = self.log.leaderless_until.saturating_sub(self.now);
+                (election + self.delay(), self.log.entries.len(), true)
+            } else {
+                (OUTCOME_WITHIN, 0, false)
+            };
+        self.tell(machine, delay, Input::Entries { length, outcome: Some((ticket, is_done)) });
+    }
+
+    /// Those who are cut off keep believing in the leader that they knew.
+    pub(super) fn heartbeat(&mut self) {
+        self.schedule(HEARTBEAT, Happening::Heartbeat);
+        if !self.machines[self.log.leader].is_in_touch() {
+            return self.elect();
+        }
+        for machine in (0..self.machines.len()).filter(|_| self.has_leader()).collect::<Vec<_>>() {
+            let leader = Some(self.log.leader);
+            if self.machines[machine].is_in_touch() && self.machines[machine].leader != leader {
+                let delay = self.delay();
+                self.tell(machine, delay, Input::Leader(leader));
+            }
+        }
+        self.replicate();
+    }
+
+    pub(super) fn elect(&mut self) {
+        let voters: Vec<usize> =
+            (0..self.machines.len()).filter(|&index| self.machines[index].is_in_touch()).collect();
+        if voters.len() <= self.machines.len() / 2 {
+            return;
+        }
+        let former = self.log.leader;
+        self.log.leader = voters[self.prng.below(voters.len() as u64) as usize];
+        self.log.leaderless_until = self.now + self.prng.between(0, 300);
+        self.note(format_args!("machine {} is elected", self.log.leader));
+        self.count("election");
+        if !voters.contains(&former) && self.machines[former].leader == Some(former) {
+            self.count("deposed leader");
+        }
+        for voter in voters {
+            if self.prng.chance(1, 2) {
+                self.tell(voter, 0, Input::Leader(None));
+            }
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! A node around a scheduler: its clock, its disk with images, and programs that do what their argument says.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use base::limits::LEASE_CLOCK_ERROR_MAX_PERCENT;
+use base::{Instant, LogIndex, Prng};
+use crypto::Digest;
+
+use super::world::{Input, World, index_of, key};
+use crate::state::{Capacities, Revision};
+use crate::{Config, Epoch, Event, Output, ReplicaId, ResourceRequirement, Scheduler};
+
+pub(super) const CAPACITY: ResourceRequirement = ResourceRequirement::new(1_000, 64 << 20, 8 << 20);
+
+pub(super) struct Program {
+    pub(super) id: ReplicaId,
+    pub(super) revision: Rc<Revision>,
+    /// Whether it is in the mesh.
+    pub(super) is_serving: bool,
+    serial: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Machine {
+    /// `None` while it is down.
+    pub(super) scheduler: Option<Scheduler>,
+    pub(super) boot: u64,
+    pub(super) programs: BTreeMap<Epoch, Program>,
+    pub(super) disk: BTreeSet<Digest>,
+    pub(super) applied: usize,
+    pub(super) leader: Option<usize>,
+    /// While it is paused: what has arrived.
+    pub(super) backlog: Option<Vec<Input>>,
+    /// Whether it is paused, or has not yet worked off its backlog.
+    pub(super) was_paused: bool,
+    pub(super) is_cut_off: bool,
+    /// Whether the messages of its scheduler are lost, although the log works.
+    pub(super) is_mute: bool,
+    pub(super) is_disk_full: bool,
+    booted_at: u64,
+    /// Its nanoseconds in a true millisecond.
+    rate: u64,
+    timer: Option<u64>,
+}
+
+impl Machine {
+    /// Clocks are as wrong as they may be, or right.
+    pub(super) fn new(prng: &mut Prng) -> Machine {
+        let percent =
+            100 - LEASE_CLOCK_ERROR_MAX_PERCENT + prng.below(3) * LEASE_CLOCK_ERROR_MAX_PERCENT;
+        Machine { rate: percent * 10_000, ..Machine::default() }
+    }
+
+    pub(super) fn is_in_touch(&self) -> bool {
+        self.scheduler.is_some() && self.backlog.is_none() && !self.is_cut_off
+    }
+
+    pub(super) fn clock(&self, now: u64) -> Instant {
+        Instant::from_nanos((now - self.booted_at) * self.rate)
+    }
+}
+
+impl World {
+    /// The machine starts with an empty state, and replays the log.
+    pub(super) fn boot(&mut self, index: usize) {
+        let (boot, members) = (self.next_serial(), (0..self.machines.len()).map(key).collect());
+        let config =
+            Config { id: key(index), boot, resources: CAPACITY, capacities: Capacities::NODE };
+        let mut scheduler = Scheduler::new(config, self.prng.next_u64());
+        let machine = &mut self.machines[index];
+        scheduler.handle_members(members);
+        machine
+            .disk
+            .iter()
+            .for_each(|digest| scheduler.handle_image(*digest, true, Instant::ORIGIN));
+        let length = self.prng.between(0, machine.applied as u64) as usize;
+        (machine.scheduler, machine.boot, machine.booted_at) = (Some(scheduler), boot, self.now);
+        (machine.applied, machine.leader, machine.timer) = (0, None, None);
+        self.tell(index, 0, Input::Entries { length, outcome: None });
+    }
+
+    pub(super) fn deliver(&mut self, index: usize, boot: u64, input: Input) {
+        let machine = &mut self.machines[index];
+        if machine.boot != boot || machine.scheduler.is_none() {
+            return;
+        }
+        if let Some(backlog) = &mut machine.backlog {
+            return backlog.push(input);
+        }
+        let mut scheduler = machine.scheduler.take().unwrap();
+        self.handle(index, &mut scheduler, input);
+        self.machines[index].scheduler = Some(scheduler);
+        self.drain(index);
+    }
+
+    fn handle(&mut self, index: usize, scheduler: &mut Scheduler, input: Input) {
+        let machine = &mut self.machines[index];
+        let now = machine.clock(self.now);
+        match input {
+            Input::Timeout => {
+                machine.timer.take_if(|at| *at <= self.now);
+                scheduler.handle_timeout(now);
+            }
+            Input::Message { from, message } => scheduler.handle_message(from, &message, now),
+            Input::Leader(leader) => {
+                machine.leader = leader;
+                scheduler.handle_leader(leader.map(key));
+            }
+            Input::Entries { length, outcome } => {
+                self.catch_up(index, scheduler, length);
+                if let Some((ticket, is_done)) = outcome {
+                    scheduler.handle_outcome(ticket, is_done, now);
+                }
+            }
+            Input::Program { epoch, serial, event } => {
+                if let Some(program) =
+                    machine.programs.get_mut(&epoch).filter(|it| it.serial == serial)
+                {
+                    program.is_serving &= !matches!(event, Event::Exited(_) | Event::Trapped);
+                    scheduler.handle_event(epoch, event, now);
+                }
+            }
+            Input::Fetched { digest, from } => {
+                let has_room = !machine.is_disk_full;
+                let source = &self.machines[from];
+                let is_sent = source.is_in_touch() && source.disk.contains(&digest);
+                if is_sent && has_room && !(self.is_noisy && self.prng.chance(1, 3)) {
+                    self.machines[index].disk.insert(digest);
+                } else {
+                    self.count("failed fetch");
+                }
+                scheduler.handle_image(digest, self.machines[index].disk.contains(&digest), now);
+            }
+        }
+    }
+
+    fn catch_up(&mut self, index: usize, scheduler: &mut Scheduler, length: usize) {
+        let (saved_length, saved) = &self.log.snapshot;
+        if self.machines[index].applied + 8 < *saved_length && *saved_length <= length {
+            scheduler.restore(saved).expect("a saved state can be restored");
+            self.machines[index].applied = *saved_length;
+            self.count("snapshot");
+        }
+        let applied = &mut self.machines[index].applied;
+        while *applied < length {
+            let (command, clock_ms, outcome) = &self.log.entries[*applied];
+            *applied += 1;
+            assert_eq!(scheduler.apply(command, LogIndex(*applied as u64), *clock_ms), *outcome);
+        }
+    }
+
+    pub(super) fn drain(&mut self, index: usize) {
+        let now = self.machines[index].clock(self.now);
+        while let Some(output) = self.machines[index].scheduler.as_mut().unwrap().poll_output(now) {
+            self.carry_out(index, output);
+        }
+        let machine = &mut self.machines[index];
+        let Some(deadline) = machine.scheduler.as_ref().unwrap().poll_timeout() else { return };
+        if deadline <= now {
+            let is_about_to_fire = machine.timer.is_some_and(|timer| timer <= self.now);
+            return assert!(is_about_to_fire, "a scheduler comes to rest");
+        }
+        let at = machine.booted_at + deadline.as_nanos().div_ceil(machine.rate);
+        if machine.timer.is_none_or(|timer| at < timer) {
+            machine.timer = Some(at);
+            self.tell(index, at - self.now, Input::Timeout);
+        }
+    }
+
+    fn carry_out(&mut self, index: usize, output: Output) {
+        if !matches!(output, Output::Send { .. } | Output::Propose { .. } | Output::Read { .. }) {
+            self.note(format_args!("machine {index}: {output:?}"));
+        }
+        let programs = &mut self.machines[index].programs;
+        match output {
+            Output::Send { to, message } => self.send(index, index_of(to), message),
+            Output::Propose { ticket, command } => self.propose(index, Some(ticket), command),
+            Output::Read { ticket } => self.read(index, ticket),
+            Output::Start { replica, epoch, revision } => {
+                self.start(index, replica, epoch, revision)
+            }
+            Output::Register { epoch, .. } => programs.get_mut(&epoch).unwrap().is_serving = true,
+            Output::Drain { epoch, .. } => {
+                let program = programs.get_mut(&epoch).unwrap();
+                program.is_serving = false;
+                let (serial, event) = (program.serial, Event::Drained);
+                // Some have a connection that outlasts the time to drain.
+                let delay = if self.prng.chance(1, 8) { 60_000 } else { self.prng.below(300) };
+                self.tell(index, delay, Input::Program { epoch, serial, event });
+                self.check_availability();
+            }
+            Output::Stop { epoch, .. } => {
+                programs.remove(&epoch).expect("only what was started is stopped");
+                self.check_availability();
+            }
+            Output::FetchImage { digest, from, .. } => {
+                let delay = self.delay() + 20;
+                self.tell(index, delay, Input::Fetched { digest, from: index_of(from) });
+            }
+            Output::DeleteImage { digest } => {
+                self.check_deletion(index, digest);
+                assert!(self.machines[index].disk.remove(&digest));
+            }
+        }
+    }
+
+    fn start(&mut self, index: usize, id: ReplicaId, epoch: Epoch, revision: Rc<Revision>) {
+        let (serial, later) = (self.next_serial(), self.prng.between(2_000, 20_000));
+        let (healthy, started) = ((self.prng.between(2, 200), Event::Healthy), (1, Event::Started));
+        let script = match behaviour(&revision) {
+            "good" => vec![started, healthy],
+            "sick" => vec![started, (50, Event::Unhealthy)],
+            "broken" => vec![(1, Event::Trapped)],
+            "brief" => vec![started, healthy, (300, Event::Exited(1))],
+            "job" => vec![started, healthy, (later / 10, Event::Exited(0))],
+            "flaky" => {
+                vec![started, healthy, (later / 2, Event::Unhealthy), (later, Event::Trapped)]
+            }
+            other => panic!("no program is called {other}"),
+        };
+        for (delay, event) in script {
+            if matches!(event, Event::Trapped | Event::Exited(1)) {
+                self.count("program failure");
+            }
+            self.tell(index, delay, Input::Program { epoch, serial, event });
+        }
+        let program = Program { id, revision, is_serving: false, serial };
+        assert!(
+            self.machines[index].programs.insert(epoch, program).is_none(),
+            "it is started once"
+        );
+        self.check_start(index, epoch);
+    }
+}
+
+pub(super) fn behaviour(revision: &Revision) -> &str {
+    &revision.template.arguments[0]
+}

@@ -1,0 +1,118 @@
+//! Real schedulers on a model of the log, with faults and programs from a seed.
+//!
+//! `SCHED_SEEDS=0..1000` runs more seeds, and `SCHED_LOG=1` prints what happens.
+
+mod checkers;
+mod faults;
+mod log;
+mod machine;
+mod operator;
+mod stories;
+mod world;
+
+use std::collections::BTreeMap;
+use std::panic::catch_unwind;
+
+use crate::planted::{Bug, PLANTED};
+use world::World;
+
+/// What a run does to the cluster.
+#[derive(Clone, Copy, Debug)]
+enum Profile {
+    /// Only changes of the leader, so no replica may be missed.
+    Calm,
+    /// Every kind of fault.
+    Stormy,
+}
+
+impl Profile {
+    /// So many seeds pass in every run of the tests.
+    fn usual_seeds(self) -> u64 {
+        match self {
+            Profile::Calm => 8,
+            Profile::Stormy => 16,
+        }
+    }
+}
+
+/// Returns how often each thing has happened.
+fn run(profile: Profile, seed: u64) -> BTreeMap<&'static str, u64> {
+    let mut world = World::new(seed, if seed.is_multiple_of(3) { 3 } else { 5 });
+    world.is_calm = matches!(profile, Profile::Calm);
+    world.run_for(2_000);
+    for _ in 0..40 {
+        world.operate();
+        match profile {
+            Profile::Calm => world.change_leader(),
+            Profile::Stormy => world.inject_fault(),
+        }
+        let pause_ms = world.prng.between(0, 3_000);
+        world.run_for(pause_ms);
+    }
+    world.heal();
+    world.await_convergence();
+    world.tally
+}
+
+fn sweep(profile: Profile, expected: &[&str]) {
+    let seeds = std::env::var("SCHED_SEEDS").map_or(0..profile.usual_seeds(), |seeds| {
+        let (first, end) = seeds.split_once("..").expect("SCHED_SEEDS is FIRST..END");
+        first.parse().unwrap()..end.parse().unwrap()
+    });
+    let mut total = BTreeMap::new();
+    for seed in seeds.clone() {
+        let tally = catch_unwind(|| run(profile, seed));
+        for (what, count) in tally.unwrap_or_else(|_| panic!("{profile:?} fails with seed {seed}"))
+        {
+            *total.entry(what).or_insert(0) += count;
+        }
+    }
+    println!("{profile:?} {seeds:?}: {total:?}");
+    for what in expected.iter().filter(|_| seeds.end - seeds.start > 1) {
+        assert!(total.contains_key(what), "no seed has had: {what}");
+    }
+}
+
+#[test]
+fn updates_and_leader_changes_lose_no_replica() {
+    sweep(Profile::Calm, &["election", "update", "promotion", "rollback", "collection"]);
+}
+
+#[test]
+fn ownership_survives_every_fault() {
+    let faults = ["crash", "pause", "partition", "deposed leader", "lost message", "late command"];
+    let effects = ["expiry", "snapshot", "skipped step", "failed fetch", "program failure"];
+    sweep(Profile::Stormy, &[&faults[..], &effects[..]].concat());
+}
+
+/// Each bug with what it violates, and the seed at which the search begins: the last that has found it.
+const BUGS: [(Bug, Profile, &str, u64); 11] = [
+    (Bug::NoDriftMargin, Profile::Stormy, "one owner", 5),
+    (Bug::LeaseCountedFromGrant, Profile::Stormy, "one owner", 13),
+    (Bug::NoWaitAfterLeaderChange, Profile::Stormy, "one owner", 0),
+    (Bug::GrantWithoutRead, Profile::Stormy, "one owner", 1),
+    (Bug::GrantWhileExpiring, Profile::Stormy, "one owner", 6),
+    (Bug::FormerLeaderObeyed, Profile::Stormy, "one owner", 0),
+    (Bug::SessionSurvivesRestart, Profile::Stormy, "one owner", 0),
+    (Bug::CapacityIgnored, Profile::Calm, "capacity", 0),
+    (Bug::DrainBeforeHealthy, Profile::Calm, "availability", 0),
+    (Bug::UsedImageCollected, Profile::Calm, "images", 0),
+    (Bug::NoRollback, Profile::Calm, "convergence", 0),
+];
+
+#[test]
+fn planted_bugs_are_found() {
+    for (bug, profile, property, first) in BUGS {
+        PLANTED.set(Some(bug));
+        let failure = |seed| Some((seed, catch_unwind(|| run(profile, seed)).err()?));
+        let found = (first..first + 500).find_map(failure);
+        PLANTED.set(None);
+        let (seed, panic) = found.unwrap_or_else(|| panic!("{bug:?} was not found"));
+        let message = panic.downcast_ref::<String>().map_or("", String::as_str);
+        println!("{bug:?} is found by seed {seed}: {message}");
+        assert!(message.starts_with(property), "{bug:?} should violate {property}: {message}");
+        if seed >= profile.usual_seeds() {
+            run(profile, seed);
+        }
+    }
+}
