@@ -47,7 +47,7 @@ pub use fuel::FUEL_OVERDRAFT_MAX;
 pub use instance::{CallError, Extern, Instance, InstantiateError, LinkedModule, StackFrame, Stop};
 pub use limits::Limits;
 pub use memory::{CHUNK_BYTES, Chunks, Memory, PAGE_BYTES};
-pub use module::{Export, Import, Module};
+pub use module::{Export, FILES_SECTION, Import, Module};
 pub use snapshot::{Restorer, SnapshotError};
 pub use translate::Translator;
 pub use trap::Trap;

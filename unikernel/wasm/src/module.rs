@@ -12,6 +12,9 @@ use crate::code::Instr;
 use crate::memory::Bytes;
 use crate::types::{Bounds, ExternKind, ExternType, FuncType, GlobalType, TableType, ValType};
 
+/// The name of the one custom section whose contents a module [keeps](Module::files).
+pub const FILES_SECTION: &str = "coterie.files";
+
 /// A validated and translated module. It is immutable: share it among instances in an `Rc`.
 #[derive(Default)]
 pub struct Module {
@@ -42,6 +45,7 @@ pub struct Module {
     /// Sorted by function.
     pub(crate) function_names: Vec<(u32, Span)>,
     pub(crate) strings: String,
+    pub(crate) files: Option<Vec<u8>>,
 }
 
 /// A part of one of the module's arrays.
@@ -207,6 +211,11 @@ impl Module {
     /// The declared size of its memory, if it has one.
     pub fn memory(&self) -> Option<Bounds> {
         self.memory
+    }
+
+    /// The contents of the custom section [`FILES_SECTION`], which the runtime does not interpret.
+    pub fn files(&self) -> Option<&[u8]> {
+        self.files.as_deref()
     }
 
     /// The number of functions in the binary, and so the index of the one that initialises an instance.

@@ -167,9 +167,19 @@ impl Instance {
 
     /// Ends the call in progress, if there is one, with [`Trap::Aborted`].
     pub fn abort(&mut self) {
+        self.abort_with(Trap::Aborted);
+    }
+
+    /// Ends the call in progress, if there is one, with a trap that the embedder ran into on its behalf.
+    pub fn abort_with(&mut self, trap: Trap) {
         if self.is_busy() {
-            self.fail(Trap::Aborted);
+            self.fail(trap);
         }
+    }
+
+    /// Where it has stopped: [`Stop::OutOfFuel`] if it can run.
+    pub fn status(&self) -> Stop {
+        self.status
     }
 
     /// The active calls, from the innermost outwards. After a trap, those that were active then.

@@ -21,7 +21,7 @@ use crypto::Hasher;
 use crate::error::Problem::{Malformed, Truncated, Unsupported};
 use crate::error::{Problem, Proposal, TranslateError};
 use crate::limits::Limits;
-use crate::module::Module;
+use crate::module::{FILES_SECTION, Module};
 use body::{Body, Stacks};
 use budget::Budget;
 use emitter::Emitter;
@@ -74,6 +74,8 @@ enum Expect {
         end: usize,
     },
     CustomName,
+    /// The contents of [`FILES_SECTION`].
+    Files,
     NameSubsection,
     /// Function names, after skipping to `start`.
     FunctionName {
@@ -238,8 +240,13 @@ impl Parser {
             Expect::Data { end, address } => self.data(r, end, address)?,
             Expect::Body { .. } if self.body().step(r)? => Expect::Entry,
             Expect::Body { end } => Expect::Body { end },
-            Expect::CustomName if r.name()? == "name" => Expect::NameSubsection,
-            Expect::CustomName => Expect::Skip { end },
+            Expect::CustomName => self.custom_name(r)?,
+            Expect::Files if r.is_at_end() => Expect::Section,
+            Expect::Files => {
+                let bytes = r.some_bytes(end - r.offset())?;
+                self.module.files.get_or_insert_default().extend_from_slice(bytes);
+                expect
+            }
             Expect::NameSubsection => self.or_skip_names(r, Parser::name_subsection)?,
             Expect::FunctionName { start } if r.offset() < start => {
                 r.some_bytes(start - r.offset())?;
@@ -280,6 +287,21 @@ impl Parser {
             _ => return Err(Malformed("unknown version of the binary format")),
         }
         Ok(Expect::Section)
+    }
+
+    fn custom_name(&mut self, r: &mut Reader<'_>) -> Result<Expect> {
+        match r.name()? {
+            "name" => Ok(Expect::NameSubsection),
+            FILES_SECTION if self.module.files.is_some() => {
+                Err(Malformed("the section with the files is repeated"))
+            }
+            FILES_SECTION => {
+                let files = self.module.files.insert(Vec::new());
+                self.budget.reserve(files, self.section_end - r.offset())?;
+                Ok(Expect::Files)
+            }
+            _ => Ok(Expect::Skip { end: self.section_end }),
+        }
     }
 
     fn finish(&mut self) -> Result<()> {

@@ -210,3 +210,22 @@ fn few_bytes_that_cause_much_work_are_spread_over_many_calls() {
         assemble(&format!("(module (func (result {types}) unreachable br_table {targets}))"));
     assert!(count_feeds(&wide) >= 100);
 }
+
+#[test]
+fn the_section_with_the_files_is_kept_and_counted() {
+    let section = |contents: &[u8]| [&sized(wasm::FILES_SECTION.as_bytes()), contents].concat();
+    let contents: Vec<u8> = (0..30_000_u32).map(|number| (number % 251) as u8).collect();
+    let with_files = binary(&[(0, b"\x01xother"), (0, &section(&contents)), ONE_TYPE]);
+    for size in [1, 7, 100_000] {
+        let module = translate_in_pieces(&with_files, size, &Limits::default()).unwrap();
+        assert_eq!(module.files(), Some(&contents[..]));
+        assert!(module.heap_bytes() > contents.len());
+    }
+    assert_eq!(module(SAMPLE).files(), None);
+    assert_eq!(problem(&with_files[..20_000]), Some(Problem::Truncated));
+    let twice = binary(&[(0, &section(b"")), (0, &section(b""))]);
+    assert!(matches!(problem(&twice), Some(Problem::Malformed(_))));
+    let limits = Limits { translated_bytes: contents.len(), ..Limits::default() };
+    let problem = Module::translate(&with_files, &limits).unwrap_err().problem;
+    assert!(matches!(problem, Problem::TooLarge { .. }));
+}
