@@ -5,6 +5,7 @@
 //! before. `cargo test` in this folder runs all of them on the seeds, on what comes of the seeds by small
 //! changes, and on noise: the same inputs every time, in plain Rust.
 
+mod container;
 mod disk;
 mod input;
 mod ip;

@@ -149,6 +149,16 @@ fn wasm_snapshot() {
 }
 
 #[test]
+fn wasi_calls() {
+    run("wasi_calls");
+}
+
+#[test]
+fn wasi_snapshot() {
+    run("wasi_snapshot");
+}
+
+#[test]
 fn resp() {
     run("resp");
 }

@@ -9,6 +9,7 @@ mod network;
 mod proxy;
 mod sched;
 mod tracing;
+mod wasi;
 mod wasm;
 
 pub use liars::*;
@@ -17,6 +18,7 @@ pub use network::*;
 pub use proxy::*;
 pub use sched::*;
 pub use tracing::*;
+pub use wasi::*;
 pub use wasm::*;
 
 // ---- Cluster ----------------------------------------------------------------------------------

@@ -18,6 +18,7 @@ const UNSAFE_PLACES: &[(&str, &str)] = &[
     ("scripts/xtask/src/cluster/process.rs", "what a child does before it becomes another program"),
     ("scripts/xtask/src/interrupt.rs", "signal handlers"),
     ("tests/fuzz/src/targets/pci.rs", "a device at an address that is ours"),
+    ("tests/guests/src/bin/server.rs", "a listener is made from a descriptor's number"),
     ("unikernel/heap/", "memory is handed out by it"),
     ("unikernel/mem/", "memory is copied by address"),
     ("unikernel/platform/", "the machine itself"),

@@ -33,6 +33,8 @@ mod stream;
 mod traceparent;
 mod vhost;
 mod volume;
+mod wasi_calls;
+mod wasi_snapshot;
 mod wasm_module;
 mod wasm_snapshot;
 
@@ -92,6 +94,18 @@ pub(crate) const ALL: &[Target] = &[
         "forged snapshots: refused, or they run within their limits",
         5_000,
         wasm_snapshot::run,
+    ),
+    target(
+        "wasi_calls",
+        "any system call: slices and snapshots cannot be observed",
+        100,
+        wasi_calls::run,
+    ),
+    target(
+        "wasi_snapshot",
+        "forged snapshots of a process: refused, or it stays sound",
+        500,
+        wasi_snapshot::run,
     ),
     // apps
     target("resp", "commands of clients: cut anywhere they are the same", 50_000, resp::run),

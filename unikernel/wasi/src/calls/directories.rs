@@ -1,0 +1,83 @@
+//! Listing a directory, one entry in each step.
+//!
+//! The cookies 0 and 1 are `.` and `..`. After those, a cookie is the lowest inode that is still to be
+//! listed, or in `/kv` the number of the key plus 2.
+
+use alloc::vec::Vec;
+
+use super::metadata::inode_of_key;
+use super::{Arguments, Context, Halt, Kind, Outcome, SEARCH_FUEL};
+use crate::files::{Inode, KV};
+use crate::heap;
+use crate::store::{Operation, Page};
+
+const HEADER_BYTES: u64 = 24;
+
+struct Entry {
+    next_cookie: u64,
+    inode: Inode,
+    kind: Kind,
+    name: Vec<u8>,
+}
+
+/// The last entry is cut off at the end of the buffer; a buffer that is not full marks the end.
+pub(super) fn fd_readdir(
+    context: &mut Context<'_>,
+    [fd, buffer, length, cookie, ..]: Arguments,
+) -> Outcome<u64> {
+    let (directory, done) = (context.directory(fd)?, context.system.call.progress.min(length));
+    context.check(buffer, length)?;
+    let cookie = if done == 0 { cookie } else { context.system.call.cursor };
+    let Some(entry) = context.entry(directory, cookie)? else { return Ok(done) };
+    let mut bytes = heap::buffer(HEADER_BYTES as usize + entry.name.len())?;
+    for word in
+        [entry.next_cookie, entry.inode, entry.name.len() as u64 | (entry.kind as u64) << 32]
+    {
+        bytes.extend_from_slice(&word.to_le_bytes());
+    }
+    bytes.extend_from_slice(&entry.name);
+    bytes.truncate((length - done) as usize);
+    context.write(buffer + done, &bytes)?;
+    let call = &mut context.system.call;
+    (call.progress, call.cursor) = (done + bytes.len() as u64, entry.next_cookie);
+    if call.progress < length { Err(Halt::Continue) } else { Ok(length) }
+}
+
+impl Context<'_> {
+    fn entry(&mut self, directory: Inode, cookie: u64) -> Outcome<Option<Entry>> {
+        self.charge(2 * SEARCH_FUEL + 4 * self.system.files.len());
+        if directory == KV && cookie == 0 {
+            self.system.store.page = Page::default();
+        }
+        let files = &self.system.files;
+        let (next_cookie, inode, name) = match cookie {
+            0 => (1, directory, &b"."[..]),
+            1 => (2, files.metadata(directory).parent.max(1), &b".."[..]),
+            _ if directory == KV => return self.key_entry(cookie),
+            _ => match files.next_child(directory, cookie) {
+                Some(inode) => (inode + 1, inode, files.metadata(inode).name),
+                None => return Ok(None),
+            },
+        };
+        Ok(Some(Entry { next_cookie, inode, kind: self.kind_of(inode), name: heap::copy(name)? }))
+    }
+
+    /// A process keeps one page, so going back starts the listing again.
+    fn key_entry(&mut self, cookie: u64) -> Outcome<Option<Entry>> {
+        self.system.store.take_answer().transpose()?;
+        let (page, number) = (&mut self.system.store.page, cookie - 2);
+        if number < page.first {
+            *page = Page::default();
+        }
+        if let Some(key) = page.keys.get((number - page.first) as usize) {
+            let (inode, name) = (inode_of_key(key), heap::copy(key)?);
+            self.charge(name.len());
+            return Ok(Some(Entry { next_cookie: cookie + 1, inode, kind: Kind::File, name }));
+        }
+        if page.is_last {
+            return Ok(None);
+        }
+        let cursor = heap::copy(&page.cursor)?;
+        self.ask(Operation::List, &cursor, &[]).and(Err(Halt::Continue))
+    }
+}

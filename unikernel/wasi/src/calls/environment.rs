@@ -1,0 +1,91 @@
+//! Arguments, environment, clocks and randomness.
+
+use alloc::vec::Vec;
+
+use super::{Arguments, Context, Halt, Outcome};
+use crate::errno::Errno;
+use crate::heap;
+
+pub(super) const REALTIME: u64 = 0;
+pub(super) const MONOTONIC: u64 = 1;
+const PROCESS_TIME: u64 = 2;
+const THREAD_TIME: u64 = 3;
+
+/// Fuel for one block of SHA-256.
+const HASH_FUEL: usize = 256;
+
+pub(super) fn args_sizes_get(context: &mut Context<'_>, [_, size, ..]: Arguments) -> Outcome<u64> {
+    let strings = heap::copy(&context.system.arguments)?;
+    context.write_sizes(&strings, size)
+}
+
+pub(super) fn environ_sizes_get(
+    context: &mut Context<'_>,
+    [_, size, ..]: Arguments,
+) -> Outcome<u64> {
+    let strings = heap::copy(&context.system.environment)?;
+    context.write_sizes(&strings, size)
+}
+
+pub(super) fn args_get(context: &mut Context<'_>, [list, buffer, ..]: Arguments) -> Outcome<u64> {
+    let strings = heap::copy(&context.system.arguments)?;
+    context.write_strings(&strings, list, buffer)
+}
+
+pub(super) fn environ_get(
+    context: &mut Context<'_>,
+    [list, buffer, ..]: Arguments,
+) -> Outcome<u64> {
+    let strings = heap::copy(&context.system.environment)?;
+    context.write_strings(&strings, list, buffer)
+}
+
+impl Context<'_> {
+    /// Writes the size of the strings, and returns their number.
+    fn write_sizes(&mut self, strings: &[u8], size: u64) -> Outcome<u64> {
+        self.charge(strings.len());
+        self.write(size, &(strings.len() as u32).to_le_bytes())?;
+        Ok(strings.iter().filter(|byte| **byte == 0).count() as u64)
+    }
+
+    fn write_strings(&mut self, strings: &[u8], list: u64, buffer: u64) -> Outcome<u64> {
+        self.charge(strings.len());
+        let (mut addresses, mut address) = (Vec::new(), buffer);
+        for string in strings.split_inclusive(|byte| *byte == 0) {
+            heap::push(&mut addresses, (address as u32).to_le_bytes())?;
+            address += string.len() as u64;
+        }
+        self.check(buffer, strings.len() as u64)?;
+        self.write(list, addresses.as_flattened())?;
+        self.write(buffer, strings)?;
+        Ok(0)
+    }
+}
+
+pub(super) fn clock_res_get(context: &mut Context<'_>, arguments: Arguments) -> Outcome<u64> {
+    clock_time_get(context, arguments).map(|_| 1)
+}
+
+/// Processor time is fuel, at one nanosecond each, so that it is the same on every machine.
+pub(super) fn clock_time_get(context: &mut Context<'_>, [clock, ..]: Arguments) -> Outcome<u64> {
+    match clock {
+        REALTIME => Ok(context.system.clock.calendar()),
+        MONOTONIC => Ok(context.system.clock.monotonic),
+        PROCESS_TIME | THREAD_TIME => Ok(context.fuel_used),
+        _ => Err(Errno::Inval.into()),
+    }
+}
+
+pub(super) fn random_get(
+    context: &mut Context<'_>,
+    [buffer, length, ..]: Arguments,
+) -> Outcome<u64> {
+    context.check(buffer, length)?;
+    let done = context.system.call.progress.min(length);
+    let bytes = context.system.random.next();
+    let bytes = &bytes[..bytes.len().min((length - done) as usize)];
+    context.charge(HASH_FUEL);
+    context.write(buffer + done, bytes)?;
+    context.system.call.progress = done + bytes.len() as u64;
+    if context.system.call.progress < length { Err(Halt::Continue) } else { Ok(0) }
+}

@@ -1,0 +1,139 @@
+//! The files of `/kv`. A call that changes one returns when the store has committed the change.
+
+use alloc::vec::Vec;
+
+use super::paths::Opening;
+use super::{BYTES_PER_FUEL, Context, Halt, Outcome};
+use crate::descriptors::{OpenKey, Target, Truncation};
+use crate::errno::{Errno, require};
+use crate::heap::{self, OutOfMemory};
+use crate::store::{Operation, Request};
+
+impl Context<'_> {
+    /// Blocks at first, and returns the answer when the call is entered again.
+    pub(super) fn ask(
+        &mut self,
+        operation: Operation,
+        key: &[u8],
+        value: &[u8],
+    ) -> Outcome<Vec<u8>> {
+        if let Some(answer) = self.system.store.take_answer() {
+            let value = answer?;
+            self.charge(value.len() / BYTES_PER_FUEL);
+            return Ok(value);
+        }
+        if self.allowance(1).is_ok() {
+            self.charge((key.len() + value.len()) / BYTES_PER_FUEL);
+            self.system.store.ask(Request {
+                operation,
+                key: heap::copy(key)?,
+                value: heap::copy(value)?,
+            });
+            self.system.meter.note_out(key.len() + value.len());
+        }
+        Err(Halt::Block)
+    }
+
+    pub(super) fn open_key(&mut self, key: &[u8], how: Opening) -> Outcome<Target> {
+        require(!how.wants_directory, Errno::NotDir)?;
+        let mut open =
+            OpenKey { key: heap::copy(key)?, value: Vec::new(), truncation: Truncation::Done };
+        // The progress is 1 once the key is known to exist.
+        if how.creates && (how.is_exclusive || !how.truncates) && self.system.call.progress == 0 {
+            match self.ask(Operation::Create, key, &[]) {
+                Err(Halt::Error(Errno::Exist)) if !how.is_exclusive => {
+                    self.system.call.progress = 1
+                }
+                outcome => return outcome.map(|_| Target::Key(open)),
+            }
+        }
+        if !(how.creates && how.truncates) {
+            open.value = self.ask(Operation::Get, key, &[])?;
+        }
+        if how.truncates {
+            (open.value, open.truncation) = (Vec::new(), Truncation::Due);
+        }
+        require(self.system.descriptors.room_for_values() >= Some(open.value.len()), Errno::Fbig)?;
+        Ok(Target::Key(open))
+    }
+
+    fn key_mut(&mut self, fd: u64) -> Result<&mut OpenKey, Errno> {
+        match &mut self.system.descriptors.get_mut(fd)?.target {
+            Target::Key(open) => Ok(open),
+            _ => Err(Errno::Badf),
+        }
+    }
+
+    /// A copy of the descriptor's value with another size, if the limit allows that.
+    fn resized(&mut self, fd: u64, size: u64) -> Outcome<Vec<u8>> {
+        self.charge_tables();
+        let room = self.system.descriptors.room_for_values().unwrap_or(0);
+        let old = &self.key_mut(fd)?.value;
+        require(size <= (old.len() + room) as u64, Errno::Fbig)?;
+        let value = copy_of_size(old, size as usize)?;
+        self.charge(value.len() / BYTES_PER_FUEL);
+        Ok(value)
+    }
+
+    /// Sends a change, and gives the descriptor its new value once that is committed.
+    fn commit(
+        &mut self,
+        fd: u64,
+        change: Option<(Operation, &[u8])>,
+        value: Vec<u8>,
+    ) -> Outcome<()> {
+        let key = heap::copy(&self.key_mut(fd)?.key)?;
+        let (operation, bytes) = change.unwrap_or((Operation::Put, &value));
+        self.ask(operation, &key, bytes)?;
+        *self.key_mut(fd)? = OpenKey { key, value, truncation: Truncation::Done };
+        Ok(())
+    }
+
+    /// Only the written bytes are sent, so what others have written meanwhile is not overwritten.
+    pub(super) fn write_key(
+        &mut self,
+        fd: u64,
+        offset: u64,
+        appends: bool,
+        bytes: &[u8],
+    ) -> Outcome<()> {
+        let size = self.size(fd)?.max(offset.saturating_add(bytes.len() as u64));
+        let mut value = self.resized(fd, size)?;
+        value[offset as usize..][..bytes.len()].copy_from_slice(bytes);
+        let operation =
+            if appends { Operation::Append } else { Operation::Overwrite(offset as u32) };
+        let is_partial = self.key_mut(fd)?.truncation == Truncation::Done;
+        self.commit(fd, is_partial.then_some((operation, bytes)), value)
+    }
+
+    pub(super) fn resize_key(&mut self, fd: u64, size: u64) -> Outcome<()> {
+        let outcome = self.resized(fd, size).and_then(|value| self.commit(fd, None, value));
+        if let Err(Halt::Error(_)) = outcome {
+            self.cancel_truncation(fd);
+        }
+        outcome
+    }
+
+    /// Does nothing unless the descriptor is a key with a truncation that is due.
+    pub(super) fn commit_truncation(&mut self, fd: u64) -> Outcome<()> {
+        match &self.system.descriptors.get(fd)?.target {
+            Target::Key(open) if open.truncation == Truncation::Due => {
+                self.commit(fd, None, Vec::new())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn cancel_truncation(&mut self, fd: u64) {
+        if let Ok(OpenKey { truncation: truncation @ Truncation::Due, .. }) = self.key_mut(fd) {
+            *truncation = Truncation::Failed;
+        }
+    }
+}
+
+fn copy_of_size(bytes: &[u8], size: usize) -> Result<Vec<u8>, OutOfMemory> {
+    let mut copy = heap::buffer(size)?;
+    copy.extend_from_slice(&bytes[..size.min(bytes.len())]);
+    copy.resize(size, 0);
+    Ok(copy)
+}

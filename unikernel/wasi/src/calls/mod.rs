@@ -1,0 +1,175 @@
+//! The functions that a program calls, and what they share: its memory, fuel and blocking.
+//!
+//! A call that cannot finish at once is entered again with the same arguments. The program does not run in
+//! between, so only [`Call`] has to say how far it has come.
+
+mod descriptors;
+mod directories;
+mod environment;
+mod keys;
+mod metadata;
+mod paths;
+mod poll;
+mod table;
+mod transfer;
+
+use alloc::vec::Vec;
+
+pub(crate) use table::{FUNCTIONS, Function};
+use wasm::{CHUNK_BYTES, Memory, Trap};
+
+use crate::errno::{Errno, require};
+use crate::heap::{self, OutOfMemory};
+use crate::system::{Call, System};
+
+/// Fuel for entering a call.
+const ENTRY_FUEL: u64 = 128;
+
+/// Fuel for allocating or freeing a chunk or block, as in the runtime.
+const CHUNK_FUEL: u64 = 256;
+
+/// Fuel for a search in a sorted table.
+const SEARCH_FUEL: usize = 64;
+
+/// Bytes to or from the memory for one unit of fuel. Most are copied twice.
+const BYTES_PER_FUEL: usize = 16;
+
+/// The bits of the arguments, extended with zeros, so that sums of addresses and lengths cannot overflow.
+pub(crate) type Arguments = [u64; 9];
+
+/// Why a call has no result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Halt {
+    Error(Errno),
+    /// It has done a step, and can do the next one right away.
+    Continue,
+    /// It waits for the owner, for bandwidth or for its deadline.
+    Block,
+    Trap(Trap),
+    Exit(u32),
+}
+
+type Outcome<T> = Result<T, Halt>;
+
+/// The types of files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    CharacterDevice = 2,
+    Directory = 3,
+    File = 4,
+    Socket = 6,
+}
+
+/// One step of a call.
+pub(crate) struct Context<'a> {
+    memory: &'a mut Memory,
+    system: &'a mut System,
+    /// By the process, before this step.
+    fuel_used: u64,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(
+        memory: &'a mut Memory,
+        system: &'a mut System,
+        fuel_used: u64,
+    ) -> Context<'a> {
+        Context { memory, system, fuel_used }
+    }
+
+    /// Enters a function, or else closes the highest descriptor of a program that has ended.
+    pub(crate) fn enter(
+        mut self,
+        function: Option<&Function>,
+        arguments: Arguments,
+    ) -> Outcome<()> {
+        let (call, now) = (self.system.call, self.system.clock.monotonic);
+        let began = if call.has_begun { call.began } else { now };
+        self.system.call =
+            Call { has_begun: true, began, is_blocked: false, deadline: u64::MAX, ..call };
+        self.system.streams.has_changed = false;
+        let (touched, blocks) = (self.memory.touched_bytes(), self.system.files.blocks.used());
+        let outcome = match function {
+            Some(function) => self.call(function, arguments),
+            None => self.close(self.system.descriptors.end() as u64 - 1),
+        };
+        let chunks = (self.memory.touched_bytes() - touched) / CHUNK_BYTES as u64;
+        let System { call, meter, files, .. } = self.system;
+        meter.call_fuel +=
+            ENTRY_FUEL + CHUNK_FUEL * (chunks + files.blocks.used().abs_diff(blocks) as u64);
+        if outcome == Err(Halt::Block) {
+            let delay = meter.bandwidth.delay().unwrap_or(u64::MAX);
+            (call.is_blocked, call.deadline) = (true, call.deadline.min(now.saturating_add(delay)));
+        }
+        outcome
+    }
+
+    fn call(&mut self, function: &Function, arguments: Arguments) -> Outcome<()> {
+        let mut first = None;
+        // Checked first, so that a call that fails with `EFAULT` has had no effect.
+        for (letter, address) in function.parameters.iter().zip(arguments) {
+            if letter.is_ascii_digit() {
+                self.check(address, u64::from(letter - b'0'))?;
+                first.get_or_insert((address, usize::from(letter - b'0')));
+            }
+        }
+        let result = (function.body)(self, arguments)?.to_le_bytes();
+        first.map_or(Ok(()), |(address, length)| self.write(address, &result[..length]))
+    }
+
+    fn charge(&mut self, fuel: usize) {
+        self.system.meter.call_fuel += fuel as u64;
+    }
+
+    /// For a call that may visit or move every descriptor, stream and node once.
+    fn charge_tables(&mut self) {
+        let System { descriptors, streams, files, .. } = &*self.system;
+        self.charge(descriptors.end() + 2 * streams.len() + 4 * files.len());
+    }
+
+    fn check(&self, address: u64, length: u64) -> Result<(), Errno> {
+        require(address + length <= self.memory.size(), Errno::Fault)
+    }
+
+    /// Appends bytes of the memory to a buffer that has room for them.
+    fn read_into(&mut self, buffer: &mut Vec<u8>, address: u64, length: usize) -> Outcome<()> {
+        self.check(address, length as u64)?;
+        self.charge(length.div_ceil(BYTES_PER_FUEL));
+        let slices = self.memory.slices(address as u32, length as u32).map_err(Halt::Trap)?;
+        slices.for_each(|slice| buffer.extend_from_slice(slice));
+        Ok(())
+    }
+
+    /// The caller has bounded the length.
+    fn read(&mut self, address: u64, length: u64) -> Outcome<Vec<u8>> {
+        let mut bytes = heap::buffer(length as usize)?;
+        self.read_into(&mut bytes, address, length as usize)?;
+        Ok(bytes)
+    }
+
+    /// Beyond the limit on memory, it traps as the program's own write would.
+    fn write(&mut self, address: u64, bytes: &[u8]) -> Outcome<()> {
+        self.check(address, bytes.len() as u64)?;
+        self.charge(bytes.len().div_ceil(BYTES_PER_FUEL));
+        self.memory.write(address as u32, bytes).map_err(Halt::Trap)
+    }
+
+    /// Writes a structure whose fields are each padded to 8 bytes.
+    fn write_words(&mut self, address: u64, words: &[u64]) -> Outcome<()> {
+        let mut bytes = [[0; 8]; 8];
+        bytes.iter_mut().zip(words).for_each(|(bytes, word)| *bytes = word.to_le_bytes());
+        self.write(address, bytes[..words.len()].as_flattened())
+    }
+}
+
+impl From<Errno> for Halt {
+    fn from(errno: Errno) -> Halt {
+        Halt::Error(errno)
+    }
+}
+
+impl From<OutOfMemory> for Halt {
+    fn from(_: OutOfMemory) -> Halt {
+        Halt::Error(Errno::NoMem)
+    }
+}

@@ -1,0 +1,94 @@
+//! Waiting for clocks and descriptors.
+
+use alloc::vec::Vec;
+
+use base::limits::WASI_SUBSCRIPTIONS_MAX;
+
+use super::environment::{MONOTONIC, REALTIME};
+use super::{Arguments, Context, Halt, Outcome, SEARCH_FUEL};
+use crate::descriptors::Target;
+use crate::errno::{Errno, require};
+use crate::heap;
+
+const SUBSCRIPTION_BYTES: usize = 48;
+const EVENT_BYTES: usize = 32;
+
+/// The types of subscriptions and events.
+const CLOCK: u8 = 0;
+const READ: u8 = 1;
+const WRITE: u8 = 2;
+
+/// The flag of a clock's subscription.
+const ABSOLUTE: u64 = 1;
+
+/// The number of bytes, and whether the peer has hung up; `EAGAIN` if there is no event yet.
+type Readiness = Result<(usize, bool), Errno>;
+
+pub(super) fn poll_oneoff(
+    context: &mut Context<'_>,
+    [subscriptions, result, count, ..]: Arguments,
+) -> Outcome<u64> {
+    require((1..=WASI_SUBSCRIPTIONS_MAX as u64).contains(&count), Errno::Inval)?;
+    context.check(result, count * EVENT_BYTES as u64)?;
+    let subscriptions = context.read(subscriptions, count * SUBSCRIPTION_BYTES as u64)?;
+    context.charge(count as usize * SEARCH_FUEL / 2);
+    let mut events = Vec::new();
+    for subscription in subscriptions.as_chunks::<8>().0.as_chunks::<6>().0 {
+        let [user_data, tag, subject, timeout, _, flags] = subscription.map(u64::from_le_bytes);
+        // The rest of these words is padding.
+        let (tag, subject) = (tag as u8, u64::from(subject as u32));
+        let readiness = match tag {
+            CLOCK => context.poll_clock(subject, timeout, flags & ABSOLUTE != 0),
+            READ | WRITE => context.poll_descriptor(subject, tag == READ),
+            _ => return Err(Errno::Inval.into()),
+        };
+        let (errno, (bytes, has_hung_up)) = match readiness {
+            Ok(details) => (0, details),
+            Err(Errno::Again) => continue,
+            // As in POSIX, the next read or write reports it. The C library's `poll` would fail as a whole.
+            Err(Errno::ConnReset | Errno::ConnRefused | Errno::Pipe) => (0, (0, true)),
+            Err(errno) => (errno as u64, (0, false)),
+        };
+        let event = [user_data, errno | u64::from(tag) << 16, bytes as u64, has_hung_up.into()];
+        heap::push(&mut events, event.map(u64::to_le_bytes))?;
+    }
+    if events.is_empty() {
+        return Err(Halt::Block);
+    }
+    context.write(result, events.as_flattened().as_flattened())?;
+    Ok(events.len() as u64)
+}
+
+impl Context<'_> {
+    fn poll_clock(&mut self, clock: u64, timeout: u64, is_absolute: bool) -> Readiness {
+        let call = &mut self.system.call;
+        let deadline = match (clock, is_absolute) {
+            (REALTIME | MONOTONIC, false) => call.began.saturating_add(timeout),
+            (REALTIME, true) => timeout.saturating_sub(self.system.clock.origin),
+            (MONOTONIC, true) => timeout,
+            _ => return Err(Errno::Inval),
+        };
+        call.deadline = call.deadline.min(deadline);
+        require(deadline <= self.system.clock.monotonic, Errno::Again).map(|()| (0, false))
+    }
+
+    fn poll_descriptor(&self, fd: u64, reads: bool) -> Readiness {
+        let (descriptor, streams) = (self.system.descriptors.get(fd)?, &self.system.streams);
+        match descriptor.target {
+            Target::Listener(listener) => {
+                let waiting = streams.backlog(listener);
+                require(reads && waiting > 0, Errno::Again).map(|()| (waiting, false))
+            }
+            Target::Stream(id) if reads => {
+                let (bytes, has_ended) = streams.readable(id)?;
+                Ok((self.allowance(bytes)?, has_ended))
+            }
+            Target::Stream(id) => Ok((self.allowance(streams.writable(id)?)?, false)),
+            Target::Nothing => Ok((0, true)),
+            _ => {
+                let size = self.size(fd).ok().filter(|_| reads).unwrap_or(0);
+                Ok((size.saturating_sub(descriptor.offset) as usize, false))
+            }
+        }
+    }
+}

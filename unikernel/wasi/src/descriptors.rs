@@ -1,0 +1,234 @@
+//! The table of open descriptors. WASI has no `dup`, so each owns what it refers to.
+
+use alloc::vec::Vec;
+
+use base::limits::{KEY_MAX_BYTES, WASI_LISTENERS_MAX, WASI_VALUES_MAX_BYTES};
+use wasm::SnapshotError::Damaged;
+
+use crate::errno::{Errno, require};
+use crate::files::{Files, Inode, ROOT, is_key};
+use crate::heap::{self, OutOfMemory};
+use crate::record::{self, Loader, Saver, check};
+use crate::streams::StreamId;
+
+/// Bits of [`Descriptor::flags`]. The other three ask for synchronous writes, which all writes are.
+pub(crate) const APPEND: u8 = 1;
+pub(crate) const NONBLOCK: u8 = 4;
+pub(crate) const ALL_FLAGS: u8 = 31;
+
+pub(crate) struct Descriptor {
+    pub(crate) target: Target,
+    pub(crate) offset: u64,
+    pub(crate) flags: u8,
+    pub(crate) can_read: bool,
+    pub(crate) can_write: bool,
+}
+
+pub(crate) enum Target {
+    /// Standard input, which is empty.
+    Nothing,
+    Log,
+    Listener(u8),
+    Stream(StreamId),
+    File(Inode),
+    Directory {
+        inode: Inode,
+        is_preopened: bool,
+    },
+    Key(OpenKey),
+}
+
+pub(crate) struct OpenKey {
+    pub(crate) key: Vec<u8>,
+    /// The value at the time of opening, with this descriptor's committed writes.
+    pub(crate) value: Vec<u8>,
+    pub(crate) truncation: Truncation,
+}
+
+/// `O_TRUNC` is combined with the first write, so that replacing a value is atomic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Truncation {
+    /// None was asked for, or it is committed.
+    Done,
+    /// The first write, a sync or the close commits it.
+    Due,
+    /// The first write has failed, so closing must not destroy the old value. A retry still replaces it.
+    Failed,
+}
+
+impl Descriptor {
+    /// For reading and writing.
+    pub(crate) fn new(target: Target, flags: u8) -> Descriptor {
+        Descriptor { target, offset: 0, flags, can_read: true, can_write: true }
+    }
+
+    pub(crate) fn inode(&self) -> Option<Inode> {
+        match self.target {
+            Target::File(inode) | Target::Directory { inode, .. } => Some(inode),
+            _ => None,
+        }
+    }
+
+    fn key(&self) -> Option<&OpenKey> {
+        if let Target::Key(open) = &self.target { Some(open) } else { None }
+    }
+}
+
+pub(crate) struct Descriptors {
+    /// The last one is open.
+    slots: Vec<Option<Descriptor>>,
+    slots_max: usize,
+}
+
+impl Descriptors {
+    pub(crate) fn new(listeners: usize, slots_max: usize) -> Result<Descriptors, OutOfMemory> {
+        let mut slots = Vec::new();
+        heap::reserve(&mut slots, listeners + 4)?;
+        for fd in 0..listeners + 4 {
+            let target = match fd {
+                0 => Target::Nothing,
+                1 | 2 => Target::Log,
+                _ if fd < listeners + 3 => Target::Listener(fd as u8 - 3),
+                _ => Target::Directory { inode: ROOT, is_preopened: true },
+            };
+            let is_log = matches!(target, Target::Log);
+            slots.push(Some(Descriptor {
+                can_read: !is_log,
+                can_write: is_log,
+                ..Descriptor::new(target, 0)
+            }));
+        }
+        Ok(Descriptors { slots, slots_max })
+    }
+
+    /// The number after the highest open descriptor.
+    pub(crate) fn end(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Descriptor> {
+        self.slots.iter().flatten()
+    }
+
+    pub(crate) fn get(&self, fd: u64) -> Result<&Descriptor, Errno> {
+        self.slots.get(fd as usize).and_then(Option::as_ref).ok_or(Errno::Badf)
+    }
+
+    pub(crate) fn get_mut(&mut self, fd: u64) -> Result<&mut Descriptor, Errno> {
+        self.slots.get_mut(fd as usize).and_then(Option::as_mut).ok_or(Errno::Badf)
+    }
+
+    /// The lowest free number, with room to [put](Self::put) a descriptor there.
+    pub(crate) fn vacancy(&mut self) -> Result<u64, Errno> {
+        let fd = self.slots.iter().position(Option::is_none).unwrap_or(self.slots.len());
+        require(fd < self.slots_max, Errno::Mfile)?;
+        heap::reserve(&mut self.slots, 1)?;
+        Ok(fd as u64)
+    }
+
+    /// Uses a number that is vacant, or was open a moment ago.
+    pub(crate) fn put(&mut self, fd: u64, descriptor: Descriptor) {
+        while self.slots.len() <= fd as usize {
+            self.slots.push(None);
+        }
+        self.slots[fd as usize] = Some(descriptor);
+    }
+
+    pub(crate) fn take(&mut self, fd: u64) -> Result<Descriptor, Errno> {
+        let descriptor =
+            self.slots.get_mut(fd as usize).and_then(Option::take).ok_or(Errno::Badf)?;
+        while self.slots.pop_if(|slot| slot.is_none()).is_some() {}
+        Ok(descriptor)
+    }
+
+    /// By how many bytes the values of the open keys may still grow, or `None` if they are too large.
+    pub(crate) fn room_for_values(&self) -> Option<usize> {
+        let used = self.iter().filter_map(Descriptor::key).map(|open| open.value.len()).sum();
+        WASI_VALUES_MAX_BYTES.checked_sub(used)
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let keys = self.iter().filter_map(Descriptor::key);
+        let owned: usize = keys.map(|open| open.key.capacity() + open.value.capacity()).sum();
+        owned + self.slots.capacity() * size_of::<Option<Descriptor>>()
+    }
+
+    pub(crate) fn save(&self, s: &mut Saver) {
+        s.count(self.slots.len());
+        for slot in &self.slots {
+            s.flag(slot.is_some());
+            let Some(it) = slot else { continue };
+            match &it.target {
+                Target::Nothing => s.tag(0),
+                Target::Log => s.tag(1),
+                Target::Listener(listener) => s.tag(2).number((*listener).into()),
+                Target::Stream(id) => s.tag(3).number(id.0),
+                Target::File(inode) => s.tag(4).number(*inode),
+                Target::Directory { inode, is_preopened } => {
+                    s.tag(5).number(*inode).flag(*is_preopened)
+                }
+                Target::Key(open) => {
+                    s.tag(6).bytes(&open.key).bytes(&open.value).tag(open.truncation as u8)
+                }
+            };
+            s.number(it.offset).tag(it.flags).flag(it.can_read).flag(it.can_write);
+        }
+    }
+
+    pub(crate) fn load(l: &mut Loader<'_>, slots_max: usize) -> record::Result<Descriptors> {
+        let (mut slots, mut room) = (Vec::new(), WASI_VALUES_MAX_BYTES);
+        for _ in 0..l.count(slots_max, "descriptors")? {
+            let slot = match l.flag()? {
+                true => Some(Descriptor {
+                    target: Target::load(l, &mut room)?,
+                    offset: l.number()?,
+                    flags: l.tag()?,
+                    can_read: l.flag()?,
+                    can_write: l.flag()?,
+                }),
+                false => None,
+            };
+            heap::push(&mut slots, slot)?;
+        }
+        Ok(Descriptors { slots, slots_max })
+    }
+
+    pub(crate) fn check(&self, files: &Files) -> record::Result<()> {
+        for descriptor in self.iter() {
+            let is_valid = match &descriptor.target {
+                Target::File(inode) => files.exists(*inode) && !files.metadata(*inode).is_directory,
+                Target::Directory { inode, .. } => files.metadata(*inode).is_directory,
+                Target::Key(open) => {
+                    is_key(&open.key)
+                        && (open.truncation == Truncation::Done || open.value.is_empty())
+                }
+                _ => true,
+            };
+            let has_offset = i64::try_from(descriptor.offset).is_ok();
+            check(is_valid && has_offset && descriptor.flags <= ALL_FLAGS, "descriptor")?;
+        }
+        let is_trimmed = self.slots.last().is_none_or(Option::is_some);
+        check(is_trimmed && self.room_for_values().is_some(), "descriptor")
+    }
+}
+
+impl Target {
+    fn load(l: &mut Loader<'_>, room: &mut usize) -> record::Result<Target> {
+        Ok(match l.tag()? {
+            0 => Target::Nothing,
+            1 => Target::Log,
+            2 => Target::Listener(l.count(WASI_LISTENERS_MAX - 1, "listeners")? as u8),
+            3 => Target::Stream(StreamId(l.number()?)),
+            4 => Target::File(l.number()?),
+            5 => Target::Directory { inode: l.number()?, is_preopened: l.flag()? },
+            6 => {
+                let (key, value) = (l.bytes(KEY_MAX_BYTES, "keys")?, l.bytes(*room, "values")?);
+                *room -= value.len();
+                let truncations = [Truncation::Done, Truncation::Due, Truncation::Failed];
+                let truncation = *truncations.get(usize::from(l.tag()?)).ok_or(Damaged)?;
+                Target::Key(OpenKey { key, value, truncation })
+            }
+            _ => return Err(Damaged),
+        })
+    }
+}

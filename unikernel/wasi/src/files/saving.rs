@@ -1,0 +1,93 @@
+//! The file system in a snapshot: its nodes, and the digest of its blocks.
+
+use base::limits::{WASI_FILE_MAX_BYTES, WASI_NAME_MAX_BYTES};
+use crypto::Digest;
+use wasm::{CHUNK_BYTES, SnapshotError};
+
+use super::image::{FIRST, is_valid_name};
+use super::{Files, KV, NET, NOWHERE, Node};
+use crate::heap;
+use crate::record::{Loader, Result, Saver, check};
+
+impl Files {
+    pub(crate) fn save(&mut self, s: &mut Saver) {
+        s.number(self.next_inode).count(self.nodes.len());
+        for node in &self.nodes {
+            s.number(node.inode).number(node.parent).bytes(&node.name).flag(node.is_directory);
+            s.number(node.size)
+                .number(node.modified)
+                .count(node.inherited)
+                .count(node.blocks.len());
+            for (index, slot) in &node.blocks {
+                s.number(u64::from(*index) << 32 | u64::from(*slot));
+            }
+        }
+        s.raw(&self.blocks.digest().0);
+    }
+
+    /// Fills a file system that has only its blocks so far.
+    pub(crate) fn load(&mut self, l: &mut Loader<'_>) -> Result<()> {
+        self.next_inode = l.counter()?;
+        let mut is_claimed = heap::zeros(self.blocks.end())?;
+        for _ in 0..l.count(self.nodes_max, "inodes")? {
+            let node = self.load_node(l, &mut is_claimed)?;
+            let lowest = self.nodes.last().map_or(FIRST, |last| last.inode + 1);
+            let is_free = self.place_of_name(node.parent, &node.name).is_err();
+            check(is_free && (lowest..self.next_inode).contains(&node.inode), "inode")?;
+            self.insert(node).map_err(|_| SnapshotError::OutOfMemory)?;
+        }
+        // These were freed after they had been sent.
+        for (slot, _) in is_claimed.iter().enumerate().filter(|(_, is_claimed)| **is_claimed == 0) {
+            self.blocks.free(slot as u32);
+        }
+        let is_complete = Digest::decode(&mut l.0)? == self.blocks.digest();
+        if is_complete { Ok(()) } else { Err(SnapshotError::WrongChunks) }
+    }
+
+    fn load_node(&self, l: &mut Loader<'_>, is_claimed: &mut [u8]) -> Result<Node> {
+        let mut node = Node {
+            inode: l.number()?,
+            parent: l.number()?,
+            name: l.bytes(WASI_NAME_MAX_BYTES, "names")?,
+            is_directory: l.flag()?,
+            size: l.count(WASI_FILE_MAX_BYTES as usize, "files")? as u64,
+            modified: l.number()?,
+            inherited: l.count(WASI_FILE_MAX_BYTES as usize, "files")?,
+            ..Node::default()
+        };
+        for _ in 0..l.count(node.size.div_ceil(CHUNK_BYTES as u64) as usize, "files")? {
+            let number = l.number()?;
+            let (index, slot) = ((number >> 32) as u32, number as u32);
+            if !self.blocks.is_used(slot as usize) {
+                return Err(SnapshotError::WrongChunks);
+            }
+            let is_in_order = node.blocks.last().is_none_or(|(last, _)| *last < index);
+            let is_inside = u64::from(index) * (CHUNK_BYTES as u64) < node.size;
+            check(is_in_order && is_inside && is_claimed[slot as usize] == 0, "block of a file")?;
+            is_claimed[slot as usize] = 1;
+            heap::push(&mut node.blocks, (index, slot))?;
+        }
+        Ok(node)
+    }
+
+    /// Directories that form a cycle pass: no path from the root leads to them.
+    pub(crate) fn check(&self) -> Result<()> {
+        let image = &self.program.image;
+        for node in &self.nodes {
+            let has_place = node.parent == NOWHERE
+                || self.metadata(node.parent).is_directory
+                    && !self.metadata(node.parent).is_removed()
+                    && !matches!(node.parent, KV | NET)
+                    && image.find(node.parent, &node.name).is_none_or(|it| self.place(it).is_ok())
+                    && self.find(node.parent, &node.name) == Some(node.inode);
+            let keeps_kind =
+                image.entry(node.inode).is_none_or(|it| it.is_directory == node.is_directory);
+            let has_size =
+                node.inherited as u64 <= node.size && (node.size == 0 || !node.is_directory);
+            check(has_place && keeps_kind && has_size && is_valid_name(&node.name), "inode")?;
+        }
+        check(self.next_inode >= image.end(), "inode")?;
+        let blocks: usize = self.nodes.iter().map(|node| node.blocks.len()).sum();
+        check(blocks == self.blocks.used(), "block of a file")
+    }
+}

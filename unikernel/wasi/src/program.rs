@@ -1,0 +1,112 @@
+//! A module that is known to be a WASI command.
+
+use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+use wasm::{ExternType, FuncType, Module};
+
+use crate::calls::{FUNCTIONS, Function};
+use crate::files::{Image, ImageError};
+
+/// The module from which a program imports.
+pub(crate) const INTERFACE: &str = "wasi_snapshot_preview1";
+
+/// A module with resolved imports, and its files. It is immutable: share it among processes in an `Rc`.
+pub struct Program {
+    pub(crate) image: Image,
+    /// For each import, its place in `FUNCTIONS`.
+    imports: Vec<u8>,
+    pub(crate) start: u32,
+}
+
+/// Why a module is not a program.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ProgramError {
+    /// It exports no function `_start` without parameters and results.
+    NoStart,
+    /// It exports no memory named `memory`.
+    NoMemory,
+    /// It imports something that is not a function of WASI preview 1.
+    UnknownImport {
+        /// The first part of its name.
+        module: String,
+        /// The second part.
+        name: String,
+    },
+    /// It imports this function with another type.
+    WrongSignature(&'static str),
+    /// Its files are malformed.
+    Files(ImageError),
+}
+
+impl Program {
+    /// Checks a module. This takes time in proportion to the number of its imports, exports and files.
+    ///
+    /// # Errors
+    /// If it cannot run here.
+    pub fn new(module: Rc<Module>) -> Result<Program, ProgramError> {
+        let mut imports = Vec::with_capacity(module.imports().len());
+        for import in module.imports() {
+            let place = FUNCTIONS.iter().position(|function| function.name == import.name);
+            let Some(place) = place.filter(|_| import.module == INTERFACE) else {
+                let (module, name) = (import.module.into(), import.name.into());
+                return Err(ProgramError::UnknownImport { module, name });
+            };
+            if !matches!(import.ty, ExternType::Function(ty) if FUNCTIONS[place].has_type(ty)) {
+                return Err(ProgramError::WrongSignature(FUNCTIONS[place].name));
+            }
+            imports.push(place as u8);
+        }
+        let is_plain =
+            |it: &u32| module.function_type(*it) == Some(FuncType { params: &[], results: &[] });
+        let start = module.exported_function("_start").filter(is_plain);
+        let start = start.ok_or(ProgramError::NoStart)?;
+        if !module.exports().any(|it| it.name == "memory" && matches!(it.ty, ExternType::Memory(_)))
+        {
+            return Err(ProgramError::NoMemory);
+        }
+        Ok(Program { image: Image::new(module).map_err(ProgramError::Files)?, imports, start })
+    }
+
+    /// Its module, whose digest also covers the files.
+    pub fn module(&self) -> &Rc<Module> {
+        &self.image.module
+    }
+
+    pub(crate) fn function(&self, import: u32) -> &'static Function {
+        &FUNCTIONS[usize::from(self.imports[import as usize])]
+    }
+}
+
+impl fmt::Debug for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Program({:?})", self.module())
+    }
+}
+
+impl fmt::Display for ProgramError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoStart => f.write_str(
+                "the module exports no function '_start' without parameters and results: \
+                 build it as a program, not as a library",
+            ),
+            Self::NoMemory => f.write_str("the module exports no memory named 'memory'"),
+            // The module chooses the names, and they end up on terminals.
+            Self::UnknownImport { module, name } => write!(
+                f,
+                "the module imports '{}' from '{}', but only the functions of {INTERFACE} exist",
+                name.escape_debug(),
+                module.escape_debug()
+            ),
+            Self::WrongSignature(name) => {
+                write!(f, "the module imports '{name}' with a wrong type")
+            }
+            Self::Files(error) => error.fmt(f),
+        }
+    }
+}
+
+impl core::error::Error for ProgramError {}

@@ -1,0 +1,11 @@
+//! The system interface, through a program that makes any call, and through real programs.
+
+mod arguments;
+mod files;
+mod guests;
+mod keys;
+mod programs;
+mod resources;
+mod snapshots;
+mod streams;
+mod support;
