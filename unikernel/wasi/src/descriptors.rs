@@ -177,14 +177,14 @@ impl Descriptors {
 
     pub(crate) fn load(l: &mut Loader<'_>, slots_max: usize) -> record::Result<Descriptors> {
         let (mut slots, mut room) = (Vec::new(), WASI_VALUES_MAX_BYTES);
-        for _ in 0..l.count(slots_max, "descriptors")? {
-            let slot = match l.flag()? {
+        for _ in 0..l.count(slots_max, "descriptors") {
+            let slot = match l.flag() {
                 true => Some(Descriptor {
                     target: Target::load(l, &mut room)?,
-                    offset: l.number()?,
-                    flags: l.tag()?,
-                    can_read: l.flag()?,
-                    can_write: l.flag()?,
+                    offset: l.number(),
+                    flags: l.tag(),
+                    can_read: l.flag(),
+                    can_write: l.flag(),
                 }),
                 false => None,
             };
@@ -214,18 +214,18 @@ impl Descriptors {
 
 impl Target {
     fn load(l: &mut Loader<'_>, room: &mut usize) -> record::Result<Target> {
-        Ok(match l.tag()? {
+        Ok(match l.tag() {
             0 => Target::Nothing,
             1 => Target::Log,
-            2 => Target::Listener(l.count(WASI_LISTENERS_MAX - 1, "listeners")? as u8),
-            3 => Target::Stream(StreamId(l.number()?)),
-            4 => Target::File(l.number()?),
-            5 => Target::Directory { inode: l.number()?, is_preopened: l.flag()? },
+            2 => Target::Listener(l.count(WASI_LISTENERS_MAX - 1, "listeners") as u8),
+            3 => Target::Stream(StreamId(l.number())),
+            4 => Target::File(l.number()),
+            5 => Target::Directory { inode: l.number(), is_preopened: l.flag() },
             6 => {
-                let (key, value) = (l.bytes(KEY_MAX_BYTES, "keys")?, l.bytes(*room, "values")?);
+                let (key, value) = (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(*room, "values"));
                 *room -= value.len();
                 let truncations = [Truncation::Done, Truncation::Due, Truncation::Failed];
-                let truncation = *truncations.get(usize::from(l.tag()?)).ok_or(Damaged)?;
+                let truncation = *truncations.get(usize::from(l.tag())).ok_or(Damaged)?;
                 Target::Key(OpenKey { key, value, truncation })
             }
             _ => return Err(Damaged),

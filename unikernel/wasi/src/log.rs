@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 
 use crate::heap::{self, OutOfMemory};
-use crate::record::{Loader, Result, Saver};
+use crate::record::{Loader, Saver};
 
 /// Standard output and standard error, in the order in which they were written. An offset counts all bytes
 /// since the process started, so it stays valid when old output is dropped or the process moves.
@@ -49,7 +49,7 @@ impl Log {
         s.number(self.start).ring(&self.ring);
     }
 
-    pub(crate) fn load(l: &mut Loader<'_>, limit: usize) -> Result<Log> {
-        Ok(Log { start: l.counter()?, ring: l.bytes(limit, "the log")?.into() })
+    pub(crate) fn load(l: &mut Loader<'_>, limit: usize) -> Log {
+        Log { start: l.counter(), ring: l.bytes(limit, "the log").into() }
     }
 }

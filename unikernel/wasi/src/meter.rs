@@ -1,7 +1,7 @@
 //! What a process has used, and how much more it may use now.
 
 use crate::config::Limits;
-use crate::record::{Loader, Result, Saver};
+use crate::record::{Loader, Saver};
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
@@ -83,15 +83,15 @@ impl Meter {
         s.number(self.unsupported_calls);
     }
 
-    pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> Result<Meter> {
+    pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> Meter {
         let mut meter = Meter::new(limits);
         for bucket in [&mut meter.cpu, &mut meter.bandwidth] {
-            bucket.owed = u128::from(l.counter()?) << 64 | u128::from(l.number()?);
-            bucket.is_exhausted = l.flag()?;
+            bucket.owed = u128::from(l.counter()) << 64 | u128::from(l.number());
+            bucket.is_exhausted = l.flag();
         }
-        (meter.call_fuel, meter.bytes_in) = (l.counter()?, l.counter()?);
-        (meter.bytes_out, meter.unsupported_calls) = (l.counter()?, l.counter()?);
-        Ok(meter)
+        (meter.call_fuel, meter.bytes_in) = (l.counter(), l.counter());
+        (meter.bytes_out, meter.unsupported_calls) = (l.counter(), l.counter());
+        meter
     }
 }
 

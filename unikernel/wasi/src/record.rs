@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::codec::{Reader, Writer};
+use crypto::Digest;
 use wasm::SnapshotError::{self, Damaged, Inconsistent, TooLarge};
 
 use crate::heap::{self, OutOfMemory};
@@ -66,47 +67,77 @@ impl Saver {
     }
 }
 
-/// Reads what a [`Saver`] wrote.
-pub(crate) struct Loader<'a>(pub(crate) Reader<'a>);
+/// Reads what a [`Saver`] wrote. After a failure every field is zero or empty, and the caller asks for the
+/// failure once: an early return for each field would take far more code.
+pub(crate) struct Loader<'a> {
+    reader: Reader<'a>,
+    failure: Option<SnapshotError>,
+}
 
 impl<'a> Loader<'a> {
+    pub(crate) fn new(record: &'a [u8]) -> Loader<'a> {
+        Loader { reader: Reader::new(record), failure: None }
+    }
+
+    /// The first failure. It takes precedence over any error that is due to the zeros after it.
+    pub(crate) fn outcome(&self) -> Result<()> {
+        self.failure.map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.reader.remaining() == 0
+    }
+
     #[inline(never)]
-    pub(crate) fn number(&mut self) -> Result<u64> {
-        Ok(self.0.u64()?)
+    fn fail<T: Default>(&mut self, error: SnapshotError) -> T {
+        self.failure.get_or_insert(error);
+        self.reader.rest();
+        T::default()
+    }
+
+    #[inline(never)]
+    pub(crate) fn number(&mut self) -> u64 {
+        self.reader.u64().unwrap_or_else(|_| self.fail(Damaged))
     }
 
     /// A number that is going to be increased.
     #[inline(never)]
-    pub(crate) fn counter(&mut self) -> Result<u64> {
-        let counter = self.number()?;
-        check(counter < COUNTER_MAX, "counter").map(|()| counter)
+    pub(crate) fn counter(&mut self) -> u64 {
+        let counter = self.number();
+        if counter < COUNTER_MAX { counter } else { self.fail(Inconsistent("counter")) }
     }
 
     /// A number on which there is the limit `what`.
     #[inline(never)]
-    pub(crate) fn count(&mut self, limit: usize, what: &'static str) -> Result<usize> {
-        let count = self.number()?;
-        if count <= limit as u64 { Ok(count as usize) } else { Err(TooLarge(what)) }
+    pub(crate) fn count(&mut self, limit: usize, what: &'static str) -> usize {
+        let count = self.number();
+        if count <= limit as u64 { count as usize } else { self.fail(TooLarge(what)) }
     }
 
     #[inline(never)]
-    pub(crate) fn tag(&mut self) -> Result<u8> {
-        Ok(self.0.u8()?)
+    pub(crate) fn tag(&mut self) -> u8 {
+        self.reader.u8().unwrap_or_else(|_| self.fail(Damaged))
     }
 
     #[inline(never)]
-    pub(crate) fn flag(&mut self) -> Result<bool> {
-        Ok(self.0.bool()?)
-    }
-
-    pub(crate) fn slice(&mut self, limit: usize, what: &'static str) -> Result<&'a [u8]> {
-        let length = self.count(limit, what)?;
-        self.0.bytes(length).map_err(|_| Damaged)
+    pub(crate) fn flag(&mut self) -> bool {
+        self.reader.bool().unwrap_or_else(|_| self.fail(Damaged))
     }
 
     #[inline(never)]
-    pub(crate) fn bytes(&mut self, limit: usize, what: &'static str) -> Result<Vec<u8>> {
-        Ok(heap::copy(self.slice(limit, what)?)?)
+    pub(crate) fn digest(&mut self) -> Digest {
+        Digest::decode(&mut self.reader).unwrap_or_else(|_| self.fail(Damaged))
+    }
+
+    pub(crate) fn slice(&mut self, limit: usize, what: &'static str) -> &'a [u8] {
+        let length = self.count(limit, what);
+        self.reader.bytes(length).unwrap_or_else(|_| self.fail(Damaged))
+    }
+
+    #[inline(never)]
+    pub(crate) fn bytes(&mut self, limit: usize, what: &'static str) -> Vec<u8> {
+        heap::copy(self.slice(limit, what))
+            .unwrap_or_else(|_| self.fail(SnapshotError::OutOfMemory))
     }
 }
 

@@ -13,7 +13,6 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::Instant;
-use base::codec::Reader;
 use crypto::Digest;
 use wasm::SnapshotError::{Damaged, OtherVersion};
 use wasm::{CHUNK_BYTES, Chunks, Stop};
@@ -128,23 +127,24 @@ impl Restorer {
     pub fn finish(self, record: &[u8], now: Instant) -> Result<Process> {
         let Restorer { program, limits, instance, blocks } = self;
         let (contents, digest) = record.split_last_chunk().ok_or(Damaged)?;
-        let mut loader = Loader(Reader::new(contents.strip_prefix(MAGIC).ok_or(Damaged)?));
+        let mut loader = Loader::new(contents.strip_prefix(MAGIC).ok_or(Damaged)?);
         let l = &mut loader;
-        if l.number()? != FORMAT_VERSION {
-            return Err(OtherVersion);
+        if l.number() != FORMAT_VERSION {
+            return l.outcome().and(Err(OtherVersion));
         }
-        let instance = instance.finish(l.slice(usize::MAX, "the record")?)?;
-        let phase = match l.tag()? {
+        let instance = instance.finish(l.slice(usize::MAX, "the record"))?;
+        let phase = match l.tag() {
             0 => Phase::Initializing,
             1 => Phase::Running,
-            2 => Phase::Exiting(l.number()?.try_into().map_err(|_| Damaged)?),
+            2 => Phase::Exiting(l.number().try_into().map_err(|_| Damaged)?),
             _ => return Err(Damaged),
         };
         let files = Files::new(program.clone(), limits.inodes, blocks);
-        let system = System::load(l, files, &limits, now)?;
+        let system = System::load(l, files, &limits, now);
+        l.outcome()?;
+        let system = system?;
         // Hashing comes last: until it is parsed, only the sender bounds the length of the record.
-        loader.0.finish()?;
-        if Digest::of(contents) != Digest(*digest) {
+        if !l.is_at_end() || Digest::of(contents) != Digest(*digest) {
             return Err(Damaged);
         }
         let process = Process { program, instance, phase, system };

@@ -194,13 +194,13 @@ impl Store {
     }
 
     pub(crate) fn load(l: &mut Loader<'_>) -> record::Result<Store> {
-        let ticket = l.counter()?;
-        let exchange = match l.tag()? {
+        let ticket = l.counter();
+        let exchange = match l.tag() {
             0 => Exchange::Idle,
             1 => Exchange::Asked(Request::load(l)?),
-            2 => Exchange::Answered(Ok(l.bytes(WASI_VALUES_MAX_BYTES, "values")?)),
+            2 => Exchange::Answered(Ok(l.bytes(WASI_VALUES_MAX_BYTES, "values"))),
             3 => {
-                let number = l.tag()?;
+                let number = l.tag();
                 Exchange::Answered(Err(*FAILURES
                     .iter()
                     .find(|it| **it as u8 == number)
@@ -208,10 +208,10 @@ impl Store {
             }
             _ => return Err(Damaged),
         };
-        let (first, cursor) = (l.counter()?, l.bytes(KEY_MAX_BYTES, "keys")?);
-        let mut page = Page { first, keys: Vec::new(), cursor, is_last: l.flag()? };
-        for _ in 0..l.count(WASI_LISTED_KEYS_MAX, "keys")? {
-            heap::push(&mut page.keys, l.bytes(KEY_MAX_BYTES, "keys")?)?;
+        let (first, cursor) = (l.counter(), l.bytes(KEY_MAX_BYTES, "keys"));
+        let mut page = Page { first, keys: Vec::new(), cursor, is_last: l.flag() };
+        for _ in 0..l.count(WASI_LISTED_KEYS_MAX, "keys") {
+            heap::push(&mut page.keys, l.bytes(KEY_MAX_BYTES, "keys"))?;
         }
         Ok(Store { ticket, exchange, is_reported: false, page })
     }
@@ -244,18 +244,18 @@ impl Request {
     }
 
     fn load(l: &mut Loader<'_>) -> record::Result<Request> {
-        let operation = match l.tag()? {
+        let operation = match l.tag() {
             0 => Operation::Get,
             1 => Operation::Put,
             2 => Operation::Create,
             3 => Operation::Append,
-            4 => Operation::Overwrite(l.count(WASI_VALUES_MAX_BYTES, "values")? as u32),
+            4 => Operation::Overwrite(l.count(WASI_VALUES_MAX_BYTES, "values") as u32),
             5 => Operation::Delete,
             6 => Operation::List,
             _ => return Err(Damaged),
         };
         let (key, value) =
-            (l.bytes(KEY_MAX_BYTES, "keys")?, l.bytes(WASI_VALUES_MAX_BYTES, "values")?);
+            (l.bytes(KEY_MAX_BYTES, "keys"), l.bytes(WASI_VALUES_MAX_BYTES, "values"));
         record::check(operation == Operation::List || is_key(&key), "key")?;
         Ok(Request { operation, key, value })
     }

@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use base::Instant;
 use base::limits::WASI_STRINGS_MAX_BYTES;
-use crypto::Digest;
 
 use crate::clock::Clock;
 use crate::config::{self, Config, Limits, StartError};
@@ -145,20 +144,20 @@ impl System {
         now: Instant,
     ) -> record::Result<System> {
         let mut system = System {
-            arguments: l.bytes(WASI_STRINGS_MAX_BYTES, "arguments")?,
-            environment: l.bytes(WASI_STRINGS_MAX_BYTES, "the environment")?,
-            clock: Clock { monotonic: l.number()?, origin: l.number()?, anchor: now },
-            random: Random { seed: Digest::decode(&mut l.0)?.0, counter: l.counter()? },
+            arguments: l.bytes(WASI_STRINGS_MAX_BYTES, "arguments"),
+            environment: l.bytes(WASI_STRINGS_MAX_BYTES, "the environment"),
+            clock: Clock { monotonic: l.number(), origin: l.number(), anchor: now },
+            random: Random { seed: l.digest().0, counter: l.counter() },
             call: Call {
-                has_begun: l.flag()?,
-                began: l.number()?,
-                progress: l.count(u32::MAX as usize, "a call")? as u64,
-                cursor: l.number()?,
-                is_blocked: l.flag()?,
-                deadline: l.number()?,
+                has_begun: l.flag(),
+                began: l.number(),
+                progress: l.count(u32::MAX as usize, "a call") as u64,
+                cursor: l.number(),
+                is_blocked: l.flag(),
+                deadline: l.number(),
             },
-            meter: Meter::load(l, limits)?,
-            log: Log::load(l, limits.log_bytes)?,
+            meter: Meter::load(l, limits),
+            log: Log::load(l, limits.log_bytes),
             log_bytes: limits.log_bytes,
             descriptors: Descriptors::load(l, limits.descriptors)?,
             streams: Streams::load(l, limits)?,

@@ -25,8 +25,9 @@ use crate::system::{Call, System};
 /// Fuel for entering a call.
 const ENTRY_FUEL: u64 = 128;
 
-/// Fuel for allocating or freeing a chunk or block, as in the runtime.
-const CHUNK_FUEL: u64 = 256;
+/// Fuel for allocating a chunk or block, as in the runtime, and for freeing a block.
+const ALLOCATION_FUEL: u64 = 256;
+const RELEASE_FUEL: u64 = 32;
 
 /// Fuel for a search in a sorted table.
 const SEARCH_FUEL: usize = 64;
@@ -95,8 +96,11 @@ impl<'a> Context<'a> {
         };
         let chunks = (self.memory.touched_bytes() - touched) / CHUNK_BYTES as u64;
         let System { call, meter, files, .. } = self.system;
+        let used = files.blocks.used();
+        let (allocated, freed) =
+            (used.saturating_sub(blocks) as u64, blocks.saturating_sub(used) as u64);
         meter.call_fuel +=
-            ENTRY_FUEL + CHUNK_FUEL * (chunks + files.blocks.used().abs_diff(blocks) as u64);
+            ENTRY_FUEL + ALLOCATION_FUEL * (chunks + allocated) + RELEASE_FUEL * freed;
         if outcome == Err(Halt::Block) {
             let delay = meter.bandwidth.delay().unwrap_or(u64::MAX);
             (call.is_blocked, call.deadline) = (true, call.deadline.min(now.saturating_add(delay)));

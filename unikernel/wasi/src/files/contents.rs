@@ -100,8 +100,12 @@ impl Files {
         let (Ok(kept) | Err(kept)) = node.place_of_block(size.div_ceil(CHUNK_BYTES));
         node.blocks.drain(kept..).for_each(|(_, slot)| self.blocks.free(slot));
         // Or every file in turn could keep a list with room for all blocks.
-        if node.blocks.len() <= node.blocks.capacity() / 4 {
-            node.blocks.shrink_to_fit();
+        let mut smaller = Vec::new();
+        if node.blocks.len() <= node.blocks.capacity() / 4
+            && heap::reserve(&mut smaller, node.blocks.len()).is_ok()
+        {
+            smaller.append(&mut node.blocks);
+            node.blocks = smaller;
         }
         // A later extension must read as zeros.
         if let Ok(last) = node.place_of_block(size / CHUNK_BYTES) {

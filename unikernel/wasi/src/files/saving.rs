@@ -1,7 +1,6 @@
 //! The file system in a snapshot: its nodes, and the digest of its blocks.
 
 use base::limits::{WASI_FILE_MAX_BYTES, WASI_NAME_MAX_BYTES};
-use crypto::Digest;
 use wasm::{CHUNK_BYTES, SnapshotError};
 
 use super::image::{FIRST, is_valid_name};
@@ -27,9 +26,9 @@ impl Files {
 
     /// Fills a file system that has only its blocks so far.
     pub(crate) fn load(&mut self, l: &mut Loader<'_>) -> Result<()> {
-        self.next_inode = l.counter()?;
+        self.next_inode = l.counter();
         let mut is_claimed = heap::zeros(self.blocks.end())?;
-        for _ in 0..l.count(self.nodes_max, "inodes")? {
+        for _ in 0..l.count(self.nodes_max, "inodes") {
             let node = self.load_node(l, &mut is_claimed)?;
             let lowest = self.nodes.last().map_or(FIRST, |last| last.inode + 1);
             let is_free = self.place_of_name(node.parent, &node.name).is_err();
@@ -40,23 +39,23 @@ impl Files {
         for (slot, _) in is_claimed.iter().enumerate().filter(|(_, is_claimed)| **is_claimed == 0) {
             self.blocks.free(slot as u32);
         }
-        let is_complete = Digest::decode(&mut l.0)? == self.blocks.digest();
+        let is_complete = l.digest() == self.blocks.digest();
         if is_complete { Ok(()) } else { Err(SnapshotError::WrongChunks) }
     }
 
     fn load_node(&self, l: &mut Loader<'_>, is_claimed: &mut [u8]) -> Result<Node> {
         let mut node = Node {
-            inode: l.number()?,
-            parent: l.number()?,
-            name: l.bytes(WASI_NAME_MAX_BYTES, "names")?,
-            is_directory: l.flag()?,
-            size: l.count(WASI_FILE_MAX_BYTES as usize, "files")? as u64,
-            modified: l.number()?,
-            inherited: l.count(WASI_FILE_MAX_BYTES as usize, "files")?,
+            inode: l.number(),
+            parent: l.number(),
+            name: l.bytes(WASI_NAME_MAX_BYTES, "names"),
+            is_directory: l.flag(),
+            size: l.count(WASI_FILE_MAX_BYTES as usize, "files") as u64,
+            modified: l.number(),
+            inherited: l.count(WASI_FILE_MAX_BYTES as usize, "files"),
             ..Node::default()
         };
-        for _ in 0..l.count(node.size.div_ceil(CHUNK_BYTES as u64) as usize, "files")? {
-            let number = l.number()?;
+        for _ in 0..l.count(node.size.div_ceil(CHUNK_BYTES as u64) as usize, "files") {
+            let number = l.number();
             let (index, slot) = ((number >> 32) as u32, number as u32);
             if !self.blocks.is_used(slot as usize) {
                 return Err(SnapshotError::WrongChunks);

@@ -38,10 +38,10 @@ impl Streams {
     pub(crate) fn load(l: &mut Loader<'_>, limits: &Limits) -> Result<Streams> {
         let mut streams = Streams::new(0, limits);
         for backlog in &mut streams.backlogs {
-            *backlog = l.flag()?.then_some(0);
+            *backlog = l.flag().then_some(0);
         }
-        (streams.has_changed, streams.next_id) = (l.flag()?, l.counter()?);
-        for _ in 0..l.count(2 * limits.streams, "streams")? {
+        (streams.has_changed, streams.next_id) = (l.flag(), l.counter());
+        for _ in 0..l.count(2 * limits.streams, "streams") {
             let stream = Stream::load(l, limits.stream_buffer_bytes)?;
             if let Holder::Backlog(listener) = stream.holder {
                 let waiting = streams.backlogs[usize::from(listener)].as_mut();
@@ -86,22 +86,22 @@ impl Streams {
 impl Stream {
     fn load(l: &mut Loader<'_>, buffer_bytes: usize) -> Result<Stream> {
         Ok(Stream {
-            id: l.number()?,
-            holder: match l.tag()? {
+            id: l.number(),
+            holder: match l.tag() {
                 DESCRIPTOR => Holder::Descriptor,
                 NOBODY => Holder::Nobody,
                 listener if usize::from(listener) < WASI_LISTENERS_MAX => Holder::Backlog(listener),
                 _ => return Err(Damaged),
             },
-            is_outbound: l.flag()?,
-            service: l.bytes(MESH_NAME_MAX_BYTES, "names")?,
-            input: l.bytes(buffer_bytes, "buffers of streams")?.into(),
-            output: l.bytes(buffer_bytes, "buffers of streams")?.into(),
-            has_input_ended: l.flag()?,
-            has_output_ended: l.flag()?,
-            is_deaf: l.flag()?,
-            is_reset: l.flag()?,
-            is_released: l.flag()?,
+            is_outbound: l.flag(),
+            service: l.bytes(MESH_NAME_MAX_BYTES, "names"),
+            input: l.bytes(buffer_bytes, "buffers of streams").into(),
+            output: l.bytes(buffer_bytes, "buffers of streams").into(),
+            has_input_ended: l.flag(),
+            has_output_ended: l.flag(),
+            is_deaf: l.flag(),
+            is_reset: l.flag(),
+            is_released: l.flag(),
             notices: Notices { open: true, readable: true, writable: true, awaits_credit: true },
         })
     }
