@@ -98,13 +98,13 @@ pub(crate) const ALL: &[Target] = &[
     target(
         "wasi_calls",
         "any system call: slices and snapshots cannot be observed",
-        100,
+        300,
         wasi_calls::run,
     ),
     target(
         "wasi_snapshot",
         "forged snapshots of a process: refused, or it stays sound",
-        500,
+        1_000,
         wasi_snapshot::run,
     ),
     // apps

@@ -135,10 +135,11 @@ impl Streams {
         count
     }
 
-    /// Passes output of the program, if there is any, to `take`, which returns how many bytes it has
-    /// consumed. The buffer is a ring, so there may be more after that.
+    /// Passes all output, if there is any, to `take`, which returns how many bytes it has consumed.
     pub fn receive(&mut self, id: StreamId, take: &mut dyn FnMut(&[u8]) -> usize) {
-        let output = self.get(id).map_or(&[][..], |stream| stream.output.as_slices().0);
+        let Some(place) = self.place(id) else { return };
+        // Where the ring wraps is not part of the state, so the owner must not see it.
+        let output = self.streams[place].output.make_contiguous();
         let count = if output.is_empty() { 0 } else { take(output).min(output.len()) };
         if count > 0
             && let Some(stream) = self.for_owner(id)

@@ -65,6 +65,7 @@ impl Streams {
             check((lowest..self.next_id).contains(&stream.id) && is_named && is_held, "stream")?;
             lowest = stream.id + 1;
         }
+        check(lowest <= self.next_id, "stream")?;
         let mut holders = heap::zeros(WASI_LISTENERS_MAX + self.streams.len())?;
         for descriptor in descriptors.iter() {
             let place = match descriptor.target {

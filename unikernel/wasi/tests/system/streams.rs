@@ -29,13 +29,14 @@ fn blocking_calls_wait_without_using_fuel() {
 
 #[test]
 fn a_blocking_write_ends_when_all_bytes_are_queued() {
-    let mut puppet = Puppet::moving(small_buffers());
+    let mut puppet = Puppet::new(small_buffers());
     let ((stream, fd), mut received) = (puppet.accept(0), Vec::new());
     let mut outcome = puppet.write(fd, &pattern(10_500));
     while outcome == Err(BLOCKED) {
         // Less than everything, so that the ring wraps.
         puppet.process.streams_mut().receive(stream, &mut |bytes| {
-            received.extend_from_slice(&bytes[..bytes.len().min(700)]);
+            assert_eq!(bytes.len(), 1_000);
+            received.extend_from_slice(&bytes[..700]);
             700
         });
         outcome = puppet.finish();

@@ -77,12 +77,10 @@ pub fn log_from(process: &Process, from: u64) -> (u64, Vec<u8>) {
 
 pub fn receive_all(process: &mut Process, stream: StreamId) -> Vec<u8> {
     let mut received = Vec::new();
-    for _ in 0..2 {
-        process.streams_mut().receive(stream, &mut |bytes| {
-            received.extend_from_slice(bytes);
-            bytes.len()
-        });
-    }
+    process.streams_mut().receive(stream, &mut |bytes| {
+        received.extend_from_slice(bytes);
+        bytes.len()
+    });
     received
 }
 
