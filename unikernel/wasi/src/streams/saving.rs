@@ -63,6 +63,8 @@ impl Streams {
                 stream.service.is_empty() || stream.is_outbound && is_service(&stream.service);
             let is_held = !stream.is_released || stream.holder == Holder::Descriptor;
             check((lowest..self.next_id).contains(&stream.id) && is_named && is_held, "stream")?;
+            let is_used = stream.is_outbound || stream.is_reset || stream.has_output_ended;
+            check(!is_used || !matches!(stream.holder, Holder::Backlog(_)), "backlog")?;
             lowest = stream.id + 1;
         }
         check(lowest <= self.next_id, "stream")?;
