@@ -13,14 +13,16 @@ use super::{ConnectionId, HostStack};
 
 /// The smallest buffer: enough for most commands and replies.
 pub(super) const SMALL_BYTES: usize = 256;
-/// A buffer for one full segment, also with IPv6.
-const SEGMENT_BYTES: usize = 1_440;
+/// A buffer for one full segment.
+const SEGMENT_BYTES: u16 = 1_460;
+/// So many bytes need large buffers: a full segment, also with IPv6.
+const STREAM_BYTES: usize = 1_440;
 /// What large buffers add to the memory of a connection.
 pub const LARGE_BUFFERS_BYTES: usize = Buffers::LARGE.extra_bytes();
 /// A connection keeps its buffers for about this long after it has needed them.
 const BUSY_FOR: Duration = Duration::from_millis(500);
 /// Number of connections that are examined in one search for unused buffers.
-const CANDIDATES: usize = 4;
+const CANDIDATES: usize = 16;
 /// During a handshake, buffers cannot be taken back. So only this many of a burst of clients get large ones.
 const HANDSHAKES_MAX: usize = 16;
 
@@ -90,9 +92,9 @@ impl Connection {
         if bytes == 0 || queued + bytes < SMALL_BYTES {
             return false;
         }
-        *modest = SEGMENT_BYTES as u16;
+        *modest = SEGMENT_BYTES;
         self.demand.modest_until = tick(now + BUSY_FOR);
-        if queued + bytes >= SEGMENT_BYTES {
+        if queued + bytes >= STREAM_BYTES {
             self.demand.large_until = tick(now + BUSY_FOR);
         }
         self.demand.at(now).extra_bytes() > self.buffers.extra_bytes() && self.is_drained()

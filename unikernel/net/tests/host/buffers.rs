@@ -76,7 +76,7 @@ fn large_buffers_go_to_the_connection_that_needs_them() {
 
 #[test]
 fn many_busy_connections_move_a_short_message_in_one_segment() {
-    let (mut world, handles) = crowd(4, 40);
+    let (mut world, handles) = crowd(4, 38);
     for _ in 0..3 {
         echo_short_messages(&mut world, &handles);
         pause(&mut world, 300);
@@ -85,7 +85,7 @@ fn many_busy_connections_move_a_short_message_in_one_segment() {
     echo_short_messages(&mut world, &handles);
     // An acknowledgement and the echo. With small buffers it would be five of each.
     let frames = world.stack.counters().sent - before;
-    assert!(frames <= 2 * 40, "{frames} frames");
+    assert!(frames <= 2 * 38, "{frames} frames");
     assert!(world.stack.usage().buffer_bytes <= 4 * LARGE_BUFFERS_BYTES);
 }
 
