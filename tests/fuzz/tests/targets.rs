@@ -184,6 +184,11 @@ fn raft() {
 }
 
 #[test]
+fn blobs() {
+    run("blobs");
+}
+
+#[test]
 fn sched() {
     run("sched");
 }

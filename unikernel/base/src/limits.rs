@@ -3,6 +3,7 @@
 //! Sizes are in bytes and durations in milliseconds; the unit is the last word of a name unless the limit is
 //! a count. Tests cover each limit at, above and far above its value.
 
+mod containers;
 mod liars;
 mod mesh;
 mod network;
@@ -12,6 +13,7 @@ mod tracing;
 mod wasi;
 mod wasm;
 
+pub use containers::*;
 pub use liars::*;
 pub use mesh::*;
 pub use network::*;

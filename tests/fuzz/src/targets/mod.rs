@@ -1,6 +1,7 @@
 //! The targets, by the layer of what they run.
 
 mod bft;
+mod blobs;
 mod card;
 mod connection;
 mod console;
@@ -163,6 +164,7 @@ pub(crate) const ALL: &[Target] = &[
         500,
         mesh_messages::run,
     ),
+    target("blobs", "images with forged entries and messages: no space is lost", 1_000, blobs::run),
     target(
         "sched",
         "a scheduler with forged commands, snapshots, messages and JSON: it stays sound",

@@ -1,0 +1,158 @@
+//! The layout of the partition: a directory with one entry of 4 KiB for each blob, and then blocks.
+//!
+//! ```text
+//! entry:  magic "COTBLOB1"   place in the directory (u16)   digest   size (u32)   blocks (u16 each)
+//!         CRC-32C of all that (u32)
+//! ```
+//!
+//! Integers are little-endian. Any other content is a free entry, so a partition needs no formatting. The
+//! number of entries follows from the size of the partition, which therefore must not change.
+
+use alloc::vec::Vec;
+
+use base::checksum::crc32c;
+use base::codec::{DecodeError, Reader, Writer};
+use base::limits::{BLOB_MAX_BYTES, BLOBS_MAX};
+use block::SECTOR_BYTES;
+use crypto::Digest;
+
+/// The unit in which blobs are stored, read and sent. Disk buffers must have at least this size.
+pub const BLOCK_BYTES: usize = 16 * 1_024;
+/// Disks write this much at once, so a torn write damages no other entry.
+pub(crate) const ENTRY_BYTES: usize = 4 * 1_024;
+
+const MAGIC: &[u8; 8] = b"COTBLOB1";
+/// The directory takes at most one part in so many of the partition.
+const DIRECTORY_PART: u64 = 32;
+const BLOCK_SECTORS: u64 = (BLOCK_BYTES / SECTOR_BYTES) as u64;
+const ENTRY_SECTORS: u64 = (ENTRY_BYTES / SECTOR_BYTES) as u64;
+
+const _: () = assert!(50 + 2 * BLOB_MAX_BYTES.div_ceil(BLOCK_BYTES) <= ENTRY_BYTES);
+
+/// How a partition is divided.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Layout {
+    first_sector: u64,
+    pub(crate) entries: u16,
+    pub(crate) blocks: u16,
+}
+
+impl Layout {
+    /// Space beyond 1 GiB is not used.
+    pub(crate) fn new(first_sector: u64, sectors: u64) -> Layout {
+        let entries = (sectors / DIRECTORY_PART / ENTRY_SECTORS).min(BLOBS_MAX as u64);
+        let blocks = (sectors - entries * ENTRY_SECTORS) / BLOCK_SECTORS;
+        Layout {
+            first_sector,
+            entries: entries as u16,
+            blocks: blocks.try_into().unwrap_or(u16::MAX),
+        }
+    }
+
+    pub(crate) fn entry_sector(self, place: u16) -> u64 {
+        self.first_sector + u64::from(place) * ENTRY_SECTORS
+    }
+
+    pub(crate) fn block_sector(self, block: u16) -> u64 {
+        self.entry_sector(self.entries) + u64::from(block) * BLOCK_SECTORS
+    }
+}
+
+/// Where a blob is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Entry {
+    pub(crate) place: u16,
+    pub(crate) size_bytes: u32,
+    pub(crate) blocks: Vec<u16>,
+}
+
+impl Entry {
+    pub(crate) fn encode(&self, digest: Digest) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(ENTRY_BYTES);
+        let mut writer = Writer::new(&mut bytes);
+        writer.bytes(MAGIC).u16(self.place).bytes(&digest.0).u32(self.size_bytes);
+        for block in &self.blocks {
+            writer.u16(*block);
+        }
+        let checksum = crc32c(&bytes);
+        Writer::new(&mut bytes).u32(checksum);
+        bytes.resize(ENTRY_BYTES, 0);
+        bytes
+    }
+
+    /// The entry that was read from this place.
+    pub(crate) fn decode(bytes: &[u8], place: u16) -> Result<(Digest, Entry), DecodeError> {
+        let mut reader = Reader::new(bytes);
+        if reader.bytes(MAGIC.len())? != MAGIC || reader.u16()? != place {
+            return Err(DecodeError);
+        }
+        let (digest, size_bytes) = (Digest::decode(&mut reader)?, reader.u32()?);
+        if size_bytes as usize > BLOB_MAX_BYTES {
+            return Err(DecodeError);
+        }
+        let count = (size_bytes as usize).div_ceil(BLOCK_BYTES);
+        let blocks = (0..count).map(|_| reader.u16()).collect::<Result<_, _>>()?;
+        let checksum = crc32c(&bytes[..bytes.len() - reader.remaining()]);
+        if reader.u32()? != checksum {
+            return Err(DecodeError);
+        }
+        Ok((digest, Entry { place, size_bytes, blocks }))
+    }
+
+    /// The block with this index, and how many of its bytes belong to the blob.
+    pub(crate) fn block(&self, index: u32) -> Option<(u16, usize)> {
+        let block = *self.blocks.get(index as usize)?;
+        Some((block, block_bytes(self.size_bytes, index)))
+    }
+}
+
+/// The length of the block with this index, in a blob of this size.
+pub(crate) fn block_bytes(size_bytes: u32, index: u32) -> usize {
+    (size_bytes as usize).saturating_sub(index as usize * BLOCK_BYTES).min(BLOCK_BYTES)
+}
+
+/// Which entries or blocks are in use.
+#[derive(Debug)]
+pub(crate) struct Usage {
+    is_used: Vec<bool>,
+    /// Everything before this is in use.
+    next: usize,
+    free: usize,
+}
+
+impl Usage {
+    pub(crate) fn new(count: u16) -> Usage {
+        Usage { is_used: alloc::vec![false; count.into()], next: 0, free: count.into() }
+    }
+
+    pub(crate) fn free(&self) -> usize {
+        self.free
+    }
+
+    /// Takes the first free one.
+    pub(crate) fn take(&mut self) -> Option<u16> {
+        self.next += self.is_used[self.next..].iter().position(|is_used| !is_used)?;
+        let number = self.next as u16;
+        self.claim(&[number]).then_some(number)
+    }
+
+    /// Takes all of these, or none if one does not exist or is in use.
+    pub(crate) fn claim(&mut self, numbers: &[u16]) -> bool {
+        for (claimed, number) in numbers.iter().enumerate() {
+            let Some(is_used @ false) = self.is_used.get_mut(usize::from(*number)) else {
+                self.release(&numbers[..claimed]);
+                return false;
+            };
+            *is_used = true;
+            self.free -= 1;
+        }
+        true
+    }
+
+    pub(crate) fn release(&mut self, numbers: &[u16]) {
+        for number in numbers.iter().copied().map(usize::from) {
+            (self.is_used[number], self.next) = (false, self.next.min(number));
+            self.free += 1;
+        }
+    }
+}

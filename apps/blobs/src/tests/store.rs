@@ -1,0 +1,124 @@
+//! The store, with crashes, errors and damage.
+
+use base::limits::BLOB_MAX_BYTES;
+
+use super::*;
+use crate::directory::Entry;
+
+#[test]
+fn blobs_of_any_size_survive_a_crash() {
+    let mut node = Node::new(SECTORS);
+    for length in [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 100_000] {
+        let digest = node.put(&content(1, length)).unwrap();
+        node.crash(&mut Prng::new(1));
+        assert_eq!(node.blobs.store.size_bytes(&digest), Some(length as u32));
+    }
+    assert_eq!(node.verified().len(), 6);
+}
+
+#[test]
+fn a_crash_at_any_moment_keeps_what_was_acknowledged_and_shows_nothing_else() {
+    for seed in 0..60 {
+        let (mut node, mut prng, mut kept) = (Node::new(SECTORS), Prng::new(seed), Vec::new());
+        for _ in 0..6 {
+            node.requests_left = prng.below(30);
+            while node.requests_left > 0 {
+                let digests: Vec<Digest> = node.blobs.store.digests().collect();
+                if digests.len() > 3 {
+                    let removed = digests[prng.below(4) as usize];
+                    node.blobs.store.remove(&removed);
+                    kept.retain(|digest| *digest != removed);
+                }
+                // Few contents, so that some replace an earlier copy.
+                let number = prng.below(9);
+                kept.extend(node.put(&content(number, 7_000 * number as usize)));
+            }
+            node.crash(&mut prng);
+            let found = node.verified();
+            assert!(kept.iter().all(|digest| found.contains(digest)), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_full_partition_refuses_blobs_until_others_are_removed() {
+    let mut node = Node::new(SECTORS);
+    let room = node.blobs.store.free_bytes() as usize;
+    for length in [room + 1, 10 * room] {
+        assert_eq!(node.put(&content(1, length)), Err(Error::Full));
+    }
+    let whole = node.put(&content(1, room)).unwrap();
+    assert_eq!(node.put(b"x"), Err(Error::Full));
+    node.blobs.store.remove(&whole);
+    let small: Vec<_> = (0..8).map(|seed| node.put(&content(seed, 9)).unwrap()).collect();
+    assert_eq!(node.put(b"x"), Err(Error::Full), "there are 8 entries");
+    // The holes need not be adjacent.
+    small.iter().step_by(2).for_each(|digest| node.blobs.store.remove(digest));
+    node.put(&content(1, room - 4 * BLOCK_BYTES)).unwrap();
+    assert_eq!(node.verified().len(), 5);
+}
+
+#[test]
+fn the_size_of_a_blob_is_limited() {
+    let mut node = Node::new(40 * SECTORS);
+    let bytes = vec![7; BLOB_MAX_BYTES + 1];
+    assert_eq!(node.put(&bytes), Err(Error::TooLarge));
+    let digest = node.put(&bytes[1..]).unwrap();
+    node.crash(&mut Prng::new(1));
+    assert_eq!(node.blobs.store.size_bytes(&digest), Some(BLOB_MAX_BYTES as u32));
+}
+
+#[test]
+fn an_error_of_the_disk_fails_only_its_blob() {
+    for requests in 0..6 {
+        let mut node = Node::new(SECTORS);
+        let kept = node.put(b"kept").unwrap();
+        node.fails_after = Some(requests);
+        assert!(node.put(&content(1, 40_000)).is_err(), "request {requests}");
+        node.run();
+        node.crash(&mut Prng::new(requests));
+        assert_eq!(node.verified(), [kept]);
+    }
+}
+
+#[test]
+fn writing_a_blob_again_replaces_a_damaged_copy() {
+    let mut node = Node::new(SECTORS);
+    let digest = node.put(b"content").unwrap();
+    node.durable.last_entry().unwrap().get_mut()[0] ^= 1;
+    assert_ne!(node.get(&digest), b"content");
+    node.put(b"content").unwrap();
+    node.crash(&mut Prng::new(1));
+    assert_eq!(node.verified(), [digest]);
+}
+
+#[test]
+fn forged_and_damaged_entries_are_ignored() {
+    let entry = |place, size_bytes, blocks: &[u16]| {
+        Entry { place, size_bytes, blocks: blocks.to_vec() }.encode(Digest::of(b"other"))
+    };
+    let mut forged = vec![
+        entry(1, 1, &[0]),
+        entry(1, 1, &[62]),
+        entry(1, 20_000, &[5, 5]),
+        entry(1, u32::MAX, &[5]),
+        entry(2, 1, &[5]),
+    ];
+    for bit in 0..52 * 8 {
+        forged.push(entry(1, 1, &[5]));
+        forged.last_mut().unwrap()[bit / 8] ^= 1 << (bit % 8);
+    }
+    for bytes in forged {
+        let mut node = Node::new(SECTORS);
+        let kept = node.put(b"kept").unwrap();
+        node.durable.insert(FIRST_SECTOR + 8, bytes[..SECTOR_BYTES].try_into().unwrap());
+        node.crash(&mut Prng::new(1));
+        assert_eq!(node.verified(), [kept]);
+    }
+}
+
+#[test]
+fn nothing_is_taken_before_the_directory_is_read_or_without_a_partition() {
+    assert_eq!(blobs(SECTORS).store.begin(), Err(Error::Opening));
+    assert_eq!(Node::new(0).put(b"x"), Err(Error::Full));
+}

@@ -1,0 +1,214 @@
+//! Fetches blobs from other nodes, and serves theirs.
+//!
+//! The receiver asks for one block at a time, so the sender keeps no state, and a fetch takes little memory
+//! and little of the link. Nothing is stored unless it has the wanted digest.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use base::codec::DecodeError;
+use base::limits::BLOB_SERVED_MAX;
+use base::{Duration, Instant, NodeId};
+use block::BlockRequest;
+use bytes::{Buf, Bytes};
+use crypto::Digest;
+
+use crate::directory::block_bytes;
+use crate::message::{Content, Message};
+use crate::store::{Error, Event, Id, Store};
+
+/// A request is repeated after this time …
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
+/// … and the fetch fails after so many repetitions in all, so that a slow sender cannot hold it for long.
+const REPETITIONS_MAX: u32 = 10;
+
+/// An action that can be carried out immediately, or a result.
+#[derive(Debug)]
+pub enum Output {
+    /// Submit this request to the disk, and pass its completion to the store.
+    Disk(BlockRequest),
+    /// Send this message to that node. It may be lost, delayed or duplicated.
+    Send(NodeId, Vec<u8>),
+    /// A fetch has ended.
+    Fetched(Digest, Result<(), Error>),
+    /// An event of the store that belongs to no transfer.
+    Store(Event),
+}
+
+#[derive(Debug)]
+struct Fetch {
+    from: NodeId,
+    size_bytes: u32,
+    write: Id,
+    /// The index of the next block.
+    index: u32,
+    /// What the store has not taken yet of the previous one.
+    unwritten: Bytes,
+    /// When to ask again, while a request is unanswered.
+    repeat_at: Option<Instant>,
+    repetitions: u32,
+    is_committed: bool,
+}
+
+/// A store, and its transfers to and from other nodes. Drain [`Blobs::poll_output`] after every other call,
+/// including those of the store.
+#[derive(Debug)]
+pub struct Blobs {
+    /// The blobs of this node.
+    pub store: Store,
+    fetches: BTreeMap<Digest, Fetch>,
+    /// Reads for other nodes, with their requests.
+    served: BTreeMap<Id, (NodeId, Message)>,
+    outputs: VecDeque<Output>,
+}
+
+impl Blobs {
+    /// Takes over the requests and events of a store.
+    pub fn new(store: Store) -> Blobs {
+        Blobs { store, fetches: BTreeMap::new(), served: BTreeMap::new(), outputs: VecDeque::new() }
+    }
+
+    /// Starts to fetch a blob, unless that is in progress. [`Output::Fetched`] follows.
+    pub fn fetch(&mut self, digest: Digest, size_bytes: u32, from: NodeId, now: Instant) {
+        if self.fetches.contains_key(&digest) {
+            return;
+        }
+        let fits = u64::from(size_bytes) <= self.store.free_bytes();
+        let write = match if fits { self.store.begin() } else { Err(Error::Full) } {
+            Ok(write) => write,
+            Err(error) => return self.outputs.push_back(Output::Fetched(digest, Err(error))),
+        };
+        let fetch = Fetch {
+            from,
+            size_bytes,
+            write,
+            index: 0,
+            unwritten: Bytes::new(),
+            repeat_at: None,
+            repetitions: 0,
+            is_committed: false,
+        };
+        self.fetches.insert(digest, fetch);
+        self.advance(digest, now);
+    }
+
+    /// Handles a message from another node, which may lie.
+    ///
+    /// # Errors
+    /// If it is malformed.
+    pub fn handle_message(
+        &mut self,
+        from: NodeId,
+        bytes: &Bytes,
+        now: Instant,
+    ) -> Result<(), DecodeError> {
+        let message = Message::decode(bytes)?;
+        let Message { digest, index, .. } = message;
+        if message.content == Content::Request {
+            self.serve(from, message);
+            return Ok(());
+        }
+        let is_awaited =
+            |it: &&mut Fetch| (it.from, it.index) == (from, index) && it.repeat_at.is_some();
+        let Some(fetch) = self.fetches.get_mut(&digest).filter(is_awaited) else { return Ok(()) };
+        match message.content {
+            Content::Block(block) if block.len() == block_bytes(fetch.size_bytes, index) => {
+                (fetch.unwritten, fetch.index, fetch.repeat_at) = (block, index + 1, None);
+                self.advance(digest, now);
+            }
+            Content::Block(_) => self.end(digest, Err(Error::Damaged)),
+            _ => self.end(digest, Err(Error::Missing)),
+        }
+        Ok(())
+    }
+
+    /// Called when the deadline of [`Blobs::poll_timeout`] has passed, or at any other time.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        let is_late =
+            |(_, fetch): &(&Digest, &mut Fetch)| fetch.repeat_at.is_some_and(|at| at <= now);
+        while let Some((&digest, fetch)) = self.fetches.iter_mut().find(is_late) {
+            (fetch.repeat_at, fetch.repetitions) = (None, fetch.repetitions + 1);
+            if fetch.repetitions > REPETITIONS_MAX {
+                self.end(digest, Err(Error::Timeout));
+            } else {
+                self.advance(digest, now);
+            }
+        }
+    }
+
+    /// When to call [`Blobs::handle_timeout`].
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.fetches.values().filter_map(|fetch| fetch.repeat_at).min()
+    }
+
+    /// The next output.
+    pub fn poll_output(&mut self, now: Instant) -> Option<Output> {
+        while self.outputs.is_empty()
+            && let Some(event) = self.store.poll_event()
+        {
+            self.handle_event(event, now);
+        }
+        self.outputs.pop_front().or_else(|| self.store.poll_request().map(Output::Disk))
+    }
+
+    /// Above the limit, a request is dropped; its sender repeats it.
+    fn serve(&mut self, to: NodeId, request: Message) {
+        if self.served.len() < BLOB_SERVED_MAX {
+            match self.store.read(&request.digest, request.index) {
+                Ok(id) => _ = self.served.insert(id, (to, request)),
+                Err(_) => self.send(to, &Message { content: Content::Missing, ..request }),
+            }
+        }
+    }
+
+    fn handle_event(&mut self, event: Event, now: Instant) {
+        let (Event::Writable(id) | Event::Written(id, _) | Event::Read(id, _)) = event else {
+            return self.outputs.push_back(Output::Store(event));
+        };
+        let fetched = self.fetches.iter().find(|(_, it)| it.write == id).map(|(digest, _)| *digest);
+        match (event, fetched, self.served.remove(&id)) {
+            (Event::Writable(_), Some(digest), _) => self.advance(digest, now),
+            (Event::Written(_, result), Some(digest), _) => self.end(digest, result.map(drop)),
+            (Event::Read(_, result), _, Some((to, request))) => {
+                let content = result.map_or(Content::Missing, Content::Block);
+                self.send(to, &Message { content, ..request });
+            }
+            (event, ..) => self.outputs.push_back(Output::Store(event)),
+        }
+    }
+
+    /// Writes what has arrived, and then asks for the next block or commits.
+    fn advance(&mut self, digest: Digest, now: Instant) {
+        let Some(fetch) = self.fetches.get_mut(&digest) else { return };
+        while !fetch.unwritten.is_empty() {
+            match self.store.write(fetch.write, &fetch.unwritten) {
+                Ok(0) => return,
+                Ok(count) => fetch.unwritten.advance(count),
+                Err(error) => return self.end(digest, Err(error)),
+            }
+        }
+        if fetch.repeat_at.is_some() || fetch.is_committed {
+            return;
+        }
+        if block_bytes(fetch.size_bytes, fetch.index) > 0 {
+            fetch.repeat_at = Some(now + REPEAT_AFTER);
+            let (from, index) = (fetch.from, fetch.index);
+            return self.send(from, &Message { digest, index, content: Content::Request });
+        }
+        fetch.is_committed = true;
+        if let Err(error) = self.store.commit(fetch.write, digest) {
+            self.end(digest, Err(error));
+        }
+    }
+
+    fn end(&mut self, digest: Digest, result: Result<(), Error>) {
+        if let Some(fetch) = self.fetches.remove(&digest) {
+            self.store.abort(fetch.write);
+            self.outputs.push_back(Output::Fetched(digest, result));
+        }
+    }
+
+    fn send(&mut self, to: NodeId, message: &Message) {
+        self.outputs.push_back(Output::Send(to, message.encode()));
+    }
+}

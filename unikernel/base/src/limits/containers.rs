@@ -1,0 +1,28 @@
+//! Limits of images on the disk, and of containers on a node.
+
+/// Maximum size of a blob: an image.
+pub const BLOB_MAX_BYTES: usize = super::WASM_MODULE_MAX_BYTES;
+
+/// Maximum number of blobs on a node. A small partition holds fewer: one for each 128 KiB.
+pub const BLOBS_MAX: usize = 256;
+
+/// Maximum number of blocks that a node reads for others at once.
+pub const BLOB_SERVED_MAX: usize = 8;
+
+/// An upload without progress for this long is given up, because others may be waiting.
+pub const UPLOAD_IDLE_MAX_MS: u64 = 5_000;
+
+/// The fuel of one slice of a container. The node does its other work between slices.
+pub const CONTAINER_SLICE_FUEL: u64 = 20_000;
+
+/// The fuel per second for a thousandth of a processor.
+pub const CONTAINER_FUEL_PER_CPU_MILLI: u64 = 200_000;
+
+/// So much of a replica's output is kept.
+pub const CONTAINER_LOG_BYTES: usize = 16 * 1_024;
+
+/// The buffer of each direction of a container's stream.
+pub const CONTAINER_STREAM_BUFFER_BYTES: usize = 4 * 1_024;
+
+/// The ports from this one on lead to containers. Outgoing connections use those below.
+pub const CONTAINER_FIRST_PORT: u16 = 61_440;
