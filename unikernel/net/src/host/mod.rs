@@ -251,7 +251,7 @@ impl HostStack {
     }
 
     /// Sets the neighbours with known addresses, for which no address resolution is needed. At most
-    /// [`limits::CLUSTER_NODES_MAX`] are used.
+    /// [`limits::CLUSTER_NODES_MAX`] are used. After this call, the stack can also connect to itself.
     pub fn set_neighbours(
         &mut self,
         neighbours: impl Iterator<Item = (Ipv4Address, EthernetAddress)>,
@@ -407,11 +407,16 @@ impl HostStack {
             || self.timers.first().is_some_and(|(due, _)| *due <= now)
     }
 
-    /// The next outgoing frame.
+    /// The next outgoing frame. Those of connections to this card itself do not leave the stack.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
-        let frame = self.device.poll_transmit().map(|outgoing| outgoing.frame);
-        self.counters.sent += u64::from(frame.is_some());
-        frame
+        loop {
+            let frame = self.device.poll_transmit()?.frame;
+            self.counters.sent += 1;
+            if !frame.starts_with(self.neighbours.mac.as_bytes()) {
+                return Some(frame);
+            }
+            self.handle_frame(frame, self.now);
+        }
     }
 
     /// The next event of a connection.

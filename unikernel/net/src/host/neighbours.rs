@@ -30,9 +30,9 @@ pub(super) type Answer = Vec<u8>;
 /// The known neighbours, and when the interface needs the next replies.
 #[derive(Debug)]
 pub(super) struct Neighbours {
-    mac: EthernetAddress,
+    pub(super) mac: EthernetAddress,
     address: Ipv4Address,
-    /// Invariant: at most [`limits::CLUSTER_NODES_MAX`].
+    /// Invariant: at most [`limits::CLUSTER_NODES_MAX`], and the interface itself.
     known: Vec<(Ipv4Address, EthernetAddress)>,
     due: Instant,
 }
@@ -44,9 +44,9 @@ impl Neighbours {
     }
 
     pub(super) fn set(&mut self, neighbours: impl Iterator<Item = (Ipv4Address, EthernetAddress)>) {
-        let own = self.address;
-        let others = neighbours.filter(|(address, _)| *address != own);
-        self.known = others.take(limits::CLUSTER_NODES_MAX).collect();
+        let own = (self.address, self.mac);
+        let others = neighbours.filter(|(address, _)| *address != own.0);
+        self.known = others.take(limits::CLUSTER_NODES_MAX).chain([own]).collect();
         self.due = Instant::ORIGIN;
     }
 

@@ -6,7 +6,7 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::ops::RangeInclusive;
 
-use base::{Duration, Instant};
+use base::{Duration, Instant, limits};
 use smoltcp::wire::IpEndpoint;
 
 use super::connection::{Connection, Phase};
@@ -15,15 +15,15 @@ use crate::packet;
 
 /// A client that does not complete its handshake for this long makes room for others when there are too many.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(1);
-/// The local ports of outgoing connections (RFC 6335, section 6).
-const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
+/// The local ports of outgoing connections (RFC 6335, section 6), except for those of containers.
+const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=limits::CONTAINER_FIRST_PORT - 1;
 
 /// Why a connection cannot be opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConnectError {
     /// The maximum number of connections is open.
     TooMany,
-    /// The address is the node's own, or the address or port is zero.
+    /// The address or the port is zero.
     Unreachable,
 }
 
@@ -55,10 +55,6 @@ impl HostStack {
             return Err(ConnectError::TooMany);
         }
         let remote = IpEndpoint::from(remote);
-        // Frames to itself would only get lost.
-        if self.interface.ip_addrs().iter().any(|own| own.address() == remote.addr) {
-            return Err(ConnectError::Unreachable);
-        }
         let local = self.free_port(remote).ok_or(ConnectError::TooMany)?;
         let outgoing = self.ports.len() - 1;
         let mut connection =

@@ -63,6 +63,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<Head>, RequestError> {
         path,
         query,
         content: Bytes::new(),
+        part: None,
         fields: fields.own(),
         keep_alive: !fields.lists("connection", "close")
             && (!is_old || fields.lists("connection", "keep-alive")),

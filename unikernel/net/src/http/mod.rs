@@ -32,6 +32,20 @@ pub const CONTENT_MAX_BYTES: usize = 64 * 1024;
 /// Maximum size of the body of a `PUT`, which stores a value.
 pub const PUT_MAX_BYTES: usize = limits::VALUE_MAX_BYTES;
 
+/// The body of an image is handed out in parts of this size.
+pub const PART_BYTES: usize = 32 * 1024;
+
+/// The position of a [`Request`] that has only a part of its body.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BodyPart {
+    /// Tells the parts of different connections apart. The parser leaves it 0.
+    pub connection: u64,
+    /// How many bytes of the body came before.
+    pub offset: usize,
+    /// Whether it ends the body. It may be empty then.
+    pub is_last: bool,
+}
+
 /// An HTTP request.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Request {
@@ -47,6 +61,8 @@ pub struct Request {
     pub fields: Vec<(String, String)>,
     /// Whether the connection stays open after the response.
     pub keep_alive: bool,
+    /// Set for an image, whose body is too large to be held: the request is repeated for each part.
+    pub part: Option<BodyPart>,
 }
 
 impl Request {
@@ -66,9 +82,14 @@ impl Request {
         })
     }
 
+    fn is_in_parts(&self) -> bool {
+        self.method == "PUT" && self.path.starts_with("/v1/images/")
+    }
+
     /// Maximum size of the body for the request's method.
     pub fn content_max_bytes(&self) -> usize {
         match (self.method.as_str(), self.path.as_str()) {
+            _ if self.is_in_parts() => limits::BLOB_MAX_BYTES,
             ("PUT", _) => PUT_MAX_BYTES,
             // OTLP defines this path.
             ("POST", "/v1/traces") => limits::TRACE_IMPORT_MAX_BYTES,
@@ -137,7 +158,9 @@ impl fmt::Display for RequestError {
                 return write!(
                     f,
                     "request body too large: at most {CONTENT_MAX_BYTES} bytes, or {PUT_MAX_BYTES} for PUT, \
-                     or {} for spans", limits::TRACE_IMPORT_MAX_BYTES
+                     or {} for spans, or {} for an image",
+                    limits::TRACE_IMPORT_MAX_BYTES,
+                    limits::BLOB_MAX_BYTES
                 );
             }
             RequestError::TransferCoding => "unsupported transfer coding; use chunked, or Content-Length",

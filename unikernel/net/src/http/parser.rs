@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::head::{self, Body, Head};
-use super::{HEAD_MAX_BYTES, Request, RequestError};
+use super::{BodyPart, HEAD_MAX_BYTES, PART_BYTES, Request, RequestError};
 
 /// Maximum length of the line in front of a chunk, which may have extensions.
 pub(super) const CHUNK_LINE_MAX_BYTES: usize = 1024;
@@ -21,8 +21,10 @@ pub struct Parser {
     head_bytes: usize,
     /// The request, once its header is complete.
     request: Request,
-    /// The body received so far.
+    /// The body received so far …
     pub(super) content: Vec<u8>,
+    /// … behind so many bytes that were handed out in parts.
+    offset: usize,
     /// Whether the client waits for permission to send the body.
     expects_continue: bool,
 }
@@ -44,7 +46,7 @@ enum Part {
 
 impl Parser {
     /// Takes bytes off the front, at most up to the end of a request. Returns how many, at least one, and the
-    /// request if it is complete.
+    /// request if it is complete, or a [part](Request::part) of it.
     ///
     /// # Errors
     /// If the request is invalid. The parser cannot be used after that.
@@ -56,12 +58,25 @@ impl Parser {
             match next {
                 Some(part) => self.part = part,
                 None => {
-                    let Parser { request, content, .. } = core::mem::take(self);
-                    return Ok((taken, Some(Request { content: content.into(), ..request })));
+                    let Parser { request, content, offset, .. } = core::mem::take(self);
+                    let part = BodyPart { connection: 0, offset, is_last: true };
+                    let part = request.is_in_parts().then_some(part);
+                    return Ok((taken, Some(Request { content: content.into(), part, ..request })));
                 }
+            }
+            if self.content.len() == PART_BYTES && self.request.is_in_parts() {
+                return Ok((taken, Some(self.take_part())));
             }
         }
         Ok((taken, None))
+    }
+
+    /// If the response to a part is final, the rest of the body is unread, so the connection has to end.
+    fn take_part(&mut self) -> Request {
+        let part = Some(BodyPart { connection: 0, offset: self.offset, is_last: false });
+        self.offset += self.content.len();
+        let content = core::mem::take(&mut self.content).into();
+        Request { content, part, keep_alive: false, ..self.request.clone() }
     }
 
     /// Memory used by an incomplete request.
@@ -91,7 +106,9 @@ impl Parser {
         let (Part::Content(left) | Part::Chunk(left)) = self.part else {
             return self.take_framing(bytes);
         };
-        let (count, is_chunk) = (left.min(bytes.len()), matches!(self.part, Part::Chunk(_)));
+        let room = if self.request.is_in_parts() { PART_BYTES - self.content.len() } else { left };
+        let (count, is_chunk) =
+            (left.min(room).min(bytes.len()), matches!(self.part, Part::Chunk(_)));
         if count > self.content.spare_capacity_mut().len() {
             // Doubling would take up to twice the memory that is accounted for.
             self.content.reserve_exact(count.max(self.content.len() / 8));
@@ -167,7 +184,9 @@ impl Parser {
             Part::ChunkEnd if line.is_empty() => Part::ChunkSize,
             Part::ChunkSize => match chunk_size(line).ok_or(RequestError::Chunk)? {
                 0 => Part::Trailer,
-                size if size > self.request.content_max_bytes() - self.content.len() => {
+                size if size
+                    > self.request.content_max_bytes() - self.offset - self.content.len() =>
+                {
                     return Err(RequestError::ContentTooLong);
                 }
                 size => Part::Chunk(size),

@@ -60,6 +60,32 @@ fn chunked(body: &str) -> String {
 }
 
 #[test]
+fn the_body_of_an_image_comes_in_the_same_parts_however_it_arrives() {
+    let body: Vec<u8> = (0..2 * PART_BYTES + 5).map(|place| place as u8).collect();
+    let head = format!("PUT /v1/images/a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", body.len());
+    let bytes = [head.as_bytes(), &body].concat();
+    for piece_bytes in [1, 1_000, bytes.len()] {
+        let (mut parser, mut parts) = (Parser::default(), Vec::new());
+        for mut piece in bytes.chunks(piece_bytes) {
+            while !piece.is_empty() {
+                let (taken, part) = parser.receive(piece).unwrap();
+                piece = &piece[taken..];
+                parts.extend(part);
+            }
+        }
+        let places = parts
+            .iter()
+            .map(|it| (it.part.unwrap().offset, it.part.unwrap().is_last, it.keep_alive));
+        assert!(places.eq([
+            (0, false, false),
+            (PART_BYTES, false, false),
+            (2 * PART_BYTES, true, true)
+        ]));
+        assert!(parts.iter().flat_map(|it| it.content.clone()).eq(body.iter().copied()));
+    }
+}
+
+#[test]
 fn a_request_is_taken_off_the_front() {
     let mut parser = Parser::default();
     let (taken, request) = parser.receive(GOOD).unwrap();

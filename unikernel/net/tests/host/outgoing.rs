@@ -64,11 +64,34 @@ fn a_connection_that_is_refused_or_not_answered_is_closed() {
 }
 
 #[test]
+fn a_stack_connects_to_itself_without_sending_a_frame() {
+    let World { mut stack, now, .. } = World::new(64);
+    stack.set_neighbours([].into_iter());
+    let client = stack.connect(SocketAddr::new(NODE.into(), 6379)).unwrap();
+    let (mut events, mut unsent, mut received) = (Vec::new(), 100_000, 0);
+    // No time passes, so no segment may be lost.
+    for _ in 0..200 {
+        stack.poll(now);
+        events.extend(std::iter::from_fn(|| stack.poll_event()));
+        unsent -= stack.send(client, &vec![7; unsent]);
+        for id in stack.connections().collect::<Vec<_>>() {
+            stack.receive(id, |bytes| {
+                received += bytes.len();
+                bytes.len()
+            });
+        }
+        stack.flush(now);
+        assert!(stack.poll_transmit().is_none());
+    }
+    assert!(matches!(events[..], [Event::Connected(_), Event::Accepted(_, 6379)]), "{events:?}");
+    assert_eq!(received, 100_000);
+}
+
+#[test]
 fn what_cannot_be_reached_is_refused_at_once() {
     let mut world = World::new(64);
     let nowhere = SocketAddr::new(Ipv4Address::UNSPECIFIED.into(), 80);
-    let itself = SocketAddr::new(NODE.into(), 80);
-    for address in [nowhere, server(0), itself] {
+    for address in [nowhere, server(0)] {
         assert_eq!(world.stack.connect(address), Err(ConnectError::Unreachable));
     }
     let connections = (0..).map_while(|_| world.stack.connect(server(8080)).ok());
