@@ -31,6 +31,7 @@ mod replica;
 mod service;
 mod services;
 mod settings;
+mod share;
 mod state;
 mod telemetry;
 mod traffic;
@@ -49,5 +50,6 @@ pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region
 pub use settings::{
     Beginning, Collector, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
 };
+pub use share::ContainerShare;
 pub use telemetry::Instruments;
 pub use traffic::CardReport;

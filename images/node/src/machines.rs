@@ -11,6 +11,10 @@ pub(crate) const SETTINGS: StateMachineId = StateMachineId(2);
 /// The registry of the service mesh.
 pub(crate) const MESH: StateMachineId = StateMachineId(3);
 
+/// Images, containers and their replicas.
+#[cfg(any(test, feature = "containers"))]
+pub(crate) const SCHEDULE: StateMachineId = StateMachineId(4);
+
 /// The example in `services/visits`, which is not part of the image.
 #[cfg(any(test, feature = "example"))]
 pub(crate) const VISITS: StateMachineId = StateMachineId(0x7fff);

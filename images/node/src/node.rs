@@ -20,6 +20,7 @@ use crate::replica::{self, Replica, SnapshotCounts};
 use crate::service::{RequestId, Services};
 use crate::services::ledger::{LedgerHardware, Region};
 use crate::settings::Settings;
+use crate::share::ContainerShare;
 use crate::state::State;
 use crate::telemetry::{Instruments, Probe};
 use crate::traffic::Traffic;
@@ -62,18 +63,28 @@ pub struct Hardware {
     pub blocks: Pool,
     /// Size of the disk.
     pub disk_sectors: u64,
-    /// Size of the heap.
+    /// Size of the heap, without the share of containers.
     pub memory_bytes: usize,
     /// The ledger's partitions if the disk has them, even if the node does not take part in the ledger.
     pub region: Option<Region>,
     /// What the node needs to take part in the ledger, if it does.
     pub ledger: Option<LedgerHardware>,
+    /// What is set aside for containers, if the image runs them.
+    pub containers: Option<ContainerShare>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
     pub has_continuous_clock: bool,
     /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
     pub entropy: u128,
     /// What the machine offers for tracing, unless it is simulated.
     pub instruments: Option<Instruments>,
+}
+
+impl Hardware {
+    /// The partitions that do not belong to the replicated log.
+    fn other_partitions(&self) -> alloc::vec::Vec<store::Partition> {
+        let ledger = self.region.iter().flat_map(|region| region.partitions());
+        ledger.chain(self.containers.as_ref().and_then(|share| share.images)).collect()
+    }
 }
 
 /// Error message for lease reads on a machine without a continuous clock.
@@ -159,7 +170,7 @@ impl Node {
             wanted_kinds: &[raft::Payload::CONFIGURATION],
             may_format: settings.may_format,
             has_snapshots: true,
-            others: hardware.region.iter().flat_map(|region| region.partitions()).collect(),
+            others: hardware.other_partitions(),
         };
         let store = Store::new(config, hardware.blocks.clone())
             .map_err(|error| Stop::Disk(alloc::format!("{error}")))?;

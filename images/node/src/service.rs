@@ -90,7 +90,7 @@ pub(crate) trait Service {
     /// Called after [`Effect::Relay`], for work that involves several TCP connections.
     fn handle_streams(&mut self, _streams: &mut dyn Streams, _now: Instant) {}
 
-    /// The outcome of an [`Effect::Propose`], [`Effect::Read`], [`Effect::Execute`] or [`Effect::Connect`].
+    /// The outcome of an effect that takes time, such as [`Effect::Propose`] or [`Effect::Connect`].
     fn handle_outcome(&mut self, _ticket: Ticket, _outcome: Outcome, _now: Instant) {}
 
     /// The service's state machine, if its definition names one.
@@ -148,6 +148,12 @@ pub(crate) enum Effect {
     /// Execute a command of the key-value store for a request, whose number is the ticket of the outcome. It
     /// is cancelled when the request ends, or executes another one.
     Execute(RequestId, Box<Command>),
+    /// Execute a command of the key-value store that belongs to no request.
+    #[cfg_attr(not(any(test, feature = "containers")), allow(dead_code, reason = "for containers"))]
+    ExecuteAlone(Ticket, Box<Command>),
+    /// Send a request to another service of this node. [`Service::handle_outcome`] gets the response.
+    #[cfg_attr(not(any(test, feature = "containers")), allow(dead_code, reason = "for containers"))]
+    Call { ticket: Ticket, service: &'static Definition, request: Request },
     /// Append a command for the service's state machine to the replicated log. All nodes apply it, and
     /// [`Service::handle_outcome`] gets the result within three seconds. Commands of one node are executed in
     /// the order in which they were proposed.

@@ -21,6 +21,8 @@ services![
     ledger,
     trace,
     mesh,
+    #[cfg(any(test, feature = "containers"))]
+    containers,
     #[cfg(any(test, feature = "example"))]
     visits,
     #[cfg(any(test, feature = "example"))]

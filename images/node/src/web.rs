@@ -11,6 +11,9 @@ use crate::service::{self, Definition, Route};
 use crate::services::SERVICES;
 use crate::telemetry::{HTTP, ROUTINE_HTTP};
 
+/// The status by which a service asks for the next part of a body. It is not sent.
+pub(crate) const NEXT_PART: u16 = 100;
+
 /// A request to a service of the node.
 pub(crate) type ServiceRequest = (&'static Definition, service::Request);
 
@@ -48,6 +51,7 @@ pub(crate) fn refusal(request: &Request) -> Option<Response> {
 /// The name and the kind of a request's span, if it has one. Names never contain what a client has chosen.
 pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> {
     let (method, path, is_routine) = match find(request) {
+        _ if request.part.is_some_and(|part| !part.is_last) => return None,
         Ok(Handler::Service(service, ..)) if !service.is_traced() => return None,
         Ok(Handler::Service(_, route, _)) => {
             (route.method, route.path, route.method == "GET" && route.first_argument().is_none())

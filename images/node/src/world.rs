@@ -10,6 +10,7 @@ use crate::node::{Hardware, Node};
 use crate::output::{Card, Output};
 use crate::services::ledger::tests::Disk;
 use crate::settings::Settings;
+use crate::share::ContainerShare;
 
 /// The port on which the machine with the clients listens.
 pub(crate) const COLLECTOR_PORT: u16 = 4318;
@@ -31,6 +32,29 @@ fn id(number: u16) -> NodeId {
     NodeId::new(number).expect("it is a node's number")
 }
 
+fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> Node {
+    let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes";
+    let settings = Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
+    // With containers, it has room for the largest image.
+    let disk_sectors = if has_containers { DISK_SECTORS / 4 * 5 } else { DISK_SECTORS };
+    let blocks = |count| Pool::on_heap(count, 4 * PAGE_BYTES);
+    let hardware = Hardware {
+        containers: has_containers
+            .then(|| ContainerShare::of(54 << 20, &[], disk_sectors, None, blocks(1))),
+        entropy: 1,
+        instruments: None,
+        packets: packets.clone(),
+        blocks: blocks(4),
+        disk_sectors,
+        memory_bytes: 48 << 20,
+        region: None,
+        ledger: None,
+        has_continuous_clock: false,
+    };
+    let raft = settings.consensus();
+    Node::new(settings, raft, hardware, now.as_millis(), now).expect("the settings work")
+}
+
 impl World {
     pub(crate) fn start() -> World {
         World::with("")
@@ -38,23 +62,17 @@ impl World {
 
     /// Starts the node with further settings.
     pub(crate) fn with(settings: &str) -> World {
-        let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes";
-        let settings =
-            Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
-        let (raft, packets) = (settings.consensus(), Pool::on_heap(4_096, PAGE_BYTES));
-        let hardware = Hardware {
-            entropy: 1,
-            instruments: None,
-            packets: packets.clone(),
-            blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
-            disk_sectors: DISK_SECTORS,
-            memory_bytes: 48 << 20,
-            region: None,
-            ledger: None,
-            has_continuous_clock: false,
-        };
-        let now = Instant::from_millis(1);
-        let node = Node::new(settings, raft, hardware, 1, now).expect("the settings work");
+        World::of(settings, false)
+    }
+
+    /// Starts a node that runs containers.
+    pub(crate) fn with_containers() -> World {
+        World::of("", true)
+    }
+
+    fn of(settings: &str, has_containers: bool) -> World {
+        let (packets, now) = (Pool::on_heap(4_096, PAGE_BYTES), Instant::from_millis(1));
+        let node = boot(settings, has_containers, &packets, now);
         let config = Config {
             mac: cluster_mac(id(2)),
             address: cluster_ip(id(2)),
@@ -68,6 +86,12 @@ impl World {
         let mut world = World { node, disk: Disk::default(), packets, machine, now };
         world.pass_ms(1_000);
         world
+    }
+
+    /// The power of a node with containers fails, and it starts again.
+    pub(crate) fn restart(&mut self) {
+        self.disk.crash();
+        self.node = boot("", true, &self.packets, self.now);
     }
 
     fn copy(&self, frame: &Frame) -> Frame {
@@ -132,7 +156,12 @@ impl World {
 
     /// Like [`World::send`], on several connections at once.
     pub(crate) fn send_all(&mut self, connections: &[ConnectionId], text: &str) -> Vec<String> {
-        let mut clients = vec![(text.as_bytes(), Vec::new()); connections.len()];
+        self.send_bytes(connections, text.as_bytes())
+    }
+
+    /// The same for a request that is not text.
+    pub(crate) fn send_bytes(&mut self, connections: &[ConnectionId], bytes: &[u8]) -> Vec<String> {
+        let mut clients = vec![(bytes, Vec::new()); connections.len()];
         let mut silence = 0;
         while silence < SILENCE_MS {
             silence += 1;

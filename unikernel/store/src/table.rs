@@ -39,6 +39,8 @@ impl Kind {
     pub const SIGNED: Kind = Kind(2);
     /// The entries of the ledger: a store of the same type.
     pub const ENTRIES: Kind = Kind(3);
+    /// The images of containers.
+    pub const IMAGES: Kind = Kind(4);
 }
 
 /// A partition.

@@ -59,7 +59,7 @@ impl Default for Template {
         Template {
             arguments: Vec::new(),
             environment: Vec::new(),
-            resources: ResourceRequirement::new(50, 16 << 20, 1 << 20),
+            resources: ResourceRequirement::new(50, 1 << 20, 1 << 20),
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],
             check: None,

@@ -33,7 +33,7 @@ fn settle(bench: &mut Bench) -> u64 {
 #[test]
 fn first_fit_fills_nodes_in_order_and_says_what_the_others_lack() {
     let mut bench = Bench::new(Capacities::NODE, ResourceRequirement::new(100, 1 << 30, 1 << 30));
-    bench.join(2, ResourceRequirement::new(1_000, 1 << 20, 1 << 30)).unwrap();
+    bench.join(2, ResourceRequirement::new(1_000, 1 << 19, 1 << 30)).unwrap();
     bench.join(3, ResourceRequirement::new(1_000, 1 << 30, 1 << 20)).unwrap();
     bench.join(4, ResourceRequirement::new(0, 0, 0)).unwrap();
     bench.put("web", specification("one", 5)).unwrap();

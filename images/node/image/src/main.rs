@@ -13,7 +13,8 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
-use node::{Hardware, Identity, Instruments, LedgerHardware, Node, Region, Settings, SettingsError, Stop};
+use node::{ContainerShare, Hardware, Identity, Instruments, LedgerHardware, Node, Region};
+use node::{Settings, SettingsError, Stop};
 use platform::clock::Clock;
 use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
@@ -68,18 +69,19 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
     ) else {
         refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more")
     };
+    let images = cfg!(feature = "containers").then(|| pool(1, BLOCK_BUFFER_BYTES)).flatten();
     let ledger = identity.map(|identity| (identity, [signed, entries]));
     match ConfigurationPorts::take() {
         Some(ports) => {
             let found = devices::on_pci(ports, &mut interrupts, &mut arena, &packets, &settings);
             memory::give_rest_to_heap(arena);
-            start(found, settings, (packets, blocks), ledger, clock)
+            start(found, settings, (packets, blocks, images), ledger, clock)
         }
         None => {
             let line = boot::command_line().unwrap_or_default();
             let found = devices::on_board(line, &mut interrupts, &mut arena, &packets, &settings);
             memory::give_rest_to_heap(arena);
-            start(found, settings, (packets, blocks), ledger, clock)
+            start(found, settings, (packets, blocks, images), ledger, clock)
         }
     }
 }
@@ -108,7 +110,7 @@ fn identity(settings: &Settings) -> Option<Identity> {
 fn start<T: Transport>(
     found: Result<Devices<T>, DeviceError>,
     mut settings: Settings,
-    (packets, blocks): (Pool, Pool),
+    (packets, blocks, images): (Pool, Pool, Option<Pool>),
     ledger: Option<(Identity, [Pool; 2])>,
     clock: Clock,
 ) -> ! {
@@ -118,11 +120,14 @@ fn start<T: Transport>(
     let all_sectors = devices.disk.capacity_sectors();
     let front = read_front(&mut devices.disk, &blocks);
     let region = Region::find(&front, all_sectors, ledger.is_some());
+    let heap_bytes = platform::heap::capacity();
+    let containers = images.map(|pool| ContainerShare::of(heap_bytes, &front, all_sectors, region, pool));
     let hardware = Hardware {
         ledger: ledger.map(|(identity, blocks)| LedgerHardware { identity, blocks }),
         packets,
         blocks,
-        memory_bytes: platform::heap::capacity(),
+        memory_bytes: heap_bytes - containers.as_ref().map_or(0, |share| share.memory_bytes),
+        containers,
         disk_sectors: all_sectors,
         region,
         has_continuous_clock: clock.is_continuous(),

@@ -4,6 +4,7 @@
 //! Values of up to 1 MiB travel in both directions. So the connection has an account in the store, and shares
 //! the memory and the back pressure of Redis clients.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::Instant;
@@ -24,6 +25,8 @@ const PENDING_BYTES: usize = 1024;
 pub(super) struct HttpClient {
     account: ClientId,
     phase: Phase,
+    /// The parser, while a part of a body is being handled.
+    suspended: Option<Box<Parser>>,
     /// Bytes that the socket has not taken yet.
     output: Vec<u8>,
 }
@@ -45,7 +48,8 @@ enum Phase {
 impl HttpClient {
     pub(super) fn open(account: ClientId, kv: &mut KvService, now: Instant) -> HttpClient {
         kv.open_internal(account, now);
-        HttpClient { account, phase: Phase::Receiving(Parser::default()), output: Vec::new() }
+        let phase = Phase::Receiving(Parser::default());
+        HttpClient { account, phase, suspended: None, output: Vec::new() }
     }
 
     pub(super) fn account(&self) -> ClientId {
@@ -81,9 +85,13 @@ impl HttpClient {
         if let Phase::Waiting(_, deferred) = self.phase { deferred } else { None }
     }
 
-    /// Responds to the waiting request.
+    /// Responds to the waiting request. For a part of a body, [`web::NEXT_PART`] asks for the next one.
     pub(super) fn answer(&mut self, response: &Response) {
         let Phase::Waiting(request, _) = &self.phase else { return };
+        if let Some(parser) = self.suspended.take().filter(|_| response.status == web::NEXT_PART) {
+            self.phase = Phase::Receiving(*parser);
+            return;
+        }
         let keep_alive = request.keep_alive;
         self.respond(&response.encode(keep_alive, request.method == "HEAD"), 0, keep_alive);
     }
@@ -194,7 +202,11 @@ impl HttpClient {
             let buffered = match result {
                 Ok((0, _)) => break,
                 Ok((_, None)) => parser.bytes(),
-                Ok((taken, Some(request))) => {
+                Ok((taken, Some(mut request))) => {
+                    if let Some(part) = &mut request.part {
+                        part.connection = self.account.0;
+                        self.suspended = (!part.is_last).then(|| Box::new(core::mem::take(parser)));
+                    }
                     self.phase = Phase::Queued(request);
                     pages.queue.push_back(place);
                     before + taken + PENDING_BYTES

@@ -10,7 +10,7 @@ use kv::service::{ClientId, Observer, Token};
 
 use super::{Asker, Node};
 use crate::output::{self, Output};
-use crate::service::{Outcome, RequestId, ServiceError, Ticket};
+use crate::service::{Definition, Outcome, RequestId, ServiceError, Ticket};
 use crate::services;
 
 const READING_DISK: Reply = Reply::error("CLUSTERDOWN this node is still reading its disk");
@@ -26,6 +26,8 @@ pub(super) enum Issuer {
     Caller(Token),
     /// The service of this request.
     Request(RequestId),
+    /// This service, with its ticket.
+    Service(&'static Definition, Ticket),
 }
 
 impl Node {
@@ -63,6 +65,19 @@ impl Node {
         self.submit(client, command, token, now);
     }
 
+    /// Executes a command for a service.
+    pub(super) fn execute_alone(
+        &mut self,
+        service: &'static Definition,
+        ticket: Ticket,
+        command: Command,
+        now: Instant,
+    ) {
+        let client = self.open_client(now);
+        self.executing.insert(client, Issuer::Service(service, ticket));
+        self.submit(client, command, Token::NONE, now);
+    }
+
     fn open_client(&mut self, now: Instant) -> ClientId {
         let client = self.clients.next_id();
         if let Some(kv) = self.state.serving_mut() {
@@ -93,11 +108,10 @@ impl Node {
             }
             Some(Issuer::Request(id)) => {
                 let Some(pending) = self.waiting.get_mut(id) else { return };
-                let outcome = match reply {
-                    Reply::Error(error) => Outcome::Failed(ServiceError::of_redis(&error)),
-                    reply => Outcome::Executed(reply),
-                };
-                self.services.handle_outcome(pending.service, Ticket(id.0), outcome, now);
+                self.services.handle_outcome(pending.service, Ticket(id.0), outcome_of(reply), now);
+            }
+            Some(Issuer::Service(service, ticket)) => {
+                self.services.handle_outcome(service, ticket, outcome_of(reply), now);
             }
             None => {}
         }
@@ -110,5 +124,12 @@ impl Node {
             kv.close(client, now);
         }
         Some(issuer)
+    }
+}
+
+fn outcome_of(reply: Reply) -> Outcome {
+    match reply {
+        Reply::Error(error) => Outcome::Failed(ServiceError::of_redis(&error)),
+        reply => Outcome::Executed(reply),
     }
 }

@@ -48,6 +48,18 @@ impl Node {
             Effect::Administer(id, operation) => self.administer(id, operation, now),
             Effect::Defer(id) => self.defer(id),
             Effect::Execute(id, command) => self.execute_for(id, *command, now),
+            Effect::ExecuteAlone(ticket, command) => {
+                self.execute_alone(service, ticket, *command, now)
+            }
+            Effect::Call { ticket, service: callee, request } => {
+                self.request(
+                    callee,
+                    Asker::Service(service, ticket),
+                    SpanHandle::NONE,
+                    request,
+                    now,
+                );
+            }
             Effect::Propose { ticket, command } => self.propose_for(service, ticket, command, now),
             Effect::Read(ticket) => self.read_for(service, ticket, now),
             Effect::Connect { ticket, to } => self.connect_for(service, ticket, to, now),
@@ -114,6 +126,9 @@ impl Node {
                 kv.handle_call_reply(question, response.into_redis(), now);
             }
             (Asker::Client(_), _, None) => {}
+            (Asker::Service(service, ticket), response, _) => {
+                self.services.handle_outcome(service, ticket, Outcome::Answered(response), now);
+            }
             (Asker::Page(place), Response::Stored(key), Some(kv))
                 if !kv.machine().is_restoring() =>
             {

@@ -9,7 +9,7 @@ use trace::SpanHandle;
 
 use crate::clients::Place;
 use crate::commands::CommandId;
-use crate::service::{Definition, RequestId};
+use crate::service::{Definition, RequestId, Ticket};
 
 /// Maximum response time. The log gives up a little earlier, because it can say more about the outcome.
 const ANSWER_WITHIN: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS + 100);
@@ -23,6 +23,8 @@ pub(super) enum Asker {
     Console { command: CommandId, source: Source, is_json: bool },
     /// A Redis client. The store keeps its replies in order.
     Client(Question),
+    /// Another service, and its ticket.
+    Service(&'static Definition, Ticket),
 }
 
 /// A request in progress.

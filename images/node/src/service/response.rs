@@ -134,6 +134,12 @@ impl ServiceError {
         ServiceError { code, text: Cow::Owned(text.into()) }
     }
 
+    /// Its kind.
+    #[cfg(any(test, feature = "containers"))]
+    pub(crate) fn code(&self) -> ErrorCode {
+        self.code
+    }
+
     /// The error as an HTTP response.
     pub(crate) fn to_http(&self) -> http::Response {
         http::Response::text(self.code.http(), &self.text)

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv::Reply;
 use raft::StateMachineId;
 
-use super::{ServiceError, StreamId};
+use super::{Response, ServiceError, StreamId};
 
 /// The state machine of a service. All nodes apply the same commands in the same order, so all have the same
 /// state.
@@ -58,6 +58,8 @@ pub(crate) enum Outcome {
     Readable,
     /// The store's reply to a command, which is not an error.
     Executed(Reply),
+    /// The response of another service.
+    Answered(Response),
     /// The connection is established.
     Connected(StreamId),
     /// The node's metrics in the text format of Prometheus.

@@ -29,7 +29,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    fn crash(&mut self) {
+    pub(crate) fn crash(&mut self) {
         self.written.clear();
         self.requests.clear();
     }
@@ -203,7 +203,10 @@ impl World {
                     Effect::Inspect(..) | Effect::Administer(..) => {
                         panic!("it has its own members")
                     }
-                    Effect::Defer(_) | Effect::Execute(..) => panic!("it does not use the store"),
+                    Effect::Defer(_)
+                    | Effect::Execute(..)
+                    | Effect::ExecuteAlone(..)
+                    | Effect::Call { .. } => panic!("it does not use other services"),
                     Effect::Connect { .. }
                     | Effect::Metrics(_)
                     | Effect::Serve(_)

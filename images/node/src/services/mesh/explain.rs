@@ -106,7 +106,13 @@ fn choice(preview: &Preview) -> String {
     }
 }
 
-fn with_balancing(record: Record, service: &Host, preview: &Preview, choice: String, now: Instant) -> Record {
+fn with_balancing(
+    record: Record,
+    service: &Host,
+    preview: &Preview,
+    choice: String,
+    now: Instant,
+) -> Record {
     let mut instances = Listing::new(&[
         "id",
         "address",

@@ -111,10 +111,8 @@ impl Service for Visits {
             }
             (Outcome::Readable, Wanted::Total) => Response::Integer(self.total.0.cast_signed()),
             (Outcome::Readable, Wanted::Details) => self.details(),
-            (Outcome::Connected(_) | Outcome::Metrics(_) | Outcome::Executed(_), _) => {
-                unreachable!("it asks for neither")
-            }
             (Outcome::Failed(error), _) => Response::Error(error),
+            _ => unreachable!("it has only asked for a command or a read"),
         };
         self.effects.push_back(Effect::Respond(id, response));
     }

@@ -1,0 +1,96 @@
+//! The health check of a replica. Its owner runs it on a stream of its own.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant};
+use wasi::{Refusal, StreamId, Streams};
+
+use super::runs::Order;
+
+/// The length of `HTTP/1.1 200`.
+const STATUS_END: usize = 12;
+/// The interval until a program has passed for the first time, so that it gets traffic soon.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct Check {
+    /// The stream of the check in progress, and the start of its response.
+    stream: Option<(StreamId, Vec<u8>)>,
+    /// When that check fails, or the next one begins.
+    due: Instant,
+    has_passed: bool,
+}
+
+impl Check {
+    pub(super) fn new(now: Instant) -> Check {
+        Check { stream: None, due: now, has_passed: false }
+    }
+
+    pub(super) fn poll_timeout(&self, order: &Order) -> Option<Instant> {
+        order.revision.template.check.as_ref().map(|_| self.due)
+    }
+
+    /// Does what is possible now. Returns whether the program is healthy, if a check has ended.
+    pub(super) fn advance(
+        &mut self,
+        order: &Order,
+        streams: &mut Streams,
+        now: Instant,
+    ) -> Option<bool> {
+        let settings = order.revision.template.check.as_ref()?;
+        let verdict = match &self.stream {
+            Some(_) => Some(self.receive(streams, now)?),
+            None if now < self.due => return None,
+            None => match (streams.connect(0), &settings.path) {
+                (Ok(stream), Some(path)) => {
+                    let host = &order.replica.container;
+                    let request =
+                        format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+                    streams.send(stream, request.as_bytes());
+                    self.stream = Some((stream, Vec::new()));
+                    self.due = now + Duration::from_millis(settings.timeout_ms.into());
+                    return None;
+                }
+                (Ok(stream), None) => {
+                    streams.close(stream);
+                    Some(true)
+                }
+                (Err(Refusal::NotListening), _) => Some(false),
+                // A program that has as many clients as it may is neither.
+                (Err(Refusal::Full), _) => None,
+            },
+        };
+        self.has_passed |= verdict == Some(true);
+        let interval = Duration::from_millis(settings.interval_ms.into());
+        self.due = now + if self.has_passed { interval } else { interval.min(FIRST_INTERVAL) };
+        verdict
+    }
+
+    /// Reads the whole response, because simple programs take a reset for a fatal error.
+    fn receive(&mut self, streams: &mut Streams, now: Instant) -> Option<bool> {
+        let (stream, start) = self.stream.as_mut()?;
+        let mut has_more = true;
+        while core::mem::take(&mut has_more) {
+            streams.receive(*stream, &mut |bytes| {
+                start.extend(bytes.iter().take(STATUS_END - start.len()));
+                has_more = true;
+                bytes.len()
+            });
+        }
+        if start.len() == STATUS_END {
+            streams.close(*stream);
+        }
+        let is_over = streams.is_finished(*stream)
+            || start.len() < STATUS_END && streams.credit(*stream) == 0;
+        if !is_over && now < self.due {
+            return None;
+        }
+        let (stream, start) = self.stream.take()?;
+        if is_over {
+            streams.close(stream)
+        } else {
+            streams.abort(stream)
+        }
+        Some(start.starts_with(b"HTTP/1.") && matches!(start.get(9), Some(b'2' | b'3')))
+    }
+}

@@ -1,0 +1,58 @@
+//! The commands and routes for containers and their images.
+
+use alloc::boxed::Box;
+
+use wire::ServiceId;
+
+use super::{Containers, arguments};
+use crate::machines::SCHEDULE;
+use crate::service::{Definition, MachineDefinition, Route, ShellCommand};
+
+const fn route(method: &'static str, path: &'static str, command: &'static str) -> Route {
+    Route { method, path, command, arguments: arguments::of_item }
+}
+
+/// Everything that leads to the service.
+pub(crate) const DEFINITION: Definition = Definition {
+    name: "schedule",
+    messages: ServiceId::new(7),
+    ports: &[],
+    machine: Some(MachineDefinition { id: SCHEDULE, since: 4 }),
+    redis: &[],
+    shell: &[
+        ShellCommand::new("schedule status", "", "status", "this node's lease, room and replicas"),
+        ShellCommand::new(
+            "schedule containers",
+            "[NAME]",
+            "containers",
+            "containers and their replicas",
+        ),
+        ShellCommand::new("schedule nodes", "", "nodes", "what nodes have for containers, and use"),
+        ShellCommand::new("schedule images", "", "images", "images and their copies"),
+    ],
+    routes: &[
+        route("GET", "/v1/schedule", "status"),
+        route("GET", "/v1/schedule/nodes", "nodes"),
+        route("GET", "/v1/images", "images"),
+        Route {
+            method: "PUT",
+            path: "/v1/images/NAME",
+            command: "image.put",
+            arguments: arguments::of_part,
+        },
+        route("DELETE", "/v1/images/NAME", "image.delete"),
+        route("GET", "/v1/containers", "containers"),
+        route("GET", "/v1/containers/NAME", "container.get"),
+        route("PUT", "/v1/containers/NAME", "container.put"),
+        route("DELETE", "/v1/containers/NAME", "container.delete"),
+        route("GET", "/v1/containers/NAME/status", "containers"),
+        Route {
+            method: "GET",
+            path: "/v1/containers/NAME/logs",
+            command: "logs",
+            arguments: arguments::of_logs,
+        },
+    ],
+    absence: "",
+    start: |start| Ok(Some(Box::new(Containers::new(&start)))),
+};

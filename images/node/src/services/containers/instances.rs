@@ -1,0 +1,97 @@
+//! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their node.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, NodeId};
+use net::addresses::cluster_ip;
+
+use super::outbox::{Awaited, Outbox};
+use super::runs::Run;
+use crate::service::{Effect, Request};
+use crate::services::mesh;
+
+const TTL_SECONDS: u64 = 15;
+const RENEW_AFTER: Duration = Duration::from_secs(TTL_SECONDS / 3);
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+struct Instance {
+    service: String,
+    id: String,
+    due: Instant,
+}
+
+/// The instances of this node, by their ports.
+pub(super) struct Instances {
+    node: NodeId,
+    instances: BTreeMap<u16, Instance>,
+    timers: BTreeSet<(Instant, u16)>,
+}
+
+impl Instances {
+    pub(super) fn new(node: NodeId) -> Instances {
+        Instances { node, instances: BTreeMap::new(), timers: BTreeSet::new() }
+    }
+
+    /// The first listener belongs to the service with the container's name, and others to `NAME-PORT`.
+    pub(super) fn register(&mut self, run: &Run, now: Instant) {
+        let (replica, declared) = (&run.order.replica, &run.order.revision.template.ports);
+        for (listener, port) in run.ports.iter().enumerate() {
+            let service = match listener {
+                0 => replica.container.as_str().into(),
+                _ => format!("{}-{}", replica.container, declared[listener]),
+            };
+            let id = format!("{}-node{}-{port}", replica.number, self.node);
+            self.instances.insert(*port, Instance { service, id, due: now });
+            self.timers.insert((now, *port));
+        }
+    }
+
+    /// Removes the instances of a run, and returns how many outcomes follow.
+    pub(super) fn remove(&mut self, run: &Run, awaited: Awaited, outbox: &mut Outbox) -> usize {
+        let mut count = 0;
+        for port in &run.ports {
+            let Some(instance) = self.instances.remove(port) else { continue };
+            self.timers.remove(&(instance.due, *port));
+            instance.call("instance.delete", String::new(), awaited, outbox);
+            count += 1;
+        }
+        count
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.timers.first().map(|(due, _)| *due)
+    }
+
+    /// Registers or renews one instance, if that is due.
+    pub(super) fn handle_timeout(&mut self, outbox: &mut Outbox, now: Instant) {
+        let Some(&(_, port)) = self.timers.first().filter(|(due, _)| *due <= now) else { return };
+        let body = format!(
+            r#"{{"address":"{}:{port}","ttl_seconds":{TTL_SECONDS}}}"#,
+            cluster_ip(self.node)
+        );
+        self.instances[&port].call("instance.put", body, Awaited::Registration(port), outbox);
+        self.postpone(port, now + RENEW_AFTER);
+    }
+
+    pub(super) fn handle_failure(&mut self, port: u16, now: Instant) {
+        self.postpone(port, now + RETRY_AFTER);
+    }
+
+    fn postpone(&mut self, port: u16, due: Instant) {
+        if let Some(instance) = self.instances.get_mut(&port) {
+            self.timers.remove(&(core::mem::replace(&mut instance.due, due), port));
+            self.timers.insert((due, port));
+        }
+    }
+}
+
+impl Instance {
+    fn call(&self, command: &'static str, body: String, awaited: Awaited, outbox: &mut Outbox) {
+        let arguments = Vec::from([self.service.clone(), self.id.clone(), body].map(Into::into));
+        let request = Request { command, arguments };
+        outbox.ask(awaited, |ticket| Effect::Call { ticket, service: &mesh::DEFINITION, request });
+    }
+}

@@ -1,0 +1,117 @@
+//! The latest output of each replica of this node, across its restarts, and the messages that fetch it.
+//!
+//! A question is 0, the ID of its request, an epoch and an offset (u64 each). The answer is 1, the same with
+//! the offset of its first byte, and the bytes.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::codec::{DecodeError, Reader, Writer};
+use base::limits::CONTAINER_LOG_BYTES;
+use net::http;
+use sched::Epoch;
+use sched::state::State;
+
+use crate::service::{RequestId, Response};
+
+#[derive(Default)]
+struct Log {
+    start: u64,
+    bytes: VecDeque<u8>,
+}
+
+pub(super) struct Logs {
+    logs: BTreeMap<Epoch, Log>,
+    /// Replicas that have ended reserve no memory, so the oldest logs are dropped beyond this number.
+    count_max: usize,
+}
+
+/// A question, or with `bytes` its answer.
+pub(super) struct Excerpt {
+    pub(super) request: RequestId,
+    pub(super) epoch: Epoch,
+    pub(super) offset: u64,
+    pub(super) bytes: Option<Vec<u8>>,
+}
+
+impl Logs {
+    pub(super) fn new(budget_bytes: usize) -> Logs {
+        Logs { logs: BTreeMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
+    }
+
+    /// Appends output, behind so many bytes that were dropped.
+    pub(super) fn append(&mut self, epoch: Epoch, dropped: u64, bytes: &[u8]) {
+        let log = self.logs.entry(epoch).or_default();
+        let kept = &bytes[bytes.len().saturating_sub(CONTAINER_LOG_BYTES)..];
+        let dropped = dropped + (bytes.len() - kept.len()) as u64;
+        let room = if dropped > 0 { 0 } else { CONTAINER_LOG_BYTES - kept.len() };
+        let excess = log.bytes.len().saturating_sub(room);
+        log.bytes.drain(..excess);
+        log.start += excess as u64 + dropped;
+        let capacity = (log.bytes.len() + kept.len()).next_power_of_two();
+        log.bytes.reserve_exact(capacity - log.bytes.len());
+        log.bytes.extend(kept);
+        if self.logs.len() > self.count_max {
+            self.logs.pop_first();
+        }
+    }
+
+    /// Appends a line of the node itself.
+    pub(super) fn note(&mut self, epoch: Epoch, text: &str) {
+        let last = self.logs.get(&epoch).and_then(|log| log.bytes.back());
+        let line_end = if last.is_some_and(|byte| *byte != b'\n') { "\n" } else { "" };
+        self.append(epoch, 0, format!("{line_end}coterie: {text}\n").as_bytes());
+    }
+
+    /// Drops the logs of replicas that no longer exist.
+    pub(super) fn prune(&mut self, state: &State) {
+        if !self.logs.is_empty() {
+            let replicas = state.containers().values().flat_map(|it| it.replicas.values());
+            let epochs: BTreeSet<Epoch> = replicas.map(|replica| replica.epoch).collect();
+            self.logs.retain(|epoch, _| epochs.contains(epoch));
+        }
+    }
+
+    pub(super) fn answer(&self, question: &Excerpt) -> Excerpt {
+        let Some(log) = self.logs.get(&question.epoch) else {
+            return Excerpt { bytes: Some(Vec::new()), ..*question };
+        };
+        let offset = question.offset.clamp(log.start, log.start + log.bytes.len() as u64);
+        let bytes = log.bytes.range((offset - log.start) as usize..).copied().collect();
+        Excerpt { offset, bytes: Some(bytes), ..*question }
+    }
+}
+
+impl Excerpt {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut message = Vec::new();
+        let mut writer = Writer::new(&mut message);
+        writer.bool(self.bytes.is_some()).u64(self.request.0).u64(self.epoch.0).u64(self.offset);
+        writer.bytes(self.bytes.as_deref().unwrap_or_default());
+        message
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Result<Excerpt, DecodeError> {
+        let mut reader = Reader::new(message);
+        let (is_answer, request) = (reader.bool()?, RequestId(reader.u64()?));
+        let (epoch, offset) = (Epoch(reader.u64()?), reader.u64()?);
+        let bytes = is_answer.then(|| reader.rest().to_vec());
+        reader.finish().map(|()| Excerpt { request, epoch, offset, bytes })
+    }
+
+    /// The program chooses the bytes, so browsers must not guess their type.
+    pub(super) fn into_response(self) -> Response {
+        let Excerpt { epoch: Epoch(epoch), offset, bytes, .. } = self;
+        let fields = format!(
+            "Coterie-Epoch: {epoch}\r\nCoterie-Offset: {offset}\r\nX-Content-Type-Options: nosniff\r\n"
+        );
+        let (content, fields) = (bytes.unwrap_or_default(), fields.into());
+        Response::Http(Box::new(http::Response {
+            content,
+            fields,
+            ..http::Response::text(200, "")
+        }))
+    }
+}

@@ -1,0 +1,74 @@
+//! The effects of all parts of the service, and what waits for their outcomes.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use base::NodeId;
+
+use super::runs::RunId;
+use crate::service::{Effect, RequestId, Response, Ticket};
+
+/// The tickets of connections are their numbers, which are below this.
+const FIRST_TICKET: u64 = 1 << 63;
+
+/// What waits for an outcome.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Awaited {
+    Scheduler(sched::Ticket),
+    Request(RequestId),
+    /// The instance with this port is registered, or its lease renewed.
+    Registration(u16),
+    /// An instance of this run is removed from the mesh, and has no requests any more.
+    Drain(RunId),
+    Store(RunId, wasi::Ticket, wasi::Operation),
+    Nothing,
+}
+
+/// The part of the service that a message is for: its first byte.
+#[derive(Clone, Copy)]
+pub(super) enum Topic {
+    Scheduler,
+    Blobs,
+    Logs,
+}
+
+impl Topic {
+    pub(super) fn of(byte: u8) -> Option<Topic> {
+        [Topic::Scheduler, Topic::Blobs, Topic::Logs].get(usize::from(byte)).copied()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Outbox {
+    pub(super) effects: VecDeque<Effect>,
+    awaited: BTreeMap<Ticket, Awaited>,
+    issued: u64,
+}
+
+impl Outbox {
+    /// Queues an effect that has an outcome.
+    pub(super) fn ask(&mut self, awaited: Awaited, effect: impl FnOnce(Ticket) -> Effect) {
+        let ticket = Ticket(FIRST_TICKET + self.issued);
+        self.issued += 1;
+        self.awaited.insert(ticket, awaited);
+        self.effects.push_back(effect(ticket));
+    }
+
+    /// What has waited for this ticket; `None` if it is that of a connection.
+    pub(super) fn take(&mut self, ticket: Ticket) -> Option<Awaited> {
+        self.awaited.remove(&ticket)
+    }
+
+    pub(super) fn propose(&mut self, awaited: Awaited, command: Vec<u8>) {
+        self.ask(awaited, |ticket| Effect::Propose { ticket, command: command.into() });
+    }
+
+    pub(super) fn respond(&mut self, id: RequestId, response: Response) {
+        self.effects.push_back(Effect::Respond(id, response));
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, topic: Topic, message: &[u8]) {
+        let content = [&[topic as u8], message].concat().into();
+        self.effects.push_back(Effect::Send { to, content });
+    }
+}

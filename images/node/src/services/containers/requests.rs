@@ -1,0 +1,186 @@
+//! The requests of clients: changes go through the log, and queries wait until this node has caught up.
+
+use alloc::format;
+use alloc::string::ToString;
+
+use base::{Instant, NodeId};
+use crypto::Digest;
+use sched::Name;
+use sched::spec::Specification;
+use sched::state::{self, Command, RefusalKind, Upload};
+use shell::Report;
+
+use super::arguments::{self, invalid};
+use super::logs::Excerpt;
+use super::outbox::{Awaited, Topic};
+use super::uploads::Stored;
+use super::{Containers, views};
+use crate::service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
+
+const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
+const NO_REPLICA: ServiceError =
+    ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
+const NOT_COPIED: Response = Response::error(
+    ErrorCode::Unavailable,
+    "too few nodes have stored the image in time, or its name was changed meanwhile; see 'schedule status'",
+);
+
+/// What a request waits for.
+pub(super) enum Pending {
+    /// A read.
+    Query(Request),
+    /// The result of its command.
+    Change,
+    /// The same for an image, and then its copies.
+    Image { name: Name, digest: Digest, is_applied: bool },
+    /// The log from this node.
+    Log(NodeId),
+}
+
+impl Containers {
+    pub(super) fn begin_request(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let command = match request.command {
+            "status" => {
+                let status = Report::Record(views::status(self, now));
+                self.outbox.respond(id, Response::Report(status));
+                return Ok(());
+            }
+            "image.put" => return self.uploads.handle_part(id, &request, &mut self.outbox),
+            "image.delete" => Command::DeleteImage { name: arguments::name(&request)? },
+            "container.delete" => Command::DeleteContainer { name: arguments::name(&request)? },
+            "container.put" => Command::PutContainer {
+                name: arguments::name(&request)?,
+                specification: Specification::parse(&arguments::body(&request)).map_err(invalid)?,
+            },
+            _ => {
+                self.pending.insert(id, Pending::Query(request));
+                self.outbox.ask(Awaited::Request(id), Effect::Read);
+                return Ok(());
+            }
+        };
+        self.pending.insert(id, Pending::Change);
+        self.outbox.propose(Awaited::Request(id), command.encode());
+        Ok(())
+    }
+
+    /// An image is on this node's disk.
+    pub(super) fn name_image(&mut self, Stored { id, name, size_bytes }: Stored, digest: Digest) {
+        let command = Command::PutImage { name: name.clone(), digest, size_bytes };
+        self.pending.insert(id, Pending::Image { name, digest, is_applied: false });
+        self.outbox.propose(Awaited::Request(id), command.encode());
+    }
+
+    pub(super) fn continue_request(
+        &mut self,
+        id: RequestId,
+        outcome: Outcome,
+    ) -> Result<(), ServiceError> {
+        let response = match (self.pending.remove(&id), outcome) {
+            (None, _) => return Ok(()),
+            (_, Outcome::Failed(error)) => return Err(error),
+            (Some(Pending::Query(request)), _) if request.command == "logs" => {
+                return self.read_log(id, &request);
+            }
+            (Some(Pending::Query(request)), _) => self.query(&request)?,
+            (Some(Pending::Image { name, digest, .. }), Outcome::Applied(result)) => {
+                effect_of(&result)?;
+                self.pending.insert(id, Pending::Image { name, digest, is_applied: true });
+                self.is_state_changed = true;
+                return Ok(());
+            }
+            (_, Outcome::Applied(result)) => Response::Json(describe(effect_of(&result)?).into()),
+            _ => unreachable!("it has only asked for a read or a command"),
+        };
+        self.outbox.respond(id, response);
+        Ok(())
+    }
+
+    /// Responds to the uploads whose images have enough copies, or never will.
+    pub(super) fn conclude_uploads(&mut self) {
+        let (state, outbox) = (self.scheduler.state(), &mut self.outbox);
+        self.pending.retain(|id, pending| {
+            let Pending::Image { name, digest, is_applied: true } = pending else { return true };
+            let response = match state.upload(name.as_str(), *digest) {
+                Upload::Copying => return true,
+                Upload::Accepted => {
+                    Response::Json(format!(r#"{{"digest":"sha256:{digest}"}}"#).into())
+                }
+                Upload::Abandoned => NOT_COPIED,
+            };
+            outbox.respond(*id, response);
+            false
+        });
+    }
+
+    fn query(&self, request: &Request) -> Result<Response, ServiceError> {
+        let (state, name) = (self.scheduler.state(), arguments::optional_name(request)?);
+        let find = |name: &Name| state.containers().get(name).ok_or(NO_CONTAINER);
+        let container = name.as_ref().map(find).transpose()?;
+        let record = match (request.command, container) {
+            ("container.get", container) => {
+                let specification = container.ok_or(NO_CONTAINER)?.specification();
+                return Ok(Response::Json(specification.to_json().to_string().into()));
+            }
+            ("nodes", _) => views::nodes(state),
+            ("images", _) => views::images(state),
+            _ => views::containers(state, name.as_ref()),
+        };
+        Ok(Response::Report(Report::Record(record)))
+    }
+
+    fn read_log(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
+        let ([number, offset], name) = (arguments::numbers(request), arguments::name(request)?);
+        let container = self.scheduler.state().containers().get(&name).ok_or(NO_CONTAINER)?;
+        let found =
+            container.replicas.iter().find(|(own, _)| number == 0 || u64::from(**own) == number);
+        let (_, replica) = found.ok_or(NO_REPLICA)?;
+        let question = Excerpt { request: id, epoch: replica.epoch, offset, bytes: None };
+        match NodeId::new(replica.node.0).filter(|owner| *owner != self.id) {
+            Some(owner) => {
+                self.pending.insert(id, Pending::Log(owner));
+                self.outbox.send(owner, Topic::Logs, &question.encode());
+            }
+            None => self.outbox.respond(id, self.logs.answer(&question).into_response()),
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_excerpt(&mut self, from: NodeId, excerpt: Excerpt) {
+        let id = excerpt.request;
+        if excerpt.bytes.is_none() {
+            self.outbox.send(from, Topic::Logs, &self.logs.answer(&excerpt).encode());
+        } else if matches!(self.pending.get(&id), Some(Pending::Log(owner)) if *owner == from) {
+            self.pending.remove(&id);
+            self.outbox.respond(id, excerpt.into_response());
+        }
+    }
+}
+
+fn effect_of(result: &[u8]) -> Result<state::Effect, ServiceError> {
+    state::decode_outcome(result).expect("this node has encoded it").map_err(|refusal| {
+        let code = match refusal.kind {
+            RefusalKind::Invalid => ErrorCode::Invalid,
+            RefusalKind::Conflict => ErrorCode::Conflict,
+            RefusalKind::Full => ErrorCode::Full,
+        };
+        ServiceError::of(code, refusal)
+    })
+}
+
+fn describe(effect: state::Effect) -> alloc::string::String {
+    let result = match effect {
+        state::Effect::Updating { revision } => {
+            return format!(r#"{{"result":"updating","revision":{revision}}}"#);
+        }
+        state::Effect::Created => "created",
+        state::Effect::Updated => "updated",
+        state::Effect::Deleted => "deleted",
+        _ => "unchanged",
+    };
+    format!(r#"{{"result":"{result}"}}"#)
+}

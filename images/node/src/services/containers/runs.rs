@@ -1,0 +1,283 @@
+//! The programs that run on this node. They take turns, one slice for each turn of the event loop.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::rc::Rc;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::Instant;
+use base::limits::{
+    CONTAINER_FIRST_PORT, CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES,
+    CONTAINER_STREAM_BUFFER_BYTES, WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
+};
+use sched::state::Revision;
+use sched::{Epoch, Event, ReplicaId, ResourceRequirement};
+use wasi::{Process, Program, Rate, Status};
+
+use super::checks::Check;
+
+/// The stack takes at most one part in so many of a replica's memory.
+const STACK_PART: u64 = 16;
+/// So many functions of a stack are shown.
+const FRAMES_SHOWN_MAX: usize = 32;
+
+/// Identifies one start of a replica's program. IDs are never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct RunId(u64);
+
+/// What the scheduler wants started.
+pub(super) struct Order {
+    pub(super) replica: ReplicaId,
+    pub(super) epoch: Epoch,
+    pub(super) revision: Rc<Revision>,
+}
+
+pub(super) struct Run {
+    pub(super) order: Order,
+    pub(super) process: Process,
+    /// The node's port for each of its listeners.
+    pub(super) ports: Vec<u16>,
+    pub(super) check: Check,
+    /// How much of its output was copied to the replica's log.
+    pub(super) logged: u64,
+    /// The number of its instances that the mesh is still draining.
+    pub(super) draining: usize,
+    /// How it has ended, and until when its connections may take their last bytes.
+    pub(super) ending: Option<(Event, Instant)>,
+    is_queued: bool,
+    due: Option<Instant>,
+}
+
+impl Run {
+    /// The memory that counts towards its limit.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let usage = self.process.usage();
+        let stack_bytes = self.order.revision.template.resources.memory_bytes / STACK_PART;
+        usage.memory_bytes
+            + usage.file_bytes
+            + usage.system_bytes
+            + stack_bytes
+            + CONTAINER_LOG_BYTES as u64
+    }
+
+    /// If it has just ended: how, and the same for its log.
+    pub(super) fn poll_end(&self) -> Option<(Event, String)> {
+        let limit = self.order.revision.template.resources.memory_bytes;
+        let mut text = match self.process.status() {
+            _ if self.ending.is_some() => return None,
+            Status::Exited(code) => {
+                return Some((Event::Exited(code), format!("exited with code {code}")));
+            }
+            Status::Trapped(trap) => format!("trapped: {trap}"),
+            _ if self.memory_bytes() > limit => {
+                format!("killed: it uses more than its {limit} bytes of memory")
+            }
+            _ => return None,
+        };
+        for frame in self.process.stack_trace().take(FRAMES_SHOWN_MAX) {
+            text += &match frame.name {
+                Some(name) => format!("\n    in {:.200}", name.escape_debug().to_string()),
+                None => format!("\n    in function {}", frame.function),
+            };
+        }
+        Some((Event::Trapped, text))
+    }
+}
+
+pub(super) struct Runs {
+    runs: BTreeMap<RunId, Run>,
+    by_epoch: BTreeMap<Epoch, RunId>,
+    by_port: BTreeMap<u16, RunId>,
+    last_id: RunId,
+    /// Ports are used in turn, so that an outdated address does not lead to another program.
+    last_port: u16,
+    runnable: VecDeque<RunId>,
+    timers: BTreeSet<(Instant, RunId)>,
+    /// Those that may have outputs, or another status.
+    touched: BTreeSet<RunId>,
+}
+
+impl Runs {
+    pub(super) fn new(seed: u64) -> Runs {
+        Runs {
+            runs: BTreeMap::new(),
+            by_epoch: BTreeMap::new(),
+            by_port: BTreeMap::new(),
+            last_id: RunId(0),
+            last_port: seed as u16 | CONTAINER_FIRST_PORT,
+            runnable: VecDeque::new(),
+            timers: BTreeSet::new(),
+            touched: BTreeSet::new(),
+        }
+    }
+
+    /// Starts a program. Its random bytes are as secret as `seed`.
+    pub(super) fn start(
+        &mut self,
+        order: Order,
+        program: Rc<Program>,
+        seed: [u8; 32],
+        unix_nanos: u64,
+        now: Instant,
+    ) -> Result<(), String> {
+        let template = &order.revision.template;
+        let mut arguments = Vec::from([order.replica.container.as_str()]);
+        arguments.extend(template.arguments.iter().map(String::as_str));
+        let variables: Vec<String> =
+            template.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let environment: Vec<&str> = variables.iter().map(String::as_str).collect();
+        let (listeners, limits) = (template.ports.len(), limits_of(&template.resources));
+        if self.by_port.len() + listeners > usize::from(u16::MAX - CONTAINER_FIRST_PORT) {
+            return Err("this node has no ports left".into());
+        }
+        let config = wasi::Config {
+            arguments: &arguments,
+            environment: &environment,
+            listeners,
+            unix_nanos,
+            limits,
+        };
+        let process =
+            Process::new(program, &config, seed, now).map_err(|error| error.to_string())?;
+        self.last_id.0 += 1;
+        let (id, check) = (self.last_id, Check::new(now));
+        let ports = (0..listeners).map(|_| self.take_port(id)).collect();
+        self.by_epoch.insert(order.epoch, id);
+        let run = Run {
+            order,
+            process,
+            ports,
+            check,
+            logged: 0,
+            draining: 0,
+            ending: None,
+            is_queued: false,
+            due: None,
+        };
+        self.runs.insert(id, run);
+        self.touched.insert(id);
+        Ok(())
+    }
+
+    fn take_port(&mut self, id: RunId) -> u16 {
+        loop {
+            self.last_port = self.last_port.checked_add(1).unwrap_or(CONTAINER_FIRST_PORT);
+            if !self.by_port.contains_key(&self.last_port) {
+                self.by_port.insert(self.last_port, id);
+                return self.last_port;
+            }
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: RunId) -> Option<Run> {
+        let run = self.runs.remove(&id)?;
+        self.by_epoch.remove(&run.order.epoch);
+        run.ports.iter().for_each(|port| _ = self.by_port.remove(port));
+        if let Some(due) = run.due {
+            self.timers.remove(&(due, id));
+        }
+        Some(run)
+    }
+
+    pub(super) fn of_epoch(&self, epoch: Epoch) -> Option<RunId> {
+        self.by_epoch.get(&epoch).copied()
+    }
+
+    /// The run that a port leads to, and the number of its listener.
+    pub(super) fn of_port(&self, port: u16) -> Option<(RunId, usize)> {
+        let id = *self.by_port.get(&port)?;
+        Some((id, self.runs[&id].ports.iter().position(|other| *other == port)?))
+    }
+
+    pub(super) fn ports(&self) -> Vec<u16> {
+        self.by_port.keys().copied().collect()
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Run> {
+        self.runs.values()
+    }
+
+    /// A run that is about to be changed. [`Runs::poll_touched`] reports it.
+    pub(super) fn touch(&mut self, id: RunId) -> Option<&mut Run> {
+        let run = self.runs.get_mut(&id)?;
+        self.touched.insert(id);
+        Some(run)
+    }
+
+    /// The next run that was changed. Its outputs must be taken, and then [`Runs::schedule`] called.
+    pub(super) fn poll_touched(&mut self) -> Option<(RunId, &mut Run)> {
+        let id = core::iter::from_fn(|| self.touched.pop_first())
+            .find(|id| self.runs.contains_key(id))?;
+        Some((id, self.runs.get_mut(&id)?))
+    }
+
+    /// Queues a run that can execute, and sets its timer.
+    pub(super) fn schedule(&mut self, id: RunId) {
+        let Some(run) = self.runs.get_mut(&id) else { return };
+        if run.ending.is_none() && run.process.status() == Status::Runnable && !run.is_queued {
+            run.is_queued = true;
+            self.runnable.push_back(id);
+        }
+        let due = match run.ending {
+            Some((_, until)) => Some(until),
+            None => {
+                Instant::earliest([run.process.poll_timeout(), run.check.poll_timeout(&run.order)])
+            }
+        };
+        if let Some(before) = core::mem::replace(&mut run.due, due) {
+            self.timers.remove(&(before, id));
+        }
+        self.timers.extend(due.map(|due| (due, id)));
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let has_work = !self.runnable.is_empty() || !self.touched.is_empty();
+        if has_work { Some(Instant::ORIGIN) } else { self.timers.first().map(|(due, _)| *due) }
+    }
+
+    /// The run whose turn it is. Those whose time has come join the queue.
+    pub(super) fn next_turn(&mut self, now: Instant) -> Option<(RunId, &mut Run)> {
+        while let Some(&(_, id)) = self.timers.first().filter(|(due, _)| *due <= now) {
+            self.timers.pop_first();
+            let run = self.runs.get_mut(&id).expect("a timer ends with its run");
+            run.due = None;
+            if !core::mem::replace(&mut run.is_queued, true) {
+                self.runnable.push_back(id);
+            }
+        }
+        let id = core::iter::from_fn(|| self.runnable.pop_front())
+            .find(|id| self.runs.contains_key(id))?;
+        let run = self.touch(id)?;
+        run.is_queued = false;
+        Some((id, run))
+    }
+}
+
+/// Memory, files and streams may each take much of the limit. Their sum is checked after every slice.
+fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
+    let rate =
+        |per_second: u64| Some(Rate { per_second: per_second.max(1), burst: per_second.max(1) });
+    let (memory, defaults) = (resources.memory_bytes, wasm::Limits::default());
+    let stack_bytes = (memory / STACK_PART).min(defaults.stack_bytes.into()) as u32;
+    wasi::Limits {
+        runtime: wasm::Limits {
+            // Programs reserve more than they write: Rust takes 1 MiB for its stack.
+            memory_bytes: (4 * memory).clamp(8 << 20, 1 << 32),
+            touched_bytes: memory,
+            stack_bytes: stack_bytes / 4 * 3,
+            call_depth: stack_bytes / 4 / 8,
+            table_elements: (memory / 64).min(defaults.table_elements.into()) as u32,
+            ..defaults
+        },
+        cpu: rate(resources.cpu_millis.saturating_mul(CONTAINER_FUEL_PER_CPU_MILLI)),
+        bandwidth: rate(resources.bandwidth_bytes_per_second),
+        // Clients must not be able to push a program over its limit: with full buffers, they take a quarter.
+        streams: (memory as usize / (8 * CONTAINER_STREAM_BUFFER_BYTES))
+            .clamp(1, WASI_STREAMS_DEFAULT),
+        stream_buffer_bytes: CONTAINER_STREAM_BUFFER_BYTES,
+        file_bytes: (memory as usize / 2).min(WASI_FILES_MAX_BYTES),
+        log_bytes: CONTAINER_LOG_BYTES,
+        ..wasi::Limits::default()
+    }
+}

@@ -1,0 +1,175 @@
+//! Reports and metrics about containers.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::Instant;
+use sched::Name;
+use sched::state::{Holding, State};
+use shell::{Listing, Record, Value};
+
+use super::Containers;
+use super::runs::Run;
+use crate::metrics::Page;
+
+/// A metric by replica has at most so many samples, or the page would not fit a small node.
+const SAMPLES_MAX: usize = 256;
+
+/// The name, the type and the help text of a metric, and how to get its value.
+type Metric = (&'static str, &'static str, &'static str, fn(&Run) -> u64);
+
+const OF_REPLICAS: [Metric; 5] = [
+    ("coterie_container_fuel_total", "counter", "Fuel that a replica has used.", |run| {
+        run.process.fuel_used()
+    }),
+    (
+        "coterie_container_memory_bytes",
+        "gauge",
+        "Memory that counts towards its limit.",
+        Run::memory_bytes,
+    ),
+    ("coterie_container_received_bytes_total", "counter", "Bytes from streams and keys.", |run| {
+        run.process.usage().bytes_in
+    }),
+    ("coterie_container_sent_bytes_total", "counter", "Bytes to streams and keys.", |run| {
+        run.process.usage().bytes_out
+    }),
+    (
+        "coterie_container_unsupported_calls_total",
+        "counter",
+        "Calls that returned ENOSYS.",
+        |run| run.process.usage().unsupported_calls,
+    ),
+];
+
+pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant) {
+    let counters = service.scheduler.status(now).counters;
+    page.counter("coterie_schedule_starts_total", "Programs that were started.", counters.starts);
+    page.counter(
+        "coterie_schedule_failures_total",
+        "Programs that have failed.",
+        counters.failures,
+    );
+    page.counter(
+        "coterie_schedule_lapses_total",
+        "Times that the lease has run out.",
+        counters.lapses,
+    );
+    for (name, kind, help, value) in
+        OF_REPLICAS.iter().filter(|_| service.runs.all().next().is_some())
+    {
+        page.metric(name, kind, help);
+        for run in service.runs.all().take(SAMPLES_MAX) {
+            let replica = &run.order.replica;
+            let labels =
+                format!(r#"container="{}",replica="{}""#, replica.container, replica.number);
+            page.sample(name, &labels, value(run));
+        }
+    }
+}
+
+pub(super) fn status(service: &Containers, now: Instant) -> Record {
+    let mut replicas = Listing::new(&[
+        "replica",
+        "fuel",
+        "memory_bytes",
+        "received_bytes",
+        "sent_bytes",
+        "unsupported_calls",
+    ]);
+    for run in service.runs.all() {
+        let [fuel, memory, received, sent, unsupported] =
+            OF_REPLICAS.map(|(.., value)| value(run).into());
+        replicas.push([Value::text(&run.order.replica), fuel, memory, received, sent, unsupported]);
+    }
+    let status = service.scheduler.status(now);
+    Record::default()
+        .with("controller", status.is_controller)
+        .with("lease_left_ms", status.lease_left.as_millis())
+        .with("images", service.blobs.store.digests().count())
+        .with("disk_free_bytes", service.blobs.store.free_bytes())
+        .with("program_bytes", service.programs.memory_bytes())
+        .with("connections", service.pipes.len())
+        .with("starts", status.counters.starts)
+        .with("failures", status.counters.failures)
+        .with("lapses", status.counters.lapses)
+        .with("invalid_messages", service.invalid_messages + status.counters.malformed_messages)
+        .with("replicas", Value::Listing(replicas))
+}
+
+pub(super) fn containers(state: &State, only: Option<&Name>) -> Record {
+    let mut containers =
+        Listing::new(&["name", "image", "revision", "condition", "ready", "wanted", "problem"]);
+    let mut replicas =
+        Listing::new(&["replica", "node", "revision", "phase", "restarts", "last_exit"]);
+    for it in sched::status::containers(state).filter(|it| only.is_none_or(|name| *name == it.name))
+    {
+        containers.push([
+            Value::text(&it.name),
+            Value::text(&it.image),
+            it.revision.into(),
+            it.condition.as_str().into(),
+            it.ready.into(),
+            it.wanted.into(),
+            it.pending.map(Value::text).or(it.failure.map(Value::text)).into(),
+        ]);
+        for (id, replica) in it.replicas {
+            replicas.push([
+                Value::text(id),
+                replica.node.0.into(),
+                replica.revision.into(),
+                replica.phase.as_str().into(),
+                replica.restarts.into(),
+                replica.last_exit.map(Value::text).into(),
+            ]);
+        }
+    }
+    Record::default()
+        .with("containers", Value::Listing(containers))
+        .with("replicas", Value::Listing(replicas))
+}
+
+pub(super) fn nodes(state: &State) -> Record {
+    let mut nodes = Listing::new(&[
+        "node",
+        "live",
+        "replicas",
+        "cpu_millis",
+        "cpu_free_millis",
+        "memory_bytes",
+        "memory_free_bytes",
+    ]);
+    for (key, node) in state.nodes() {
+        nodes.push([
+            key.0.into(),
+            node.is_live.into(),
+            node.replicas.len().into(),
+            node.capacity.cpu_millis.into(),
+            node.free().cpu_millis.into(),
+            node.capacity.memory_bytes.into(),
+            node.free().memory_bytes.into(),
+        ]);
+    }
+    Record::default().with("nodes", Value::Listing(nodes))
+}
+
+pub(super) fn images(state: &State) -> Record {
+    let mut images = Listing::new(&["name", "digest", "size_bytes", "nodes"]);
+    for (digest, image) in state.images() {
+        let holders = image.holders.iter().filter(|(_, holding)| **holding == Holding::Held);
+        let nodes = holders.map(|(node, _)| node.to_string()).collect::<Vec<String>>().join(",");
+        let named = state.image_names().iter().filter(|(_, it)| it.current == Some(*digest));
+        let mut names: Vec<Value> = named.map(|(name, _)| Value::text(name)).collect();
+        names.resize(names.len().max(1), Value::Null);
+        for name in names {
+            images.push([
+                name,
+                Value::text(format_args!("sha256:{digest}")),
+                image.size_bytes.into(),
+                Value::text(&nodes),
+            ]);
+        }
+    }
+    Record::default().with("images", Value::Listing(images))
+}
