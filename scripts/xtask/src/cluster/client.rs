@@ -56,14 +56,28 @@ pub fn request(
     json: Option<&str>,
     timeout: Duration,
 ) -> anyhow::Result<(u16, String)> {
-    // The user's `http_proxy` may well name the mesh.
-    let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
-    let agent = ureq::Agent::new_with_config(config.timeout_global(Some(timeout)).build());
-    let url = format!("http://127.0.0.1:{port}{path}");
+    let (agent, url) = (agent(timeout), format!("http://127.0.0.1:{port}{path}"));
     let response = match json {
         Some(json) => agent.put(url).content_type("application/json").send(json),
         None => agent.get(url).call(),
     };
+    status_and_text(response)
+}
+
+/// An HTTP client for nodes, to which no status is an error.
+pub fn agent(timeout: Duration) -> ureq::Agent {
+    // The user's `http_proxy` may well name the mesh.
+    let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
+    ureq::Agent::new_with_config(config.timeout_global(Some(timeout)).build())
+}
+
+/// Reads a response.
+///
+/// # Errors
+/// If there is none.
+pub fn status_and_text(
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> anyhow::Result<(u16, String)> {
     let response = response.context("no answer on the node's HTTP port")?;
     Ok((response.status().as_u16(), response.into_body().read_to_string()?))
 }

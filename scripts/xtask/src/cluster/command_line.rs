@@ -1,5 +1,6 @@
 //! The command line of `scripts/cluster`.
 
+mod containers;
 mod mesh;
 mod values;
 
@@ -53,6 +54,11 @@ const USAGE: &str = "\
   expose SERVICE PORT
   unexpose PORT
   exposed [--json]
+  run FILE [OPTION]... [-- ARGUMENT...]
+  ps [--json]
+  logs NAME[/N] [-f]
+  rm NAME
+  images [--json]
 ";
 
 /// A parsed command line.
@@ -87,6 +93,7 @@ pub(super) enum Action {
     Allowed { is_json: bool },
     Trace(Query),
     Mesh(Command),
+    Containers(super::containers::Command),
 }
 
 /// The positional arguments and options of one command.
@@ -98,6 +105,7 @@ struct Arguments {
     up: Options,
     trace: Query,
     apply: Apply,
+    run: super::containers::Run,
     /// A file for `trace`, and a syntax for `get`.
     output: Option<PathBuf>,
     config: Option<PathBuf>,
@@ -121,6 +129,9 @@ pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
     let mut rest = Arguments::default();
     while let Some(argument) = parser.next()? {
         match argument {
+            Long("name") if command.as_deref() == Some("run") => {
+                rest.run.name = Some(parser.value()?.string()?);
+            }
             Long("name") => name = parser.value()?.string()?,
             Long("help") | Short('h') => return Ok(Invocation { name, action: Action::Help }),
             Value(word) if command.is_none() => command = Some(word.string()?),
@@ -193,6 +204,9 @@ impl Arguments {
             "dry-run" => self.apply.is_dry_run = true,
             "prune" => self.apply.prunes = true,
             "timeout" => self.apply.timeout_s = Some(parser.value()?.parse_with(parse_timeout)?),
+            "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" => {
+                self.take_run_option(option, parser)?;
+            }
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
             "keep-disk" => self.keeps_disk = true,
@@ -255,6 +269,9 @@ impl Arguments {
             "trace" => Action::Trace(self.trace_query()?),
             "apply" | "get" | "expose" | "unexpose" | "exposed" => {
                 Action::Mesh(self.into_mesh_command(command)?)
+            }
+            _ if self.is_for_containers(command) => {
+                Action::Containers(self.into_container_command(command)?)
             }
             "allow" => Action::Allow { port: self.port(command)? },
             "deny" => Action::Deny { port: self.port(command)? },
@@ -347,7 +364,11 @@ fn parse_port(text: &str) -> anyhow::Result<u16> {
 fn commands_with(option: &str) -> &'static [&'static str] {
     match option {
         "wipe" => &["down"],
-        "json" => &["status", "net", "add", "allowed", "trace", "apply", "get", "exposed"],
+        "json" => {
+            &["status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images"]
+        }
+        "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" => &["run"],
+        "memory" => &["up", "run"],
         "format" => &["trace"],
         "output" => &["trace", "get"],
         "dry-run" | "prune" | "timeout" => &["apply"],
@@ -454,7 +475,8 @@ mod tests {
             };
             assert!(HELP.lines().any(is_there), "{synopsis}");
             let command = synopsis.split_whitespace().next().unwrap();
-            let error = action(&format!("{command} a b c d")).unwrap_err().to_string();
+            let values = if command == "run" { "" } else { " a b c d" };
+            let error = action(&format!("{command}{values}")).unwrap_err().to_string();
             assert!(error.contains(synopsis), "{error}");
         }
     }

@@ -2,10 +2,12 @@
 
 pub mod accel;
 mod allowed;
+mod api;
 pub mod client;
 mod command_line;
 mod config;
 pub mod console;
+mod containers;
 pub mod disks;
 pub mod keys;
 pub mod launch;
@@ -96,6 +98,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Allowed { is_json } => allowed::list(&enter(&folder)?, is_json)?,
         Action::Trace(query) => traces::show(&enter(&folder)?, &query)?,
         Action::Mesh(command) => mesh::run(folder, &command)?,
+        Action::Containers(command) => containers::run(&folder, &command)?,
         Action::Net { is_json } => net(&enter(&folder)?, is_json)?,
     }
     Ok(ExitCode::SUCCESS)

@@ -141,15 +141,21 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             mesh_address(description, status.node).unwrap_or_else(|| "-".into()),
         ]);
     }
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths: Vec<_> = (0..8).map(width).collect();
-    let line = |row: &[String; 8]| {
+    let reasons = nodes.iter().filter_map(|status| {
+        status.reason.as_ref().map(|reason| format!("node {} is {reason}\n", status.node))
+    });
+    align(&rows) + &reasons.collect::<String>()
+}
+
+/// Rows of equal length as lines, in columns.
+pub(super) fn align(rows: &[impl AsRef<[String]>]) -> String {
+    let width =
+        |column: usize| rows.iter().map(|row| row.as_ref()[column].len()).max().unwrap_or(0);
+    let widths: Vec<_> = (0..rows.first().map_or(0, |row| row.as_ref().len())).map(width).collect();
+    let line = |row: &[String]| {
         let cells: Vec<_> =
             row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
         cells.join("  ").trim_end().to_string() + "\n"
     };
-    let reasons = nodes.iter().filter_map(|status| {
-        status.reason.as_ref().map(|reason| format!("node {} is {reason}\n", status.node))
-    });
-    rows.iter().map(line).chain(reasons).collect()
+    rows.iter().map(|row| line(row.as_ref())).collect()
 }

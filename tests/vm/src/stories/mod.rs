@@ -5,6 +5,7 @@ mod alone;
 mod audit;
 mod captures;
 mod clock;
+mod containers;
 mod curl;
 mod damage;
 mod disk;
@@ -218,6 +219,8 @@ pub const ALL: &[Story] = &[
     ),
     story("mesh-regions", 90, mesh::regions::spill_over, "traffic spills over to another cluster"),
     story("mesh-smallest", 90, mesh::smallest::serves, "1,000 clients on nodes of 32 MiB"),
+    story("containers", 180, containers::serve, "programs are started, updated and contained"),
+    story("containers-many", 120, containers::many, "512 replicas on three nodes of 256 MiB"),
     story("netio", 60, netio::numbers, "network statistics and rate limits in the shell"),
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),
     story("nonsense", 40, nonsense::from_clients, "invalid requests are rejected and harm nobody"),

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use serde::Deserialize;
 
-use super::api;
 use super::changes::Changes;
+use super::config;
 use super::manifest::Manifest;
 use super::removals;
 use crate::cluster::enter;
@@ -64,7 +64,7 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
         manifest.name
     );
     let description = enter(folder)?;
-    let mut answer = api::config(&description, options.query(), Some(&manifest.json))
+    let mut answer = config::exchange(&description, options.query(), Some(&manifest.json))
         .context(manifest.name.clone())?;
     let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
     if !options.is_json {

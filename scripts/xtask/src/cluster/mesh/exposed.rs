@@ -7,8 +7,8 @@ use anyhow::Context;
 use mesh::config::Name;
 use serde_json::{Value, json};
 
-use super::api::{self, Answer};
 use super::port;
+use crate::cluster::api::{self, Answer};
 use crate::cluster::state::{Description, Exposure, Folder};
 use crate::cluster::{allowed, change, ports, supervisor};
 use crate::script;

@@ -1,8 +1,8 @@
 //! The host's side of the service mesh: its ports, and its configuration files.
 
-mod api;
 mod apply;
 mod changes;
+mod config;
 mod exposed;
 mod manifest;
 pub(super) mod port;
@@ -32,7 +32,7 @@ pub(super) fn run(folder: Folder, command: &Command) -> anyhow::Result<()> {
     match command {
         Command::Apply(options) => apply::apply(&folder, options),
         Command::Get(syntax) => {
-            let document = api::config(&enter(&folder)?, "", None)?;
+            let document = config::exchange(&enter(&folder)?, "", None)?;
             Ok(write!(stdout(), "{}", manifest::to_text(&document, *syntax)?)?)
         }
         Command::Expose { service, port } => exposed::expose(folder, service, *port),

@@ -7,7 +7,7 @@ use base::limits::MESH_REMOVAL_TIMEOUT_DEFAULT_MS;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api::{self, Answer};
+use crate::cluster::api::{self, Answer};
 use crate::cluster::state::Description;
 
 /// How the wait has ended.

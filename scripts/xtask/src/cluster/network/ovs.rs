@@ -30,9 +30,9 @@ const DATABASE_SOCKET: &str = "ovs/db.sock";
 const SWITCH_SOCKET: &str = "ovs/switch.ctl";
 const LOG: &str = "ovs/log";
 
-/// DPDK without huge pages and devices, and with enough memory, in MiB, for the switch's 262,144 buffers. Each
-/// takes a page of 4 KiB. With less, the switch sometimes settles for fewer buffers, and sometimes gives up on
-/// the port.
+/// DPDK without huge pages and devices, and with enough memory, in MiB, for the switch's 262,144 buffers.
+/// Each takes a page of 4 KiB. With less, the switch sometimes settles for fewer buffers, and sometimes gives
+/// up on the port.
 const MEMORY: &str = "--no-huge --legacy-mem --no-pci --no-telemetry -m 1280";
 /// How long an idle polling thread may sleep, in microseconds. Otherwise it would use a whole core.
 const SLEEP_US: u32 = 200;

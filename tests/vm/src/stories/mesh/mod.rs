@@ -2,9 +2,9 @@
 
 mod backend;
 pub mod failures;
-mod load;
+pub mod load;
 pub mod regions;
-mod rig;
+pub mod rig;
 mod servers;
 pub mod smallest;
 mod traffic;

@@ -1,4 +1,4 @@
-//! Requests to the mesh's HTTP API, through any node that can serve them.
+//! Requests to the HTTP API, through any node that can serve them.
 
 use std::time::Duration;
 
@@ -23,24 +23,6 @@ pub(super) enum Answer {
     Refused(String),
 }
 
-/// Gets the configuration, or changes it if there is a body.
-///
-/// # Errors
-/// If no node serves the request, or it is refused.
-pub(super) fn config(
-    description: &Description,
-    query: &str,
-    body: Option<&str>,
-) -> anyhow::Result<Value> {
-    match ask(description, &format!("/v1/mesh/config{query}"), body)? {
-        Answer::Document(document) => Ok(document),
-        Answer::NotFound(_) => {
-            anyhow::bail!("a node runs a version without the service mesh; upgrade all nodes first")
-        }
-        Answer::Refused(text) => anyhow::bail!("{text}"),
-    }
-}
-
 /// Sends a `GET`, or a `PUT` if there is a body. It may be sent more than once.
 ///
 /// # Errors
@@ -63,6 +45,27 @@ pub(super) fn ask_and_wait(
     body: Option<&str>,
     wait: Duration,
 ) -> anyhow::Result<Answer> {
+    send(description, |port| client::request(port, path, body, wait + ANSWER_WITHIN))
+}
+
+/// Sends any request to the HTTP port of one node after the other, until one serves it.
+///
+/// # Errors
+/// If none does.
+pub(super) fn send(
+    description: &Description,
+    request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+) -> anyhow::Result<Answer> {
+    ask_any(&ports(description)?, RETRY_FOR, request).with_context(|| {
+        format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
+    })
+}
+
+/// The HTTP ports of the running nodes.
+///
+/// # Errors
+/// If there are none.
+pub(super) fn ports(description: &Description) -> anyhow::Result<Vec<u16>> {
     let mut nodes = status::of(description);
     let leader = status::leader(&nodes);
     nodes.retain(|node| node.state == "running");
@@ -73,11 +76,7 @@ pub(super) fn ask_and_wait(
     );
     // The leader knows the latest changes.
     nodes.sort_by_key(|node| (node.raft.is_none(), Some(node.node) != leader));
-    let ports: Vec<_> = nodes.iter().map(|node| description.http_port(node.node)).collect();
-    ask_any(&ports, RETRY_FOR, |port| client::request(port, path, body, wait + ANSWER_WITHIN))
-        .with_context(|| {
-            format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
-        })
+    Ok(nodes.iter().map(|node| description.http_port(node.node)).collect())
 }
 
 /// Tries the ports in turn, each at least once, until one gives an answer other than 503.

@@ -1,0 +1,108 @@
+//! The commands for containers and their images.
+
+mod logs;
+mod run;
+
+use std::io::{Write, stdout};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use mesh::config::Name;
+use serde_json::Value;
+
+use super::api::{self, Answer};
+use super::state::{Description, Folder};
+use super::{client, enter, status};
+use crate::script;
+pub(super) use run::Run;
+
+/// Longer than nodes take to copy an image.
+const ANSWER_WITHIN: Duration = Duration::from_secs(120);
+
+/// A command with its arguments.
+#[derive(Debug)]
+pub(super) enum Command {
+    Run { file: PathBuf, name: Name, run: Run },
+    List { path: &'static str, is_json: bool },
+    Logs { name: Name, replica: Option<u16>, follow: bool },
+    Remove(Name),
+}
+
+pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
+    let description = enter(folder)?;
+    match command {
+        Command::Run { file, name, run } => run::run(&description, file, name, run),
+        Command::List { path, is_json } => {
+            let report = document(api::ask(&description, path, None)?)?;
+            let text = if *is_json { format!("{report}\n") } else { to_tables(&report) };
+            Ok(write!(stdout(), "{text}")?)
+        }
+        Command::Logs { name, replica, follow } => {
+            logs::show(&description, name, *replica, *follow)
+        }
+        Command::Remove(name) => remove(&description, name),
+    }
+}
+
+fn remove(description: &Description, name: &Name) -> anyhow::Result<()> {
+    let mut deleted = Vec::new();
+    for kind in ["container", "image"] {
+        let url = |port| format!("http://127.0.0.1:{port}/v1/{kind}s/{name}");
+        let request =
+            |port| client::status_and_text(client::agent(ANSWER_WITHIN).delete(url(port)).call());
+        if document(api::send(description, request)?)?["result"] != "unchanged" {
+            deleted.push(kind);
+        }
+    }
+    anyhow::ensure!(
+        !deleted.is_empty(),
+        "no container '{name}'; see '{}'",
+        script::on_this_cluster("ps")
+    );
+    Ok(writeln!(stdout(), "deleted {} '{name}'", deleted.join(" and "))?)
+}
+
+fn document(answer: Answer) -> anyhow::Result<Value> {
+    match answer {
+        Answer::Document(document) => Ok(document),
+        Answer::NotFound(text) | Answer::Refused(text) => Err(refusal(&text)),
+    }
+}
+
+fn refusal(text: &str) -> anyhow::Error {
+    if !text.starts_with("no such page") {
+        return anyhow::Error::msg(text.trim_end().to_owned());
+    }
+    anyhow::anyhow!(
+        "this cluster's image does not run containers; build one with '{} --containers', and create a \
+         cluster with 'up --image target/coterie-containers'",
+        script::call("image")
+    )
+}
+
+/// The listings of a report, and their columns.
+const TABLES: [(&str, &[&str]); 3] = [
+    ("containers", &["name", "condition", "ready", "wanted", "revision", "problem"]),
+    ("replicas", &["replica", "node", "phase", "revision", "restarts", "last_exit"]),
+    ("images", &["name", "size_bytes", "nodes", "digest"]),
+];
+
+fn to_tables(report: &Value) -> String {
+    let cell = |value: &Value| match value {
+        Value::Null => "-".into(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    let table = |(key, columns): (&str, &[&str])| {
+        let mut rows =
+            vec![columns.iter().map(|it| it.replace('_', " ").to_uppercase()).collect::<Vec<_>>()];
+        rows.extend(
+            report[key]
+                .as_array()?
+                .iter()
+                .map(|row| columns.iter().map(|it| cell(&row[it])).collect()),
+        );
+        Some(status::align(&rows))
+    };
+    TABLES.into_iter().filter_map(table).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,171 @@
+//! `run`: uploads a program, creates or updates its container, and waits until that runs.
+
+use std::io::{Write, stdout};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+use base::limits::BLOB_MAX_BYTES;
+use mesh::config::Name;
+use serde_json::{Value, json};
+
+use super::{ANSWER_WITHIN, document};
+use crate::cluster::api::{self, Answer};
+use crate::cluster::client;
+use crate::cluster::launch::Progress;
+use crate::cluster::state::Description;
+use crate::script;
+
+const POLL_EVERY: Duration = Duration::from_millis(50);
+/// How long a container may stay without room. Others may be draining.
+const PENDING_MAX: Duration = Duration::from_secs(3);
+/// Longer than an update takes to be rolled back.
+const STALL_MAX: Duration = Duration::from_secs(90);
+
+/// The options of `run`.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Run {
+    pub(in crate::cluster) name: Option<String>,
+    pub(in crate::cluster) arguments: Vec<String>,
+    pub(in crate::cluster) environment: Vec<(String, String)>,
+    pub(in crate::cluster) replicas: Option<u16>,
+    pub(in crate::cluster) memory_mib: Option<u32>,
+    pub(in crate::cluster) cpu_millis: Option<u64>,
+    pub(in crate::cluster) restart: Option<String>,
+    pub(in crate::cluster) check_path: Option<String>,
+    pub(in crate::cluster) has_no_port: bool,
+}
+
+impl Run {
+    fn specification(&self, image: String) -> Value {
+        let environment: Value = self.environment.iter().cloned().collect();
+        let mut body =
+            json!({ "image": image, "arguments": self.arguments, "environment": environment });
+        let optional = [
+            (&["replicas"][..], self.replicas.map(Value::from)),
+            (&["restart"], self.restart.clone().map(Value::from)),
+            (&["ports"], self.has_no_port.then(|| json!([]))),
+            (&["check", "path"], self.check_path.clone().map(Value::from)),
+            (&["resources", "cpu_millis"], self.cpu_millis.map(Value::from)),
+            (
+                &["resources", "memory_bytes"],
+                self.memory_mib.map(|mib| (u64::from(mib) << 20).into()),
+            ),
+        ];
+        for (path, value) in optional {
+            if let Some(value) = value {
+                *path.iter().fold(&mut body, |object, key| &mut object[key]) = value;
+            }
+        }
+        body
+    }
+}
+
+pub(super) fn run(
+    description: &Description,
+    file: &Path,
+    name: &Name,
+    run: &Run,
+) -> anyhow::Result<()> {
+    let digest = upload(description, file, name).with_context(|| file.display().to_string())?;
+    let body = run.specification(format!("{name}@{digest}")).to_string();
+    let answer = document(api::ask(description, &format!("/v1/containers/{name}"), Some(&body))?)?;
+    let has_service = wait(description, name, answer["revision"].as_u64())? && !run.has_no_port;
+    if has_service {
+        wait_for_instance(description, name)?;
+        let port = description.mesh_port(description.node_numbers().next().unwrap_or(1));
+        writeln!(
+            stdout(),
+            "container '{name}' is running\n\nTry: curl -H 'Host: {name}' 127.0.0.1:{port}/"
+        )?;
+    } else {
+        writeln!(stdout(), "container '{name}' has started\n\nTry: {}", logs_of(name))?;
+    }
+    Ok(())
+}
+
+/// Returns the digest of the image.
+fn upload(description: &Description, file: &Path, name: &Name) -> anyhow::Result<String> {
+    let size = std::fs::metadata(file)?.len();
+    anyhow::ensure!(
+        size <= BLOB_MAX_BYTES as u64,
+        "an image has at most {} MiB",
+        BLOB_MAX_BYTES >> 20
+    );
+    let bytes = std::fs::read(file)?;
+    if size > 1 << 20 {
+        eprintln!("uploading {} KiB", size >> 10);
+    }
+    let url = |port| format!("http://127.0.0.1:{port}/v1/images/{name}");
+    let request = |port| {
+        client::status_and_text(client::agent(ANSWER_WITHIN).put(url(port)).send(&bytes[..]))
+    };
+    let answer = document(api::send(description, request)?)?;
+    Ok(answer["digest"].as_str().context("the node has named no digest")?.into())
+}
+
+/// Waits until all replicas have started, or the update to this revision is over. Returns whether any runs.
+fn wait(description: &Description, name: &Name, update: Option<u64>) -> anyhow::Result<bool> {
+    let (mut progress, mut last_change) = (Progress::new(), (0, Duration::ZERO));
+    loop {
+        let status =
+            document(api::ask(description, &format!("/v1/containers/{name}/status"), None)?)?;
+        let container = &status["containers"][0];
+        let replicas = status["replicas"].as_array().into_iter().flatten();
+        let current: Vec<_> =
+            replicas.filter(|it| it["revision"] == container["revision"]).collect();
+        let count = |phases: &[&str]| {
+            current.iter().filter(|it| phases.iter().any(|phase| it["phase"] == *phase)).count()
+        };
+        let (running, wanted) =
+            (count(&["running", "healthy"]), container["wanted"].as_u64().unwrap_or(0) as usize);
+        let exits = || current.iter().filter_map(|it| it["last_exit"].as_str());
+        let problem = container["problem"].as_str().unwrap_or("it makes no progress");
+        if update.is_some_and(|revision| container["revision"] != revision) {
+            anyhow::bail!("{problem}");
+        }
+        let started = running + count(&["succeeded", "backing_off"]);
+        if container["condition"] != "updating" {
+            if let Some(exit) =
+                exits().find(|exit| !exit.ends_with("code 0")).filter(|_| running < wanted)
+            {
+                anyhow::bail!("the program has {exit}; see '{}'", logs_of(name));
+            }
+            if started >= wanted {
+                return Ok(running > 0 && exits().next().is_none());
+            }
+        }
+        if started != last_change.0 {
+            last_change = (started, progress.elapsed());
+        }
+        let is_pending =
+            update.is_none() && container["problem"].is_string() && current.len() < wanted;
+        anyhow::ensure!(
+            progress.elapsed() - last_change.1 < if is_pending { PENDING_MAX } else { STALL_MAX },
+            "{started} of {wanted} replicas have started: {problem}; the others wait (see '{}')",
+            script::on_this_cluster("ps")
+        );
+        progress.show(&format!("{started} of {wanted} replicas have started"));
+        std::thread::sleep(POLL_EVERY);
+    }
+}
+
+/// A replica gets requests once it has passed its check. One that never does shows in `ps`.
+fn wait_for_instance(description: &Description, name: &Name) -> anyhow::Result<()> {
+    let progress = Progress::new();
+    while progress.elapsed() < PENDING_MAX {
+        if let Answer::Document(health) =
+            api::ask(description, &format!("/v1/mesh/health/{name}"), None)?
+            && health["instances"][0].is_object()
+        {
+            return Ok(());
+        }
+        std::thread::sleep(POLL_EVERY);
+    }
+    eprintln!("no replica is healthy yet; see '{}'", logs_of(name));
+    Ok(())
+}
+
+fn logs_of(name: &Name) -> String {
+    script::on_this_cluster(&format!("logs {name}"))
+}

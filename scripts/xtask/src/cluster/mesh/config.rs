@@ -1,0 +1,24 @@
+//! The configuration of the mesh in the cluster.
+
+use serde_json::Value;
+
+use crate::cluster::api::{Answer, ask};
+use crate::cluster::state::Description;
+
+/// Gets the configuration, or changes it if there is a body.
+///
+/// # Errors
+/// If no node serves the request, or it is refused.
+pub(super) fn exchange(
+    description: &Description,
+    query: &str,
+    body: Option<&str>,
+) -> anyhow::Result<Value> {
+    match ask(description, &format!("/v1/mesh/config{query}"), body)? {
+        Answer::Document(document) => Ok(document),
+        Answer::NotFound(_) => {
+            anyhow::bail!("a node runs a version without the service mesh; upgrade all nodes first")
+        }
+        Answer::Refused(text) => anyhow::bail!("{text}"),
+    }
+}
