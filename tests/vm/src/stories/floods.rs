@@ -15,7 +15,7 @@ use crate::stories::{Ending, World};
 const SLOWER_MAX: u32 = 3;
 /// Node 1 is the primary of the first view. Node 4 is never the primary, because its view is not reached.
 const LIARS: [u16; 2] = [4, 1];
-const ENTRIES: usize = 20;
+const ENTRIES: usize = 40;
 /// The first entries are not measured, because QEMU still translates the machines' code.
 const UNCOUNTED: usize = 6;
 const PAUSE: Duration = Duration::from_millis(50);
@@ -35,13 +35,17 @@ pub fn bounded(world: &mut World) -> anyhow::Result<Ending> {
     let cluster = world.boot(&["--nodes", "4", "--adversary"])?;
     for liar in LIARS {
         let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
-        let calm = pace(&cluster, &honest)?;
+        let before = pace(&cluster, &honest)?;
         cluster.run(&["sh", &liar.to_string(), "bft adversary flood"])?;
         leave_primary(&cluster, honest[0], liar)?;
         let flooded = pace(&cluster, &honest)?;
         cluster.run(&["sh", &liar.to_string(), "bft adversary off"])?;
         // Otherwise, two of four nodes would be distrusted in the next round.
         std::thread::sleep(DOUBT);
+        // The speed of the host drifts, so the flood is compared with the time on both sides of it.
+        let after = pace(&cluster, &honest)?;
+        let calm =
+            Pace { median: (before.median + after.median) / 2, all: (before.all + after.all) / 2 };
         let ratio =
             |of: fn(&Pace) -> Duration| of(&flooded).as_secs_f64() / of(&calm).as_secs_f64();
         println!(
