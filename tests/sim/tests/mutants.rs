@@ -14,7 +14,7 @@ const SEEDS_MAX: u64 = 500;
 /// One of those seeds that has found the bug before, where the search takes minutes. It is tried first.
 fn likely_seed(bug: Bug) -> Option<u64> {
     match bug.name().as_str() {
-        "LeaseWithoutDriftMargin" => Some(80),
+        "LeaseWithoutDriftMargin" => Some(151),
         _ => None,
     }
 }
