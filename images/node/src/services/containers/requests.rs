@@ -5,9 +5,9 @@ use alloc::string::ToString;
 
 use base::{Instant, NodeId};
 use crypto::Digest;
-use sched::Name;
 use sched::spec::Specification;
 use sched::state::{self, Command, RefusalKind, Upload};
+use sched::{Name, status};
 use shell::Report;
 
 use super::arguments::{self, invalid};
@@ -119,16 +119,18 @@ impl Containers {
 
     fn query(&self, request: &Request) -> Result<Response, ServiceError> {
         let (state, name) = (self.scheduler.state(), arguments::optional_name(request)?);
-        let find = |name: &Name| state.containers().get(name).ok_or(NO_CONTAINER);
-        let container = name.as_ref().map(find).transpose()?;
-        let record = match (request.command, container) {
-            ("container.get", container) => {
+        let record = match (request.command, name) {
+            ("container.get", name) => {
+                let container = name.and_then(|name| state.containers().get(&name));
                 let specification = container.ok_or(NO_CONTAINER)?.specification();
                 return Ok(Response::Json(specification.to_json().to_string().into()));
             }
             ("nodes", _) => views::nodes(state),
             ("images", _) => views::images(state),
-            _ => views::containers(state, name.as_ref()),
+            (_, Some(name)) => {
+                views::containers([status::container(state, name.as_str()).ok_or(NO_CONTAINER)?])
+            }
+            (_, None) => views::containers(status::containers(state)),
         };
         Ok(Response::Report(Report::Record(record)))
     }

@@ -5,8 +5,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use base::Instant;
-use sched::Name;
 use sched::state::{Holding, State};
+use sched::status::ContainerStatus;
 use shell::{Listing, Record, Value};
 
 use super::Containers;
@@ -98,13 +98,12 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("replicas", Value::Listing(replicas))
 }
 
-pub(super) fn containers(state: &State, only: Option<&Name>) -> Record {
+pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Record {
     let mut containers =
         Listing::new(&["name", "image", "revision", "condition", "ready", "wanted", "problem"]);
     let mut replicas =
         Listing::new(&["replica", "node", "revision", "phase", "restarts", "last_exit"]);
-    for it in sched::status::containers(state).filter(|it| only.is_none_or(|name| *name == it.name))
-    {
+    for it in all {
         containers.push([
             Value::text(&it.name),
             Value::text(&it.image),
