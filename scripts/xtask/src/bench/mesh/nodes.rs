@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use crate::bench::machines;
+use crate::cluster::client;
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::Options;
 use crate::{clock, interrupt};
@@ -55,9 +56,7 @@ pub(super) struct Api {
 
 impl Api {
     pub(super) fn of(description: &Description, node: u16) -> Api {
-        let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
-        let agent = ureq::Agent::new_with_config(config.timeout_global(Some(TIMEOUT)).build());
-        Api { agent, port: description.http_port(node) }
+        Api { agent: client::agent(TIMEOUT), port: description.http_port(node) }
     }
 
     pub(super) fn get(&self, path: &str) -> anyhow::Result<Value> {
@@ -103,8 +102,7 @@ impl Api {
 fn document(
     response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
 ) -> anyhow::Result<Value> {
-    let (head, mut body) = response?.into_parts();
-    let text = body.read_to_string()?;
-    ensure!(head.status.is_success(), "status {}: {}", head.status, text.trim_end());
+    let (status, text) = client::status_and_text(response)?;
+    ensure!((200..300).contains(&status), "status {status}: {}", text.trim_end());
     Ok(serde_json::from_str(&text)?)
 }
