@@ -2,11 +2,16 @@
 //!
 //! All cells are reserved when the state machine is created. Data fits whenever enough cells are free,
 //! whatever was stored and removed before, and the same data takes the same number of cells on every node. A
-//! cell is not touched before its first use, so an unused one takes no memory of the host.
+//! cell is not touched before its first use, so an unused one takes no memory of the host. [`lending`] returns
+//! memory to the heap for a while.
+
+mod lending;
 
 use alloc::collections::TryReserveError;
 use alloc::vec::Vec;
 use core::num::NonZeroU32;
+
+use lending::Clearance;
 
 /// The size of a cell in bytes.
 pub const CELL_BYTES: usize = 64;
@@ -14,8 +19,8 @@ pub const CELL_BYTES: usize = 64;
 pub const LINK_BYTES: usize = 4;
 /// Number of bytes that a cell stores.
 pub const CONTENT_BYTES: usize = CELL_BYTES - LINK_BYTES;
-/// Cells are allocated in banks of 64 MiB, because the memory of large machines is not contiguous.
-const BANK_BITS: u32 = 20;
+/// Cells are allocated in banks of up to 256 KiB, which can be given up one by one.
+const BANK_BITS: u32 = 12;
 const BANK_CELLS: usize = 1 << BANK_BITS;
 
 type Cell = [u8; CELL_BYTES];
@@ -45,14 +50,19 @@ impl CellId {
 pub struct Cells {
     /// Invariant: a bank never grows beyond its initial capacity.
     banks: Vec<Vec<Cell>>,
-    /// Number of cells, used or free.
+    /// Invariant: the banks before this one are full, and those behind it are empty.
+    filling: usize,
+    /// Number of cells, used, free or lent.
     total: usize,
-    /// Number of cells that have ever been used.
-    touched: usize,
+    /// Number of cells whose memory others may use.
+    lent: usize,
+    /// Invariant: the capacity of the banks that are not being cleared.
+    held: usize,
     /// Number of cells in use.
     used: usize,
     /// The first free cell among those that have been used. They are chained.
     free: Option<CellId>,
+    clearance: Option<Clearance>,
 }
 
 /// The position at the end of a chain where writing continues.
@@ -80,10 +90,11 @@ impl Cells {
             bank.try_reserve_exact((total - start).min(BANK_CELLS))?;
             banks.push(bank);
         }
-        Ok(Cells { banks, total, touched: 0, used: 0, free: None })
+        let (filling, lent, used) = (0, 0, 0);
+        Ok(Cells { banks, filling, total, lent, held: total, used, free: None, clearance: None })
     }
 
-    /// Number of cells, used or free.
+    /// Number of cells, used, free or lent.
     pub fn total(&self) -> usize {
         self.total
     }
@@ -93,9 +104,9 @@ impl Cells {
         self.used
     }
 
-    /// Number of free cells.
+    /// At least so many cells are free.
     pub fn available(&self) -> usize {
-        self.total - self.used
+        self.held - self.used
     }
 
     fn cell(&self, id: CellId) -> &Cell {
@@ -150,10 +161,16 @@ impl Cells {
             self.set_u32_at(cell, 0, 0);
             return cell;
         }
-        assert!(self.touched < self.total, "whoever takes a cell has asked whether one is free");
-        self.banks[self.touched >> BANK_BITS].push([0; CELL_BYTES]);
-        self.touched += 1;
-        let number = u32::try_from(self.touched).ok().and_then(NonZeroU32::new);
+        if self.clearance.is_some()
+            && let Some(cell) = self.take_unsorted()
+        {
+            return cell;
+        }
+        assert!(self.used <= self.held, "whoever takes a cell has asked whether one is free");
+        let (number, bank) = (self.filling, &mut self.banks[self.filling]);
+        bank.push([0; CELL_BYTES]);
+        self.filling += usize::from(bank.len() == bank.capacity());
+        let number = u32::try_from(number * BANK_CELLS + bank.len()).ok().and_then(NonZeroU32::new);
         CellId(number.expect("there are fewer cells than numbers"))
     }
 
@@ -211,6 +228,9 @@ impl Cells {
 
     /// Frees a chain. Returns its number of cells.
     pub fn release(&mut self, first: CellId) -> usize {
+        if self.clearance.is_some() {
+            return self.release_sorting(first);
+        }
         let (mut last, mut count) = (first, 1);
         while let Some(next) = self.next(last) {
             (last, count) = (next, count + 1);

@@ -49,7 +49,7 @@ pub enum Part<'a> {
 
 /// An item whose value is not complete. It is not in the table yet.
 #[derive(Debug)]
-struct Incomplete {
+pub(super) struct Incomplete {
     item: CellId,
     end: ChainEnd,
     missing_bytes: usize,
@@ -64,8 +64,10 @@ pub struct Keyspace {
     pub(super) walk: Option<Walk>,
     /// Number of items in the live table that only the walk needs.
     pub(super) stale: usize,
+    /// The bucket at which moving items out of lent memory continues.
+    pub(super) moving: Option<Bucket>,
     deadlines: Deadlines,
-    incomplete: Option<Incomplete>,
+    pub(super) incomplete: Option<Incomplete>,
     /// Invariant: the number of keys.
     len: usize,
     /// Invariant: the number of cells of all keys.
@@ -95,6 +97,7 @@ impl Keyspace {
             flushed: Vec::new(),
             walk: None,
             stale: 0,
+            moving: None,
             deadlines: Deadlines::default(),
             incomplete: None,
             len: 0,

@@ -10,7 +10,7 @@
 //! **Memory.** All data is stored in cells that are reserved at the start. The cluster agrees on a limit for
 //! the data ([`Settings`]), so that every node rejects the same writes. An entry may only be applied while
 //! [`KvMachine::can_apply`] returns true. There is always enough memory for one more entry, but some of it
-//! may have to be freed first.
+//! may have to be freed first. Memory that the data may not use can be lent to others ([`KvMachine::lend_memory`]).
 //!
 //! **Snapshots.** The state can be written to a snapshot while entries are applied
 //! ([`KvMachine::begin_snapshot`]), and restored from one ([`KvMachine::begin_restore`]).
@@ -25,6 +25,7 @@ mod history;
 mod item;
 mod keyspace;
 mod lcs;
+mod lending;
 mod read;
 mod restore;
 mod settings;
@@ -108,6 +109,21 @@ pub enum Outcome {
     Malformed,
 }
 
+/// What another state machine makes of its command.
+#[derive(Debug)]
+pub enum Decision {
+    /// It has executed the command, with this reply.
+    Reply(Reply),
+    /// The command is this write to the store.
+    Write(Write),
+}
+
+impl From<Reply> for Decision {
+    fn from(reply: Reply) -> Decision {
+        Decision::Reply(reply)
+    }
+}
+
 /// Event counters of the state machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
@@ -131,6 +147,8 @@ pub struct KvMachine {
     /// The index of the last applied entry.
     applied: LogIndex,
     settings: Settings,
+    /// A further limit for the data, in cells.
+    ceiling: usize,
     keyspace: Keyspace,
     history: History,
     /// The events of the entry that is being applied, if somebody listens.
@@ -168,6 +186,7 @@ impl KvMachine {
         Ok(KvMachine {
             applied: LogIndex(0),
             settings: Settings::default(),
+            ceiling: usize::MAX,
             keyspace: Keyspace::new(bytes / CELL_BYTES)?,
             history: History::default(),
             events: None,
@@ -214,12 +233,15 @@ impl KvMachine {
 
     /// Whether [`tidy`](Self::tidy) can free memory.
     pub fn is_untidy(&self) -> bool {
-        self.keyspace.is_untidy()
+        self.keyspace.is_untidy() || self.keyspace.has_loan_to_settle()
     }
 
     /// Frees some memory that is no longer needed, with a bounded amount of work.
     pub fn tidy(&mut self) {
         self.keyspace.tidy(TIDY_ITEMS);
+        if self.keyspace.has_loan_to_settle() {
+            self.keyspace.settle_loan();
+        }
     }
 
     /// Applies the entry at `index`. No payload causes a panic, and the effect is the same on every node.
@@ -248,18 +270,21 @@ impl KvMachine {
     ///
     /// # Panics
     /// As for [`apply`](Self::apply).
-    pub fn apply_named(
+    pub fn apply_named<D: Into<Decision>>(
         &mut self,
         index: LogIndex,
         payload: &Bytes,
-        execute: impl FnOnce(u64, LogIndex, &Bytes) -> Reply,
+        execute: impl FnOnce(u64, LogIndex, &Bytes) -> D,
     ) -> Applied {
         self.skip(index);
         let Ok(entry) = Entry::decode(payload) else { return self.refuse_malformed() };
         self.advance_clock(entry.stamp());
         let Entry::Request { request, .. } = entry else { return Applied::TICK };
         self.apply_request(&request, |machine| {
-            execute(machine.clock_ms(), index, &request.command).into()
+            match execute(machine.clock_ms(), index, &request.command).into() {
+                Decision::Reply(reply) => reply.into(),
+                Decision::Write(write) => machine.execute(&write),
+            }
         })
     }
 
@@ -395,7 +420,7 @@ impl KvMachine {
     pub fn memory_max_bytes(&self) -> usize {
         match self.settings.version {
             0 => limits::KV_FIRST_RELEASE_MAX_BYTES,
-            _ => self.settings.store_cells() * CELL_BYTES,
+            _ => self.data_cells_max() * CELL_BYTES,
         }
     }
 
@@ -437,6 +462,8 @@ impl KvMachine {
 
 #[cfg(test)]
 mod edit_tests;
+#[cfg(test)]
+mod lending_tests;
 #[cfg(test)]
 mod memory_tests;
 #[cfg(test)]

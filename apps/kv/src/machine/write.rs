@@ -97,7 +97,7 @@ impl KvMachine {
     /// a node whose state may be behind.
     pub fn lacks_room_for(&self, write: &Write) -> bool {
         // Looking the keys up is only worth it if the largest entry would not fit.
-        if self.keyspace.data_cells() + ENTRY_CELLS_MAX <= self.settings.store_cells() {
+        if self.keyspace.data_cells() + ENTRY_CELLS_MAX <= self.data_cells_max() {
             return false;
         }
         match write {
@@ -154,7 +154,7 @@ impl KvMachine {
         }
         let (used, limit) = match is_first_release {
             true => (self.first_release_bytes(), limits::KV_FIRST_RELEASE_MAX_BYTES),
-            false => (self.keyspace.data_cells(), self.settings.store_cells()),
+            false => (self.keyspace.data_cells(), self.data_cells_max()),
         };
         grown <= freed || used + (grown - freed) <= limit
     }

@@ -54,8 +54,8 @@ impl ClientMemory {
 #[derive(Debug)]
 pub(super) struct Memory {
     limits: ClientMemory,
-    /// The limit of the buffers while nothing is lent.
-    buffers_owned: usize,
+    /// The limits while nothing is lent.
+    owned: ClientMemory,
     /// The client whose long command is received even when memory is short.
     favoured: Option<ClientId>,
     /// When to look for idle clients. `None` while there is enough memory.
@@ -67,7 +67,7 @@ impl Memory {
         let ClientMemory { buffers: buffers_min, values: values_min } = ClientMemory::MIN;
         let (buffers, values) = (buffers.max(buffers_min), values.max(values_min));
         let limits = ClientMemory { buffers, values };
-        Memory { limits, buffers_owned: buffers, favoured: None, look_at: None }
+        Memory { limits, owned: limits, favoured: None, look_at: None }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -89,15 +89,31 @@ impl KvService {
     /// Leaves this much of the memory for commands and replies to others, in place of the previous amount.
     /// Clients keep at least [`limits::KV_CLIENT_MEMORY_KEPT_BYTES`].
     pub fn lend_client_memory(&mut self, bytes: usize) {
-        let left = self.memory.buffers_owned.saturating_sub(bytes);
+        let left = self.memory.owned.buffers.saturating_sub(bytes);
         self.memory.limits.buffers = left.max(limits::KV_CLIENT_MEMORY_KEPT_BYTES);
         self.relieve();
+    }
+
+    /// Leaves memory of the store to others, in place of the previous amounts: `data_bytes` that the data may
+    /// not use (see [`set_ceiling`](Self::set_ceiling)), and `value_bytes` of the memory for orphaned values.
+    /// Clients keep at least [`ClientMemory::MIN`].
+    pub fn lend_store_memory(&mut self, data_bytes: usize, value_bytes: usize) {
+        let owned = self.memory.owned.values;
+        self.memory.limits.values = owned.saturating_sub(value_bytes).max(ClientMemory::MIN.values);
+        self.machine.lend_memory(data_bytes + owned - self.memory.limits.values);
+        self.relieve();
+    }
+
+    /// See [`crate::KvMachine::set_ceiling`].
+    pub fn set_ceiling(&mut self, bytes: u64) {
+        self.machine.set_ceiling(bytes);
     }
 
     fn is_short_of_memory(&self) -> bool {
         let ClientMemory { buffers, values } = self.memory.limits;
         self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES
             || self.machine.orphan_bytes() > values - values / 32
+            || self.machine.owes_memory_of_replies()
     }
 
     /// Whether less than `spare` bytes are left.
@@ -162,7 +178,9 @@ impl KvService {
             self.memory.look_at = Some(self.now + LOOK_EVERY);
             let is_idle = |_, client: &Client| {
                 self.now.since(client.moved_at) >= IDLE_MAX
-                    && client.input_bytes + client.replies.size_bytes() >= SHORT_COMMAND_BYTES
+                    && (client.input_bytes + client.replies.size_bytes() >= SHORT_COMMAND_BYTES
+                        || self.machine.owes_memory_of_replies()
+                            && client.replies.orphan_bytes(&self.machine) > 0)
             };
             for client in self.find_clients(&is_idle) {
                 self.disconnect(client);

@@ -381,6 +381,9 @@ impl KvService {
     /// Frees some memory that is no longer needed. Returns whether there is more.
     pub fn tidy(&mut self) -> bool {
         self.machine.tidy();
+        if self.machine.owes_memory_of_replies() {
+            self.relieve();
+        }
         self.machine.is_untidy()
     }
 

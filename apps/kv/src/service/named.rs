@@ -12,7 +12,7 @@ use bytes::Bytes;
 use sessions::StateMachine;
 
 use super::{KvService, SubmitError, WriteError};
-use crate::machine::{Draft, PREFIX_BYTES};
+use crate::machine::{Decision, Draft, PREFIX_BYTES};
 use crate::resp::Reply;
 
 /// Identifies a command or read. The caller must not use a ticket again while it is pending.
@@ -183,12 +183,12 @@ impl KvService {
     ///
     /// # Panics
     /// If `index` is not greater than that of the last entry.
-    pub fn handle_applied_named(
+    pub fn handle_applied_named<D: Into<Decision>>(
         &mut self,
         index: LogIndex,
         payload: &Bytes,
         now: Instant,
-        execute: impl FnOnce(u64, LogIndex, &Bytes) -> Reply,
+        execute: impl FnOnce(u64, LogIndex, &Bytes) -> D,
     ) {
         self.now = self.now.max(now);
         self.listen();
