@@ -393,7 +393,7 @@ impl Store {
     fn take_recovered(&mut self, outcome: Outcome) {
         let Outcome { mut recovered, volume, writer, snapshots } = outcome;
         recovered.has_moved = self.has_moved;
-        let target = volume.grown(self.config.capacity_sectors);
+        let target = volume.grown(&self.config);
         let ready = Ready::new(volume, writer, snapshots);
         match target {
             Some(target) => {

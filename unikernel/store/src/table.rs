@@ -106,6 +106,11 @@ impl Table {
         self.partitions.iter().find(|partition| partition.kind == kind).copied()
     }
 
+    /// Whether the store moves to the new space if the disk now has this size: it must have doubled.
+    pub fn can_grow_to(&self, disk_sectors: u64) -> bool {
+        self.format == FORMAT_4 && disk_sectors / 2 >= self.disk_sectors
+    }
+
     /// Encodes one copy.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut sector = Vec::with_capacity(SECTOR_BYTES);

@@ -70,19 +70,19 @@ impl Volume {
         Some(Volume { superblock: self.superblock, table: Some(table) })
     }
 
-    /// The new location on a disk that now has this size: the new space, if it is at least as large as the
-    /// old disk.
-    pub(crate) fn grown(&self, disk_sectors: u64) -> Option<Volume> {
-        let table = self.table.as_ref()?;
-        let new = disk_sectors.saturating_sub(table.disk_sectors);
-        if new < table.disk_sectors {
-            return None;
-        }
+    /// The new location on a disk that has grown enough: the new space, less the partitions that others want
+    /// there.
+    pub(crate) fn grown(&self, config: &Config) -> Option<Volume> {
+        let disk_sectors = config.capacity_sectors;
+        let table = self.table.as_ref().filter(|table| table.can_grow_to(disk_sectors))?;
+        let new = disk_sectors - table.disk_sectors;
+        let added = config.others.iter().filter(|other| other.first >= table.disk_sectors);
+        let end = added.clone().map(|other| other.first).fold(disk_sectors, u64::min);
         let first = table.disk_sectors.next_multiple_of(UNIT_SECTORS);
-        let log = log_partition(first, disk_sectors - first - new / FREE_SHARE);
+        let log = log_partition(first, end.checked_sub(first + new / FREE_SHARE)?);
         let others = table.partitions.iter().filter(|partition| partition.kind != Kind::LOG);
         let mut partitions = Vec::from([log]);
-        partitions.extend(others);
+        partitions.extend(others.chain(added));
         let sequence = table.sequence + 1;
         Some(Volume::of_table(Table { sequence, disk_sectors, partitions, ..table.clone() }))
     }

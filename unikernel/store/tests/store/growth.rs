@@ -214,6 +214,19 @@ fn a_disk_of_format_3_that_has_grown_waits_for_its_conversion() {
 }
 
 #[test]
+fn a_disk_that_has_grown_gets_the_partitions_that_are_wanted_in_the_new_space() {
+    let images = Partition { kind: Kind::IMAGES, first: GROWN - 1_200, sectors: 1_200 };
+    let config = Config { others: [&LEDGER[..], &[images]].concat(), ..config(GROWN) };
+    let mut machine = Machine::start_with(with_everything(Disk::default()), config);
+    machine.finish();
+    check(&mut machine, 150, "it has moved");
+    let table = table(&machine.disk);
+    assert_eq!(table.partitions[1..], [&LEDGER[..], &[images]].concat());
+    let log = table.partition(Kind::LOG).unwrap();
+    assert!(log.first >= DISK && log.end() <= images.first, "{log:?}");
+}
+
+#[test]
 fn a_disk_that_has_grown_by_less_stays_and_one_that_has_shrunk_is_refused() {
     let disk = with_everything(Disk::default());
     let mut machine = start(disk.clone(), 2 * DISK - 1);
