@@ -21,7 +21,7 @@ pub struct Config {
     pub id: NodeKey,
     /// A number that differs for each start of the node. Ownership rests on that.
     pub boot: u64,
-    /// What it has for containers.
+    /// What it has for containers. Without memory it does not join, but can still be the controller.
     pub resources: ResourceRequirement,
     /// The limits of the state, which are the same on all nodes.
     pub capacities: Capacities,
@@ -82,6 +82,14 @@ impl Scheduler {
         self.state.restore(bytes)?;
         self.handle_state_change();
         Ok(())
+    }
+
+    /// See [`State::set_store_bytes`]. Between commands, it only serves to plan.
+    pub fn handle_store_bytes(&mut self, bytes: u64) {
+        if bytes < self.state.set_store_bytes(bytes) {
+            self.controller.look_again();
+            self.has_input = true;
+        }
     }
 
     fn handle_state_change(&mut self) {

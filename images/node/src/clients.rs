@@ -52,6 +52,8 @@ pub(crate) struct Clients {
     /// News for services about their connections.
     stream_news: Vec<(Place, &'static Definition, StreamNews)>,
     pages: Pages,
+    /// The nodes whose containers must not be reached.
+    fenced: Vec<core::net::IpAddr>,
     budget: ConnectionBudget,
     /// Connections that exceeded the budget.
     rejected: u64,
@@ -127,6 +129,7 @@ impl Clients {
             listeners: Vec::new(),
             connections: BTreeMap::new(),
             outgoing: 0,
+            fenced: Vec::new(),
             places: BTreeMap::new(),
             touched: BTreeSet::new(),
             stream_news: Vec::new(),

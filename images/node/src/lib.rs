@@ -31,7 +31,6 @@ mod replica;
 mod service;
 mod services;
 mod settings;
-mod share;
 mod state;
 mod telemetry;
 mod traffic;
@@ -46,10 +45,10 @@ pub use mesh::MESH_PORT;
 pub use node::{FinishedSpans, Hardware, MachineReport, Node};
 pub use output::{Card, Output, RequestId, Stop};
 pub use replica::SnapshotCounts;
+pub use services::containers::ImageHardware;
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
 pub use settings::{
     Beginning, Collector, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
 };
-pub use share::ContainerShare;
 pub use telemetry::Instruments;
 pub use traffic::CardReport;

@@ -12,7 +12,6 @@ pub(crate) const SETTINGS: StateMachineId = StateMachineId(2);
 pub(crate) const MESH: StateMachineId = StateMachineId(3);
 
 /// Images, containers and their replicas.
-#[cfg(any(test, feature = "containers"))]
 pub(crate) const SCHEDULE: StateMachineId = StateMachineId(4);
 
 /// The example in `services/visits`, which is not part of the image.

@@ -18,9 +18,9 @@ use crate::memory::MemoryPlan;
 use crate::output::{Card, Output, Stop};
 use crate::replica::{self, Replica, SnapshotCounts};
 use crate::service::{RequestId, Services};
+use crate::services::containers::ImageHardware;
 use crate::services::ledger::{LedgerHardware, Region};
 use crate::settings::Settings;
-use crate::share::ContainerShare;
 use crate::state::State;
 use crate::telemetry::{Instruments, Probe};
 use crate::traffic::Traffic;
@@ -33,6 +33,7 @@ mod dispatch;
 mod executing;
 mod held;
 mod leaving;
+mod lending;
 mod observing;
 mod proposals;
 mod requests;
@@ -63,14 +64,14 @@ pub struct Hardware {
     pub blocks: Pool,
     /// Size of the disk.
     pub disk_sectors: u64,
-    /// Size of the heap, without the share of containers.
+    /// Size of the heap.
     pub memory_bytes: usize,
     /// The ledger's partitions if the disk has them, even if the node does not take part in the ledger.
     pub region: Option<Region>,
     /// What the node needs to take part in the ledger, if it does.
     pub ledger: Option<LedgerHardware>,
-    /// What is set aside for containers, if the image runs them.
-    pub containers: Option<ContainerShare>,
+    /// Where the images of containers are stored, if the disk has room for them.
+    pub images: Option<ImageHardware>,
     /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
     pub has_continuous_clock: bool,
     /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
@@ -83,7 +84,7 @@ impl Hardware {
     /// The partitions that do not belong to the replicated log.
     fn other_partitions(&self) -> alloc::vec::Vec<store::Partition> {
         let ledger = self.region.iter().flat_map(|region| region.partitions());
-        ledger.chain(self.containers.as_ref().and_then(|share| share.images)).collect()
+        ledger.chain(self.images.as_ref().map(|images| images.partition)).collect()
     }
 }
 
@@ -99,6 +100,7 @@ pub struct Node {
     replica: Replica,
     state: State,
     incoming: Incoming,
+    lending: lending::Lending,
     faults: Faults,
     services: Services,
     /// Pending requests to the services.
@@ -200,6 +202,7 @@ impl Node {
             replica: Replica::new(config, store, hardware.packets.clone(), now),
             state: State::new(machine),
             incoming: Incoming::default(),
+            lending: lending::Lending::default(),
             faults,
             services,
             waiting: Waiting::default(),

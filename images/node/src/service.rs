@@ -14,7 +14,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 
 use base::{Instant, NodeId};
 use block::{BlockCompletion, BlockRequest};
@@ -149,10 +149,8 @@ pub(crate) enum Effect {
     /// is cancelled when the request ends, or executes another one.
     Execute(RequestId, Box<Command>),
     /// Execute a command of the key-value store that belongs to no request.
-    #[cfg_attr(not(any(test, feature = "containers")), allow(dead_code, reason = "for containers"))]
     ExecuteAlone(Ticket, Box<Command>),
     /// Send a request to another service of this node. [`Service::handle_outcome`] gets the response.
-    #[cfg_attr(not(any(test, feature = "containers")), allow(dead_code, reason = "for containers"))]
     Call { ticket: Ticket, service: &'static Definition, request: Request },
     /// Append a command for the service's state machine to the replicated log. All nodes apply it, and
     /// [`Service::handle_outcome`] gets the result within three seconds. Commands of one node are executed in
@@ -170,12 +168,27 @@ pub(crate) enum Effect {
     Listen(Vec<u16>),
     /// Until further notice, the service uses this much of the memory for clients.
     Borrow { bytes: usize },
+    /// Until further notice, the service wants this memory of the store. [`Service::handle_outcome`] follows
+    /// when it is free, unless the service has asked again by then.
+    BorrowFromStore(Ticket, Loan),
+    /// Reset the connections to the ports of containers at these addresses, and refuse them until further
+    /// notice.
+    Fence(Vec<IpAddr>),
     /// Tell tracing what work a request has caused on other nodes. It must precede the response.
     Describe(RequestId, trace::Subject),
     /// Collect the node's metrics. [`Service::handle_outcome`] follows.
     Metrics(Ticket),
     /// Write a line to the node's log.
     Log(Level, String),
+}
+
+/// Memory that the store leaves to a service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Loan {
+    /// Memory for data, which [`StateMachine::store_bytes_max`] must keep the data from needing.
+    pub(crate) data_bytes: usize,
+    /// Memory for values that only replies need.
+    pub(crate) reply_bytes: usize,
 }
 
 /// A change to the consensus of the cluster.

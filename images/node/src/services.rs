@@ -21,7 +21,6 @@ services![
     ledger,
     trace,
     mesh,
-    #[cfg(any(test, feature = "containers"))]
     containers,
     #[cfg(any(test, feature = "example"))]
     visits,

@@ -8,12 +8,15 @@ use kv::machine::{RestoreError, Restored};
 use kv::service::Output;
 use kv::{KvMachine, KvService};
 
+use crate::service::Loan;
+
 /// See the module documentation. Invariant: exactly one of `loading` and `serving` is set.
 #[derive(Debug)]
 pub(crate) struct State {
     loading: Option<KvMachine>,
     serving: Option<KvService>,
     lent_bytes: usize,
+    loan: Loan,
 }
 
 /// Calls a method that the state has in both phases.
@@ -28,7 +31,7 @@ macro_rules! in_any_phase {
 
 impl State {
     pub(crate) fn new(machine: KvMachine) -> State {
-        State { loading: Some(machine), serving: None, lent_bytes: 0 }
+        State { loading: Some(machine), serving: None, lent_bytes: 0, loan: Loan::default() }
     }
 
     /// The disk has been read.
@@ -36,6 +39,7 @@ impl State {
         if let Some(machine) = self.loading.take() {
             self.serving = Some(start(machine));
             self.lend_client_memory(self.lent_bytes);
+            self.lend_store_memory(self.loan);
         }
     }
 
@@ -85,6 +89,19 @@ impl State {
         if let Some(serving) = &mut self.serving {
             serving.lend_client_memory(bytes);
         }
+    }
+
+    /// Takes this much from the memory of the store, in place of the previous amount.
+    pub(crate) fn lend_store_memory(&mut self, loan: Loan) {
+        self.loan = loan;
+        if let Some(serving) = &mut self.serving {
+            serving.lend_store_memory(loan.data_bytes, loan.reply_bytes);
+        }
+    }
+
+    /// See [`KvMachine::set_ceiling`].
+    pub(crate) fn set_ceiling(&mut self, bytes: u64) {
+        in_any_phase!(self.set_ceiling(bytes));
     }
 
     /// Frees some memory that is no longer needed. Returns whether there is more.

@@ -8,9 +8,9 @@ use pool::{Frame, PAGE_BYTES, Pool};
 use crate::clients::HTTP_PORT;
 use crate::node::{Hardware, Node};
 use crate::output::{Card, Output};
+use crate::services::containers::ImageHardware;
 use crate::services::ledger::tests::Disk;
 use crate::settings::Settings;
-use crate::share::ContainerShare;
 
 /// The port on which the machine with the clients listens.
 pub(crate) const COLLECTOR_PORT: u16 = 4318;
@@ -39,8 +39,7 @@ fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> N
     let disk_sectors = if has_containers { DISK_SECTORS / 4 * 5 } else { DISK_SECTORS };
     let blocks = |count| Pool::on_heap(count, 4 * PAGE_BYTES);
     let hardware = Hardware {
-        containers: has_containers
-            .then(|| ContainerShare::of(54 << 20, &[], disk_sectors, None, blocks(1))),
+        images: ImageHardware::find(&[], disk_sectors, None, blocks(1)).filter(|_| has_containers),
         entropy: 1,
         instruments: None,
         packets: packets.clone(),
@@ -92,6 +91,10 @@ impl World {
     pub(crate) fn restart(&mut self) {
         self.disk.crash();
         self.node = boot("", true, &self.packets, self.now);
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.now
     }
 
     fn copy(&self, frame: &Frame) -> Frame {

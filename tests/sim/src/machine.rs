@@ -154,7 +154,7 @@ impl Machine {
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
         };
         let hardware = Hardware {
-            containers: None,
+            images: None,
             entropy: seed.into(),
             instruments: None,
             packets: self.packets.clone(),

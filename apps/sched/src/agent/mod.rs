@@ -118,7 +118,10 @@ impl Agent {
             |node: &Node| node.boot == self.config.boot || Bug::SessionSurvivesRestart.is_planted();
         let Some(node) = known.filter(|node| node.is_live && is_own(node)) else {
             self.leave(outbox);
-            if self.leader.is_some() && self.joins.is_ready(outbox, now) {
+            if self.leader.is_some()
+                && self.config.resources.memory_bytes > 0
+                && self.joins.is_ready(outbox, now)
+            {
                 let Config { id, boot, resources: capacity, .. } = self.config;
                 let previous = known.map(|node| node.session).unwrap_or_default();
                 let join = Command::Join { node: id, boot, previous, capacity };

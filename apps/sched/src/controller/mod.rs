@@ -56,6 +56,11 @@ impl Controller {
 
     pub(crate) fn handle_members(&mut self, members: Vec<NodeKey>) {
         self.members = Some(members);
+        self.look_again();
+    }
+
+    /// Something that plans depend on has changed outside the log.
+    pub(crate) fn look_again(&mut self) {
         if let Some((_, planner)) = &mut self.office {
             planner.look_again();
         }

@@ -52,7 +52,7 @@ impl Room {
     pub(crate) fn of(state: &State) -> Room {
         let live = state.nodes().iter().filter(|(_, node)| node.is_live);
         let candidates =
-            live.map(|(&key, node)| Candidate { node: key, free: node.free() }).collect();
+            live.map(|(&key, node)| Candidate { node: key, free: state.free(node) }).collect();
         Room { candidates, replicas_left: state.replicas_left() }
     }
 

@@ -26,8 +26,8 @@ impl State {
 
     fn execute(&mut self, command: Command) -> Outcome {
         match command {
-            Command::PutImage { name, digest, size_bytes } => {
-                self.put_image(name, digest, size_bytes)
+            Command::PutImage { name, digest, size_bytes, members } => {
+                self.put_image(name, digest, size_bytes, members)
             }
             Command::DeleteImage { name } => Ok(match self.image_names.remove(&name) {
                 Some(_) => Effect::Deleted,

@@ -13,7 +13,7 @@ use super::{Refusal, RefusalKind};
 // The largest forms in a snapshot, with their keys. A test compares them with the encoder.
 pub(crate) const HEADER_BYTES: usize = 60;
 pub(crate) const NODE_BYTES: usize = 43;
-pub(crate) const IMAGE_BYTES: usize = 49;
+pub(crate) const IMAGE_BYTES: usize = 51;
 pub(crate) const HOLDING_BYTES: usize = 3;
 pub(crate) const IMAGE_NAME_BYTES: usize = SCHED_NAME_MAX_BYTES + 75;
 pub(crate) const REPLICA_BYTES: usize = 27;

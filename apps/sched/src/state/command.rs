@@ -17,7 +17,8 @@ use crate::{Epoch, Name, NodeKey, ReplicaId, ResourceRequirement};
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Command {
     /// Starts to copy an image that a node has stored. It gets the name when enough nodes hold it.
-    PutImage { name: Name, digest: Digest, size_bytes: u32 },
+    /// `members` is the size of the cluster, whose nodes may not have joined yet.
+    PutImage { name: Name, digest: Digest, size_bytes: u32, members: u16 },
     /// Removes a name. The image stays while another name or a container uses it.
     DeleteImage { name: Name },
     /// Creates, scales or updates a container.
@@ -44,7 +45,7 @@ pub enum Command {
 }
 
 choice!(Command {
-    0 => PutImage { name, digest, size_bytes },
+    0 => PutImage { name, digest, size_bytes, members },
     1 => DeleteImage { name },
     2 => PutContainer { name, specification },
     3 => DeleteContainer { name },

@@ -27,9 +27,11 @@ pub struct Image {
     pub users: usize,
     /// The index at which it entered the catalogue.
     pub(super) since: LogIndex,
+    /// The size of the cluster when it was last put.
+    members: u16,
 }
 
-record!(Image { size_bytes, is_accepted, holders, since; users });
+record!(Image { size_bytes, is_accepted, holders, since, members; users });
 
 /// A node's part in keeping an image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,11 +106,19 @@ impl State {
 
     /// A majority is up whenever the log works, so an upload never waits for a node that is down.
     fn has_enough_copies(&self, digest: &Digest) -> bool {
-        let needed = SCHED_IMAGE_COPIES.min(self.nodes.len() / 2 + 1);
-        self.images.get(digest).is_some_and(|image| self.sources(image).count() >= needed)
+        self.images.get(digest).is_some_and(|image| {
+            let majority = self.nodes.len().max(image.members.into()) / 2 + 1;
+            self.sources(image).count() >= SCHED_IMAGE_COPIES.min(majority)
+        })
     }
 
-    pub(super) fn put_image(&mut self, name: Name, digest: Digest, size_bytes: u32) -> Outcome {
+    pub(super) fn put_image(
+        &mut self,
+        name: Name,
+        digest: Digest,
+        size_bytes: u32,
+        members: u16,
+    ) -> Outcome {
         if !is_valid_size(size_bytes) {
             let problem = format!("an image has 1 to {WASM_MODULE_MAX_BYTES} bytes");
             return Err(Refusal::new(RefusalKind::Invalid, "", &problem));
@@ -124,8 +134,8 @@ impl State {
             return Ok(Effect::Unchanged);
         }
         let (since, holders) = (self.index, BTreeMap::new());
-        let image = Image { size_bytes, is_accepted: false, holders, users: 0, since };
-        self.images.entry(digest).or_insert(image);
+        let image = Image { size_bytes, is_accepted: false, holders, users: 0, since, members };
+        self.images.entry(digest).or_insert(image).members = members;
         let current = before.and_then(|entry| entry.current);
         let upload = (current != Some(digest))
             .then_some((digest, self.clock_ms.saturating_add(SCHED_UPLOAD_TIMEOUT_MS)));

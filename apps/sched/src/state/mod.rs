@@ -29,7 +29,7 @@ pub use nodes::{Node, Reign};
 pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
 pub use reasons::{Cause, Exit, Failure, Pending};
 
-use crate::{Epoch, Name, NodeKey, ReplicaId};
+use crate::{Epoch, Name, NodeKey, ReplicaId, ResourceRequirement};
 
 /// The replicated state. Every node has a copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +44,8 @@ pub struct State {
     image_names: BTreeMap<Name, ImageName>,
     containers: BTreeMap<Name, Container>,
     usage: Usage,
+    /// The memory that the store takes on every node. It is told, and not saved.
+    store_bytes: u64,
 }
 
 impl State {
@@ -60,6 +62,7 @@ impl State {
             image_names: BTreeMap::new(),
             containers: BTreeMap::new(),
             usage: Usage::default(),
+            store_bytes: 0,
         }
     }
 
@@ -106,6 +109,28 @@ impl State {
     /// The replica with this name.
     pub fn replica(&self, id: &ReplicaId) -> Option<&Replica> {
         self.containers.get(&id.container)?.replicas.get(&id.number)
+    }
+
+    /// The store takes so much of every node's memory, which replicas cannot get. Commands depend on it, so
+    /// all nodes must set the same amount before each of them. Returns the previous amount.
+    pub fn set_store_bytes(&mut self, bytes: u64) -> u64 {
+        core::mem::replace(&mut self.store_bytes, bytes)
+    }
+
+    /// How much memory replicas leave to the store on the node where that is least; `None` without replicas.
+    pub fn store_bytes_max(&self) -> Option<u64> {
+        let owners = self.nodes.values().filter(|node| !node.replicas.is_empty());
+        owners.map(|node| node.capacity.minus(&node.used).memory_bytes).min()
+    }
+
+    /// What a node has left for further replicas.
+    pub fn free(&self, node: &Node) -> ResourceRequirement {
+        node.capacity.minus(&node.used).minus(&ResourceRequirement::new(0, self.store_bytes, 0))
+    }
+
+    /// The same as [`State::is_current`], for a replica of this node.
+    pub fn is_owner(&self, node: NodeKey, epoch: Epoch) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.replicas.contains_key(&epoch))
     }
 
     /// Whether `epoch` still owns the replica. Streams and writes on behalf of any other epoch must be

@@ -12,7 +12,7 @@ use crate::{Epoch, NodeKey, ReplicaId, ResourceRequirement};
 /// A node that runs containers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
-    /// What it has reported to have for containers.
+    /// What it has reported to have for containers. They share the memory with the store.
     pub capacity: ResourceRequirement,
     /// The index at which it has last joined. Its lease and its replicas belong to this session.
     pub session: LogIndex,
@@ -27,13 +27,6 @@ pub struct Node {
 }
 
 record!(Node { capacity, session, boot, is_live; used, replicas });
-
-impl Node {
-    /// What is not reserved.
-    pub fn free(&self) -> ResourceRequirement {
-        self.capacity.minus(&self.used)
-    }
-}
 
 /// The time during which one controller grants leases and makes plans.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

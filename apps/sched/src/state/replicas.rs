@@ -85,9 +85,9 @@ impl State {
     /// Gives a replica to its node, if that has a lease and room.
     pub(super) fn reserve(&mut self, id: &ReplicaId, replica: &Replica) -> Option<()> {
         let needs = self.needs(id, replica)?;
-        let node = self.nodes.get_mut(&replica.node).filter(|node| node.is_live)?;
-        (needs.shortage(&node.free()).is_none() || Bug::CapacityIgnored.is_planted())
-            .then_some(())?;
+        let free = self.free(self.nodes.get(&replica.node).filter(|node| node.is_live)?);
+        (needs.shortage(&free).is_none() || Bug::CapacityIgnored.is_planted()).then_some(())?;
+        let node = self.nodes.get_mut(&replica.node)?;
         node.used = node.used.plus(&needs);
         node.replicas.insert(replica.epoch, id.clone());
         Some(())

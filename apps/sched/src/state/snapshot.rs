@@ -33,6 +33,7 @@ impl Codec for State {
             containers: Codec::read(reader)?,
             capacities: Capacities::NODE,
             usage: Usage::default(),
+            store_bytes: 0,
         })
     }
 }
@@ -48,7 +49,7 @@ impl State {
     /// # Errors
     /// If the bytes are not a consistent state within the capacities. Then nothing has changed.
     pub fn restore(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        *self = State::load(bytes, self.capacities)?;
+        *self = self.load(bytes)?;
         Ok(())
     }
 
@@ -57,19 +58,20 @@ impl State {
     /// # Panics
     /// If not, which is a bug.
     pub fn check_invariants(&self) {
-        let rebuilt = State::load(&self.save(), self.capacities).expect("the state is consistent");
+        let rebuilt = self.load(&self.save()).expect("the state is consistent");
         assert!(rebuilt == *self, "sums and indexes follow from what is saved");
     }
 
-    fn load(bytes: &[u8], capacities: Capacities) -> Decoded<State> {
+    fn load(&self, bytes: &[u8]) -> Decoded<State> {
+        let State { capacities, store_bytes, .. } = *self;
         if bytes.is_empty() {
-            return Ok(State::new(capacities));
+            return Ok(State { store_bytes, ..State::new(capacities) });
         }
         ensure(bytes.len() <= capacities.saved_bytes_max())?;
         let mut state = State { capacities, ..encoding::decode(bytes)? };
         state.check_nodes_and_images()?;
         state.rebuild()?;
-        Ok(state)
+        Ok(State { store_bytes, ..state })
     }
 
     fn check_nodes_and_images(&self) -> Decoded<()> {

@@ -137,7 +137,12 @@ fn wanted_replicas_are_limited_over_all_containers() {
 #[test]
 fn sizes_of_images_are_limited() {
     let max = WASM_MODULE_MAX_BYTES as u32;
-    let put = |size_bytes| Command::PutImage { name: name("two"), digest: digest(2), size_bytes };
+    let put = |size_bytes| Command::PutImage {
+        name: name("two"),
+        digest: digest(2),
+        size_bytes,
+        members: 1,
+    };
     let is_accepted =
         [0, max, max + 1, u32::MAX].map(|size| Bench::usual().apply(&put(size)).is_ok());
     assert_eq!(is_accepted, [false, true, false, false]);

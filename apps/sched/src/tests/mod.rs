@@ -87,7 +87,12 @@ impl Bench {
     }
 
     fn put_image(&mut self, image: &str, number: u16) -> Outcome {
-        self.apply(&Command::PutImage { name: name(image), digest: digest(number), size_bytes: 9 })
+        self.apply(&Command::PutImage {
+            name: name(image),
+            digest: digest(number),
+            size_bytes: 9,
+            members: 1,
+        })
     }
 
     fn put(&mut self, container: &str, specification: Specification) -> Outcome {

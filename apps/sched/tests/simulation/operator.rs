@@ -60,7 +60,7 @@ impl World {
         self.propose(
             index,
             None,
-            Command::PutImage { name: name(image), digest, size_bytes: 9 }.encode(),
+            Command::PutImage { name: name(image), digest, size_bytes: 9, members: 1 }.encode(),
         );
     }
 

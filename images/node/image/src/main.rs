@@ -13,7 +13,7 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
-use node::{ContainerShare, Hardware, Identity, Instruments, LedgerHardware, Node, Region};
+use node::{Hardware, Identity, ImageHardware, Instruments, LedgerHardware, Node, Region};
 use node::{Settings, SettingsError, Stop};
 use platform::clock::Clock;
 use platform::interrupts::Interrupts;
@@ -60,16 +60,16 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
     };
     let identity = identity(&settings);
     let ledger_buffers = if identity.is_some() { LEDGER_BUFFERS } else { 1 };
-    let (Some(packets), Some(blocks), Some(signed), Some(entries)) = (
+    let (Some(packets), Some(blocks), Some(signed), Some(entries), Some(images)) = (
         // 512 packet buffers of one page each, and more for longer rings.
         pool(packet_buffers(settings.ring_size), PAGE_BYTES),
         pool(BLOCK_BUFFERS, BLOCK_BUFFER_BYTES),
         pool(ledger_buffers, BLOCK_BUFFER_BYTES),
         pool(ledger_buffers, BLOCK_BUFFER_BYTES),
+        pool(1, ImageHardware::BLOCK_BYTES),
     ) else {
         refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more")
     };
-    let images = cfg!(feature = "containers").then(|| pool(1, BLOCK_BUFFER_BYTES)).flatten();
     let ledger = identity.map(|identity| (identity, [signed, entries]));
     match ConfigurationPorts::take() {
         Some(ports) => {
@@ -110,7 +110,7 @@ fn identity(settings: &Settings) -> Option<Identity> {
 fn start<T: Transport>(
     found: Result<Devices<T>, DeviceError>,
     mut settings: Settings,
-    (packets, blocks, images): (Pool, Pool, Option<Pool>),
+    (packets, blocks, images): (Pool, Pool, Pool),
     ledger: Option<(Identity, [Pool; 2])>,
     clock: Clock,
 ) -> ! {
@@ -120,14 +120,12 @@ fn start<T: Transport>(
     let all_sectors = devices.disk.capacity_sectors();
     let front = read_front(&mut devices.disk, &blocks);
     let region = Region::find(&front, all_sectors, ledger.is_some());
-    let heap_bytes = platform::heap::capacity();
-    let containers = images.map(|pool| ContainerShare::of(heap_bytes, &front, all_sectors, region, pool));
     let hardware = Hardware {
         ledger: ledger.map(|(identity, blocks)| LedgerHardware { identity, blocks }),
         packets,
         blocks,
-        memory_bytes: heap_bytes - containers.as_ref().map_or(0, |share| share.memory_bytes),
-        containers,
+        memory_bytes: platform::heap::capacity(),
+        images: ImageHardware::find(&front, all_sectors, region, images),
         disk_sectors: all_sectors,
         region,
         has_continuous_clock: clock.is_continuous(),

@@ -1,8 +1,10 @@
 //! TCP connections of services, in both directions.
 
-use core::net::SocketAddr;
+use alloc::vec::Vec;
+use core::net::{IpAddr, SocketAddr};
 
 use base::Instant;
+use base::limits::CONTAINER_FIRST_PORT;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
 
@@ -63,6 +65,9 @@ impl Clients {
         if !self.may_connect() {
             return Err(ConnectError::TooMany);
         }
+        if is_fenced(&self.fenced, to) {
+            return Err(ConnectError::Unreachable);
+        }
         let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
         let id = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?.connect(to)?;
         let opening = Some(ticket(StreamId(card, id)));
@@ -70,6 +75,20 @@ impl Clients {
             .insert((card, id), Client::Service { service, opening, is_outgoing: true });
         self.outgoing += 1;
         Ok(StreamId(card, id))
+    }
+
+    /// Resets the connections to containers at these addresses, and refuses new ones from now on.
+    pub(crate) fn fence(&mut self, addresses: Vec<IpAddr>) {
+        self.fenced = addresses;
+        let Some(stack) = stack_mut(&mut self.stacks, Card::Cluster) else { return };
+        for (&(card, id), client) in &self.connections {
+            if card == Card::Cluster
+                && matches!(client, Client::Service { is_outgoing: true, .. })
+                && stack.remote(id).is_some_and(|to| is_fenced(&self.fenced, to))
+            {
+                stack.abort(id);
+            }
+        }
     }
 
     /// Sets the ports of a service beyond those of its definition.
@@ -168,6 +187,10 @@ impl Streams for Lent<'_> {
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
         self.clients.open(self.service, to, |id| Ticket(id.to_number())).ok()
     }
+}
+
+fn is_fenced(fenced: &[IpAddr], to: SocketAddr) -> bool {
+    to.port() >= CONTAINER_FIRST_PORT && fenced.contains(&to.ip())
 }
 
 fn explain(error: ConnectError) -> ServiceError {

@@ -55,6 +55,7 @@ impl Node {
                 self.state.abandon_restore();
                 // The initial state is always valid.
                 let _ = self.services.restore(States::new());
+                self.limit_store();
             }
         }
     }
@@ -63,13 +64,23 @@ impl Node {
     pub(super) fn advance_state(&mut self, now: Instant) {
         let is_untidy = self.state.tidy();
         // The memory of the previous state is freed first.
-        if !is_untidy && let Some((bytes, then)) = self.incoming.parts.pop_front() {
+        if !is_untidy
+            && self.can_restore()
+            && let Some((bytes, then)) = self.incoming.parts.pop_front()
+        {
             let result = self.restore_part(&bytes, then, now);
             self.has_moved = true;
             self.replica.handle_restored(result, now);
             self.tell_agreed();
         }
         self.apply(now);
+        self.follow_loan(now);
+    }
+
+    /// If the snapshot needs memory that is lent, the cluster has taken the replicas that use it from this
+    /// node, and they stop with its lease.
+    fn can_restore(&self) -> bool {
+        !self.incoming.parts.is_empty() && !self.state.machine().is_short_by_lending()
     }
 
     /// Restores a part of a snapshot.
@@ -100,6 +111,7 @@ impl Node {
             return Err(RestoreError::Unsupported { version });
         }
         self.services.restore(states)?;
+        self.limit_store();
         Ok(Progress::Restored(applied))
     }
 
@@ -114,7 +126,7 @@ impl Node {
     /// Whether [`Node::advance_state`] has work to do now.
     pub(super) fn has_state_to_advance(&self) -> bool {
         let is_waiting = !self.incoming.entries.is_empty();
-        !self.incoming.parts.is_empty()
+        self.can_restore()
             || self.state.serving().is_some_and(|kv| kv.is_untidy() || is_waiting && kv.can_apply())
     }
 
@@ -180,12 +192,14 @@ impl Node {
             return self.apply_settings(index, command, now);
         }
         let services = &mut self.services;
-        let mut is_known = true;
+        let (mut is_known, store_bytes) = (true, kv.machine().memory_bytes() as u64);
         kv.handle_applied_named(index, command, now, |clock_ms, index, command| {
-            let result = services.apply(machine, command, Position { index, clock_ms });
+            let result =
+                services.apply(machine, command, Position { index, clock_ms }, store_bytes);
             is_known = result.is_some();
-            Reply::Bulk(result.unwrap_or_default())
+            result.unwrap_or(Reply::Bulk(Bytes::new()).into())
         });
+        self.limit_store();
         if !is_known {
             self.refuse_to_run(format!(
                 "entry {index} is for an unknown state machine, {}",

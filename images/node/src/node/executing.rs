@@ -127,7 +127,7 @@ impl Node {
     }
 }
 
-fn outcome_of(reply: Reply) -> Outcome {
+pub(super) fn outcome_of(reply: Reply) -> Outcome {
     match reply {
         Reply::Error(error) => Outcome::Failed(ServiceError::of_redis(&error)),
         reply => Outcome::Executed(reply),

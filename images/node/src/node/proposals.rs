@@ -27,7 +27,7 @@ const NO_MAJORITY: ServiceError =
 
 impl Node {
     /// Submits a command of a service's state machine to the log.
-    pub(super) fn propose_for(
+    pub(crate) fn propose_for(
         &mut self,
         service: &'static Definition,
         ticket: Ticket,
@@ -121,7 +121,7 @@ fn submitted(service: &Definition, Ticket(number): Ticket) -> Submitted {
 fn outcome_of(result: Result<Reply, WriteError>) -> Outcome {
     let error = match result {
         Ok(Reply::Bulk(result)) => return Outcome::Applied(result),
-        Ok(_) => unreachable!("the result of a state machine is bytes"),
+        Ok(reply) => return super::executing::outcome_of(reply),
         Err(error) => error,
     };
     let (code, text) = match error {

@@ -73,6 +73,11 @@ impl Node {
             }
             Effect::Listen(ports) => self.clients.listen(service, &ports),
             Effect::Borrow { bytes } => self.state.lend_client_memory(bytes),
+            Effect::BorrowFromStore(ticket, loan) => self.lend(service, ticket, loan, now),
+            Effect::Fence(addresses) => {
+                self.clients.fence(addresses);
+                self.has_moved = true;
+            }
             Effect::Describe(id, subject) => {
                 if let Some(pending) = self.waiting.get_mut(id) {
                     self.probe.get().describe(pending.span, subject);

@@ -39,7 +39,7 @@ fn start_in(peers: &str, settings: &str, has_continuous_clock: bool) -> Result<N
         alloc::format!("coterie.id=1 coterie.cluster=1 coterie.peers={peers} coterie.format=yes ");
     let settings = Settings::parse(&(line + settings)).expect("the settings are good");
     let hardware = Hardware {
-        containers: None,
+        images: None,
         entropy: 1,
         instruments: None,
         packets: Pool::on_heap(8, PAGE_BYTES),

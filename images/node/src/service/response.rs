@@ -135,7 +135,6 @@ impl ServiceError {
     }
 
     /// Its kind.
-    #[cfg(any(test, feature = "containers"))]
     pub(crate) fn code(&self) -> ErrorCode {
         self.code
     }

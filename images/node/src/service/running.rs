@@ -9,7 +9,8 @@ use base::codec::DecodeError;
 use base::{Instant, NodeId, Prng, limits};
 use block::BlockCompletion;
 use bytes::Bytes;
-use kv::machine::States;
+use kv::Reply;
+use kv::machine::{Decision, States};
 use raft::StateMachineId;
 use wire::ServiceId;
 
@@ -109,9 +110,20 @@ impl Services {
         id: StateMachineId,
         command: &Bytes,
         at: Position,
-    ) -> Option<Bytes> {
+        store_bytes: u64,
+    ) -> Option<Decision> {
         let (_, machine) = self.machines(u32::MAX).find(|(machine, _)| machine.id == id)?;
-        Some(machine.apply(command, at))
+        if let Some(write) = machine.as_write(command) {
+            return Some(Decision::Write(write));
+        }
+        machine.handle_store_bytes(store_bytes);
+        Some(Reply::Bulk(machine.apply(command, at)).into())
+    }
+
+    /// The lowest limit that a state machine sets for the data of the store.
+    pub(crate) fn store_bytes_max(&mut self) -> u64 {
+        let limits = self.machines(u32::MAX).filter_map(|(_, machine)| machine.store_bytes_max());
+        limits.min().unwrap_or(u64::MAX)
     }
 
     /// The states of all state machines, for a snapshot in this version.

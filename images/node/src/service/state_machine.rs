@@ -4,6 +4,7 @@ use base::LogIndex;
 use base::codec::DecodeError;
 use bytes::Bytes;
 use kv::Reply;
+use kv::command::Write;
 use raft::StateMachineId;
 
 use super::{Response, ServiceError, StreamId};
@@ -15,6 +16,20 @@ pub(crate) trait StateMachine {
     /// only on the arguments and the state, and do the same in every version of the image. Any node may have
     /// proposed the command, so it can contain anything. Each command is executed once.
     fn apply(&mut self, command: &Bytes, at: Position) -> Bytes;
+
+    /// The write to the store that a committed command stands for, if the state permits it. The store then
+    /// executes that, in place of [`StateMachine::apply`], and the outcome is [`Outcome::Executed`].
+    fn as_write(&self, _command: &Bytes) -> Option<Write> {
+        None
+    }
+
+    /// The data of the store has this size. It is exact right before a command, and approximate otherwise.
+    fn handle_store_bytes(&mut self, _bytes: u64) {}
+
+    /// The limit for the data of the store that follows from the state, if there is one.
+    fn store_bytes_max(&self) -> Option<u64> {
+        None
+    }
 
     /// The whole state, for snapshots: at most [`base::limits::SERVICE_STATE_MAX_BYTES`].
     fn save(&self) -> Bytes;
@@ -58,6 +73,8 @@ pub(crate) enum Outcome {
     Readable,
     /// The store's reply to a command, which is not an error.
     Executed(Reply),
+    /// The memory is free.
+    Lent,
     /// The response of another service.
     Answered(Response),
     /// The connection is established.

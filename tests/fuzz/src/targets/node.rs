@@ -60,7 +60,7 @@ impl World {
         let packets = Pool::on_heap(PACKETS, PAGE_BYTES);
         let blocks = Pool::on_heap(BLOCKS, 4 * PAGE_BYTES);
         let hardware = Hardware {
-            containers: None,
+            images: None,
             entropy: 1,
             instruments: None,
             packets: packets.clone(),

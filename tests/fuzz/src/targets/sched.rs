@@ -72,7 +72,7 @@ impl Node {
         let (name, digest) = ("app".parse().unwrap(), Digest([7; 32]));
         node.scheduler.handle_leader(Some(ID));
         node.scheduler.handle_image(digest, true, node.now);
-        node.apply(Command::PutImage { name, digest, size_bytes: 8 }.encode());
+        node.apply(Command::PutImage { name, digest, size_bytes: 8, members: 1 }.encode());
         node.settle();
         node.put(br#"{"image": "app"}"#);
         node.now += Duration::from_millis(10);

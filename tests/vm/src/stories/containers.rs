@@ -1,4 +1,4 @@
-//! Ordinary programs as containers. These tests need the image with containers, and the guests.
+//! Ordinary programs as containers. These tests need the guests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,16 +11,14 @@ use super::mesh::rig::{NODES, Rig, agent, fetch};
 use super::{Ending, World};
 use crate::{client, clock};
 
-const IMAGE: &str = "target/coterie-containers";
 const SERVER: &str = "target/guests/server.wasm";
 const FAULTS: &str = "target/guests/faults.wasm";
-const SKIPPED: Ending =
-    Ending::Skipped("needs 'scripts/image --containers' and tests/guests/build");
+const SKIPPED: Ending = Ending::Skipped("needs tests/guests/build");
 /// Longer than a lease.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
 
 fn is_built() -> bool {
-    [IMAGE, SERVER, FAULTS].iter().all(|file| Path::new(file).exists())
+    [SERVER, FAULTS].iter().all(|file| Path::new(file).exists())
 }
 
 /// A server is started and updated, and outlives its node, programs that misbehave, and a power failure.
@@ -28,7 +26,7 @@ pub fn serve(world: &mut World) -> anyhow::Result<Ending> {
     if !is_built() {
         return Ok(SKIPPED);
     }
-    let rig = Rig { cluster: world.boot(&["--image", IMAGE])? };
+    let rig = Rig { cluster: world.boot(&[])? };
     let cluster = &rig.cluster;
     cluster.run(&["run", SERVER, "--name", "web"])?;
     ensure!(rig.proxy(2, "web", "/count")?.text == "1\n", "the program does not count in /kv");
@@ -43,7 +41,7 @@ pub fn serve(world: &mut World) -> anyhow::Result<Ending> {
     update(&rig).context("an update")?;
     misbehave(&rig).context("programs that misbehave")?;
     NODES.iter().try_for_each(|node| cluster.order("kill", *node))?;
-    cluster.up(&["--image", IMAGE])?;
+    cluster.up(&[])?;
     clock::wait("it runs again", TAKEOVER_WITHIN, || Ok(rig.proxy(3, "web", "/")?.status == 200))?;
     cluster.run(&["rm", "web"])?;
     clock::wait("it is gone", TAKEOVER_WITHIN, || Ok(!cluster.run(&["ps"])?.contains("web")))?;
@@ -115,7 +113,7 @@ pub fn many(world: &mut World) -> anyhow::Result<Ending> {
     if !is_built() {
         return Ok(SKIPPED);
     }
-    let rig = Rig { cluster: world.boot(&["--image", IMAGE, "--memory", "256"])? };
+    let rig = Rig { cluster: world.boot(&["--memory", "256"])? };
     rig.cluster.run(&["run", SERVER, "--name", "a", "--replicas", "0"])?;
     let resources = json!({
         "cpu_millis": 5,

@@ -16,7 +16,7 @@ pub const SCHED_SPARE_REPLICAS_MAX: usize = 256;
 pub const SCHED_IMAGES_MAX: usize = 128;
 
 /// Maximum size of the names and revisions of all containers in a snapshot.
-pub const SCHED_SETTINGS_MAX_BYTES: usize = 172 * 1_024;
+pub const SCHED_SETTINGS_MAX_BYTES: usize = 171 * 1_024;
 
 /// Maximum length of a name. A container is also a service of the mesh.
 pub const SCHED_NAME_MAX_BYTES: usize = super::MESH_NAME_MAX_BYTES;

@@ -1,6 +1,5 @@
 //! Does what the scheduler asks of this node, and tells it what becomes of the programs.
 
-use alloc::boxed::Box;
 use alloc::format;
 
 use base::limits::CONTAINER_SLICE_FUEL;
@@ -8,16 +7,16 @@ use base::{Duration, Instant, NodeId};
 use crypto::{Digest, Hasher};
 use sched::{Epoch, Event, Output};
 
+use super::fencing::Access;
 use super::outbox::{Awaited, Topic};
 use super::programs::Failure;
 use super::runs::{Order, RunId};
 use super::{Containers, keys};
 use crate::journal::Level;
-use crate::service::{Effect, ErrorCode, Outcome, ServiceError};
+use crate::service::Effect;
 
 /// How long the connections of a program that has ended may take to receive its last output.
 const LINGER: Duration = Duration::from_secs(2);
-const REFUSED: ServiceError = ServiceError::new(ErrorCode::Invalid, "the store does not take this");
 
 impl Containers {
     pub(super) fn obey(&mut self, output: Output, now: Instant) {
@@ -54,7 +53,11 @@ impl Containers {
 
     /// Whether [`Containers::start_next`] would make progress.
     pub(super) fn can_start(&self) -> bool {
-        self.programs.has_work() || !self.orders.is_empty() && !self.programs.is_loading()
+        self.programs.has_work() || self.can_take_order()
+    }
+
+    fn can_take_order(&self) -> bool {
+        !self.orders.is_empty() && !self.programs.is_loading() && self.has_memory()
     }
 
     /// Starts the next program, or does a part of loading it.
@@ -62,7 +65,8 @@ impl Containers {
         if let Some((digest, Err(failure))) = self.programs.work(&mut self.blobs.store) {
             return self.handle_unloadable(digest, failure, now);
         }
-        let Some(order) = self.orders.pop_front_if(|_| !self.programs.is_loading()) else { return };
+        let can_take = self.can_take_order();
+        let Some(order) = self.orders.pop_front_if(|_| can_take) else { return };
         let Some(program) = self.programs.get(&order.revision.digest) else {
             self.programs.load(order.revision.digest);
             return self.orders.push_front(order);
@@ -128,7 +132,8 @@ impl Containers {
             self.logs.append(epoch, offset - run.logged, bytes);
             run.logged = offset + bytes.len() as u64;
         }
-        take_outputs(id, &mut run.process, &mut self.pipes, &mut self.outbox, now);
+        self.take_outputs(id, now);
+        let Some(run) = self.runs.get_mut(id) else { return true };
         if let Some((event, text)) = run.poll_end() {
             self.logs.note(epoch, &text);
             self.instances.remove(run, Awaited::Nothing, &mut self.outbox);
@@ -173,37 +178,32 @@ impl Containers {
         let Some(run) = self.runs.remove(id) else { return };
         self.instances.remove(&run, Awaited::Nothing, &mut self.outbox);
         self.pipes.end_all(id);
+        self.fences.forget(id);
+        self.is_state_changed = true;
         self.outbox.effects.push_back(Effect::Listen(self.runs.ports()));
     }
-}
 
-fn take_outputs(
-    id: RunId,
-    process: &mut wasi::Process,
-    pipes: &mut super::Pipes,
-    outbox: &mut super::Outbox,
-    now: Instant,
-) {
-    while let Some(output) = process.poll_output() {
-        match output {
-            wasi::Output::Open { stream, service } => match service.parse() {
-                Ok(service) => pipes.open(id, stream, service),
-                Err(_) => process.streams_mut().abort(stream),
-            },
-            wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
-                pipes.handle_stream(id, stream)
-            }
-            wasi::Output::Closed { stream, is_reset } => {
-                pipes.handle_stream_closed(id, stream, is_reset)
-            }
-            wasi::Output::Store { ticket, request } => {
-                match (request.operation, keys::command(request)) {
-                    (operation, Some(command)) => {
-                        let awaited = Awaited::Store(id, ticket, operation);
-                        outbox.ask(awaited, |own| Effect::ExecuteAlone(own, Box::new(command)));
-                    }
-                    (operation, None) => {
-                        keys::answer(process, ticket, operation, &Outcome::Failed(REFUSED), now)
+    fn take_outputs(&mut self, id: RunId, now: Instant) {
+        let Containers { runs, pipes, fences, outbox, .. } = self;
+        let Some(run) = runs.get_mut(id) else { return };
+        let (process, owner) = (&mut run.process, (self.id.into(), run.order.epoch));
+        while let Some(output) = process.poll_output() {
+            match output {
+                wasi::Output::Open { stream, service } => match service.parse() {
+                    Ok(service) => fences.open(id, stream, service, outbox),
+                    Err(_) => process.streams_mut().abort(stream),
+                },
+                wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
+                    pipes.handle_stream(id, stream)
+                }
+                wasi::Output::Closed { stream, is_reset } => {
+                    fences.handle_stream_closed(id, stream);
+                    pipes.handle_stream_closed(id, stream, is_reset)
+                }
+                wasi::Output::Store { ticket, request } => {
+                    let access = Access { run: id, ticket, operation: request.operation };
+                    if let Some(outcome) = fences.access(access, request, owner, outbox) {
+                        keys::answer(process, ticket, access.operation, &outcome, now);
                     }
                 }
             }

@@ -24,7 +24,7 @@ struct Log {
 
 pub(super) struct Logs {
     logs: BTreeMap<Epoch, Log>,
-    /// Replicas that have ended reserve no memory, so the oldest logs are dropped beyond this number.
+    /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
     count_max: usize,
 }
 
@@ -41,6 +41,10 @@ impl Logs {
         Logs { logs: BTreeMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.logs.is_empty()
+    }
+
     /// Appends output, behind so many bytes that were dropped.
     pub(super) fn append(&mut self, epoch: Epoch, dropped: u64, bytes: &[u8]) {
         let log = self.logs.entry(epoch).or_default();
@@ -53,9 +57,6 @@ impl Logs {
         let capacity = (log.bytes.len() + kept.len()).next_power_of_two();
         log.bytes.reserve_exact(capacity - log.bytes.len());
         log.bytes.extend(kept);
-        if self.logs.len() > self.count_max {
-            self.logs.pop_first();
-        }
     }
 
     /// Appends a line of the node itself.
@@ -65,12 +66,16 @@ impl Logs {
         self.append(epoch, 0, format!("{line_end}coterie: {text}\n").as_bytes());
     }
 
-    /// Drops the logs of replicas that no longer exist.
+    /// Drops the logs of replicas that no longer exist, and the oldest of those that have ended.
     pub(super) fn prune(&mut self, state: &State) {
         if !self.logs.is_empty() {
             let replicas = state.containers().values().flat_map(|it| it.replicas.values());
-            let epochs: BTreeSet<Epoch> = replicas.map(|replica| replica.epoch).collect();
-            self.logs.retain(|epoch, _| epochs.contains(epoch));
+            let (mut kept, mut ended) = (BTreeSet::new(), BTreeSet::new());
+            for replica in replicas.filter(|replica| self.logs.contains_key(&replica.epoch)) {
+                if replica.phase.is_final() { &mut ended } else { &mut kept }.insert(replica.epoch);
+            }
+            kept.extend(ended.into_iter().rev().take(self.count_max));
+            self.logs.retain(|epoch, _| kept.contains(epoch));
         }
     }
 

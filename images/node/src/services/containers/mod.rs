@@ -3,11 +3,14 @@
 mod arguments;
 mod checks;
 mod definition;
+mod fencing;
 mod instances;
 mod keys;
 mod lifecycle;
 mod logs;
+mod memory;
 mod outbox;
+mod partition;
 mod pipes;
 mod programs;
 mod requests;
@@ -26,6 +29,7 @@ use blobs::{Blobs, Store};
 use block::BlockCompletion;
 use bytes::Bytes;
 use crypto::Digest;
+use kv::command::Write;
 use net::addresses::cluster_ip;
 use sched::state::{Capacities, encode_outcome};
 use sched::{ResourceRequirement, Scheduler};
@@ -38,9 +42,12 @@ use crate::service::{
     StateMachine, Stream, StreamId, Streams, Ticket,
 };
 pub(crate) use definition::DEFINITION;
+use fencing::Fences;
 use instances::Instances;
 use logs::{Excerpt, Logs};
+use memory::Memory;
 use outbox::{Awaited, Outbox, Topic};
+pub use partition::ImageHardware;
 use pipes::Pipes;
 use programs::Programs;
 use requests::Pending;
@@ -49,20 +56,19 @@ use uploads::Uploads;
 
 /// The tag of its requests to the disk. The ledger's have the highest bit, and the log's are small.
 const DISK_TAG: u64 = 1 << 61;
-/// Of the memory for containers, one part in so many is for programs, and as much for an upload …
-const PROGRAMS_PART: usize = 6;
-/// … and this one for logs. Replicas get the rest.
-const LOGS_PART: usize = 24;
 /// What a node offers beside its memory: its one processor, and about a gigabit per second.
 const CPU_MILLIS: u64 = 1_000;
 const BANDWIDTH_BYTES_PER_SECOND: u64 = 128 << 20;
 
 struct Containers {
     id: NodeId,
-    /// Whether the node has anything set aside for containers. If not, it only follows the log.
-    is_enabled: bool,
-    /// The leader, which the scheduler is not told before the images on the disk are known.
+    has_partition: bool,
+    memory: Memory,
+    /// The number of nodes in the cluster.
+    members: u16,
+    /// The leader, and what the scheduler was told about it.
     leader: Option<NodeId>,
+    told_leader: Option<NodeId>,
     is_disk_read: bool,
     scheduler: Scheduler,
     is_state_changed: bool,
@@ -73,6 +79,7 @@ struct Containers {
     orders: VecDeque<Order>,
     runs: Runs,
     pipes: Pipes,
+    fences: Fences,
     instances: Instances,
     logs: Logs,
     pending: BTreeMap<RequestId, Pending>,
@@ -85,22 +92,24 @@ struct Containers {
 }
 
 impl Containers {
-    fn new(Start { settings, hardware, seed, .. }: &Start<'_>) -> Containers {
-        let (id, share) = (settings.id, hardware.containers.as_ref());
-        let memory_bytes = share.map_or(0, |share| share.memory_bytes);
-        let (program_bytes, log_bytes) = (memory_bytes / PROGRAMS_PART, memory_bytes / LOGS_PART);
-        let replica_bytes = (memory_bytes - 2 * program_bytes - log_bytes) as u64;
+    fn new(Start { settings, hardware, memory, seed, .. }: &Start<'_>) -> Containers {
+        let (id, images, memory) = (settings.id, hardware.images.as_ref(), Memory::new(memory));
+        let Memory { program_bytes, log_bytes, .. } = memory;
+        let memory_bytes = images.map_or(0, |_| memory.shared_bytes);
         let resources =
-            ResourceRequirement::new(CPU_MILLIS, replica_bytes, BANDWIDTH_BYTES_PER_SECOND);
+            ResourceRequirement::new(CPU_MILLIS, memory_bytes, BANDWIDTH_BYTES_PER_SECOND);
         let config =
             sched::Config { id: id.into(), boot: *seed, resources, capacities: Capacities::NODE };
         let (first, sectors) =
-            share.and_then(|share| share.images).map_or((0, 0), |it| (it.first, it.sectors));
-        let blocks = share.map_or(&hardware.blocks, |share| &share.blocks).clone();
+            images.map_or((0, 0), |it| (it.partition.first, it.partition.sectors));
+        let blocks = images.map_or(&hardware.blocks, |images| &images.blocks).clone();
         Containers {
             id,
-            is_enabled: share.is_some(),
+            has_partition: images.is_some(),
+            memory,
+            members: 1,
             leader: None,
+            told_leader: None,
             is_disk_read: false,
             scheduler: Scheduler::new(config, *seed),
             is_state_changed: false,
@@ -110,6 +119,7 @@ impl Containers {
             orders: VecDeque::new(),
             runs: Runs::new(*seed),
             pipes: Pipes::new((cluster_ip(id), mesh::MESH_PORT).into()),
+            fences: Fences::default(),
             instances: Instances::new(id),
             logs: Logs::new(log_bytes),
             pending: BTreeMap::new(),
@@ -118,6 +128,35 @@ impl Containers {
             invalid_messages: 0,
             outbox: Outbox::default(),
         }
+    }
+
+    /// Whether the cluster has ever had an image. Until then, the service costs no entry and no message.
+    fn is_in_use(&self) -> bool {
+        self.scheduler.state().index().0 > 0
+    }
+
+    /// The scheduler does nothing without a leader. It must know the images on the disk first.
+    fn tell_leader(&mut self) {
+        let leader = self.leader.filter(|_| self.is_disk_read && self.is_in_use());
+        if leader != core::mem::replace(&mut self.told_leader, leader) {
+            self.scheduler.handle_leader(leader.map(Into::into));
+        }
+    }
+
+    fn follow_state(&mut self) {
+        self.tell_leader();
+        self.conclude_uploads();
+        let state = self.scheduler.state();
+        self.logs.prune(state);
+        self.fences.follow(state, &mut self.outbox);
+        // Until then, a replica that starts again finds its program.
+        if state.nodes().get(&self.id.into()).is_none_or(|node| node.replicas.is_empty()) {
+            self.programs.prune();
+        }
+    }
+
+    fn can_begin_upload(&self) -> bool {
+        self.uploads.has_next() && self.has_memory()
     }
 
     fn conclude(&mut self, id: RequestId, result: Result<(), ServiceError>) {
@@ -143,7 +182,7 @@ impl Containers {
                     .digests()
                     .for_each(|digest| self.scheduler.handle_image(digest, true, now));
                 self.is_disk_read = true;
-                self.handle_leader(self.leader, now);
+                self.tell_leader();
             }
             blobs::Output::Store(blobs::Event::Read(id, result)) => {
                 self.programs.handle_read(id, result)
@@ -197,15 +236,14 @@ impl Service for Containers {
     }
 
     fn handle_peers(&mut self, peers: &BTreeSet<NodeId>, _: Instant) {
+        self.members = peers.len() as u16 + 1;
         self.scheduler
             .handle_members(peers.iter().chain([&self.id]).map(|id| (*id).into()).collect());
     }
 
     fn handle_leader(&mut self, leader: Option<NodeId>, _: Instant) {
         self.leader = leader;
-        if self.is_enabled && self.is_disk_read {
-            self.scheduler.handle_leader(leader.map(Into::into));
-        }
+        self.tell_leader();
     }
 
     fn handle_completion(
@@ -225,13 +263,17 @@ impl Service for Containers {
         self.blobs.handle_timeout(now);
         self.pipes.handle_timeout(now);
         self.instances.handle_timeout(&mut self.outbox, now);
+        if self.can_begin_upload() {
+            self.uploads.begin(&mut self.blobs.store, &mut self.outbox);
+        }
         self.uploads.handle_timeout(&mut self.blobs.store, &mut self.outbox, now);
         self.start_next(now);
         self.run_slice(now);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let has_work = self.can_start() || !self.outbox.effects.is_empty();
+        let has_work =
+            self.can_start() || self.can_begin_upload() || !self.outbox.effects.is_empty();
         Instant::earliest([
             has_work.then_some(Instant::ORIGIN),
             self.scheduler.poll_timeout(),
@@ -250,9 +292,8 @@ impl Service for Containers {
             } else if let Some(output) = self.blobs.poll_output(now) {
                 self.take_from_blobs(output, now);
             } else if core::mem::take(&mut self.is_state_changed) {
-                self.conclude_uploads();
-                self.logs.prune(self.scheduler.state());
-            } else if !self.settle_next(now) {
+                self.follow_state();
+            } else if !self.settle_next(now) && !self.borrow() {
                 return self.pipes.has_work().then_some(Effect::Relay);
             }
         }
@@ -281,6 +322,8 @@ impl Service for Containers {
         let is_answered = matches!(outcome, Outcome::Answered(Response::Json(_)));
         match (self.outbox.take(ticket), outcome) {
             (None, Outcome::Connected(id)) => self.pipes.handle_ready(id),
+            // It has asked for another loan since.
+            (None, Outcome::Lent) => {}
             (None, _) => self.pipes.handle_closed(StreamId::from_number(ticket.0), &mut self.runs),
             (Some(Awaited::Scheduler(ticket)), outcome) => {
                 self.scheduler.handle_outcome(ticket, !matches!(outcome, Outcome::Failed(_)), now);
@@ -289,11 +332,13 @@ impl Service for Containers {
                 let result = self.continue_request(id, outcome);
                 self.conclude(id, result);
             }
-            (Some(Awaited::Store(id, ticket, operation)), outcome) => {
-                if let Some(run) = self.runs.touch(id) {
-                    keys::answer(&mut run.process, ticket, operation, &outcome, now);
-                }
+            (Some(Awaited::Read(access)), outcome) => self.answer_access(access, outcome, now),
+            (Some(Awaited::Write(access, bytes)), outcome) => {
+                self.fences.handle_written(bytes, &mut self.outbox);
+                self.answer_access(access, outcome, now);
             }
+            (Some(Awaited::Open(id, stream)), outcome) => self.finish_opening(id, stream, &outcome),
+            (Some(Awaited::Loan), _) => self.memory.handle_lent(),
             (Some(Awaited::Registration(port)), _) if !is_answered => {
                 self.instances.handle_failure(port, now)
             }
@@ -308,9 +353,7 @@ impl Service for Containers {
     }
 
     fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
-        if self.is_enabled {
-            views::write_metrics(self, page, view.now);
-        }
+        views::write_metrics(self, page, view.now);
     }
 
     fn check_invariants(&self) {
@@ -323,6 +366,18 @@ impl StateMachine for Containers {
     fn apply(&mut self, command: &Bytes, at: Position) -> Bytes {
         self.is_state_changed = true;
         encode_outcome(&self.scheduler.apply(command, at.index, at.clock_ms)).into()
+    }
+
+    fn as_write(&self, command: &Bytes) -> Option<Write> {
+        fencing::permitted_write(self.scheduler.state(), command).ok()
+    }
+
+    fn handle_store_bytes(&mut self, bytes: u64) {
+        self.scheduler.handle_store_bytes(bytes.max(memory::DATA_MIN_BYTES));
+    }
+
+    fn store_bytes_max(&self) -> Option<u64> {
+        self.scheduler.state().store_bytes_max()
     }
 
     fn save(&self) -> Bytes {

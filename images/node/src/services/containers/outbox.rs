@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 
 use base::NodeId;
 
+use super::fencing::Access;
 use super::runs::RunId;
-use crate::service::{Effect, RequestId, Response, Ticket};
+use crate::service::{Effect, Loan, RequestId, Response, Ticket};
 
 /// The tickets of connections are their numbers, which are below this.
 const FIRST_TICKET: u64 = 1 << 63;
@@ -20,7 +21,12 @@ pub(super) enum Awaited {
     Registration(u16),
     /// An instance of this run is removed from the mesh, and has no requests any more.
     Drain(RunId),
-    Store(RunId, wasi::Ticket, wasi::Operation),
+    Read(Access),
+    /// With the size of its command.
+    Write(Access, usize),
+    /// A stream to a service waits for a read.
+    Open(RunId, wasi::StreamId),
+    Loan,
     Nothing,
 }
 
@@ -43,6 +49,7 @@ pub(super) struct Outbox {
     pub(super) effects: VecDeque<Effect>,
     awaited: BTreeMap<Ticket, Awaited>,
     issued: u64,
+    loan: Option<Ticket>,
 }
 
 impl Outbox {
@@ -52,6 +59,14 @@ impl Outbox {
         self.issued += 1;
         self.awaited.insert(ticket, awaited);
         self.effects.push_back(effect(ticket));
+    }
+
+    /// Asks for a loan. The previous one has no outcome then.
+    pub(super) fn ask_for_loan(&mut self, loan: Loan) {
+        self.ask(Awaited::Loan, |ticket| Effect::BorrowFromStore(ticket, loan));
+        if let Some(previous) = self.loan.replace(Ticket(FIRST_TICKET + self.issued - 1)) {
+            self.awaited.remove(&previous);
+        }
     }
 
     /// What has waited for this ticket; `None` if it is that of a connection.

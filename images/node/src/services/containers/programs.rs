@@ -50,6 +50,15 @@ impl Programs {
         self.loaded.values().map(|program| program.module().heap_bytes()).sum()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.loaded.is_empty() && self.load.is_none()
+    }
+
+    /// Drops the programs without replicas.
+    pub(super) fn prune(&mut self) {
+        self.loaded.retain(|_, program| Rc::strong_count(program) > 1);
+    }
+
     pub(super) fn is_loading(&self) -> bool {
         self.load.is_some()
     }
@@ -61,7 +70,7 @@ impl Programs {
 
     /// Starts to load an image. Programs without replicas make room for it.
     pub(super) fn load(&mut self, digest: Digest) {
-        self.loaded.retain(|_, program| Rc::strong_count(program) > 1);
+        self.prune();
         let translated_bytes = self.budget_bytes.saturating_sub(self.memory_bytes());
         let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
         self.load = Some(Load {

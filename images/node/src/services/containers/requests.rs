@@ -20,6 +20,14 @@ use crate::service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, S
 const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
 const NO_REPLICA: ServiceError =
     ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
+const TOO_SMALL: ServiceError = ServiceError::new(
+    ErrorCode::Full,
+    "this node has too little memory for containers: give it at least 48 MiB ('scripts/cluster up --memory')",
+);
+const NO_PARTITION: ServiceError = ServiceError::new(
+    ErrorCode::Full,
+    "this node's disk was formatted without room for images: double its size ('scripts/cluster up --disk-size')",
+);
 const NOT_COPIED: Response = Response::error(
     ErrorCode::Unavailable,
     "too few nodes have stored the image in time, or its name was changed meanwhile; see 'schedule status'",
@@ -50,6 +58,8 @@ impl Containers {
                 self.outbox.respond(id, Response::Report(status));
                 return Ok(());
             }
+            "image.put" if self.memory.shared_bytes == 0 => return Err(TOO_SMALL),
+            "image.put" if !self.has_partition => return Err(NO_PARTITION),
             "image.put" => return self.uploads.handle_part(id, &request, &mut self.outbox),
             "image.delete" => Command::DeleteImage { name: arguments::name(&request)? },
             "container.delete" => Command::DeleteContainer { name: arguments::name(&request)? },
@@ -70,7 +80,8 @@ impl Containers {
 
     /// An image is on this node's disk.
     pub(super) fn name_image(&mut self, Stored { id, name, size_bytes }: Stored, digest: Digest) {
-        let command = Command::PutImage { name: name.clone(), digest, size_bytes };
+        let command =
+            Command::PutImage { name: name.clone(), digest, size_bytes, members: self.members };
         self.pending.insert(id, Pending::Image { name, digest, is_applied: false });
         self.outbox.propose(Awaited::Request(id), command.encode());
     }

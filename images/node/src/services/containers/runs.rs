@@ -89,6 +89,8 @@ pub(super) struct Runs {
     runs: BTreeMap<RunId, Run>,
     by_epoch: BTreeMap<Epoch, RunId>,
     by_port: BTreeMap<u16, RunId>,
+    /// Invariant: the memory that all runs may use.
+    reserved_bytes: u64,
     last_id: RunId,
     /// Ports are used in turn, so that an outdated address does not lead to another program.
     last_port: u16,
@@ -104,6 +106,7 @@ impl Runs {
             runs: BTreeMap::new(),
             by_epoch: BTreeMap::new(),
             by_port: BTreeMap::new(),
+            reserved_bytes: 0,
             last_id: RunId(0),
             last_port: seed as u16 | CONTAINER_FIRST_PORT,
             runnable: VecDeque::new(),
@@ -140,6 +143,7 @@ impl Runs {
         };
         let process =
             Process::new(program, &config, seed, now).map_err(|error| error.to_string())?;
+        self.reserved_bytes += template.resources.memory_bytes;
         self.last_id.0 += 1;
         let (id, check) = (self.last_id, Check::new(now));
         let ports = (0..listeners).map(|_| self.take_port(id)).collect();
@@ -173,11 +177,20 @@ impl Runs {
     pub(super) fn remove(&mut self, id: RunId) -> Option<Run> {
         let run = self.runs.remove(&id)?;
         self.by_epoch.remove(&run.order.epoch);
+        self.reserved_bytes -= run.order.revision.template.resources.memory_bytes;
         run.ports.iter().for_each(|port| _ = self.by_port.remove(port));
         if let Some(due) = run.due {
             self.timers.remove(&(due, id));
         }
         Some(run)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    pub(super) fn reserved_bytes(&self) -> u64 {
+        self.reserved_bytes
     }
 
     pub(super) fn of_epoch(&self, epoch: Epoch) -> Option<RunId> {
@@ -196,6 +209,11 @@ impl Runs {
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Run> {
         self.runs.values()
+    }
+
+    /// A run whose outputs are being taken.
+    pub(super) fn get_mut(&mut self, id: RunId) -> Option<&mut Run> {
+        self.runs.get_mut(&id)
     }
 
     /// A run that is about to be changed. [`Runs::poll_touched`] reports it.

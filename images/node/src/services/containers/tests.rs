@@ -1,5 +1,7 @@
 //! A whole node with containers, and clients over TCP.
 
+mod sharing;
+
 use base::limits::{BLOB_MAX_BYTES, CONTAINER_LOG_BYTES, UPLOAD_IDLE_MAX_MS};
 use net::http::PART_BYTES;
 use serde_json::{Value, json};

@@ -105,18 +105,26 @@ impl Uploads {
         }
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.current.is_none() && self.queue.is_empty()
+    }
+
+    /// Whether the next upload can begin once there is memory for it.
+    pub(super) fn has_next(&self) -> bool {
+        self.current.is_none() && !self.queue.is_empty()
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         match self.current.as_ref().map(|upload| &upload.stage) {
             Some(Stage::Receiving { until }) => Some(*until),
             Some(Stage::Working { is_blocked: false, .. }) => Some(Instant::ORIGIN),
-            Some(_) => None,
-            None => self.queue.front().map(|_| Instant::ORIGIN),
+            _ => None,
         }
     }
 
     /// Does a bounded amount of work.
     pub(super) fn handle_timeout(&mut self, store: &mut Store, outbox: &mut Outbox, now: Instant) {
-        let Some(upload) = &mut self.current else { return self.begin(store, outbox) };
+        let Some(upload) = &mut self.current else { return };
         let result = match &upload.stage {
             Stage::Receiving { until } if *until <= now => Err(GIVEN_UP),
             Stage::Working { is_blocked: false, .. } => upload.work(store, outbox, now),
@@ -151,7 +159,7 @@ impl Uploads {
         }
     }
 
-    fn begin(&mut self, store: &mut Store, outbox: &mut Outbox) {
+    pub(super) fn begin(&mut self, store: &mut Store, outbox: &mut Outbox) {
         let Some(part) = self.queue.pop_front() else { return };
         match store.begin() {
             Ok(write) => {

@@ -89,6 +89,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
         .with("disk_free_bytes", service.blobs.store.free_bytes())
+        .with("borrowed_bytes", service.memory.lent_bytes())
         .with("program_bytes", service.programs.memory_bytes())
         .with("connections", service.pipes.len())
         .with("starts", status.counters.starts)
@@ -145,9 +146,9 @@ pub(super) fn nodes(state: &State) -> Record {
             node.is_live.into(),
             node.replicas.len().into(),
             node.capacity.cpu_millis.into(),
-            node.free().cpu_millis.into(),
+            state.free(node).cpu_millis.into(),
             node.capacity.memory_bytes.into(),
-            node.free().memory_bytes.into(),
+            state.free(node).memory_bytes.into(),
         ]);
     }
     Record::default().with("nodes", Value::Listing(nodes))

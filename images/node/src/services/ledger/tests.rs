@@ -211,6 +211,8 @@ impl World {
                     | Effect::Metrics(_)
                     | Effect::Serve(_)
                     | Effect::Relay
+                    | Effect::BorrowFromStore(..)
+                    | Effect::Fence(_)
                     | Effect::Listen(_)
                     | Effect::Borrow { .. } => {
                         panic!("it has no connections")

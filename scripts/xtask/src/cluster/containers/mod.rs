@@ -74,9 +74,7 @@ fn refusal(text: &str) -> anyhow::Error {
         return anyhow::Error::msg(text.trim_end().to_owned());
     }
     anyhow::anyhow!(
-        "this cluster's image does not run containers; build one with '{} --containers', and create a \
-         cluster with 'up --image target/coterie-containers'",
-        script::call("image")
+        "this cluster's image is too old to run containers; restart its nodes with the current one"
     )
 }
 
