@@ -14,7 +14,7 @@ use shell::{Listing, Record, Value};
 
 use crate::clients::ConnectionBudget;
 use crate::node::View;
-use crate::services::{ledger, mesh};
+use crate::services::{containers, ledger, mesh};
 use crate::telemetry::TraceBudget;
 
 const KIB: usize = 1 << 10;
@@ -165,20 +165,23 @@ pub(crate) struct Share {
 const LEDGER: &str = ledger::DEFINITION.name;
 /// The service that uses memory of the clients.
 const MESH: &str = mesh::DEFINITION.name;
+/// The service that uses memory of the store.
+const CONTAINERS: &str = containers::DEFINITION.name;
 
 /// Budget and usage of all components.
-pub(crate) fn shares(view: &View<'_>) -> [Share; 8] {
+pub(crate) fn shares(view: &View<'_>) -> [Share; 9] {
     let plan = view.memory;
     let share = |component, budget, used| Share { component, budget, used };
     let log = view.raft.map_or(0, |raft| raft.status(view.now).cached_bytes);
     let client_bytes = view.kv.map_or(0, |kv| kv.buffered_bytes + kv.write_bytes);
     let connection_bytes = view.clients.connection_bytes;
+    let lent = view.data.lent_bytes();
     let service_bytes = |is_it: fn(&str) -> bool| {
         let all = view.services.running().filter(|(definition, _)| is_it(definition.name));
         all.map(|(_, service)| service.memory_bytes()).sum::<usize>()
     };
     [
-        share("store", plan.store, view.kv.map_or(0, |kv| kv.store_bytes)),
+        share("store", plan.store - lent, view.kv.map_or(0, |kv| kv.store_bytes)),
         share("log", plan.log, log),
         share("snapshots", plan.snapshots, view.snapshot_activity.waiting_bytes()),
         share(
@@ -191,9 +194,11 @@ pub(crate) fn shares(view: &View<'_>) -> [Share; 8] {
         share(
             "services",
             plan.services,
-            view.clients.http_bytes + service_bytes(|name| name != LEDGER && name != MESH),
+            view.clients.http_bytes
+                + service_bytes(|name| ![LEDGER, MESH, CONTAINERS].contains(&name)),
         ),
         share("tracing", plan.tracing.bytes(), plan.tracing.bytes()),
+        share("containers", lent, service_bytes(|name| name == CONTAINERS)),
     ]
 }
 

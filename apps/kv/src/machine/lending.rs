@@ -42,6 +42,11 @@ impl KvMachine {
         self.keyspace.cells.lend(bytes.div_ceil(CELL_BYTES));
     }
 
+    /// The memory that is lent, in bytes.
+    pub fn lent_bytes(&self) -> usize {
+        self.keyspace.cells().lent() * CELL_BYTES
+    }
+
     /// Whether some of the lent memory has not been returned to the heap yet.
     pub fn owes_memory(&self) -> bool {
         self.keyspace.cells().owes()

@@ -29,6 +29,8 @@ pub enum Command {
     PutService { name: Name, policy: TrafficPolicy },
     /// Deletes a service with its instances. A route table or a canary with its name stays.
     DeleteService { name: Name },
+    /// Deletes a service if it has no instances and the default policy.
+    DeleteUnusedService { name: Name },
     /// Creates or replaces an instance, and creates its service if there is none. With a TTL it starts a new
     /// lease, even if nothing else changes.
     PutInstance { service: Name, id: Name, instance: ServiceInstance },
@@ -80,6 +82,7 @@ const APPLY_MANIFEST: u8 = 11;
 const PUT_REGION: u8 = 12;
 const DELETE_REGION: u8 = 13;
 const SET_TOKEN: u8 = 14;
+const DELETE_UNUSED_SERVICE: u8 = 15;
 
 impl Command {
     /// The command as bytes for [`super::Registry::apply`].
@@ -91,6 +94,9 @@ impl Command {
                 write_named(writer.u8(PUT_SERVICE), name, &policy.to_json())
             }
             Command::DeleteService { name } => write_name(writer.u8(DELETE_SERVICE), name),
+            Command::DeleteUnusedService { name } => {
+                write_name(writer.u8(DELETE_UNUSED_SERVICE), name)
+            }
             Command::PutInstance { service, id, instance } => {
                 write_named(writer.u8(PUT_INSTANCE), service, id.as_str());
                 write_instance(writer, instance);
@@ -170,6 +176,7 @@ fn read_named(code: u8, name: Name, reader: &mut Reader<'_>) -> Result<Command, 
             Command::PutService { name, policy: TrafficPolicy::parse(read_json(reader)?)? }
         }
         DELETE_SERVICE => Command::DeleteService { name },
+        DELETE_UNUSED_SERVICE => Command::DeleteUnusedService { name },
         PUT_INSTANCE => {
             let (id, instance) = (read_name(reader)?, read_instance(reader)?);
             instance.validate()?;

@@ -73,6 +73,15 @@ impl<'a> Edit<'a> {
         Effect::Deleted
     }
 
+    pub(super) fn delete_unused_service(&mut self, name: &Name) -> Effect {
+        let is_used =
+            |it: &Service| !it.instances.is_empty() || it.policy != TrafficPolicy::default();
+        if self.entry(name).service.as_deref().is_some_and(is_used) {
+            return Effect::Unchanged;
+        }
+        self.delete_service(name)
+    }
+
     pub(super) fn put_instance(
         &mut self,
         name: &Name,

@@ -148,6 +148,7 @@ impl Registry {
         let effect: Effect = match command {
             Command::PutService { name, policy } => edit.put_service(&name, &policy),
             Command::DeleteService { name } => edit.delete_service(&name),
+            Command::DeleteUnusedService { name } => edit.delete_unused_service(&name),
             Command::PutInstance { service, id, instance } => {
                 let effect = edit.put_instance(&service, &id, &instance)?;
                 subject = identify(edit.entry(&service), &id);

@@ -65,11 +65,13 @@ impl Clients {
         if !self.may_connect() {
             return Err(ConnectError::TooMany);
         }
-        if is_fenced(&self.fenced, to) {
-            return Err(ConnectError::Unreachable);
-        }
         let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
-        let id = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?.connect(to)?;
+        let stack = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?;
+        let id = stack.connect(to)?;
+        // This looks like a refusal by the other side, so the mesh tries another instance.
+        if is_fenced(&self.fenced, to) {
+            stack.abort(id);
+        }
         let opening = Some(ticket(StreamId(card, id)));
         self.connections
             .insert((card, id), Client::Service { service, opening, is_outgoing: true });

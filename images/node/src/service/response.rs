@@ -139,6 +139,11 @@ impl ServiceError {
         self.code
     }
 
+    /// Its explanation.
+    pub(crate) fn text(&self) -> &str {
+        &self.text
+    }
+
     /// The error as an HTTP response.
     pub(crate) fn to_http(&self) -> http::Response {
         http::Response::text(self.code.http(), &self.text)

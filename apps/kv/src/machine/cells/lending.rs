@@ -32,6 +32,11 @@ impl Cells {
         self.lent = cells.min(self.total);
     }
 
+    /// Number of cells that are lent.
+    pub fn lent(&self) -> usize {
+        self.lent
+    }
+
     /// Whether it has all of its cells, and none is lent.
     #[inline]
     pub fn is_whole(&self) -> bool {

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant, NodeId};
 use net::addresses::cluster_ip;
+use sched::{Epoch, Name};
 
 use super::outbox::{Awaited, Outbox};
 use super::runs::Run;
@@ -20,7 +21,10 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 struct Instance {
     service: String,
     id: String,
+    epoch: Epoch,
     due: Instant,
+    /// Whether the replica's log says that the mesh has no room for it.
+    is_refused: bool,
 }
 
 /// The instances of this node, by their ports.
@@ -35,16 +39,13 @@ impl Instances {
         Instances { node, instances: BTreeMap::new(), timers: BTreeSet::new() }
     }
 
-    /// The first listener belongs to the service with the container's name, and others to `NAME-PORT`.
     pub(super) fn register(&mut self, run: &Run, now: Instant) {
         let (replica, declared) = (&run.order.replica, &run.order.revision.template.ports);
-        for (listener, port) in run.ports.iter().enumerate() {
-            let service = match listener {
-                0 => replica.container.as_str().into(),
-                _ => format!("{}-{}", replica.container, declared[listener]),
-            };
+        for (service, port) in services(&replica.container, declared).zip(&run.ports) {
             let id = format!("{}-node{}-{port}", replica.number, self.node);
-            self.instances.insert(*port, Instance { service, id, due: now });
+            let epoch = run.order.epoch;
+            self.instances
+                .insert(*port, Instance { service, id, epoch, due: now, is_refused: false });
             self.timers.insert((now, *port));
         }
     }
@@ -80,11 +81,39 @@ impl Instances {
         self.postpone(port, now + RETRY_AFTER);
     }
 
+    /// The mesh is full. Returns the replica, if that is news.
+    pub(super) fn handle_refusal(&mut self, port: u16) -> Option<Epoch> {
+        let instance = self.instances.get_mut(&port)?;
+        (!core::mem::replace(&mut instance.is_refused, true)).then_some(instance.epoch)
+    }
+
     fn postpone(&mut self, port: u16, due: Instant) {
         if let Some(instance) = self.instances.get_mut(&port) {
             self.timers.remove(&(core::mem::replace(&mut instance.due, due), port));
             self.timers.insert((due, port));
         }
+    }
+}
+
+/// The first listener belongs to the service with the container's name, and others to `NAME-PORT`.
+fn services(container: &Name, ports: &[u16]) -> impl Iterator<Item = String> {
+    ports.iter().enumerate().map(move |(listener, port)| match listener {
+        0 => container.as_str().into(),
+        _ => format!("{container}-{port}"),
+    })
+}
+
+/// Deletes the services of a deleted container, unless they have instances or settings. Otherwise they would
+/// fill the mesh.
+pub(super) fn delete_services(container: &Name, ports: &[u16], outbox: &mut Outbox) {
+    for service in services(container, ports) {
+        let arguments = Vec::from([service, String::new(), String::new()].map(Into::into));
+        let request = Request { command: "unused.delete", arguments };
+        outbox.ask(Awaited::Nothing, |ticket| Effect::Call {
+            ticket,
+            service: &mesh::DEFINITION,
+            request,
+        });
     }
 }
 

@@ -11,9 +11,9 @@ use super::fencing::Access;
 use super::outbox::{Awaited, Topic};
 use super::programs::Failure;
 use super::runs::{Order, RunId};
-use super::{Containers, keys};
+use super::{Containers, instances, keys};
 use crate::journal::Level;
-use crate::service::Effect;
+use crate::service::{Effect, ErrorCode, Outcome, Response};
 
 /// How long the connections of a program that has ended may take to receive its last output.
 const LINGER: Duration = Duration::from_secs(2);
@@ -165,6 +165,22 @@ impl Containers {
         }
     }
 
+    /// The mesh has answered a registration, or not.
+    pub(super) fn handle_registered(&mut self, port: u16, outcome: Outcome, now: Instant) {
+        match outcome {
+            Outcome::Answered(Response::Json(_)) => {}
+            Outcome::Answered(Response::Error(error)) if error.code() == ErrorCode::Full => {
+                if let Some(epoch) = self.instances.handle_refusal(port) {
+                    self.logs.note(
+                        epoch,
+                        &format!("clients cannot reach this replica: {}", error.text()),
+                    );
+                }
+            }
+            _ => self.instances.handle_failure(port, now),
+        }
+    }
+
     /// All nodes have finished their requests to an instance of this run.
     pub(super) fn handle_drained(&mut self, id: RunId, now: Instant) {
         let Some(run) = self.runs.touch(id) else { return };
@@ -177,6 +193,20 @@ impl Containers {
     fn discard(&mut self, id: RunId) {
         let Some(run) = self.runs.remove(id) else { return };
         self.instances.remove(&run, Awaited::Nothing, &mut self.outbox);
+        let Order { replica, revision, .. } = &run.order;
+        if self
+            .scheduler
+            .state()
+            .containers()
+            .get(&replica.container)
+            .is_none_or(|it| it.is_deleted)
+        {
+            instances::delete_services(
+                &replica.container,
+                &revision.template.ports,
+                &mut self.outbox,
+            );
+        }
         self.pipes.end_all(id);
         self.fences.forget(id);
         self.is_state_changed = true;

@@ -339,12 +339,12 @@ impl Service for Containers {
             }
             (Some(Awaited::Open(id, stream)), outcome) => self.finish_opening(id, stream, &outcome),
             (Some(Awaited::Loan), _) => self.memory.handle_lent(),
-            (Some(Awaited::Registration(port)), _) if !is_answered => {
-                self.instances.handle_failure(port, now)
+            (Some(Awaited::Registration(port)), outcome) => {
+                self.handle_registered(port, outcome, now)
             }
             (Some(Awaited::Drain(id)), _) if is_answered => self.handle_drained(id, now),
             // A replica that does not drain is stopped when its time is up.
-            (Some(Awaited::Registration(_) | Awaited::Drain(_) | Awaited::Nothing), _) => {}
+            (Some(Awaited::Drain(_) | Awaited::Nothing), _) => {}
         }
     }
 
@@ -354,6 +354,11 @@ impl Service for Containers {
 
     fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
         views::write_metrics(self, page, view.now);
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let replicas = self.runs.all().map(|run| run.memory_bytes() as usize);
+        self.programs.memory_bytes() + replicas.sum::<usize>()
     }
 
     fn check_invariants(&self) {

@@ -14,7 +14,7 @@ use super::arguments::{self, invalid};
 use super::logs::Excerpt;
 use super::outbox::{Awaited, Topic};
 use super::uploads::Stored;
-use super::{Containers, views};
+use super::{Containers, instances, views};
 use crate::service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
 
 const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
@@ -62,7 +62,15 @@ impl Containers {
             "image.put" if !self.has_partition => return Err(NO_PARTITION),
             "image.put" => return self.uploads.handle_part(id, &request, &mut self.outbox),
             "image.delete" => Command::DeleteImage { name: arguments::name(&request)? },
-            "container.delete" => Command::DeleteContainer { name: arguments::name(&request)? },
+            "container.delete" => {
+                let name = arguments::name(&request)?;
+                // The last replica does this as well, but there may be none.
+                if let Some(container) = self.scheduler.state().containers().get(&name) {
+                    let ports = &container.target().template.ports;
+                    instances::delete_services(&name, ports, &mut self.outbox);
+                }
+                Command::DeleteContainer { name }
+            }
             "container.put" => Command::PutContainer {
                 name: arguments::name(&request)?,
                 specification: Specification::parse(&arguments::body(&request)).map_err(invalid)?,

@@ -142,7 +142,7 @@ fn a_container_serves_until_it_is_deleted_and_survives_a_restart() {
         [&status["images"], &status["connections"], &status["replicas"]],
         [&json!(0), &json!(0), &json!([])]
     );
-    assert!(ask(&mut world, "web", 1)[0].contains("No instance"));
+    assert_eq!(call(&mut world, "GET", "/v1/mesh/services/web", b"").0, 404);
 }
 
 #[test]

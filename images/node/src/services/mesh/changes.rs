@@ -84,6 +84,8 @@ fn parse(command: &str, arguments: Arguments<'_>) -> Result<(Command, Change), S
             Command::PutService { name, policy: TrafficPolicy::parse(body).map_err(invalid)? }
         }
         "service.delete" => Command::DeleteService { name },
+        // It has no route: containers send it.
+        "unused.delete" => Command::DeleteUnusedService { name },
         "instance.put" => {
             let (id, instance) = (arguments.id()?, ServiceInstance::parse(body).map_err(invalid)?);
             Command::PutInstance { service: name, id, instance }

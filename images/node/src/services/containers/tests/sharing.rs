@@ -1,4 +1,4 @@
-//! What containers share with the store: its memory, and its log.
+//! What containers share with the store: its memory and its log; and with the mesh: its services.
 
 use base::codec::Writer;
 use bytes::Bytes;
@@ -85,6 +85,30 @@ fn replicas_leave_some_memory_to_an_empty_store() {
 fn a_disk_without_a_partition_says_how_to_get_one() {
     let (status, text) = call(&mut World::start(), "PUT", "/v1/images/a", &server(200, "v1"));
     assert!(status == 507 && text.contains("--disk-size"), "{status} {text}");
+}
+
+#[test]
+fn a_service_with_settings_outlives_its_container() {
+    let mut world = World::with_containers();
+    succeed(&mut world, "PUT", "/v1/mesh/services/web", br#"{"balancing":"round_robin"}"#);
+    run(&mut world, "web", &server(200, "v1"), json!({}));
+    succeed(&mut world, "DELETE", "/v1/containers/web", b"");
+    world.pass_ms(1_000);
+    assert!(ask(&mut world, "web", 1)[0].contains("No instance"));
+}
+
+#[test]
+fn a_replica_says_that_the_mesh_is_full_and_registers_when_there_is_room() {
+    let mut world = World::with_containers();
+    let services = (0..base::limits::MESH_SERVICES_MAX).map(|it| (format!("s{it}"), json!({})));
+    let manifest = json!({ "services": services.collect::<serde_json::Map<_, _>>() });
+    succeed(&mut world, "PUT", "/v1/mesh/config", manifest.to_string().as_bytes());
+    run(&mut world, "web", &server(200, "v1"), json!({}));
+    world.pass_ms(6_000);
+    assert_eq!(super::log(&mut world, "web").matches("cannot reach this replica").count(), 1);
+    succeed(&mut world, "DELETE", "/v1/mesh/services/s0", b"");
+    world.pass_ms(6_000);
+    assert_eq!(ask(&mut world, "web", 1), ["v1"]);
 }
 
 /// As if a former owner's write had been delayed.
