@@ -1,5 +1,7 @@
 //! Ordinary programs as containers. These tests need the guests.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,12 +10,15 @@ use serde_json::{Value, json};
 
 use super::mesh::load::Load;
 use super::mesh::rig::{NODES, Rig, agent, fetch};
-use super::{Ending, World};
+use super::{Ending, World, sizes};
+use crate::cluster::Cluster;
 use crate::{client, clock};
 
 const SERVER: &str = "target/guests/server.wasm";
 const FAULTS: &str = "target/guests/faults.wasm";
 const SKIPPED: Ending = Ending::Skipped("needs tests/guests/build");
+const VALUE_BYTES: usize = 200_000;
+const HOG_BYTES: usize = 12 << 20;
 /// Longer than a lease.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
 
@@ -38,6 +43,7 @@ pub fn serve(world: &mut World) -> anyhow::Result<Ending> {
         Ok(rig.proxy(other, "web", "/")?.status == 200)
     })?;
     cluster.order("start", owner)?;
+    pause_owner(&rig).context("an owner that is paused")?;
     update(&rig).context("an update")?;
     misbehave(&rig).context("programs that misbehave")?;
     NODES.iter().try_for_each(|node| cluster.order("kill", *node))?;
@@ -52,6 +58,31 @@ fn replicas(rig: &Rig, node: u16, name: &str) -> anyhow::Result<Vec<Value>> {
     let mut status =
         client::json(rig.cluster.http_port(node), &format!("/v1/containers/{name}/status"))?;
     Ok(serde_json::from_value(status["replicas"].take())?)
+}
+
+/// Without KVM its clock stands still, so its lease is valid when it resumes with a request to serve.
+fn pause_owner(rig: &Rig) -> anyhow::Result<()> {
+    let owner = replicas(rig, 1, "web")?[0]["node"].as_u64().context("no owner")? as u16;
+    let other = owner % 3 + 1;
+    let mut late = TcpStream::connect(("127.0.0.1", rig.cluster.mesh_port(owner)))?;
+    late.write_all(b"GET /count HTTP/1.1\r\nHost: web\r\nConnection: close\r\n")?;
+    rig.cluster.order("pause", owner)?;
+    late.write_all(b"\r\n")?;
+    clock::wait("another node owns it", TAKEOVER_WITHIN, || {
+        Ok(replicas(rig, other, "web")?.iter().any(|replica| replica["node"] != owner))
+    })?;
+    clock::wait("it answers", TAKEOVER_WITHIN, || Ok(rig.proxy(other, "web", "/")?.status == 200))?;
+    rig.cluster.order("resume", owner)?;
+    late.set_read_timeout(Some(TAKEOVER_WITHIN))?;
+    // It may be reset, or be sent on to the new owner.
+    let _ = late.read(&mut [0]);
+    let by_new_owner = rig.cluster.run(&["logs", "web"])?.matches("/count").count();
+    let count = client::get(&mut rig.cluster.redis(other)?, "count")?;
+    ensure!(
+        count == Some((1 + by_new_owner).to_string()),
+        "the former owner has counted: {count:?}"
+    );
+    Ok(())
 }
 
 fn update(rig: &Rig) -> anyhow::Result<()> {
@@ -106,6 +137,68 @@ fn misbehave(rig: &Rig) -> anyhow::Result<()> {
     ensure!(rig.proxy(1, "web", "/")?.status == 200, "the server does not answer");
     ensure!(cluster.raft(1)?["term"] == term, "there was an election");
     cluster.run(&["rm", "spin"]).map(drop)
+}
+
+/// A full store has no room for a program. It gives up what it no longer needs, and gets that back.
+pub fn share_memory(world: &mut World) -> anyhow::Result<Ending> {
+    if !is_built() {
+        return Ok(SKIPPED);
+    }
+    let rig = Rig { cluster: world.boot(&[])? };
+    let cluster = &rig.cluster;
+    let (whole, full) = (sizes::capacity(cluster)?, fill(cluster, 0)?);
+    cluster.run(&["run", FAULTS, "--name", "hog", "--no-port", "--replicas", "0"])?;
+    let resources = json!({ "memory_bytes": HOG_BYTES, "cpu_millis": 500 });
+    let hog =
+        json!({ "image": "hog", "arguments": ["hog"], "replicas": 3, "resources": resources });
+    fetch(&agent(), "PUT", cluster.http_port(1), "node", "/v1/containers/hog", &hog.to_string())?
+        .json()?;
+    let listing = cluster.run(&["ps"])?;
+    ensure!(listing.contains("3 lack memory"), "{listing}");
+
+    let gone: Vec<usize> = (0..full).filter(|number| number % 4 > 0).collect();
+    redis::cmd("DEL").arg(gone).exec(&mut cluster.redis(1)?)?;
+    clock::wait("all three are placed", TAKEOVER_WITHIN, || {
+        Ok(replicas(&rig, 1, "hog")?.len() == 3)
+    })?;
+    ensure!(sizes::capacity(cluster)? == whole - HOG_BYTES, "the store keeps its capacity");
+    let end = fill(cluster, full)?;
+    for replica in ["hog/1", "hog/2", "hog/3"] {
+        clock::wait("it has got all of its memory", TAKEOVER_WITHIN, || {
+            Ok(cluster.run(&["logs", replica])?.contains("killed: it uses more than"))
+        })?;
+    }
+
+    cluster.run(&["rm", "hog"])?;
+    clock::wait("the memory is back", TAKEOVER_WITHIN, || Ok(sizes::capacity(cluster)? == whole))?;
+    let count = full.div_ceil(4) + fill(cluster, end)? - full;
+    ensure!(count == full, "it stores {count} values instead of {full}");
+    cluster.expect(&NODES, &((full - 1) / 4 * 4).to_string(), &"v".repeat(VALUE_BYTES))?;
+    Ok(Ending::Good)
+}
+
+/// Stores values under the numbers from `first` on, and returns the one that is refused.
+fn fill(cluster: &Cluster, first: usize) -> anyhow::Result<usize> {
+    let (mut connection, value) = (cluster.redis(1)?, "v".repeat(VALUE_BYTES));
+    for number in first.. {
+        match redis::cmd("SET").arg(number).arg(&value).exec(&mut connection) {
+            Err(error) if client::code(&error) == "OOM" => return Ok(number),
+            result => result?,
+        }
+    }
+    unreachable!("memory ends before numbers do")
+}
+
+/// Disks of the first release get room for images when they are enlarged.
+pub fn on_old_disks(cluster: &Cluster) -> anyhow::Result<()> {
+    if !is_built() {
+        return Ok(());
+    }
+    let complaint = cluster.run_in_vain(&["run", SERVER])?;
+    ensure!(complaint.contains("--disk-size"), "{complaint}");
+    cluster.run(&["down"])?;
+    cluster.run(&["up", "--disk-size", "512"])?;
+    cluster.run(&["run", SERVER]).map(drop)
 }
 
 /// 512 replicas run in three machines of 256 MiB, and each of them answers.

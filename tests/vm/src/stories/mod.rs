@@ -220,6 +220,7 @@ pub const ALL: &[Story] = &[
     story("mesh-regions", 90, mesh::regions::spill_over, "traffic spills over to another cluster"),
     story("mesh-smallest", 90, mesh::smallest::serves, "1,000 clients on nodes of 32 MiB"),
     story("containers", 180, containers::serve, "programs are started, updated and contained"),
+    story("containers-memory", 120, containers::share_memory, "programs and data take turns"),
     story("containers-many", 120, containers::many, "512 replicas on three nodes of 256 MiB"),
     story("netio", 60, netio::numbers, "network statistics and rate limits in the shell"),
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),

@@ -53,7 +53,7 @@ fn value(number: usize) -> String {
 }
 
 /// The capacity of the cluster in bytes.
-fn capacity(cluster: &Cluster) -> anyhow::Result<usize> {
+pub fn capacity(cluster: &Cluster) -> anyhow::Result<usize> {
     let info: String = redis::cmd("INFO").arg("memory").query(&mut cluster.redis(1)?)?;
     let bytes = info.lines().find_map(|line| line.strip_prefix("maxmemory:"));
     Ok(bytes.context("the node says no maxmemory")?.trim().parse()?)

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::client;
 use crate::cluster::Cluster;
-use crate::stories::{Ending, World};
+use crate::stories::{Ending, World, containers};
 
 const ARCHIVE: &str = "tests/vm/data/7b64c7b.tar.gz";
 const NODES: [u16; 3] = [1, 3, 4];
@@ -47,6 +47,8 @@ pub fn from_first_release(world: &mut World) -> anyhow::Result<Ending> {
     let append = redis::cmd("LEDGER.APPEND").arg("new").query(&mut cluster.redis(3)?);
     let (position, _, _): (u64, String, u64) = append?;
     ensure!(position == ENTRIES + 1, "the new entry is at {position}");
+    containers::on_old_disks(&cluster).context("containers")?;
+    cluster.expect(&NODES, "key:1", "value 1")?;
     Ok(Ending::Good)
 }
 
