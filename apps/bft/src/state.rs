@@ -1,12 +1,12 @@
 //! The state of a replica, and its invariants.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, NodeId, Prng, limits};
+use base::{Duration, Instant, NodeId, Prng, SortedMap, limits};
 use crypto::{Digest, Signature, SigningKey};
 
 use crate::abstention::Abstention;
@@ -64,9 +64,9 @@ pub struct BftNode {
     pub(crate) next_sequence: Sequence,
     pub(crate) requests: Requests,
     /// The digests of this replica's state at checkpoints that are not stable yet.
-    pub(crate) states: BTreeMap<Sequence, Digest>,
+    pub(crate) states: SortedMap<Sequence, Digest>,
     /// Votes for these checkpoints, collected by the primary.
-    pub(crate) checkpoints: BTreeMap<Sequence, Votes>,
+    pub(crate) checkpoints: SortedMap<Sequence, Votes>,
     /// Which replicas have left which view.
     pub(crate) departures: Departures,
     /// View changes sent to this replica as the primary of a later view.
@@ -157,8 +157,8 @@ impl BftNode {
                 replicas,
                 [config.relay_after, relay_of_others_after(&config, slot)],
             ),
-            states: BTreeMap::new(),
-            checkpoints: BTreeMap::new(),
+            states: SortedMap::new(),
+            checkpoints: SortedMap::new(),
             departures: Departures::new(replicas),
             collected: Collected::default(),
             fruitless_views: 0,

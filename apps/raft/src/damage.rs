@@ -4,10 +4,10 @@
 //! and term, by log matching), but not its content. The peers that deny it are remembered for as long as it
 //! is damaged (see `discard_damaged`).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
 use base::limits::{DAMAGED_ENTRIES_MAX, REPAIR_ANSWER_WITHIN_MS, REPAIR_ROUND_MS};
-use base::{Duration, Instant, LogIndex, NodeId, Term};
+use base::{Duration, Instant, LogIndex, NodeId, SortedMap, Term};
 
 /// Why a peer did not supply an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +31,7 @@ struct Wanted {
     /// Peers that have denied the entry in a later term.
     denied_by: BTreeSet<NodeId>,
     /// Answers in the current round.
-    answers: BTreeMap<NodeId, Lack>,
+    answers: SortedMap<NodeId, Lack>,
     /// When the next request may be sent.
     due: Instant,
     /// A peer has the entry in a snapshot, so it is committed.
@@ -49,7 +49,7 @@ impl Wanted {
         Wanted {
             noted_in,
             denied_by: BTreeSet::new(),
-            answers: BTreeMap::new(),
+            answers: SortedMap::new(),
             due,
             is_in_snapshot: false,
             is_being_written: false,
@@ -99,7 +99,7 @@ pub(crate) struct Turn {
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Damage {
-    entries: BTreeMap<LogIndex, Wanted>,
+    entries: SortedMap<LogIndex, Wanted>,
     asked: Option<Asked>,
 }
 
@@ -111,8 +111,8 @@ impl Damage {
             return false;
         }
         if self.entries.len() >= DAMAGED_ENTRIES_MAX {
-            match self.entries.last_entry() {
-                Some(last) if *last.key() > index => drop(last.remove()),
+            match self.entries.last_key_value() {
+                Some((last, _)) if *last > index => drop(self.entries.pop_last()),
                 Some(_) | None => return false,
             }
         }

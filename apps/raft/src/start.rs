@@ -1,9 +1,9 @@
 //! Restores a member from its disk.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, Prng, Term, limits};
+use base::{Instant, LogIndex, Prng, SortedMap, Term, limits};
 
 use crate::commit::Applying;
 use crate::config::{Config, ConfigError};
@@ -79,7 +79,7 @@ impl RaftNode {
             receiving: None,
             decide_after: now,
             recall,
-            recalled: BTreeMap::new(),
+            recalled: SortedMap::new(),
             snapshot_wanted: LogIndex(0),
             reads: PendingReads::default(),
             election_timeout: config.election_timeout_max,
@@ -96,7 +96,7 @@ impl RaftNode {
             now,
             outputs: VecDeque::new(),
             turn: Vec::new(),
-            fetches: BTreeMap::new(),
+            fetches: SortedMap::new(),
             next_fetch: 0,
             is_log_full: false,
             faults: base::Faults::default(),

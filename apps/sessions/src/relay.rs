@@ -7,7 +7,7 @@
 use base::NodeId;
 
 use crate::entry::{Request, RequestId};
-use crate::sorted::SortedMap;
+use crate::sorted::SortedQueue;
 use crate::table::Sessions;
 
 /// What to do with a forwarded request.
@@ -24,14 +24,14 @@ pub(crate) enum Advice {
 /// The forwarded writes in this leader's log, by origin.
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
-    origins: SortedMap<NodeId, Origin>,
+    origins: SortedQueue<NodeId, Origin>,
 }
 
 #[derive(Debug, Default)]
 struct Origin {
     epoch: u64,
     /// The sequence numbers proposed in this term. Invariant: they are within the window of the origin.
-    proposed: SortedMap<u64, ()>,
+    proposed: SortedQueue<u64, ()>,
 }
 
 impl Relay {
@@ -40,7 +40,7 @@ impl Relay {
         let id = request.id;
         let origin = self.origins.get_or_default(id.origin);
         if id.epoch > origin.epoch {
-            *origin = Origin { epoch: id.epoch, proposed: SortedMap::default() };
+            *origin = Origin { epoch: id.epoch, proposed: SortedQueue::default() };
         }
         if id.epoch < origin.epoch || sessions.is_settled(id) {
             return Advice::Ignore;

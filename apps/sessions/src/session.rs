@@ -17,7 +17,7 @@ use siphasher::sip::SipHasher24;
 
 use crate::entry::{Request, RequestId};
 use crate::reply::{self, Reply};
-use crate::sorted::SortedMap;
+use crate::sorted::SortedQueue;
 
 // The first release uses this size to count the memory of sessions. All later releases must do the same,
 // because the result determines whether a write fits.
@@ -49,7 +49,7 @@ pub struct Session {
     /// The executed writes from `low_water` on, with their replies. `None` if a reply was not stored.
     /// Invariant: the sequence numbers are within [`limits::KV_WRITES_IN_FLIGHT_MAX`] of each other, which
     /// also limits their number.
-    executed: SortedMap<u64, Option<Reply>>,
+    executed: SortedQueue<u64, Option<Reply>>,
     /// Invariant: the total size of the replies, at most [`limits::KV_SESSION_REPLIES_MAX_BYTES`].
     reply_bytes: usize,
 }

@@ -1,7 +1,8 @@
 //! A map in a sorted queue, for few keys, or for keys that come and go mostly in ascending order.
 //!
 //! Sequence numbers do, and then it is faster than a B-tree. It also needs a tenth of the code, which the
-//! image contains once for each type of value.
+//! image contains once for each type of value. Unlike [`base::SortedMap`], it removes its first key in
+//! constant time.
 
 use alloc::collections::VecDeque;
 
@@ -10,15 +11,15 @@ const SMALL: usize = 128;
 
 /// A map. Invariant: the keys are strictly ascending.
 #[derive(Clone, Debug)]
-pub(crate) struct SortedMap<K, V>(VecDeque<(K, V)>);
+pub(crate) struct SortedQueue<K, V>(VecDeque<(K, V)>);
 
-impl<K, V> Default for SortedMap<K, V> {
+impl<K, V> Default for SortedQueue<K, V> {
     fn default() -> Self {
-        SortedMap(VecDeque::new())
+        SortedQueue(VecDeque::new())
     }
 }
 
-impl<K: Copy + Ord, V> SortedMap<K, V> {
+impl<K: Copy + Ord, V> SortedQueue<K, V> {
     /// The position of a key, or where it belongs.
     #[inline(never)]
     fn search(&self, key: K) -> Result<usize, usize> {
@@ -112,7 +113,7 @@ mod tests {
 
     #[test]
     fn it_behaves_like_a_tree() {
-        let (mut map, mut tree, mut prng) = (SortedMap::default(), BTreeMap::new(), Prng::new(1));
+        let (mut map, mut tree, mut prng) = (SortedQueue::default(), BTreeMap::new(), Prng::new(1));
         for step in 0..20_000 {
             let key = step / 10 + prng.below(16);
             match prng.below(4) {

@@ -21,7 +21,7 @@ use siphasher::sip::SipHasher24;
 use crate::entry::{Request, RequestId, Stamp};
 use crate::reply::Reply;
 use crate::session::{Session, Verdict};
-use crate::sorted::SortedMap;
+use crate::sorted::SortedQueue;
 
 /// The cluster's clock and all sessions.
 #[derive(Clone, Debug, Default)]
@@ -31,7 +31,7 @@ pub struct Sessions {
     /// Added to `clock_ms`, this gives the time since 1970 on the wall clock of the leader that proposed the
     /// entry.
     clock_offset_ms: i64,
-    sessions: SortedMap<NodeId, Session>,
+    sessions: SortedQueue<NodeId, Session>,
 }
 
 impl Sessions {

@@ -12,7 +12,7 @@ use base::{Instant, limits};
 use crate::coordinator::Ticket;
 use crate::draft::Draft;
 use crate::entry::StateMachine;
-use crate::sorted::SortedMap;
+use crate::sorted::SortedQueue;
 
 /// The progress of a write's latest attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,7 +50,7 @@ pub(crate) struct Writes<S> {
     next: u64,
     /// Invariant: all sequence numbers are within [`limits::KV_WRITES_IN_FLIGHT_MAX`] of each other and of
     /// `next`.
-    pending: SortedMap<u64, Pending<S>>,
+    pending: SortedQueue<u64, Pending<S>>,
     /// The pending writes by stream, to find the previous write of a stream.
     by_stream: BTreeSet<(S, u64)>,
     /// The pending writes by `act_at`, then by sequence number.
@@ -64,7 +64,7 @@ impl<S: Copy + Ord> Writes<S> {
     pub fn new() -> Writes<S> {
         Writes {
             next: 1,
-            pending: SortedMap::default(),
+            pending: SortedQueue::default(),
             by_stream: BTreeSet::new(),
             agenda: BTreeSet::new(),
             bytes: 0,

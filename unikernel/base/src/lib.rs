@@ -14,9 +14,11 @@ pub mod codec;
 mod id;
 pub mod limits;
 mod prng;
+pub mod sorted_map;
 mod time;
 
 pub use budget::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
 pub use id::{ClusterId, LogIndex, NodeId, Term};
 pub use prng::Prng;
+pub use sorted_map::SortedMap;
 pub use time::{Duration, Instant};

@@ -5,9 +5,7 @@
 //! common settings as an entry of the log. Members running the first release report nothing, so nothing
 //! changes while there is one.
 
-use alloc::collections::BTreeMap;
-
-use base::{Duration, Instant, NodeId, Term};
+use base::{Duration, Instant, NodeId, SortedMap, Term};
 use kv::machine::Settings;
 use raft::RaftNode;
 
@@ -30,7 +28,7 @@ pub(super) struct Storage {
     agreed: Settings,
     leader: Option<(NodeId, Term)>,
     /// Reports of other members, since this node became leader.
-    told: BTreeMap<NodeId, Settings>,
+    told: SortedMap<NodeId, Settings>,
     /// Number of reports to the current leader.
     times_told: u8,
     due: Instant,
@@ -47,7 +45,7 @@ pub(super) enum Step {
 
 impl Storage {
     pub(super) fn new(id: NodeId, own: Settings, now: Instant) -> Storage {
-        let (agreed, told) = (Settings::default(), BTreeMap::new());
+        let (agreed, told) = (Settings::default(), SortedMap::new());
         Storage { id, own, agreed, leader: None, told, times_told: 0, due: now }
     }
 

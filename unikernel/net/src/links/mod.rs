@@ -21,12 +21,12 @@ mod memory;
 mod peer;
 mod rtt;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
 
-use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, limits};
+use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, SortedMap, limits};
 use bytes::Bytes;
 use pool::{Frame, Pool};
 use wire::{FrameError, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
@@ -144,7 +144,7 @@ pub struct Links {
     pool: Pool,
     memory: Memory,
     /// Peers and guests.
-    peers: BTreeMap<NodeId, Peer>,
+    peers: SortedMap<NodeId, Peer>,
     /// The nodes in `peers` that are guests.
     guests: Guests,
     /// The first stream number of a new link. It follows those of all removed links, so that a peer that

@@ -1,9 +1,8 @@
 //! Index from positions in the ledger to records on the disk.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use base::LogIndex;
+use base::{LogIndex, SortedMap};
 use crypto::Digest;
 use ledger::{Decision, Executed};
 
@@ -25,7 +24,7 @@ pub(super) struct Run {
 pub(super) struct History {
     /// Sorted by position.
     runs: Vec<Run>,
-    recent: BTreeMap<LogIndex, Decision>,
+    recent: SortedMap<LogIndex, Decision>,
 }
 
 impl History {

@@ -38,12 +38,12 @@ pub(crate) mod tests;
 mod verifying;
 mod views;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Instant, LogIndex, NodeId, limits};
+use base::{ClusterId, Instant, LogIndex, NodeId, limits, SortedMap};
 use bft::{BftNode, FaultBound, Message, Quorums, Sequence};
 use block::BlockCompletion;
 use bytes::Bytes;
@@ -121,7 +121,7 @@ struct Participant {
     /// Signs the requests of the gateway.
     key: SigningKey,
     /// Snapshots of the state at checkpoints.
-    copies: BTreeMap<Sequence, Bytes>,
+    copies: SortedMap<Sequence, Bytes>,
     /// A state transfer in progress.
     incoming: Vec<u8>,
     history: History,
