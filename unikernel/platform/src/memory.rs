@@ -3,11 +3,9 @@
 //!
 //! Memory is identity-mapped, so no address translation is needed.
 
-use core::alloc::{GlobalAlloc, Layout};
 use core::ptr::NonNull;
 use core::sync::atomic::{AtomicU64, Ordering};
 
-use hermit::mm::{ALLOCATOR, VirtAddr, virtual_to_physical};
 use pool::{PAGE_BYTES, Region};
 
 use crate::heap;
@@ -23,28 +21,14 @@ const ARENA_MAX_BYTES: u64 = 64 << 20;
 /// not use.
 const ARENA_PART: u64 = 8;
 
-/// Size of the kernel's part. With less it does not start: it reserves 4 MiB for page tables and stacks, and
-/// needs 4 MiB more, half of them for an allocator that is not used here.
-const KERNEL_BYTES: u64 = (8 << 20) + (64 << 10);
-
-/// What is left of the kernel's part when its first task runs: after its allocator, and after its stacks.
-const KERNEL_REST_BYTES: [usize; 2] = [4 << 20, 640 << 10];
-
-/// Memory of the kernel's unused allocator, without its own data.
-const KERNEL_HEAP_BYTES: usize = (2 << 20) - (32 << 10);
-
-/// Access rights for pages that are mapped by the kernel.
-const PROTECTION_READ: u32 = 1;
+/// Size of the kernel's part, for page tables and the stacks of its tasks: half a MiB for the first, and a
+/// third of a MiB for each further processor. The heap gets the rest.
+const KERNEL_BYTES: u64 = 8 << 20;
 
 /// Start of the arena; 0 if there is none, or after it was taken.
 static ARENA_START: AtomicU64 = AtomicU64::new(0);
 /// Size of the arena. Written before its start.
 static ARENA_BYTES: AtomicU64 = AtomicU64::new(0);
-
-unsafe extern "C" {
-    /// Allocates and maps pages (a system call of Hermit).
-    fn sys_mmap(size: usize, protection: u32, address: &mut *mut u8) -> i32;
-}
 
 /// Divides the memory after the image, and returns the end of the kernel's part.
 ///
@@ -78,7 +62,7 @@ pub(crate) unsafe fn give_to_heap(start: u64, end: u64) {
 }
 
 /// Adds the unused parts of the arena and of the kernel's memory to the heap. Called once, after all devices
-/// have started; no further processors can be started afterwards.
+/// have started. Afterwards the kernel has no memory to start a task or to map a page.
 pub fn give_rest_to_heap(arena: Option<Region>) {
     if let Some(region) = arena {
         let start = region.base().as_ptr().expose_provenance() as u64;
@@ -86,43 +70,12 @@ pub fn give_rest_to_heap(arena: Option<Region>) {
         unsafe { give_to_heap(start, start + region.length() as u64) };
         core::mem::forget(region);
     }
-    for bytes in KERNEL_REST_BYTES {
-        let mut mapped = core::ptr::null_mut();
-        // SAFETY: the kernel writes an address to where it is told, and takes no other memory than its own.
-        let status = unsafe { sys_mmap(bytes, PROTECTION_READ, &mut mapped) };
-        if status == 0 {
-            // SAFETY: the kernel gives these pages to nobody else.
-            unsafe { give_mapped_to_heap(mapped, bytes) };
+    // The kernel does not tell how much it has left. Asking for less and less gets it in the largest pieces.
+    for bytes in (1..=KERNEL_BYTES as usize / PAGE_BYTES).rev().map(|pages| pages * PAGE_BYTES) {
+        while let Ok(start) = hermit::mm::allocate_physical(bytes) {
+            // SAFETY: the pages are in the kernel's part, and it gives them to nobody else.
+            unsafe { give_to_heap(start.as_u64(), start.as_u64() + bytes as u64) };
         }
-    }
-    let layout = Layout::from_size_align(KERNEL_HEAP_BYTES, PAGE_BYTES);
-    // SAFETY: the size is not zero.
-    let unused = layout.map(|layout| unsafe { ALLOCATOR.alloc(layout) });
-    if let Ok(unused) = unused {
-        // SAFETY: the kernel's allocator gives this memory to nobody else.
-        unsafe { give_mapped_to_heap(unused, KERNEL_HEAP_BYTES) };
-    }
-}
-
-/// Adds kernel memory to the heap, which is also mapped at another address, provided that it is physically
-/// contiguous.
-///
-/// # Safety
-/// Nobody uses it from now on, at any address.
-unsafe fn give_mapped_to_heap(mapped: *mut u8, bytes: usize) {
-    if mapped.is_null() {
-        return;
-    }
-    let physical = |offset: usize| {
-        let address = mapped.map_addr(|address| address + offset);
-        virtual_to_physical(VirtAddr::from_ptr(address)).map(|address| address.as_u64())
-    };
-    let last = (bytes - 1) as u64;
-    if let (Some(start), Some(end)) = (physical(0), physical(bytes - 1))
-        && end - start == last
-    {
-        // SAFETY: as the caller says.
-        unsafe { give_to_heap(start, start + bytes as u64) };
     }
 }
 

@@ -13,7 +13,7 @@ use crate::idle::Idle;
 pub use crate::interrupts::PROCESSORS_MAX;
 use crate::interrupts::{self, Message};
 
-/// Stack size of the task, a quarter of the first task's.
+/// Stack size of the task.
 const STACK_BYTES: usize = 256 * 1024;
 /// The kernel's priority for normal tasks (`NORMAL_PRIO`).
 const PRIORITY: u8 = 2;

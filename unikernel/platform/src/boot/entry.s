@@ -112,10 +112,9 @@ boot_level4: .skip 4096
 boot_level3: .skip 4096
 boot_level2: .skip 16384
 boot_level1: .skip 4096
-.skip 65536
-boot_stack_top:
-.skip 16
-# The kernel adds its stack size to the address it is entered with: RSP must be the low end.
-.align 4096
+# One stack serves `pvh_main` and then the kernel, which is entered with the low end of its 32 KiB in RSP. No
+# guard page protects the page tables, so there is as much again below.
+.skip 32768
 .global kernel_boot_stack
-kernel_boot_stack: .skip 131072
+kernel_boot_stack: .skip 32768
+boot_stack_top:

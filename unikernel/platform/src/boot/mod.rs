@@ -124,7 +124,8 @@ unsafe extern "C" fn pvh_main(start_info: &'static StartInfo) -> ! {
     }));
     let boot_info = handover.boot_info.as_ref().expect("it was just set");
     // SAFETY: `_start` expects RDI = boot information, ESI = 0 for the first processor, and RSP = the low
-    // end of a stack of at least its KERNEL_STACK_SIZE, all of which hold; it never returns.
+    // end of a stack of at least its KERNEL_STACK_SIZE, all of which hold. It never returns, and nothing
+    // that it is given lies on this function's stack, which it reuses.
     unsafe {
         asm!(
             "lea rsp, [rip + kernel_boot_stack]",
