@@ -35,6 +35,9 @@ pub(crate) use running::Services;
 pub(crate) use state_machine::{MachineDefinition, Outcome, Position, StateMachine, Ticket};
 pub(crate) use stream::{Stream, StreamId, Streams};
 
+/// Only tests check invariants. Without this, the image would contain the checks, as they are in a vtable.
+pub(crate) const CHECKS_INVARIANTS: bool = cfg!(not(target_os = "none"));
+
 /// A running service.
 pub(crate) trait Service {
     /// Handles a request from a client of this node. It must be answered by exactly one [`Effect::Respond`]
@@ -106,7 +109,7 @@ pub(crate) trait Service {
         0
     }
 
-    /// Checks the invariants of the service.
+    /// Checks the invariants of the service, if [`CHECKS_INVARIANTS`] is set.
     ///
     /// # Panics
     /// If an invariant is violated, which is a bug.

@@ -79,6 +79,7 @@ struct Finder<'a, T: Transport> {
 ///
 /// # Errors
 /// If a required device is missing or cannot be used.
+#[optimize(size)]
 pub fn on_pci(
     ports: pci::ConfigurationPorts,
     interrupts: &mut Interrupts,
@@ -95,6 +96,7 @@ pub fn on_pci(
 ///
 /// # Errors
 /// If a required device is missing or cannot be used.
+#[optimize(size)]
 pub fn on_board(
     command_line: &str,
     interrupts: &mut Interrupts,

@@ -2,6 +2,7 @@
 //! is in the library `node`; this crate only deals with hardware.
 #![no_std]
 #![no_main]
+#![feature(optimize_attribute)] // For code that runs once.
 
 extern crate alloc;
 
@@ -43,6 +44,7 @@ const INSTRUMENTS: Instruments =
 
 /// The entry point, which the kernel calls in its first task.
 #[unsafe(no_mangle)]
+#[optimize(size)]
 extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) {
     // SAFETY: this is the first statement of the first task.
     let mut interrupts = unsafe { Interrupts::install() };
@@ -107,6 +109,7 @@ fn identity(settings: &Settings) -> Option<Identity> {
 }
 
 /// Creates a node with these devices, and runs it until it stops.
+#[optimize(size)]
 fn start<T: Transport>(
     found: Result<Devices<T>, DeviceError>,
     mut settings: Settings,

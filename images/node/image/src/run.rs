@@ -46,6 +46,7 @@ struct Waiting {
 }
 
 /// Runs the node until it stops.
+#[inline(never)] // Its caller is optimised for size.
 pub fn run<T: Transport>(
     mut node: ManuallyDrop<Node>,
     mut devices: Devices<T>,
@@ -177,6 +178,7 @@ fn tell_of_machine(node: &mut Node) {
     });
 }
 
+#[optimize(size)]
 fn tell_of_cards<T: Transport>(node: &mut Node, devices: &Devices<T>, now: Instant) {
     let report = |card: &VirtioNet<T>| CardReport {
         statistics: card.statistics(),

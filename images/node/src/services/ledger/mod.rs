@@ -467,6 +467,9 @@ impl Service for LedgerService {
     }
 
     fn check_invariants(&self) {
+        if !crate::service::CHECKS_INVARIANTS {
+            return;
+        }
         self.signed.check_invariants();
         self.entries.check_invariants();
         self.inbox.check_invariants();

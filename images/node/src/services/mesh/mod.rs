@@ -356,6 +356,9 @@ impl Service for MeshService {
     }
 
     fn check_invariants(&self) {
+        if !crate::service::CHECKS_INVARIANTS {
+            return;
+        }
         self.mesh().check_invariants();
         self.proxy.check_invariants();
     }
