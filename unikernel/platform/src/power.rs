@@ -1,7 +1,10 @@
 //! Power off, reset, and stopping with an exit status for the host.
 
 use base::Duration;
+use x86_64::VirtAddr;
 use x86_64::instructions::port::Port;
+use x86_64::instructions::tables::lidt;
+use x86_64::structures::DescriptorTablePointer;
 
 use crate::clock::Clock;
 use crate::serial::Serial;
@@ -79,6 +82,10 @@ pub fn reset() -> ! {
         Port::<u8>::new(KEYBOARD_CONTROLLER).write(0xfe);
     }
     write_register(ACPI_REDUCED_RESET, ACPI_REDUCED_RESET_VALUE);
+    // A microvm without ACPI has none of these, but a triple fault resets every machine.
+    // SAFETY: with an empty table, the next exception ends in a reset, and no code runs after it.
+    unsafe { lidt(&DescriptorTablePointer { limit: 0, base: VirtAddr::zero() }) };
+    x86_64::instructions::interrupts::int3();
     halt_for_ever()
 }
 
