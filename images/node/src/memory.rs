@@ -21,7 +21,7 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 /// Approximate heap size of a machine with 64 MiB. Memory above this is divided proportionally.
-const SMALL_BYTES: usize = 55 * MIB;
+const SMALL_BYTES: usize = 57 * MIB;
 /// For the node itself: its tables, its log, and data in transit between components.
 const NODE_BYTES: usize = MIB;
 /// Enough for a value of 10 MB and some free space, so that no client has to be disconnected. Smaller
@@ -256,6 +256,6 @@ mod tests {
     fn a_larger_machine_has_more_connections() {
         let clients =
             |mib: usize| MemoryPlan::of(mib * MIB).expect("it is enough").connections.clients;
-        assert_eq!([55, 245, 64_000].map(clients), [1_024, 10_752, 16_384]);
+        assert_eq!([57, 247, 64_000].map(clients), [1_024, 10_752, 16_384]);
     }
 }

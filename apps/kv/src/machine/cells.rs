@@ -2,8 +2,8 @@
 //!
 //! All cells are reserved when the state machine is created. Data fits whenever enough cells are free,
 //! whatever was stored and removed before, and the same data takes the same number of cells on every node. A
-//! cell is not touched before its first use, so an unused one takes no memory of the host. [`lending`] returns
-//! memory to the heap for a while.
+//! cell is not touched before its first use, so an unused one takes no memory of the host. [`lending`]
+//! returns memory to the heap for a while.
 
 mod lending;
 

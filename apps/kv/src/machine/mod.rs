@@ -10,7 +10,8 @@
 //! **Memory.** All data is stored in cells that are reserved at the start. The cluster agrees on a limit for
 //! the data ([`Settings`]), so that every node rejects the same writes. An entry may only be applied while
 //! [`KvMachine::can_apply`] returns true. There is always enough memory for one more entry, but some of it
-//! may have to be freed first. Memory that the data may not use can be lent to others ([`KvMachine::lend_memory`]).
+//! may have to be freed first. Memory that the data may not use can be lent to others
+//! ([`KvMachine::lend_memory`]).
 //!
 //! **Snapshots.** The state can be written to a snapshot while entries are applied
 //! ([`KvMachine::begin_snapshot`]), and restored from one ([`KvMachine::begin_restore`]).

@@ -30,6 +30,12 @@ pub fn socket(world: &mut World) -> anyhow::Result<Ending> {
 /// Machines with virtio-mmio devices.
 pub fn microvm(world: &mut World) -> anyhow::Result<Ending> {
     let cluster = world.boot(&["--machine", "microvm"])?;
+    // It has no keyboard controller and no ACPI to reset it.
+    cluster.run(&["sh", "1", "reboot"])?;
+    clock::wait("it is back", NOTICED_WITHIN, || {
+        let starts = machine::said(&cluster.folder(), 1)?.matches("the machine starts").count();
+        Ok(starts >= 2 && cluster.write(1, "after", "the reboot").is_ok())
+    })?;
     gateway::survives_its_switch(&cluster)?;
     survives_its_leader(&cluster)
 }

@@ -26,7 +26,7 @@ const TOO_SMALL: ServiceError = ServiceError::new(
 );
 const NO_PARTITION: ServiceError = ServiceError::new(
     ErrorCode::Full,
-    "this node's disk was formatted without room for images: double its size ('scripts/cluster up --disk-size')",
+    "this node's disk has no room for images yet: double its size ('scripts/cluster up --disk-size')",
 );
 const NOT_COPIED: Response = Response::error(
     ErrorCode::Unavailable,
