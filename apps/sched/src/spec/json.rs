@@ -29,6 +29,9 @@ impl Specification {
         }
         let value = serde_json::from_slice(json)
             .map_err(|error| SpecError::new("", &format!("malformed JSON: {error}")))?;
+        if let Some(path) = super::repeats::first(json) {
+            return Err(SpecError::new(&path, "appears twice"));
+        }
         let mut root = Field { path: String::new(), value }.object(&[
             "image",
             "arguments",
@@ -154,7 +157,7 @@ fn policy(root: &mut Object) -> Parsed<Policy> {
     Ok(policy)
 }
 
-fn join(path: &str, name: &str) -> String {
+pub(super) fn join(path: &str, name: &str) -> String {
     if path.is_empty() { name.into() } else { format!("{path}.{name}") }
 }
 

@@ -4,6 +4,7 @@
 
 mod image;
 mod json;
+mod repeats;
 mod validate;
 
 use alloc::string::String;
