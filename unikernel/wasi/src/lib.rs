@@ -7,12 +7,15 @@
 //! - A [`Process`] runs for a given amount of fuel. What it needs from outside is an [`Output`].
 //! - Its [`Streams`] are numbered byte streams, which its owner connects to clients and services.
 //! - [`Process::take_chunk`] and [`Process::save_state`] produce a snapshot, and a [`Restorer`] checks it.
+//! - A [`Capture`] takes one from a running process in parts, and an [`Archive`] is one as a file.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod archive;
 mod calls;
+mod capture;
 mod clock;
 mod config;
 mod descriptors;
@@ -32,6 +35,8 @@ mod system;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+pub use archive::Archive;
+pub use capture::Capture;
 pub use config::{Config, Limits, StartError};
 pub use files::{ImageError, append_files};
 pub use log::Log;

@@ -1,0 +1,74 @@
+//! Copies of a process that changes meanwhile, and their files.
+
+use base::Prng;
+use wasi::{Archive, Capture, Config, Limits, testing};
+
+use crate::support::{CREATE, DATA, Puppet, pattern};
+
+fn puppet(limits: Limits) -> Puppet {
+    let program = testing::program(&testing::puppet_binary());
+    Puppet::of(program, &Config { listeners: 1, limits, ..Config::default() })
+}
+
+/// Returns the parts, and the digest of the process when its state was fixed.
+fn capture(
+    puppet: &mut Puppet,
+    mut work: impl FnMut(&mut Puppet),
+) -> (Vec<Vec<u8>>, crypto::Digest) {
+    let (mut capture, mut parts, mut digest) = (Capture::new(&puppet.process), Vec::new(), None);
+    while !capture.is_complete() {
+        parts.push(capture.next_part(&mut puppet.process, puppet.now).unwrap());
+        assert!(
+            parts.len() < 50
+                && parts.iter().all(|part| (1..=Capture::PART_BYTES).contains(&part.len()))
+        );
+        if capture.has_state() && digest.is_none() {
+            digest = puppet.process.digest(puppet.now).ok();
+        }
+        if !capture.needs_pause() {
+            work(puppet);
+        }
+    }
+    (parts, digest.unwrap())
+}
+
+#[test]
+fn memory_and_files_may_change_between_parts() {
+    let binary = testing::puppet_binary();
+    for seed in 0..10 {
+        let mut prng = Prng::new(seed);
+        // The log makes the record longer than a part.
+        let mut puppet = puppet(Limits { log_bytes: 100_000, ..Limits::default() });
+        puppet.write(1, &pattern(10_000 * seed as usize + 1)).unwrap();
+        let mut work = |puppet: &mut Puppet| {
+            let (name, length) = (format!("{}", prng.below(3)), prng.below(100_000) as usize);
+            _ = puppet.at("path_unlink_file", &name);
+            let fd = puppet.open(&name, CREATE).unwrap();
+            puppet.write(fd, &vec![prng.below(256) as u8; length]).unwrap();
+            puppet.close(fd).unwrap();
+        };
+        (0..3).for_each(|_| work(&mut puppet));
+        let (parts, digest) = capture(&mut puppet, work);
+        let file = Archive::new(&binary, &parts.concat()).unwrap().encode();
+        let archive = Archive::decode(&file).unwrap();
+        let restored = archive.restore(puppet.now).unwrap().digest(puppet.now).unwrap();
+        assert_eq!([archive.digest(), restored], [digest; 2], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_file_that_is_cut_or_changed_is_not_restored() {
+    let (mut puppet, binary) = (puppet(Limits::default()), testing::puppet_binary());
+    puppet.poke(DATA, b"secret");
+    let (parts, _) = capture(&mut puppet, |_| {});
+    let [part] = &parts[..] else { panic!("a small process takes one part") };
+    let file = Archive::new(&binary, part).unwrap().encode();
+    let restores =
+        |file: &[u8]| Archive::decode(file).and_then(|it| it.restore(puppet.now)).is_ok();
+    assert!(restores(&file));
+    for place in (0..file.len()).step_by(37) {
+        let mut changed = file.clone();
+        changed[place] ^= 1;
+        assert!(!restores(&changed) && !restores(&file[..place]), "{place}");
+    }
+}
