@@ -303,13 +303,33 @@ pub(crate) struct Route {
     /// The command of the request.
     pub(crate) command: &'static str,
     /// Derives the arguments from the HTTP request and the result of [`Route::segment`].
-    pub(crate) arguments: fn(&http::Request, &str) -> Result<Vec<Bytes>, ServiceError>,
+    pub(crate) arguments: Arguments,
+    /// How it takes a body, if not whole and with the usual limit.
+    pub(crate) body: Option<http::BodyRule>,
 }
 
+type Arguments = fn(&http::Request, &str) -> Result<Vec<Bytes>, ServiceError>;
+
 impl Route {
+    /// A row of the table; see the fields.
+    pub(crate) const fn new(
+        method: &'static str,
+        path: &'static str,
+        command: &'static str,
+        arguments: Arguments,
+    ) -> Route {
+        Route { method, path, command, arguments, body: None }
+    }
+
+    /// The same route with a rule for its body. If that comes in parts, the service gets a request for each,
+    /// and asks for the next one with [`NEXT_PART`](crate::web::NEXT_PART).
+    pub(crate) const fn taking(self, body: http::BodyRule) -> Route {
+        Route { body: Some(body), ..self }
+    }
+
     /// A `GET` route without arguments.
     pub(crate) const fn page(path: &'static str, command: &'static str) -> Route {
-        Route { method: "GET", path, command, arguments: |_, _| Ok(Vec::new()) }
+        Route::new("GET", path, command, |_, _| Ok(Vec::new()))
     }
 
     /// Matches a path: returns its part from the first segment in capitals on, or an empty string if the
@@ -354,8 +374,7 @@ mod tests {
 
     #[test]
     fn segments_in_capitals_are_arguments() {
-        let route =
-            |method, path| Route { method, path, command: "", arguments: |_, _| Ok(Vec::new()) };
+        let route = |method, path| Route::new(method, path, "", |_, _| Ok(Vec::new()));
         let one = route("GET", "/v1/ledger/POSITION");
         assert_eq!(one.segment("/v1/ledger/7"), Some("7"));
         assert_eq!([one.segment("/v1/ledger"), one.segment("/v1/ledger/7/8")], [None, None]);

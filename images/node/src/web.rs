@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use net::http::{Request, Response};
+use net::http::{BodyRule, Request, Response};
 
 use crate::members::Standing;
 use crate::metrics;
@@ -46,6 +46,16 @@ pub(crate) fn answer(request: &Request, view: &View<'_>) -> Answer {
 /// The response to a request that is refused whatever its body is.
 pub(crate) fn refusal(request: &Request) -> Option<Response> {
     find(request).err()
+}
+
+/// How the route of a request takes its body, if it says so.
+pub(crate) fn body_rule(request: &Request) -> Option<BodyRule> {
+    let mut routes = SERVICES.iter().flat_map(|service| service.routes);
+    routes.find_map(|route| {
+        route
+            .body
+            .filter(|_| route.is_for(&request.method) && route.segment(&request.path).is_some())
+    })
 }
 
 /// The name and the kind of a request's span, if it has one. Names never contain what a client has chosen.

@@ -48,7 +48,7 @@ enum Phase {
 impl HttpClient {
     pub(super) fn open(account: ClientId, kv: &mut KvService, now: Instant) -> HttpClient {
         kv.open_internal(account, now);
-        let phase = Phase::Receiving(Parser::default());
+        let phase = Phase::Receiving(Parser::new(web::body_rule));
         HttpClient { account, phase, suspended: None, output: Vec::new() }
     }
 
@@ -176,7 +176,7 @@ impl HttpClient {
         {
             kv.handle_input_buffered(self.account, 0, now);
             if keep_alive {
-                self.phase = Phase::Receiving(Parser::default());
+                self.phase = Phase::Receiving(Parser::new(web::body_rule));
             }
         }
     }

@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{FIELDS_MAX, Request, RequestError};
+use super::parser::Rules;
+use super::{BodyRule, FIELDS_MAX, Request, RequestError};
 
 /// Fields whose names start like this are passed on.
 const KEPT: [&str; 9] = [
@@ -25,6 +26,7 @@ pub(super) struct Head {
     /// The request, without its body.
     pub(super) request: Request,
     pub(super) body: Body,
+    pub(super) rule: BodyRule,
     /// Whether the client waits for permission to send the body.
     pub(super) expects_continue: bool,
 }
@@ -38,7 +40,7 @@ pub(super) enum Body {
 }
 
 /// Parses a header; `None` if it is incomplete.
-pub(super) fn parse(bytes: &[u8]) -> Result<Option<Head>, RequestError> {
+pub(super) fn parse(bytes: &[u8], rules: Rules) -> Result<Option<Head>, RequestError> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
     let mut head = httparse::Request::new(&mut fields);
     match head.parse(bytes) {
@@ -69,8 +71,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Option<Head>, RequestError> {
             && (!is_old || fields.lists("connection", "keep-alive")),
     };
     let expects_continue = !is_old && fields.lists("expect", "100-continue");
-    let body = fields.body(is_old, request.content_max_bytes())?;
-    Ok(Some(Head { request, body, expects_continue }))
+    let usual = BodyRule { max_bytes: request.content_max_bytes(), is_in_parts: false };
+    let rule = rules(&request).unwrap_or(usual);
+    let body = fields.body(is_old, rule.max_bytes)?;
+    Ok(Some(Head { request, body, rule, expects_continue }))
 }
 
 /// The header fields of a request.
@@ -123,7 +127,7 @@ impl<'a> Fields<'a> {
         }
         let length = core::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
         let length = length.filter(|length| *length <= max_bytes);
-        length.map(Body::Length).ok_or(RequestError::ContentTooLong)
+        length.map(Body::Length).ok_or(RequestError::ContentTooLong(max_bytes))
     }
 }
 

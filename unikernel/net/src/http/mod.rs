@@ -27,13 +27,22 @@ pub use response::{CONTINUE, Response};
 const HEAD_MAX_BYTES: usize = 16 * 1024;
 /// Maximum number of header fields.
 const FIELDS_MAX: usize = 64;
-/// Maximum size of a request body, except for `PUT` and for spans.
+/// Maximum size of a request body, except for `PUT` and for routes with a [`BodyRule`].
 pub const CONTENT_MAX_BYTES: usize = 64 * 1024;
 /// Maximum size of the body of a `PUT`, which stores a value.
 pub const PUT_MAX_BYTES: usize = limits::VALUE_MAX_BYTES;
 
-/// The body of an image is handed out in parts of this size.
+/// A body that is too large to be held is handed out in parts of this size.
 pub const PART_BYTES: usize = 32 * 1024;
+
+/// How a route takes the body of its requests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BodyRule {
+    /// Its maximum size.
+    pub max_bytes: usize,
+    /// Whether it is handed out in [parts](Request::part).
+    pub is_in_parts: bool,
+}
 
 /// The position of a [`Request`] that has only a part of its body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,7 +70,7 @@ pub struct Request {
     pub fields: Vec<(String, String)>,
     /// Whether the connection stays open after the response.
     pub keep_alive: bool,
-    /// Set for an image, whose body is too large to be held: the request is repeated for each part.
+    /// Set if its route takes the body in parts: the request is repeated for each part.
     pub part: Option<BodyPart>,
 }
 
@@ -82,19 +91,9 @@ impl Request {
         })
     }
 
-    fn is_in_parts(&self) -> bool {
-        self.method == "PUT" && self.path.starts_with("/v1/images/")
-    }
-
-    /// Maximum size of the body for the request's method.
+    /// Maximum size of the body for the request's method, unless its route has a [`BodyRule`].
     pub fn content_max_bytes(&self) -> usize {
-        match (self.method.as_str(), self.path.as_str()) {
-            _ if self.is_in_parts() => limits::BLOB_MAX_BYTES,
-            ("PUT", _) => PUT_MAX_BYTES,
-            // OTLP defines this path.
-            ("POST", "/v1/traces") => limits::TRACE_IMPORT_MAX_BYTES,
-            _ => CONTENT_MAX_BYTES,
-        }
+        if self.method == "PUT" { PUT_MAX_BYTES } else { CONTENT_MAX_BYTES }
     }
 }
 
@@ -113,8 +112,8 @@ pub enum RequestError {
     Chunk,
     /// Its header or trailer is too large.
     HeadTooLong,
-    /// Its body is too large.
-    ContentTooLong,
+    /// Its body has more than so many bytes.
+    ContentTooLong(usize),
     /// Its transfer coding is not supported.
     TransferCoding,
     /// Its major version is not supported.
@@ -130,7 +129,7 @@ impl RequestError {
             | RequestError::Host
             | RequestError::Length
             | RequestError::Chunk => 400,
-            RequestError::ContentTooLong => 413,
+            RequestError::ContentTooLong(_) => 413,
             RequestError::HeadTooLong => 431,
             RequestError::TransferCoding => 501,
             RequestError::Version => 505,
@@ -154,14 +153,8 @@ impl fmt::Display for RequestError {
                     "request header too large: at most {HEAD_MAX_BYTES} bytes and {FIELDS_MAX} fields"
                 );
             }
-            RequestError::ContentTooLong => {
-                return write!(
-                    f,
-                    "request body too large: at most {CONTENT_MAX_BYTES} bytes, or {PUT_MAX_BYTES} for PUT, \
-                     or {} for spans, or {} for an image",
-                    limits::TRACE_IMPORT_MAX_BYTES,
-                    limits::BLOB_MAX_BYTES
-                );
+            RequestError::ContentTooLong(max_bytes) => {
+                return write!(f, "request body too large: at most {max_bytes} bytes for this request");
             }
             RequestError::TransferCoding => "unsupported transfer coding; use chunked, or Content-Length",
             RequestError::Version => "unsupported HTTP version; use HTTP/1.0 or HTTP/1.1",

@@ -3,17 +3,21 @@
 use alloc::vec::Vec;
 
 use super::head::{self, Body, Head};
-use super::{BodyPart, HEAD_MAX_BYTES, PART_BYTES, Request, RequestError};
+use super::{BodyPart, BodyRule, HEAD_MAX_BYTES, PART_BYTES, Request, RequestError};
 
 /// Maximum length of the line in front of a chunk, which may have extensions.
 pub(super) const CHUNK_LINE_MAX_BYTES: usize = 1024;
+
+/// Finds the rule for the body of a request, if its route has one.
+pub(super) type Rules = fn(&Request) -> Option<BodyRule>;
 
 /// An incremental parser for the requests of a connection.
 ///
 /// It takes one request at a time, so that later ones can stay in the receive buffer. Its memory grows with
 /// what was received, not with what was announced. The result does not depend on how the bytes are split.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Parser {
+    rules: Rules,
     part: Part,
     /// The header or trailer received so far, or the line in front of a chunk.
     lines: Vec<u8>,
@@ -21,6 +25,7 @@ pub struct Parser {
     head_bytes: usize,
     /// The request, once its header is complete.
     request: Request,
+    rule: BodyRule,
     /// The body received so far …
     pub(super) content: Vec<u8>,
     /// … behind so many bytes that were handed out in parts.
@@ -30,9 +35,8 @@ pub struct Parser {
 }
 
 /// The part of a request that is received next.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 enum Part {
-    #[default]
     RequestLine,
     Fields,
     /// The rest of the body, which is not empty.
@@ -44,7 +48,28 @@ enum Part {
     Trailer,
 }
 
+impl Default for Parser {
+    fn default() -> Parser {
+        Parser::new(|_| None)
+    }
+}
+
 impl Parser {
+    /// A parser that asks `rules` about each request, once its header is complete.
+    pub fn new(rules: fn(&Request) -> Option<BodyRule>) -> Parser {
+        Parser {
+            rules,
+            part: Part::RequestLine,
+            lines: Vec::new(),
+            head_bytes: 0,
+            request: Request::default(),
+            rule: BodyRule { max_bytes: 0, is_in_parts: false },
+            content: Vec::new(),
+            offset: 0,
+            expects_continue: false,
+        }
+    }
+
     /// Takes bytes off the front, at most up to the end of a request. Returns how many, at least one, and the
     /// request if it is complete, or a [part](Request::part) of it.
     ///
@@ -58,13 +83,14 @@ impl Parser {
             match next {
                 Some(part) => self.part = part,
                 None => {
-                    let Parser { request, content, offset, .. } = core::mem::take(self);
+                    let Parser { request, rule, content, offset, .. } =
+                        core::mem::replace(self, Parser::new(self.rules));
                     let part = BodyPart { connection: 0, offset, is_last: true };
-                    let part = request.is_in_parts().then_some(part);
+                    let part = rule.is_in_parts.then_some(part);
                     return Ok((taken, Some(Request { content: content.into(), part, ..request })));
                 }
             }
-            if self.content.len() == PART_BYTES && self.request.is_in_parts() {
+            if self.content.len() == PART_BYTES && self.rule.is_in_parts {
                 return Ok((taken, Some(self.take_part())));
             }
         }
@@ -106,7 +132,7 @@ impl Parser {
         let (Part::Content(left) | Part::Chunk(left)) = self.part else {
             return self.take_framing(bytes);
         };
-        let room = if self.request.is_in_parts() { PART_BYTES - self.content.len() } else { left };
+        let room = if self.rule.is_in_parts { PART_BYTES - self.content.len() } else { left };
         let (count, is_chunk) =
             (left.min(room).min(bytes.len()), matches!(self.part, Part::Chunk(_)));
         if count > self.content.spare_capacity_mut().len() {
@@ -142,11 +168,11 @@ impl Parser {
                 Part::RequestLine
             }
             Part::Fields if is_blank => {
-                let head = head::parse(&self.lines)?.ok_or(RequestError::Malformed)?;
+                let head = head::parse(&self.lines, self.rules)?.ok_or(RequestError::Malformed)?;
                 return Ok((count, self.begin_body(head)));
             }
             // What is not HTTP is refused without waiting for an empty line.
-            Part::RequestLine => head::parse(&self.lines).map(|_| Part::Fields)?,
+            Part::RequestLine => head::parse(&self.lines, self.rules).map(|_| Part::Fields)?,
             _ => Part::Fields,
         };
         Ok((count, Some(next)))
@@ -154,7 +180,7 @@ impl Parser {
 
     fn begin_body(&mut self, head: Head) -> Option<Part> {
         self.head_bytes = core::mem::take(&mut self.lines).len();
-        self.request = head.request;
+        (self.request, self.rule) = (head.request, head.rule);
         let next = match head.body {
             Body::Length(0) => return None,
             Body::Length(length) => Part::Content(length),
@@ -184,10 +210,8 @@ impl Parser {
             Part::ChunkEnd if line.is_empty() => Part::ChunkSize,
             Part::ChunkSize => match chunk_size(line).ok_or(RequestError::Chunk)? {
                 0 => Part::Trailer,
-                size if size
-                    > self.request.content_max_bytes() - self.offset - self.content.len() =>
-                {
-                    return Err(RequestError::ContentTooLong);
+                size if size > self.rule.max_bytes - self.offset - self.content.len() => {
+                    return Err(RequestError::ContentTooLong(self.rule.max_bytes));
                 }
                 size => Part::Chunk(size),
             },

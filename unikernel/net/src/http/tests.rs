@@ -59,13 +59,41 @@ fn chunked(body: &str) -> String {
     post("Transfer-Encoding: chunked", body)
 }
 
+fn rules(request: &Request) -> Option<BodyRule> {
+    match request.path.as_str() {
+        "/parts" => Some(BodyRule { max_bytes: 3 * PART_BYTES, is_in_parts: true }),
+        "/short" => Some(BodyRule { max_bytes: 5, is_in_parts: false }),
+        _ => None,
+    }
+}
+
 #[test]
-fn the_body_of_an_image_comes_in_the_same_parts_however_it_arrives() {
+fn each_request_has_the_limit_of_its_route() {
+    let mut parser = Parser::new(rules);
+    let mut put = |path: &str, field: &str, body: &str| {
+        let text = format!("PUT {path} HTTP/1.1\r\n{field}\r\n\r\n{body}");
+        let result = parser.receive(text.as_bytes()).inspect_err(|_| parser = Parser::new(rules));
+        result.map(|(_, request)| request.unwrap().part.is_some())
+    };
+    assert_eq!(put("/parts", "Content-Length: 0", ""), Ok(true));
+    assert_eq!(put("/other", "Content-Length: 6", "abcdef"), Ok(false));
+    assert_eq!(put("/short", "Content-Length: 5", "abcde"), Ok(false));
+    for (field, body) in [
+        ("Content-Length: 6", ""),
+        ("Content-Length: 99999999999999999999", ""),
+        ("Transfer-Encoding: chunked", "5\r\nabcde\r\n1\r\n"),
+    ] {
+        assert_eq!(put("/short", field, body), Err(RequestError::ContentTooLong(5)));
+    }
+}
+
+#[test]
+fn a_streamed_body_comes_in_the_same_parts_however_it_arrives() {
     let body: Vec<u8> = (0..2 * PART_BYTES + 5).map(|place| place as u8).collect();
-    let head = format!("PUT /v1/images/a HTTP/1.1\r\nContent-Length: {}\r\n\r\n", body.len());
+    let head = format!("PUT /parts HTTP/1.1\r\nContent-Length: {}\r\n\r\n", body.len());
     let bytes = [head.as_bytes(), &body].concat();
     for piece_bytes in [1, 1_000, bytes.len()] {
-        let (mut parser, mut parts) = (Parser::default(), Vec::new());
+        let (mut parser, mut parts) = (Parser::new(rules), Vec::new());
         for mut piece in bytes.chunks(piece_bytes) {
             while !piece.is_empty() {
                 let (taken, part) = parser.receive(piece).unwrap();

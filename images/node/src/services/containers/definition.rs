@@ -2,6 +2,8 @@
 
 use alloc::boxed::Box;
 
+use base::limits::BLOB_MAX_BYTES;
+use net::http::BodyRule;
 use wire::ServiceId;
 
 use super::{Containers, arguments};
@@ -9,7 +11,7 @@ use crate::machines::SCHEDULE;
 use crate::service::{Definition, MachineDefinition, Route, ShellCommand};
 
 const fn route(method: &'static str, path: &'static str, command: &'static str) -> Route {
-    Route { method, path, command, arguments: arguments::of_item }
+    Route::new(method, path, command, arguments::of_item)
 }
 
 /// Everything that leads to the service.
@@ -34,24 +36,15 @@ pub(crate) const DEFINITION: Definition = Definition {
         route("GET", "/v1/schedule", "status"),
         route("GET", "/v1/schedule/nodes", "nodes"),
         route("GET", "/v1/images", "images"),
-        Route {
-            method: "PUT",
-            path: "/v1/images/NAME",
-            command: "image.put",
-            arguments: arguments::of_part,
-        },
+        Route::new("PUT", "/v1/images/NAME", "image.put", arguments::of_part)
+            .taking(BodyRule { max_bytes: BLOB_MAX_BYTES, is_in_parts: true }),
         route("DELETE", "/v1/images/NAME", "image.delete"),
         route("GET", "/v1/containers", "containers"),
         route("GET", "/v1/containers/NAME", "container.get"),
         route("PUT", "/v1/containers/NAME", "container.put"),
         route("DELETE", "/v1/containers/NAME", "container.delete"),
         route("GET", "/v1/containers/NAME/status", "containers"),
-        Route {
-            method: "GET",
-            path: "/v1/containers/NAME/logs",
-            command: "logs",
-            arguments: arguments::of_logs,
-        },
+        Route::new("GET", "/v1/containers/NAME/logs", "logs", arguments::of_logs),
     ],
     absence: "",
     start: |start| Ok(Some(Box::new(Containers::new(&start)))),

@@ -28,13 +28,10 @@ pub(crate) const DEFINITION: Definition = Definition {
     shell: SHELL,
     routes: &[
         Route::page("/v1/ledger", "bft.status"),
-        Route { method: "POST", path: "/v1/ledger", command: "ledger.append", arguments: entry },
-        Route {
-            method: "GET",
-            path: "/v1/ledger/POSITION",
-            command: "ledger.proof",
-            arguments: |_, position| Ok(Vec::from([Bytes::copy_from_slice(position.as_bytes())])),
-        },
+        Route::new("POST", "/v1/ledger", "ledger.append", entry),
+        Route::new("GET", "/v1/ledger/POSITION", "ledger.proof", |_, position| {
+            Ok(Vec::from([Bytes::copy_from_slice(position.as_bytes())]))
+        }),
     ],
     absence: "this node does not take part in the ledger: only founding nodes that were given keys do",
     start,

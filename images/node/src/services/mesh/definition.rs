@@ -16,7 +16,7 @@ const CANARY: &str = "/v1/mesh/routes/NAME/canary";
 const REGION: &str = "/v1/mesh/regions/NAME";
 
 const fn route(method: &'static str, path: &'static str, command: &'static str) -> Route {
-    Route { method, path, command, arguments: arguments::of_http }
+    Route::new(method, path, command, arguments::of_http)
 }
 
 /// Everything that leads to the service.
@@ -58,12 +58,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         route("GET", "/v1/mesh/routes", "routes"),
         route("GET", "/v1/mesh/canaries", "canaries"),
         route("GET", "/v1/mesh/regions", "regions"),
-        Route {
-            method: "GET",
-            path: "/v1/mesh/explain",
-            command: "explain",
-            arguments: arguments::of_explain,
-        },
+        Route::new("GET", "/v1/mesh/explain", "explain", arguments::of_explain),
         route("GET", "/v1/mesh/config", "config.get"),
         route("PUT", "/v1/mesh/config", "config.put"),
         route("GET", "/v1/mesh/removals", "removals.await"),

@@ -15,9 +15,11 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
 use base::codec::Reader;
+use base::limits::TRACE_IMPORT_MAX_BYTES;
 use base::{Instant, NodeId};
 use bytes::Bytes;
 use kv::command::Spec;
+use net::http::BodyRule;
 use shell::{Record, Report};
 use trace::SpanStore;
 
@@ -58,34 +60,15 @@ pub(crate) const DEFINITION: Definition = Definition {
         ShellCommand::new("trace export", "", "export", "state of the OTLP exporter"),
     ],
     routes: &[
-        Route {
-            method: "GET",
-            path: "/v1/traces",
-            command: "spans",
-            arguments: arguments::of_query,
-        },
-        Route {
-            method: "GET",
-            path: "/v1/traces/ID",
-            command: "get",
-            arguments: arguments::of_query,
-        },
-        Route {
-            method: "POST",
-            path: "/v1/traces",
-            command: "import",
-            arguments: import::arguments,
-        },
+        Route::new("GET", "/v1/traces", "spans", arguments::of_query),
+        Route::new("GET", "/v1/traces/ID", "get", arguments::of_query),
+        Route::new("POST", "/v1/traces", "import", import::arguments)
+            .taking(BodyRule { max_bytes: TRACE_IMPORT_MAX_BYTES, is_in_parts: false }),
         Route::page("/v1/tracing", "status"),
         Route::page("/v1/tracing/latency", "latency"),
         Route::page("/v1/tracing/export", "export"),
         Route::page("/v1/tracing/sampling", "sampling"),
-        Route {
-            method: "PUT",
-            path: "/v1/tracing/sampling",
-            command: "sampling",
-            arguments: arguments::of_body,
-        },
+        Route::new("PUT", "/v1/tracing/sampling", "sampling", arguments::of_body),
     ],
     absence: "",
     start,
