@@ -1,7 +1,7 @@
 //! Immutable files that are addressed by their SHA-256 digest: on a partition of the disk, and between nodes.
 //!
-//! A [`Store`] keeps them on the disk, and [`Blobs`] adds fetching them from other nodes. Neither does I/O,
-//! or holds more than a few blocks in memory.
+//! A [`Store`] keeps them on the disk, and [`Blobs`] adds fetching them from other nodes, and scrubbing.
+//! Neither does I/O, or holds more than a few blocks in memory.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
@@ -9,6 +9,7 @@ extern crate alloc;
 
 mod directory;
 mod message;
+mod scrub;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -15,6 +15,7 @@ use crypto::Digest;
 
 use crate::directory::block_bytes;
 use crate::message::{Content, Message};
+use crate::scrub::Scrubber;
 use crate::store::{Error, Event, Id, Store};
 
 /// A request is repeated after this time …
@@ -31,6 +32,8 @@ pub enum Output {
     Send(NodeId, Vec<u8>),
     /// A fetch has ended.
     Fetched(Digest, Result<(), Error>),
+    /// The scrubber has found this blob damaged, and has removed it.
+    Damaged(Digest),
     /// An event of the store that belongs to no transfer.
     Store(Event),
 }
@@ -59,13 +62,20 @@ pub struct Blobs {
     fetches: BTreeMap<Digest, Fetch>,
     /// Reads for other nodes, with their requests.
     served: BTreeMap<Id, (NodeId, Message)>,
+    scrubber: Scrubber,
     outputs: VecDeque<Output>,
 }
 
 impl Blobs {
     /// Takes over the requests and events of a store.
     pub fn new(store: Store) -> Blobs {
-        Blobs { store, fetches: BTreeMap::new(), served: BTreeMap::new(), outputs: VecDeque::new() }
+        Blobs {
+            store,
+            fetches: BTreeMap::new(),
+            served: BTreeMap::new(),
+            scrubber: Scrubber::default(),
+            outputs: VecDeque::new(),
+        }
     }
 
     /// Starts to fetch a blob, unless that is in progress. [`Output::Fetched`] follows.
@@ -124,6 +134,8 @@ impl Blobs {
 
     /// Called when the deadline of [`Blobs::poll_timeout`] has passed, or at any other time.
     pub fn handle_timeout(&mut self, now: Instant) {
+        let damaged = self.scrubber.handle_timeout(&mut self.store, now);
+        self.discard(damaged);
         let is_late =
             |(_, fetch): &(&Digest, &mut Fetch)| fetch.repeat_at.is_some_and(|at| at <= now);
         while let Some((&digest, fetch)) = self.fetches.iter_mut().find(is_late) {
@@ -138,7 +150,11 @@ impl Blobs {
 
     /// When to call [`Blobs::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.fetches.values().filter_map(|fetch| fetch.repeat_at).min()
+        self.fetches
+            .values()
+            .filter_map(|fetch| fetch.repeat_at)
+            .chain(self.scrubber.poll_timeout())
+            .min()
     }
 
     /// The next output.
@@ -161,7 +177,25 @@ impl Blobs {
         }
     }
 
+    fn discard(&mut self, damaged: Option<Digest>) {
+        if let Some(digest) = damaged {
+            self.store.remove(&digest);
+            self.outputs.push_back(Output::Damaged(digest));
+        }
+    }
+
     fn handle_event(&mut self, event: Event, now: Instant) {
+        match event {
+            Event::Read(id, result) if self.scrubber.is_reading(id) => {
+                let damaged = self.scrubber.handle_read(result, &mut self.store, now);
+                return self.discard(damaged);
+            }
+            Event::Opened if self.store.digests().next().is_some() => {
+                self.scrubber.handle_stored(None, now)
+            }
+            Event::Written(_, Ok(digest)) => self.scrubber.handle_stored(Some(digest), now),
+            _ => {}
+        }
         let (Event::Writable(id) | Event::Written(id, _) | Event::Read(id, _)) = event else {
             return self.outputs.push_back(Output::Store(event));
         };

@@ -1,5 +1,6 @@
 //! A node with a disk whose writes are volatile until a flush.
 
+mod scrub;
 mod store;
 mod transfer;
 
@@ -30,6 +31,7 @@ struct Node {
     sent: Vec<(NodeId, Vec<u8>)>,
     events: Vec<Event>,
     fetched: Vec<Result<(), Error>>,
+    damaged: Vec<Digest>,
     now: Instant,
 }
 
@@ -55,6 +57,7 @@ impl Node {
             sent: Vec::new(),
             events: Vec::new(),
             fetched: Vec::new(),
+            damaged: Vec::new(),
             now: Instant::ORIGIN,
         };
         node.run();
@@ -80,6 +83,7 @@ impl Node {
                 Output::Disk(request) => self.carry_out(request),
                 Output::Send(to, message) => self.sent.push((to, message)),
                 Output::Fetched(_, result) => self.fetched.push(result),
+                Output::Damaged(digest) => self.damaged.push(digest),
                 Output::Store(event) => self.events.push(event),
             }
         }

@@ -35,7 +35,7 @@ fn fetch(size_bytes: usize, mut wire: impl FnMut(Vec<u8>) -> Vec<Vec<u8>>) -> Re
     let [result] = nodes[1].fetched[..] else { panic!("a fetch ends once") };
     assert_eq!(nodes[1].verified(), Vec::from_iter(result.ok().map(|()| digest)));
     assert!(result.is_ok() || nodes[1].blobs.store.free_bytes() == 62 * BLOCK_BYTES as u64);
-    assert_eq!(nodes[1].blobs.poll_timeout(), None);
+    assert_eq!(nodes[1].blobs.poll_timeout().is_some(), result.is_ok(), "only to scrub it");
     result
 }
 

@@ -9,6 +9,10 @@ pub const BLOBS_MAX: usize = 256;
 /// Maximum number of blocks that a node reads for others at once.
 pub const BLOB_SERVED_MAX: usize = 8;
 
+/// A step of the background scrub verifies so many blocks of a blob: 32 KiB a second, so that the images of a
+/// default disk take at most 17 minutes.
+pub const BLOB_SCRUB_STEP_BLOCKS: u32 = 4;
+
 /// An upload without progress for this long is given up, because others may be waiting.
 pub const UPLOAD_IDLE_MAX_MS: u64 = 5_000;
 
@@ -23,6 +27,9 @@ pub const CONTAINER_LOG_BYTES: usize = 16 * 1_024;
 
 /// The buffer of each direction of a container's stream.
 pub const CONTAINER_STREAM_BUFFER_BYTES: usize = 4 * 1_024;
+
+/// A snapshot is given up if its client asks for no part for this long, because the program may be paused.
+pub const CONTAINER_SNAPSHOT_IDLE_MAX_MS: u64 = 2_000;
 
 /// The ports from this one on lead to containers. Outgoing connections use those below.
 pub const CONTAINER_FIRST_PORT: u16 = 61_440;

@@ -4,8 +4,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use crypto::Digest;
 use net::http;
 use sched::Name;
+use sched::spec::ImageReference;
 
 use crate::service::{ErrorCode, Request, ServiceError};
 
@@ -36,17 +38,56 @@ pub(super) fn of_part(request: &http::Request, segments: &str) -> Result<Vec<Byt
     Ok(words(request, segments, &[part.connection, part.offset as u64, part.is_last.into()]))
 }
 
+/// The number is that of the block.
+pub(super) fn of_block(
+    request: &http::Request,
+    segments: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    of_item(request, segments)?;
+    let number = segments.rsplit('/').next().and_then(|number| number.parse().ok());
+    Ok(words(request, segments, &[number.ok_or_else(|| invalid("blocks are numbered from 0"))?]))
+}
+
 /// The numbers are the replica, or 0 for the first, and the offset.
 pub(super) fn of_logs(request: &http::Request, segments: &str) -> Result<Vec<Bytes>, ServiceError> {
-    let (mut replica, mut from) = (0, 0);
+    of_replica(request, segments, "from")
+}
+
+/// The numbers are the replica, or 0 for the first, and the name of the part, or 0 to begin.
+pub(super) fn of_snapshot(
+    request: &http::Request,
+    segments: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    of_replica(request, segments, "next")
+}
+
+fn of_replica(
+    request: &http::Request,
+    segments: &str,
+    other: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    let mut numbers = [0; 2];
     for (key, value) in request.parameters() {
-        match (key, value.and_then(|value| value.parse().ok())) {
-            ("replica", Some(number @ 1..)) => replica = number,
-            ("from", Some(offset)) => from = offset,
-            _ => return Err(invalid("the parameters are replica=NUMBER and from=OFFSET")),
+        match value.and_then(|value| value.parse().ok()) {
+            Some(number @ 1..) if key == "replica" => numbers[0] = number,
+            Some(number) if key == other => numbers[1] = number,
+            _ => {
+                return Err(invalid(format_args!(
+                    "the parameters are replica=NUMBER and {other}=NUMBER"
+                )));
+            }
         }
     }
-    Ok(words(request, segments, &[replica, from]))
+    Ok(words(request, segments, &numbers))
+}
+
+/// The digest that stands in place of an image's name.
+pub(super) fn digest(request: &Request) -> Result<Digest, ServiceError> {
+    let word = request.arguments.first().map_or(&[][..], |word| word);
+    match String::from_utf8_lossy(word).parse() {
+        Ok(ImageReference::Pinned { digest, .. }) => Ok(digest),
+        _ => Err(invalid("a digest is sha256: and 64 hexadecimal digits")),
+    }
 }
 
 /// The name of the container or the image.

@@ -30,6 +30,11 @@ impl Check {
         order.revision.template.check.as_ref().map(|_| self.due)
     }
 
+    /// The program was paused for this long, which does not count against it.
+    pub(super) fn postpone(&mut self, pause: Duration) {
+        self.due += pause;
+    }
+
     /// Does what is possible now. Returns whether the program is healthy, if a check has ended.
     pub(super) fn advance(
         &mut self,

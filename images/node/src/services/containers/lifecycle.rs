@@ -1,6 +1,7 @@
 //! Does what the scheduler asks of this node, and tells it what becomes of the programs.
 
 use alloc::format;
+use alloc::string::String;
 
 use base::limits::CONTAINER_SLICE_FUEL;
 use base::{Duration, Instant, NodeId};
@@ -85,17 +86,19 @@ impl Containers {
         }
     }
 
+    /// Drops this node's copy of an image, and returns what it has logged.
+    pub(super) fn handle_damaged(&mut self, digest: Digest, now: Instant) -> String {
+        self.blobs.store.remove(&digest);
+        self.scheduler.handle_image(digest, false, now);
+        let text = format!("the copy of image sha256:{digest} is damaged, and is fetched again");
+        self.outbox.effects.push_back(Effect::Log(Level::Warn, text.clone()));
+        text
+    }
+
     fn handle_unloadable(&mut self, digest: Digest, failure: Failure, now: Instant) {
         let reason = match failure {
             Failure::Rejected(reason) => reason,
-            Failure::Damaged => {
-                self.blobs.store.remove(&digest);
-                self.scheduler.handle_image(digest, false, now);
-                let text =
-                    format!("the copy of image sha256:{digest} is damaged, and is fetched again");
-                self.outbox.effects.push_back(Effect::Log(Level::Warn, text.clone()));
-                text
-            }
+            Failure::Damaged => self.handle_damaged(digest, now),
         };
         for order in core::mem::take(&mut self.orders) {
             if order.revision.digest == digest {
@@ -114,7 +117,10 @@ impl Containers {
     /// Lets the next program execute, if this node still owns it. If not, the scheduler is about to stop it.
     pub(super) fn run_slice(&mut self, now: Instant) {
         let Some((id, run)) = self.runs.next_turn(now) else { return };
-        if run.ending.is_none() && self.scheduler.may_run(run.order.epoch, now) {
+        if run.ending.is_none()
+            && run.paused_at.is_none()
+            && self.scheduler.may_run(run.order.epoch, now)
+        {
             run.process.run(CONTAINER_SLICE_FUEL, now);
             self.pipes.handle_slice(id);
         }
@@ -124,7 +130,9 @@ impl Containers {
     pub(super) fn settle_next(&mut self, now: Instant) -> bool {
         let Some((id, run)) = self.runs.poll_touched() else { return false };
         let epoch = run.order.epoch;
-        if let Some(is_healthy) = run.check.advance(&run.order, run.process.streams_mut(), now) {
+        if run.paused_at.is_none()
+            && let Some(is_healthy) = run.check.advance(&run.order, run.process.streams_mut(), now)
+        {
             let event = if is_healthy { Event::Healthy } else { Event::Unhealthy };
             self.scheduler.handle_event(epoch, event, now);
         }

@@ -21,7 +21,7 @@ const PROGRAMS_MIN_BYTES: usize = 256 * 1024;
 pub(super) struct Memory {
     /// What the data and replicas share; 0 if the node is too small for replicas.
     pub(super) shared_bytes: u64,
-    /// For all programs, and as much for an upload.
+    /// For all programs, and as much for an upload or a snapshot.
     pub(super) program_bytes: usize,
     pub(super) log_bytes: usize,
     /// What it has asked for last, and how much of that it has.
@@ -57,7 +57,7 @@ impl Containers {
             (!self.scheduler.state().containers().is_empty(), STATE_BYTES),
             (!self.orders.is_empty() || !self.programs.is_empty(), program_bytes),
             (!self.orders.is_empty() || !self.logs.is_empty() || !self.runs.is_empty(), log_bytes),
-            (!self.uploads.is_idle(), program_bytes),
+            (!self.uploads.is_idle() || !self.snapshots.is_idle(), program_bytes),
         ];
         Loan {
             data_bytes: (self.runs.reserved_bytes() + ordered.sum::<u64>()) as usize,

@@ -15,6 +15,8 @@ mod pipes;
 mod programs;
 mod requests;
 mod runs;
+mod snapshots;
+mod spans;
 #[cfg(test)]
 mod tests;
 mod uploads;
@@ -52,6 +54,8 @@ use pipes::Pipes;
 use programs::Programs;
 use requests::Pending;
 use runs::{Order, Runs};
+use snapshots::Snapshots;
+use spans::Spans;
 use uploads::Uploads;
 
 /// The tag of its requests to the disk. The ledger's have the highest bit, and the log's are small.
@@ -82,6 +86,7 @@ struct Containers {
     fences: Fences,
     instances: Instances,
     logs: Logs,
+    snapshots: Snapshots,
     pending: BTreeMap<RequestId, Pending>,
     /// The next program's random bytes are derived from it.
     secret: Digest,
@@ -92,7 +97,7 @@ struct Containers {
 }
 
 impl Containers {
-    fn new(Start { settings, hardware, memory, seed, .. }: &Start<'_>) -> Containers {
+    fn new(Start { settings, hardware, memory, probe, seed, .. }: &Start<'_>) -> Containers {
         let (id, images, memory) = (settings.id, hardware.images.as_ref(), Memory::new(memory));
         let Memory { program_bytes, log_bytes, .. } = memory;
         let memory_bytes = images.map_or(0, |_| memory.shared_bytes);
@@ -118,10 +123,14 @@ impl Containers {
             programs: Programs::new(program_bytes),
             orders: VecDeque::new(),
             runs: Runs::new(*seed),
-            pipes: Pipes::new((cluster_ip(id), mesh::MESH_PORT).into()),
+            pipes: Pipes::new(
+                (cluster_ip(id), mesh::MESH_PORT).into(),
+                Spans::new((*probe).clone()),
+            ),
             fences: Fences::default(),
             instances: Instances::new(id),
             logs: Logs::new(log_bytes),
+            snapshots: Snapshots::new((*probe).clone(), *seed),
             pending: BTreeMap::new(),
             secret: Digest::of(&[&b"containers"[..], &hardware.entropy.to_le_bytes()].concat()),
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
@@ -156,7 +165,7 @@ impl Containers {
     }
 
     fn can_begin_upload(&self) -> bool {
-        self.uploads.has_next() && self.has_memory()
+        self.uploads.has_next() && self.snapshots.is_idle() && self.has_memory()
     }
 
     fn conclude(&mut self, id: RequestId, result: Result<(), ServiceError>) {
@@ -176,6 +185,7 @@ impl Containers {
                     .map(|error| format!("cannot fetch image sha256:{digest}: {error}"));
                 self.outbox.effects.extend(text.map(|text| Effect::Log(Level::Warn, text)));
             }
+            blobs::Output::Damaged(digest) => _ = self.handle_damaged(digest, now),
             blobs::Output::Store(blobs::Event::Opened) => {
                 self.blobs
                     .store
@@ -184,9 +194,7 @@ impl Containers {
                 self.is_disk_read = true;
                 self.tell_leader();
             }
-            blobs::Output::Store(blobs::Event::Read(id, result)) => {
-                self.programs.handle_read(id, result)
-            }
+            blobs::Output::Store(blobs::Event::Read(id, result)) => self.handle_block(id, result),
             blobs::Output::Store(blobs::Event::Writable(_)) => self.uploads.handle_writable(),
             blobs::Output::Store(blobs::Event::Written(id, result)) => {
                 let stored = self.uploads.handle_written(
@@ -267,6 +275,7 @@ impl Service for Containers {
             self.uploads.begin(&mut self.blobs.store, &mut self.outbox);
         }
         self.uploads.handle_timeout(&mut self.blobs.store, &mut self.outbox, now);
+        self.snapshots.handle_timeout(&mut self.runs, now);
         self.start_next(now);
         self.run_slice(now);
     }
@@ -279,6 +288,7 @@ impl Service for Containers {
             self.scheduler.poll_timeout(),
             self.blobs.poll_timeout(),
             self.uploads.poll_timeout(),
+            self.snapshots.poll_timeout(),
             self.runs.poll_timeout(),
             self.pipes.poll_timeout(),
             self.instances.poll_timeout(),

@@ -9,7 +9,8 @@ use base::{Duration, Instant};
 use sched::Name;
 use wasi::Refusal;
 
-use super::runs::{RunId, Runs};
+use super::runs::{Run, RunId, Runs};
+use super::spans::{Ending, Opening, Spans, Traffic};
 use crate::service::{StreamId, Streams};
 
 /// A connection without data reaches the program after this time. The mesh's checks are gone by then.
@@ -21,7 +22,7 @@ enum Stage {
     /// It waits for data, or for room at this listener.
     Accepted {
         listener: usize,
-        until: Instant,
+        since: Instant,
     },
     /// It is being opened, for this service.
     Connecting(wasi::StreamId, Name),
@@ -36,6 +37,24 @@ enum Stage {
 struct Pipe {
     run: RunId,
     stage: Stage,
+    /// Set once it was offered to the program, unless that has opened it.
+    span: Option<Opening>,
+    traffic: Traffic,
+}
+
+impl Pipe {
+    fn new(run: RunId, stage: Stage) -> Pipe {
+        Pipe { run, stage, span: None, traffic: Traffic::default() }
+    }
+
+    /// How it ends if it is cut off now.
+    fn ending_or(&self, ending: Ending) -> Ending {
+        if matches!(self.stage, Stage::Open { is_closed: true, .. }) {
+            Ending::Closed
+        } else {
+            ending
+        }
+    }
 }
 
 pub(super) struct Pipes {
@@ -49,11 +68,12 @@ pub(super) struct Pipes {
     ready: BTreeSet<StreamId>,
     wanted: Vec<(RunId, wasi::StreamId, Name)>,
     ended: Vec<(StreamId, bool)>,
+    spans: Spans,
 }
 
 impl Pipes {
     /// Programs reach services through the proxy at this address.
-    pub(super) fn new(proxy: SocketAddr) -> Pipes {
+    pub(super) fn new(proxy: SocketAddr, spans: Spans) -> Pipes {
         Pipes {
             proxy,
             pipes: BTreeMap::new(),
@@ -63,6 +83,7 @@ impl Pipes {
             ready: BTreeSet::new(),
             wanted: Vec::new(),
             ended: Vec::new(),
+            spans,
         }
     }
 
@@ -104,9 +125,8 @@ impl Pipes {
         now: Instant,
     ) {
         let Some((run, listener)) = target else { return self.ended.push((id, true)) };
-        let until = now + SILENT_FOR;
-        self.pipes.insert(id, Pipe { run, stage: Stage::Accepted { listener, until } });
-        self.silent.insert((until, id));
+        self.pipes.insert(id, Pipe::new(run, Stage::Accepted { listener, since: now }));
+        self.silent.insert((now + SILENT_FOR, id));
     }
 
     pub(super) fn handle_ready(&mut self, id: StreamId) {
@@ -117,7 +137,10 @@ impl Pipes {
 
     /// A connection is gone, or could not be opened.
     pub(super) fn handle_closed(&mut self, id: StreamId, runs: &mut Runs) {
-        let Some(Pipe { run, stage }) = self.remove(id) else { return };
+        let Some(ending) = self.pipes.get(&id).map(|pipe| pipe.ending_or(Ending::Reset)) else {
+            return;
+        };
+        let Some((run, stage)) = self.remove(id, ending) else { return };
         let Some(streams) = runs.touch(run).map(|run| run.process.streams_mut()) else { return };
         match stage {
             // The peer's end and the end of the connection come at once. Unread input must stay.
@@ -145,7 +168,7 @@ impl Pipes {
     ) {
         self.wanted.retain(|it| (it.0, it.1) != (run, stream));
         if let Some(&id) = self.by_stream.get(&(run, stream)) {
-            self.end(id, is_reset);
+            self.end(id, if is_reset { Ending::Aborted } else { Ending::Closed });
         }
     }
 
@@ -159,9 +182,10 @@ impl Pipes {
     pub(super) fn end_all(&mut self, run: RunId) {
         self.wanted.retain(|it| it.0 != run);
         let all = self.pipes.iter().filter(|(_, pipe)| pipe.run == run);
-        let is_closed = |pipe: &Pipe| matches!(pipe.stage, Stage::Open { is_closed: true, .. });
-        for (id, is_reset) in all.map(|(id, pipe)| (*id, !is_closed(pipe))).collect::<Vec<_>>() {
-            self.end(id, is_reset);
+        for (id, ending) in
+            all.map(|(id, pipe)| (*id, pipe.ending_or(Ending::Stopped))).collect::<Vec<_>>()
+        {
+            self.end(id, ending);
         }
     }
 
@@ -169,7 +193,7 @@ impl Pipes {
     pub(super) fn work(&mut self, tcp: &mut dyn Streams, runs: &mut Runs, now: Instant) {
         for (run, stream, service) in core::mem::take(&mut self.wanted) {
             if let Some(id) = tcp.connect(self.proxy) {
-                self.pipes.insert(id, Pipe { run, stage: Stage::Connecting(stream, service) });
+                self.pipes.insert(id, Pipe::new(run, Stage::Connecting(stream, service)));
                 self.by_stream.insert((run, stream), id);
             } else if let Some(run) = runs.touch(run) {
                 run.process.streams_mut().abort(stream);
@@ -177,13 +201,11 @@ impl Pipes {
         }
         for id in core::mem::take(&mut self.ready) {
             let Some(run) = self.pipes.get(&id).map(|pipe| pipe.run) else { continue };
-            let Some(streams) = runs.touch(run).map(|run| run.process.streams_mut()) else {
-                continue;
-            };
-            self.attach(id, tcp, streams, now);
+            let Some(run) = runs.touch(run) else { continue };
+            self.attach(id, tcp, run, now);
             if let Some(pipe) = self.pipes.get_mut(&id) {
-                pipe.stage.ask(id, tcp, streams);
-                pipe.stage.pump(id, tcp, streams);
+                pipe.stage.ask(id, tcp, run.process.streams_mut());
+                pipe.stage.pump(id, tcp, run.process.streams_mut(), &mut pipe.traffic);
             }
         }
         for (id, is_reset) in core::mem::take(&mut self.ended) {
@@ -192,23 +214,21 @@ impl Pipes {
     }
 
     /// Offers an accepted connection to its listener.
-    fn attach(
-        &mut self,
-        id: StreamId,
-        tcp: &mut dyn Streams,
-        streams: &mut wasi::Streams,
-        now: Instant,
-    ) {
+    fn attach(&mut self, id: StreamId, tcp: &mut dyn Streams, run: &mut Run, now: Instant) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
-        let Stage::Accepted { listener, until } = pipe.stage else { return };
+        let Stage::Accepted { listener, since } = pipe.stage else { return };
+        let until = since + SILENT_FOR;
         if tcp.is_finished(id) {
-            return self.end(id, false);
+            return self.end(id, Ending::Closed);
         }
         if tcp.get(id).readable() == 0 && now < until {
             return;
         }
         self.silent.remove(&(until, id));
-        match streams.connect(listener) {
+        if pipe.span.is_none() {
+            pipe.span = self.spans.open(&run.order.replica, run.ports[listener], since);
+        }
+        match run.process.streams_mut().connect(listener) {
             Ok(stream) => {
                 let run = pipe.run;
                 pipe.stage = Stage::Open { stream, is_closed: false };
@@ -218,27 +238,30 @@ impl Pipes {
                 }
             }
             Err(Refusal::Full) => _ = self.refused.insert((pipe.run, id)),
-            Err(Refusal::NotListening) => self.end(id, true),
+            Err(Refusal::NotListening) => self.end(id, Ending::Refused),
         }
     }
 
-    fn end(&mut self, id: StreamId, is_reset: bool) {
-        self.remove(id);
-        self.ended.push((id, is_reset));
+    fn end(&mut self, id: StreamId, ending: Ending) {
+        self.remove(id, ending);
+        self.ended.push((id, ending != Ending::Closed));
     }
 
-    fn remove(&mut self, id: StreamId) -> Option<Pipe> {
+    fn remove(&mut self, id: StreamId, ending: Ending) -> Option<(RunId, Stage)> {
         let pipe = self.pipes.remove(&id)?;
+        if let Some(opening) = pipe.span {
+            self.spans.end(opening, pipe.traffic, ending);
+        }
         if let Some(stream) = pipe.stage.stream() {
             self.by_stream.remove(&(pipe.run, stream));
         }
-        if let Stage::Accepted { until, .. } = pipe.stage {
-            self.silent.remove(&(until, id));
+        if let Stage::Accepted { since, .. } = pipe.stage {
+            self.silent.remove(&(since + SILENT_FOR, id));
             self.refused.remove(&(pipe.run, id));
         }
         // Another connection may take its place.
         self.handle_slice(pipe.run);
-        Some(pipe)
+        Some((pipe.run, pipe.stage))
     }
 }
 
@@ -279,18 +302,24 @@ impl Stage {
     }
 
     /// Moves bytes and the end of the stream, in both directions.
-    fn pump(&mut self, id: StreamId, tcp: &mut dyn Streams, streams: &mut wasi::Streams) {
+    fn pump(
+        &mut self,
+        id: StreamId,
+        tcp: &mut dyn Streams,
+        streams: &mut wasi::Streams,
+        traffic: &mut Traffic,
+    ) {
         let Stage::Open { stream, is_closed } = self else { return };
         let mut moved = 1;
         while core::mem::take(&mut moved) > 0 {
             tcp.get(id).receive(|bytes| {
                 let count = streams.send(*stream, bytes);
-                moved += count;
+                (moved, traffic.received) = (moved + count, traffic.received + count);
                 count
             });
             streams.receive(*stream, &mut |bytes| {
                 let count = tcp.get(id).send(bytes);
-                moved += count;
+                (moved, traffic.sent) = (moved + count, traffic.sent + count);
                 count
             });
         }

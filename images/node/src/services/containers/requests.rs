@@ -1,10 +1,14 @@
 //! The requests of clients: changes go through the log, and queries wait until this node has caught up.
 
+use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
 use base::{Instant, NodeId};
+use bytes::Bytes;
 use crypto::Digest;
+use net::http;
 use sched::spec::Specification;
 use sched::state::{self, Command, RefusalKind, Upload};
 use sched::{Name, status};
@@ -28,6 +32,10 @@ const NO_PARTITION: ServiceError = ServiceError::new(
     ErrorCode::Full,
     "this node's disk has no room for images yet: double its size ('scripts/cluster up --disk-size')",
 );
+const NO_BLOCK: ServiceError = ServiceError::new(
+    ErrorCode::Absent,
+    "this node has no copy of that image, or it has no such block",
+);
 const NOT_COPIED: Response = Response::error(
     ErrorCode::Unavailable,
     "too few nodes have stored the image in time, or its name was changed meanwhile; see 'schedule status'",
@@ -43,6 +51,8 @@ pub(super) enum Pending {
     Image { name: Name, digest: Digest, is_applied: bool },
     /// The log from this node.
     Log(NodeId),
+    /// This read of a block of an image.
+    Block(blobs::Id),
 }
 
 impl Containers {
@@ -61,6 +71,14 @@ impl Containers {
             "image.put" if self.memory.shared_bytes == 0 => return Err(TOO_SMALL),
             "image.put" if !self.has_partition => return Err(NO_PARTITION),
             "image.put" => return self.uploads.handle_part(id, &request, &mut self.outbox),
+            "image.block" => return self.read_block(id, &request),
+            "snapshot" => {
+                let may_begin = self.uploads.is_idle();
+                let part =
+                    self.snapshots.handle_request(&request, &mut self.runs, may_begin, now)?;
+                self.outbox.respond(id, part);
+                return Ok(());
+            }
             "image.delete" => Command::DeleteImage { name: arguments::name(&request)? },
             "container.delete" => {
                 let name = arguments::name(&request)?;
@@ -154,6 +172,28 @@ impl Containers {
         Ok(Response::Report(Report::Record(record)))
     }
 
+    fn read_block(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
+        let ([number], digest) = (arguments::numbers(request), arguments::digest(request)?);
+        let read = self.blobs.store.read(&digest, number.try_into().map_err(|_| NO_BLOCK)?);
+        self.pending.insert(id, Pending::Block(read.map_err(|_| NO_BLOCK)?));
+        Ok(())
+    }
+
+    /// A block of an image was read, for a client or for a program that is being loaded.
+    pub(super) fn handle_block(&mut self, read: blobs::Id, result: Result<Bytes, blobs::Error>) {
+        let mut all = self.pending.iter();
+        let Some((&id, _)) = all.find(|(_, it)| matches!(it, Pending::Block(own) if *own == read))
+        else {
+            return self.programs.handle_read(read, result);
+        };
+        self.pending.remove(&id);
+        let response = match result {
+            Ok(block) => binary(block.into(), String::new()),
+            Err(error) => Response::Error(ServiceError::of(ErrorCode::Unavailable, error)),
+        };
+        self.outbox.respond(id, response);
+    }
+
     fn read_log(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
         let ([number, offset], name) = (arguments::numbers(request), arguments::name(request)?);
         let container = self.scheduler.state().containers().get(&name).ok_or(NO_CONTAINER)?;
@@ -182,6 +222,12 @@ impl Containers {
     }
 }
 
+/// A response with bytes, and with header fields that end in CRLF.
+pub(super) fn binary(content: Vec<u8>, fields: String) -> Response {
+    let (content_type, fields) = ("application/octet-stream", fields.into());
+    Response::Http(Box::new(http::Response { status: 200, content_type, content, fields }))
+}
+
 fn effect_of(result: &[u8]) -> Result<state::Effect, ServiceError> {
     state::decode_outcome(result).expect("this node has encoded it").map_err(|refusal| {
         let code = match refusal.kind {
@@ -193,7 +239,7 @@ fn effect_of(result: &[u8]) -> Result<state::Effect, ServiceError> {
     })
 }
 
-fn describe(effect: state::Effect) -> alloc::string::String {
+fn describe(effect: state::Effect) -> String {
     let result = match effect {
         state::Effect::Updating { revision } => {
             return format!(r#"{{"result":"updating","revision":{revision}}}"#);

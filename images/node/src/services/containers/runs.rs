@@ -45,6 +45,8 @@ pub(super) struct Run {
     pub(super) draining: usize,
     /// How it has ended, and until when its connections may take their last bytes.
     pub(super) ending: Option<(Event, Instant)>,
+    /// Since when a snapshot keeps it from executing.
+    pub(super) paused_at: Option<Instant>,
     is_queued: bool,
     due: Option<Instant>,
 }
@@ -156,6 +158,7 @@ impl Runs {
             logged: 0,
             draining: 0,
             ending: None,
+            paused_at: None,
             is_queued: false,
             due: None,
         };
@@ -233,12 +236,14 @@ impl Runs {
     /// Queues a run that can execute, and sets its timer.
     pub(super) fn schedule(&mut self, id: RunId) {
         let Some(run) = self.runs.get_mut(&id) else { return };
-        if run.ending.is_none() && run.process.status() == Status::Runnable && !run.is_queued {
+        let may_run = run.ending.is_none() && run.paused_at.is_none();
+        if may_run && run.process.status() == Status::Runnable && !run.is_queued {
             run.is_queued = true;
             self.runnable.push_back(id);
         }
         let due = match run.ending {
             Some((_, until)) => Some(until),
+            None if !may_run => None,
             None => {
                 Instant::earliest([run.process.poll_timeout(), run.check.poll_timeout(&run.order)])
             }

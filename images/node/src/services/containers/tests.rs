@@ -1,6 +1,8 @@
 //! A whole node with containers, and clients over TCP.
 
 mod sharing;
+mod snapshots;
+mod telemetry;
 
 use base::limits::{BLOB_MAX_BYTES, CONTAINER_LOG_BYTES, UPLOAD_IDLE_MAX_MS};
 use net::http::PART_BYTES;

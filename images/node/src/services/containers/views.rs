@@ -5,6 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use base::Instant;
+use sched::ReplicaId;
 use sched::state::{Holding, State};
 use sched::status::ContainerStatus;
 use shell::{Listing, Record, Value};
@@ -56,17 +57,32 @@ pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant)
         "Times that the lease has run out.",
         counters.lapses,
     );
+    write_restarts(service, page);
     for (name, kind, help, value) in
         OF_REPLICAS.iter().filter(|_| service.runs.all().next().is_some())
     {
         page.metric(name, kind, help);
         for run in service.runs.all().take(SAMPLES_MAX) {
-            let replica = &run.order.replica;
-            let labels =
-                format!(r#"container="{}",replica="{}""#, replica.container, replica.number);
-            page.sample(name, &labels, value(run));
+            page.sample(name, &labels(&run.order.replica), value(run));
         }
     }
+}
+
+/// A replica that fails all the time rarely has a program, so this is taken from the log.
+fn write_restarts(service: &Containers, page: &mut Page) {
+    let (name, state) = ("coterie_container_restarts_total", service.scheduler.state());
+    let own = state.nodes().get(&service.id.into()).filter(|node| !node.replicas.is_empty());
+    let Some(own) = own else { return };
+    page.metric(name, "counter", "Times that this node has started a replica's program again.");
+    for id in own.replicas.values().take(SAMPLES_MAX) {
+        let replica =
+            state.containers().get(&id.container).and_then(|it| it.replicas.get(&id.number));
+        page.sample(name, &labels(id), replica.map_or(0, |it| u64::from(it.restarts)));
+    }
+}
+
+fn labels(replica: &ReplicaId) -> String {
+    format!(r#"container="{}",replica="{}""#, replica.container, replica.number)
 }
 
 pub(super) fn status(service: &Containers, now: Instant) -> Record {
