@@ -56,9 +56,51 @@ pub(super) fn send(
     description: &Description,
     request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
 ) -> anyhow::Result<Answer> {
-    ask_any(&ports(description)?, RETRY_FOR, request).with_context(|| {
-        format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
-    })
+    Nodes::find(description)?.send(request)
+}
+
+/// The running nodes, for a series of requests. Finding them takes longer than a request.
+pub(super) struct Nodes {
+    ports: Vec<u16>,
+}
+
+impl Nodes {
+    /// # Errors
+    /// If there are none.
+    pub(super) fn find(description: &Description) -> anyhow::Result<Nodes> {
+        ports(description).map(|ports| Nodes { ports })
+    }
+
+    /// Asks the node with the lowest number first from now on.
+    pub(super) fn prefer_first(&mut self) {
+        self.ports.sort_unstable();
+    }
+
+    /// The HTTP port that has served the latest request.
+    pub(super) fn latest(&self) -> u16 {
+        self.ports[0]
+    }
+
+    /// Like [`ask`].
+    pub(super) fn ask(&mut self, path: &str, body: Option<&str>) -> anyhow::Result<Answer> {
+        self.send(|port| client::request(port, path, body, ANSWER_WITHIN))
+    }
+
+    /// Like [`send`]. The node that serves it is asked first the next time.
+    pub(super) fn send(
+        &mut self,
+        mut request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+    ) -> anyhow::Result<Answer> {
+        let mut latest = 0;
+        let answer = ask_any(&self.ports, RETRY_FOR, |port| {
+            latest = port;
+            request(port)
+        });
+        self.ports.sort_by_key(|port| *port != latest);
+        answer.with_context(|| {
+            format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
+        })
+    }
 }
 
 /// The HTTP ports of the running nodes.

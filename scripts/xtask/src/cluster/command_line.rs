@@ -57,6 +57,7 @@ const USAGE: &str = "\
   run FILE [OPTION]... [-- ARGUMENT...]
   ps [--json]
   logs NAME[/N] [-f]
+  snapshot NAME[/N] [--output FILE] [--json]
   rm NAME
   images [--json]
 ";
@@ -106,7 +107,7 @@ struct Arguments {
     trace: Query,
     apply: Apply,
     run: super::containers::Run,
-    /// A file for `trace`, and a syntax for `get`.
+    /// A file for `trace` and `snapshot`, and a syntax for `get`.
     output: Option<PathBuf>,
     config: Option<PathBuf>,
     wipe: bool,
@@ -204,7 +205,7 @@ impl Arguments {
             "dry-run" => self.apply.is_dry_run = true,
             "prune" => self.apply.prunes = true,
             "timeout" => self.apply.timeout_s = Some(parser.value()?.parse_with(parse_timeout)?),
-            "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" => {
+            "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" | "files" => {
                 self.take_run_option(option, parser)?;
             }
             "wipe" => self.wipe = true,
@@ -364,13 +365,14 @@ fn parse_port(text: &str) -> anyhow::Result<u16> {
 fn commands_with(option: &str) -> &'static [&'static str] {
     match option {
         "wipe" => &["down"],
-        "json" => {
-            &["status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images"]
-        }
-        "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" => &["run"],
+        "json" => &[
+            "status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images",
+            "snapshot",
+        ],
+        "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" | "files" => &["run"],
         "memory" => &["up", "run"],
         "format" => &["trace"],
-        "output" => &["trace", "get"],
+        "output" => &["trace", "get", "snapshot"],
         "dry-run" | "prune" | "timeout" => &["apply"],
         "check" => &["status"],
         "keep-disk" => &["remove"],

@@ -51,6 +51,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("opentelemetry_sdk", "bench"),
     ("raft-rs", "bench"),
     ("redis", "xtask vm"),
+    ("rustc-demangle", "xtask"),
     ("safe_arch", "bench"),
     ("slog", "bench"),
     ("socket2", "gateway vswitch"),

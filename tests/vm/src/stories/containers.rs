@@ -116,7 +116,8 @@ fn misbehave(rig: &Rig) -> anyhow::Result<()> {
     ])?;
     let complaint = cluster.run_in_vain(&["run", "README.md", "--name", "text"])?;
     ensure!(complaint.contains("not a WebAssembly binary"), "{complaint}");
-    for (name, expected) in [("hog", "memory"), ("recurse", "stack"), ("crash", "faults5crash")] {
+    for (name, expected) in [("hog", "memory"), ("recurse", "stack"), ("crash", "in faults::crash")]
+    {
         // It may have started, or already failed.
         cluster.attempt(&[
             "run",

@@ -1,5 +1,6 @@
 //! The arguments of the commands for containers.
 
+use std::num::NonZeroU16;
 use std::path::Path;
 
 use lexopt::prelude::*;
@@ -7,7 +8,7 @@ use mesh::config::Name;
 
 use super::{Arguments, usage_error};
 use crate::cluster::absolute;
-use crate::cluster::containers::{Command, Run};
+use crate::cluster::containers::{Command, Run, Snapshot};
 
 impl Arguments {
     pub(super) fn take_run_option(
@@ -22,6 +23,7 @@ impl Arguments {
             "env" => run.environment.push(parser.value()?.parse_with(parse_variable)?),
             "restart" => run.restart = Some(parser.value()?.string()?),
             "check-path" => run.check_path = Some(parser.value()?.string()?),
+            "files" => run.files = Some(absolute(Path::new(&parser.value()?))?),
             _ => run.has_no_port = true,
         }
         Ok(())
@@ -32,7 +34,7 @@ impl Arguments {
         let is_name = |value: &String| {
             value.contains(|letter: char| letter.is_ascii_lowercase() || letter == '/')
         };
-        matches!(command, "run" | "ps" | "rm" | "images")
+        matches!(command, "run" | "ps" | "rm" | "images" | "snapshot")
             || command == "logs" && self.values.first().is_some_and(is_name)
     }
 
@@ -53,12 +55,17 @@ impl Arguments {
             }
             "logs" => {
                 let [target] = self.exactly(command)?;
-                let (name, number) =
-                    target.split_once('/').map_or((&*target, None), |(name, it)| (name, Some(it)));
-                let invalid =
-                    |_| usage_error(format!("invalid replica '{target}': expected NAME/NUMBER"));
-                let replica = number.map(str::parse).transpose().map_err(invalid)?;
-                Command::Logs { name: parse_name(name)?, replica, follow: self.follow }
+                let (name, replica) = parse_replica(&target)?;
+                Command::Logs { name, replica, follow: self.follow }
+            }
+            "snapshot" => {
+                let [target] = self.exactly(command)?;
+                let (name, replica) = parse_replica(&target)?;
+                if self.output.as_ref().is_some_and(|file| file == "-") {
+                    return Err(usage_error("a snapshot is not printed; name a file".into()));
+                }
+                let output = self.output.as_deref().map(absolute).transpose()?;
+                Command::Snapshot(Snapshot { name, replica, output, is_json: self.is_json })
             }
             "rm" => {
                 let [name] = self.exactly(command)?;
@@ -75,6 +82,14 @@ impl Arguments {
 
 fn parse_name(name: &str) -> anyhow::Result<Name> {
     name.parse().map_err(|rule| usage_error(format!("invalid container '{name}': {rule}")))
+}
+
+fn parse_replica(text: &str) -> anyhow::Result<(Name, Option<u16>)> {
+    let (name, number) = text.split_once('/').map_or((text, None), |(name, it)| (name, Some(it)));
+    let invalid =
+        |_| usage_error(format!("invalid replica '{text}': expected NAME/NUMBER, from 1 on"));
+    let number = number.map(str::parse).transpose().map_err(invalid)?;
+    Ok((parse_name(name)?, number.map(NonZeroU16::get)))
 }
 
 fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
@@ -127,6 +142,9 @@ mod tests {
             "run a.wasm --env A",
             "run a.wasm --nodes 2",
             "logs web/x",
+            "snapshot web/0",
+            "snapshot web --output -",
+            "snapshot web --files a",
             "rm ../x",
             "ps --cpu 1",
         ] {

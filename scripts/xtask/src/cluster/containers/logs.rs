@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use mesh::config::Name;
 
-use super::refusal;
+use super::{refusal, stacks};
 use crate::cluster::state::Description;
 use crate::cluster::{api, client};
 
@@ -38,7 +38,7 @@ pub(super) fn show(
                 if offset > from {
                     eprintln!("({} bytes are no longer kept)", offset - from);
                 }
-                stdout().write_all(&bytes)?;
+                stdout().write_all(&stacks::demangle(&bytes))?;
                 stdout().flush()?;
                 from = offset + bytes.len() as u64;
             }

@@ -1,7 +1,10 @@
 //! The commands for containers and their images.
 
+mod image;
 mod logs;
 mod run;
+mod snapshot;
+mod stacks;
 
 use std::io::{Write, stdout};
 use std::path::PathBuf;
@@ -15,6 +18,7 @@ use super::state::{Description, Folder};
 use super::{client, enter, status};
 use crate::script;
 pub(super) use run::Run;
+pub(super) use snapshot::Snapshot;
 
 /// Longer than nodes take to copy an image.
 const ANSWER_WITHIN: Duration = Duration::from_secs(120);
@@ -26,6 +30,7 @@ pub(super) enum Command {
     List { path: &'static str, is_json: bool },
     Logs { name: Name, replica: Option<u16>, follow: bool },
     Remove(Name),
+    Snapshot(Snapshot),
 }
 
 pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
@@ -40,6 +45,7 @@ pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
         Command::Logs { name, replica, follow } => {
             logs::show(&description, name, *replica, *follow)
         }
+        Command::Snapshot(command) => snapshot::take(&description, command),
         Command::Remove(name) => remove(&description, name),
     }
 }
@@ -103,4 +109,26 @@ fn to_tables(report: &Value) -> String {
         Some(status::align(&rows))
     };
     TABLES.into_iter().filter_map(table).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An empty directory, which is removed when the test ends.
+    pub(super) struct Scratch(pub(super) PathBuf);
+
+    impl Scratch {
+        pub(super) fn new(name: &str) -> Scratch {
+            let path = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
+            std::fs::create_dir(&path).unwrap();
+            Scratch(path)
+        }
+    }
+
+    impl Drop for Scratch {
+        fn drop(&mut self) {
+            _ = std::fs::remove_dir_all(&self.0);
+        }
+    }
 }

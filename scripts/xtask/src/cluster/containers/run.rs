@@ -1,22 +1,22 @@
 //! `run`: uploads a program, creates or updates its container, and waits until that runs.
 
 use std::io::{Write, stdout};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use base::limits::BLOB_MAX_BYTES;
 use mesh::config::Name;
 use serde_json::{Value, json};
 
-use super::{ANSWER_WITHIN, document};
-use crate::cluster::api::{self, Answer};
+use super::{ANSWER_WITHIN, document, image};
+use crate::cluster::api::{Answer, Nodes};
 use crate::cluster::client;
 use crate::cluster::launch::Progress;
 use crate::cluster::state::Description;
 use crate::script;
 
-const POLL_EVERY: Duration = Duration::from_millis(50);
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long a container may stay without room. Others may be draining.
 const PENDING_MAX: Duration = Duration::from_secs(3);
 /// Longer than an update takes to be rolled back.
@@ -28,6 +28,7 @@ pub(in crate::cluster) struct Run {
     pub(in crate::cluster) name: Option<String>,
     pub(in crate::cluster) arguments: Vec<String>,
     pub(in crate::cluster) environment: Vec<(String, String)>,
+    pub(in crate::cluster) files: Option<PathBuf>,
     pub(in crate::cluster) replicas: Option<u16>,
     pub(in crate::cluster) memory_mib: Option<u32>,
     pub(in crate::cluster) cpu_millis: Option<u64>,
@@ -67,13 +68,18 @@ pub(super) fn run(
     name: &Name,
     run: &Run,
 ) -> anyhow::Result<()> {
-    let digest = upload(description, file, name).with_context(|| file.display().to_string())?;
+    let image = image::build(file, run.files.as_deref())?;
+    let nodes = &mut Nodes::find(description)?;
+    let digest = upload(nodes, &image, name).with_context(|| file.display().to_string())?;
     let body = run.specification(format!("{name}@{digest}")).to_string();
-    let answer = document(api::ask(description, &format!("/v1/containers/{name}"), Some(&body))?)?;
-    let has_service = wait(description, name, answer["revision"].as_u64())? && !run.has_no_port;
+    let answer = document(nodes.ask(&format!("/v1/containers/{name}"), Some(&body))?)?;
+    let has_service = wait(nodes, name, answer["revision"].as_u64())? && !run.has_no_port;
     if has_service {
-        wait_for_instance(description, name)?;
-        let port = description.mesh_port(description.node_numbers().next().unwrap_or(1));
+        // The node that is suggested is one that knows an instance.
+        nodes.prefer_first();
+        wait_for_instance(nodes, name)?;
+        let is_asked = |node: &u16| description.http_port(*node) == nodes.latest();
+        let port = description.mesh_port(description.node_numbers().find(is_asked).unwrap_or(1));
         writeln!(
             stdout(),
             "container '{name}' is running\n\nTry: curl -H 'Host: {name}' 127.0.0.1:{port}/"
@@ -85,31 +91,22 @@ pub(super) fn run(
 }
 
 /// Returns the digest of the image.
-fn upload(description: &Description, file: &Path, name: &Name) -> anyhow::Result<String> {
-    let size = std::fs::metadata(file)?.len();
-    anyhow::ensure!(
-        size <= BLOB_MAX_BYTES as u64,
-        "an image has at most {} MiB",
-        BLOB_MAX_BYTES >> 20
-    );
-    let bytes = std::fs::read(file)?;
-    if size > 1 << 20 {
-        eprintln!("uploading {} KiB", size >> 10);
+fn upload(nodes: &mut Nodes, image: &[u8], name: &Name) -> anyhow::Result<String> {
+    if image.len() > 1 << 20 {
+        eprintln!("uploading {} KiB", image.len() >> 10);
     }
     let url = |port| format!("http://127.0.0.1:{port}/v1/images/{name}");
-    let request = |port| {
-        client::status_and_text(client::agent(ANSWER_WITHIN).put(url(port)).send(&bytes[..]))
-    };
-    let answer = document(api::send(description, request)?)?;
+    let request =
+        |port| client::status_and_text(client::agent(ANSWER_WITHIN).put(url(port)).send(image));
+    let answer = document(nodes.send(request)?)?;
     Ok(answer["digest"].as_str().context("the node has named no digest")?.into())
 }
 
 /// Waits until all replicas have started, or the update to this revision is over. Returns whether any runs.
-fn wait(description: &Description, name: &Name, update: Option<u64>) -> anyhow::Result<bool> {
+fn wait(nodes: &mut Nodes, name: &Name, update: Option<u64>) -> anyhow::Result<bool> {
     let (mut progress, mut last_change) = (Progress::new(), (0, Duration::ZERO));
     loop {
-        let status =
-            document(api::ask(description, &format!("/v1/containers/{name}/status"), None)?)?;
+        let status = document(nodes.ask(&format!("/v1/containers/{name}/status"), None)?)?;
         let container = &status["containers"][0];
         let replicas = status["replicas"].as_array().into_iter().flatten();
         let current: Vec<_> =
@@ -146,24 +143,28 @@ fn wait(description: &Description, name: &Name, update: Option<u64>) -> anyhow::
             script::on_this_cluster("ps")
         );
         progress.show(&format!("{started} of {wanted} replicas have started"));
-        std::thread::sleep(POLL_EVERY);
+        pause(&progress);
     }
 }
 
 /// A replica gets requests once it has passed its check. One that never does shows in `ps`.
-fn wait_for_instance(description: &Description, name: &Name) -> anyhow::Result<()> {
+fn wait_for_instance(nodes: &mut Nodes, name: &Name) -> anyhow::Result<()> {
     let progress = Progress::new();
     while progress.elapsed() < PENDING_MAX {
-        if let Answer::Document(health) =
-            api::ask(description, &format!("/v1/mesh/health/{name}"), None)?
+        if let Answer::Document(health) = nodes.ask(&format!("/v1/mesh/health/{name}"), None)?
             && health["instances"][0].is_object()
         {
             return Ok(());
         }
-        std::thread::sleep(POLL_EVERY);
+        pause(&progress);
     }
     eprintln!("no replica is healthy yet; see '{}'", logs_of(name));
     Ok(())
+}
+
+/// Most waits are short, and long ones should not keep the nodes busy.
+fn pause(progress: &Progress) {
+    std::thread::sleep((progress.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
 }
 
 fn logs_of(name: &Name) -> String {

@@ -1,0 +1,157 @@
+//! Makes an image of a program and a directory. Only names and contents count, so its digest is stable.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use base::limits::{BLOB_MAX_BYTES, WASI_INODES_MAX, WASI_PATH_MAX_BYTES};
+
+/// The entries of a directory and all below it: their paths, and the contents of those that are files.
+struct Tree {
+    entries: Vec<(String, Option<Vec<u8>>)>,
+    /// How many more bytes fit into the image.
+    room: usize,
+}
+
+pub(super) fn build(program: &Path, files: Option<&Path>) -> anyhow::Result<Vec<u8>> {
+    let mut image = read(program, BLOB_MAX_BYTES).with_context(|| program.display().to_string())?;
+    let Some(root) = files else { return Ok(image) };
+    let mut tree = Tree { entries: Vec::new(), room: BLOB_MAX_BYTES - image.len() };
+    tree.add_directory(root, "")?;
+    let entries: Vec<_> = tree.entries.iter().map(|(path, it)| (&**path, it.as_deref())).collect();
+    wasi::append_files(&mut image, &entries).with_context(|| root.display().to_string())?;
+    Ok(image)
+}
+
+/// Reads no more than fits, whatever size the file claims to have.
+fn read(file: &Path, room: usize) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(file)?.take(room as u64 + 1).read_to_end(&mut bytes)?;
+    let max_mib = BLOB_MAX_BYTES >> 20;
+    ensure!(bytes.len() <= room, "an image has at most {max_mib} MiB, including its files");
+    Ok(bytes)
+}
+
+impl Tree {
+    /// `prefix` is its path in the image: empty, or with a slash at the end.
+    fn add_directory(&mut self, directory: &Path, prefix: &str) -> anyhow::Result<()> {
+        let listing = fs::read_dir(directory).and_then(Iterator::collect);
+        let mut entries: Vec<fs::DirEntry> = listing.with_context(|| shown(directory))?;
+        entries.sort_by_key(fs::DirEntry::file_name);
+        for entry in entries {
+            if let Some(path) = self.add(&entry, prefix).with_context(|| shown(&entry.path()))? {
+                self.add_directory(&entry.path(), &format!("{path}/"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns its path in the image, if it is a directory.
+    fn add(&mut self, entry: &fs::DirEntry, prefix: &str) -> anyhow::Result<Option<String>> {
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let path = format!("{prefix}{}", name.to_str().context("its name is not UTF-8")?);
+        ensure!(path != "kv" && path != "net", "every container has its own /{path}");
+        ensure!(path.len() < WASI_PATH_MAX_BYTES, "a path has at most {WASI_PATH_MAX_BYTES} bytes");
+        ensure!(
+            self.entries.len() < WASI_INODES_MAX,
+            "an image has at most {WASI_INODES_MAX} files and directories"
+        );
+        let contents = match kind {
+            _ if kind.is_dir() => None,
+            _ if kind.is_file() => Some(read(&entry.path(), self.room)?),
+            _ if kind.is_symlink() => {
+                bail!("an image has no symbolic links; use a copy that was made with 'cp -RL'")
+            }
+            _ => bail!("an image has only regular files and directories"),
+        };
+        self.room -= contents.as_ref().map_or(0, Vec::len);
+        self.entries.push((path.clone(), contents));
+        Ok(kind.is_dir().then_some(path))
+    }
+}
+
+/// Names may have line ends and escape sequences.
+fn shown(path: &Path) -> String {
+    format!("{path:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+
+    use super::super::tests::Scratch;
+    use super::*;
+
+    const PROGRAM: &[u8] = b"\0asm\x01\0\0\0";
+
+    fn image_of(name: &str, fill: impl FnOnce(&Path)) -> Result<Vec<u8>, String> {
+        let scratch = Scratch::new(name);
+        let (program, root) = (scratch.0.join("a.wasm"), scratch.0.join("root"));
+        fs::write(&program, PROGRAM).unwrap();
+        fs::create_dir(&root).unwrap();
+        fill(&root);
+        build(&program, Some(&root)).map_err(|error| format!("{error:#}"))
+    }
+
+    #[test]
+    fn only_names_and_contents_count() {
+        let mut files = [("b", "1"), ("etc/kv", "2"), ("etc/.a b\n😀", ""), ("B", "3")];
+        let mut entries = files.map(|(path, text)| (path, Some(text.as_bytes()))).to_vec();
+        entries.push(("empty", None));
+        let mut expected = PROGRAM.to_vec();
+        wasi::append_files(&mut expected, &entries).unwrap();
+        for _ in 0..2 {
+            let image = image_of("stable", |root| {
+                ["etc", "empty"].iter().for_each(|it| fs::create_dir(root.join(it)).unwrap());
+                files.iter().for_each(|(path, text)| fs::write(root.join(path), text).unwrap());
+            });
+            assert_eq!(image.as_ref(), Ok(&expected));
+            files.reverse();
+        }
+    }
+
+    #[test]
+    fn errors_name_the_file_and_the_rule() {
+        let refused = |fill: &dyn Fn(&Path) -> std::io::Result<()>, expected: &str| {
+            let error = image_of("refused", |root| fill(root).unwrap()).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        };
+        refused(
+            &|root| std::os::unix::fs::symlink(".", root.join("a\n")),
+            "a\\n\": an image has no sym",
+        );
+        refused(&|root| fs::write(root.join(OsStr::from_bytes(b"\xff")), ""), "not UTF-8");
+        refused(
+            &|root| fs::create_dir(root.join("net")),
+            "net\": every container has its own /net",
+        );
+        refused(&|root| fs::create_dir_all(root.join("abc/".repeat(513))), "at most 2048 bytes");
+        refused(&|root| fs::remove_dir(root), "root\": No such file");
+        let fifo =
+            |root: &Path| Ok(nix::unistd::mkfifo(&root.join("a"), nix::sys::stat::Mode::S_IRWXU)?);
+        refused(&fifo, "only regular files");
+    }
+
+    #[test]
+    fn sizes_and_numbers_are_limited() {
+        let sized = |size: usize| {
+            let fill =
+                |root: &Path| File::create(root.join("a")).unwrap().set_len(size as u64).unwrap();
+            image_of("limits", fill).map(|image| image.len())
+        };
+        // The section and the entry take 33 bytes.
+        let most = BLOB_MAX_BYTES - PROGRAM.len() - 33;
+        assert_eq!(sized(most), Ok(BLOB_MAX_BYTES));
+        assert!(sized(most + 1).unwrap_err().contains("too large"));
+        assert!(sized(1 << 36).unwrap_err().contains("a\": an image has at most 16 MiB"));
+        let counted = |count: usize| {
+            image_of("limits", |root| {
+                (0..count).for_each(|it| fs::write(root.join(it.to_string()), "").unwrap())
+            })
+        };
+        assert!(counted(WASI_INODES_MAX).is_ok());
+        assert!(counted(WASI_INODES_MAX + 1).unwrap_err().contains("at most 4096 files"));
+    }
+}

@@ -1,0 +1,241 @@
+//! `snapshot NAME`: copies the state of a replica from its owner, restores it here as a check, and saves it.
+
+use std::fs::{self, File};
+use std::io::{Write, stdout};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context;
+use base::Instant;
+use crypto::Digest;
+use mesh::config::Name;
+use serde_json::{Value, json};
+use ureq::http::Response;
+use wasi::Archive;
+use wasm::SnapshotError;
+
+use super::{document, refusal};
+use crate::cluster::launch::Progress;
+use crate::cluster::state::Description;
+use crate::cluster::{api, client, paused};
+use crate::script;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+/// How long it waits for the snapshots of others.
+const BUSY_MAX: Duration = Duration::from_secs(60);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// The arguments of the command.
+#[derive(Debug)]
+pub(in crate::cluster) struct Snapshot {
+    pub(in crate::cluster) name: Name,
+    pub(in crate::cluster) replica: Option<u16>,
+    pub(in crate::cluster) output: Option<PathBuf>,
+    pub(in crate::cluster) is_json: bool,
+}
+
+/// What the owner has sent.
+#[derive(Default)]
+struct Captured {
+    parts: Vec<u8>,
+    image: String,
+    fuel: u64,
+    paused_nanos: u64,
+}
+
+/// The node that runs the replica.
+struct Owner {
+    agent: ureq::Agent,
+    port: u16,
+}
+
+pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Result<()> {
+    let output =
+        command.output.as_deref().map(|file| destination(file).with_context(|| cannot_write(file)));
+    let (output, name) = (output.transpose()?, &command.name);
+    let status = document(api::ask(description, &format!("/v1/containers/{name}/status"), None)?)?;
+    let (number, node) = find_replica(&status, name, command.replica)?;
+    paused::check(node)?;
+    let owner = Owner { agent: client::agent(ANSWER_WITHIN), port: description.http_port(node) };
+    let captured = owner.capture(name, number).with_context(|| format!("node {node}"))?;
+    let image =
+        owner.image(&captured.image).with_context(|| format!("the image on node {node}"))?;
+    let file = Archive::new(&image, &captured.parts)?.encode();
+    let archive = Archive::decode(&file)?;
+    let is_verified = verify(&archive)?;
+    if let Some(output) = &output {
+        save(output, &file).with_context(|| cannot_write(output))?;
+    }
+    let report = json!({
+        "replica": format!("{name}/{number}"),
+        "node": node,
+        "digest": format!("sha256:{}", archive.digest()),
+        "image": captured.image,
+        "size_bytes": archive.state_bytes(),
+        "chunks": archive.chunks(),
+        "fuel": captured.fuel,
+        "paused_ns": captured.paused_nanos,
+        "verified": is_verified,
+        "file": output.map(|output| output.to_string_lossy().into_owned()),
+    });
+    let text = if command.is_json { format!("{report}\n") } else { describe(&report) };
+    Ok(write!(stdout(), "{text}")?)
+}
+
+/// The number and the node of the wanted replica, or else of the first that runs.
+fn find_replica(status: &Value, name: &Name, wanted: Option<u16>) -> anyhow::Result<(u16, u16)> {
+    let replicas = status["replicas"].as_array().into_iter().flatten().filter_map(|it| {
+        let number = it["replica"].as_str()?.rsplit('/').next()?.parse().ok()?;
+        Some((number, u16::try_from(it["node"].as_u64()?).ok()?, it["phase"].as_str()?))
+    });
+    let runs = |phase| matches!(phase, "running" | "healthy" | "draining");
+    let found = replicas
+        .filter(|(number, ..)| wanted.is_none_or(|wanted| wanted == *number))
+        .min_by_key(|(number, _, phase)| (!runs(*phase), *number));
+    let ps = script::on_this_cluster("ps");
+    match (found, wanted) {
+        (Some((number, node, phase)), _) if runs(phase) => Ok((number, node)),
+        (Some((number, _, phase)), _) => {
+            anyhow::bail!("{name}/{number} does not run: its phase is '{phase}'; see '{ps}'")
+        }
+        (None, Some(number)) => anyhow::bail!("no replica {name}/{number}; see '{ps}'"),
+        (None, None) => anyhow::bail!("'{name}' has no replicas; see '{ps}'"),
+    }
+}
+
+impl Owner {
+    fn request(&self, is_post: bool, path: &str) -> anyhow::Result<Response<Vec<u8>>> {
+        let url = format!("http://127.0.0.1:{}{path}", self.port);
+        let response =
+            if is_post { self.agent.post(url).send(&[][..]) } else { self.agent.get(url).call() };
+        let (head, mut body) = response.context("no answer on its HTTP port")?.into_parts();
+        Ok(Response::from_parts(head, body.read_to_vec()?))
+    }
+
+    fn capture(&self, name: &Name, number: u16) -> anyhow::Result<Captured> {
+        let path = format!("/v1/containers/{name}/snapshot?replica={number}");
+        let (mut captured, mut progress) = (Captured::default(), Progress::new());
+        let mut response = self.request(true, &path)?;
+        while response.status() == 503 && progress.elapsed() < BUSY_MAX {
+            progress.show(String::from_utf8_lossy(response.body()).trim_end());
+            std::thread::sleep(RETRY_AFTER);
+            response = self.request(true, &path)?;
+        }
+        loop {
+            captured.parts.extend_from_slice(content(&response)?);
+            let field = |name| response.headers().get(name)?.to_str().ok();
+            if let Some((fuel, paused)) = field("coterie-fuel").zip(field("coterie-paused-ns")) {
+                (captured.fuel, captured.paused_nanos) = (fuel.parse()?, paused.parse()?);
+            }
+            let Some(next) = field("coterie-next") else {
+                captured.image = field("coterie-image").context("invalid response")?.into();
+                return Ok(captured);
+            };
+            progress.show(&format!("{} MiB are copied", captured.parts.len() >> 20));
+            response = self.request(true, &format!("{path}&next={next}"))?;
+        }
+    }
+
+    fn image(&self, digest: &str) -> anyhow::Result<Vec<u8>> {
+        let mut image = Vec::new();
+        for number in 0.. {
+            let response = self.request(false, &format!("/v1/images/{digest}/blocks/{number}"))?;
+            if response.status() == 404 && number > 0 {
+                break;
+            }
+            image.extend_from_slice(content(&response)?);
+        }
+        let is_intact = format!("sha256:{}", Digest::of(&image)) == digest;
+        anyhow::ensure!(is_intact, "its copy is damaged; the node will find that, and replace it");
+        Ok(image)
+    }
+}
+
+fn content(response: &Response<Vec<u8>>) -> anyhow::Result<&[u8]> {
+    match response.status().as_u16() {
+        200 => Ok(response.body()),
+        _ => Err(refusal(&String::from_utf8_lossy(response.body()))),
+    }
+}
+
+/// Returns whether this version of the runtime can tell that the snapshot is intact.
+fn verify(archive: &Archive<'_>) -> anyhow::Result<bool> {
+    match archive.restore(Instant::ORIGIN) {
+        Ok(_) => Ok(true),
+        Err(SnapshotError::OtherVersion) => {
+            eprintln!("not verified: the node has another version of the runtime than these tools");
+            Ok(false)
+        }
+        Err(error) => Err(error).context("the snapshot cannot be restored, and is not saved"),
+    }
+}
+
+fn cannot_write(file: &Path) -> String {
+    format!("cannot write {}", file.display())
+}
+
+/// The file that a path leads to. It is checked before the program is paused for nothing.
+fn destination(path: &Path) -> anyhow::Result<PathBuf> {
+    let file = fs::canonicalize(path).unwrap_or_else(|_| path.into());
+    // Saving replaces it, which must not happen to a device.
+    anyhow::ensure!(!file.exists() || file.is_file(), "it is not a regular file");
+    anyhow::ensure!(file.parent().is_some_and(Path::is_dir), "its directory does not exist");
+    Ok(file)
+}
+
+/// Only the owner may read the file, since it has the program's secrets. A failure leaves the old one.
+fn save(file: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    let draft = file.with_file_name(format!(".snapshot-{}", std::process::id()));
+    let mut output = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+    let saved = output.write_all(bytes).and_then(|()| output.sync_all());
+    saved.and_then(|()| fs::rename(&draft, file)).inspect_err(|_| _ = fs::remove_file(&draft))
+}
+
+fn describe(report: &Value) -> String {
+    let text = |key| report[key].as_str().unwrap_or_default();
+    let paused = base::Duration::from_nanos(report["paused_ns"].as_u64().unwrap_or(0));
+    let mut lines = vec![
+        format!("replica  {} on node {}", text("replica"), report["node"]),
+        format!("digest   {}", text("digest")),
+        format!("size     {} bytes, {} chunks", report["size_bytes"], report["chunks"]),
+        format!("fuel     {}", report["fuel"]),
+        format!("paused   {paused}"),
+    ];
+    lines.extend(report["file"].as_str().map(|file| format!("file     {file}")));
+    lines.join("\n") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::super::tests::Scratch;
+    use super::*;
+
+    #[test]
+    fn the_default_is_the_first_replica_that_runs() {
+        let status = json!({ "replicas": [
+            { "replica": "web/1", "node": 1, "phase": "backing_off" },
+            { "replica": "web/10", "node": 2, "phase": "running" },
+            { "replica": "web/2", "node": 3, "phase": "healthy" },
+        ] });
+        let find = |wanted| find_replica(&status, &"web".parse().unwrap(), wanted);
+        assert_eq!((find(None).unwrap(), find(Some(10)).unwrap()), ((2, 3), (10, 2)));
+        assert!(find(Some(1)).unwrap_err().to_string().contains("'backing_off'"));
+        assert!(find(Some(3)).unwrap_err().to_string().starts_with("no replica web/3"));
+    }
+
+    #[test]
+    fn the_file_is_private_and_replaces_only_a_regular_one() {
+        let scratch = Scratch::new("snapshot");
+        let (file, link) = (scratch.0.join("file"), scratch.0.join("link"));
+        fs::write(&file, "old").unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        save(&destination(&link).unwrap(), b"new").unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"new");
+        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 2);
+        assert!(destination(&scratch.0).is_err() && destination(&file.join("a")).is_err());
+    }
+}
