@@ -3,7 +3,7 @@
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use super::figures::Figures;
 use super::{conditions, load};
@@ -17,6 +17,9 @@ pub(super) const NAME: &str = "bench";
 /// The number of nodes, and of connections in total, that are tried for the first write after a failure.
 const PROBED_NODES: usize = 3;
 const PROBES: usize = 96;
+/// The longest time for anything to happen in [`wait_until`], and the pause between its polls.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// The name of a second cluster, for benchmarks that compare two.
 pub(super) const OTHER: &str = "bench-other";
@@ -180,7 +183,7 @@ pub(super) fn leader(description: &Description) -> anyhow::Result<u16> {
         if let Some(leader) = status::leader(&status::of(description)) {
             return Ok(leader);
         }
-        anyhow::ensure!(clock::now() < deadline, "no leader was elected within ten seconds");
+        ensure!(clock::now() < deadline, "no leader was elected within ten seconds");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -202,7 +205,21 @@ fn wait_until_caught_up(description: &Description) -> anyhow::Result<()> {
         if commits.is_some_and(|commits| commits.iter().all(|commit| *commit == commits[0])) {
             return Ok(());
         }
-        anyhow::ensure!(clock::now() < deadline, "a node has not caught up after 30 s");
+        ensure!(clock::now() < deadline, "a node has not caught up after 30 s");
         std::thread::sleep(Duration::from_millis(50));
     }
+}
+
+/// Polls until something has happened.
+pub(super) fn wait_until(
+    what: &str,
+    mut holds: impl FnMut() -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    let started = clock::now();
+    while !holds()? {
+        interrupt::check()?;
+        ensure!(started.elapsed() < WAIT_MAX, "waited {} s until {what}", WAIT_MAX.as_secs());
+        std::thread::sleep(POLL_EVERY);
+    }
+    Ok(())
 }

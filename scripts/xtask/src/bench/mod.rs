@@ -4,9 +4,12 @@ mod bft;
 mod clients;
 mod cluster;
 mod conditions;
+mod containers;
 mod core;
 mod crowd;
 mod figures;
+mod generator;
+mod http;
 mod instructions;
 mod load;
 mod machines;
@@ -18,14 +21,17 @@ mod sim;
 mod sizes;
 mod soak;
 mod speed;
+mod steady;
 mod tracing;
 mod turns;
 mod wasm;
 
 use std::ffi::OsString;
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context;
 use lexopt::prelude::*;
 
 use crate::image::{self, Image};
@@ -43,12 +49,19 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let mut parser = lexopt::Parser::from_args(arguments);
     let (mut name, mut is_json, mut is_quick, mut is_smp) = (None, false, false, false);
     let (mut against, mut parts) = (None, Vec::new());
+    let (mut booted, mut modules) = (None, None);
     while let Some(argument) = parser.next()? {
         match argument {
             Long("json") => is_json = true,
             Long("quick") => is_quick = true,
             Long("smp") => is_smp = true,
-            Long("against") => against = Some(turns::other_image(parser.value()?.into())?),
+            Long("against") => against = Some(image_path("--against", parser.value()?)?),
+            Long("image") if name.as_deref() == Some("containers") => {
+                booted = Some(image_path("--image", parser.value()?)?)
+            }
+            Long("modules") if name.as_deref() == Some("differential") => {
+                modules = Some(parser.value()?.parse()?)
+            }
             Long("list") => {
                 write!(std::io::stdout(), "{LIST}")?;
                 return Ok(ExitCode::SUCCESS);
@@ -64,7 +77,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             _ => return Err(argument.unexpected().into()),
         }
     }
-    if let Some(image) = name.as_deref().and_then(|name| image_of(name, is_smp)) {
+    if let Some(image) = name.as_deref().and_then(|name| image_of(name, is_smp))
+        && booted.is_none()
+    {
         image::build(image)?;
     }
     let figures = match name.as_deref() {
@@ -86,6 +101,8 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("trace") => tracing::measure(is_quick, against)?,
         Some("mesh") => mesh::measure(&parts, is_quick)?,
         Some("wasm") => wasm::measure(is_quick)?,
+        Some("differential") => wasm::differential::measure(is_quick, modules)?,
+        Some("containers") => containers::measure(is_quick, booted)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
@@ -107,11 +124,16 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     Ok(if figures.is_incomplete() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
+/// The absolute path of the image after an option: benchmarks change their working directory.
+fn image_path(option: &str, path: OsString) -> anyhow::Result<PathBuf> {
+    std::fs::canonicalize(&path).with_context(|| format!("{option} {}", path.display()))
+}
+
 /// What a benchmark boots, if anything.
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" => Some(Image::Release),
-        "clients" | "sizes" | "latency" | "trace" | "mesh" => Some(Image::Release),
+        "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),
         "net" | "rss" => Some(Image::Release),

@@ -1,18 +1,10 @@
 //! Compares two clusters that run at the same time. They take turns, because the speed of a shared host
 //! changes from minute to minute.
 
-use std::path::PathBuf;
-
-use anyhow::Context;
 use redis::Connection;
 
 use super::figures::percentile;
 use crate::{clock, interrupt};
-
-/// The absolute path of the image after `--against`: benchmarks change their working directory.
-pub(super) fn other_image(path: PathBuf) -> anyhow::Result<PathBuf> {
-    path.canonicalize().with_context(|| format!("--against {}", path.display()))
-}
 
 /// The commands per second of each cluster in each of its turns.
 pub(super) struct Rates(Vec<Vec<f64>>);

@@ -12,7 +12,7 @@ use anyhow::Context;
 use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
-use super::http::Connection;
+use crate::bench::http::Connection;
 use crate::clock;
 
 const BODY_BYTES: usize = 1_024;

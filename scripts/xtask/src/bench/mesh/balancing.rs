@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::Effort;
 use super::backend::Backend;
-use super::generator::{Generator, Pace};
 use super::nodes::{self, Api};
 use crate::bench::figures::Figures;
 use crate::bench::figures::Target::AtLeast;
+use crate::bench::generator::{Generator, Pace};
 use crate::bench::machines;
 use crate::clock;
 use crate::cluster::up::Options;

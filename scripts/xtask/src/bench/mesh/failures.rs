@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 
 use super::Effort;
 use super::backend::{Backend, Fault};
-use super::generator::{Generator, Pace};
 use super::nodes::{self, Api};
 use crate::bench::figures::Target::AtMost;
 use crate::bench::figures::{Figures, percentile};
+use crate::bench::generator::{Generator, Pace};
+use crate::bench::machines;
 use crate::clock;
 use crate::cluster::state::Description;
 
@@ -144,7 +145,7 @@ fn time_checks(apis: &[Api], ports: &[u16], fault: Option<Fault>) -> anyhow::Res
         None => backends.clear(),
     }
     let mut noticed: Vec<Option<Instant>> = vec![None; ports.len()];
-    nodes::wait_until("all instances are unhealthy", || {
+    machines::wait_until("all instances are unhealthy", || {
         let views = apis.iter().map(|api| api.get("health/idle")).collect::<Result<Vec<_>, _>>()?;
         for (port, noticed) in ports.iter().zip(&mut noticed) {
             let is_down =

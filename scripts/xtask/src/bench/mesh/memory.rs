@@ -7,10 +7,10 @@ use anyhow::Context;
 
 use super::Effort;
 use super::backend::Backend;
-use super::generator::Pace;
 use super::proxies::{self, Guest, Proxy};
 use crate::bench::figures::Figures;
 use crate::bench::figures::Target::AtMost;
+use crate::bench::generator::Pace;
 use crate::bench::{machines, meter};
 use crate::cluster::up::Options;
 use crate::interrupt;

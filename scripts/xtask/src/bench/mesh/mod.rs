@@ -3,8 +3,6 @@
 mod backend;
 mod balancing;
 mod failures;
-mod generator;
-mod http;
 mod memory;
 mod native;
 mod nodes;

@@ -11,7 +11,7 @@ use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::Options;
 use crate::{clock, interrupt};
 
-/// The longest time for a request, and for anything to happen.
+/// The longest time for a request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// The distance from the port base to ports that no node has. Unlike ephemeral ones, they stay free while a
@@ -32,20 +32,6 @@ pub(super) fn boot_three(backends: u16) -> anyhow::Result<(Description, Vec<u16>
 pub(super) fn allow(description: &mut Description, ports: &[u16]) -> anyhow::Result<()> {
     description.allowed_ports.extend(ports);
     Folder::of(&description.name)?.save(description)
-}
-
-/// Polls until something has happened.
-pub(super) fn wait_until(
-    what: &str,
-    mut holds: impl FnMut() -> anyhow::Result<bool>,
-) -> anyhow::Result<()> {
-    let started = clock::now();
-    while !holds()? {
-        interrupt::check()?;
-        ensure!(started.elapsed() < TIMEOUT, "waited {} s until {what}", TIMEOUT.as_secs());
-        std::thread::sleep(POLL_EVERY);
-    }
-    Ok(())
 }
 
 /// A client of the mesh's API on one node. It keeps its connection. Paths follow `/v1/mesh/`.

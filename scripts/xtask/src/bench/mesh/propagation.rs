@@ -10,10 +10,10 @@ use anyhow::{Context, anyhow, ensure};
 use serde_json::json;
 
 use super::Effort;
-use super::nodes::{Api, wait_until};
+use super::nodes::Api;
 use crate::bench::figures::Target::AtMost;
 use crate::bench::figures::{Figures, percentile};
-use crate::bench::machines;
+use crate::bench::machines::{self, wait_until};
 use crate::cluster::state::Services;
 use crate::cluster::up::Options;
 use crate::{clock, interrupt};

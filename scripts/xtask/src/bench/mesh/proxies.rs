@@ -8,9 +8,9 @@ use std::process::{Child, Command};
 use anyhow::{Context, ensure};
 use nix::unistd::Pid;
 
-use super::generator::{Generator, Pace};
 use super::nodes::{self, Api};
 use crate::bench::figures::Figures;
+use crate::bench::generator::{Generator, Pace};
 use crate::bench::machines;
 use crate::cluster::process::{self, Role};
 use crate::cluster::state::Description;
@@ -92,7 +92,7 @@ impl Proxy {
             children.push((1, start_linux(guest, description, backend)?));
         }
         let port = description.mesh_port(1);
-        nodes::wait_until(&format!("{} forwards a request", guest.name()), || {
+        machines::wait_until(&format!("{} forwards a request", guest.name()), || {
             launch::check_machines(&mut children)?;
             let has_booted = || {
                 fs::read_to_string(machine::serial_log(1)).is_ok_and(|log| log.contains("linux: "))

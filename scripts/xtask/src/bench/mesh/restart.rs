@@ -6,10 +6,11 @@ use anyhow::{anyhow, ensure};
 
 use super::Effort;
 use super::backend::Backend;
-use super::generator::{Generator, Pace, Tally};
 use super::nodes::{self, Api};
 use crate::bench::figures::Figures;
 use crate::bench::figures::Target::AtMost;
+use crate::bench::generator::{Generator, Pace, Tally};
+use crate::bench::machines;
 use crate::cluster::state::Description;
 
 const INSTANCES: u16 = 3;
@@ -65,7 +66,7 @@ fn restart(api: &Api, old: Backend) -> anyhow::Result<Backend> {
     ensure!(answer["may_stop"] == true, "a removal was answered with {answer}");
     drop(old);
     let new = start(api, port)?;
-    nodes::wait_until("a restarted instance gets requests", || Ok(new.requests() > 0))?;
+    machines::wait_until("a restarted instance gets requests", || Ok(new.requests() > 0))?;
     Ok(new)
 }
 

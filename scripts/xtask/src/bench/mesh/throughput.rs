@@ -8,10 +8,10 @@ use nix::unistd::Pid;
 
 use super::Effort;
 use super::backend::Backend;
-use super::generator::{Generator, Pace, Tally};
 use super::proxies::{self, Guest, Proxy};
 use crate::bench::figures::Target::{AtLeast, AtMost};
 use crate::bench::figures::{Figures, percentile};
+use crate::bench::generator::{Generator, Pace, Tally};
 use crate::bench::{instructions, meter};
 use crate::cluster::state::Description;
 use crate::cluster::up::{AccelOption, Options};

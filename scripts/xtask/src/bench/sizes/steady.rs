@@ -1,23 +1,19 @@
 //! The write latency of a steady client during heavy work on a large store.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use redis::Connection;
 
 use super::{Size, boot};
-use crate::bench::figures::{Figures, Target, percentile};
+use crate::bench::figures::{Figures, Target};
 use crate::bench::machines;
+use crate::bench::steady::{self, during};
 use crate::cluster::state::Folder;
 use crate::cluster::{client, members};
 use crate::{clock, interrupt};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The time between two steady writes.
-const EVERY: Duration = Duration::from_millis(5);
-/// They take turns: one connection alone would queue writes as soon as one of them takes longer than that.
-const CLIENTS: u32 = 16;
 const VALUE_BYTES: usize = 1024;
 /// The memory of one value with its key.
 const STORED_BYTES: usize = 1152;
@@ -33,13 +29,7 @@ pub(super) fn measure(size: &Size, calm: Duration, figures: &mut Figures) -> any
     let port = description.resp_port(leader);
     let mut connection = client::redis(port, TIMEOUT)?;
     let count = capacity(&mut connection)? / 100 * FILLED_PERCENT / STORED_BYTES;
-    figures.condition(
-        "large store",
-        format!(
-            "{count} values of 1 KiB, a write of 100 bytes every {} ms on {CLIENTS} connections in turn",
-            EVERY.as_millis()
-        ),
-    );
+    figures.condition("large store", format!("{count} values of 1 KiB, {}", steady::describe()));
     write_all(&mut connection, count)?;
 
     let (_, before) = during(port, || pause(calm))?;
@@ -127,44 +117,4 @@ fn join() -> anyhow::Result<f64> {
     let started = clock::now();
     members::add_one(Folder::of(machines::NAME)?)?;
     Ok((clock::now() - started).as_secs_f64())
-}
-
-/// Clients write at a steady rate during an event. Returns its result, and the 99th percentile of the write
-/// latency in milliseconds.
-fn during<T>(port: u16, event: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64)> {
-    let connections = (0..CLIENTS).map(|_| client::redis(port, TIMEOUT));
-    let connections = connections.collect::<anyhow::Result<Vec<_>>>()?;
-    let is_over = AtomicBool::new(false);
-    let start = clock::now();
-    std::thread::scope(|scope| {
-        let write = |(client, connection)| {
-            let is_over = &is_over;
-            scope.spawn(move || write_steadily(connection, start + EVERY * client, is_over))
-        };
-        let clients: Vec<_> = (0..).zip(connections).map(write).collect();
-        let result = event();
-        is_over.store(true, Ordering::Relaxed);
-        let mut latencies = Vec::new();
-        for client in clients {
-            latencies.extend(client.join().expect("writing does not panic")?);
-        }
-        Ok((result?, percentile(&mut latencies, 99.0)))
-    })
-}
-
-/// Writes at its turns until it is over. Returns the latencies in milliseconds, each from the scheduled time.
-fn write_steadily(
-    mut connection: Connection,
-    first: Instant,
-    is_over: &AtomicBool,
-) -> anyhow::Result<Vec<f64>> {
-    let mut latencies = Vec::new();
-    let mut due = first;
-    while !is_over.load(Ordering::Relaxed) {
-        std::thread::sleep(due.saturating_duration_since(clock::now()));
-        redis::cmd("SET").arg("steady").arg(&[b's'; 100][..]).query::<()>(&mut connection)?;
-        latencies.push((clock::now() - due).as_secs_f64() * 1_000.0);
-        due += EVERY * CLIENTS;
-    }
-    Ok(latencies)
 }

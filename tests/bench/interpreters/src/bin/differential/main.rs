@@ -2,7 +2,8 @@
 //!
 //! Usage: differential FIRST_SEED COUNT [FILE]
 //!
-//! It prints each seed that shows a difference. FILE receives the module of the last seed.
+//! It names each seed that shows a difference on standard error, and prints the totals as JSON. FILE receives
+//! the module of the last seed.
 
 #![forbid(unsafe_code)]
 
@@ -34,7 +35,7 @@ struct Observed {
     memory: Vec<u8>,
 }
 
-#[derive(Default, Debug)]
+#[derive(Default)]
 struct Totals {
     modules: u64,
     calls_returned: usize,
@@ -125,11 +126,20 @@ fn main() -> ExitCode {
             compare_validation(&binary, &mut prng, &mut totals);
         });
         if catch_unwind(compare).is_err() {
-            println!("seed {seed} shows a difference");
+            eprintln!("seed {seed} shows a difference");
             totals.differences += 1;
         }
         totals.modules += 1;
     }
-    println!("{totals:?}");
+    let printed = serde_json::json!({
+        "modules": totals.modules,
+        "calls_returned": totals.calls_returned,
+        "calls_trapped": totals.calls_trapped,
+        "fuel": totals.fuel,
+        "snapshots": totals.snapshots,
+        "valid_mutants": totals.valid_mutants,
+        "differences": totals.differences,
+    });
+    println!("{printed}");
     if totals.differences == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -7,6 +7,7 @@
 
 mod ours;
 mod peers;
+mod process;
 mod wasi;
 
 use std::alloc::System;
@@ -144,6 +145,7 @@ fn main() {
     snapshots(&read("zlib"), &mut figures);
     footprint("rust", &read("hello"), &mut figures);
     footprint("c", &read("greet"), &mut figures);
+    process::measure(&read("server"), &mut figures);
     steps(&read("json"), &mut figures);
     println!("{}", Value::Object(figures.0));
 }

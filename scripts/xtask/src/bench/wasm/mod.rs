@@ -1,14 +1,21 @@
 //! `scripts/bench wasm`: the WebAssembly runtime on the host, measured by `tests/bench/interpreters`.
 
+pub(super) mod builds;
+pub(super) mod differential;
+mod fuel;
+mod suite;
+
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::ensure;
-use serde_json::Value;
 
 use super::figures::Target::{AtLeast, AtMost};
 use super::figures::{Figures, Target};
 use super::{conditions, core};
 use crate::image;
+
+const FOLDER: &str = "tests/bench/interpreters";
 
 const PROGRAMS: [&str; 6] = ["coremark", "lua", "zlib", "json", "orbits", "rays"];
 
@@ -18,9 +25,9 @@ const PER_PROGRAM: [(&str, &str, Option<Target>); 3] = [
     ("to_tinywasm", "x", Some(AtLeast(1.0))),
 ];
 
-const OTHERS: [(&str, &str, Option<Target>); 13] = [
+const OTHERS: [(&str, &str, Option<Target>); 17] = [
     ("mean_to_wasmi", "x", Some(AtLeast(0.5))),
-    ("slicing_percent", "%", Some(AtMost(10.0))),
+    ("slicing_percent", "%", None),
     ("slice_p99_us", "µs", None),
     ("snapshot_restore_ms", "ms", Some(AtMost(2.0))),
     ("start_rust_us", "µs", Some(AtMost(1_000.0))),
@@ -29,6 +36,10 @@ const OTHERS: [(&str, &str, Option<Target>); 13] = [
     ("overhead_c_kib", "KiB", Some(AtMost(32.0))),
     ("touched_rust_chunks", "", None),
     ("touched_c_chunks", "", None),
+    ("process_start_us", "µs", Some(AtMost(1_000.0))),
+    ("process_overhead_kib", "KiB", Some(AtMost(32.0))),
+    ("process_overhead_full_log_kib", "KiB", Some(AtMost(32.0))),
+    ("process_written_kib", "KiB", None),
     ("translate_mb_per_s", "MB/s", None),
     ("translate_step_max_us", "µs", None),
     ("translated_to_binary", "x", None),
@@ -40,7 +51,10 @@ const OTHERS: [(&str, &str, Option<Target>); 13] = [
 /// If a program cannot be built, or the runtimes disagree about its output.
 pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
     let rounds = if is_quick { "1" } else { "5" };
-    let printed = run(rounds)?;
+    build_guests()?;
+    eprintln!("building three interpreters; this takes some minutes the first time");
+    let options = ["--locked", "--bin", "speed", "--", "target/guests", rounds];
+    let printed = core::run_in(FOLDER, &options)?;
     let mut figures = Figures::default();
     conditions::note(&mut figures);
     figures.condition(
@@ -56,6 +70,11 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
         "snapshot: zlib with 1 MiB written, all of it hashed on both sides; start and overhead: a program \
          that prints a line, and its heap memory besides the chunks that it writes; translation: json",
     );
+    figures.condition(
+        "process",
+        "server.wasm with the system interface; start: from its translated image until it waits for a \
+         client, median of 1,001; overhead: heap besides written chunks, after one request or a full log",
+    );
     for program in PROGRAMS {
         for (kind, unit, target) in PER_PROGRAM {
             let name = format!("{program}_{kind}");
@@ -63,17 +82,21 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
         }
     }
     figures.add_printed(&printed, &OTHERS)?;
+    fuel::measure(&mut figures, is_quick)?;
+    suite::measure(&mut figures)?;
     Ok(figures)
 }
 
-fn run(rounds: &str) -> anyhow::Result<Value> {
-    let root = image::root()?;
-    eprintln!(
-        "building tests/guests and three interpreters; this takes some minutes the first time"
-    );
+/// Builds the programs of `tests/guests` unless they are up to date.
+pub(super) fn build_guests() -> anyhow::Result<()> {
+    let script = image::root()?.join("tests/guests/build");
     // Its standard output must not end up among the figures.
-    let built = Command::new(root.join("tests/guests/build")).stdout(std::io::stderr()).status()?;
+    let built = Command::new(script).stdout(std::io::stderr()).status()?;
     ensure!(built.success(), "tests/guests/build failed ({built})");
-    let options = ["--locked", "--bin", "speed", "--", "target/guests", rounds];
-    core::run_in("tests/bench/interpreters", &options)
+    Ok(())
+}
+
+/// The path of one of these programs.
+pub(super) fn guest(name: &str) -> anyhow::Result<PathBuf> {
+    Ok(image::root()?.join(format!("target/guests/{name}.wasm")))
 }

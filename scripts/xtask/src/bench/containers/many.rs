@@ -1,0 +1,85 @@
+//! 512 small servers in three machines of 256 MiB.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context;
+use base::limits::MESH_SERVICES_MAX;
+use serde_json::{Value, json};
+
+use super::Setup;
+use super::rig::Rig;
+use crate::bench::figures::{Figures, Target};
+use crate::bench::machines::wait_until;
+use crate::clock;
+
+const REPLICAS: usize = 512;
+/// Each container is a service.
+const CONTAINERS: usize = MESH_SERVICES_MAX;
+
+pub(super) fn measure(figures: &mut Figures, setup: &Setup) -> anyhow::Result<()> {
+    let each = REPLICAS / CONTAINERS;
+    figures.condition(
+        "many",
+        format!(
+            "{CONTAINERS} containers of server.wasm with {each} replicas of 256 KiB each, created one after \
+             another in 3 nodes of 256 MiB; times are from the first request; heap: the growth in all \
+             nodes, with written chunks, the image, the log and the mesh, once all have answered"
+        ),
+    );
+    let rig = Rig::boot(setup, 3, 256)?;
+    let heap_before = heap_bytes(&rig)?;
+    rig.run("server", "c0", &["--replicas", "0"])?;
+    let resources = json!({
+        "cpu_millis": 5,
+        "memory_bytes": 256 << 10,
+        "bandwidth_bytes_per_second": 100_000,
+    });
+    let body = json!({ "image": "c0", "replicas": each, "resources": resources });
+    let started = clock::now();
+    for number in 0..CONTAINERS {
+        rig.request(1, &format!("/v1/containers/c{number}"), Some(&body))?;
+    }
+    wait_until("all replicas run", || Ok(running(&rig)?.len() == REPLICAS))?;
+    figures.add("many_run_s", started.elapsed().as_secs_f64(), "s", None);
+    let mut answered = 0;
+    let result = wait_until("all replicas have answered", || {
+        answered = ask_silent(&rig)?;
+        Ok(answered == REPLICAS)
+    });
+    figures.add("many_answered", answered as f64, "", Some(Target::AtLeast(REPLICAS as f64)));
+    result?;
+    figures.add("many_answered_s", started.elapsed().as_secs_f64(), "s", None);
+    let heap_kib = (heap_bytes(&rig)? - heap_before) / 1_024.0;
+    figures.add("many_heap_per_replica_kib", heap_kib / REPLICAS as f64, "KiB", None);
+    let starts = rig.total("coterie_schedule_starts_total")?;
+    figures.add("many_restarts", starts - REPLICAS as f64, "", Some(Target::AtMost(0.0)));
+    Ok(())
+}
+
+/// The heap in use on all nodes. The store frees what containers borrow from it, in banks of 256 KiB, so
+/// that is added again.
+fn heap_bytes(rig: &Rig) -> anyhow::Result<f64> {
+    let mut bytes = rig.total("coterie_heap_bytes")?;
+    for node in rig.description.node_numbers() {
+        let borrowed = rig.get(node, "/v1/schedule")?["borrowed_bytes"].as_f64();
+        bytes += borrowed.context("the node does not say what containers have borrowed")?;
+    }
+    Ok(bytes)
+}
+
+fn running(rig: &Rig) -> anyhow::Result<Vec<Value>> {
+    let of_nodes = rig.description.node_numbers().map(|node| rig.running(node));
+    Ok(of_nodes.collect::<anyhow::Result<Vec<_>>>()?.concat())
+}
+
+/// Sends requests to the containers of replicas that have sent nothing yet. Returns how many have.
+fn ask_silent(rig: &Rig) -> anyhow::Result<usize> {
+    let (answered, silent): (Vec<_>, Vec<_>) =
+        running(rig)?.into_iter().partition(|replica| replica["sent_bytes"].as_u64() > Some(0));
+    let names = silent.iter().filter_map(|replica| replica["replica"].as_str()?.split('/').next());
+    for name in names.collect::<BTreeSet<_>>() {
+        // A proxy may prefer one instance, but the three do not agree on which.
+        rig.description.node_numbers().for_each(|node| _ = rig.greets(node, name));
+    }
+    Ok(answered.len())
+}
