@@ -1,6 +1,7 @@
 //! 512 small servers in three machines of 256 MiB.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::Context;
 use base::limits::MESH_SERVICES_MAX;
@@ -15,6 +16,8 @@ use crate::clock;
 const REPLICAS: usize = 512;
 /// Each container is a service.
 const CONTAINERS: usize = MESH_SERVICES_MAX;
+/// A node looks at its heap only from time to time, and reports 0 before that.
+const SAMPLED_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) fn measure(figures: &mut Figures, setup: &Setup) -> anyhow::Result<()> {
     let each = REPLICAS / CONTAINERS;
@@ -59,6 +62,7 @@ pub(super) fn measure(figures: &mut Figures, setup: &Setup) -> anyhow::Result<()
 /// The heap in use on all nodes. The store frees what containers borrow from it, in banks of 256 KiB, so
 /// that is added again.
 fn heap_bytes(rig: &Rig) -> anyhow::Result<f64> {
+    std::thread::sleep(SAMPLED_WITHIN);
     let mut bytes = rig.total("coterie_heap_bytes")?;
     for node in rig.description.node_numbers() {
         let borrowed = rig.get(node, "/v1/schedule")?["borrowed_bytes"].as_f64();

@@ -100,14 +100,18 @@ impl Build {
     }
 }
 
-/// Paths are relative to a folder in [`STAGED`]. The profile is that of `tests/bench/interpreters`.
+/// Paths are relative to a folder in [`STAGED`]. The profile is that of `tests/bench/interpreters`. The
+/// packages need different names, or cargo takes one for the other in their common target folder.
 fn manifest(name: &str) -> String {
     format!(
         r#"[package]
-name = "wasm"
+name = "wasm-{name}"
 edition = "2024"
 
 [workspace]
+
+[lib]
+name = "wasm"
 
 [[bin]]
 name = "{name}"

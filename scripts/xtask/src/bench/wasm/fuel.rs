@@ -53,6 +53,8 @@ pub(super) fn measure(figures: &mut Figures, is_quick: bool) -> anyhow::Result<(
         Ok([own?, checked?, unchecked?])
     };
     let counts = PROGRAMS.into_iter().map(count).collect::<anyhow::Result<Vec<_>>>()?;
+    let differ = |[own, checked, unchecked]: &Costs| *own > checked * 1.001 && checked > unchecked;
+    ensure!(counts.iter().all(differ), "the copies do not save instructions: {counts:?}");
     figures.add("fuel_and_dirty_instructions_percent", more_percent(&counts, 2), "%", None);
     figures.add("fuel_and_dirty_checked_instructions_percent", more_percent(&counts, 1), "%", None);
     Ok(())
