@@ -1,7 +1,7 @@
 //! What fuel limits and dirty flags cost: the runtime compared with copies that have neither.
 //!
 //! The bounds check of the code is also the check of the fuel, so there are two copies. The target applies to
-//! the one without that check, which charges all of it to fuel.
+//! both: the one without that check executes the fewest instructions, but is not always the faster one.
 
 use std::process::Command;
 
@@ -38,8 +38,9 @@ pub(super) fn measure(figures: &mut Figures, is_quick: bool) -> anyhow::Result<(
         );
         times.push(costs);
     }
-    figures.add("fuel_and_dirty_percent", more_percent(&times, 2), "%", Some(Target::AtMost(10.0)));
-    figures.add("fuel_and_dirty_checked_percent", more_percent(&times, 1), "%", None);
+    let target = Some(Target::AtMost(10.0));
+    figures.add("fuel_and_dirty_percent", more_percent(&times, 2), "%", target);
+    figures.add("fuel_and_dirty_checked_percent", more_percent(&times, 1), "%", target);
     if is_quick || Command::new("valgrind").arg("--version").output().is_err() {
         figures.condition(
             "instructions",
