@@ -46,6 +46,10 @@ pub use node::{FinishedSpans, Hardware, MachineReport, Node};
 pub use output::{Card, Output, RequestId, Stop};
 pub use replica::SnapshotCounts;
 pub use services::containers::ImageHardware;
+#[cfg(feature = "slicing")]
+pub use services::containers::slicing::{
+    ContainerMutant, Ending, FinalState, Slicer, SlicerReport,
+};
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
 pub use settings::{
     Beginning, Collector, Outside, Reads, Sampling, Settings, SettingsError, Tracing,

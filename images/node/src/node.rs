@@ -243,6 +243,13 @@ impl Node {
         &self.faults
     }
 
+    /// Lets tests disturb the programs of containers.
+    #[cfg(feature = "slicing")]
+    pub fn slicer(&mut self) -> &mut crate::Slicer {
+        let service = self.services.get_mut(&crate::services::containers::DEFINITION);
+        service.and_then(|it| it.slicer()).expect("a service with a state machine always runs")
+    }
+
     /// Handles a received frame.
     pub fn handle_frame(&mut self, card: Card, frame: Frame, now: Instant) {
         self.note_time(now);

@@ -101,6 +101,12 @@ pub(crate) trait Service {
         None
     }
 
+    /// What disturbs the service's programs, if it runs any.
+    #[cfg(feature = "slicing")]
+    fn slicer(&mut self) -> Option<&mut crate::Slicer> {
+        None
+    }
+
     /// Adds the service's metrics to the page.
     fn write_metrics(&self, _page: &mut Page, _view: &View<'_>) {}
 

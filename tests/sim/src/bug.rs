@@ -7,13 +7,16 @@ pub enum Bug {
     Raft(raft::Mutant),
     /// A bug in the key-value service.
     Kv(kv::Mutant),
+    /// A bug in what runs containers.
+    Containers(node::ContainerMutant),
 }
 
 impl Bug {
     /// All bugs.
     pub fn all() -> impl Iterator<Item = Bug> {
         let raft = raft::Mutant::ALL.into_iter().map(Bug::Raft);
-        raft.chain(kv::Mutant::ALL.into_iter().map(Bug::Kv))
+        let containers = node::ContainerMutant::ALL.map(Bug::Containers);
+        raft.chain(kv::Mutant::ALL.map(Bug::Kv)).chain(containers)
     }
 
     /// The name of the bug.
@@ -21,6 +24,7 @@ impl Bug {
         match self {
             Bug::Raft(mutant) => format!("{mutant:?}"),
             Bug::Kv(mutant) => format!("{mutant:?}"),
+            Bug::Containers(mutant) => format!("{mutant:?}"),
         }
     }
 
@@ -33,15 +37,23 @@ impl Bug {
     pub fn of_raft(self) -> Option<raft::Mutant> {
         match self {
             Bug::Raft(mutant) => Some(mutant),
-            Bug::Kv(_) => None,
+            _ => None,
         }
     }
 
     /// The bug, if it is in the key-value service.
     pub fn of_kv(self) -> Option<kv::Mutant> {
         match self {
-            Bug::Raft(_) => None,
             Bug::Kv(mutant) => Some(mutant),
+            _ => None,
+        }
+    }
+
+    /// The bug, if it is in what runs containers.
+    pub fn of_containers(self) -> Option<node::ContainerMutant> {
+        match self {
+            Bug::Containers(mutant) => Some(mutant),
+            _ => None,
         }
     }
 }

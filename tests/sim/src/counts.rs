@@ -133,11 +133,35 @@ pub enum Kind {
     Unknown,
     /// Requests that clients retried because the outcome was unknown.
     Retries,
+    /// Slices of programs, each with random fuel.
+    Slices,
+    /// Programs that were replaced by their own snapshots …
+    Restores,
+    /// … while they waited for the store …
+    RestoresInRequests,
+    /// … or for a connection to a service.
+    RestoresInOpens,
+    /// Programs whose final state was compared with that after a single slice.
+    EndingsCompared,
+    /// Replicas that went on writing under another owner.
+    Takeovers,
+    /// Containers that were created or changed, each after an upload.
+    Uploads,
+    /// Those of the changes that began a rolling update.
+    Updates,
+    /// Containers that were deleted, with their images.
+    Deletions,
+    /// Complete logs of programs that were read.
+    LogsRead,
+    /// Complete pages that a program served through the mesh …
+    PagesServed,
+    /// … or fetched from another one for its client.
+    PagesRelayed,
 }
 
 impl Kind {
     /// All kinds with their names, in the order of declaration.
-    pub const ALL: [(Kind, &'static str); 63] = [
+    pub const ALL: [(Kind, &'static str); 75] = [
         (Kind::FramesSent, "frames sent"),
         (Kind::FramesLost, "frames lost"),
         (Kind::FramesDelayed, "frames delayed"),
@@ -201,6 +225,18 @@ impl Kind {
         (Kind::LongValuesRead, "long values read"),
         (Kind::Unknown, "calls unknown"),
         (Kind::Retries, "client retries"),
+        (Kind::Slices, "slices"),
+        (Kind::Restores, "programs restored"),
+        (Kind::RestoresInRequests, "restores in requests"),
+        (Kind::RestoresInOpens, "restores in opens"),
+        (Kind::EndingsCompared, "final states compared"),
+        (Kind::Takeovers, "takeovers"),
+        (Kind::Uploads, "containers put"),
+        (Kind::Updates, "rolling updates"),
+        (Kind::Deletions, "containers deleted"),
+        (Kind::LogsRead, "logs read"),
+        (Kind::PagesServed, "pages served"),
+        (Kind::PagesRelayed, "pages relayed"),
     ];
 }
 

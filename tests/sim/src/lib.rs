@@ -13,13 +13,15 @@
 //! [`network`], [`disk`], [`machine`] and [`clients`], the checks in [`checkers`] and [`linearizability`],
 //! then [`runner`] (many seeds), [`report`] (their results) and [`trace`] (the events of one run).
 //!
-//! The ledger's consensus also has a simulator of its own, with Byzantine replicas: [`liars`].
+//! Some runs also have [`containers`]. The ledger's consensus also has a simulator of its own, with Byzantine
+//! replicas: [`liars`].
 #![forbid(unsafe_code)]
 
 pub mod bug;
 pub mod checkers;
 pub mod clients;
 pub mod clock;
+pub mod containers;
 pub mod counts;
 pub mod disk;
 pub mod ledger;

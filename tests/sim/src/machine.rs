@@ -1,10 +1,11 @@
 //! A simulated machine: its disk, which survives power failures, and its node, which does not.
 
 use base::{ClusterId, Instant, NodeId, Prng};
-use node::{Beginning, Hardware, Node, Reads, Region, Sampling, Settings, Tracing};
+use node::{Beginning, Hardware, ImageHardware, Node, Reads, Region, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
 
 use crate::bug::Bug;
+use crate::containers::http;
 use crate::counts::{Counts, Kind};
 use crate::disk::SimDisk;
 use crate::ledger;
@@ -65,6 +66,9 @@ pub struct Machine {
     pub beginning: Beginning,
     /// The number of members of the ledger, if there is one.
     ledger: Option<u16>,
+    /// The disk buffer for images.
+    image_blocks: Pool,
+    restores_every: Option<u64>,
     tuning: Tuning,
     bug: Option<Bug>,
     counts: Counts,
@@ -104,6 +108,8 @@ impl Machine {
             is_formatted: false,
             beginning,
             ledger: plan.has_ledger.then_some(plan.nodes),
+            image_blocks: Pool::on_heap(1, ImageHardware::BLOCK_BYTES),
+            restores_every: plan.restores_every,
             tuning: plan.tuning,
             bug,
             counts: Counts::default(),
@@ -143,7 +149,7 @@ impl Machine {
             cluster: ClusterId(1),
             beginning: self.beginning.clone(),
             may_format: !self.is_formatted,
-            outside: None,
+            outside: self.restores_every.map(|_| http::outside(self.id)),
             without_flush: false,
             reads: if self.tuning.lease_reads { Reads::Lease } else { Reads::Index },
             has_continuous_clock: false,
@@ -154,7 +160,9 @@ impl Machine {
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
         };
         let hardware = Hardware {
-            images: None,
+            images: self.restores_every.and_then(|_| {
+                ImageHardware::find(&[], DISK_SECTORS, None, self.image_blocks.clone())
+            }),
             entropy: seed.into(),
             instruments: None,
             packets: self.packets.clone(),
@@ -169,8 +177,12 @@ impl Machine {
         };
         let now = self.local(now);
         let raft = self.raft_config(settings.consensus());
-        let node = Node::new(settings, raft, hardware, seed, now);
-        self.node = Some(self.with_bug(node.expect("the settings are good")));
+        let mut node =
+            Node::new(settings, raft, hardware, seed, now).expect("the settings are good");
+        if let Some(restores_every) = self.restores_every {
+            node.slicer().enable(!seed, restores_every);
+        }
+        self.node = Some(self.with_bug(node));
     }
 
     fn raft_config(&self, usual: raft::Config) -> raft::Config {
@@ -188,6 +200,7 @@ impl Machine {
     #[cfg(feature = "mutants")]
     fn with_bug(&self, mut node: Node) -> Node {
         node.put_in(self.bug.and_then(Bug::of_kv));
+        node.slicer().put_in(self.bug.and_then(Bug::of_containers));
         node
     }
 

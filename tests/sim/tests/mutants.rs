@@ -141,6 +141,18 @@ fn a_read_that_does_not_wait_for_what_it_must_see() {
 }
 
 #[test]
+fn a_write_of_a_replica_whose_epoch_has_ended() {
+    let bug = Bug::Containers(node::ContainerMutant::WritesWithoutFence);
+    must_be_found_in(Some(Profile::Containers), bug, "one owner");
+}
+
+#[test]
+fn a_request_that_is_carried_out_again_after_a_restore() {
+    let bug = Bug::Containers(node::ContainerMutant::RepeatsRequests);
+    must_be_found_in(Some(Profile::Containers), bug, "exactly once");
+}
+
+#[test]
 fn every_bug_has_a_test() {
     let source = include_str!("mutants.rs");
     for bug in Bug::all() {

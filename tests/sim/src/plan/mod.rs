@@ -1,5 +1,6 @@
 //! The plan of a run: its profile, its faults and all other options. Everything follows from the seed.
 
+mod containers;
 mod profile;
 mod topology;
 mod trouble;
@@ -48,6 +49,8 @@ pub struct Plan {
     pub reactions: Vec<Reaction>,
     /// Whether the nodes run the ledger, and clients append to it.
     pub has_ledger: bool,
+    /// If users run containers: after one in how many of its turns a program is replaced by its snapshot.
+    pub restores_every: Option<u64>,
 }
 
 /// Options of the nodes. Many limits are small, so that short runs reach them.
@@ -82,6 +85,7 @@ impl Plan {
     pub fn with_profile(seed: u64, profile: Option<Profile>) -> Plan {
         let mut prng = Prng::new(seed);
         let (drawn, is_given) = (Profile::draw(&mut prng), profile.is_some());
+        let drawn = if containers::is_drawn(seed) { Profile::Containers } else { drawn };
         let profile = profile.unwrap_or(drawn);
         let mut plan = Plan::moderate(profile, &mut prng);
         profile.shape(&mut plan, &mut prng);
@@ -135,6 +139,7 @@ impl Plan {
             troubles: Vec::new(),
             reactions: Vec::new(),
             has_ledger: false,
+            restores_every: None,
         }
     }
 

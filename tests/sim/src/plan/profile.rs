@@ -53,6 +53,8 @@ pub enum Profile {
     Members,
     /// A cluster of 32 nodes, less than half of which fail.
     Large,
+    /// Containers that are run, updated and deleted, while their nodes fail.
+    Containers,
 }
 
 impl Profile {
@@ -74,7 +76,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 21] = [
+    pub const ALL: [Profile; 22] = [
         Profile::Calm,
         Profile::Lossy,
         Profile::Partitions,
@@ -96,6 +98,7 @@ impl Profile {
         Profile::Alone,
         Profile::Members,
         Profile::Large,
+        Profile::Containers,
     ];
 
     /// The profile with this name, as `Debug` prints it, ignoring case.
@@ -103,14 +106,14 @@ impl Profile {
         Profile::ALL.into_iter().find(|profile| format!("{profile:?}").eq_ignore_ascii_case(name))
     }
 
-    /// Draws a profile. Large clusters take long to simulate, so they are rare.
+    /// Draws a profile without containers. Large clusters take long to simulate, so they are rare.
     pub(super) fn draw(prng: &mut Prng) -> Profile {
         const LARGE_EVERY: u64 = 128;
         if prng.chance(1, LARGE_EVERY) {
             return Profile::Large;
         }
         // Half of the calm runs are replaced by runs with membership changes.
-        let others = Profile::ALL.len() as u64 - 2;
+        let others = Profile::ALL.len() as u64 - 3;
         match Profile::ALL[prng.below(others) as usize] {
             Profile::Calm if prng.chance(1, 2) => Profile::Members,
             other => other,
@@ -141,6 +144,7 @@ impl Profile {
             Profile::Alone => shape_alone(plan),
             Profile::Members => shape_members(plan, prng),
             Profile::Large => shape_large(plan),
+            Profile::Containers => super::containers::shape(plan, prng),
         }
     }
 }

@@ -36,6 +36,10 @@ pub enum Trouble {
     Arrange(Topology),
     /// Pauses a node for a while.
     Pause(Who),
+    /// Pauses a node for about as long as the lease of its containers lasts, or longer.
+    Oversleep(Who),
+    /// The same just after a partition, which ends then. The node wakes up with writes that nobody has seen.
+    OversleepWithWrites,
     /// Pauses the leader right after its next heartbeat, and partitions it once the answers are on their way.
     /// It gets them when it resumes, but does not hear of its successor.
     PauseAfterHeartbeat,
@@ -97,6 +101,8 @@ pub enum Act {
     LeaveOne,
     /// The node's disk hangs for a while.
     HangDisk,
+    /// The node is paused for about as long as a lease of containers lasts, and all links are restored.
+    Oversleep,
 }
 
 /// A fault that is injected at a critical moment.

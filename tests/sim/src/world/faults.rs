@@ -9,8 +9,13 @@ use crate::plan::{Act, Moment, Topology, Trouble, Who};
 
 /// The maximum duration of a short power failure. It ends before the other nodes have elected a leader.
 const OFF_MAX: Duration = Duration::from_millis(60);
-/// The maximum duration of a pause.
+/// The minimum duration of a pause …
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// … and the maximum.
 const PAUSE_MAX: Duration = Duration::from_millis(900);
+/// The same for pauses in which the lease of a node's containers may end.
+const OVERSLEEP_MIN: Duration = Duration::from_millis(limits::SCHED_LEASE_MS - 1_500);
+const OVERSLEEP_MAX: Duration = Duration::from_millis(limits::SCHED_LEASE_MS + 2_500);
 /// Followers start an election at most this long after the last message of the leader.
 const ELECTION: Duration = Duration::from_millis(limits::ELECTION_TIMEOUT_MAX_MS);
 /// The usual maximum of the additional latency of a slow link …
@@ -67,7 +72,19 @@ impl World {
             }
             Trouble::OneWaySplit => self.split_one_way(),
             Trouble::Arrange(topology) => self.arrange(topology),
-            Trouble::Pause(who) => self.pause(who),
+            Trouble::Pause(who) => {
+                let id = self.choose(who);
+                self.pause(id, PAUSE_MIN, PAUSE_MAX);
+            }
+            Trouble::Oversleep(who) => {
+                let id = self.choose(who);
+                self.pause(id, OVERSLEEP_MIN, OVERSLEEP_MAX);
+            }
+            Trouble::OversleepWithWrites => {
+                let id = self.anyone();
+                self.cut_off(&[id]);
+                self.queue.push(self.now + ELECTION, Event::Act(Deed { act: Act::Oversleep, id }));
+            }
             Trouble::PauseAfterHeartbeat => self.about_to_pause = Some(self.choose(Who::Leader)),
             Trouble::HangDisk(who) => {
                 let id = self.choose(who);
@@ -162,9 +179,8 @@ impl World {
         }
     }
 
-    fn pause(&mut self, who: Who) {
-        let id = self.choose(who);
-        let span = self.prng.duration_between(Duration::from_millis(20), PAUSE_MAX);
+    fn pause(&mut self, id: NodeId, least: Duration, most: Duration) {
+        let span = self.prng.duration_between(least, most);
         // QEMU's `stop` also halts the machine's clock. Suspending the QEMU process does not.
         if !self.plan.tuning.lease_reads && self.prng.chance(1, 2) {
             self.counts.note(Kind::ClocksHalted);
@@ -250,6 +266,10 @@ impl World {
             Act::Crash => self.interrupt(id, OFF_MAX),
             Act::CutOff => self.cut_off(&[id]),
             Act::HangDisk => self.hang_disk(id),
+            Act::Oversleep => {
+                self.pause(id, OVERSLEEP_MIN, OVERSLEEP_MAX);
+                self.network.heal();
+            }
             Act::CrashVoter => {
                 if let Some(candidate) = self.candidate_of(id) {
                     self.interrupt(id, OFF_MAX);

@@ -1,5 +1,6 @@
 //! The simulated cluster: machines, network, clients and time.
 
+mod containers;
 mod faults;
 mod harm;
 mod machines;
@@ -17,6 +18,7 @@ use node::Node;
 use crate::bug::Bug;
 use crate::checkers::{Checkers, Spans};
 use crate::clients::Clients;
+use crate::containers::Users;
 use crate::counts::{Counts, Kind};
 use crate::machine::Machine;
 use crate::network::Network;
@@ -69,6 +71,8 @@ pub struct World {
     gone: BTreeSet<NodeId>,
     network: Network,
     clients: Clients,
+    /// The users of containers, if the plan has any.
+    users: Option<Users>,
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
@@ -109,6 +113,9 @@ impl World {
             now: Instant::ORIGIN,
             network: Network::new(plan.weather.clone(), prng.next_u64()),
             clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
+            users: plan
+                .restores_every
+                .map(|_| Users::new(prng.next_u64(), !plan.troubles.is_empty())),
             checkers: Checkers::default(),
             spans: Spans::default(),
             machines,
@@ -215,6 +222,7 @@ impl World {
         let mut counts = self.counts;
         counts += self.network.counts();
         counts += self.clients.counts();
+        self.users.iter().for_each(|users| counts += users.counts);
         self.machines.iter_mut().for_each(|machine| counts += machine.take_counts());
         let leaders: Vec<&NodeId> = self.checkers.leaders().values().collect();
         let changes = leaders.windows(2).filter(|pair| pair[0] != pair[1]).count();

@@ -4,18 +4,21 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use base::{Instant, NodeId};
+use node::Card;
 
 /// A future event.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A frame arrives.
-    Arrival { to: NodeId, bytes: Vec<u8> },
+    Arrival { to: NodeId, card: Card, bytes: Vec<u8> },
     /// A disk operation completes.
     DiskDone { id: NodeId, life: u64, operation: u64 },
     /// A node's timeout expires, unless the node has set another one since.
     Wake { id: NodeId, at: Instant },
     /// A client sends its next request.
     Client { client: usize },
+    /// The users of containers continue their requests.
+    Users,
     /// A random fault is injected.
     Trouble,
     /// A reaction to a critical moment is carried out.

@@ -32,6 +32,9 @@ impl World {
         self.trace.tell(self.now, || "everything is mended".into());
         self.end_trouble();
         self.check_liveness();
+        if self.users.is_some() {
+            self.check_containers();
+        }
         self.clients.check();
         self.check_ledger();
         self.check_spans();
@@ -95,6 +98,10 @@ impl World {
         self.recovery = self.now.since(start);
         let terms = self.checkers.leaders().len();
         self.run_until(self.now + CALM);
+        if self.users.is_some() {
+            // Programs go on writing.
+            self.run_while(AGREEMENT, |world| !world.is_agreed());
+        }
         assert!(self.checkers.leaders().len() == terms, "liveness: an election for no reason");
         assert!(self.is_agreed(), "states differ after agreement: {:?}", self.states());
     }
@@ -177,7 +184,7 @@ impl World {
     }
 
     /// Executes a command on a node, which must answer in time.
-    fn request(&mut self, id: NodeId, words: Vec<Bytes>) -> kv::Reply {
+    pub(super) fn request(&mut self, id: NodeId, words: Vec<Bytes>) -> kv::Reply {
         let end = self.now + ANSWER;
         self.begin(id, words);
         while self.found.is_none() && self.step_until(end) {}
@@ -226,6 +233,9 @@ impl World {
     pub fn start_clients(&mut self) {
         for client in 0..self.clients.len() {
             self.queue.push(self.now, Event::Client { client });
+        }
+        if self.users.is_some() {
+            self.queue.push(self.now, Event::Users);
         }
     }
 

@@ -51,6 +51,7 @@ impl World {
                 Some(*id)
             }
             Event::Client { .. }
+            | Event::Users
             | Event::Trouble
             | Event::Act(_)
             | Event::Resume { .. }
@@ -63,13 +64,14 @@ impl World {
             return self.held.push((id, event));
         }
         match event {
-            Event::Arrival { to, bytes } => {
-                self.arrive(to, &bytes);
+            Event::Arrival { to, card, bytes } => {
+                self.arrive(to, card, &bytes);
                 self.network.take_back(bytes);
             }
             Event::DiskDone { id, life, operation } => self.finish(id, life, operation),
             Event::Wake { id, at } => self.wake(id, at),
             Event::Client { client } => self.call(client),
+            Event::Users => self.serve_users(),
             Event::Trouble if self.is_troubled => self.make_next_trouble(),
             Event::Act(deed) if self.is_troubled => self.act(deed),
             Event::Trouble | Event::Act(_) => {}
@@ -92,14 +94,14 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, to: NodeId, bytes: &[u8]) {
+    fn arrive(&mut self, to: NodeId, card: Card, bytes: &[u8]) {
         let now = self.now;
         let machine = self.machine_mut(to);
         let local = machine.local(now);
         let frame = machine.packets.allocate_frame();
         let (Some(node), Some(mut frame)) = (&mut machine.node, frame) else { return };
         frame.append_copy(bytes);
-        node.handle_frame(Card::Cluster, frame, local);
+        node.handle_frame(card, frame, local);
         self.trace.mix(now, ARRIVAL, to, bytes);
         self.trace.tell(now, || format!("node {to} hears {}", trace::describe(bytes)));
         self.drain(to);
@@ -218,7 +220,10 @@ impl World {
             outputs += 1;
             assert!(outputs < OUTPUTS_AT_ONCE_MAX, "liveness: node {id} never comes to an end");
             match output {
-                Output::Transmit(_, frame) => self.transmit(id, &frame),
+                Output::Transmit(Card::Cluster, frame) => self.transmit(id, &frame),
+                Output::Transmit(Card::Outside, frame) => {
+                    self.users().host.handle_frame(&frame, now)
+                }
                 Output::Disk(request) => {
                     let machine = self.machine_mut(id);
                     let (operation, delay) = machine.disk.submit(request);
@@ -250,6 +255,9 @@ impl World {
             self.react(Moment::Answered, id);
         }
         self.collect_spans(id);
+        if self.users.is_some() {
+            self.look_at_programs(id);
+        }
         self.look(id);
         self.schedule_wake(id);
     }
@@ -275,7 +283,9 @@ impl World {
         let to = node_of_mac(mac);
         for other in self.ids().filter(|id| to.is_none_or(|to| to == *id) && *id != from) {
             let queue = &mut self.queue;
-            let arrive = |at, bytes| queue.push(at, Event::Arrival { to: other, bytes });
+            let arrive = |at, bytes| {
+                queue.push(at, Event::Arrival { to: other, card: Card::Cluster, bytes })
+            };
             self.network.send((from, other), bytes, self.now, arrive);
         }
     }

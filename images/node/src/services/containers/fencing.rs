@@ -116,10 +116,13 @@ impl Fences {
 }
 
 /// The write in a command, if its epoch is current. The scheduler refuses any other as malformed.
-pub(super) fn permitted_write(state: &State, command: &Bytes) -> Result<Write, DecodeError> {
+pub(super) fn permitted_write(
+    is_owner: impl Fn(NodeKey, Epoch) -> bool,
+    command: &Bytes,
+) -> Result<Write, DecodeError> {
     let mut reader = Reader::new(command);
     let is_permitted =
-        reader.u8()? == WRITE && state.is_owner(NodeKey(reader.u16()?), Epoch(reader.u64()?));
+        reader.u8()? == WRITE && is_owner(NodeKey(reader.u16()?), Epoch(reader.u64()?));
     if is_permitted { Write::decode(&command.slice_ref(reader.rest())) } else { Err(DecodeError) }
 }
 

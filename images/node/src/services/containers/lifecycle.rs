@@ -77,7 +77,10 @@ impl Containers {
         self.secret = Digest::of(&self.secret.0);
         let (epoch, unix_nanos) =
             (order.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
-        match self.runs.start(order, program, hasher.finish().0, unix_nanos, now) {
+        let seed = hasher.finish().0;
+        #[cfg(feature = "slicing")]
+        self.slicer.note_start(epoch, seed, now);
+        match self.runs.start(order, program, seed, unix_nanos, now) {
             Ok(()) => {
                 self.outbox.effects.push_back(Effect::Listen(self.runs.ports()));
                 self.scheduler.handle_event(epoch, Event::Started, now);
@@ -121,7 +124,10 @@ impl Containers {
             && run.paused_at.is_none()
             && self.scheduler.may_run(run.order.epoch, now)
         {
-            run.process.run(CONTAINER_SLICE_FUEL, now);
+            let fuel = CONTAINER_SLICE_FUEL;
+            #[cfg(feature = "slicing")]
+            let fuel = self.slicer.fuel(fuel);
+            run.process.run(fuel, now);
             self.pipes.handle_slice(id);
         }
     }
@@ -141,6 +147,8 @@ impl Containers {
             run.logged = offset + bytes.len() as u64;
         }
         self.take_outputs(id, now);
+        #[cfg(feature = "slicing")]
+        self.disturb(id, now);
         let Some(run) = self.runs.get_mut(id) else { return true };
         if let Some((event, text)) = run.poll_end() {
             self.logs.note(epoch, &text);
@@ -221,7 +229,7 @@ impl Containers {
         self.outbox.effects.push_back(Effect::Listen(self.runs.ports()));
     }
 
-    fn take_outputs(&mut self, id: RunId, now: Instant) {
+    pub(super) fn take_outputs(&mut self, id: RunId, now: Instant) {
         let Containers { runs, pipes, fences, outbox, .. } = self;
         let Some(run) = runs.get_mut(id) else { return };
         let (process, owner) = (&mut run.process, (self.id.into(), run.order.epoch));

@@ -15,6 +15,8 @@ mod pipes;
 mod programs;
 mod requests;
 mod runs;
+#[cfg(feature = "slicing")]
+pub(crate) mod slicing;
 mod snapshots;
 mod spans;
 #[cfg(test)]
@@ -94,6 +96,8 @@ struct Containers {
     origin_unix_nanos: u64,
     invalid_messages: u64,
     outbox: Outbox,
+    #[cfg(feature = "slicing")]
+    slicer: slicing::Slicer,
 }
 
 impl Containers {
@@ -136,6 +140,8 @@ impl Containers {
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
             invalid_messages: 0,
             outbox: Outbox::default(),
+            #[cfg(feature = "slicing")]
+            slicer: slicing::Slicer::default(),
         }
     }
 
@@ -362,6 +368,11 @@ impl Service for Containers {
         Some(self)
     }
 
+    #[cfg(feature = "slicing")]
+    fn slicer(&mut self) -> Option<&mut slicing::Slicer> {
+        Some(&mut self.slicer)
+    }
+
     fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
         views::write_metrics(self, page, view.now);
     }
@@ -384,7 +395,10 @@ impl StateMachine for Containers {
     }
 
     fn as_write(&self, command: &Bytes) -> Option<Write> {
-        fencing::permitted_write(self.scheduler.state(), command).ok()
+        let is_owner = |node, epoch| self.scheduler.state().is_owner(node, epoch);
+        #[cfg(feature = "slicing")]
+        let is_owner = |node, epoch| is_owner(node, epoch) || self.slicer.ignores_epochs();
+        fencing::permitted_write(is_owner, command).ok()
     }
 
     fn handle_store_bytes(&mut self, bytes: u64) {

@@ -278,7 +278,7 @@ impl Runs {
 }
 
 /// Memory, files and streams may each take much of the limit. Their sum is checked after every slice.
-fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
+pub(super) fn limits_of(resources: &ResourceRequirement) -> wasi::Limits {
     let rate =
         |per_second: u64| Some(Rate { per_second: per_second.max(1), burst: per_second.max(1) });
     let (memory, defaults) = (resources.memory_bytes, wasm::Limits::default());

@@ -1,0 +1,188 @@
+//! For the simulator: slices of random length, and programs that are replaced by their own snapshots.
+//!
+//! Neither may change what a program does. Only builds with the feature `slicing` contain this.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, Prng};
+use crypto::Digest;
+use sched::Epoch;
+use wasi::{Output, Process, Status};
+
+use super::Containers;
+use super::runs::{Run, RunId, limits_of};
+
+/// The age at which states are compared. By then every allowance of fuel and bandwidth is full again.
+const COMPARED_AT: Duration = Duration::from_secs(3_600);
+
+/// Disturbs the programs of a node, once it is [enabled](Slicer::enable).
+#[derive(Debug, Default)]
+pub struct Slicer {
+    /// Its random numbers, and in one of how many turns a program is restored.
+    chance: Option<(Prng, u64)>,
+    /// The seed of each program, and when it started.
+    starts: BTreeMap<Epoch, ([u8; 32], Instant)>,
+    report: SlicerReport,
+    mutant: Option<ContainerMutant>,
+}
+
+/// A bug that is put in on purpose, for tests that must find it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ContainerMutant {
+    /// Writes to `/kv` are applied whatever their epoch.
+    WritesWithoutFence,
+    /// The requests that a restored program repeats are carried out again.
+    RepeatsRequests,
+}
+
+impl ContainerMutant {
+    /// All of them.
+    pub const ALL: [ContainerMutant; 2] = [Self::WritesWithoutFence, Self::RepeatsRequests];
+}
+
+/// What a [`Slicer`] has done and seen.
+#[derive(Debug, Default)]
+pub struct SlicerReport {
+    /// Slices with random fuel.
+    pub slices: u64,
+    /// Programs that were replaced by their snapshots …
+    pub restores: u64,
+    /// … while they waited for the store …
+    pub restores_in_requests: u64,
+    /// … or for a connection to a service.
+    pub restores_in_opens: u64,
+    /// The programs that have exited or trapped.
+    pub endings: Vec<Ending>,
+}
+
+/// The end of a program, and what is needed to run it again.
+#[derive(Debug)]
+pub struct Ending {
+    /// The name of its container, which is its first argument.
+    pub container: String,
+    /// The digest of its image.
+    pub image: Digest,
+    /// The seed of its random bytes.
+    pub seed: [u8; 32],
+    /// Its state.
+    pub state: FinalState,
+}
+
+/// The state of a program, without what depends on when it ran and how long that took.
+#[derive(PartialEq, Eq, Debug)]
+pub struct FinalState {
+    /// How it has ended.
+    pub status: Status,
+    /// The fuel that it has used.
+    pub fuel: u64,
+    /// What is left of its output.
+    pub output: String,
+    /// The digest of its snapshot.
+    pub digest: Digest,
+}
+
+impl FinalState {
+    /// The state of a process that has started at this time.
+    ///
+    /// # Panics
+    /// If the allocator has no room.
+    pub fn of(mut process: Process, started: Instant) -> FinalState {
+        let (mut output, mut from) = (Vec::new(), 0);
+        while let (offset, bytes @ [_, ..]) = process.log().read(from) {
+            output.extend(bytes);
+            from = offset + bytes.len() as u64;
+        }
+        process.handle_calendar(0, started + COMPARED_AT);
+        FinalState {
+            status: process.status(),
+            fuel: process.fuel_used(),
+            output: String::from_utf8_lossy(&output).into(),
+            digest: process.digest(started + COMPARED_AT).expect("there is memory"),
+        }
+    }
+}
+
+impl Slicer {
+    /// Gives each slice random fuel, and restores a program after one in `restores_every` of its turns, which
+    /// must be above 1. Call it before a program starts.
+    pub fn enable(&mut self, seed: u64, restores_every: u64) {
+        self.chance = Some((Prng::new(seed), restores_every));
+    }
+
+    /// Plants a bug.
+    pub fn put_in(&mut self, mutant: Option<ContainerMutant>) {
+        self.mutant = mutant;
+    }
+
+    /// What has happened since the last call.
+    pub fn take_report(&mut self) -> SlicerReport {
+        core::mem::take(&mut self.report)
+    }
+
+    pub(super) fn note_start(&mut self, epoch: Epoch, seed: [u8; 32], now: Instant) {
+        self.starts.extend(self.chance.is_some().then_some((epoch, (seed, now))));
+    }
+
+    /// The fuel of the next slice: at most twice the usual, with all orders of magnitude equally likely.
+    pub(super) fn fuel(&mut self, usual: u64) -> u64 {
+        let Some((prng, _)) = &mut self.chance else { return usual };
+        self.report.slices += 1;
+        let most = (2 * usual) >> prng.below(u64::from(usual.ilog2()) + 2);
+        prng.between(1, most)
+    }
+
+    pub(super) fn ignores_epochs(&self) -> bool {
+        self.mutant == Some(ContainerMutant::WritesWithoutFence)
+    }
+
+    fn note_ending(&mut self, run: &mut Run, now: Instant) {
+        if let Status::Exited(_) | Status::Trapped(_) = run.process.status()
+            && let Some((seed, started)) = self.starts.remove(&run.order.epoch)
+        {
+            self.report.endings.push(Ending {
+                container: run.order.replica.container.as_str().into(),
+                image: run.order.revision.digest,
+                seed,
+                state: FinalState::of(copy(run, now), started),
+            });
+        }
+    }
+}
+
+impl Containers {
+    /// May replace a program by its snapshot. All of its outputs must have been taken.
+    pub(super) fn disturb(&mut self, id: RunId, now: Instant) {
+        let Containers { runs, slicer, pipes, .. } = self;
+        let Some(run) = runs.get_mut(id) else { return };
+        slicer.note_ending(run, now);
+        if !slicer.chance.as_mut().is_some_and(|(prng, every)| prng.chance(1, *every)) {
+            return;
+        }
+        run.process = copy(run, now);
+        slicer.report.restores += 1;
+        if slicer.mutant == Some(ContainerMutant::RepeatsRequests) {
+            return self.take_outputs(id, now);
+        }
+        while let Some(output) = run.process.poll_output() {
+            match output {
+                // The node is already carrying these out.
+                Output::Store { .. } => slicer.report.restores_in_requests += 1,
+                Output::Open { .. } => slicer.report.restores_in_opens += 1,
+                Output::Readable(stream) | Output::Writable(stream) => {
+                    pipes.handle_stream(id, stream)
+                }
+                Output::Closed { .. } => panic!("snapshots: only the copy has {output:?}"),
+            }
+        }
+    }
+}
+
+/// A process that is restored from a snapshot of this one.
+fn copy(run: &mut Run, now: Instant) -> Process {
+    let limits = limits_of(&run.order.revision.template.resources);
+    let mut copy = wasi::testing::migrate(&mut run.process, limits, now);
+    assert_eq!(copy.digest(now), run.process.digest(now), "snapshots: the copy has another state");
+    copy
+}

@@ -1,0 +1,138 @@
+//! A machine with HTTP clients, on the network of the nodes' outside cards. That network has no faults.
+
+use base::{Duration, Instant, NodeId};
+use net::addresses::GATEWAY_MAC;
+use net::host::{Config, ConnectionId, HostStack};
+use node::Outside;
+use pool::{Frame, PAGE_BYTES, Pool};
+
+const PACKET_BUFFERS: usize = 128;
+/// A client gives up after this time.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The address of a node's outside card.
+pub fn outside(id: NodeId) -> Outside {
+    Outside { address: [10, 0, 2, id.get() as u8], prefix: 24, gateway: None }
+}
+
+/// A request.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The service that the mesh is asked for, or `None` for the node itself.
+    pub service: Option<&'static str>,
+    /// The method and the path.
+    pub line: String,
+    /// The body.
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    /// A request to the node itself, without a body.
+    pub fn new(line: impl Into<String>) -> Request {
+        Request { service: None, line: line.into(), body: Vec::new() }
+    }
+}
+
+/// What a client has received when its connection has ended, or its patience.
+#[derive(Debug, Default)]
+pub struct Response {
+    /// The status, or 0 if the header is incomplete.
+    pub status: u16,
+    /// The body, which may be incomplete.
+    pub body: Vec<u8>,
+}
+
+impl Response {
+    fn parse(bytes: &[u8]) -> Option<Response> {
+        let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")?;
+        let status = str::from_utf8(bytes.get(9..12)?).ok()?.parse().ok()?;
+        Some(Response { status, body: bytes[end + 4..].to_vec() })
+    }
+}
+
+/// A request in progress.
+#[derive(Debug)]
+pub struct Call {
+    connection: ConnectionId,
+    unsent: Vec<u8>,
+    received: Vec<u8>,
+    until: Instant,
+}
+
+/// The machine.
+#[derive(Debug)]
+pub struct Host {
+    stack: HostStack,
+    packets: Pool,
+}
+
+impl Host {
+    /// A machine without connections.
+    pub fn new(seed: u64) -> Host {
+        let config = Config {
+            mac: GATEWAY_MAC,
+            address: [10, 0, 2, 254].into(),
+            prefix: 24,
+            gateway: None,
+            ports: Vec::new(),
+            mtu: 1_500,
+        };
+        let packets = Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES);
+        Host { stack: HostStack::new(config, packets.clone(), seed, Instant::ORIGIN), packets }
+    }
+
+    /// Starts a request, on a connection of its own.
+    ///
+    /// # Panics
+    /// If too many are in progress.
+    pub fn call(&mut self, id: NodeId, request: &Request, now: Instant) -> Call {
+        let Request { service, line, body } = request;
+        let port = if service.is_some() { node::MESH_PORT } else { node::HTTP_PORT };
+        let connection = self.stack.connect((outside(id).address, port).into());
+        let (host, length) = (service.unwrap_or("node"), body.len());
+        let head = format!(
+            "{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
+        );
+        Call {
+            connection: connection.expect("there is room for a connection"),
+            unsent: [head.as_bytes(), body].concat(),
+            received: Vec::new(),
+            until: now + PATIENCE,
+        }
+    }
+
+    /// Sends and receives what is possible. Returns the response if the call has ended.
+    pub fn advance(&mut self, call: &mut Call, now: Instant) -> Option<Response> {
+        self.stack.poll(now);
+        call.unsent.drain(..self.stack.send(call.connection, &call.unsent));
+        while self.stack.readable(call.connection) > 0 {
+            self.stack.receive(call.connection, |bytes| {
+                call.received.extend(bytes);
+                bytes.len()
+            });
+        }
+        let mut is_over = now >= call.until;
+        is_over |= !call.received.is_empty() && self.stack.is_finished(call.connection);
+        is_over |= self.stack.remote(call.connection).is_none();
+        is_over.then(|| {
+            self.stack.abort(call.connection);
+            Response::parse(&call.received).unwrap_or_default()
+        })
+    }
+
+    /// Takes a frame from a node.
+    pub fn handle_frame(&mut self, bytes: &[u8], now: Instant) {
+        if let Some(mut frame) = self.packets.allocate_frame() {
+            frame.append_copy(bytes);
+            self.stack.handle_frame(frame, now);
+        }
+    }
+
+    /// The frames to send now.
+    pub fn flush(&mut self, now: Instant) -> Vec<Frame> {
+        self.stack.poll(now);
+        self.stack.flush(now);
+        while self.stack.poll_event().is_some() {}
+        std::iter::from_fn(|| self.stack.poll_transmit()).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! Connects the users of containers to the nodes, and checks containers after the faults have ended.
+
+use base::limits::SCHED_LEASE_MS;
+use base::{Duration, NodeId};
+use net::addresses::outside_mac;
+use node::Card;
+use serde_json::Value;
+
+use super::World;
+use super::queue::Event;
+use crate::containers::http::{Request, Response};
+use crate::containers::programs::{self, App};
+use crate::containers::survey::Survey;
+use crate::containers::{Users, owners, visit};
+use crate::counts::Kind;
+
+/// How often the users' machine works.
+const TICK: Duration = Duration::from_millis(4);
+/// After the faults, each goal must be reached within this time. Leases and uploads may have to time out first.
+const CONVERGENCE: Duration = Duration::from_millis(4 * SCHED_LEASE_MS);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+impl World {
+    pub(super) fn users(&mut self) -> &mut Users {
+        self.users.as_mut().expect("the plan has containers")
+    }
+
+    /// Lets the users work, and sends their frames.
+    pub(super) fn serve_users(&mut self) {
+        let (id, now, are_busy) = (self.anyone(), self.now, self.are_clients_busy);
+        let machine = self.machine(id);
+        let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
+        let id = (is_ready && machine.paused_until.is_none()).then_some(id);
+        self.users().advance(id, are_busy, now);
+        for frame in self.users().host.flush(now) {
+            let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
+            for to in self.ids().filter(is_for) {
+                let bytes = frame.to_vec();
+                self.queue.push(now, Event::Arrival { to, card: Card::Outside, bytes });
+            }
+        }
+        self.queue.push(now + TICK, Event::Users);
+    }
+
+    /// Checks the programs that have ended on a node.
+    pub(super) fn look_at_programs(&mut self, id: NodeId) {
+        let Some(report) = self.node_mut(id).map(|node| node.slicer().take_report()) else {
+            return;
+        };
+        report.endings.iter().for_each(programs::check_ending);
+        self.counts.add(Kind::Slices, report.slices);
+        self.counts.add(Kind::Restores, report.restores);
+        self.counts.add(Kind::RestoresInRequests, report.restores_in_requests);
+        self.counts.add(Kind::RestoresInOpens, report.restores_in_opens);
+        self.counts.add(Kind::EndingsCompared, report.endings.len() as u64);
+    }
+
+    /// Checks that everything that is wanted runs and works, and that nothing runs once it is deleted.
+    pub(super) fn check_containers(&mut self) {
+        let survey = self.insist(World::survey);
+        let has_web = survey.has(App::Web);
+        for app in [App::Sum, App::Web, App::Relay] {
+            if survey.has(app) && (app != App::Relay || has_web) {
+                self.insist(|world| world.visit(app));
+            }
+        }
+        for app in App::OWNERS {
+            let before = self.value_of(app).len();
+            self.insist(|world| match world.value_of(app).len() > before {
+                true => Ok(()),
+                false => Err(format!("{app:?} does not write")),
+            });
+        }
+        self.users().operator.plan_deletions();
+        self.insist(World::survey);
+        for app in App::OWNERS {
+            let owners = owners::check(app.name(), &self.value_of(app));
+            self.counts.add(Kind::Takeovers, owners - 1);
+        }
+    }
+
+    /// Repeats an attempt until it succeeds, which it must in time.
+    fn insist<T>(&mut self, attempt: impl Fn(&mut World) -> Result<T, String>) -> T {
+        let end = self.now + CONVERGENCE;
+        loop {
+            match attempt(self) {
+                Ok(result) => return result,
+                Err(problem) => assert!(self.now < end, "liveness of containers: {problem}"),
+            }
+            self.run_for(LOOK_EVERY);
+        }
+    }
+
+    /// What the nodes report, if that is what the operator wants.
+    fn survey(&mut self) -> Result<Survey, String> {
+        if let Some(request) = self.users().operator.request() {
+            return Err(format!("{} does not succeed", request.line));
+        }
+        let id = self.anyone();
+        let (containers, images) = (self.get(id, "/v1/containers")?, self.get(id, "/v1/images")?);
+        let nodes = self.ids().map(|id| Ok((id, self.get(id, "/v1/schedule")?)));
+        let survey = Survey { containers, images, nodes: nodes.collect::<Result<_, String>>()? };
+        survey.check(&self.users().operator).map(|()| survey)
+    }
+
+    fn visit(&mut self, app: App) -> Result<(), String> {
+        let id = self.anyone();
+        let response = self.fetch(id, &visit(app));
+        // The log of a program that has ended is lost with the memory of its node.
+        let is_lost = app == App::Sum && response.status == 200 && response.body.is_empty();
+        if is_lost || self.users().check_visit(app, &response) {
+            return Ok(());
+        }
+        let text = String::from_utf8_lossy(&response.body);
+        Err(format!("node {id} answers for {app:?}: {} {text}", response.status))
+    }
+
+    fn get(&mut self, id: NodeId, path: &str) -> Result<Value, String> {
+        let Response { status, body } = self.fetch(id, &Request::new(format!("GET {path}")));
+        let report = serde_json::from_slice(&body).ok().filter(|_| status == 200);
+        report.ok_or_else(|| format!("node {id} answers {path} with {status}"))
+    }
+
+    fn fetch(&mut self, id: NodeId, request: &Request) -> Response {
+        let now = self.now;
+        let mut call = self.users().host.call(id, request, now);
+        loop {
+            let now = self.now;
+            if let Some(response) = self.users().host.advance(&mut call, now) {
+                return response;
+            }
+            self.run_for(TICK);
+        }
+    }
+
+    /// The value of the key with the name of an app.
+    fn value_of(&mut self, app: App) -> Vec<u8> {
+        let id = self.anyone();
+        match self.request(id, vec!["GET".into(), app.name().into()]) {
+            kv::Reply::Bulk(value) => value.to_vec(),
+            kv::Reply::Nil => Vec::new(),
+            other => panic!("liveness: node {id} answers {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Containers without faults: only slices and restores disturb them, and nobody must notice.
+
+use sim::counts::{Counts, Kind};
+use sim::disk::DiskTemper;
+use sim::network::Weather;
+use sim::plan::{Plan, Profile};
+use sim::trace::Trace;
+use sim::world::World;
+
+#[test]
+fn restores_cut_no_connection_and_restart_no_program() {
+    let mut counts = Counts::default();
+    for seed in 0..2 {
+        let plan = Plan {
+            trouble: base::Duration::from_secs(6),
+            weather: Weather::calm(),
+            temper: DiskTemper::calm(),
+            troubles: Vec::new(),
+            restores_every: Some(2),
+            ..Plan::with_profile(seed, Some(Profile::Containers))
+        };
+        counts += World::of_seed(seed, plan, None, Trace::new(false)).run().counts;
+    }
+    let seen = [
+        Kind::RestoresInRequests,
+        Kind::RestoresInOpens,
+        Kind::EndingsCompared,
+        Kind::PagesRelayed,
+    ];
+    assert!(seen.iter().all(|kind| counts.get(*kind) > 0), "\n{counts}");
+    assert_eq!(counts.get(Kind::Takeovers), 0);
+}
