@@ -136,6 +136,8 @@ fn misbehave(rig: &Rig) -> anyhow::Result<()> {
     }
     (0..100).try_for_each(|number| cluster.write(2, "key", &number.to_string()))?;
     ensure!(rig.proxy(1, "web", "/")?.status == 200, "the server does not answer");
+    let snapshot: Value = serde_json::from_str(&cluster.run(&["snapshot", "spin/3", "--json"])?)?;
+    ensure!(snapshot["verified"] == true && snapshot["fuel"].as_u64() > Some(0), "{snapshot}");
     ensure!(cluster.raft(1)?["term"] == term, "there was an election");
     cluster.run(&["rm", "spin"]).map(drop)
 }

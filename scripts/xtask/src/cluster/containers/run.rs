@@ -17,6 +17,8 @@ use crate::script;
 
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A program without a listener has no other way to show that it works.
+const WATCH_FOR: Duration = Duration::from_millis(250);
 /// How long a container may stay without room. Others may be draining.
 const PENDING_MAX: Duration = Duration::from_secs(3);
 /// Longer than an update takes to be rolled back.
@@ -70,14 +72,25 @@ pub(super) fn run(
 ) -> anyhow::Result<()> {
     let image = image::build(file, run.files.as_deref())?;
     let nodes = &mut Nodes::find(description)?;
-    let digest = upload(nodes, &image, name).with_context(|| file.display().to_string())?;
+    let digest = upload(nodes, &image, name).with_context(|| match &run.files {
+        Some(files) => format!("{} with the files in {}", file.display(), files.display()),
+        None => file.display().to_string(),
+    })?;
     let body = run.specification(format!("{name}@{digest}")).to_string();
     let answer = document(nodes.ask(&format!("/v1/containers/{name}"), Some(&body))?)?;
-    let has_service = wait(nodes, name, answer["revision"].as_u64())? && !run.has_no_port;
-    if has_service {
+    if run.replicas == Some(0) {
+        return Ok(writeln!(stdout(), "container '{name}' has no replicas")?);
+    }
+    let update = answer["revision"].as_u64();
+    if wait(nodes, name, update)? && !run.has_no_port {
         // The node that is suggested is one that knows an instance.
         nodes.prefer_first();
         wait_for_instance(nodes, name)?;
+    } else {
+        std::thread::sleep(WATCH_FOR);
+    }
+    // It may have failed right after its start.
+    if wait(nodes, name, update)? && !run.has_no_port {
         let is_asked = |node: &u16| description.http_port(*node) == nodes.latest();
         let port = description.mesh_port(description.node_numbers().find(is_asked).unwrap_or(1));
         writeln!(

@@ -132,7 +132,9 @@ impl Owner {
                 captured.image = field("coterie-image").context("invalid response")?.into();
                 return Ok(captured);
             };
-            progress.show(&format!("{} MiB are copied", captured.parts.len() >> 20));
+            if let mib @ 1.. = (captured.parts.len() >> 20) / 8 * 8 {
+                progress.show(&format!("{mib} MiB are copied"));
+            }
             response = self.request(true, &format!("{path}&next={next}"))?;
         }
     }
