@@ -4,9 +4,13 @@
 //! bug. The same seed must pass without the bug. That seed changes whenever a node behaves differently. It
 //! only matters that one of the first seeds finds the bug.
 
+use base::Duration;
 use sim::bug::Bug;
-use sim::plan::Profile;
+use sim::plan::{Plan, Profile, Trouble};
 use sim::runner::{self, Options};
+use sim::swarm;
+use sim::trace::Trace;
+use sim::world::World;
 
 /// The number of seeds, one of which must find the bug.
 const SEEDS_MAX: u64 = 500;
@@ -140,10 +144,22 @@ fn a_read_that_does_not_wait_for_what_it_must_see() {
     must_be_found(Bug::Kv(kv::Mutant::ReadsDoNotWait), "linearizability");
 }
 
+/// A successor must have written before the old owner wakes up, which the profile's other faults mostly
+/// prevent. So these runs have only long pauses.
 #[test]
 fn a_write_of_a_replica_whose_epoch_has_ended() {
-    let bug = Bug::Containers(node::ContainerMutant::WritesWithoutFence);
-    must_be_found_in(Some(Profile::Containers), bug, "one owner");
+    let violation = |seed, bug| {
+        let mut plan = Plan::with_profile(seed, Some(Profile::Containers));
+        (plan.nodes, plan.troubles) = (3, vec![(1, Trouble::OversleepWithWrites)]);
+        (plan.trouble, plan.pause) = (Duration::from_secs(30), Duration::from_secs(8));
+        plan.tuning.lease_reads = false;
+        swarm::caught(|| World::of_seed(seed, plan, bug, Trace::new(false)).run()).err()
+    };
+    let bug = Some(Bug::Containers(node::ContainerMutant::WritesWithoutFence));
+    let finds = |seed: &u64| violation(*seed, bug).is_some_and(|it| it.contains("one owner"));
+    let seed = (0..SEEDS_MAX).find(finds).expect("a seed finds WritesWithoutFence");
+    println!("WritesWithoutFence: seed {seed}: one owner");
+    assert_eq!(violation(seed, None), None);
 }
 
 #[test]
