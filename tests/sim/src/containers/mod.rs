@@ -1,8 +1,8 @@
 //! Containers on simulated nodes, and their users.
 //!
-//! The nodes give each slice random fuel, and often replace a program by its own snapshot. [`programs`] checks
-//! that nothing shows this, [`owners`] that a replica has one owner at a time, and [`survey`] that the cluster
-//! ends up as the [`operator`] wants it. Users reach the nodes through [`http`].
+//! The nodes give each slice random fuel, and often replace a program by its own snapshot. [`programs`]
+//! checks that nothing shows this, [`owners`] that a replica has one owner at a time, and [`survey`] that the
+//! cluster ends up as the [`operator`] wants it. Users reach the nodes through [`http`].
 
 pub mod http;
 pub mod operator;

@@ -1,7 +1,8 @@
 //! Checks that a replica has one owner at a time, from what its program has written.
 //!
 //! Each start of the program draws a token, and appends one record after another to the same key: the token
-//! (u64), the number of the write, and that of the last one that was acknowledged or 0 (u32 each, little-endian).
+//! (u64), the number of the write, and that of the last one that was acknowledged or 0 (u32 each), all
+//! little-endian.
 
 use std::collections::BTreeSet;
 

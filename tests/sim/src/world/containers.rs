@@ -16,7 +16,7 @@ use crate::counts::Kind;
 
 /// How often the users' machine works.
 const TICK: Duration = Duration::from_millis(4);
-/// After the faults, each goal must be reached within this time. Leases and uploads may have to time out first.
+/// After the faults, each goal must be reached within this time. Leases and uploads may time out first.
 const CONVERGENCE: Duration = Duration::from_millis(4 * SCHED_LEASE_MS);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 

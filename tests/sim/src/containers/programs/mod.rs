@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// The number of images of each program.
 pub const VERSIONS: u64 = 3;
-/// What is added to the images of each version. The last takes several parts of an upload and blocks of a disk.
+/// What is added to the images of each version. The last spans parts of an upload, and blocks of a disk.
 const PADDING_BYTES: [usize; VERSIONS as usize] = [0, 0, 40_000];
 /// The length of a page of [`App::Web`]. It exceeds the buffers of a stream.
 const PAGE_BYTES: usize = 10_000;
