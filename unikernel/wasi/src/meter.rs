@@ -25,6 +25,8 @@ pub struct Usage {
     pub fuel: u64,
     /// The written chunks of its memory.
     pub memory_bytes: u64,
+    /// Its globals and tables.
+    pub table_bytes: u64,
     /// The written blocks of its files.
     pub file_bytes: u64,
     /// The heap memory of its log, streams, descriptors, inodes and open keys.

@@ -190,6 +190,7 @@ impl Process {
         Usage {
             fuel: self.fuel_used(),
             memory_bytes: self.instance.memory().touched_bytes(),
+            table_bytes: self.instance.table_bytes(),
             file_bytes: (self.system.files.blocks.used() * CHUNK_BYTES) as u64,
             system_bytes: self.system.heap_bytes() as u64,
             bytes_in: meter.bytes_in,

@@ -88,6 +88,11 @@ impl Memory {
         (self.touched * CHUNK_BYTES) as u64
     }
 
+    /// The heap memory of the table of chunks.
+    pub(crate) fn table_bytes(&self) -> usize {
+        self.chunks.capacity() * size_of::<usize>()
+    }
+
     /// The total size in bytes of the chunks that [`Chunks::Changed`] selects.
     pub fn changed_bytes(&self) -> u64 {
         let changed = self.chunks.iter().flatten().filter(|chunk| chunk[0].dirty & UNTAKEN != 0);

@@ -78,11 +78,18 @@ impl Images {
         for (&digest, image) in state.images() {
             let local = self.0.get(&digest).copied();
             let local = local.unwrap_or(Local::Missing { failures: 0, retry_at: now });
+            // If no other node could be asked, declining would only fill the log.
+            let has_substitute = || {
+                let mut nodes = state.nodes().iter();
+                nodes.any(|(key, node)| node.is_live && !image.holders.contains_key(key))
+            };
             match (local, holding(&digest)) {
                 (Local::Stored { .. }, Some(Holding::Held)) => {}
                 (Local::Stored { .. }, _) => news.push((digest, true)),
-                (_, Some(Holding::Held))
-                | (Local::Missing { failures: ATTEMPTS_MAX.., .. }, Some(Holding::Requested)) => {
+                (_, Some(Holding::Held)) => news.push((digest, false)),
+                (Local::Missing { failures: ATTEMPTS_MAX.., .. }, Some(Holding::Requested))
+                    if has_substitute() =>
+                {
                     news.push((digest, false));
                 }
                 _ => {}

@@ -100,9 +100,16 @@ impl<'a> Rollout<'a> {
 
     /// An old replica that serves nobody must not keep out the revision that may repair it.
     fn make_room(&mut self, slice: &mut Slice) {
+        // Without a check, a replica serves from its start, before it counts as ready.
+        let serves = |replica: &Replica| {
+            let revision = self.container.revision(replica.revision);
+            replica.phase.is_ready()
+                || replica.phase == Phase::Running
+                    && revision.is_some_and(|it| it.template.check.is_none())
+        };
         if !self.is_draining
             && self.new.iter().all(|(_, replica)| replica.phase.is_ready())
-            && let Some((number, _)) = self.old.pop_if(|(_, replica)| !replica.phase.is_ready())
+            && let Some((number, _)) = self.old.pop_if(|(_, replica)| !serves(replica))
         {
             self.drain(number, slice);
         }

@@ -3,7 +3,7 @@
 //! An epoch ends in only two ways: its owner reports that the program has stopped for good, or the owner's
 //! session ends. So an owner with a lease may act on its copy of the state, however old that is.
 
-use super::{Observation, Phase, Replica, State};
+use super::{Container, Observation, Phase, Replica, State};
 use crate::planted::Bug;
 use crate::{Epoch, NodeKey, ReplicaId, ResourceRequirement};
 
@@ -50,7 +50,10 @@ impl State {
             }
             return self.remove_replica(&id);
         }
-        let phase = seen.phase.filter(|phase| *phase != Phase::Draining)?;
+        let phase = match seen.phase.filter(|phase| *phase != Phase::Draining)? {
+            Phase::Succeeded if is_to_replace_a_server(container, &before) => Phase::Failed,
+            phase => phase,
+        };
         let replica =
             Replica { phase, restarts: seen.restarts, last_exit: seen.last_exit, ..before };
         container.replicas.insert(id.number, replica);
@@ -105,4 +108,13 @@ impl State {
     fn needs(&self, id: &ReplicaId, replica: &Replica) -> Option<ResourceRequirement> {
         Some(self.containers.get(&id.container)?.revision(replica.revision)?.template.resources)
     }
+}
+
+/// Whether a replica has a port, and has yet to show that it can take over from one that serves. Ending does
+/// not show that, whatever its exit code.
+fn is_to_replace_a_server(container: &Container, replica: &Replica) -> bool {
+    let serves = |old: &Replica| old.revision != replica.revision && old.phase == Phase::Healthy;
+    container.update.is_some_and(|update| update.revision == replica.revision)
+        && !container.target().template.ports.is_empty()
+        && container.replicas.values().any(serves)
 }

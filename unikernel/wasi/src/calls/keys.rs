@@ -48,7 +48,11 @@ impl Context<'_> {
             }
         }
         if !(how.creates && how.truncates) {
-            open.value = self.ask(Operation::Get, key, &[])?;
+            open.value = match self.ask(Operation::Get, key, &[]) {
+                // It has existed, so this is as if it were deleted after it was opened.
+                Err(Halt::Error(Errno::NoEnt)) if how.creates => Vec::new(),
+                outcome => outcome?,
+            };
         }
         if how.truncates {
             (open.value, open.truncation) = (Vec::new(), Truncation::Due);

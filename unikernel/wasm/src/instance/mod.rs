@@ -107,6 +107,14 @@ impl Instance {
         Ok(instance)
     }
 
+    /// The heap memory of its globals, its tables, and the table of its chunks.
+    pub fn table_bytes(&self) -> u64 {
+        let elements = self.tables.iter().map(|table| table.elements.capacity());
+        let chunks = self.memories.iter().map(Memory::table_bytes).sum::<usize>();
+        (size_of_val(&self.globals[..]) + elements.sum::<usize>() * size_of::<u32>() + chunks)
+            as u64
+    }
+
     /// The module from which it was made.
     pub fn module(&self) -> &Rc<Module> {
         &self.members[0].module

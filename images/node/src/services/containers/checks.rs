@@ -10,6 +10,8 @@ use super::runs::Order;
 
 /// The length of `HTTP/1.1 200`.
 const STATUS_END: usize = 12;
+/// A busy program may miss a check, and would lose its clients to the others just when they are busy too.
+const FAILURES_MAX: u32 = 3;
 /// The interval until a program has passed for the first time, so that it gets traffic soon.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -19,15 +21,24 @@ pub(super) struct Check {
     /// When that check fails, or the next one begins.
     due: Instant,
     has_passed: bool,
+    /// The number of failures in a row.
+    failures: u32,
+    /// Whether the replica was taken out of the mesh for them.
+    pub(super) is_withdrawn: bool,
 }
 
 impl Check {
     pub(super) fn new(now: Instant) -> Check {
-        Check { stream: None, due: now, has_passed: false }
+        Check { stream: None, due: now, has_passed: false, failures: 0, is_withdrawn: false }
     }
 
     pub(super) fn poll_timeout(&self, order: &Order) -> Option<Instant> {
         order.revision.template.check.as_ref().map(|_| self.due)
+    }
+
+    /// Whether the program has failed so often that it should get no clients.
+    pub(super) fn keeps_failing(&self) -> bool {
+        self.failures >= FAILURES_MAX
     }
 
     /// The program was paused for this long, which does not count against it.
@@ -66,6 +77,9 @@ impl Check {
             },
         };
         self.has_passed |= verdict == Some(true);
+        if let Some(is_healthy) = verdict {
+            self.failures = if is_healthy { 0 } else { self.failures.saturating_add(1) };
+        }
         let interval = Duration::from_millis(settings.interval_ms.into());
         self.due = now + if self.has_passed { interval } else { interval.min(FIRST_INTERVAL) };
         verdict

@@ -62,6 +62,15 @@ impl Instances {
         count
     }
 
+    /// Removes the instances of a run that keeps failing its check, and registers them when it passes again.
+    pub(super) fn follow_check(&mut self, run: &mut Run, outbox: &mut Outbox, now: Instant) {
+        if run.check.keeps_failing() {
+            run.check.is_withdrawn |= self.remove(run, Awaited::Nothing, outbox) > 0;
+        } else if core::mem::take(&mut run.check.is_withdrawn) && run.ending.is_none() {
+            self.register(run, now);
+        }
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.timers.first().map(|(due, _)| *due)
     }

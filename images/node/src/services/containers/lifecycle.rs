@@ -141,6 +141,7 @@ impl Containers {
         {
             let event = if is_healthy { Event::Healthy } else { Event::Unhealthy };
             self.scheduler.handle_event(epoch, event, now);
+            self.instances.follow_check(run, &mut self.outbox, now);
         }
         while let (offset, bytes @ [_, ..]) = run.process.log().read(run.logged) {
             self.logs.append(epoch, offset - run.logged, bytes);
@@ -174,7 +175,7 @@ impl Containers {
             && let Some(run) = self.runs.touch(id)
         {
             awaited = self.instances.remove(run, Awaited::Drain(id), &mut self.outbox);
-            run.draining = awaited;
+            (run.draining, run.check.is_withdrawn) = (awaited, false);
         }
         if awaited == 0 {
             self.scheduler.handle_event(epoch, Event::Drained, now);

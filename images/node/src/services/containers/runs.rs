@@ -57,6 +57,7 @@ impl Run {
         let usage = self.process.usage();
         let stack_bytes = self.order.revision.template.resources.memory_bytes / STACK_PART;
         usage.memory_bytes
+            + usage.table_bytes
             + usage.file_bytes
             + usage.system_bytes
             + stack_bytes

@@ -1,5 +1,6 @@
 //! A whole node with containers, and clients over TCP.
 
+mod health;
 mod sharing;
 mod snapshots;
 mod telemetry;

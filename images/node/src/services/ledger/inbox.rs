@@ -7,7 +7,7 @@
 use alloc::collections::VecDeque;
 use core::ops::Bound;
 
-use base::{NodeId, limits, SortedMap};
+use base::{NodeId, SortedMap, limits};
 use bytes::Bytes;
 
 /// The queues of all peers; see the module documentation.

@@ -43,7 +43,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Instant, LogIndex, NodeId, limits, SortedMap};
+use base::{ClusterId, Instant, LogIndex, NodeId, SortedMap, limits};
 use bft::{BftNode, FaultBound, Message, Quorums, Sequence};
 use block::BlockCompletion;
 use bytes::Bytes;

@@ -11,7 +11,7 @@
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{Duration, Instant, NodeId, limits, SortedMap};
+use base::{Duration, Instant, NodeId, SortedMap, limits};
 use bft::{Quorums, VoterSet};
 use bytes::Bytes;
 
