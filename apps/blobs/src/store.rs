@@ -4,10 +4,11 @@
 //! disk one at a time and in order. So space can be reused as soon as it is given up, and the replicated log
 //! never waits behind more than one block.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
 
+use base::SortedMap;
 use base::limits::BLOB_MAX_BYTES;
 use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
 use bytes::Bytes;
@@ -108,8 +109,8 @@ pub struct Store {
     /// The tag of all requests.
     tag: u64,
     is_open: bool,
-    blobs: BTreeMap<Digest, Entry>,
-    drafts: BTreeMap<Id, Draft>,
+    blobs: SortedMap<Digest, Entry>,
+    drafts: SortedMap<Id, Draft>,
     places: Usage,
     blocks: Usage,
     jobs: VecDeque<Job>,
@@ -128,8 +129,8 @@ impl Store {
             pool,
             tag,
             is_open: false,
-            blobs: BTreeMap::new(),
-            drafts: BTreeMap::new(),
+            blobs: SortedMap::new(),
+            drafts: SortedMap::new(),
             places: Usage::new(layout.entries),
             blocks: Usage::new(layout.blocks),
             jobs: VecDeque::new(),

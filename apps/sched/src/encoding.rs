@@ -2,13 +2,12 @@
 //!
 //! A decoder allocates only for elements that it has read, so the size of its input bounds its memory.
 
-use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::LogIndex;
 use base::codec::{DecodeError, Reader, Writer};
+use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 /// The first byte of every command, snapshot and message.
@@ -181,7 +180,7 @@ impl<T: Codec> Codec for Vec<T> {
     }
 }
 
-impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
+impl<K: Codec + Ord, V: Codec> Codec for SortedMap<K, V> {
     fn write(&self, writer: &mut Writer<'_>) {
         write_count(writer, self.len());
         for (key, value) in self {
@@ -191,7 +190,7 @@ impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
     }
 
     fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
-        let mut map = BTreeMap::new();
+        let mut map = SortedMap::new();
         for _ in 0..reader.u32()? {
             let key = K::read(reader)?;
             ensure(map.last_key_value().is_none_or(|(last, _)| *last < key))?;

@@ -173,7 +173,7 @@ fn step(bench: &mut Bench, is_walking: bool) -> Vec<Bytes> {
         bench.machine.begin_snapshot(b"members", &States::new());
     }
     let parts = core::iter::from_fn(|| match bench.machine.snapshot_part(64 * 1024) {
-        SnapshotPart::Bytes(part) => Some(Bytes::from(part)),
+        SnapshotPart::Bytes(part) => Some(part),
         _ => None,
     });
     parts.take(usize::from(is_walking) * usize::MAX).collect()

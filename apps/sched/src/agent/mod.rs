@@ -4,11 +4,10 @@ mod images;
 mod lease;
 mod run;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::limits::{SCHED_BATCH_MAX, SCHED_REPORT_GAP_MS, SCHED_RESTART_REPORT_GAP_MS};
-use base::{Duration, Instant, LogIndex, Prng};
+use base::{Duration, Instant, LogIndex, Prng, SortedMap};
 use crypto::Digest;
 
 use crate::output::{Outbox, Proposer};
@@ -32,7 +31,7 @@ pub(crate) struct Agent {
     prng: Prng,
     leader: Option<NodeKey>,
     lease: Option<Lease>,
-    runs: BTreeMap<Epoch, Run>,
+    runs: SortedMap<Epoch, Run>,
     images: Images,
     joins: Proposer,
     reports: Proposer,
@@ -51,7 +50,7 @@ impl Agent {
             prng,
             leader: None,
             lease: None,
-            runs: BTreeMap::new(),
+            runs: SortedMap::new(),
             images: Images::default(),
             joins: Proposer::default(),
             reports: Proposer::default(),

@@ -136,7 +136,7 @@ impl Planner {
             images::plan(state, &mut self.prng, &mut slice);
         }
         let start = cursor.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        for (name, container) in state.containers().range::<Name, _>((start, Bound::Unbounded)) {
+        for (name, container) in state.containers().range((start, Bound::Unbounded)) {
             rollout::plan(name, container, &mut slice);
             if slice.is_full() || slice.work >= SCHED_SLICE_WORK_MAX {
                 self.cursor = Some(name.clone());

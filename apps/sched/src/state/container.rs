@@ -1,10 +1,9 @@
 //! A container with its revisions and replicas.
 
-use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::LogIndex;
+use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 use super::capacities::CONTAINER_BYTES;
@@ -27,7 +26,7 @@ pub struct Container {
     /// Whether it only waits for its replicas to drain.
     pub is_deleted: bool,
     /// The replicas that have been placed, by number. Pending ones are not stored.
-    pub replicas: BTreeMap<u16, Replica>,
+    pub replicas: SortedMap<u16, Replica>,
     /// The stable one, that of the update, and those that still have replicas, in ascending order.
     pub(crate) revisions: Vec<Rc<Revision>>,
     pub(super) last_revision: u32,

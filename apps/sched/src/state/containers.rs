@@ -1,11 +1,10 @@
 //! Creates, changes and deletes containers, and begins and ends their updates.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::LogIndex;
+use base::{LogIndex, SortedMap};
 
 use super::capacities::check_room;
 use super::{
@@ -32,7 +31,7 @@ impl State {
             update: None,
             failure: None,
             is_deleted: true,
-            replicas: BTreeMap::new(),
+            replicas: SortedMap::new(),
             revisions: Vec::new(),
             last_revision: 0,
             changed: self.index,

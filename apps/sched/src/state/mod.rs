@@ -15,9 +15,7 @@ mod reasons;
 mod replicas;
 mod snapshot;
 
-use alloc::collections::BTreeMap;
-
-use base::LogIndex;
+use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 pub use capacities::Capacities;
@@ -39,10 +37,10 @@ pub struct State {
     clock_ms: u64,
     last_epoch: Epoch,
     reign: Option<Reign>,
-    nodes: BTreeMap<NodeKey, Node>,
-    images: BTreeMap<Digest, Image>,
-    image_names: BTreeMap<Name, ImageName>,
-    containers: BTreeMap<Name, Container>,
+    nodes: SortedMap<NodeKey, Node>,
+    images: SortedMap<Digest, Image>,
+    image_names: SortedMap<Name, ImageName>,
+    containers: SortedMap<Name, Container>,
     usage: Usage,
     /// The memory that the store takes on every node. It is told, and not saved.
     store_bytes: u64,
@@ -57,10 +55,10 @@ impl State {
             clock_ms: 0,
             last_epoch: Epoch(0),
             reign: None,
-            nodes: BTreeMap::new(),
-            images: BTreeMap::new(),
-            image_names: BTreeMap::new(),
-            containers: BTreeMap::new(),
+            nodes: SortedMap::new(),
+            images: SortedMap::new(),
+            image_names: SortedMap::new(),
+            containers: SortedMap::new(),
             usage: Usage::default(),
             store_bytes: 0,
         }
@@ -87,22 +85,22 @@ impl State {
     }
 
     /// The nodes that have joined, including those whose lease has expired.
-    pub fn nodes(&self) -> &BTreeMap<NodeKey, Node> {
+    pub fn nodes(&self) -> &SortedMap<NodeKey, Node> {
         &self.nodes
     }
 
     /// The images, including those that are being uploaded or are about to be collected.
-    pub fn images(&self) -> &BTreeMap<Digest, Image> {
+    pub fn images(&self) -> &SortedMap<Digest, Image> {
         &self.images
     }
 
     /// The names of images.
-    pub fn image_names(&self) -> &BTreeMap<Name, ImageName> {
+    pub fn image_names(&self) -> &SortedMap<Name, ImageName> {
         &self.image_names
     }
 
     /// The containers, including deleted ones whose replicas still drain.
-    pub fn containers(&self) -> &BTreeMap<Name, Container> {
+    pub fn containers(&self) -> &SortedMap<Name, Container> {
         &self.containers
     }
 

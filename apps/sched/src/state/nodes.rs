@@ -1,8 +1,6 @@
 //! The sessions of nodes, and the reigns of leaders.
 
-use alloc::collections::BTreeMap;
-
-use base::LogIndex;
+use base::{LogIndex, SortedMap};
 
 use super::capacities::check_room;
 use super::{Effect, Holding, Outcome, Refusal, State};
@@ -23,7 +21,7 @@ pub struct Node {
     /// What its replicas have reserved.
     pub used: ResourceRequirement,
     /// The replicas that it owns.
-    pub replicas: BTreeMap<Epoch, ReplicaId>,
+    pub replicas: SortedMap<Epoch, ReplicaId>,
 }
 
 record!(Node { capacity, session, boot, is_live; used, replicas });

@@ -1,8 +1,8 @@
 //! Saves and restores the state. Sums and indexes are not saved, but rebuilt and checked.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use base::SortedMap;
 use base::codec::{DecodeError, Reader, Writer};
 
 use super::images::is_valid_size;
@@ -92,7 +92,7 @@ impl State {
     }
 
     fn rebuild(&mut self) -> Decoded<()> {
-        let mut placed = BTreeMap::<Epoch, ReplicaId>::new();
+        let mut placed = SortedMap::<Epoch, ReplicaId>::new();
         for (name, container) in core::mem::take(&mut self.containers) {
             self.check_container(&container)?;
             let replicas = container.replicas.clone();

@@ -1,11 +1,11 @@
 //! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their node.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant, NodeId, SortedMap};
 use net::addresses::cluster_ip;
 use sched::{Epoch, Name};
 
@@ -30,13 +30,13 @@ struct Instance {
 /// The instances of this node, by their ports.
 pub(super) struct Instances {
     node: NodeId,
-    instances: BTreeMap<u16, Instance>,
+    instances: SortedMap<u16, Instance>,
     timers: BTreeSet<(Instant, u16)>,
 }
 
 impl Instances {
     pub(super) fn new(node: NodeId) -> Instances {
-        Instances { node, instances: BTreeMap::new(), timers: BTreeSet::new() }
+        Instances { node, instances: SortedMap::new(), timers: BTreeSet::new() }
     }
 
     pub(super) fn register(&mut self, run: &Run, now: Instant) {

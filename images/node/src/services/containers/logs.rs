@@ -4,10 +4,11 @@
 //! the offset of its first byte, and the bytes.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
+use base::SortedMap;
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::CONTAINER_LOG_BYTES;
 use net::http;
@@ -23,7 +24,7 @@ struct Log {
 }
 
 pub(super) struct Logs {
-    logs: BTreeMap<Epoch, Log>,
+    logs: SortedMap<Epoch, Log>,
     /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
     count_max: usize,
 }
@@ -38,7 +39,7 @@ pub(super) struct Excerpt {
 
 impl Logs {
     pub(super) fn new(budget_bytes: usize) -> Logs {
-        Logs { logs: BTreeMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
+        Logs { logs: SortedMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -383,6 +383,9 @@ impl Service for Containers {
     }
 
     fn check_invariants(&self) {
+        if !crate::service::CHECKS_INVARIANTS {
+            return;
+        }
         self.scheduler.check_invariants();
         self.blobs.store.check_invariants();
     }

@@ -1,9 +1,9 @@
 //! The effects of all parts of the service, and what waits for their outcomes.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::NodeId;
+use base::{NodeId, SortedMap};
 
 use super::fencing::Access;
 use super::runs::RunId;
@@ -47,7 +47,7 @@ impl Topic {
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) effects: VecDeque<Effect>,
-    awaited: BTreeMap<Ticket, Awaited>,
+    awaited: SortedMap<Ticket, Awaited>,
     issued: u64,
     loan: Option<Ticket>,
 }

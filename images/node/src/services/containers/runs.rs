@@ -1,16 +1,16 @@
 //! The programs that run on this node. They take turns, one slice for each turn of the event loop.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use base::Instant;
 use base::limits::{
     CONTAINER_FIRST_PORT, CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES,
     CONTAINER_STREAM_BUFFER_BYTES, WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
 };
+use base::{Instant, SortedMap};
 use sched::state::Revision;
 use sched::{Epoch, Event, ReplicaId, ResourceRequirement};
 use wasi::{Process, Program, Rate, Status};
@@ -89,9 +89,9 @@ impl Run {
 }
 
 pub(super) struct Runs {
-    runs: BTreeMap<RunId, Run>,
-    by_epoch: BTreeMap<Epoch, RunId>,
-    by_port: BTreeMap<u16, RunId>,
+    runs: SortedMap<RunId, Run>,
+    by_epoch: SortedMap<Epoch, RunId>,
+    by_port: SortedMap<u16, RunId>,
     /// Invariant: the memory that all runs may use.
     reserved_bytes: u64,
     last_id: RunId,
@@ -106,9 +106,9 @@ pub(super) struct Runs {
 impl Runs {
     pub(super) fn new(seed: u64) -> Runs {
         Runs {
-            runs: BTreeMap::new(),
-            by_epoch: BTreeMap::new(),
-            by_port: BTreeMap::new(),
+            runs: SortedMap::new(),
+            by_epoch: SortedMap::new(),
+            by_port: SortedMap::new(),
             reserved_bytes: 0,
             last_id: RunId(0),
             last_port: seed as u16 | CONTAINER_FIRST_PORT,
