@@ -1,6 +1,6 @@
 //! Requests of HTTP clients.
 
-use net::http::{PUT_MAX_BYTES, Parser, Request, RequestError};
+use net::http::{BodyRule, PUT_MAX_BYTES, Parser, Request, RequestError};
 
 use crate::input::Input;
 
@@ -16,7 +16,7 @@ pub(super) fn run(bytes: &[u8]) {
 
 /// Parses requests that arrive in pieces of this length, until there is an error.
 fn parse(bytes: &[u8], length: usize) -> (Vec<Request>, Option<RequestError>) {
-    let (mut parser, mut requests) = (Parser::default(), Vec::new());
+    let (mut parser, mut requests) = (Parser::new(body_rule), Vec::new());
     for mut piece in bytes.chunks(length) {
         while !piece.is_empty() {
             match parser.receive(piece) {
@@ -38,6 +38,11 @@ fn parse(bytes: &[u8], length: usize) -> (Vec<Request>, Option<RequestError>) {
         }
     }
     (requests, None)
+}
+
+fn body_rule(request: &Request) -> Option<BodyRule> {
+    let is_upload = request.method == "PUT" && request.path.starts_with("/v1/images/");
+    is_upload.then_some(BodyRule { max_bytes: 16 << 20, is_in_parts: true })
 }
 
 fn check(request: &Request) {
