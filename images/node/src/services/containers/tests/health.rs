@@ -54,7 +54,7 @@ fn a_revision_that_exits_at_once_does_not_replace_a_server() {
 #[test]
 fn globals_count_as_memory() {
     let mut world = World::with_containers();
-    let globals = "(global (mut i64) (i64.const 0))".repeat(20_000);
+    let globals = "(global (mut i64) (i64.const 0))".repeat(16_000);
     let binary =
         program(&format!(r#"{globals} (func (export "_start") (loop $again (br $again)))"#));
     let resources = json!({ "memory_bytes": 128 << 10, "cpu_millis": 1 });
