@@ -29,7 +29,8 @@ impl Volume {
         check_size(capacity_sectors)?;
         let others = config.others.iter().map(|other| other.first);
         let end = others.fold(capacity_sectors, u64::min);
-        let log = log_partition(0, end.saturating_sub(capacity_sectors / FREE_SHARE));
+        // This also runs for a disk that has grown, whose other partitions may lie near its start.
+        let log = log_partition(0, end - (capacity_sectors / FREE_SHARE).min(end / 4));
         // Next to other partitions it may be smaller than the minimum size of a disk.
         check_size(2 * log.sectors)?;
         let mut partitions = Vec::from([log]);

@@ -227,6 +227,13 @@ fn a_disk_that_has_grown_gets_the_partitions_that_are_wanted_in_the_new_space() 
 }
 
 #[test]
+fn a_disk_may_grow_a_hundredfold() {
+    let mut machine = start(with_everything(Disk::default()), 100 * DISK);
+    assert!(machine.recovered.as_ref().unwrap().has_moved);
+    check(&mut machine, 150, "it has moved");
+}
+
+#[test]
 fn a_disk_that_has_grown_by_less_stays_and_one_that_has_shrunk_is_refused() {
     let disk = with_everything(Disk::default());
     let mut machine = start(disk.clone(), 2 * DISK - 1);
