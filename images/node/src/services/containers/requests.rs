@@ -26,7 +26,7 @@ const NO_REPLICA: ServiceError =
     ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
 const TOO_SMALL: ServiceError = ServiceError::new(
     ErrorCode::Full,
-    "this node has too little memory for containers: give it at least 48 MiB ('scripts/cluster up --memory')",
+    "this node has too little memory for containers: give it at least 40 MiB ('scripts/cluster up --memory')",
 );
 const NO_PARTITION: ServiceError = ServiceError::new(
     ErrorCode::Full,
