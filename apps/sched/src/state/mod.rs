@@ -126,15 +126,16 @@ impl State {
         node.capacity.minus(&node.used).minus(&ResourceRequirement::new(0, self.store_bytes, 0))
     }
 
-    /// The same as [`State::is_current`], for a replica of this node.
+    /// Whether `epoch` still owns a replica on this node. Streams and writes on behalf of any other epoch
+    /// must be rejected. For a write, ask when it is applied: then the answer is the same on all nodes.
     pub fn is_owner(&self, node: NodeKey, epoch: Epoch) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.replicas.contains_key(&epoch))
     }
 
-    /// Whether `epoch` still owns the replica. Streams and writes on behalf of any other epoch must be
-    /// rejected. For a write, ask when it is applied: then the answer is exact, and the same on all nodes.
+    /// The same as [`State::is_owner`], for a replica by its name.
     pub fn is_current(&self, id: &ReplicaId, epoch: Epoch) -> bool {
-        self.replica(id).is_some_and(|replica| replica.epoch == epoch && !replica.phase.is_final())
+        self.replica(id)
+            .is_some_and(|replica| replica.epoch == epoch && self.is_owner(replica.node, epoch))
     }
 
     /// How many more replicas can be placed, whatever they need.
