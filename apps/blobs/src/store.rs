@@ -152,6 +152,11 @@ impl Store {
         self.blobs.get(digest).map(|entry| entry.size_bytes)
     }
 
+    /// The room for all blobs together.
+    pub fn capacity_bytes(&self) -> u64 {
+        self.layout.blocks as u64 * BLOCK_BYTES as u64
+    }
+
     /// The room for further blobs, each of which takes whole blocks.
     pub fn free_bytes(&self) -> u64 {
         (self.blocks.free() * BLOCK_BYTES) as u64

@@ -11,7 +11,7 @@ use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 /// The first byte of every command, snapshot and message.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 pub(crate) type Decoded<T> = Result<T, DecodeError>;
 
@@ -156,6 +156,18 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
 
     fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
         Ok((A::read(reader)?, B::read(reader)?))
+    }
+}
+
+impl<const COUNT: usize> Codec for [u16; COUNT] {
+    fn write(&self, writer: &mut Writer<'_>) {
+        self.iter().for_each(|number| number.write(writer));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
+        let mut numbers = [0; COUNT];
+        numbers.iter_mut().try_for_each(|number| reader.u16().map(|read| *number = read))?;
+        Ok(numbers)
     }
 }
 

@@ -19,7 +19,8 @@ mod ids;
 mod message;
 mod output;
 mod planted;
-mod resources;
+pub mod resources;
+pub mod room;
 mod scheduler;
 // Part of the unit tests, because only those can plant bugs.
 #[cfg(test)]
@@ -34,6 +35,7 @@ mod tests;
 pub use agent::Event;
 pub use ids::{Epoch, Name, NodeKey, ReplicaId};
 pub use output::{Output, Ticket};
-pub use resources::ResourceRequirement;
+pub use resources::{GpuSet, Profile, ResourceRequirement};
 pub use scheduler::{Config, Scheduler};
+pub use spec::{PlacementGroup, SchedulingStrategy};
 pub use state::{Container, Node};

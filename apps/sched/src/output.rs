@@ -30,7 +30,23 @@ pub enum Output {
     /// Wait until everything that was committed until now is applied here. An outcome must follow.
     Read { ticket: Ticket },
     /// Start a program, whose image is stored here, and tell [`crate::Scheduler::handle_event`] about it.
-    Start { replica: ReplicaId, epoch: Epoch, revision: Rc<Revision> },
+    Start { replica: ReplicaId, epoch: Epoch, origin: Epoch, revision: Rc<Revision> },
+    /// Copy a running program to another node, where it has the epoch `next`. From the moment at which its
+    /// state is fixed, it must have no effect here. `Stay` or `Stop` follows.
+    Emigrate { epoch: Epoch, next: Epoch, to: NodeKey },
+    /// Its migration has failed for good, so it goes on here.
+    Stay { epoch: Epoch },
+    /// Receive a program, whose image is stored here, and tell when its state is complete. It must have no
+    /// effect before `Resume`. `Stop` follows, before or after that.
+    Receive {
+        replica: ReplicaId,
+        epoch: Epoch,
+        origin: Epoch,
+        revision: Rc<Revision>,
+        from: NodeKey,
+    },
+    /// This node owns the program that it has received.
+    Resume { epoch: Epoch },
     /// Register it in the mesh: it is healthy for the first time since its start.
     Register { replica: ReplicaId, epoch: Epoch },
     /// Remove it from the mesh, and tell when its connections have ended.

@@ -13,6 +13,10 @@ pub(crate) enum Bug {
     DrainBeforeHealthy,
     UsedImageCollected,
     NoRollback,
+    MoveCountedOnce,
+    CommitBeforeComplete,
+    ResumeWithoutLog,
+    RestartWhileMigrating,
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The scheduler of one node: its copy of the state, its agent, and the controller while it leads.
 
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
@@ -12,17 +13,17 @@ use crate::message::Message;
 use crate::output::Outbox;
 use crate::state::{Capacities, Effect, Outcome, State};
 use crate::status::Status;
-use crate::{Epoch, Event, NodeKey, Output, ResourceRequirement, Ticket, encoding};
+use crate::{Epoch, Event, NodeKey, Output, Profile, Ticket, encoding};
 
 /// What a scheduler has to know about its node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
     /// The node.
     pub id: NodeKey,
     /// A number that differs for each start of the node. Ownership rests on that.
     pub boot: u64,
     /// What it has for containers. Without memory it does not join, but can still be the controller.
-    pub resources: ResourceRequirement,
+    pub profile: Rc<Profile>,
     /// The limits of the state, which are the same on all nodes.
     pub capacities: Capacities,
 }
@@ -132,7 +133,7 @@ impl Scheduler {
         self.has_input = true;
     }
 
-    /// Something has happened to the program that was started with this epoch.
+    /// Something has happened to the program with this epoch, or to its migration.
     pub fn handle_event(&mut self, epoch: Epoch, event: Event, now: Instant) {
         self.agent.handle_event(epoch, event, &mut self.outbox, now);
         self.has_input = true;
@@ -176,6 +177,12 @@ impl Scheduler {
     /// after a pause, the lease may be over before any timeout was handled.
     pub fn may_run(&self, epoch: Epoch, now: Instant) -> bool {
         self.agent.may_run(epoch, now)
+    }
+
+    /// Whether this start of the node owns the epoch, and its replica is not migrating. Then the replica has
+    /// no connections but those of its program here.
+    pub fn is_sole_owner(&self, epoch: Epoch) -> bool {
+        self.agent.is_sole_owner(epoch)
     }
 
     /// Figures of this node. Those of the cluster are in [`crate::status::containers`] and the state.

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use base::Duration;
 
-use crate::controller::placement::Room;
+use crate::controller::placement::Draft;
 use crate::spec::ImageReference;
 use crate::state::{Container, Failure, Pending, Replica, State};
 use crate::{Name, ReplicaId};
@@ -99,17 +99,17 @@ pub struct ContainerStatus {
 
 /// All containers, in the order of their names.
 pub fn containers(state: &State) -> impl Iterator<Item = ContainerStatus> {
-    let room = Room::of(state);
+    let room = Draft::of(state);
     state.containers().iter().map(move |(name, container)| describe(name, container, &room))
 }
 
 /// The container with this name.
 pub fn container(state: &State, name: &str) -> Option<ContainerStatus> {
     let (name, container) = state.containers().get_key_value(name)?;
-    Some(describe(name, container, &Room::of(state)))
+    Some(describe(name, container, &Draft::of(state)))
 }
 
-fn describe(name: &Name, container: &Container, room: &Room) -> ContainerStatus {
+fn describe(name: &Name, container: &Container, room: &Draft) -> ContainerStatus {
     let (target, wanted, ready) =
         (container.target(), container.policy.replicas, container.ready());
     let unplaced = wanted.saturating_sub(container.current().count() as u16);
@@ -128,7 +128,7 @@ fn describe(name: &Name, container: &Container, room: &Room) -> ContainerStatus 
         wanted,
         ready,
         unplaced,
-        pending: (unplaced > 0).then(|| room.obstacle(&target.template.resources)).flatten(),
+        pending: (unplaced > 0).then(|| room.obstacle(&id(0), target)).flatten(),
         failure: container.failure,
         replicas: container.replicas.iter().map(|(number, it)| (id(*number), *it)).collect(),
     }

@@ -34,6 +34,7 @@ pub(crate) struct Agent {
     runs: SortedMap<Epoch, Run>,
     images: Images,
     joins: Proposer,
+    conclusions: Proposer,
     reports: Proposer,
     reported_at: Instant,
     /// Whether the runs and images have to be compared with the state, and when at the latest. Renewals
@@ -53,6 +54,7 @@ impl Agent {
             runs: SortedMap::new(),
             images: Images::default(),
             joins: Proposer::default(),
+            conclusions: Proposer::default(),
             reports: Proposer::default(),
             reported_at: Instant::ORIGIN,
             is_stale: true,
@@ -68,6 +70,10 @@ impl Agent {
     pub(crate) fn may_run(&self, epoch: Epoch, now: Instant) -> bool {
         self.lease_end().is_some_and(|end| now < end)
             && self.runs.get(&epoch).is_some_and(Run::is_started)
+    }
+
+    pub(crate) fn is_sole_owner(&self, epoch: Epoch) -> bool {
+        !self.is_stale && self.runs.get(&epoch).is_some_and(|run| !run.is_migrating())
     }
 
     pub(crate) fn started(&self) -> usize {
@@ -90,6 +96,7 @@ impl Agent {
 
     pub(crate) fn handle_outcome(&mut self, ticket: Ticket, is_done: bool, now: Instant) {
         self.joins.handle_outcome(ticket, is_done, now);
+        self.is_stale |= self.conclusions.handle_outcome(ticket, is_done, now);
         self.is_stale |= self.reports.handle_outcome(ticket, is_done, now);
     }
 
@@ -118,12 +125,12 @@ impl Agent {
         let Some(node) = known.filter(|node| node.is_live && is_own(node)) else {
             self.leave(outbox);
             if self.leader.is_some()
-                && self.config.resources.memory_bytes > 0
+                && self.config.profile.capacity.memory_bytes > 0
                 && self.joins.is_ready(outbox, now)
             {
-                let Config { id, boot, resources: capacity, .. } = self.config;
+                let Config { id, boot, profile, .. } = self.config.clone();
                 let previous = known.map(|node| node.session).unwrap_or_default();
-                let join = Command::Join { node: id, boot, previous, capacity };
+                let join = Command::Join { node: id, boot, previous, profile };
                 self.joins.propose(&join, now + JOIN_GAP, outbox);
             }
             return;
@@ -153,22 +160,32 @@ impl Agent {
 
     fn look(&mut self, state: &State, node: &Node, outbox: &mut Outbox, now: Instant) {
         self.runs.retain(|epoch, run| {
-            node.replicas.contains_key(epoch) || {
+            node.replicas.contains_key(epoch) || node.arrivals.contains_key(epoch) || {
                 run.discard(outbox);
                 false
             }
         });
         let (mut needed, mut news, mut urgent) = (Vec::new(), Vec::new(), 0);
-        for (&epoch, id) in &node.replicas {
+        let mut endings = Vec::new();
+        for (&epoch, id) in node.replicas.iter().chain(&node.arrivals) {
             let Some(container) = state.containers().get(&id.container) else { continue };
             let Some(replica) = container.replicas.get(&id.number) else { continue };
             let Some(revision) = container.revision(replica.revision) else { continue };
-            let run = self.runs.entry(epoch).or_insert_with(|| Run::new(id, epoch, revision));
             let has_image = self.images.is_stored(&revision.digest);
             if !has_image && !needed.contains(&revision.digest) {
                 needed.push(revision.digest);
             }
+            if replica.phase.is_dormant() {
+                continue;
+            }
+            let run = self.runs.entry(epoch).or_insert_with(|| Run::new(id, epoch, revision));
+            if replica.epoch != epoch {
+                run.await_arrival(replica, has_image, outbox);
+                endings.extend(run.conclusion());
+                continue;
+            }
             run.advance(replica, &container.policy, self.had_lease, has_image, outbox, now);
+            endings.extend(run.conclusion().filter(|(next, _)| *next != epoch));
             match run.news(replica, &container.policy, outbox, now) {
                 Some(News::Urgent(observation)) => {
                     news.push(observation);
@@ -179,6 +196,12 @@ impl Agent {
                 Some(News::Routine(observation)) => news.push(observation),
                 None => {}
             }
+        }
+        // A program is paused until then, so this waits for no report.
+        if !endings.is_empty() && self.conclusions.is_ready(outbox, now) {
+            let command =
+                Command::Conclude { node: self.config.id, session: node.session, endings };
+            self.conclusions.propose(&command, now, outbox);
         }
         let images =
             self.images.advance(state, self.config.id, &needed, &mut self.prng, outbox, now);

@@ -28,15 +28,15 @@ pub(super) fn plan(state: &State, prng: &mut Prng, slice: &mut Slice) {
 
 /// Chooses at random, which spreads the images and gets around a node that cannot store any.
 fn plan_copies(state: &State, digest: Digest, image: &Image, prng: &mut Prng, slice: &mut Slice) {
-    let copies = image.holders.keys().filter(|node| state.is_live(**node)).count();
-    let missing = SCHED_IMAGE_COPIES.min(slice.room.node_count()).saturating_sub(copies);
+    let is_open = |node: &&NodeKey| state.room().host(**node).is_some_and(|host| host.is_open());
+    let missing = SCHED_IMAGE_COPIES.saturating_sub(image.holders.keys().filter(is_open).count());
     if missing == 0 || state.sources(image).next().is_none() {
         return;
     }
     slice.work += state.nodes().len();
-    let live = state.nodes().iter().filter(|(_, node)| node.is_live).map(|(key, _)| *key);
-    let mut others: Vec<NodeKey> = live.filter(|key| !image.holders.contains_key(key)).collect();
-    for _ in 0..missing {
+    let others = state.nodes().keys().copied().filter(|key| !image.holders.contains_key(key));
+    let mut others: Vec<NodeKey> = others.filter(|key| state.may_copy(&digest, *key)).collect();
+    for _ in 0..missing.min(others.len()) {
         let node = others.swap_remove(prng.below(others.len() as u64) as usize);
         slice.push(Step::Copy { digest, node });
     }

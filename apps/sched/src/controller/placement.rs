@@ -1,87 +1,78 @@
 //! Chooses nodes for replicas.
 
-use alloc::vec::Vec;
+use alloc::rc::Rc;
 
 use crate::planted::Bug;
-use crate::resources::Resource;
-use crate::state::{Pending, State};
-use crate::{NodeKey, ResourceRequirement};
+use crate::room::{Host, Obstacle, Role, Room, Seat};
+use crate::state::{Pending, Revision, Spot, State};
+use crate::{ReplicaId, SchedulingStrategy};
 
-/// A node with a lease, and what it has left.
-#[derive(Debug)]
-struct Candidate {
-    node: NodeKey,
-    free: ResourceRequirement,
+/// The room of the cluster, less what the plan in the making takes.
+#[derive(Clone, Debug)]
+pub(crate) struct Draft {
+    pub(crate) room: Room,
+    /// How many more replicas the state can hold.
+    pub(crate) replicas_left: usize,
 }
 
-/// The strategy: returns the index of the first candidate with room, or why there is none. Replicas of the
-/// log only verify that its choice fits, so it can differ between versions. It adds the nodes that it has
-/// looked at to `work`.
-fn first_fit(
-    candidates: &[Candidate],
-    needs: &ResourceRequirement,
-    work: &mut usize,
-) -> Result<usize, Pending> {
-    let (mut cpu, mut memory, mut bandwidth) = (0u16, 0u16, 0u16);
-    for (index, candidate) in candidates.iter().enumerate() {
-        *work += 1;
-        let count = match needs.shortage(&candidate.free) {
-            None => return Ok(index),
-            Some(_) if Bug::CapacityIgnored.is_planted() => return Ok(index),
-            Some(Resource::Cpu) => &mut cpu,
-            Some(Resource::Memory) => &mut memory,
-            Some(Resource::Bandwidth) => &mut bandwidth,
-        };
-        *count = count.saturating_add(1);
-    }
-    Err(if candidates.is_empty() {
-        Pending::NoNodes
-    } else {
-        Pending::NoRoom { cpu, memory, bandwidth }
-    })
-}
-
-/// The free room of the cluster, less what the plan in the making takes.
-#[derive(Debug)]
-pub(crate) struct Room {
-    candidates: Vec<Candidate>,
-    replicas_left: usize,
-}
-
-impl Room {
-    pub(crate) fn of(state: &State) -> Room {
-        let live = state.nodes().iter().filter(|(_, node)| node.is_live);
-        let candidates =
-            live.map(|(&key, node)| Candidate { node: key, free: state.free(node) }).collect();
-        Room { candidates, replicas_left: state.replicas_left() }
+impl Draft {
+    pub(crate) fn of(state: &State) -> Draft {
+        Draft { room: state.room().clone(), replicas_left: state.replicas_left() }
     }
 
-    /// The number of nodes with a lease.
-    pub(super) fn node_count(&self) -> usize {
-        self.candidates.len()
+    /// Why a new replica cannot be placed, if it cannot.
+    pub(crate) fn obstacle(&self, id: &ReplicaId, revision: &Revision) -> Option<Pending> {
+        if self.replicas_left == 0 {
+            return Some(Pending::TooManyReplicas);
+        }
+        self.choose(id, revision, SchedulingStrategy::FirstFit, &|_| true, &mut 0).err()
     }
 
-    /// Why a replica with these needs cannot be placed, if it cannot.
-    pub(crate) fn obstacle(&self, needs: &ResourceRequirement) -> Option<Pending> {
-        self.choose(needs, &mut 0).err()
-    }
-
+    /// Chooses a node for a new replica, and gives it a seat there.
     pub(super) fn take(
         &mut self,
-        needs: &ResourceRequirement,
+        id: &ReplicaId,
+        revision: &Rc<Revision>,
+        strategy: SchedulingStrategy,
         work: &mut usize,
-    ) -> Result<NodeKey, Pending> {
-        let index = self.choose(needs, work)?;
-        let chosen = &mut self.candidates[index];
-        chosen.free = chosen.free.minus(needs);
-        self.replicas_left -= 1;
-        Ok(chosen.node)
-    }
-
-    fn choose(&self, needs: &ResourceRequirement, work: &mut usize) -> Result<usize, Pending> {
+    ) -> Result<Spot, Pending> {
         if self.replicas_left == 0 {
             return Err(Pending::TooManyReplicas);
         }
-        first_fit(&self.candidates, needs, work)
+        let spot = self.choose(id, revision, strategy, &|_| true, work)?;
+        self.seat(id, revision, spot, Role::Resident);
+        self.replicas_left -= 1;
+        Ok(spot)
+    }
+
+    pub(crate) fn seat(&mut self, id: &ReplicaId, revision: &Rc<Revision>, spot: Spot, role: Role) {
+        let (id, revision) = (id.clone(), revision.clone());
+        self.room.add(spot.node, &Seat { id, revision, gpus: spot.gpus, role });
+    }
+
+    /// The best spot for a replica among the nodes that are `allowed`, and on which it has no seat yet, or why
+    /// there is none. It adds the nodes that it has looked at to `work`.
+    pub(crate) fn choose(
+        &self,
+        id: &ReplicaId,
+        revision: &Revision,
+        _strategy: SchedulingStrategy,
+        allowed: &dyn Fn(&Host) -> bool,
+        work: &mut usize,
+    ) -> Result<Spot, Pending> {
+        let (room, mut counts) = (&self.room, [0u16; Obstacle::ALL.len()]);
+        let request = room.request(id, revision);
+        for (index, host) in room.hosts().iter().enumerate().filter(|(_, host)| allowed(host)) {
+            *work += 1;
+            let free =
+                if Bug::CapacityIgnored.is_planted() { host.capacity } else { room.free(host) };
+            match request.check(index, &free) {
+                Ok(_) if host.seat(id).is_some() => {}
+                Ok(_) => return Ok(Spot { node: host.key, gpus: request.tightest_gpus(&free) }),
+                Err(obstacle) => counts[obstacle as usize] += 1,
+            }
+        }
+        let has_nodes = room.hosts().iter().any(|host| host.is_live);
+        Err(if has_nodes { Pending::NoRoom { counts } } else { Pending::NoNodes })
     }
 }

@@ -6,7 +6,7 @@ use core::ops::Bound;
 use base::limits::{SCHED_BATCH_MAX, SCHED_SLICE_WORK_MAX};
 use base::{Duration, Instant, LogIndex, Prng};
 
-use super::placement::Room;
+use super::placement::Draft;
 use super::{images, rollout};
 use crate::output::{Outbox, Proposer};
 use crate::state::{Command, State, Step};
@@ -18,7 +18,7 @@ const SLICE_GAP: Duration = Duration::from_millis(1);
 /// The plan in the making.
 #[derive(Debug)]
 pub(super) struct Slice {
-    pub(super) room: Room,
+    pub(super) room: Draft,
     /// The number of nodes and replicas that were looked at.
     pub(super) work: usize,
     steps: Vec<Step>,
@@ -100,7 +100,8 @@ impl Planner {
             self.is_due(outbox, now);
         } else {
             self.look_again();
-            let plan = Command::Plan { reign: self.reign, view: state.index(), steps };
+            let plan =
+                Command::Plan { reign: self.reign, view: state.index(), steps, is_atomic: false };
             self.plans.propose(&plan, now, outbox);
         }
     }
@@ -123,7 +124,7 @@ impl Planner {
     ) -> Vec<Step> {
         let (_, clock_ms, seen_at) = self.seen;
         let mut slice = Slice {
-            room: Room::of(state),
+            room: Draft::of(state),
             work: 0,
             steps: Vec::new(),
             clock_ms: clock_ms.saturating_add(now.since(seen_at).as_millis()),

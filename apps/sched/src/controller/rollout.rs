@@ -90,8 +90,13 @@ impl<'a> Rollout<'a> {
             if slice.is_full() {
                 break;
             }
-            match slice.room.take(&self.container.target().template.resources, &mut slice.work) {
-                Ok(node) => slice.push(Step::Place { replica: self.id(number), node }),
+            match slice.room.take(
+                &self.id(number),
+                self.container.target(),
+                self.container.policy.strategy,
+                &mut slice.work,
+            ) {
+                Ok(spot) => slice.push(Step::Place { replica: self.id(number), spot }),
                 Err(pending) => return Some(pending),
             }
         }

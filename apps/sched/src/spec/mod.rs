@@ -4,6 +4,7 @@
 
 mod image;
 mod json;
+mod placement;
 mod repeats;
 mod validate;
 
@@ -11,6 +12,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use image::ImageReference;
+pub use placement::{Constraints, Group, PlacementGroup, SchedulingStrategy, Settings};
 pub use validate::SpecError;
 
 use crate::ResourceRequirement;
@@ -45,6 +47,8 @@ pub struct Template {
     pub environment: Vec<(String, String)>,
     /// What each replica needs.
     pub resources: ResourceRequirement,
+    /// Where it may run.
+    pub constraints: Constraints,
     /// What happens when the program ends.
     pub restart: RestartPolicy,
     /// The ports of its listeners. Without any, it is not registered in the mesh.
@@ -53,7 +57,7 @@ pub struct Template {
     pub check: Option<HealthCheck>,
 }
 
-record!(Template { arguments, environment, resources, restart, ports, check });
+record!(Template { arguments, environment, resources, constraints, restart, ports, check });
 
 impl Default for Template {
     fn default() -> Template {
@@ -61,6 +65,7 @@ impl Default for Template {
             arguments: Vec::new(),
             environment: Vec::new(),
             resources: ResourceRequirement::new(50, 1 << 20, 1 << 20),
+            constraints: Constraints::default(),
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],
             check: None,
@@ -100,7 +105,7 @@ impl Default for HealthCheck {
     }
 }
 
-/// How many replicas a container has, and how they are replaced.
+/// How many replicas a container has, and how they are placed and replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Policy {
     /// The wanted number of replicas.
@@ -115,9 +120,38 @@ pub struct Policy {
     pub surge: u16,
     /// … and so many healthy ones less, which lets it proceed in a cluster without spare room.
     pub unavailable: u16,
+    /// Room is kept for so many further replicas, so that they start at once when they are needed.
+    pub reserved: u16,
+    /// How their nodes are chosen.
+    pub strategy: SchedulingStrategy,
+    /// A replica without room displaces those of a lower priority.
+    pub priority: u16,
+    /// Preemption and draining stop a replica only if at most so many are not ready then.
+    pub disruptions_max: Option<u16>,
+    /// Whether the controller may migrate its replicas. Otherwise it can only stop them.
+    pub is_movable: bool,
 }
 
-record!(Policy { replicas, deadline_ms, min_healthy_ms, drain_ms, surge, unavailable });
+record!(Policy {
+    replicas,
+    deadline_ms,
+    min_healthy_ms,
+    drain_ms,
+    surge,
+    unavailable,
+    reserved,
+    strategy,
+    priority,
+    disruptions_max,
+    is_movable
+});
+
+impl Policy {
+    /// The number of replicas and reservations.
+    pub(crate) fn places(&self) -> usize {
+        usize::from(self.replicas) + usize::from(self.reserved)
+    }
+}
 
 impl Default for Policy {
     fn default() -> Policy {
@@ -128,6 +162,11 @@ impl Default for Policy {
             drain_ms: 10_000,
             surge: 1,
             unavailable: 0,
+            reserved: 0,
+            strategy: SchedulingStrategy::default(),
+            priority: 0,
+            disruptions_max: None,
+            is_movable: true,
         }
     }
 }

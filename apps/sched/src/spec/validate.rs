@@ -5,12 +5,17 @@ use alloc::string::String;
 use core::fmt;
 
 use base::limits::{
-    SCHED_AMOUNT_MAX, SCHED_DURATION_MAX_MS, SCHED_LIST_MAX, SCHED_PATH_MAX_BYTES, SCHED_PORTS_MAX,
-    SCHED_TEXT_MAX_BYTES,
+    SCHED_AMOUNT_MAX, SCHED_BATCH_MAX, SCHED_CONSTRAINTS_MAX, SCHED_DURATION_MAX_MS,
+    SCHED_GPUS_MAX, SCHED_LIST_MAX, SCHED_OVERSUBSCRIPTION_MAX_PERCENT, SCHED_PATH_MAX_BYTES,
+    SCHED_PORTS_MAX, SCHED_TEXT_MAX_BYTES,
 };
 
-use super::{HealthCheck, Policy, Specification, Template};
+use super::{
+    Constraints, Group, HealthCheck, PlacementGroup, Policy, Settings, Specification, Template,
+};
 use crate::encoding::record;
+use crate::resources::GPU_MILLIS;
+use crate::{Name, ResourceRequirement};
 
 /// A page of WebAssembly's memory.
 const MEMORY_MIN_BYTES: u64 = 64 * 1_024;
@@ -64,14 +69,8 @@ impl Specification {
 impl Template {
     pub(crate) fn validate(&self) -> Result<(), SpecError> {
         self.validate_texts()?;
-        let asked = &self.resources;
-        for (field, amount, min) in [
-            ("resources.cpu_millis", asked.cpu_millis, 1),
-            ("resources.memory_bytes", asked.memory_bytes, MEMORY_MIN_BYTES),
-            ("resources.bandwidth_bytes_per_second", asked.bandwidth_bytes_per_second, 1),
-        ] {
-            between(field, amount, min, SCHED_AMOUNT_MAX)?;
-        }
+        self.resources.validate()?;
+        self.constraints.validate(self.resources.gpus)?;
         entries("ports", self.ports.len(), SCHED_PORTS_MAX)?;
         for (index, port) in self.ports.iter().enumerate() {
             let field = format!("ports[{index}]");
@@ -113,6 +112,79 @@ impl Template {
     }
 }
 
+impl ResourceRequirement {
+    fn validate(&self) -> Result<(), SpecError> {
+        for (field, amount, min) in [
+            ("resources.cpu_millis", self.cpu_millis, 1),
+            ("resources.memory_bytes", self.memory_bytes, MEMORY_MIN_BYTES),
+            ("resources.bandwidth_bytes_per_second", self.bandwidth_bytes_per_second, 1),
+            ("resources.storage_bytes", self.storage_bytes, 0),
+        ] {
+            between(field, amount, min, SCHED_AMOUNT_MAX)?;
+        }
+        between("resources.gpus", self.gpus.into(), 0, SCHED_GPUS_MAX as u64)?;
+        between("resources.gpu_millis", self.gpu_millis.into(), 1, GPU_MILLIS.into())?;
+        let is_shared = self.gpu_millis < GPU_MILLIS;
+        reject(is_shared && self.gpus != 1, "resources.gpu_millis", "needs resources.gpus to be 1")
+    }
+}
+
+impl Constraints {
+    fn validate(&self, gpus: u16) -> Result<(), SpecError> {
+        entries("placement.labels", self.labels.len(), SCHED_CONSTRAINTS_MAX)?;
+        let mut previous = None;
+        for (key, values) in &self.labels {
+            let field = format!("placement.labels.{key}");
+            reject(Some(key) <= previous, &field, "appears twice, or out of order")?;
+            reject(values.is_empty(), &field, "needs a value")?;
+            names(&field, values)?;
+            previous = Some(key);
+        }
+        names("placement.gpu_models", &self.gpu_models)?;
+        let is_pointless = gpus == 0 && !self.gpu_models.is_empty();
+        reject(is_pointless, "placement.gpu_models", "needs resources.gpus")?;
+        names("placement.groups", &self.groups)?;
+        between("placement.partition", self.partition.unwrap_or(1).into(), 1, u16::MAX.into())
+    }
+}
+
+impl Group {
+    /// Checks everything that does not depend on the state of the cluster.
+    ///
+    /// # Errors
+    /// The first field that is wrong.
+    pub fn validate(&self) -> Result<(), SpecError> {
+        let count = |field, count: u16| between(field, count.into(), 1, u16::MAX.into());
+        match self.rule {
+            Some(PlacementGroup::Spread { max_skew, per_domain_max }) => {
+                count("max_skew", max_skew)?;
+                count("per_domain_max", per_domain_max.unwrap_or(1))?;
+            }
+            Some(PlacementGroup::Partition { partitions }) => count("partitions", partitions)?,
+            Some(PlacementGroup::Cluster) | None => {}
+        }
+        // They are placed by one command.
+        between("members_min", self.members_min.into(), 0, SCHED_BATCH_MAX as u64)?;
+        names("near", &self.near)?;
+        names("apart", &self.apart)?;
+        let is_torn = self.near.iter().any(|other| self.apart.contains(other));
+        reject(is_torn, "apart", "must not name a group that is also in near")
+    }
+}
+
+impl Settings {
+    /// Checks the limits.
+    ///
+    /// # Errors
+    /// The first field that is wrong.
+    pub fn validate(&self) -> Result<(), SpecError> {
+        let max = SCHED_OVERSUBSCRIPTION_MAX_PERCENT.into();
+        between("cpu_percent", self.cpu_percent.into(), 100, max)?;
+        between("bandwidth_percent", self.bandwidth_percent.into(), 100, max)?;
+        duration("settle_ms", self.settle_ms, 0)
+    }
+}
+
 impl HealthCheck {
     fn validate(&self) -> Result<(), SpecError> {
         if let Some(path) = &self.path {
@@ -148,6 +220,14 @@ fn reject(is_wrong: bool, field: &str, problem: &str) -> Result<(), SpecError> {
 
 fn entries(field: &str, count: usize, max: usize) -> Result<(), SpecError> {
     reject(count > max, field, &format!("must have at most {max} entries"))
+}
+
+fn names(field: &str, names: &[Name]) -> Result<(), SpecError> {
+    entries(field, names.len(), SCHED_CONSTRAINTS_MAX)?;
+    match (0..names.len()).find(|index| names[..*index].contains(&names[*index])) {
+        Some(index) => Err(SpecError::new(&format!("{field}[{index}]"), "appears twice")),
+        None => Ok(()),
+    }
 }
 
 fn duration(field: &str, millis: u32, min: u32) -> Result<(), SpecError> {

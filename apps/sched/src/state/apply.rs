@@ -1,8 +1,11 @@
 //! Executes commands.
 
+use alloc::vec::Vec;
+
 use base::LogIndex;
 
-use super::{Command, Effect, Outcome, Refusal, RefusalKind, State, Step};
+use super::{Command, Effect, Outcome, Phase, Reason, Refusal, RefusalKind, State, Step};
+use crate::Name;
 use crate::planted::Bug;
 
 impl State {
@@ -20,6 +23,8 @@ impl State {
         let outcome = self.execute(command);
         if matches!(outcome, Err(_) | Ok(Effect::Unchanged)) {
             (self.index, self.clock_ms) = before;
+        } else {
+            self.admit_nominees();
         }
         outcome
     }
@@ -37,9 +42,20 @@ impl State {
                 self.put_container(name, specification)
             }
             Command::DeleteContainer { name } => Ok(self.delete_container(&name)),
-            Command::Join { node, boot, previous, capacity } => {
-                self.join(node, boot, previous, capacity)
+            Command::PutGroup { name, group } => self.put_group(name, group),
+            Command::DeleteGroup { name } => self.delete_group(&name),
+            Command::Configure { settings } => self.configure(settings),
+            Command::Cordon { node, is_cordoned } => self.cordon(node, is_cordoned),
+            Command::Migrate { replica, to } => self.migrate(&replica, to, Reason::Request),
+            Command::Join { node, boot, previous, profile } => {
+                self.join(node, boot, previous, profile)
             }
+            Command::Conclude { node, session, endings } => {
+                Refusal::conflict_unless(self.has_session(node, session), "the session has ended")?;
+                endings.iter().for_each(|(epoch, ending)| _ = self.conclude(node, *epoch, *ending));
+                Ok(Effect::Updated)
+            }
+            Command::Measure { epoch, measurement } => Ok(self.measure(epoch, measurement)),
             Command::Report { node, session, view, replicas, images } => {
                 Refusal::conflict_unless(self.has_session(node, session), "the session has ended")?;
                 replicas.iter().for_each(|observation| _ = self.observe(node, observation));
@@ -56,10 +72,13 @@ impl State {
                 }
                 Ok(Effect::Updated)
             }
-            Command::Plan { reign, view, steps } => {
+            Command::Plan { reign, view, steps, is_atomic } => {
                 self.check_reign(reign)?;
                 Refusal::conflict_unless(view < self.index, "the plan is ahead of the state")?;
-                let skipped = steps.iter().filter(|step| self.step(step, view).is_none()).count();
+                let skipped = match is_atomic {
+                    true => self.try_all(&steps, view).map_or(steps.len(), |()| 0),
+                    false => steps.iter().filter(|step| self.try_one(step, view).is_none()).count(),
+                };
                 Ok(Effect::Planned { skipped: skipped as u16 })
             }
         }
@@ -72,20 +91,63 @@ impl State {
         Refusal::conflict_unless(is_obeyed, "the reign has ended")
     }
 
-    /// Returns `None`, and changes nothing, if the step does not go with the state.
+    /// Returns `None`, and changes nothing, unless all steps go with the state.
+    fn try_all(&mut self, steps: &[Step], view: LogIndex) -> Option<()> {
+        let mut draft = self.clone();
+        steps.iter().try_for_each(|step| draft.step(step, view))?;
+        let mut groups: Vec<Name> = Vec::new();
+        for name in steps.iter().flat_map(|step| draft.groups_joined(step)) {
+            groups.extend((!groups.contains(name)).then(|| name.clone()));
+        }
+        draft.are_complete(&groups, 0).then(|| *self = draft)
+    }
+
+    /// The same for a step on its own.
+    fn try_one(&mut self, step: &Step, view: LogIndex) -> Option<()> {
+        let lacks_others = |name: &Name| {
+            let min = self.group(name.as_str()).map_or(0, |group| group.members_min.into());
+            min > 1 && self.members(name) + 1 < min
+        };
+        (!self.groups_joined(step).iter().any(lacks_others)).then_some(())?;
+        self.step(step, view)
+    }
+
+    /// The groups to which a step adds a member.
+    fn groups_joined(&self, step: &Step) -> &[Name] {
+        let (Step::Place { replica, .. } | Step::Nominate { replica, .. }) = step else {
+            return &[];
+        };
+        let container = self.containers.get(&replica.container);
+        container.map_or(&[], |container| &container.target().template.constraints.groups)
+    }
+
     fn step(&mut self, step: &Step, view: LogIndex) -> Option<()> {
         match step {
-            Step::Place { replica, node } => {
-                self.planned(&replica.container, view, |state| state.place(replica, *node))
+            Step::Place { replica, spot } => self.planned(&replica.container, view, &|state| {
+                state.place(replica, *spot, Phase::Starting)
+            }),
+            Step::Nominate { replica, spot } => self.planned(&replica.container, view, &|state| {
+                state.place(replica, *spot, Phase::Nominated)
+            }),
+            Step::Reserve { replica, spot } => self.planned(&replica.container, view, &|state| {
+                state.place(replica, *spot, Phase::Reserved)
+            }),
+            Step::Move { replica, to, reason } => {
+                self.planned(&replica.container, view, &|state| {
+                    state.migrate(replica, *to, *reason).ok().map(drop)
+                })
+            }
+            Step::Evict { replica, reason } => {
+                self.planned(&replica.container, view, &|state| state.evict(replica, *reason))
             }
             Step::Drain { replica } => {
-                self.planned(&replica.container, view, |state| state.drain(replica))
+                self.planned(&replica.container, view, &|state| state.drain(replica))
             }
             Step::Promote { container } => {
-                self.planned(container, view, |state| state.promote(container))
+                self.planned(container, view, &|state| state.promote(container))
             }
             Step::RollBack { container, cause } => {
-                self.planned(container, view, |state| state.roll_back(container, *cause))
+                self.planned(container, view, &|state| state.roll_back(container, *cause))
             }
             Step::Copy { digest, node } => self.request_copy(digest, *node),
             Step::Abandon { name } => self.abandon_upload(name),

@@ -3,22 +3,26 @@
 use alloc::format;
 
 use base::limits::{
-    CLUSTER_NODES_MAX, SCHED_CONTAINERS_MAX, SCHED_IMAGES_MAX, SCHED_NAME_MAX_BYTES,
-    SCHED_REPLICAS_MAX, SCHED_SETTINGS_MAX_BYTES, SCHED_SPARE_REPLICAS_MAX,
+    CLUSTER_NODES_MAX, SCHED_CONSTRAINTS_MAX, SCHED_CONTAINERS_MAX, SCHED_GROUPS_MAX,
+    SCHED_HISTORY_MAX, SCHED_IMAGES_MAX, SCHED_LABELS_MAX_BYTES, SCHED_MIGRATIONS_MAX,
+    SCHED_NAME_MAX_BYTES, SCHED_REPLICAS_MAX, SCHED_SETTINGS_MAX_BYTES, SCHED_SPARE_REPLICAS_MAX,
     SERVICE_STATE_MAX_BYTES,
 };
 
 use super::{Refusal, RefusalKind};
 
 // The largest forms in a snapshot, with their keys. A test compares them with the encoder.
-pub(crate) const HEADER_BYTES: usize = 60;
-pub(crate) const NODE_BYTES: usize = 43;
+pub(crate) const HEADER_BYTES: usize = 77;
+pub(crate) const NODE_BYTES: usize =
+    62 + SCHED_NAME_MAX_BYTES + 2 * SCHED_CONSTRAINTS_MAX + SCHED_LABELS_MAX_BYTES;
 pub(crate) const IMAGE_BYTES: usize = 51;
 pub(crate) const HOLDING_BYTES: usize = 3;
 pub(crate) const IMAGE_NAME_BYTES: usize = SCHED_NAME_MAX_BYTES + 75;
-pub(crate) const REPLICA_BYTES: usize = 27;
+pub(crate) const REPLICA_BYTES: usize = 46;
+pub(crate) const MIGRATION_BYTES: usize = 13;
+pub(crate) const MOVE_BYTES: usize = SCHED_NAME_MAX_BYTES + 45;
 /// Without the characters of its name, its revisions and its replicas.
-pub(crate) const CONTAINER_BYTES: usize = 72;
+pub(crate) const CONTAINER_BYTES: usize = 103;
 
 /// The limits of a state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,11 +33,13 @@ pub struct Capacities {
     pub images: usize,
     /// Containers.
     pub containers: usize,
-    /// Replicas that all containers together ask for.
+    /// Groups.
+    pub groups: usize,
+    /// Replicas and reservations that all containers together ask for.
     pub replicas: usize,
     /// Replicas beyond those, during updates and while others drain.
     pub spare_replicas: usize,
-    /// The size of the names and revisions of all containers in a snapshot.
+    /// The size of all groups, and of the names and revisions of all containers, in a snapshot.
     pub settings_bytes: usize,
 }
 
@@ -45,6 +51,7 @@ impl Capacities {
         nodes: CLUSTER_NODES_MAX,
         images: SCHED_IMAGES_MAX,
         containers: SCHED_CONTAINERS_MAX,
+        groups: SCHED_GROUPS_MAX,
         replicas: SCHED_REPLICAS_MAX,
         spare_replicas: SCHED_SPARE_REPLICAS_MAX,
         settings_bytes: SCHED_SETTINGS_MAX_BYTES,
@@ -57,6 +64,8 @@ impl Capacities {
             + self.nodes * NODE_BYTES
             + self.images * (IMAGE_BYTES + self.nodes * HOLDING_BYTES + IMAGE_NAME_BYTES)
             + self.placed_max() * REPLICA_BYTES
+            + SCHED_MIGRATIONS_MAX * MIGRATION_BYTES
+            + SCHED_HISTORY_MAX * MOVE_BYTES
             + self.settings_bytes
     }
 
@@ -69,7 +78,7 @@ impl Capacities {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Usage {
     pub(super) wanted: usize,
-    pub(super) placed: usize,
+    pub(super) migrations: usize,
     pub(super) settings_bytes: usize,
 }
 

@@ -1,5 +1,6 @@
 //! The entries of the log.
 
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::LogIndex;
@@ -7,12 +8,12 @@ use base::codec::DecodeError;
 use base::limits::{SCHED_BATCH_MAX, SCHED_COMMAND_MAX_BYTES};
 use crypto::Digest;
 
-use super::{Cause, Exit, Phase};
+use super::{Cause, Ending, Exit, Measurement, Phase, Reason, Spot};
 use crate::encoding::{self, choice, ensure, record};
-use crate::spec::Specification;
-use crate::{Epoch, Name, NodeKey, ReplicaId, ResourceRequirement};
+use crate::spec::{Group, Settings, Specification};
+use crate::{Epoch, Name, NodeKey, Profile, ReplicaId};
 
-/// A change to the state. The first four come from users; a [`crate::Scheduler`] proposes the others itself.
+/// A change to the state. Those before `Join` come from users, and the others from the nodes themselves.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Command {
@@ -25,8 +26,18 @@ pub enum Command {
     PutContainer { name: Name, specification: Specification },
     /// Drains all replicas of a container, and then forgets it.
     DeleteContainer { name: Name },
+    /// Creates or changes a group. Replicas that have a node keep it, until the controller moves them.
+    PutGroup { name: Name, group: Group },
+    /// Removes a group that nothing refers to.
+    DeleteGroup { name: Name },
+    /// Changes the settings of the cluster.
+    Configure { settings: Settings },
+    /// Begins or ends the draining of a node: it gets no replicas, and the controller moves its own away.
+    Cordon { node: NodeKey, is_cordoned: bool },
+    /// Begins a migration.
+    Migrate { replica: ReplicaId, to: Spot },
     /// Begins a session of a node, if its last one is `previous` (0 for none). That one ends.
-    Join { node: NodeKey, boot: u64, previous: LogIndex, capacity: ResourceRequirement },
+    Join { node: NodeKey, boot: u64, previous: LogIndex, profile: Rc<Profile> },
     /// What a node runs and which images it holds, compared with the state at index `view`.
     Report {
         node: NodeKey,
@@ -35,13 +46,17 @@ pub enum Command {
         replicas: Vec<Observation>,
         images: Vec<(Digest, bool)>,
     },
+    /// Ends migrations, by their epochs. Either side can give one up, and the target can commit it.
+    Conclude { node: NodeKey, session: LogIndex, endings: Vec<(Epoch, Ending)> },
+    /// Adds the figures of its source to a migration that was committed.
+    Measure { epoch: Epoch, measurement: Measurement },
     /// Begins the reign of a leader, if the last one is `previous` (0 for none).
     Lead { node: NodeKey, boot: u64, previous: LogIndex },
     /// Ends these sessions, whose leases have run out.
     Expire { reign: LogIndex, sessions: Vec<(NodeKey, LogIndex)> },
     /// What the controller has decided from the state at index `view`. Steps that are out of date are
-    /// skipped.
-    Plan { reign: LogIndex, view: LogIndex, steps: Vec<Step> },
+    /// skipped, and in an atomic plan all others with them.
+    Plan { reign: LogIndex, view: LogIndex, steps: Vec<Step>, is_atomic: bool },
 }
 
 choice!(Command {
@@ -49,20 +64,36 @@ choice!(Command {
     1 => DeleteImage { name },
     2 => PutContainer { name, specification },
     3 => DeleteContainer { name },
-    4 => Join { node, boot, previous, capacity },
+    4 => Join { node, boot, previous, profile },
     5 => Report { node, session, view, replicas, images },
     6 => Lead { node, boot, previous },
     7 => Expire { reign, sessions },
-    8 => Plan { reign, view, steps },
+    8 => Plan { reign, view, steps, is_atomic },
+    9 => PutGroup { name, group },
+    10 => DeleteGroup { name },
+    11 => Configure { settings },
+    12 => Cordon { node, is_cordoned },
+    13 => Migrate { replica, to },
+    14 => Conclude { node, session, endings },
+    15 => Measure { epoch, measurement },
 });
 
 /// A decision of the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Step {
-    /// Creates a replica of the container's target revision.
-    Place { replica: ReplicaId, node: NodeKey },
-    /// Tells the owner to drain and stop a replica.
+    /// Creates a replica of the container's target revision. One that leaves a group below its minimum needs
+    /// an atomic plan that places the others too.
+    Place { replica: ReplicaId, spot: Spot },
+    /// The same, in room that other replicas are leaving.
+    Nominate { replica: ReplicaId, spot: Spot },
+    /// Creates a reservation. To use it, an atomic plan drains it and places a replica.
+    Reserve { replica: ReplicaId, spot: Spot },
+    /// Begins a migration.
+    Move { replica: ReplicaId, to: Spot, reason: Reason },
+    /// Drains a replica that is still wanted, if [`super::State::may_evict`] holds.
+    Evict { replica: ReplicaId, reason: Reason },
+    /// Tells the owner to drain and stop a replica. One that is dormant or has ended is removed at once.
     Drain { replica: ReplicaId },
     /// Ends an update whose replicas are all healthy.
     Promote { container: Name },
@@ -79,7 +110,7 @@ pub enum Step {
 }
 
 choice!(Step {
-    0 => Place { replica, node },
+    0 => Place { replica, spot },
     1 => Drain { replica },
     2 => Promote { container },
     3 => RollBack { container, cause },
@@ -87,6 +118,10 @@ choice!(Step {
     5 => Abandon { name },
     6 => Collect { digest },
     7 => Forget { node },
+    8 => Nominate { replica, spot },
+    9 => Reserve { replica, spot },
+    10 => Move { replica, to, reason },
+    11 => Evict { replica, reason },
 });
 
 /// What an owner says about a replica.
@@ -120,6 +155,7 @@ impl Command {
         let longest_list = match &command {
             Command::Report { replicas, images, .. } => replicas.len().max(images.len()),
             Command::Expire { sessions, .. } => sessions.len(),
+            Command::Conclude { endings, .. } => endings.len(),
             Command::Plan { steps, .. } => steps.len(),
             _ => 0,
         };

@@ -7,10 +7,10 @@ use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 use super::capacities::CONTAINER_BYTES;
-use super::{Exit, Failure};
+use super::{Exit, Failure, Migration};
 use crate::encoding::{choice, encoded_bytes, record};
 use crate::spec::{ImageReference, Policy, Specification, Template};
-use crate::{Epoch, Name, NodeKey};
+use crate::{Epoch, GpuSet, Name, NodeKey};
 
 /// A program that the cluster keeps running in a number of replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,18 +53,25 @@ pub struct Revision {
     pub number: u32,
     /// The image.
     pub digest: Digest,
+    /// Its size.
+    pub image_bytes: u32,
     /// The name by which the user has chosen it.
     pub image_name: Option<Name>,
     /// Everything else.
     pub template: Template,
 }
 
-record!(Revision { number, digest, image_name, template });
+record!(Revision { number, digest, image_bytes, image_name, template });
 
 impl Revision {
     /// A reference that leads to its image, whatever happens to the name.
     pub fn image(&self) -> ImageReference {
         ImageReference::Pinned { name: self.image_name.clone(), digest: self.digest }
+    }
+
+    /// The partition of its replica with this number among so many, from 0 on.
+    pub fn partition(&self, number: u16, partitions: u16) -> u16 {
+        self.template.constraints.partition.unwrap_or(number).saturating_sub(1) % partitions.max(1)
     }
 }
 
@@ -81,13 +88,28 @@ pub struct Update {
 
 record!(Update { revision, ready_max, progress_ms });
 
+/// A node, and GPUs of it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Spot {
+    /// The node.
+    pub node: NodeKey,
+    /// As many as the replica asks for.
+    pub gpus: GpuSet,
+}
+
+record!(Spot { node, gpus });
+
 /// A replica that has been placed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Replica {
     /// Its owner, or the node on which it has ended.
     pub node: NodeKey,
+    /// Its GPUs there.
+    pub gpus: GpuSet,
     /// Identifies this ownership.
     pub epoch: Epoch,
+    /// Its first epoch, which identifies it wherever it migrates.
+    pub origin: Epoch,
     /// What it runs.
     pub revision: u32,
     /// What it does.
@@ -96,9 +118,24 @@ pub struct Replica {
     pub restarts: u32,
     /// How its program has last ended.
     pub last_exit: Option<Exit>,
+    /// The cluster's clock when it was placed, or its last migration has ended.
+    pub settled_ms: u64,
+    /// Its migration in progress.
+    pub migration: Option<Migration>,
 }
 
-record!(Replica { node, epoch, revision, phase, restarts, last_exit });
+record!(Replica {
+    node,
+    gpus,
+    epoch,
+    origin,
+    revision,
+    phase,
+    restarts,
+    last_exit,
+    settled_ms,
+    migration
+});
 
 /// What a replica does, as far as the log knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,6 +154,10 @@ pub enum Phase {
     Succeeded,
     /// Its program has ended for good in another way.
     Failed,
+    /// It starts when the replicas that it has displaced have left its node.
+    Nominated,
+    /// It never starts, but keeps room for one that does.
+    Reserved,
 }
 
 choice!(Phase {
@@ -127,12 +168,19 @@ choice!(Phase {
     4 => Draining,
     5 => Succeeded,
     6 => Failed,
+    7 => Nominated,
+    8 => Reserved,
 });
 
 impl Phase {
     /// Whether the replica has ended for good. Then it has no owner and no resources.
     pub fn is_final(self) -> bool {
         matches!(self, Phase::Succeeded | Phase::Failed)
+    }
+
+    /// Whether its owner does nothing for it but fetch the image. So it can be removed at once.
+    pub fn is_dormant(self) -> bool {
+        matches!(self, Phase::Nominated | Phase::Reserved)
     }
 
     /// Whether the replica does or has done its job, and so can replace another.
@@ -150,6 +198,8 @@ impl Phase {
             Phase::Draining => "draining",
             Phase::Succeeded => "succeeded",
             Phase::Failed => "failed",
+            Phase::Nominated => "nominated",
+            Phase::Reserved => "reserved",
         }
     }
 }
@@ -191,8 +241,25 @@ impl Container {
     pub(crate) fn current(&self) -> impl Iterator<Item = &Replica> {
         let target = self.target_number();
         let replicas = self.replicas.values();
-        replicas
-            .filter(move |replica| replica.revision == target && replica.phase != Phase::Draining)
+        replicas.filter(move |replica| {
+            replica.revision == target
+                && !matches!(replica.phase, Phase::Draining | Phase::Reserved)
+        })
+    }
+
+    /// The reservations for the target revision.
+    pub(crate) fn reservations(&self) -> impl Iterator<Item = &Replica> {
+        let target = self.target_number();
+        self.replicas
+            .values()
+            .filter(move |it| it.revision == target && it.phase == Phase::Reserved)
+    }
+
+    /// How many of its ready replicas its disruption budget allows to stop.
+    pub fn disruptions_left(&self) -> usize {
+        let Some(budget) = self.policy.disruptions_max else { return usize::MAX };
+        let ready = self.replicas.values().filter(|replica| replica.phase.is_ready()).count();
+        (ready + usize::from(budget)).saturating_sub(self.policy.replicas.into())
     }
 
     /// How many of those are ready.

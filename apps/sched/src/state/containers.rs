@@ -20,6 +20,8 @@ impl State {
         let digest = self.resolve(&image).ok_or_else(|| {
             Refusal::new(RefusalKind::Conflict, "image", &format!("there is no image {image}"))
         })?;
+        self.check_groups("placement.groups", &template.constraints.groups)?;
+        let image_bytes = self.images[&digest].size_bytes;
         let image_name = match image {
             ImageReference::Named { name } => Some(name),
             ImageReference::Pinned { name, .. } => name,
@@ -40,8 +42,8 @@ impl State {
         let number = container.last_revision.checked_add(1).ok_or_else(|| {
             Refusal::new(RefusalKind::Full, "", "the container has had too many revisions")
         })?;
-        let effect =
-            container.aim_at(Revision { number, digest, image_name, template }, self.clock_ms);
+        let revision = Revision { number, digest, image_bytes, image_name, template };
+        let effect = container.aim_at(revision, self.clock_ms);
         if before == Some(&container) {
             return Ok(Effect::Unchanged);
         }
@@ -61,8 +63,8 @@ impl State {
         let (before, max) = (self.containers.get(name), &self.capacities);
         let count = self.containers.len() + usize::from(before.is_none());
         check_room(count, max.containers, "containers")?;
-        let others = self.usage.wanted - before.map_or(0, |old| old.policy.replicas.into());
-        check_room(others + usize::from(container.policy.replicas), max.replicas, "replicas")?;
+        let others = self.usage.wanted - before.map_or(0, |old| old.policy.places());
+        check_room(others + container.policy.places(), max.replicas, "replicas")?;
         let others = self.usage.settings_bytes - before.map_or(0, |old| old.settings_bytes(name));
         check_room(others + container.settings_bytes(name), max.settings_bytes, "bytes of settings")
     }
@@ -72,7 +74,8 @@ impl State {
         else {
             return Effect::Unchanged;
         };
-        self.usage.wanted -= usize::from(core::mem::take(&mut container.policy.replicas));
+        self.usage.wanted -= container.policy.places();
+        (container.policy.replicas, container.policy.reserved) = (0, 0);
         (container.is_deleted, container.update, container.changed) = (true, None, self.index);
         let numbers: Vec<u16> = container.replicas.keys().copied().collect();
         for number in numbers {
@@ -87,16 +90,21 @@ impl State {
         &mut self,
         name: &Name,
         view: LogIndex,
-        step: impl FnOnce(&mut State) -> Option<()>,
+        step: &dyn Fn(&mut State) -> Option<()>,
     ) -> Option<()> {
         let changed = self.containers.get(name)?.changed;
         // The earlier steps of the same plan are no surprise to it.
         (changed <= view || changed == self.index).then_some(())?;
         step(self)?;
+        self.note_change(name);
+        Some(())
+    }
+
+    /// Plans for this container that were made before now are out of date.
+    pub(super) fn note_change(&mut self, name: &Name) {
         if let Some(container) = self.containers.get_mut(name) {
             container.changed = self.index;
         }
-        Some(())
     }
 
     pub(super) fn promote(&mut self, name: &Name) -> Option<()> {
@@ -132,7 +140,7 @@ impl State {
     /// Removes a container and what its settings count for. Its replicas stay on their nodes.
     fn take_container(&mut self, name: &Name) -> Option<Container> {
         let container = self.containers.remove(name)?;
-        self.usage.wanted -= usize::from(container.policy.replicas);
+        self.usage.wanted -= container.policy.places();
         self.usage.settings_bytes -= container.settings_bytes(name);
         for revision in &container.revisions {
             self.images.entry(revision.digest).and_modify(|image| image.users -= 1);
@@ -142,7 +150,7 @@ impl State {
 
     /// The inverse of [`State::take_container`].
     pub(super) fn store_container(&mut self, name: Name, container: Container) {
-        self.usage.wanted += usize::from(container.policy.replicas);
+        self.usage.wanted += container.policy.places();
         self.usage.settings_bytes += container.settings_bytes(&name);
         for revision in &container.revisions {
             self.images.entry(revision.digest).and_modify(|image| image.users += 1);

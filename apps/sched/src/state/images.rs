@@ -10,6 +10,8 @@ use super::capacities::check_room;
 use super::{Effect, Outcome, Refusal, RefusalKind, State};
 use crate::encoding::{choice, record};
 use crate::planted::Bug;
+use crate::resources::STORAGE;
+use crate::room::Room;
 use crate::spec::ImageReference;
 use crate::{Name, NodeKey};
 
@@ -31,6 +33,26 @@ pub struct Image {
 }
 
 record!(Image { size_bytes, is_accepted, holders, since, members; users });
+
+impl Image {
+    /// Changes a node's part in keeping it, and the disk space that this takes.
+    pub(super) fn set_holding(
+        &mut self,
+        digest: &Digest,
+        node: NodeKey,
+        holding: Option<Holding>,
+        room: &mut Room,
+    ) {
+        let Some(host) = room.host_mut(node) else { return };
+        if self.holders.remove(&node).is_some() {
+            host.release_image(digest, self.size_bytes);
+        }
+        if let Some(holding) = holding {
+            self.holders.insert(node, holding);
+            host.keep_image(*digest, self.size_bytes);
+        }
+    }
+}
 
 /// A node's part in keeping an image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -164,10 +186,8 @@ impl State {
     /// An image that is newer than `view` was collected and put again, and the node may have deleted it.
     pub(super) fn note_holdings(&mut self, node: NodeKey, view: LogIndex, held: &[(Digest, bool)]) {
         for (digest, is_held) in held {
-            match self.images.get_mut(digest).filter(|image| image.since <= view) {
-                Some(image) if *is_held => _ = image.holders.insert(node, Holding::Held),
-                Some(image) => _ = image.holders.remove(&node),
-                None => {}
+            if let Some(image) = self.images.get_mut(digest).filter(|image| image.since <= view) {
+                image.set_holding(digest, node, is_held.then_some(Holding::Held), &mut self.room);
             }
         }
         if !held.is_empty() {
@@ -175,9 +195,19 @@ impl State {
         }
     }
 
+    /// Whether a node is live, is not being drained, and has the disk space for a copy of an image.
+    pub(crate) fn may_copy(&self, digest: &Digest, node: NodeKey) -> bool {
+        self.room.host(node).zip(self.images.get(digest)).is_some_and(|(host, image)| {
+            let needed = host.further_bytes(digest, image.size_bytes);
+            host.is_open() && needed <= self.room.free(host).amounts[STORAGE]
+        })
+    }
+
     pub(super) fn request_copy(&mut self, digest: &Digest, node: NodeKey) -> Option<()> {
-        self.is_live(node).then_some(())?;
-        self.images.get_mut(digest)?.holders.entry(node).or_insert(Holding::Requested);
+        self.may_copy(digest, node).then_some(())?;
+        let image = self.images.get_mut(digest)?;
+        let holding = image.holders.get(&node).copied().or(Some(Holding::Requested));
+        image.set_holding(digest, node, holding, &mut self.room);
         Some(())
     }
 
@@ -191,7 +221,12 @@ impl State {
     }
 
     pub(super) fn collect(&mut self, digest: &Digest) -> Option<()> {
-        self.is_garbage(digest).then(|| _ = self.images.remove(digest))
+        self.is_garbage(digest).then_some(())?;
+        let mut image = self.images.remove(digest)?;
+        while let Some((&node, _)) = image.holders.last_key_value() {
+            image.set_holding(digest, node, None, &mut self.room);
+        }
+        Some(())
     }
 }
 

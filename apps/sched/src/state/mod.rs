@@ -8,12 +8,17 @@ pub(crate) mod capacities;
 mod command;
 mod container;
 mod containers;
+mod groups;
 mod images;
+mod migrations;
 mod nodes;
 mod outcome;
 mod reasons;
 mod replicas;
+mod seats;
 mod snapshot;
+
+use alloc::vec::Vec;
 
 use base::{LogIndex, SortedMap};
 use crypto::Digest;
@@ -21,13 +26,17 @@ use crypto::Digest;
 pub use capacities::Capacities;
 use capacities::Usage;
 pub use command::{Command, Observation, Step};
-pub use container::{Container, Phase, Replica, Revision, Update};
+pub use container::{Container, Phase, Replica, Revision, Spot, Update};
 pub use images::{Holding, Image, ImageName, Upload};
+pub use migrations::{Ending, Measurement, Migration, Move, Reason};
 pub use nodes::{Node, Reign};
 pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
 pub use reasons::{Cause, Exit, Failure, Pending};
 
-use crate::{Epoch, Name, NodeKey, ReplicaId, ResourceRequirement};
+use crate::resources::MEMORY;
+use crate::room::Room;
+use crate::spec::Settings;
+use crate::{Epoch, Name, NodeKey, ReplicaId};
 
 /// The replicated state. Every node has a copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,9 +50,13 @@ pub struct State {
     images: SortedMap<Digest, Image>,
     image_names: SortedMap<Name, ImageName>,
     containers: SortedMap<Name, Container>,
+    settings: Settings,
+    history: Vec<Move>,
+    /// It has the groups. All else in it follows from the other fields, or is told and not saved.
+    room: Room,
+    /// All replicas, by their first epochs.
+    origins: SortedMap<Epoch, ReplicaId>,
     usage: Usage,
-    /// The memory that the store takes on every node. It is told, and not saved.
-    store_bytes: u64,
 }
 
 impl State {
@@ -59,8 +72,11 @@ impl State {
             images: SortedMap::new(),
             image_names: SortedMap::new(),
             containers: SortedMap::new(),
+            settings: Settings::default(),
+            history: Vec::new(),
+            room: Room::default(),
+            origins: SortedMap::new(),
             usage: Usage::default(),
-            store_bytes: 0,
         }
     }
 
@@ -109,21 +125,31 @@ impl State {
         self.containers.get(&id.container)?.replicas.get(&id.number)
     }
 
+    /// All replicas, by their first epochs.
+    pub fn origins(&self) -> &SortedMap<Epoch, ReplicaId> {
+        &self.origins
+    }
+
+    /// The settings of the cluster.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// What the nodes have and use, and the groups.
+    pub fn room(&self) -> &Room {
+        &self.room
+    }
+
     /// The store takes so much of every node's memory, which replicas cannot get. Commands depend on it, so
     /// all nodes must set the same amount before each of them. Returns the previous amount.
     pub fn set_store_bytes(&mut self, bytes: u64) -> u64 {
-        core::mem::replace(&mut self.store_bytes, bytes)
+        core::mem::replace(&mut self.room.store_bytes, bytes)
     }
 
     /// How much memory replicas leave to the store on the node where that is least; `None` without replicas.
     pub fn store_bytes_max(&self) -> Option<u64> {
-        let owners = self.nodes.values().filter(|node| !node.replicas.is_empty());
-        owners.map(|node| node.capacity.minus(&node.used).memory_bytes).min()
-    }
-
-    /// What a node has left for further replicas.
-    pub fn free(&self, node: &Node) -> ResourceRequirement {
-        node.capacity.minus(&node.used).minus(&ResourceRequirement::new(0, self.store_bytes, 0))
+        let hosts = self.room.hosts().iter().filter(|host| !host.seats.is_empty());
+        hosts.map(|host| host.capacity.minus(&host.held).amounts[MEMORY]).min()
     }
 
     /// Whether `epoch` still owns a replica on this node. Streams and writes on behalf of any other epoch
@@ -140,6 +166,6 @@ impl State {
 
     /// How many more replicas can be placed, whatever they need.
     pub(crate) fn replicas_left(&self) -> usize {
-        self.capacities.placed_max().saturating_sub(self.usage.placed)
+        self.capacities.placed_max().saturating_sub(self.origins.len())
     }
 }

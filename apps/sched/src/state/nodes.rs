@@ -1,30 +1,34 @@
 //! The sessions of nodes, and the reigns of leaders.
 
+use alloc::rc::Rc;
+
 use base::{LogIndex, SortedMap};
 
 use super::capacities::check_room;
-use super::{Effect, Holding, Outcome, Refusal, State};
+use super::{Effect, Ending, Holding, Outcome, Refusal, RefusalKind, State};
 use crate::encoding::record;
-use crate::{Epoch, NodeKey, ReplicaId, ResourceRequirement};
+use crate::{Epoch, NodeKey, Profile, ReplicaId};
 
 /// A node that runs containers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Node {
-    /// What it has reported to have for containers. They share the memory with the store.
-    pub capacity: ResourceRequirement,
+    /// What it has said about itself.
+    pub profile: Rc<Profile>,
     /// The index at which it has last joined. Its lease and its replicas belong to this session.
     pub session: LogIndex,
     /// Which start of the node has joined.
     pub boot: u64,
     /// Whether the session has not expired.
     pub is_live: bool,
-    /// What its replicas have reserved.
-    pub used: ResourceRequirement,
+    /// Whether it is being drained. That outlasts its sessions.
+    pub is_cordoned: bool,
     /// The replicas that it owns.
     pub replicas: SortedMap<Epoch, ReplicaId>,
+    /// Those that are migrating to it, by their next epochs.
+    pub arrivals: SortedMap<Epoch, ReplicaId>,
 }
 
-record!(Node { capacity, session, boot, is_live; used, replicas });
+record!(Node { profile, session, boot, is_live, is_cordoned; replicas, arrivals });
 
 /// The time during which one controller grants leases and makes plans.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,8 +59,9 @@ impl State {
         key: NodeKey,
         boot: u64,
         previous: LogIndex,
-        capacity: ResourceRequirement,
+        profile: Rc<Profile>,
     ) -> Outcome {
+        profile.validate().map_err(|problem| Refusal::new(RefusalKind::Invalid, "", problem))?;
         let last = self.nodes.get(&key).map(|node| node.session);
         Refusal::conflict_unless(
             last.unwrap_or_default() == previous,
@@ -64,8 +69,10 @@ impl State {
         )?;
         check_room(self.nodes.len() + usize::from(last.is_none()), self.capacities.nodes, "nodes")?;
         self.end_session(key);
-        let (used, replicas) = Default::default();
-        let node = Node { capacity, session: self.index, boot, is_live: true, used, replicas };
+        let is_cordoned = self.nodes.get(&key).is_some_and(|node| node.is_cordoned);
+        let (session, (replicas, arrivals)) = (self.index, Default::default());
+        let node = Node { profile, session, boot, is_live: true, is_cordoned, replicas, arrivals };
+        self.room.put_node(key, &node, &self.settings);
         self.nodes.insert(key, node);
         Ok(Effect::Created)
     }
@@ -74,19 +81,33 @@ impl State {
     pub(super) fn end_session(&mut self, key: NodeKey) {
         let Some(node) = self.nodes.get_mut(&key) else { return };
         node.is_live = false;
-        for id in node.replicas.clone().values() {
-            self.remove_replica(id);
-        }
-        for image in self.images.values_mut() {
+        self.room.put_node(key, node, &self.settings);
+        let (replicas, arrivals) = (node.replicas.clone(), node.arrivals.clone());
+        arrivals.values().for_each(|id| _ = self.end_migration(id, Ending::NodeLost));
+        replicas.values().for_each(|id| _ = self.remove_replica(id));
+        for (digest, image) in self.images.iter_mut() {
             if image.holders.get(&key) == Some(&Holding::Requested) {
-                image.holders.remove(&key);
+                image.set_holding(digest, key, None, &mut self.room);
             }
         }
+    }
+
+    pub(super) fn cordon(&mut self, key: NodeKey, is_cordoned: bool) -> Outcome {
+        let Some(node) = self.nodes.get_mut(&key).filter(|node| node.is_cordoned != is_cordoned)
+        else {
+            let is_known = self.nodes.contains_key(&key) || !is_cordoned;
+            Refusal::conflict_unless(is_known, "that node has not joined the scheduler")?;
+            return Ok(Effect::Unchanged);
+        };
+        node.is_cordoned = is_cordoned;
+        self.room.put_node(key, node, &self.settings);
+        Ok(Effect::Updated)
     }
 
     pub(super) fn forget(&mut self, key: NodeKey) -> Option<()> {
         self.nodes.get(&key).filter(|node| !node.is_live)?;
         self.nodes.remove(&key);
+        self.room.remove_node(key);
         self.images.values_mut().for_each(|image| _ = image.holders.remove(&key));
         self.accept_uploads();
         Some(())

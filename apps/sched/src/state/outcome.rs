@@ -5,6 +5,7 @@ use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 
+use crate::Epoch;
 use crate::encoding::{self, Codec, Decoded, choice, record};
 use crate::spec::SpecError;
 
@@ -29,6 +30,8 @@ pub enum Effect {
     Updating { revision: u32 },
     /// The plan was carried out, except for so many steps.
     Planned { skipped: u16 },
+    /// The migration with this epoch has begun.
+    Migrating { epoch: Epoch },
 }
 
 choice!(Effect {
@@ -39,6 +42,7 @@ choice!(Effect {
     4 => Copying,
     5 => Updating { revision },
     6 => Planned { skipped },
+    7 => Migrating { epoch },
 });
 
 /// Why a command was refused. It has changed nothing.

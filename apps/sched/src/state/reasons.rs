@@ -3,6 +3,7 @@
 use core::fmt;
 
 use crate::encoding::{choice, record};
+use crate::room::Obstacle;
 
 /// How a program has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,26 +32,28 @@ impl fmt::Display for Exit {
 pub enum Pending {
     /// No node has a lease.
     NoNodes,
-    /// So many nodes lack each resource. A node counts for the first one that it lacks.
-    NoRoom { cpu: u16, memory: u16, bandwidth: u16 },
+    /// So many nodes fail each of [`Obstacle::ALL`]. A node counts for the first one that it fails.
+    NoRoom { counts: [u16; Obstacle::ALL.len()] },
     /// The state holds no further replica until others have drained.
     TooManyReplicas,
 }
 
-choice!(Pending { 0 => NoNodes, 1 => NoRoom { cpu, memory, bandwidth }, 2 => TooManyReplicas });
+choice!(Pending { 0 => NoNodes, 1 => NoRoom { counts }, 2 => TooManyReplicas });
 
 impl fmt::Display for Pending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Pending::NoNodes => f.write_str("no node is available"),
             Pending::TooManyReplicas => f.write_str("the cluster has too many replicas"),
-            Pending::NoRoom { cpu, memory, bandwidth } => {
+            Pending::NoRoom { counts } => {
                 f.write_str("no node has room")?;
-                let counts = [(cpu, "CPU"), (memory, "memory"), (bandwidth, "bandwidth")];
                 let mut separator = ':';
-                for (count, resource) in counts.into_iter().filter(|(count, _)| *count > 0) {
-                    let verb = if count == 1 { "lacks" } else { "lack" };
-                    write!(f, "{separator} {count} {verb} {resource}")?;
+                for (obstacle, count) in Obstacle::ALL.iter().zip(counts).filter(|it| it.1 > 0) {
+                    write!(
+                        f,
+                        "{separator} {count} {}",
+                        obstacle.phrases()[usize::from(count > 1)]
+                    )?;
                     separator = ',';
                 }
                 Ok(())

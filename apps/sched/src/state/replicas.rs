@@ -1,39 +1,72 @@
 //! The life of a replica in the log.
 //!
-//! An epoch ends in only two ways: its owner reports that the program has stopped for good, or the owner's
-//! session ends. So an owner with a lease may act on its copy of the state, however old that is.
+//! An epoch ends in only three ways: its owner reports that the program has stopped for good, hands its state
+//! to [another node](super::Migration), or loses its session. So an owner with a lease may act on its copy of
+//! the state, however old that is.
 
-use super::{Container, Observation, Phase, Replica, State};
-use crate::planted::Bug;
-use crate::{Epoch, NodeKey, ReplicaId, ResourceRequirement};
+use super::{Container, Ending, Observation, Phase, Reason, Replica, Spot, State};
+use crate::room::Role;
+use crate::{NodeKey, ReplicaId};
 
 impl State {
-    pub(super) fn place(&mut self, id: &ReplicaId, node: NodeKey) -> Option<()> {
+    /// Creates a replica of the target revision, in a phase before its start.
+    pub(super) fn place(&mut self, id: &ReplicaId, spot: Spot, phase: Phase) -> Option<()> {
         let container = self.containers.get(&id.container)?;
-        let is_wanted = container.current().count() < container.policy.replicas.into();
+        let is_wanted = match phase {
+            Phase::Reserved => container.reservations().count() < container.policy.reserved.into(),
+            _ => container.current().count() < container.policy.replicas.into(),
+        };
         let is_free = id.number > 0 && !container.replicas.contains_key(&id.number);
         (is_wanted && is_free && self.replicas_left() > 0).then_some(())?;
+        let revision = container.target_number();
+        let role = if phase == Phase::Nominated { Role::Nominated } else { Role::Resident };
+        self.admits(id, revision, spot, role).ok()?;
+        let epoch = self.take_epoch()?;
         let replica = Replica {
-            node,
-            epoch: Epoch(self.last_epoch.0.checked_add(1)?),
-            revision: container.target_number(),
-            phase: Phase::Starting,
+            node: spot.node,
+            gpus: spot.gpus,
+            epoch,
+            origin: epoch,
+            revision,
+            phase,
             restarts: 0,
             last_exit: None,
+            settled_ms: self.clock_ms,
+            migration: None,
         };
-        self.reserve(id, &replica)?;
-        self.containers.get_mut(&id.container)?.replicas.insert(id.number, replica);
-        self.last_epoch = replica.epoch;
-        self.usage.placed += 1;
+        self.change(id, replica);
         Some(())
     }
 
     pub(super) fn drain(&mut self, id: &ReplicaId) -> Option<()> {
-        let replica = self.containers.get_mut(&id.container)?.replicas.get_mut(&id.number)?;
-        if replica.phase.is_final() {
+        self.end_migration(id, Ending::ProgramEnded);
+        let replica = *self.replica(id)?;
+        if replica.phase.is_final() || replica.phase.is_dormant() {
             return self.remove_replica(id);
         }
-        replica.phase = Phase::Draining;
+        self.change(id, Replica { phase: Phase::Draining, ..replica });
+        Some(())
+    }
+
+    /// Whether a replica may be stopped for the sake of others: its container's budget allows it, and it does
+    /// not leave a group below its minimum.
+    pub fn may_evict(&self, id: &ReplicaId) -> bool {
+        let Some((container, replica)) = self.containers.get(&id.container).zip(self.replica(id))
+        else {
+            return false;
+        };
+        let revision = container.revision(replica.revision);
+        let groups = revision.map_or(&[][..], |it| &it.template.constraints.groups);
+        let is_counted = replica.phase != Phase::Reserved && self.are_complete(groups, 0);
+        !(replica.phase.is_final() || replica.phase == Phase::Draining)
+            && (!replica.phase.is_ready() || container.disruptions_left() > 0)
+            && (!is_counted || self.are_complete(groups, 1))
+    }
+
+    pub(super) fn evict(&mut self, id: &ReplicaId, reason: Reason) -> Option<()> {
+        let replica = *self.replica(id).filter(|_| self.may_evict(id))?;
+        self.drain(id)?;
+        self.remember(id, replica.epoch, (replica.node, None), reason, Ending::Evicted);
         Some(())
     }
 
@@ -50,13 +83,17 @@ impl State {
             }
             return self.remove_replica(&id);
         }
-        let phase = match seen.phase.filter(|phase| *phase != Phase::Draining)? {
+        let is_own_phase = |phase: &Phase| *phase != Phase::Draining && !phase.is_dormant();
+        let phase = match seen.phase.filter(is_own_phase).filter(|_| !before.phase.is_dormant())? {
             Phase::Succeeded if is_to_replace_a_server(container, &before) => Phase::Failed,
             phase => phase,
         };
-        let replica =
-            Replica { phase, restarts: seen.restarts, last_exit: seen.last_exit, ..before };
-        container.replicas.insert(id.number, replica);
+        if !matches!(phase, Phase::Running | Phase::Healthy) {
+            self.end_migration(&id, Ending::ProgramEnded);
+        }
+        let (restarts, last_exit) = (seen.restarts, seen.last_exit);
+        self.change(&id, Replica { phase, restarts, last_exit, ..*self.replica(&id)? });
+        let container = self.containers.get_mut(&id.container)?;
         // Other changes leave plans valid, so that replicas that keep crashing cannot starve the planner.
         if before.phase.is_ready() != phase.is_ready() {
             container.changed = self.index;
@@ -67,46 +104,19 @@ impl State {
             (update.ready_max, update.progress_ms) = (container.ready(), self.clock_ms);
             container.update = Some(update);
         }
-        if phase.is_final() {
-            self.release(&id, &replica);
-        }
         Some(())
     }
 
     pub(super) fn remove_replica(&mut self, id: &ReplicaId) -> Option<()> {
+        self.end_migration(id, Ending::NodeLost);
         let container = self.containers.get_mut(&id.container)?;
         let replica = container.replicas.remove(&id.number)?;
         if replica.phase != Phase::Draining {
             container.changed = self.index;
         }
-        self.usage.placed -= 1;
-        self.release(id, &replica);
+        self.unseat(id, &replica);
         self.release_unused(&id.container);
         Some(())
-    }
-
-    /// Gives a replica to its node, if that has a lease and room.
-    pub(super) fn reserve(&mut self, id: &ReplicaId, replica: &Replica) -> Option<()> {
-        let needs = self.needs(id, replica)?;
-        let free = self.free(self.nodes.get(&replica.node).filter(|node| node.is_live)?);
-        (needs.shortage(&free).is_none() || Bug::CapacityIgnored.is_planted()).then_some(())?;
-        let node = self.nodes.get_mut(&replica.node)?;
-        node.used = node.used.plus(&needs);
-        node.replicas.insert(replica.epoch, id.clone());
-        Some(())
-    }
-
-    fn release(&mut self, id: &ReplicaId, replica: &Replica) {
-        if let Some(needs) = self.needs(id, replica)
-            && let Some(node) = self.nodes.get_mut(&replica.node)
-            && node.replicas.remove(&replica.epoch).is_some()
-        {
-            node.used = node.used.minus(&needs);
-        }
-    }
-
-    fn needs(&self, id: &ReplicaId, replica: &Replica) -> Option<ResourceRequirement> {
-        Some(self.containers.get(&id.container)?.revision(replica.revision)?.template.resources)
     }
 }
 

@@ -1,14 +1,17 @@
 //! Saves and restores the state. Sums and indexes are not saved, but rebuilt and checked.
 
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::SortedMap;
 use base::codec::{DecodeError, Reader, Writer};
+use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
+use super::groups::group_bytes;
 use super::images::is_valid_size;
-use super::{Capacities, Container, Phase, State, Usage};
+use super::{Capacities, Container, Phase, Replica, State};
 use crate::encoding::{self, Codec, Decoded, ensure};
-use crate::{Epoch, ReplicaId};
+use crate::spec::Group;
+use crate::{Epoch, GpuSet, Name, NodeKey, ReplicaId};
 
 impl Codec for State {
     fn write(&self, writer: &mut Writer<'_>) {
@@ -18,11 +21,15 @@ impl Codec for State {
         self.images.write(writer);
         self.image_names.write(writer);
         self.containers.write(writer);
+        self.settings.write(writer);
+        self.history.write(writer);
+        let groups = self.room.groups().iter().map(|(name, it)| (name.clone(), it.group.clone()));
+        groups.collect::<Vec<_>>().write(writer);
     }
 
     /// The result is only fit for [`State::rebuild`].
     fn read(reader: &mut Reader<'_>) -> Decoded<State> {
-        Ok(State {
+        let mut state = State {
             index: reader.log_index()?,
             clock_ms: reader.u64()?,
             last_epoch: Codec::read(reader)?,
@@ -31,10 +38,16 @@ impl Codec for State {
             images: Codec::read(reader)?,
             image_names: Codec::read(reader)?,
             containers: Codec::read(reader)?,
-            capacities: Capacities::NODE,
-            usage: Usage::default(),
-            store_bytes: 0,
-        })
+            settings: Codec::read(reader)?,
+            history: Codec::read(reader)?,
+            ..State::new(Capacities::NODE)
+        };
+        for (name, group) in Vec::<(Name, Rc<Group>)>::read(reader)? {
+            ensure(state.room.groups().last_key_value().is_none_or(|(last, _)| *last < name))?;
+            state.usage.settings_bytes += group_bytes(&name, &group);
+            state.room.put_group(name, group);
+        }
+        Ok(state)
     }
 }
 
@@ -63,22 +76,34 @@ impl State {
     }
 
     fn load(&self, bytes: &[u8]) -> Decoded<State> {
-        let State { capacities, store_bytes, .. } = *self;
-        if bytes.is_empty() {
-            return Ok(State { store_bytes, ..State::new(capacities) });
+        let mut state = State::new(self.capacities);
+        if !bytes.is_empty() {
+            ensure(bytes.len() <= self.capacities.saved_bytes_max())?;
+            state = State { capacities: self.capacities, ..encoding::decode(bytes)? };
+            state.check_nodes_and_images()?;
+            state.check_rules()?;
+            state.rebuild()?;
         }
-        ensure(bytes.len() <= capacities.saved_bytes_max())?;
-        let mut state = State { capacities, ..encoding::decode(bytes)? };
-        state.check_nodes_and_images()?;
-        state.rebuild()?;
-        Ok(State { store_bytes, ..state })
+        state.set_store_bytes(self.room.store_bytes);
+        Ok(state)
+    }
+
+    fn check_rules(&self) -> Decoded<()> {
+        ensure(self.settings.validate().is_ok() && self.history.len() <= SCHED_HISTORY_MAX)?;
+        ensure(self.room.groups().len() <= self.capacities.groups)?;
+        self.room.groups().iter().try_for_each(|(name, roster)| {
+            let is_other = |other: &Name| other != name && self.group(other.as_str()).is_some();
+            ensure(roster.group.validate().is_ok() && roster.group.related().all(is_other))
+        })
     }
 
     fn check_nodes_and_images(&self) -> Decoded<()> {
         ensure(self.nodes.len() <= self.capacities.nodes)?;
         ensure(self.images.len().max(self.image_names.len()) <= self.capacities.images)?;
         ensure(self.reign.is_none_or(|reign| reign.since <= self.index))?;
-        ensure(self.nodes.values().all(|node| node.session <= self.index))?;
+        ensure(
+            self.nodes.values().all(|it| it.session <= self.index && it.profile.validate().is_ok()),
+        )?;
         for image in self.images.values() {
             ensure(is_valid_size(image.size_bytes) && image.since <= self.index)?;
             ensure(image.holders.keys().all(|node| self.nodes.contains_key(node)))?;
@@ -92,24 +117,51 @@ impl State {
     }
 
     fn rebuild(&mut self) -> Decoded<()> {
-        let mut placed = SortedMap::<Epoch, ReplicaId>::new();
+        self.nodes.iter().for_each(|(key, node)| self.room.put_node(*key, node, &self.settings));
+        for (digest, image) in &self.images {
+            for node in image.holders.keys() {
+                self.room.host_mut(*node).ok_or(DecodeError)?.keep_image(*digest, image.size_bytes);
+            }
+        }
+        let mut epochs = Vec::new();
         for (name, container) in core::mem::take(&mut self.containers) {
             self.check_container(&container)?;
             let replicas = container.replicas.clone();
             self.store_container(name.clone(), container);
             for (&number, replica) in &replicas {
                 let id = ReplicaId { container: name.clone(), number };
-                ensure(number > 0 && replica.epoch <= self.last_epoch)?;
-                ensure(replica.phase.is_final() || self.reserve(&id, replica).is_some())?;
-                ensure(placed.insert(replica.epoch, id).is_none())?;
+                self.check_replica(&id, replica)?;
+                self.seat(&id, replica);
+                epochs.extend(
+                    replica.migration.map(|it| it.epoch).into_iter().chain([replica.epoch]),
+                );
             }
         }
-        self.usage.placed = placed.len();
+        let mut numbers: Vec<u64> = epochs.iter().map(|Epoch(number)| *number).collect();
+        numbers.sort_unstable();
+        ensure(numbers.is_sorted_by(|a, b| a < b) && numbers.last() <= Some(&self.last_epoch.0))?;
+        ensure(self.room.hosts().iter().all(|host| host.held.fits(&host.capacity)))?;
         let (used, max) = (&self.usage, &self.capacities);
         ensure(
             self.containers.len() <= max.containers && used.settings_bytes <= max.settings_bytes,
         )?;
-        ensure(used.wanted <= max.replicas && used.placed <= max.placed_max())
+        ensure(used.migrations <= SCHED_MIGRATIONS_MAX)?;
+        ensure(used.wanted <= max.replicas && self.origins.len() <= max.placed_max())
+    }
+
+    fn check_replica(&self, id: &ReplicaId, replica: &Replica) -> Decoded<()> {
+        let revision =
+            self.containers[&id.container].revision(replica.revision).ok_or(DecodeError)?;
+        let is_seat = |node: NodeKey, gpus: GpuSet| {
+            self.is_live(node) && gpus.0.count_ones() == u32::from(revision.template.resources.gpus)
+        };
+        ensure(id.number > 0 && replica.origin <= replica.epoch)?;
+        ensure(!self.origins.contains_key(&replica.origin))?;
+        ensure(replica.phase.is_final() || is_seat(replica.node, replica.gpus))?;
+        let Some(migration) = replica.migration else { return Ok(()) };
+        ensure(matches!(replica.phase, Phase::Running | Phase::Healthy))?;
+        ensure(migration.epoch > replica.epoch && migration.to.node != replica.node)?;
+        ensure(is_seat(migration.to.node, migration.to.gpus))
     }
 
     fn check_container(&self, container: &Container) -> Decoded<()> {
@@ -118,6 +170,8 @@ impl State {
             ensure(previous < revision.number && revision.number <= container.last_revision)?;
             ensure(container.is_in_use(revision.number) && revision.template.validate().is_ok())?;
             ensure(self.resolve(&revision.image()).is_some())?;
+            ensure(self.images[&revision.digest].size_bytes == revision.image_bytes)?;
+            ensure(self.check_groups("", &revision.template.constraints.groups).is_ok())?;
             previous = revision.number;
         }
         let is_kept = |number| container.revision(number).is_some();
@@ -126,7 +180,7 @@ impl State {
         ensure(container.replicas.values().all(|replica| is_kept(replica.revision)))?;
         ensure(container.policy.validate().is_ok() && container.changed <= self.index)?;
         if container.is_deleted {
-            ensure(container.policy.replicas == 0 && container.update.is_none())?;
+            ensure(container.policy.places() == 0 && container.update.is_none())?;
             ensure(!container.replicas.is_empty())?;
             ensure(container.replicas.values().all(|replica| replica.phase == Phase::Draining))?;
         }

@@ -26,14 +26,17 @@ fn updating() -> Bench {
 #[test]
 fn a_placement_must_fit_each_resource() {
     let needs = specification("one", 1).template.resources;
-    let twice = needs.plus(&needs);
     for lack in [(1, 0, 0), (0, 1, 0), (0, 0, 1), (0, 0, 0)] {
-        let capacity = twice.minus(&ResourceRequirement::new(lack.0, lack.1, lack.2));
+        let capacity = ResourceRequirement::new(
+            2 * needs.cpu_millis - lack.0,
+            2 * needs.memory_bytes - lack.1,
+            2 * needs.bandwidth_bytes_per_second - lack.2,
+        );
         let mut bench = Bench::new(Capacities::NODE, capacity);
         bench.put("web", specification("one", 2)).unwrap();
         assert_eq!(
             bench.plan(vec![place("web", 1, 1), place("web", 2, 1)]),
-            u16::from(capacity != twice)
+            u16::from(lack != (0, 0, 0))
         );
     }
 }
@@ -117,11 +120,16 @@ fn commands_of_sessions_and_reigns_that_have_ended_are_refused() {
     bench.apply(&Command::Lead { node, boot: 2, previous: reign }).unwrap();
     let view = bench.state.index();
     for command in [
-        Command::Join { node, boot: 0, previous: session, capacity: PLENTY },
+        Command::Join {
+            node,
+            boot: 0,
+            previous: session,
+            profile: crate::Profile::of(PLENTY).into(),
+        },
         Command::Report { node, session, view, replicas: vec![], images: vec![] },
         Command::Lead { node, boot: 1, previous: reign },
         Command::Expire { reign, sessions: vec![(node, bench.session(1))] },
-        Command::Plan { reign, view, steps: vec![place("web", 1, 1)] },
+        Command::Plan { reign, view, steps: vec![place("web", 1, 1)], is_atomic: false },
     ] {
         bench.refused(|bench| bench.apply(&command));
     }
@@ -188,7 +196,7 @@ fn damaged_commands_and_snapshots_are_refused_or_leave_a_sound_state() {
     for (bytes, accepts) in uses {
         assert!(accepts(&mut state.clone(), &bytes));
         assert!(!accepts(&mut state.clone(), &[&bytes[..], &[0]].concat()));
-        assert!(!accepts(&mut state.clone(), &[&[2], &bytes[1..]].concat()), "a later format");
+        assert!(!accepts(&mut state.clone(), &[&[3], &bytes[1..]].concat()), "a later format");
         for place in 1..bytes.len() {
             let (mut copy, mut damaged) = (state.clone(), bytes.clone());
             assert!(!accepts(&mut copy, &bytes[..place]));

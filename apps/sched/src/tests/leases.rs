@@ -24,8 +24,12 @@ fn pair() -> Bench {
 }
 
 fn scheduler(bench: &Bench, node: u16, boot: u64) -> Scheduler {
-    let config =
-        Config { id: NodeKey(node), boot, resources: PLENTY, capacities: Capacities::NODE };
+    let config = Config {
+        id: NodeKey(node),
+        boot,
+        profile: crate::Profile::of(PLENTY).into(),
+        capacities: Capacities::NODE,
+    };
     let mut scheduler = Scheduler::new(config, 1);
     scheduler.restore(&bench.state.save()).unwrap();
     scheduler.handle_image(digest(1), true, Instant::ORIGIN);

@@ -2,20 +2,21 @@
 
 use base::LogIndex;
 use base::limits::{
-    SCHED_BATCH_MAX, SCHED_NAME_MAX_BYTES, SERVICE_STATE_MAX_BYTES, WASM_MODULE_MAX_BYTES,
+    SCHED_BATCH_MAX, SCHED_CONSTRAINTS_MAX, SCHED_LABELS_MAX_BYTES, SCHED_NAME_MAX_BYTES,
+    SERVICE_STATE_MAX_BYTES, WASM_MODULE_MAX_BYTES,
 };
 
-use super::{Bench, PLENTY, digest, name, place, replica, specification};
+use super::{Bench, PLENTY, digest, name, place, replica, specification, spot};
 use crate::encoding::encoded_bytes;
 use crate::state::capacities::{
-    CONTAINER_BYTES, HEADER_BYTES, HOLDING_BYTES, IMAGE_BYTES, IMAGE_NAME_BYTES, NODE_BYTES,
-    REPLICA_BYTES,
+    CONTAINER_BYTES, HEADER_BYTES, HOLDING_BYTES, IMAGE_BYTES, IMAGE_NAME_BYTES, MIGRATION_BYTES,
+    MOVE_BYTES, NODE_BYTES, REPLICA_BYTES,
 };
 use crate::state::{
-    Capacities, Cause, Command, Exit, Failure, ImageName, Outcome, Pending, Replica, State, Step,
-    Update,
+    Capacities, Cause, Command, Ending, Exit, Failure, ImageName, Migration, Move, Outcome,
+    Pending, Reason, Replica, State, Step, Update,
 };
-use crate::{NodeKey, status};
+use crate::{Epoch, Node, NodeKey, Profile, status};
 
 const MAX: Capacities = Capacities::NODE;
 
@@ -105,15 +106,34 @@ fn the_room_that_is_set_aside_is_that_of_the_largest_records() {
     let state = &bench.state;
     let mut container = state.containers()["web"].clone();
     let replica = Replica { last_exit: Some(Exit::Code { code: 1 }), ..container.replicas[&1] };
-    let cause = Cause::Unplaced { pending: Pending::NoRoom { cpu: 1, memory: 1, bandwidth: 1 } };
+    let cause = Cause::Unplaced { pending: Pending::NoRoom { counts: Default::default() } };
+    container.policy.disruptions_max = Some(1);
     container.failure = Some(Failure { revision: 1, cause });
     container.update = Some(Update { revision: 1, ready_max: 0, progress_ms: 0 });
     (container.replicas, container.revisions) = Default::default();
     let entry = ImageName { current: Some(digest(1)), upload: Some((digest(2), 0)) };
     let empty = State::new(MAX).save().len();
+    let longest = || name(&long_name(1));
+    let word =
+        |n: usize| name(&format!("{n:0>0$}", SCHED_LABELS_MAX_BYTES / SCHED_CONSTRAINTS_MAX / 2));
+    let labels = (0..SCHED_CONSTRAINTS_MAX).map(|n| (word(n), word(n))).collect();
+    let profile = Profile { capacity: PLENTY, gpu_model: Some(longest()), labels }.into();
+    let (epoch, reason, to) = (Epoch(1), Reason::Request, spot(1));
+    let past = Move {
+        epoch,
+        replica: super::replica(&long_name(1), 1),
+        from: to.node,
+        to: Some(to.node),
+        reason,
+        ending: Ending::Moved,
+        ended_ms: 0,
+        measurement: Some(Default::default()),
+    };
+    let sizes = [encoded_bytes(&Migration { to, epoch, reason }), encoded_bytes(&past)];
+    assert_eq!(sizes, [MIGRATION_BYTES, MOVE_BYTES]);
     let sizes = [
         empty + encoded_bytes(&state.reign().unwrap()),
-        encoded_bytes(&(NodeKey(1), state.nodes()[&NodeKey(1)].clone())),
+        encoded_bytes(&(NodeKey(1), Node { profile, ..state.nodes()[&NodeKey(1)].clone() })),
         encoded_bytes(&(digest(1), state.images()[&digest(1)].clone())) - HOLDING_BYTES,
         encoded_bytes(&(name(&long_name(1)), entry)),
         encoded_bytes(&(1u16, replica)),
@@ -152,7 +172,7 @@ fn sizes_of_images_are_limited() {
 fn batches_are_limited_and_the_largest_fits_a_command() {
     let plan = |count| {
         let steps = vec![place(&long_name(1), 1, 1); count];
-        Command::Plan { reign: LogIndex(1), view: LogIndex(1), steps }.encode()
+        Command::Plan { reign: LogIndex(1), view: LogIndex(1), steps, is_atomic: false }.encode()
     };
     let counts = [SCHED_BATCH_MAX, SCHED_BATCH_MAX + 1, 100 * SCHED_BATCH_MAX];
     assert_eq!(counts.map(|count| Command::decode(&plan(count)).is_ok()), [true, false, false]);

@@ -10,10 +10,15 @@ use base::LogIndex;
 use crypto::Digest;
 
 use crate::spec::Specification;
-use crate::state::{Capacities, Command, Effect, Observation, Outcome, Phase, State, Step};
-use crate::{Name, NodeKey, ReplicaId, ResourceRequirement};
+use crate::state::{Capacities, Command, Effect, Observation, Outcome, Phase, Spot, State, Step};
+use crate::{GpuSet, Name, NodeKey, Profile, ReplicaId, ResourceRequirement};
 
-const PLENTY: ResourceRequirement = ResourceRequirement::new(1 << 50, 1 << 50, 1 << 50);
+const PLENTY: ResourceRequirement = with_disk(ResourceRequirement::new(1 << 50, 1 << 50, 1 << 50));
+
+/// The same capacity, with room for all images.
+pub(crate) const fn with_disk(capacity: ResourceRequirement) -> ResourceRequirement {
+    ResourceRequirement { storage_bytes: 1 << 40, ..capacity }
+}
 
 pub(crate) fn name(text: &str) -> Name {
     text.parse().unwrap()
@@ -36,7 +41,11 @@ fn replica(container: &str, number: u16) -> ReplicaId {
 }
 
 fn place(container: &str, number: u16, node: u16) -> Step {
-    Step::Place { replica: replica(container, number), node: NodeKey(node) }
+    Step::Place { replica: replica(container, number), spot: spot(node) }
+}
+
+fn spot(node: u16) -> Spot {
+    Spot { node: NodeKey(node), gpus: GpuSet(0) }
 }
 
 /// A state, with the test in the place of all proposers.
@@ -82,7 +91,7 @@ impl Bench {
             node: NodeKey(node),
             boot: 1,
             previous: self.session(node),
-            capacity,
+            profile: Profile::of(with_disk(capacity)).into(),
         })
     }
 
@@ -118,7 +127,7 @@ impl Bench {
     /// Returns how many steps were skipped.
     fn plan_from(&mut self, view: LogIndex, steps: Vec<Step>) -> u16 {
         let reign = self.state.reign().unwrap().since;
-        match self.apply(&Command::Plan { reign, view, steps }) {
+        match self.apply(&Command::Plan { reign, view, steps, is_atomic: false }) {
             Ok(Effect::Planned { skipped }) => skipped,
             other => panic!("{other:?}"),
         }

@@ -69,7 +69,7 @@ fn the_same_code_places_11_000_containers_on_1_523_nodes() {
     settle(&mut bench);
     assert!(status::containers(&bench.state).all(|container| container.unplaced == 0));
     assert_eq!(
-        bench.state.nodes().values().filter(|node| node.used.cpu_millis > 0).count(),
+        bench.state.nodes().values().filter(|node| !node.replicas.is_empty()).count(),
         containers / 50
     );
     bench.state.check_invariants();

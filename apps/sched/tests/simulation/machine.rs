@@ -9,9 +9,11 @@ use crypto::Digest;
 
 use super::world::{Input, World, index_of, key};
 use crate::state::{Capacities, Revision};
-use crate::{Config, Epoch, Event, Output, ReplicaId, ResourceRequirement, Scheduler};
+use crate::tests::with_disk;
+use crate::{Config, Epoch, Event, Output, Profile, ReplicaId, ResourceRequirement, Scheduler};
 
-pub(super) const CAPACITY: ResourceRequirement = ResourceRequirement::new(1_000, 64 << 20, 8 << 20);
+pub(super) const CAPACITY: ResourceRequirement =
+    with_disk(ResourceRequirement::new(1_000, 64 << 20, 8 << 20));
 
 pub(super) struct Program {
     pub(super) id: ReplicaId,
@@ -65,8 +67,8 @@ impl World {
     /// The machine starts with an empty state, and replays the log.
     pub(super) fn boot(&mut self, index: usize) {
         let (boot, members) = (self.next_serial(), (0..self.machines.len()).map(key).collect());
-        let config =
-            Config { id: key(index), boot, resources: CAPACITY, capacities: Capacities::NODE };
+        let profile = Profile::of(CAPACITY).into();
+        let config = Config { id: key(index), boot, profile, capacities: Capacities::NODE };
         let mut scheduler = Scheduler::new(config, self.prng.next_u64());
         let machine = &mut self.machines[index];
         scheduler.handle_members(members);
@@ -177,8 +179,14 @@ impl World {
             Output::Send { to, message } => self.send(index, index_of(to), message),
             Output::Propose { ticket, command } => self.propose(index, Some(ticket), command),
             Output::Read { ticket } => self.read(index, ticket),
-            Output::Start { replica, epoch, revision } => {
+            Output::Start { replica, epoch, revision, .. } => {
                 self.start(index, replica, epoch, revision)
+            }
+            Output::Emigrate { .. }
+            | Output::Stay { .. }
+            | Output::Receive { .. }
+            | Output::Resume { .. } => {
+                panic!("nothing migrates")
             }
             Output::Register { epoch, .. } => programs.get_mut(&epoch).unwrap().is_serving = true,
             Output::Drain { epoch, .. } => {

@@ -9,7 +9,9 @@ use base::{Duration, Instant, LogIndex};
 use crypto::Digest;
 use sched::spec::Specification;
 use sched::state::{Capacities, Command, decode_outcome, encode_outcome};
-use sched::{Config, Epoch, Event, NodeKey, Output, ResourceRequirement, Scheduler, status};
+use sched::{
+    Config, Epoch, Event, NodeKey, Output, Profile, ResourceRequirement, Scheduler, status,
+};
 
 use crate::input::Input;
 
@@ -33,9 +35,10 @@ const CAPACITIES: Capacities = Capacities {
     nodes: 2,
     images: 2,
     containers: 2,
+    groups: 2,
     replicas: 6,
     spare_replicas: 1,
-    settings_bytes: 700,
+    settings_bytes: 900,
 };
 
 struct Node {
@@ -65,7 +68,9 @@ impl Node {
     /// It holds the image `app`, and runs the container `web`.
     fn new() -> Node {
         let resources = ResourceRequirement::new(1_000, 64 << 20, 8 << 20);
-        let config = Config { id: ID, boot: 1, resources, capacities: CAPACITIES };
+        let profile =
+            Profile::of(ResourceRequirement { storage_bytes: 1 << 20, ..resources }).into();
+        let config = Config { id: ID, boot: 1, profile, capacities: CAPACITIES };
         let (commands, programs) = Default::default();
         let scheduler = Scheduler::new(config, 1);
         let mut node = Node { scheduler, now: Instant::ORIGIN, commands, programs };

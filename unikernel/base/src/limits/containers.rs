@@ -33,3 +33,24 @@ pub const CONTAINER_SNAPSHOT_IDLE_MAX_MS: u64 = 2_000;
 
 /// The ports from this one on lead to containers. Outgoing connections use those below.
 pub const CONTAINER_FIRST_PORT: u16 = 61_440;
+
+/// A tunnel has at most so many bytes under way in each direction.
+pub const TUNNEL_WINDOW_BYTES: usize = 2 * CONTAINER_STREAM_BUFFER_BYTES;
+
+/// Maximum number of tunnels that lead to the programs of a node, with or without a stream.
+pub const TUNNELS_MAX: usize = 4_096;
+
+/// The buffers of all connections between the services of one node. Beyond that, each gets a small one.
+pub const LOCAL_STREAMS_MAX_BYTES: usize = 256 * 1_024;
+
+/// A migration is given up if its target is not ready after this time. It may have to fetch the image.
+pub const MIGRATION_PREPARATION_MAX_MS: u64 = 30_000;
+
+/// It is given up if the target acknowledges nothing for this long …
+pub const MIGRATION_SILENCE_MAX_MS: u64 = 2_000;
+
+/// … or for this long while the program is paused.
+pub const MIGRATION_PAUSED_SILENCE_MAX_MS: u64 = 500;
+
+/// Maximum number of rounds in which memory is copied while the program runs.
+pub const MIGRATION_ROUNDS_MAX: u16 = 30;

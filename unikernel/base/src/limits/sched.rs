@@ -15,8 +15,32 @@ pub const SCHED_SPARE_REPLICAS_MAX: usize = 256;
 /// Maximum number of images, and of their names.
 pub const SCHED_IMAGES_MAX: usize = 128;
 
-/// Maximum size of the names and revisions of all containers in a snapshot.
-pub const SCHED_SETTINGS_MAX_BYTES: usize = 171 * 1_024;
+/// Maximum size of all groups, and of the names and revisions of all containers, in a snapshot.
+pub const SCHED_SETTINGS_MAX_BYTES: usize = 240 * 1_024;
+
+/// Maximum number of placement groups.
+pub const SCHED_GROUPS_MAX: usize = 64;
+
+/// Maximum length of each list of constraints: groups, labels, the values of a label, models of GPUs.
+pub const SCHED_CONSTRAINTS_MAX: usize = 8;
+
+/// Maximum size of the keys and values of a node's labels together.
+pub const SCHED_LABELS_MAX_BYTES: usize = 256;
+
+/// Maximum number of GPUs of a node.
+pub const SCHED_GPUS_MAX: usize = 16;
+
+/// The hard limit of oversubscription: replicas ask for at most this much of a node's CPU and bandwidth.
+pub const SCHED_OVERSUBSCRIPTION_MAX_PERCENT: u16 = 400;
+
+/// Maximum number of migrations in progress.
+pub const SCHED_MIGRATIONS_MAX: usize = 32;
+
+/// So many migrations and evictions are remembered.
+pub const SCHED_HISTORY_MAX: usize = 32;
+
+/// An image takes a multiple of this on a disk.
+pub const SCHED_IMAGE_BLOCK_BYTES: u64 = 16 * 1_024;
 
 /// Maximum length of a name. A container is also a service of the mesh.
 pub const SCHED_NAME_MAX_BYTES: usize = super::MESH_NAME_MAX_BYTES;

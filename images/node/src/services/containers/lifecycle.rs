@@ -31,9 +31,14 @@ impl Containers {
                 self.outbox.propose(Awaited::Scheduler(ticket), command)
             }
             Output::Read { ticket } => self.outbox.ask(Awaited::Scheduler(ticket), Effect::Read),
-            Output::Start { replica, epoch, revision } => {
+            Output::Start { replica, epoch, revision, .. } => {
                 self.orders.push_back(Order { replica, epoch, revision })
             }
+            Output::Emigrate { epoch, .. } | Output::Receive { epoch, .. } => {
+                let event = Event::MigrationFailed(sched::state::Ending::Rejected);
+                self.scheduler.handle_event(epoch, event, now);
+            }
+            Output::Stay { .. } | Output::Resume { .. } => {}
             Output::Register { epoch, .. } => {
                 if let Some(run) = self.runs.of_epoch(epoch).and_then(|id| self.runs.touch(id)) {
                     self.instances.register(run, now);

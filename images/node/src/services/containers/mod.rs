@@ -105,13 +105,17 @@ impl Containers {
         let (id, images, memory) = (settings.id, hardware.images.as_ref(), Memory::new(memory));
         let Memory { program_bytes, log_bytes, .. } = memory;
         let memory_bytes = images.map_or(0, |_| memory.shared_bytes);
-        let resources =
-            ResourceRequirement::new(CPU_MILLIS, memory_bytes, BANDWIDTH_BYTES_PER_SECOND);
-        let config =
-            sched::Config { id: id.into(), boot: *seed, resources, capacities: Capacities::NODE };
         let (first, sectors) =
             images.map_or((0, 0), |it| (it.partition.first, it.partition.sectors));
         let blocks = images.map_or(&hardware.blocks, |images| &images.blocks).clone();
+        let store = Store::new(first, sectors, blocks, DISK_TAG);
+        let capacity = ResourceRequirement {
+            storage_bytes: store.capacity_bytes(),
+            ..ResourceRequirement::new(CPU_MILLIS, memory_bytes, BANDWIDTH_BYTES_PER_SECOND)
+        };
+        let profile = sched::Profile::of(capacity).into();
+        let config =
+            sched::Config { id: id.into(), boot: *seed, profile, capacities: Capacities::NODE };
         Containers {
             id,
             has_partition: images.is_some(),
@@ -122,7 +126,7 @@ impl Containers {
             is_disk_read: false,
             scheduler: Scheduler::new(config, *seed),
             is_state_changed: false,
-            blobs: Blobs::new(Store::new(first, sectors, blocks, DISK_TAG)),
+            blobs: Blobs::new(store),
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
             orders: VecDeque::new(),

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use base::Instant;
 use sched::ReplicaId;
+use sched::resources::{CPU, MEMORY};
 use sched::state::{Holding, State};
 use sched::status::ContainerStatus;
 use shell::{Listing, Record, Value};
@@ -156,15 +157,16 @@ pub(super) fn nodes(state: &State) -> Record {
         "memory_bytes",
         "memory_free_bytes",
     ]);
-    for (key, node) in state.nodes() {
+    for ((key, node), host) in state.nodes().iter().zip(state.room().hosts()) {
+        let (capacity, free) = (host.capacity.amounts, state.room().free(host).amounts);
         nodes.push([
             key.0.into(),
             node.is_live.into(),
             node.replicas.len().into(),
-            node.capacity.cpu_millis.into(),
-            state.free(node).cpu_millis.into(),
-            node.capacity.memory_bytes.into(),
-            state.free(node).memory_bytes.into(),
+            capacity[CPU].into(),
+            free[CPU].into(),
+            capacity[MEMORY].into(),
+            free[MEMORY].into(),
         ]);
     }
     Record::default().with("nodes", Value::Listing(nodes))
