@@ -1,21 +1,25 @@
 //! Reads a specification from JSON, and writes it back.
 
-use alloc::format;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 
-use base::limits::SCHED_JSON_MAX_BYTES;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::{HealthCheck, Policy, RestartPolicy, SpecError, Specification, Template};
+use super::document::{self, Field, Object, Parsed, list, object};
+use super::{
+    Constraints, HealthCheck, Policy, RestartPolicy, SchedulingStrategy, SpecError, Specification,
+    Template,
+};
 
-const RESTART_POLICIES: [(&str, RestartPolicy); 3] = [
-    ("always", RestartPolicy::Always),
-    ("on_failure", RestartPolicy::OnFailure),
-    ("never", RestartPolicy::Never),
-];
+/// The words for the variants, which are in the same order.
+const RESTART_WORDS: [&str; 3] = ["always", "on_failure", "never"];
+const STRATEGY_WORDS: [&str; 3] = ["first_fit", "best_fit", "bin_pack"];
 
-type Parsed<T> = Result<T, SpecError>;
+impl SchedulingStrategy {
+    /// The word for users.
+    pub fn as_str(self) -> &'static str {
+        STRATEGY_WORDS[self as usize]
+    }
+}
 
 impl Specification {
     /// Parses and validates a JSON object. A field `status` is ignored, so that a `GET` may add one.
@@ -23,33 +27,33 @@ impl Specification {
     /// # Errors
     /// The first field that is wrong.
     pub fn parse(json: &[u8]) -> Parsed<Specification> {
-        if json.len() > SCHED_JSON_MAX_BYTES {
-            let problem = format!("must have at most {SCHED_JSON_MAX_BYTES} bytes of JSON");
-            return Err(SpecError::new("", &problem));
-        }
-        let value = serde_json::from_slice(json)
-            .map_err(|error| SpecError::new("", &format!("malformed JSON: {error}")))?;
-        if let Some(path) = super::repeats::first(json) {
-            return Err(SpecError::new(&path, "appears twice"));
-        }
-        let mut root = Field { path: String::new(), value }.object(&[
-            "image",
-            "arguments",
-            "environment",
-            "resources",
-            "restart",
-            "ports",
-            "check",
-            "replicas",
-            "update",
-            "status",
-        ])?;
+        let mut root = document::parse(
+            json,
+            &[
+                "image",
+                "arguments",
+                "environment",
+                "resources",
+                "restart",
+                "ports",
+                "check",
+                "replicas",
+                "update",
+                "priority",
+                "reserved",
+                "placement",
+                "status",
+            ],
+        )?;
         let image = root.take("image").ok_or_else(|| SpecError::new("image", "is required"))?;
-        let specification = Specification {
+        let mut specification = Specification {
             image: image.text()?.parse().map_err(|problem| image.error(problem))?,
             template: template(&mut root)?,
             policy: policy(&mut root)?,
         };
+        if let Some(field) = root.take("placement") {
+            placement(field, &mut specification.template.constraints, &mut specification.policy)?;
+        }
         specification.validate()?;
         Ok(specification)
     }
@@ -57,12 +61,14 @@ impl Specification {
     /// The JSON form with all fields, which parses to the same value.
     pub fn to_json(&self) -> Value {
         let (template, policy, asked) = (&self.template, &self.policy, &self.template.resources);
-        let restart = RESTART_POLICIES.iter().find(|(_, policy)| *policy == template.restart);
         let variables = template.environment.iter();
         let resources = [
             ("cpu_millis", asked.cpu_millis.into()),
             ("memory_bytes", asked.memory_bytes.into()),
             ("bandwidth_bytes_per_second", asked.bandwidth_bytes_per_second.into()),
+            ("storage_bytes", asked.storage_bytes.into()),
+            ("gpus", asked.gpus.into()),
+            ("gpu_millis", asked.gpu_millis.into()),
         ];
         let check = template.check.as_ref().map(|check| {
             object([
@@ -83,21 +89,56 @@ impl Specification {
             ("arguments", template.arguments.as_slice().into()),
             ("environment", object(variables.map(|(name, value)| (&**name, (**value).into())))),
             ("resources", object(resources)),
-            ("restart", restart.map(|(word, _)| *word).into()),
+            ("restart", RESTART_WORDS[template.restart as usize].into()),
             ("ports", template.ports.as_slice().into()),
             ("check", check.into()),
             ("replicas", policy.replicas.into()),
             ("update", object(update)),
+            ("priority", policy.priority.into()),
+            ("reserved", policy.reserved.into()),
+            ("placement", placement_json(&template.constraints, policy)),
         ])
     }
 }
 
-fn object<'a>(fields: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
-    let mut map = Map::new();
-    for (name, value) in fields {
-        map.insert(name.into(), value);
+fn placement_json(constraints: &Constraints, policy: &Policy) -> Value {
+    let labels = constraints.labels.iter().map(|(key, values)| (key.as_str(), list(values)));
+    object([
+        ("strategy", policy.strategy.as_str().into()),
+        ("labels", object(labels)),
+        ("gpu_models", list(&constraints.gpu_models)),
+        ("groups", list(&constraints.groups)),
+        ("partition", constraints.partition.into()),
+        ("movable", policy.is_movable.into()),
+        ("disruptions_max", policy.disruptions_max.into()),
+    ])
+}
+
+fn placement(field: Field, constraints: &mut Constraints, policy: &mut Policy) -> Parsed<()> {
+    use SchedulingStrategy::{BestFit, BinPack, FirstFit};
+    let mut fields = field.object(&[
+        "strategy",
+        "labels",
+        "gpu_models",
+        "groups",
+        "partition",
+        "movable",
+        "disruptions_max",
+    ])?;
+    if let Some(field) = fields.take("strategy") {
+        policy.strategy = [FirstFit, BestFit, BinPack][field.word(&STRATEGY_WORDS)?];
     }
-    Value::Object(map)
+    if let Some(field) = fields.take("labels") {
+        for (key, values) in field.entries()? {
+            let key = key.parse().map_err(|problem| values.error(problem))?;
+            constraints.labels.push((key, values.list(Field::name)?));
+        }
+    }
+    constraints.gpu_models = fields.names("gpu_models")?;
+    constraints.groups = fields.names("groups")?;
+    constraints.partition = fields.number("partition")?;
+    policy.disruptions_max = fields.number("disruptions_max")?;
+    fields.set_flag("movable", &mut policy.is_movable)
 }
 
 fn template(root: &mut Object) -> Parsed<Template> {
@@ -106,25 +147,30 @@ fn template(root: &mut Object) -> Parsed<Template> {
         template.arguments = field.list(|argument| argument.text().map(String::from))?;
     }
     if let Some(field) = root.take("environment") {
-        let Object { path, fields } = field.any_object()?;
-        for (name, value) in fields {
-            let variable = Field { path: join(&path, &name), value };
-            let place = template.environment.partition_point(|(other, _)| *other < name);
-            template.environment.insert(place, (name, variable.text()?.into()));
+        for (name, variable) in field.entries()? {
+            template.environment.push((name, variable.text()?.into()));
         }
     }
     if let Some(field) = root.take("resources") {
-        let mut fields =
-            field.object(&["cpu_millis", "memory_bytes", "bandwidth_bytes_per_second"])?;
+        let mut fields = field.object(&[
+            "cpu_millis",
+            "memory_bytes",
+            "bandwidth_bytes_per_second",
+            "storage_bytes",
+            "gpus",
+            "gpu_millis",
+        ])?;
         let asked = &mut template.resources;
         fields.set("cpu_millis", &mut asked.cpu_millis)?;
         fields.set("memory_bytes", &mut asked.memory_bytes)?;
         fields.set("bandwidth_bytes_per_second", &mut asked.bandwidth_bytes_per_second)?;
+        fields.set("storage_bytes", &mut asked.storage_bytes)?;
+        fields.set("gpus", &mut asked.gpus)?;
+        fields.set("gpu_millis", &mut asked.gpu_millis)?;
     }
     if let Some(field) = root.take("restart") {
-        let found = RESTART_POLICIES.iter().find(|(word, _)| field.value == *word);
-        template.restart =
-            found.ok_or_else(|| field.error("expected always, on_failure or never"))?.1;
+        use RestartPolicy::{Always, Never, OnFailure};
+        template.restart = [Always, OnFailure, Never][field.word(&RESTART_WORDS)?];
     }
     if let Some(field) = root.take("ports") {
         template.ports = field.list(Field::number)?;
@@ -145,6 +191,8 @@ fn check(field: Field) -> Parsed<HealthCheck> {
 fn policy(root: &mut Object) -> Parsed<Policy> {
     let mut policy = Policy::default();
     root.set("replicas", &mut policy.replicas)?;
+    root.set("priority", &mut policy.priority)?;
+    root.set("reserved", &mut policy.reserved)?;
     if let Some(field) = root.take("update") {
         let mut fields =
             field.object(&["deadline_ms", "min_healthy_ms", "drain_ms", "surge", "unavailable"])?;
@@ -155,76 +203,4 @@ fn policy(root: &mut Object) -> Parsed<Policy> {
         fields.set("unavailable", &mut policy.unavailable)?;
     }
     Ok(policy)
-}
-
-pub(super) fn join(path: &str, name: &str) -> String {
-    if path.is_empty() { name.into() } else { format!("{path}.{name}") }
-}
-
-/// A value, and where it is in the document.
-struct Field {
-    path: String,
-    value: Value,
-}
-
-impl Field {
-    fn error(&self, problem: &str) -> SpecError {
-        SpecError::new(&self.path, problem)
-    }
-
-    fn text(&self) -> Parsed<&str> {
-        self.value.as_str().ok_or_else(|| self.error("expected a string"))
-    }
-
-    /// `T` is an unsigned integer.
-    fn number<T: TryFrom<u64>>(&self) -> Parsed<T> {
-        let max = u64::MAX >> (64 - 8 * size_of::<T>());
-        let number = self.value.as_u64().and_then(|number| T::try_from(number).ok());
-        number.ok_or_else(|| self.error(&format!("expected a whole number from 0 to {max}")))
-    }
-
-    fn list<T>(self, read: fn(&Field) -> Parsed<T>) -> Parsed<Vec<T>> {
-        let Value::Array(values) = self.value else { return Err(self.error("expected a list")) };
-        let mut elements = Vec::new();
-        for (index, value) in values.into_iter().enumerate() {
-            elements.push(read(&Field { path: format!("{}[{index}]", self.path), value })?);
-        }
-        Ok(elements)
-    }
-
-    fn any_object(self) -> Parsed<Object> {
-        match self.value {
-            Value::Object(fields) => Ok(Object { path: self.path, fields }),
-            _ => Err(self.error("expected an object")),
-        }
-    }
-
-    fn object(self, known: &[&str]) -> Parsed<Object> {
-        let object = self.any_object()?;
-        if let Some(name) = object.fields.keys().find(|name| !known.contains(&name.as_str())) {
-            let problem = format!("unknown field, expected one of {}", known.join(", "));
-            return Err(SpecError::new(&join(&object.path, name), &problem));
-        }
-        Ok(object)
-    }
-}
-
-struct Object {
-    path: String,
-    fields: Map<String, Value>,
-}
-
-impl Object {
-    /// A null counts as left out.
-    fn take(&mut self, name: &str) -> Option<Field> {
-        let value = self.fields.get_mut(name).map(Value::take).filter(|value| !value.is_null())?;
-        Some(Field { path: join(&self.path, name), value })
-    }
-
-    fn set<T: TryFrom<u64>>(&mut self, name: &str, number: &mut T) -> Parsed<()> {
-        if let Some(field) = self.take(name) {
-            *number = field.number()?;
-        }
-        Ok(())
-    }
 }

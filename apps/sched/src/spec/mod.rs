@@ -2,9 +2,11 @@
 //!
 //! Fields that are left out have their default, and unknown fields are errors.
 
+mod document;
 mod image;
 mod json;
 mod placement;
+mod placement_json;
 mod repeats;
 mod validate;
 

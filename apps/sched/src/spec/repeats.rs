@@ -24,7 +24,7 @@ pub(super) fn first(json: &[u8]) -> Option<String> {
                 if fields.insert(latest.clone(), Value::Null).is_some() {
                     let names = objects.iter().map(|(_, name)| name);
                     return Some(
-                        names.fold(String::new(), |path, it| super::json::join(&path, it)),
+                        names.fold(String::new(), |path, it| super::document::join(&path, it)),
                     );
                 }
             }

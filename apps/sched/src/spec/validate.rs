@@ -19,6 +19,8 @@ use crate::{Name, ResourceRequirement};
 
 /// A page of WebAssembly's memory.
 const MEMORY_MIN_BYTES: u64 = 64 * 1_024;
+/// With more, what a `GET` returns could be too long for a `PUT`.
+const LABELS_MAX_BYTES: usize = 1_024;
 const CHECK_MIN_MS: u32 = 10;
 const DEADLINE_MIN_MS: u32 = 100;
 
@@ -140,6 +142,9 @@ impl Constraints {
             names(&field, values)?;
             previous = Some(key);
         }
+        let texts = self.labels.iter().flat_map(|(key, values)| values.iter().chain([key]));
+        let is_long = texts.map(|it| it.as_str().len()).sum::<usize>() > LABELS_MAX_BYTES;
+        reject(is_long, "placement.labels", "must have at most 1024 characters together")?;
         names("placement.gpu_models", &self.gpu_models)?;
         let is_pointless = gpus == 0 && !self.gpu_models.is_empty();
         reject(is_pointless, "placement.gpu_models", "needs resources.gpus")?;

@@ -1,13 +1,15 @@
 //! The JSON of containers: round trips, errors and limits.
 
 use base::limits::{
-    SCHED_AMOUNT_MAX, SCHED_DURATION_MAX_MS, SCHED_JSON_MAX_BYTES, SCHED_LIST_MAX,
-    SCHED_NAME_MAX_BYTES, SCHED_PATH_MAX_BYTES, SCHED_PORTS_MAX, SCHED_TEXT_MAX_BYTES,
+    SCHED_AMOUNT_MAX, SCHED_BATCH_MAX, SCHED_CONSTRAINTS_MAX, SCHED_DURATION_MAX_MS,
+    SCHED_GPUS_MAX, SCHED_JSON_MAX_BYTES, SCHED_LIST_MAX, SCHED_NAME_MAX_BYTES,
+    SCHED_OVERSUBSCRIPTION_MAX_PERCENT, SCHED_PATH_MAX_BYTES, SCHED_PORTS_MAX,
+    SCHED_TEXT_MAX_BYTES,
 };
 use serde_json::{Value, json};
 
 use super::{Bench, digest, name, specification};
-use crate::spec::{SpecError, Specification};
+use crate::spec::{Group, RestartPolicy, SchedulingStrategy, Settings, SpecError, Specification};
 use crate::state::{Command, Effect};
 
 pub(super) const COMPLETE: &str = r#"{
@@ -23,10 +25,27 @@ fn parse_with(mut fields: Value) -> Result<Specification, SpecError> {
     Specification::parse(fields.to_string().as_bytes())
 }
 
+/// So many different names of at least this length.
+fn names(count: usize, length: usize) -> Vec<String> {
+    (0..count).map(|number| format!("{number:0length$}")).collect()
+}
+
 #[test]
 fn every_field_is_written_back() {
-    let parsed = Specification::parse(COMPLETE.as_bytes()).unwrap();
-    assert_eq!(parsed.to_json(), serde_json::from_str::<Value>(COMPLETE).unwrap());
+    let mut json: Value = serde_json::from_str(COMPLETE).unwrap();
+    for (field, amount) in [("storage_bytes", 7), ("gpus", 1), ("gpu_millis", 250)] {
+        json["resources"][field] = amount.into();
+    }
+    (json["priority"], json["reserved"]) = (9.into(), 2.into());
+    json["placement"] = json!({
+        "strategy": "bin_pack", "labels": {"zone": ["b", "a"], "disk": ["ssd"]}, "gpu_models": ["t4"],
+        "groups": ["y", "x"], "partition": 3, "movable": false, "disruptions_max": 0,
+    });
+    let parsed = parse_with(json.clone()).unwrap();
+    assert_eq!(parsed.to_json(), json);
+    assert_eq!(parsed.policy.strategy, SchedulingStrategy::BinPack);
+    assert_eq!(parsed.template.restart, RestartPolicy::OnFailure);
+    assert_eq!(parse_with(specification("one", 1).to_json()), Ok(specification("one", 1)));
     assert_eq!(
         parse_with(json!({"check": null, "status": {"ready": 1}})),
         Ok(specification("one", 1))
@@ -73,7 +92,19 @@ fn errors_name_the_field_and_the_problem() {
         (r#""arguments": ["\u0000"]"#, "arguments[0]: must have no control characters"),
         (r#""environment": {"A=": "b"}"#, "environment.A=: needs a name without ="),
         (r#""environment": {"A": 1}"#, "environment.A: expected a string"),
-        (r#""resources": {"gpus": 1}"#, "resources.gpus: unknown field"),
+        (r#""resources": {"tpus": 1}"#, "resources.tpus: unknown field"),
+        (
+            r#""resources": {"gpu_millis": 500}"#,
+            "resources.gpu_millis: needs resources.gpus to be 1",
+        ),
+        (r#""placement": {"strategy": 1}"#, "placement.strategy: expected first_fit, best_fit or"),
+        (r#""placement": {"labels": {"a": "b"}}"#, "placement.labels.a: expected a list"),
+        (r#""placement": {"labels": {"a": []}}"#, "placement.labels.a: needs a value"),
+        (r#""placement": {"labels": {"A": ["b"]}}"#, "placement.labels.A: a name has only"),
+        (r#""placement": {"groups": ["a", "a"]}"#, "placement.groups[1]: appears twice"),
+        (r#""placement": {"gpu_models": ["t4"]}"#, "placement.gpu_models: needs resources.gpus"),
+        (r#""placement": {"partition": 0}"#, "placement.partition: must be between 1 and"),
+        (r#""placement": {"movable": "no"}"#, "placement.movable: expected true or false"),
         (r#""resources": {"memory_bytes": 64}"#, "resources.memory_bytes: must be between 65536"),
         (r#""restart": "often""#, "restart: expected always, on_failure or never"),
         (r#""ports": [80, 80]"#, "ports[1]: appears twice"),
@@ -94,7 +125,24 @@ fn errors_name_the_field_and_the_problem() {
 fn each_limit_holds_at_above_and_far_above_its_value() {
     type Case = (usize, &'static str, fn(usize) -> Value);
     let (amount, duration) = (SCHED_AMOUNT_MAX as usize, SCHED_DURATION_MAX_MS as usize);
-    let cases: [Case; 10] = [
+    let cases: [Case; 15] = [
+        (SCHED_GPUS_MAX, "resources.gpus", |n| json!({"resources": {"gpus": n}})),
+        (1_000, "resources.gpu_millis", |n| json!({"resources": {"gpus": 1, "gpu_millis": n}})),
+        (
+            SCHED_CONSTRAINTS_MAX,
+            "placement.groups",
+            |n| json!({"placement": {"groups": names(n, 1)}}),
+        ),
+        (
+            SCHED_CONSTRAINTS_MAX,
+            "placement.labels",
+            |n| json!({"placement": {"labels": names(n, 1).into_iter().map(|it| (it, ["a"])).collect::<Value>()}}),
+        ),
+        (
+            16,
+            "placement.labels",
+            |n| json!({"placement": {"labels": {"a": names(8, 63), "b".repeat(n - 1): names(8, 63)}}}),
+        ),
         (SCHED_NAME_MAX_BYTES, "image", |n| json!({"image": "a".repeat(n)})),
         (SCHED_LIST_MAX, "arguments", |n| json!({"arguments": vec![""; n]})),
         (
@@ -138,8 +186,74 @@ fn the_largest_specification_fits_its_json_and_a_command() {
         (0..SCHED_LIST_MAX).map(|i| (format!("{i:02}"), String::new())).collect();
     template.check.as_mut().unwrap().path =
         Some(format!("/{}", "\"".repeat(SCHED_PATH_MAX_BYTES - 1)));
-    let indented = format!("{:#}", largest.to_json());
-    assert_eq!(Specification::parse(indented.as_bytes()).as_ref(), Ok(&largest));
+    let mut constrained = largest.clone();
+    let list =
+        |length| Vec::from_iter(names(SCHED_CONSTRAINTS_MAX, length).iter().map(|it| name(it)));
+    let constraints = &mut constrained.template.constraints;
+    (constraints.groups, constraints.gpu_models) = (list(63), list(63));
+    constraints.labels = list(16).into_iter().map(|key| (key, list(14))).collect();
+    constrained.template.resources.gpus = 1;
+    let indented = format!("{:#}", constrained.to_json());
+    assert_eq!(Specification::parse(indented.as_bytes()).as_ref(), Ok(&constrained));
+    let command = Command::PutContainer { name: name("web"), specification: constrained };
+    assert_eq!(Command::decode(&command.encode()), Ok(command));
     let command = Command::PutContainer { name: name("web"), specification: largest };
     assert_eq!(Bench::usual().apply(&command), Ok(Effect::Created));
+}
+
+#[test]
+fn groups_and_settings_are_written_back() {
+    for rule in [
+        json!({"rule": "spread", "max_skew": 2, "per_domain_max": 3}),
+        json!({"rule": "cluster"}),
+        json!({"rule": "partition", "partitions": 4}),
+        json!({"rule": null}),
+    ] {
+        let mut json = json!({"domain": "zone", "hard": false, "members_min": 5, "near": ["a"], "apart": ["b"]});
+        json.as_object_mut().unwrap().extend(rule.as_object().unwrap().clone());
+        assert_eq!(Group::parse(json.to_string().as_bytes()).unwrap().to_json(), json);
+    }
+    let spread = crate::PlacementGroup::Spread { max_skew: 1, per_domain_max: None };
+    assert_eq!(Group::parse(br#"{"rule": "spread"}"#), Ok(Group::of(spread)));
+    let json =
+        json!({"cpu_percent": 150, "bandwidth_percent": 200, "defragment": false, "settle_ms": 5});
+    assert_eq!(Settings::parse(json.to_string().as_bytes()).unwrap().to_json(), json);
+    assert_eq!(Settings::parse(b"{}"), Ok(Settings::default()));
+}
+
+#[test]
+fn errors_in_groups_and_settings_name_the_field() {
+    for (json, expected) in [
+        (r#"{"rule": "pack"}"#, "rule: expected spread, cluster or partition"),
+        (r#"{"rule": "partition"}"#, "partitions: is required"),
+        (r#"{"rule": "partition", "partitions": 0}"#, "partitions: must be between 1 and"),
+        (r#"{"rule": "spread", "partitions": 2}"#, "partitions: needs the rule partition"),
+        (r#"{"rule": "spread", "max_skew": 0}"#, "max_skew: must be between 1 and"),
+        (r#"{"rule": "cluster", "max_skew": 1}"#, "max_skew: needs the rule spread"),
+        (r#"{"per_domain_max": 1}"#, "per_domain_max: needs the rule spread"),
+        (r#"{"domain": "Zone"}"#, "domain: a name has only"),
+        (r#"{"near": ["a"], "apart": ["a"]}"#, "apart: must not name a group that is also"),
+        (r#"{"hard": true, "hard": true}"#, "hard: appears twice"),
+        (r#"{"soft": true}"#, "soft: unknown field"),
+    ] {
+        let error = Group::parse(json.as_bytes()).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+    let wrong = |json: Value| {
+        let json = json.to_string();
+        let error = match json.contains("members_min") {
+            true => Group::parse(json.as_bytes()).err(),
+            false => Settings::parse(json.as_bytes()).err(),
+        };
+        error.map(|error| error.field)
+    };
+    let percent = usize::from(SCHED_OVERSUBSCRIPTION_MAX_PERCENT);
+    for (field, max) in
+        [("members_min", SCHED_BATCH_MAX), ("cpu_percent", percent), ("bandwidth_percent", percent)]
+    {
+        let errors = [max, max + 1, max << 20].map(|value| wrong(json!({field: value})));
+        assert_eq!(errors, [None, Some(field.into()), Some(field.into())]);
+    }
+    assert_eq!(wrong(json!({"cpu_percent": 99})).unwrap(), "cpu_percent");
+    assert_eq!(wrong(json!({"memory_percent": 200})).unwrap(), "memory_percent");
 }
