@@ -15,6 +15,7 @@ mod load;
 mod machines;
 mod mesh;
 mod meter;
+mod migrate;
 mod net;
 mod raft;
 mod sim;
@@ -50,13 +51,20 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let (mut name, mut is_json, mut is_quick, mut is_smp) = (None, false, false, false);
     let (mut against, mut parts) = (None, Vec::new());
     let (mut booted, mut modules) = (None, None);
+    let mut moves = migrate::Options::default();
     while let Some(argument) = parser.next()? {
         match argument {
             Long("json") => is_json = true,
             Long("quick") => is_quick = true,
             Long("smp") => is_smp = true,
             Long("against") => against = Some(image_path("--against", parser.value()?)?),
-            Long("image") if name.as_deref() == Some("containers") => {
+            Long("migrations") if name.as_deref() == Some("migrate") => {
+                moves.migrations = Some(parser.value()?.parse()?)
+            }
+            Long("containers") if name.as_deref() == Some("migrate") => {
+                moves.containers = Some(parser.value()?.parse()?)
+            }
+            Long("image") if matches!(name.as_deref(), Some("containers" | "migrate")) => {
                 booted = Some(image_path("--image", parser.value()?)?)
             }
             Long("modules") if name.as_deref() == Some("differential") => {
@@ -73,6 +81,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             Value(word) if name.is_none() => name = Some(word.string()?),
             Value(word) if name.as_deref() == Some("mesh") => {
                 parts.push(mesh::part(&word.string()?)?)
+            }
+            Value(word) if name.as_deref() == Some("migrate") => {
+                moves.parts.push(migrate::part(&word.string()?)?)
             }
             _ => return Err(argument.unexpected().into()),
         }
@@ -103,6 +114,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("wasm") => wasm::measure(is_quick)?,
         Some("differential") => wasm::differential::measure(is_quick, modules)?,
         Some("containers") => containers::measure(is_quick, booted)?,
+        Some("migrate") => migrate::measure(&moves, is_quick, booted)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
@@ -132,7 +144,7 @@ fn image_path(option: &str, path: OsString) -> anyhow::Result<PathBuf> {
 /// What a benchmark boots, if anything.
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
-        "cluster" | "bft" | "raft" | "instructions" | "speed" => Some(Image::Release),
+        "cluster" | "bft" | "raft" | "instructions" | "speed" | "migrate" => Some(Image::Release),
         "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),

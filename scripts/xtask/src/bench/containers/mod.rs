@@ -3,7 +3,7 @@
 mod isolation;
 mod many;
 mod programs;
-mod rig;
+pub(super) mod rig;
 mod serving;
 
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
 //! A new cluster, and what a user does with its containers.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -17,25 +18,30 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// A request to a machine that was killed must not hide an instance that is ready.
 const GREETING_WITHIN: Duration = Duration::from_millis(500);
 
-pub(super) struct Rig {
-    pub(super) description: Description,
+pub(crate) struct Rig {
+    pub(crate) description: Description,
 }
 
 impl Rig {
     /// Replaces the previous cluster.
     pub(super) fn boot(setup: &Setup, nodes: u16, memory_mib: u32) -> anyhow::Result<Rig> {
+        Rig::of_image(&setup.image, nodes, memory_mib)
+    }
+
+    /// The same with any image.
+    pub(crate) fn of_image(image: &Path, nodes: u16, memory_mib: u32) -> anyhow::Result<Rig> {
         machines::forget()?;
         let options = Options {
             nodes: Some(nodes),
             memory_mib: Some(memory_mib),
-            image: Some(setup.image.clone()),
+            image: Some(image.into()),
             ..Options::default()
         };
         Ok(Rig { description: machines::boot(machines::NAME, &options)? })
     }
 
     /// Runs `scripts/cluster run` with a program of `tests/guests`.
-    pub(super) fn run(&self, program: &str, name: &str, options: &[&str]) -> anyhow::Result<()> {
+    pub(crate) fn run(&self, program: &str, name: &str, options: &[&str]) -> anyhow::Result<()> {
         let output = Command::new(image::root()?.join("scripts/cluster"))
             .args(["--name", &self.description.name, "run"])
             .arg(wasm::guest(program)?)
@@ -48,7 +54,7 @@ impl Rig {
     }
 
     /// Sends a `GET` to the HTTP port of a node, or a `PUT` if there is a body.
-    pub(super) fn request(
+    pub(crate) fn request(
         &self,
         node: u16,
         path: &str,
@@ -60,17 +66,17 @@ impl Rig {
         Ok(text)
     }
 
-    pub(super) fn get(&self, node: u16, path: &str) -> anyhow::Result<Value> {
+    pub(crate) fn get(&self, node: u16, path: &str) -> anyhow::Result<Value> {
         Ok(serde_json::from_str(&self.request(node, path, None)?)?)
     }
 
     /// The replicas whose programs run on a node now, with what they have used.
-    pub(super) fn running(&self, node: u16) -> anyhow::Result<Vec<Value>> {
+    pub(crate) fn running(&self, node: u16) -> anyhow::Result<Vec<Value>> {
         Ok(serde_json::from_value(self.get(node, "/v1/schedule")?["replicas"].take())?)
     }
 
     /// The node that runs the only replica of the cluster.
-    pub(super) fn owner(&self) -> anyhow::Result<u16> {
+    pub(crate) fn owner(&self) -> anyhow::Result<u16> {
         let mut owners = Vec::new();
         for node in self.description.node_numbers() {
             owners.extend(self.running(node)?.iter().map(|_| node));
@@ -80,7 +86,7 @@ impl Rig {
     }
 
     /// Whether `server.wasm` answers as this service, through the mesh of a node.
-    pub(super) fn greets(&self, node: u16, service: &str) -> bool {
+    pub(crate) fn greets(&self, node: u16, service: &str) -> bool {
         let url = format!("http://127.0.0.1:{}/", self.description.mesh_port(node));
         let response = client::agent(GREETING_WITHIN).get(url).header("Host", service).call();
         client::status_and_text(response)
@@ -88,7 +94,7 @@ impl Rig {
     }
 
     /// The sum over all nodes of a metric without labels.
-    pub(super) fn total(&self, metric: &str) -> anyhow::Result<f64> {
+    pub(crate) fn total(&self, metric: &str) -> anyhow::Result<f64> {
         let of_node = |node| {
             let text = self.request(node, "/metrics", None)?;
             let value = text.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' '));
