@@ -59,6 +59,10 @@ impl Connections {
             (&Phase::Queued(ticket), _) => connection.await_memory(index, ticket, io),
             (Phase::Idle | Phase::Head, _) => connection.await_request(io),
         };
+        let next = match next {
+            Next::Wait if self.is_draining && connection.hasten(io.now) => Next::Again,
+            next => next,
+        };
         if matches!(next, Next::Serve(..)) && !matches!(connection.phase, Phase::Multiplexed(_)) {
             connection.phase = Phase::Busy(task);
         }

@@ -10,7 +10,7 @@ use base::limits::PROXY_CLIENT_IDLE_MS;
 use super::{Connection, Connections, Io, Peer, Phase};
 use crate::Fields;
 use crate::http2::ErrorCode;
-use crate::message::{Broken, Piece, Response};
+use crate::message::{Broken, Head, Piece, Response};
 use crate::schedule::Task;
 
 /// A connection, or a stream of one, that an exchange uses until [`Connections::release`].
@@ -147,10 +147,13 @@ impl Connections {
 
     /// Sends a piece, and returns how much of its data: all, unless it exceeds [`Connections::room`].
     pub(crate) fn send(&mut self, link: Link, io: &mut Io, piece: Piece) -> usize {
-        let connection = self.linked(link);
+        let (is_draining, connection) = (self.is_draining, self.linked(link));
         if let Phase::Multiplexed(multiplexed) = &mut connection.phase {
             io.schedule.wake(Task::Connection(link.connection));
             return multiplexed.send(link.key, piece);
+        }
+        if is_draining && matches!(piece.head, Some(Head::Response(_))) {
+            connection.serial.forbid_reuse();
         }
         connection.serial.send(&mut connection.socket, io, piece);
         connection.settle(io);

@@ -4,6 +4,7 @@
 //! An exchange uses it through a [`Link`], whatever its protocol is (`link`). It stays in the table until all
 //! of its links are released, even if the network has closed it.
 
+pub(crate) mod draining;
 mod lifecycle;
 mod link;
 mod multiplexed;
@@ -161,6 +162,7 @@ pub(crate) struct Connections {
     /// The connections that may take a request, the newest last: idle ones, and all that speak HTTP/2.
     pools: BTreeMap<Target, Vec<u32>>,
     queue: waiting::Queue,
+    is_draining: bool,
     /// How many belong to clients.
     pub clients: usize,
     /// How many connections to instances have no request.
@@ -180,6 +182,7 @@ impl Connections {
             by_stream: BTreeMap::new(),
             pools: BTreeMap::new(),
             queue: waiting::Queue::default(),
+            is_draining: false,
             clients: 0,
             idle: 0,
             half_closed: 0,

@@ -64,6 +64,10 @@ impl Multiplexed {
         self.streams.is_empty()
     }
 
+    pub(super) fn was_used(&self) -> bool {
+        self.last_key > 0
+    }
+
     /// Whether another request can be sent to the instance.
     pub(super) fn has_vacancy(&self) -> bool {
         !self.is_reserved && self.codec.can_open() && self.streams.len() < self.codec.streams_max()

@@ -128,11 +128,14 @@ impl Connections {
         Some(index)
     }
 
-    /// Keeps a connection whose last exchange has ended well, or closes it if the pools are full.
+    /// Keeps a connection whose last exchange has ended well, or closes it if the pools are full or draining.
     pub(super) fn keep(&mut self, index: u32, target: Target, io: &mut Io) {
         let Some(connection) = self.table.get_mut(index) else { return };
         let pool = self.pools.entry(target).or_default();
-        if self.idle >= PROXY_IDLE_MAX || pool.len() >= PROXY_IDLE_PER_TARGET_MAX {
+        if self.is_draining
+            || self.idle >= PROXY_IDLE_MAX
+            || pool.len() >= PROXY_IDLE_PER_TARGET_MAX
+        {
             return self.close(index, io);
         }
         connection.is_idle = true;

@@ -65,6 +65,11 @@ impl Serial {
         self.decoder == Decoder::Done && self.persistence == Persistence::KeepAlive
     }
 
+    /// The response that follows is the last one, and says so.
+    pub(super) fn forbid_reuse(&mut self) {
+        self.persistence = Persistence::Close;
+    }
+
     pub(super) fn has_input(&self) -> bool {
         !self.input.is_empty()
     }

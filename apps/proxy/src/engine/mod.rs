@@ -169,6 +169,11 @@ impl<D: Director> Proxy<D> {
         self.connections.expire_idle(address, &mut self.schedule);
     }
 
+    /// While it drains, it ends each HTTP connection after the requests in progress, and pools none.
+    pub fn set_draining(&mut self, is_draining: bool) {
+        self.connections.set_draining(is_draining, &mut self.schedule);
+    }
+
     /// Acts on notes and due timers. Each task moves one portion at a time, and the number of turns is
     /// bounded, so [`Proxy::has_work`] may still be true afterwards.
     pub fn work(&mut self, network: &mut dyn Network, director: &mut D, now: Instant) {

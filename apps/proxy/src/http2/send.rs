@@ -172,6 +172,18 @@ impl Connection {
         }
     }
 
+    /// Asks the peer to open no further streams, but still accepts those that are on their way (RFC 9113,
+    /// section 6.8). Returns false if it has been told before.
+    pub fn announce_go_away(&mut self) -> bool {
+        let is_news =
+            !core::mem::replace(&mut self.has_announced_go_away, true) && !self.has_sent_go_away;
+        if is_news {
+            let parts = [frame::U31_MAX.to_be_bytes(), ErrorCode::NO_ERROR.0.to_be_bytes()];
+            self.write(kind::GOAWAY, 0, CONNECTION, parts.as_flattened());
+        }
+        is_news
+    }
+
     pub(super) fn capacity(&self, index: usize) -> usize {
         let stream = &self.streams[index];
         if stream.sending != Phase::Body || self.has_failed {

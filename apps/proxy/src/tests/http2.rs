@@ -9,24 +9,24 @@ use crate::testing::PeerState;
 use crate::{Failure, Wire};
 
 impl Bench {
-    fn with_http2_instances() -> Bench {
+    pub(super) fn with_http2_instances() -> Bench {
         let mut bench = Bench::new();
         bench.script.wires = [Wire::Http2; 3];
         bench
     }
 
-    fn http2_client(&mut self) -> Http2Peer {
+    pub(super) fn http2_client(&mut self) -> Http2Peer {
         Http2Peer::new(self.dial(MESH_PORT), Connection::client())
     }
 
-    fn http2_server(&mut self) -> Http2Peer {
+    pub(super) fn http2_server(&mut self) -> Http2Peer {
         let mut server = Http2Peer::new(self.accept(), Connection::server());
         self.talk(&mut [&mut server]);
         server
     }
 
     /// Lets peers talk to the proxy until all are silent.
-    fn talk(&mut self, peers: &mut [&mut Http2Peer]) {
+    pub(super) fn talk(&mut self, peers: &mut [&mut Http2Peer]) {
         let mut has_moved = true;
         while core::mem::take(&mut has_moved) {
             for peer in peers.iter_mut() {

@@ -2,6 +2,7 @@
 
 mod attempts;
 mod director;
+mod draining;
 mod framing;
 mod http1;
 mod http2;
