@@ -52,7 +52,7 @@ pub use services::containers::slicing::{
 };
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
 pub use settings::{
-    Beginning, Collector, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
+    Beginning, Collector, Offer, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
 };
 pub use telemetry::Instruments;
 pub use traffic::CardReport;

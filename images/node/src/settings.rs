@@ -20,9 +20,12 @@
 //! | `coterie.otlp=URL` | the collector of spans, metrics and log lines | none |
 //! | `coterie.otlp_encoding=protobuf` or `json` | how they are sent | `protobuf` |
 //! | `coterie.region=NAME`, `coterie.zone=NAME` | the mesh prefers instances in this place | none |
+//! | `coterie.resources=KEY:VALUE,…` | `cpu`, `bandwidth`, `gpu` and `gpu-model` for containers | no GPU |
+//! | `coterie.labels=KEY:VALUE,…` | labels for the placement of containers | its region and zone |
 //!
 //! Unknown words are errors: silently ignoring a misspelt setting would be worse than refusing to start.
 
+mod offer;
 mod tracing;
 
 use alloc::string::{String, ToString};
@@ -34,6 +37,7 @@ use mesh::config::Name;
 use netio::ZeroCopyPath;
 use trace::otlp::Encoding;
 
+pub use offer::Offer;
 pub(crate) use tracing::decimal;
 pub use tracing::{Collector, Sampling, Tracing};
 
@@ -73,6 +77,8 @@ pub struct Settings {
     pub region: Option<Name>,
     /// … and its zone.
     pub zone: Option<Name>,
+    /// What it offers to containers.
+    pub offer: Offer,
 }
 
 /// How a node becomes a member. This only matters until its disk contains a configuration.
@@ -136,6 +142,8 @@ pub enum SettingsError {
     NotAPeer(NodeId),
     /// There are more peers than the maximum size of a cluster.
     TooManyPeers(usize),
+    /// The labels do not go together, for this reason.
+    Labels(&'static str),
 }
 
 impl fmt::Display for SettingsError {
@@ -160,6 +168,7 @@ impl fmt::Display for SettingsError {
             SettingsError::NotAPeer(id) => {
                 write!(f, "coterie.peers does not list this node, number {id}")
             }
+            SettingsError::Labels(problem) => write!(f, "bad setting 'coterie.labels': {problem}"),
             SettingsError::TooManyPeers(count) => {
                 write!(
                     f,
@@ -195,6 +204,8 @@ struct Found {
     encoding: Option<Encoding>,
     region: Option<Name>,
     zone: Option<Name>,
+    resources: Option<Offer>,
+    labels: Option<offer::Labels>,
 }
 
 impl Settings {
@@ -314,6 +325,16 @@ impl Found {
                 set(&mut self.region, "coterie.region", value.parse().ok(), || bad(NAME))
             }
             "coterie.zone" => set(&mut self.zone, "coterie.zone", value.parse().ok(), || bad(NAME)),
+            "coterie.resources" => {
+                set(&mut self.resources, "coterie.resources", Offer::parse(value), || {
+                    bad(offer::RESOURCES)
+                })
+            }
+            "coterie.labels" => {
+                set(&mut self.labels, "coterie.labels", offer::parse_labels(value), || {
+                    bad(offer::LABELS)
+                })
+            }
             _ => Err(unknown()),
         }
     }
@@ -331,7 +352,11 @@ impl Found {
             (None, Some(member)) => Beginning::Joins(member),
             (Some(_), Some(_)) | (None, None) => return Err(SettingsError::NoBeginning),
         };
+        let places = [("region", &self.region), ("zone", &self.zone)];
+        let offer =
+            self.resources.unwrap_or_default().labelled(self.labels.unwrap_or_default(), places);
         Ok(Settings {
+            offer: offer.map_err(SettingsError::Labels)?,
             id,
             cluster,
             beginning,

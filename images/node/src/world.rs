@@ -66,7 +66,12 @@ impl World {
 
     /// Starts a node that runs containers.
     pub(crate) fn with_containers() -> World {
-        World::of("", true)
+        World::with_containers_and("")
+    }
+
+    /// The same with further settings.
+    pub(crate) fn with_containers_and(settings: &str) -> World {
+        World::of(settings, true)
     }
 
     fn of(settings: &str, has_containers: bool) -> World {

@@ -145,6 +145,7 @@ impl Machine {
             tracing: Tracing { sampling: Sampling(Some(trace::Policy::ALL)), ..Tracing::default() },
             region: None,
             zone: None,
+            offer: Default::default(),
             id: self.id,
             cluster: ClusterId(1),
             beginning: self.beginning.clone(),

@@ -97,3 +97,40 @@ fn a_cluster_has_a_largest_size() {
     assert_eq!(Settings::parse(&line(above)), Err(SettingsError::TooManyPeers(above)));
     assert!(Settings::parse(&line(254)).is_err());
 }
+
+#[test]
+fn resources_and_labels_for_containers() {
+    let offer = |words: &str| Settings::parse(&format!("{GOOD} {words}")).map(|it| it.offer);
+    assert_eq!(offer(""), Ok(Offer::default()));
+    let all = "coterie.resources=gpu-model:t4,gpu:16,cpu:8000,bandwidth:5 coterie.zone=a \
+        coterie.labels=rack:r1,disk:ssd,zone:a coterie.region=eu";
+    let profile = offer(all).unwrap().profile(1, 2);
+    assert_eq!((profile.capacity.amounts(), profile.capacity.gpus), ([8_000, 1, 2, 5], 16));
+    assert_eq!(profile.gpu_model.unwrap().as_str(), "t4");
+    let labels: Vec<_> =
+        profile.labels.iter().map(|(key, value)| format!("{key}:{value}")).collect();
+    assert_eq!(labels, ["disk:ssd", "rack:r1", "region:eu", "zone:a"]);
+
+    for value in ["", "gpu", "gpu:17", "gpu:65540", "cpu:0", "cpu:1,cpu:1", "tpu:1", "gpu-model:t4"]
+    {
+        let error = error_of(&format!("{GOOD} coterie.resources={value}"));
+        assert!(error.contains("must be a list such as cpu:"), "{error}");
+    }
+    let labels = |count: usize, length: usize| {
+        let pairs: Vec<_> = (0..count).map(|key| format!("{key}:{}", "a".repeat(length))).collect();
+        format!("coterie.labels={}", pairs.join(","))
+    };
+    assert!(offer(&labels(8, 31)).is_ok());
+    for (words, expected) in [
+        (labels(9, 1), "at most 8 labels"),
+        (labels(200, 1), "at most 8 labels"),
+        (labels(8, 31) + "a", "256 characters"),
+        (labels(8, 1) + " coterie.zone=a", "at most 8 labels"),
+        ("coterie.labels=a:b,a:c".into(), "appears twice"),
+        ("coterie.labels=Zone:a".into(), "must be a list such as zone:a"),
+        ("coterie.labels=zone:a coterie.zone=b".into(), "contradicts coterie.zone"),
+    ] {
+        let error = offer(&words).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -3,25 +3,28 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use base::NodeId;
 use bytes::Bytes;
 use crypto::Digest;
 use net::http;
-use sched::Name;
 use sched::spec::ImageReference;
+use sched::{Name, NodeKey};
 
 use crate::service::{ErrorCode, Request, ServiceError};
+
+const DRY_RUN: &str = "dry_run=true";
 
 pub(super) fn invalid(text: impl core::fmt::Display) -> ServiceError {
     ServiceError::of(ErrorCode::Invalid, text)
 }
 
 fn words(request: &http::Request, segments: &str, numbers: &[u64]) -> Vec<Bytes> {
-    let name = segments.split('/').next().unwrap_or_default();
+    join(segments.split('/').next().unwrap_or_default(), &request.content, numbers)
+}
+
+fn join(name: &str, body: &Bytes, numbers: &[u64]) -> Vec<Bytes> {
     let numbers = numbers.iter().map(|number| Bytes::copy_from_slice(&number.to_le_bytes()));
-    [Bytes::copy_from_slice(name.as_bytes()), request.content.clone()]
-        .into_iter()
-        .chain(numbers)
-        .collect()
+    [Bytes::copy_from_slice(name.as_bytes()), body.clone()].into_iter().chain(numbers).collect()
 }
 
 pub(super) fn of_item(request: &http::Request, segments: &str) -> Result<Vec<Bytes>, ServiceError> {
@@ -81,6 +84,98 @@ fn of_replica(
     Ok(words(request, segments, &numbers))
 }
 
+/// The first number of every change is 1 for a dry run.
+pub(super) fn of_change(
+    request: &http::Request,
+    segments: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    with_parameters(request, segments, &[DRY_RUN])
+}
+
+/// The second number is the size of an image that a dry run takes for uploaded.
+pub(super) fn of_container(
+    request: &http::Request,
+    segments: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    with_parameters(request, segments, &[DRY_RUN, "image_bytes=NUMBER"])
+}
+
+/// The second number is 1 if the relayed connections are to be closed.
+pub(super) fn of_drain(
+    request: &http::Request,
+    segments: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    with_parameters(request, segments, &[DRY_RUN, "close=true"])
+}
+
+/// The further numbers are the replica and the node, or 0 for any.
+pub(super) fn of_migration(
+    request: &http::Request,
+    segments: &str,
+) -> Result<Vec<Bytes>, ServiceError> {
+    with_parameters(request, segments, &[DRY_RUN, "replica=NUMBER", "node=NUMBER"])
+}
+
+/// Makes a number of each parameter, which is 0 if it is left out. A mistake must not make a dry run real.
+fn with_parameters(
+    request: &http::Request,
+    segments: &str,
+    known: &[&str],
+) -> Result<Vec<Bytes>, ServiceError> {
+    let mut found = alloc::vec![None; known.len()];
+    for (key, value) in request.parameters() {
+        let place = known.iter().position(|it| it.split('=').next() == Some(key));
+        let number =
+            place.zip(value).and_then(|(place, value)| match known[place].ends_with("true") {
+                true => value.parse::<bool>().ok().map(u64::from),
+                false => value.parse().ok().filter(|number| *number > 0),
+            });
+        if place.zip(number).is_none_or(|(place, number)| found[place].replace(number).is_some()) {
+            return Err(invalid(format_args!(
+                "the parameters are {}, each at most once",
+                known.join(", ")
+            )));
+        }
+    }
+    let numbers: Vec<u64> = found.into_iter().map(Option::unwrap_or_default).collect();
+    Ok(words(request, segments, &numbers))
+}
+
+/// The request of the route that does the same as a command of the shell; `None` if its words are wrong.
+pub(super) fn of_shell(request: Request) -> Option<Request> {
+    if !request.command.starts_with("shell.") {
+        return Some(request);
+    }
+    let (first, second) =
+        (str::from_utf8(request.arguments.first()?).ok()?, request.arguments.get(1));
+    let second = second.map(|word| str::from_utf8(word)).transpose().ok()?;
+    let number =
+        |word: Option<&str>| word.map_or(Some(0), |it| it.parse().ok().filter(|it| *it > 0));
+    let (command, name, numbers) = match (request.command, second) {
+        ("shell.migrate", node) => {
+            let (name, replica) =
+                first.split_once('/').map_or((first, None), |(name, it)| (name, Some(it)));
+            ("migrate", name, [0, number(replica)?, number(node)?])
+        }
+        (_, None) => ("drain.put", first, [0; 3]),
+        (_, Some("status")) => ("drain.get", first, [0; 3]),
+        (_, Some("undo")) => ("drain.delete", first, [0; 3]),
+        _ => return None,
+    };
+    Some(Request { command, arguments: join(name, &Bytes::new(), &numbers) })
+}
+
+/// The number of a node that stands in place of a name.
+pub(super) fn node(request: &Request) -> Result<NodeKey, ServiceError> {
+    let word = request.arguments.first().map_or(&[][..], |word| word);
+    let id = String::from_utf8_lossy(word).parse::<NodeId>();
+    id.map(NodeKey::from).map_err(|_| invalid("nodes have numbers from 1 to 254"))
+}
+
+pub(super) fn is_dry_run(request: &Request) -> bool {
+    numbers(request) == [1]
+}
+
 /// The digest that stands in place of an image's name.
 pub(super) fn digest(request: &Request) -> Result<Digest, ServiceError> {
     let word = request.arguments.first().map_or(&[][..], |word| word);
@@ -90,7 +185,7 @@ pub(super) fn digest(request: &Request) -> Result<Digest, ServiceError> {
     }
 }
 
-/// The name of the container or the image.
+/// The name of the container, the image or the group.
 pub(super) fn name(request: &Request) -> Result<Name, ServiceError> {
     let word = request.arguments.first().map_or(&[][..], |word| word);
     String::from_utf8_lossy(word)

@@ -35,8 +35,8 @@ use bytes::Bytes;
 use crypto::Digest;
 use kv::command::Write;
 use net::addresses::cluster_ip;
+use sched::Scheduler;
 use sched::state::{Capacities, encode_outcome};
-use sched::{ResourceRequirement, Scheduler};
 
 use crate::journal::Level;
 use crate::metrics::Page;
@@ -62,9 +62,6 @@ use uploads::Uploads;
 
 /// The tag of its requests to the disk. The ledger's have the highest bit, and the log's are small.
 const DISK_TAG: u64 = 1 << 61;
-/// What a node offers beside its memory: its one processor, and about a gigabit per second.
-const CPU_MILLIS: u64 = 1_000;
-const BANDWIDTH_BYTES_PER_SECOND: u64 = 128 << 20;
 
 struct Containers {
     id: NodeId,
@@ -78,6 +75,8 @@ struct Containers {
     is_disk_read: bool,
     scheduler: Scheduler,
     is_state_changed: bool,
+    /// What the proxy was told.
+    is_draining: bool,
     blobs: Blobs,
     uploads: Uploads,
     programs: Programs,
@@ -109,11 +108,7 @@ impl Containers {
             images.map_or((0, 0), |it| (it.partition.first, it.partition.sectors));
         let blocks = images.map_or(&hardware.blocks, |images| &images.blocks).clone();
         let store = Store::new(first, sectors, blocks, DISK_TAG);
-        let capacity = ResourceRequirement {
-            storage_bytes: store.capacity_bytes(),
-            ..ResourceRequirement::new(CPU_MILLIS, memory_bytes, BANDWIDTH_BYTES_PER_SECOND)
-        };
-        let profile = sched::Profile::of(capacity).into();
+        let profile = settings.offer.profile(memory_bytes, store.capacity_bytes()).into();
         let config =
             sched::Config { id: id.into(), boot: *seed, profile, capacities: Capacities::NODE };
         Containers {
@@ -126,6 +121,7 @@ impl Containers {
             is_disk_read: false,
             scheduler: Scheduler::new(config, *seed),
             is_state_changed: false,
+            is_draining: false,
             blobs: Blobs::new(store),
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
@@ -165,6 +161,7 @@ impl Containers {
     fn follow_state(&mut self) {
         self.tell_leader();
         self.conclude_uploads();
+        self.follow_drain();
         let state = self.scheduler.state();
         self.logs.prune(state);
         self.fences.follow(state, &mut self.outbox);
@@ -279,6 +276,7 @@ impl Service for Containers {
     fn handle_timeout(&mut self, now: Instant) {
         self.scheduler.handle_timeout(now);
         self.blobs.handle_timeout(now);
+        self.answer_migrations(now);
         self.pipes.handle_timeout(now);
         self.instances.handle_timeout(&mut self.outbox, now);
         if self.can_begin_upload() {
@@ -297,6 +295,7 @@ impl Service for Containers {
             has_work.then_some(Instant::ORIGIN),
             self.scheduler.poll_timeout(),
             self.blobs.poll_timeout(),
+            self.answers_due(),
             self.uploads.poll_timeout(),
             self.snapshots.poll_timeout(),
             self.runs.poll_timeout(),
@@ -349,7 +348,7 @@ impl Service for Containers {
                 self.scheduler.handle_outcome(ticket, !matches!(outcome, Outcome::Failed(_)), now);
             }
             (Some(Awaited::Request(id)), outcome) => {
-                let result = self.continue_request(id, outcome);
+                let result = self.continue_request(id, outcome, now);
                 self.conclude(id, result);
             }
             (Some(Awaited::Read(access)), outcome) => self.answer_access(access, outcome, now),

@@ -1,5 +1,9 @@
 //! The requests of clients: changes go through the log, and queries wait until this node has caught up.
 
+mod changes;
+mod drain;
+mod migrate;
+
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -9,19 +13,19 @@ use base::{Instant, NodeId};
 use bytes::Bytes;
 use crypto::Digest;
 use net::http;
-use sched::spec::Specification;
-use sched::state::{self, Command, RefusalKind, Upload};
+use sched::state::{self, Command, Refusal, RefusalKind, Upload};
 use sched::{Name, status};
-use shell::Report;
+use shell::{Record, Report};
 
-use super::arguments::{self, invalid};
+use super::arguments;
 use super::logs::Excerpt;
 use super::outbox::{Awaited, Topic};
 use super::uploads::Stored;
-use super::{Containers, instances, views};
+use super::{Containers, views};
 use crate::service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
 
 const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
+const NO_GROUP: ServiceError = ServiceError::new(ErrorCode::Absent, "no such group");
 const NO_REPLICA: ServiceError =
     ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
 const TOO_SMALL: ServiceError = ServiceError::new(
@@ -49,6 +53,8 @@ pub(super) enum Pending {
     Change,
     /// The same for an image, and then its copies.
     Image { name: Name, digest: Digest, is_applied: bool },
+    /// The same for a migration, and then its end.
+    Migration(migrate::Wait),
     /// The log from this node.
     Log(NodeId),
     /// This read of a block of an image.
@@ -62,7 +68,11 @@ impl Containers {
         request: Request,
         now: Instant,
     ) -> Result<(), ServiceError> {
-        let command = match request.command {
+        let Some(request) = arguments::of_shell(request) else {
+            self.outbox.respond(id, Response::Usage);
+            return Ok(());
+        };
+        match request.command {
             "status" => {
                 let status = Report::Record(views::status(self, now));
                 self.outbox.respond(id, Response::Report(status));
@@ -79,28 +89,20 @@ impl Containers {
                 self.outbox.respond(id, part);
                 return Ok(());
             }
-            "image.delete" => Command::DeleteImage { name: arguments::name(&request)? },
-            "container.delete" => {
-                let name = arguments::name(&request)?;
-                // The last replica does this as well, but there may be none.
-                if let Some(container) = self.scheduler.state().containers().get(&name) {
-                    let ports = &container.target().template.ports;
-                    instances::delete_services(&name, ports, &mut self.outbox);
-                }
-                Command::DeleteContainer { name }
+            _ => {}
+        }
+        match changes::command(&request)? {
+            // A node that has not joined is a special case of draining, which only a read can tell.
+            Some(command)
+                if !arguments::is_dry_run(&request) && !request.command.starts_with("drain") =>
+            {
+                self.change(id, command);
             }
-            "container.put" => Command::PutContainer {
-                name: arguments::name(&request)?,
-                specification: Specification::parse(&arguments::body(&request)).map_err(invalid)?,
-            },
             _ => {
                 self.pending.insert(id, Pending::Query(request));
                 self.outbox.ask(Awaited::Request(id), Effect::Read);
-                return Ok(());
             }
-        };
-        self.pending.insert(id, Pending::Change);
-        self.outbox.propose(Awaited::Request(id), command.encode());
+        }
         Ok(())
     }
 
@@ -116,21 +118,24 @@ impl Containers {
         &mut self,
         id: RequestId,
         outcome: Outcome,
+        now: Instant,
     ) -> Result<(), ServiceError> {
         let response = match (self.pending.remove(&id), outcome) {
             (None, _) => return Ok(()),
             (_, Outcome::Failed(error)) => return Err(error),
-            (Some(Pending::Query(request)), _) if request.command == "logs" => {
-                return self.read_log(id, &request);
+            (Some(Pending::Query(request)), _) => return self.handle_read(id, &request),
+            (Some(Pending::Migration(wait)), Outcome::Applied(result)) => {
+                self.pending.insert(id, Pending::Migration(wait.begun(effect_of(&result)?, now)));
+                self.outbox.effects.push_back(Effect::Defer(id));
+                return Ok(());
             }
-            (Some(Pending::Query(request)), _) => self.query(&request)?,
             (Some(Pending::Image { name, digest, .. }), Outcome::Applied(result)) => {
                 effect_of(&result)?;
                 self.pending.insert(id, Pending::Image { name, digest, is_applied: true });
                 self.is_state_changed = true;
                 return Ok(());
             }
-            (_, Outcome::Applied(result)) => Response::Json(describe(effect_of(&result)?).into()),
+            (_, Outcome::Applied(result)) => report(changes::describe(effect_of(&result)?)),
             _ => unreachable!("it has only asked for a read or a command"),
         };
         self.outbox.respond(id, response);
@@ -154,22 +159,42 @@ impl Containers {
         });
     }
 
+    /// This node has caught up with the log.
+    fn handle_read(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
+        let response = match (request.command, changes::command(request)?) {
+            ("logs", _) => return self.read_log(id, request),
+            ("migrate", _) => return self.request_migration(id, request),
+            ("drain.get" | "drain.put" | "drain.delete", command) => {
+                return self.answer_drain(id, request, command);
+            }
+            (_, Some(command)) => changes::dry_run(self.scheduler.state(), request, &command)?,
+            (_, None) => self.query(request)?,
+        };
+        self.outbox.respond(id, response);
+        Ok(())
+    }
+
     fn query(&self, request: &Request) -> Result<Response, ServiceError> {
         let (state, name) = (self.scheduler.state(), arguments::optional_name(request)?);
-        let record = match (request.command, name) {
+        Ok(report(match (request.command, name) {
             ("container.get", name) => {
                 let container = name.and_then(|name| state.containers().get(&name));
-                let specification = container.ok_or(NO_CONTAINER)?.specification();
-                return Ok(Response::Json(specification.to_json().to_string().into()));
+                return Ok(json(&container.ok_or(NO_CONTAINER)?.specification().to_json()));
             }
+            ("group.get", name) => {
+                let group = name.and_then(|name| state.group(name.as_str()));
+                return Ok(json(&group.ok_or(NO_GROUP)?.to_json()));
+            }
+            ("settings.get", _) => return Ok(json(&state.settings().to_json())),
             ("nodes", _) => views::nodes(state),
             ("images", _) => views::images(state),
+            ("groups", _) => views::placement::groups(state),
+            ("migrations", _) => views::placement::migrations(state),
             (_, Some(name)) => {
                 views::containers([status::container(state, name.as_str()).ok_or(NO_CONTAINER)?])
             }
             (_, None) => views::containers(status::containers(state)),
-        };
-        Ok(Response::Report(Report::Record(record)))
+        }))
     }
 
     fn read_block(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
@@ -229,25 +254,22 @@ pub(super) fn binary(content: Vec<u8>, fields: String) -> Response {
 }
 
 fn effect_of(result: &[u8]) -> Result<state::Effect, ServiceError> {
-    state::decode_outcome(result).expect("this node has encoded it").map_err(|refusal| {
-        let code = match refusal.kind {
-            RefusalKind::Invalid => ErrorCode::Invalid,
-            RefusalKind::Conflict => ErrorCode::Conflict,
-            RefusalKind::Full => ErrorCode::Full,
-        };
-        ServiceError::of(code, refusal)
-    })
+    state::decode_outcome(result).expect("this node has encoded it").map_err(refused)
 }
 
-fn describe(effect: state::Effect) -> String {
-    let result = match effect {
-        state::Effect::Updating { revision } => {
-            return format!(r#"{{"result":"updating","revision":{revision}}}"#);
-        }
-        state::Effect::Created => "created",
-        state::Effect::Updated => "updated",
-        state::Effect::Deleted => "deleted",
-        _ => "unchanged",
+fn refused(refusal: Refusal) -> ServiceError {
+    let code = match refusal.kind {
+        RefusalKind::Invalid => ErrorCode::Invalid,
+        RefusalKind::Conflict => ErrorCode::Conflict,
+        RefusalKind::Full => ErrorCode::Full,
     };
-    format!(r#"{{"result":"{result}"}}"#)
+    ServiceError::of(code, refusal)
+}
+
+fn report(record: Record) -> Response {
+    Response::Report(Report::Record(record))
+}
+
+fn json(value: &serde_json::Value) -> Response {
+    Response::Json(value.to_string().into())
 }

@@ -1,12 +1,14 @@
 //! Reports and metrics about containers.
 
+pub(super) mod placement;
+
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use base::Instant;
 use sched::ReplicaId;
-use sched::resources::{CPU, MEMORY};
+use sched::resources::{BANDWIDTH, CPU, MEMORY, STORAGE};
 use sched::state::{Holding, State};
 use sched::status::ContainerStatus;
 use shell::{Listing, Record, Value};
@@ -103,6 +105,8 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
     let status = service.scheduler.status(now);
     Record::default()
         .with("controller", status.is_controller)
+        .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
+        .with("draining", service.is_draining)
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
         .with("disk_free_bytes", service.blobs.store.free_bytes())
@@ -119,8 +123,16 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
 pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Record {
     let mut containers =
         Listing::new(&["name", "image", "revision", "condition", "ready", "wanted", "problem"]);
-    let mut replicas =
-        Listing::new(&["replica", "node", "revision", "phase", "restarts", "last_exit"]);
+    let mut replicas = Listing::new(&[
+        "replica",
+        "node",
+        "revision",
+        "phase",
+        "restarts",
+        "last_exit",
+        "gpus",
+        "moving_to",
+    ]);
     for it in all {
         containers.push([
             Value::text(&it.name),
@@ -139,6 +151,8 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
                 replica.phase.as_str().into(),
                 replica.restarts.into(),
                 replica.last_exit.map(Value::text).into(),
+                (replica.gpus.0 != 0).then(|| Value::text(replica.gpus)).into(),
+                replica.migration.map(|it| it.to.node.0).into(),
             ]);
         }
     }
@@ -156,6 +170,13 @@ pub(super) fn nodes(state: &State) -> Record {
         "cpu_free_millis",
         "memory_bytes",
         "memory_free_bytes",
+        "storage_free_bytes",
+        "bandwidth_free",
+        "gpus",
+        "gpu_free_millis",
+        "gpu_model",
+        "draining",
+        "labels",
     ]);
     for ((key, node), host) in state.nodes().iter().zip(state.room().hosts()) {
         let (capacity, free) = (host.capacity.amounts, state.room().free(host).amounts);
@@ -167,9 +188,21 @@ pub(super) fn nodes(state: &State) -> Record {
             free[CPU].into(),
             capacity[MEMORY].into(),
             free[MEMORY].into(),
+            free[STORAGE].into(),
+            free[BANDWIDTH].into(),
+            node.profile.capacity.gpus.into(),
+            state.room().free(host).gpu_millis().into(),
+            node.profile.gpu_model.as_ref().map(Value::text).into(),
+            node.is_cordoned.into(),
+            list(&mut node.profile.labels.iter().map(|(key, value)| format!("{key}:{value}"))),
         ]);
     }
     Record::default().with("nodes", Value::Listing(nodes))
+}
+
+/// Words with commas between them, or null.
+fn list(words: &mut dyn Iterator<Item = String>) -> Value {
+    words.reduce(|all, word| all + "," + &word).map(Value::text).into()
 }
 
 pub(super) fn images(state: &State) -> Record {

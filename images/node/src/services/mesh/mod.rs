@@ -247,6 +247,11 @@ impl Service for MeshService {
     fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
         self.is_stirred = true;
         let result = match request.command {
+            // Only the service for containers sends these.
+            command @ ("drain.begin" | "drain.end") => {
+                self.proxy_mut().set_draining(command == "drain.begin");
+                return self.conclude(id, Ok(Some(Response::Done(command.into()))));
+            }
             command if changes::is_change(command) => self.begin_change(id, request, now),
             _ => self.begin_query(id, request, now),
         };

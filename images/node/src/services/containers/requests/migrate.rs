@@ -1,0 +1,163 @@
+//! A request to migrate a replica, which is answered when the migration has ended.
+
+use base::{Duration, Instant};
+use sched::state::{self, Command, Ending, Measurement, Move, Spot, State};
+use sched::{Epoch, NodeKey, ReplicaId};
+use shell::{Record, Value};
+
+use super::super::outbox::Awaited;
+use super::super::{Containers, arguments};
+use super::{NO_CONTAINER, NO_REPLICA, Pending, changes, report};
+use crate::service::{ErrorCode, Request, RequestId, Response, ServiceError};
+
+/// A node that is cut off would never learn the end.
+const ENDS_WITHIN: Duration = Duration::from_secs(120);
+/// The figures follow the commit, unless the source is lost.
+const MEASURED_WITHIN: Duration = Duration::from_secs(1);
+const UNKNOWN: Response = Response::error(
+    ErrorCode::Unknown,
+    "the migration has begun, but this node has not learnt its end; see 'schedule migration'",
+);
+
+/// What a request knows of its migration.
+#[derive(Clone, Copy, Default)]
+pub(in super::super) struct Wait {
+    /// Its epoch, and when to respond at the latest.
+    begun: Option<(Epoch, Instant)>,
+    has_moved: bool,
+}
+
+impl Wait {
+    pub(super) fn begun(self, effect: state::Effect, now: Instant) -> Wait {
+        let state::Effect::Migrating { epoch } = effect else {
+            unreachable!("it is that of Migrate")
+        };
+        Wait { begun: Some((epoch, now + ENDS_WITHIN)), ..self }
+    }
+
+    fn end<'a>(&self, state: &'a State) -> Option<&'a Move> {
+        let (epoch, _) = self.begun?;
+        state.history().iter().find(|it| it.epoch == epoch && it.to.is_some())
+    }
+
+    /// When to look at it again.
+    fn due(&self, state: &State) -> Option<Instant> {
+        let (epoch, deadline) = self.begun?;
+        let waits = match self.end(state) {
+            Some(end) => self.has_moved && end.measurement.is_none(),
+            None => state.nodes().values().any(|node| node.arrivals.contains_key(&epoch)),
+        };
+        Some(if waits { deadline } else { Instant::ORIGIN })
+    }
+
+    /// Returns the response, unless it goes on waiting.
+    fn advance(&mut self, state: &State, now: Instant) -> Option<Response> {
+        self.due(state).filter(|due| *due <= now)?;
+        let Some(end) = self.end(state) else { return Some(UNKNOWN) };
+        if end.ending == Ending::Moved && end.measurement.is_none() && !self.has_moved {
+            *self = Wait { begun: Some((end.epoch, now + MEASURED_WITHIN)), has_moved: true };
+            return None;
+        }
+        Some(describe(end))
+    }
+}
+
+impl Containers {
+    /// This node has caught up with the log.
+    pub(super) fn request_migration(
+        &mut self,
+        id: RequestId,
+        request: &Request,
+    ) -> Result<(), ServiceError> {
+        let ([is_dry_run, number, node], name) =
+            (arguments::numbers(request), arguments::name(request)?);
+        let state = self.scheduler.state();
+        let replicas = state.containers().get(&name).ok_or(NO_CONTAINER)?.replicas.iter();
+        let wanted = replicas.filter(|(own, _)| number == 0 || u64::from(**own) == number);
+        let target = (node > 0).then(|| NodeKey(node.try_into().unwrap_or(u16::MAX)));
+        // Without a number, it is the first that can migrate there.
+        let rank = |it: &state::Replica| (state.hindrance(it).is_some(), Some(it.node) == target);
+        let (&number, found) = wanted.min_by_key(|(_, it)| rank(it)).ok_or(NO_REPLICA)?;
+        if target.is_some_and(|node| !state.nodes().contains_key(&node)) {
+            return Err(ServiceError::of(
+                ErrorCode::Absent,
+                format_args!("node {node} has not joined the scheduler"),
+            ));
+        }
+        let replica = ReplicaId { container: name, number };
+        let to = choose(state, &replica, target)?;
+        let heading = heading(&replica, found.node, to.node.into());
+        let command = Command::Migrate { replica, to };
+        if is_dry_run == 1 {
+            changes::try_on(&mut state.clone(), &command)?;
+            self.outbox.respond(id, report(heading.with("result", "moved").with("dry_run", true)));
+        } else {
+            self.pending.insert(id, Pending::Migration(Wait::default()));
+            self.outbox.propose(Awaited::Request(id), command.encode());
+        }
+        Ok(())
+    }
+
+    /// When to call [`Containers::answer_migrations`].
+    pub(in super::super) fn answers_due(&self) -> Option<Instant> {
+        let due = |pending: &Pending| match pending {
+            Pending::Migration(wait) => wait.due(self.scheduler.state()),
+            _ => None,
+        };
+        self.pending.values().filter_map(due).min()
+    }
+
+    pub(in super::super) fn answer_migrations(&mut self, now: Instant) {
+        let (state, outbox) = (self.scheduler.state(), &mut self.outbox);
+        self.pending.retain(|id, pending| {
+            let Pending::Migration(wait) = pending else { return true };
+            wait.advance(state, now).map(|response| outbox.respond(*id, response)).is_none()
+        });
+    }
+}
+
+/// The wanted node, or else the one with the most CPU left.
+fn choose(state: &State, id: &ReplicaId, wanted: Option<NodeKey>) -> Result<Spot, ServiceError> {
+    let (room, replica) = (state.room(), state.replica(id).ok_or(NO_REPLICA)?);
+    let revision =
+        state.containers()[&id.container].revision(replica.revision).ok_or(NO_REPLICA)?;
+    let request = room.request(id, revision);
+    let fits = |(index, host): &(usize, &alloc::rc::Rc<sched::room::Host>)| match wanted {
+        Some(node) => host.key == node,
+        None => host.key != replica.node && request.check(*index, &room.free(host)).is_ok(),
+    };
+    let best =
+        room.hosts().iter().enumerate().filter(fits).max_by_key(|(_, it)| room.free(it).amounts);
+    let (_, host) = best.ok_or(ServiceError::new(ErrorCode::Conflict, "no other node has room"))?;
+    Ok(Spot { node: host.key, gpus: request.tightest_gpus(&room.free(host)) })
+}
+
+fn heading(replica: &ReplicaId, from: NodeKey, to: Option<NodeKey>) -> Record {
+    Record::default()
+        .with("replica", Value::text(replica))
+        .with("from", from.0)
+        .with("to", to.map(|it| it.0))
+}
+
+fn describe(Move { replica, from, to, ending, measurement, .. }: &Move) -> Response {
+    let figure = |of: fn(Measurement) -> u64| measurement.map(of);
+    let cause = match ending {
+        Ending::Moved => {
+            return report(
+                heading(replica, *from, *to)
+                    .with("result", ending.as_str())
+                    .with("rounds", figure(|it| it.rounds.into()))
+                    .with("sent_bytes", figure(|it| it.sent_bytes))
+                    .with("duration_us", figure(|it| it.duration_us.into()))
+                    .with("pause_us", figure(|it| it.pause_us.into())),
+            );
+        }
+        Ending::NodeLost => "one of the two nodes was lost",
+        Ending::ProgramEnded | Ending::Evicted => "its program has ended, or is no longer wanted",
+        Ending::TimedOut => "the target has not answered in time",
+        Ending::Rejected => "the target could not restore it, and its log says why",
+    };
+    let text =
+        format_args!("{replica} has not moved from node {from} ({}): {cause}", ending.as_str());
+    Response::Error(ServiceError::of(ErrorCode::Conflict, text))
+}
