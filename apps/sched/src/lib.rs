@@ -18,6 +18,7 @@ mod encoding;
 mod ids;
 mod message;
 mod output;
+pub mod packing;
 mod planted;
 pub mod resources;
 pub mod room;

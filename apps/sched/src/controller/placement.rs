@@ -1,11 +1,17 @@
 //! Chooses nodes for replicas.
 
 use alloc::rc::Rc;
+use core::cell::OnceCell;
 
+use crate::packing::{Demand, Mix};
 use crate::planted::Bug;
-use crate::room::{Host, Obstacle, Role, Room, Seat};
+use crate::resources::{GPU_MILLIS, Load};
+use crate::room::{Host, Obstacle, Request, Role, Room, Seat};
 use crate::state::{Pending, Revision, Spot, State};
-use crate::{ReplicaId, SchedulingStrategy};
+use crate::{GpuSet, Name, ReplicaId, ResourceRequirement, SchedulingStrategy};
+
+/// Nodes whose fragmentation would grow by the same multiple of this are equal in that respect.
+const GRAIN: i64 = Mix::NODE as i64 / 4_096;
 
 /// The room of the cluster, less what the plan in the making takes.
 #[derive(Clone, Debug)]
@@ -13,11 +19,14 @@ pub(crate) struct Draft {
     pub(crate) room: Room,
     /// How many more replicas the state can hold.
     pub(crate) replicas_left: usize,
+    demand: Rc<Demand>,
+    mix: OnceCell<Rc<Mix>>,
 }
 
 impl Draft {
     pub(crate) fn of(state: &State) -> Draft {
-        Draft { room: state.room().clone(), replicas_left: state.replicas_left() }
+        let (room, demand) = (state.room().clone(), state.demand().clone());
+        Draft { room, replicas_left: state.replicas_left(), demand, mix: OnceCell::new() }
     }
 
     /// Why a new replica cannot be placed, if it cannot.
@@ -50,29 +59,136 @@ impl Draft {
         self.room.add(spot.node, &Seat { id, revision, gpus: spot.gpus, role });
     }
 
+    /// The usual requests, and the prices of resources.
+    pub(crate) fn mix(&self) -> &Mix {
+        self.mix.get_or_init(|| Rc::new(Mix::of(&self.demand, &self.room)))
+    }
+
     /// The best spot for a replica among the nodes that are `allowed`, and on which it has no seat yet, or why
-    /// there is none. It adds the nodes that it has looked at to `work`.
+    /// there is none. It adds the nodes that it has looked at to `work`, and more for those that it has scored.
     pub(crate) fn choose(
         &self,
         id: &ReplicaId,
         revision: &Revision,
-        _strategy: SchedulingStrategy,
+        strategy: SchedulingStrategy,
         allowed: &dyn Fn(&Host) -> bool,
         work: &mut usize,
     ) -> Result<Spot, Pending> {
         let (room, mut counts) = (&self.room, [0u16; Obstacle::ALL.len()]);
         let request = room.request(id, revision);
+        let mut choice = Choice::new(self, &request, id, &revision.template.resources, strategy);
         for (index, host) in room.hosts().iter().enumerate().filter(|(_, host)| allowed(host)) {
             *work += 1;
             let free =
                 if Bug::CapacityIgnored.is_planted() { host.capacity } else { room.free(host) };
             match request.check(index, &free) {
-                Ok(_) if host.seat(id).is_some() => {}
-                Ok(_) => return Ok(Spot { node: host.key, gpus: request.tightest_gpus(&free) }),
+                Ok(penalty) => choice.consider(host, &free, penalty, work),
                 Err(obstacle) => counts[obstacle as usize] += 1,
+            }
+            if choice.is_final() {
+                break;
             }
         }
         let has_nodes = room.hosts().iter().any(|host| host.is_live);
-        Err(if has_nodes { Pending::NoRoom { counts } } else { Pending::NoNodes })
+        let pending = if has_nodes { Pending::NoRoom { counts } } else { Pending::NoNodes };
+        choice.best.map(|(_, spot)| spot).ok_or(pending)
     }
+}
+
+/// What makes one node better than another, the most important first. Less is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+struct Rank {
+    penalty: u32,
+    opens_node: bool,
+    /// The fragmentation that the replica adds, in grains.
+    waste: i64,
+    siblings: usize,
+    slack: u64,
+}
+
+/// The best of the nodes so far that can take a replica.
+struct Choice<'a> {
+    draft: &'a Draft,
+    request: &'a Request<'a>,
+    id: &'a ReplicaId,
+    needs: &'a ResourceRequirement,
+    strategy: SchedulingStrategy,
+    best: Option<(Rank, Spot)>,
+    /// What the last node that was scored has left, and the result. Equal nodes often follow each other.
+    last: Option<(Load, (i64, GpuSet))>,
+}
+
+impl<'a> Choice<'a> {
+    fn new(
+        draft: &'a Draft,
+        request: &'a Request<'a>,
+        id: &'a ReplicaId,
+        needs: &'a ResourceRequirement,
+        strategy: SchedulingStrategy,
+    ) -> Choice<'a> {
+        Choice { draft, request, id, needs, strategy, best: None, last: None }
+    }
+
+    fn is_final(&self) -> bool {
+        self.strategy == SchedulingStrategy::FirstFit
+            && self.best.is_some_and(|(rank, _)| rank.penalty == 0)
+    }
+
+    fn is_beaten_by(&self, rank: &Rank) -> bool {
+        self.best.as_ref().is_none_or(|(best, _)| rank < best)
+    }
+
+    /// Fills in the rank from its cheap parts to its dear ones, as long as the node can still win.
+    fn consider(&mut self, host: &Host, free: &Load, penalty: u32, work: &mut usize) {
+        let opens_node = self.strategy == SchedulingStrategy::BinPack && host.seats.is_empty();
+        let mut rank = Rank { penalty, opens_node, ..Rank::default() };
+        let gpus = if self.strategy == SchedulingStrategy::FirstFit {
+            self.request.tightest_gpus(free)
+        } else {
+            if !self.is_beaten_by(&Rank { waste: i64::MIN, ..rank }) {
+                return;
+            }
+            let (waste, gpus) = match &self.last {
+                Some((same, scored)) if same == free => *scored,
+                _ => self.draft.mix().added_waste(self.needs, free, work),
+            };
+            self.last = Some((*free, (waste, gpus)));
+            rank.waste = (waste + GRAIN / 2).div_euclid(GRAIN);
+            if !self.is_beaten_by(&rank) {
+                return;
+            }
+            rank.slack = slack(host, free, self.needs);
+            if self.strategy == SchedulingStrategy::BestFit && self.is_beaten_by(&rank) {
+                rank.siblings = siblings(host, &self.id.container);
+            }
+            gpus
+        };
+        if self.is_beaten_by(&rank) && host.seat(self.id).is_none() {
+            self.best = Some((rank, Spot { node: host.key, gpus }));
+        }
+    }
+}
+
+/// The number of seats that a container has on a node.
+pub(super) fn siblings(host: &Host, container: &Name) -> usize {
+    let first = host.seats.partition_point(|seat| seat.id.container < *container);
+    host.seats[first..].iter().take_while(|seat| seat.id.container == *container).count()
+}
+
+/// The sum of the shares of a node's resources that a replica would leave free.
+fn slack(host: &Host, free: &Load, needs: &ResourceRequirement) -> u64 {
+    let share = |left: u64, all: u64| match all >> 40 {
+        0 => (left << 16) / all.max(1),
+        _ => left / (all >> 16),
+    };
+    let (wanted, gpus) = (needs.amounts(), u64::from(host.profile.capacity.gpus));
+    let mut sum = 0;
+    for (at, all) in host.capacity.amounts.iter().enumerate() {
+        sum += share(free.amounts[at] - wanted[at], *all);
+    }
+    if gpus > 0 {
+        let left = free.gpu_millis() - u64::from(needs.gpus) * u64::from(needs.gpu_millis);
+        sum += share(left, gpus * u64::from(GPU_MILLIS));
+    }
+    sum
 }

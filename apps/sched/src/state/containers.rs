@@ -75,6 +75,7 @@ impl State {
             return Effect::Unchanged;
         };
         self.usage.wanted -= container.policy.places();
+        Rc::make_mut(&mut self.demand).remove(container);
         (container.policy.replicas, container.policy.reserved) = (0, 0);
         (container.is_deleted, container.update, container.changed) = (true, None, self.index);
         let numbers: Vec<u16> = container.replicas.keys().copied().collect();
@@ -141,6 +142,7 @@ impl State {
     fn take_container(&mut self, name: &Name) -> Option<Container> {
         let container = self.containers.remove(name)?;
         self.usage.wanted -= container.policy.places();
+        Rc::make_mut(&mut self.demand).remove(&container);
         self.usage.settings_bytes -= container.settings_bytes(name);
         for revision in &container.revisions {
             self.images.entry(revision.digest).and_modify(|image| image.users -= 1);
@@ -151,6 +153,7 @@ impl State {
     /// The inverse of [`State::take_container`].
     pub(super) fn store_container(&mut self, name: Name, container: Container) {
         self.usage.wanted += container.policy.places();
+        Rc::make_mut(&mut self.demand).add(&container);
         self.usage.settings_bytes += container.settings_bytes(&name);
         for revision in &container.revisions {
             self.images.entry(revision.digest).and_modify(|image| image.users += 1);

@@ -18,6 +18,7 @@ mod replicas;
 mod seats;
 mod snapshot;
 
+use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::{LogIndex, SortedMap};
@@ -33,6 +34,7 @@ pub use nodes::{Node, Reign};
 pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
 pub use reasons::{Cause, Exit, Failure, Pending};
 
+use crate::packing::Demand;
 use crate::resources::MEMORY;
 use crate::room::Room;
 use crate::spec::Settings;
@@ -57,6 +59,7 @@ pub struct State {
     /// All replicas, by their first epochs.
     origins: SortedMap<Epoch, ReplicaId>,
     usage: Usage,
+    demand: Rc<Demand>,
 }
 
 impl State {
@@ -77,6 +80,7 @@ impl State {
             room: Room::default(),
             origins: SortedMap::new(),
             usage: Usage::default(),
+            demand: Rc::default(),
         }
     }
 
@@ -138,6 +142,11 @@ impl State {
     /// What the nodes have and use, and the groups.
     pub fn room(&self) -> &Room {
         &self.room
+    }
+
+    /// What all containers ask for.
+    pub(crate) fn demand(&self) -> &Rc<Demand> {
+        &self.demand
     }
 
     /// The store takes so much of every node's memory, which replicas cannot get. Commands depend on it, so

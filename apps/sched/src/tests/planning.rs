@@ -30,13 +30,19 @@ fn settle(bench: &mut Bench) -> u64 {
     outbox.counters.slices
 }
 
+fn first_fit(replicas: u16) -> crate::spec::Specification {
+    let mut specification = specification("one", replicas);
+    specification.policy.strategy = crate::SchedulingStrategy::FirstFit;
+    specification
+}
+
 #[test]
 fn first_fit_fills_nodes_in_order_and_says_what_the_others_lack() {
     let mut bench = Bench::new(Capacities::NODE, ResourceRequirement::new(100, 1 << 30, 1 << 30));
     bench.join(2, ResourceRequirement::new(1_000, 1 << 19, 1 << 30)).unwrap();
     bench.join(3, ResourceRequirement::new(1_000, 1 << 30, 1 << 20)).unwrap();
     bench.join(4, ResourceRequirement::new(0, 0, 0)).unwrap();
-    bench.put("web", specification("one", 5)).unwrap();
+    bench.put("web", first_fit(5)).unwrap();
     settle(&mut bench);
     let web = status::container(&bench.state, "web").unwrap();
     assert!(web.replicas.iter().map(|(_, replica)| replica.node.0).eq([1, 1, 3]));
@@ -65,7 +71,7 @@ fn the_same_code_places_11_000_containers_on_1_523_nodes() {
     let capacity = ResourceRequirement::new(2_500, 1 << 30, 1 << 30);
     let mut bench = Bench::new(capacities, capacity);
     (2..=nodes as u16).for_each(|node| _ = bench.join(node, capacity).unwrap());
-    (0..containers).for_each(|n| _ = bench.put(&format!("c{n}"), specification("one", 1)).unwrap());
+    (0..containers).for_each(|n| _ = bench.put(&format!("c{n}"), first_fit(1)).unwrap());
     settle(&mut bench);
     assert!(status::containers(&bench.state).all(|container| container.unplaced == 0));
     assert_eq!(

@@ -220,6 +220,8 @@ fn restart_policies() {
 fn programs_that_keep_crashing_back_off_and_do_not_flood_the_log() {
     let mut specification = container("broken", 8);
     specification.template.resources.memory_bytes = 1 << 20;
+    // On one node, since each has its own pace of reports.
+    specification.policy.strategy = crate::SchedulingStrategy::FirstFit;
     let mut world = running(specification);
     let entries = world.log.entries.len();
     world.run_for(120_000);
