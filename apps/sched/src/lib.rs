@@ -15,6 +15,7 @@ extern crate alloc;
 mod agent;
 mod controller;
 mod encoding;
+pub mod explain;
 mod ids;
 mod message;
 mod output;

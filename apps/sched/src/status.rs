@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use base::Duration;
 
+use crate::controller::admission::Numbers;
 use crate::controller::placement::Draft;
 use crate::spec::ImageReference;
 use crate::state::{Container, Failure, Pending, Replica, State};
@@ -100,19 +101,24 @@ pub struct ContainerStatus {
 /// All containers, in the order of their names.
 pub fn containers(state: &State) -> impl Iterator<Item = ContainerStatus> {
     let room = Draft::of(state);
-    state.containers().iter().map(move |(name, container)| describe(name, container, &room))
+    state.containers().iter().map(move |(name, container)| describe(state, name, container, &room))
 }
 
 /// The container with this name.
 pub fn container(state: &State, name: &str) -> Option<ContainerStatus> {
     let (name, container) = state.containers().get_key_value(name)?;
-    Some(describe(name, container, &Draft::of(state)))
+    Some(describe(state, name, container, &Draft::of(state)))
 }
 
-fn describe(name: &Name, container: &Container, room: &Draft) -> ContainerStatus {
+fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> ContainerStatus {
     let (target, wanted, ready) =
         (container.target(), container.policy.replicas, container.ready());
-    let unplaced = wanted.saturating_sub(container.current().count() as u16);
+    let unplaced = container.unplaced();
+    let pending = || {
+        let next = Numbers::new(state.room(), name, container, &[]).next()?;
+        let lack = || state.lack_of_members(target).map(|(_, missing)| Pending::Gang { missing });
+        room.obstacle(&next, target).or_else(lack)
+    };
     let condition = match container.update {
         _ if container.is_deleted => Condition::Deleting,
         Some(_) => Condition::Updating,
@@ -128,7 +134,7 @@ fn describe(name: &Name, container: &Container, room: &Draft) -> ContainerStatus
         wanted,
         ready,
         unplaced,
-        pending: (unplaced > 0).then(|| room.obstacle(&id(0), target)).flatten(),
+        pending: (unplaced > 0).then(pending).flatten(),
         failure: container.failure,
         replicas: container.replicas.iter().map(|(number, it)| (id(*number), *it)).collect(),
     }

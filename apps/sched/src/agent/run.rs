@@ -138,6 +138,10 @@ impl Run {
         now: Instant,
     ) {
         match (event, &mut self.stage) {
+            // Only a complete state commits a migration, whatever the node calls its failure.
+            (Event::MigrationFailed(Ending::Moved | Ending::Evicted), _) => {
+                self.handle_event(Event::MigrationFailed(Ending::Rejected), prng, outbox, now);
+            }
             (Event::Started, Stage::Starting) => {
                 self.stage =
                     Stage::Running { since: now, health: Health::Failing, is_registered: false };

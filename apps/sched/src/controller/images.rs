@@ -6,7 +6,7 @@ use base::Prng;
 use base::limits::SCHED_IMAGE_COPIES;
 use crypto::Digest;
 
-use super::planner::Slice;
+use super::slice::Slice;
 use crate::NodeKey;
 use crate::state::{Image, State, Step};
 

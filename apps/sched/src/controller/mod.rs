@@ -3,11 +3,18 @@
 //! A leader acts only after the log has recorded its reign, and its commands name that reign. So whoever
 //! wrongly believes to lead can neither grant a lease nor end one.
 
+pub(crate) mod admission;
+mod domains;
+mod gangs;
 mod images;
 mod leases;
+pub(crate) mod moves;
+pub(crate) mod pass;
 pub(crate) mod placement;
 mod planner;
-mod rollout;
+pub(crate) mod preemption;
+pub(crate) mod rollout;
+pub(crate) mod slice;
 
 use alloc::vec::Vec;
 

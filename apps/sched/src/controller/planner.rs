@@ -1,54 +1,24 @@
 //! Passes over the state in slices of bounded work, and proposes the steps of each slice as one command.
 
 use alloc::vec::Vec;
-use core::ops::Bound;
 
-use base::limits::{SCHED_BATCH_MAX, SCHED_SLICE_WORK_MAX};
 use base::{Duration, Instant, LogIndex, Prng};
 
-use super::placement::Draft;
-use super::{images, rollout};
+use super::images;
+use super::pass::Pass;
+use super::slice::Slice;
 use crate::output::{Outbox, Proposer};
 use crate::state::{Command, State, Step};
-use crate::{Name, NodeKey, Ticket};
+use crate::{NodeKey, Ticket};
 
 /// The rest of the node gets at least this much time between two slices.
 const SLICE_GAP: Duration = Duration::from_millis(1);
 
-/// The plan in the making.
-#[derive(Debug)]
-pub(super) struct Slice {
-    pub(super) room: Draft,
-    /// The number of nodes and replicas that were looked at.
-    pub(super) work: usize,
-    steps: Vec<Step>,
-    /// An estimate of the cluster's clock. The state checks deadlines again.
-    clock_ms: u64,
-    next_deadline_ms: u64,
-}
+/// The wait after the state has refused the same plan again doubles so many times.
+const REPEATS_MAX: u32 = 10;
 
-impl Slice {
-    /// A slice without a step is never full, so that even the largest container makes progress.
-    pub(super) fn is_full(&self) -> bool {
-        self.steps.len() == SCHED_BATCH_MAX
-            || (self.work >= SCHED_SLICE_WORK_MAX && !self.steps.is_empty())
-    }
-
-    /// A step that does not fit is found again in the next pass, which every plan leads to.
-    pub(super) fn push(&mut self, step: Step) {
-        if self.steps.len() < SCHED_BATCH_MAX {
-            self.steps.push(step);
-        }
-    }
-
-    /// Whether the cluster's clock has reached a deadline. If not, there will be a pass when it has.
-    pub(super) fn has_passed(&mut self, deadline_ms: u64) -> bool {
-        if deadline_ms > self.clock_ms {
-            self.next_deadline_ms = self.next_deadline_ms.min(deadline_ms);
-        }
-        deadline_ms <= self.clock_ms
-    }
-}
+/// The shortest time between two passes that check the rules of groups.
+const MEND_GAP_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Planner {
@@ -57,8 +27,11 @@ pub(super) struct Planner {
     plans: Proposer,
     /// The index and the clock of the state, and when they were first seen.
     seen: (LogIndex, u64, Instant),
-    /// The last container that the pass in progress has looked at.
-    cursor: Option<Name>,
+    pass: Option<Pass>,
+    /// The steps of the last plan, and how many plans before it had the same.
+    last: (Vec<Step>, u32),
+    /// The cluster's clock from which on a pass checks the rules of groups.
+    next_mend_ms: u64,
     /// The cluster's clock at which another pass is needed.
     next_pass_ms: u64,
     next_slice: Instant,
@@ -66,8 +39,18 @@ pub(super) struct Planner {
 
 impl Planner {
     pub(super) fn new(reign: LogIndex, prng: Prng) -> Planner {
-        let (plans, seen, next_slice) = Default::default();
-        Planner { reign, prng, plans, seen, cursor: None, next_pass_ms: 0, next_slice }
+        let (plans, seen, pass, last, next_slice) = Default::default();
+        Planner {
+            reign,
+            prng,
+            plans,
+            seen,
+            pass,
+            last,
+            next_mend_ms: 0,
+            next_pass_ms: 0,
+            next_slice,
+        }
     }
 
     pub(super) fn look_again(&mut self) {
@@ -92,7 +75,7 @@ impl Planner {
         if !self.is_due(outbox, now) {
             return;
         }
-        let steps = self.plan_slice(state, members, now);
+        let Slice { steps, is_atomic, .. } = self.plan_slice(state, members, now);
         self.next_slice = now + SLICE_GAP;
         outbox.counters.slices += 1;
         if steps.is_empty() {
@@ -100,52 +83,53 @@ impl Planner {
             self.is_due(outbox, now);
         } else {
             self.look_again();
-            let plan =
-                Command::Plan { reign: self.reign, view: state.index(), steps, is_atomic: false };
+            self.note_repeats(&steps, now);
+            let plan = Command::Plan { reign: self.reign, view: state.index(), steps, is_atomic };
             self.plans.propose(&plan, now, outbox);
+        }
+    }
+
+    /// A plan that the state keeps refusing must neither fill the log nor hold up the tasks after it.
+    fn note_repeats(&mut self, steps: &[Step], now: Instant) {
+        let repeats = if self.last.0 == steps { REPEATS_MAX.min(self.last.1 + 1) } else { 0 };
+        self.last = (steps.to_vec(), repeats);
+        self.next_slice = now + SLICE_GAP.times(1 << repeats);
+        if let Some(pass) = self.pass.as_mut().filter(|_| repeats > 1) {
+            pass.skip_task();
         }
     }
 
     fn is_due(&self, outbox: &mut Outbox, now: Instant) -> bool {
         let (_, clock_ms, seen_at) = self.seen;
         let at = match self.next_pass_ms {
-            _ if self.cursor.is_some() => self.next_slice,
+            _ if self.pass.as_ref().is_some_and(|pass| !pass.is_over()) => self.next_slice,
             u64::MAX => return false,
             next_ms => seen_at + Duration::from_millis(next_ms.saturating_sub(clock_ms)),
         };
         self.plans.is_ready(outbox, now) && outbox.is_due(at.max(self.next_slice), now)
     }
 
-    fn plan_slice(
-        &mut self,
-        state: &State,
-        members: Option<&[NodeKey]>,
-        now: Instant,
-    ) -> Vec<Step> {
+    fn plan_slice(&mut self, state: &State, members: Option<&[NodeKey]>, now: Instant) -> Slice {
         let (_, clock_ms, seen_at) = self.seen;
-        let mut slice = Slice {
-            room: Draft::of(state),
-            work: 0,
-            steps: Vec::new(),
-            clock_ms: clock_ms.saturating_add(now.since(seen_at).as_millis()),
-            next_deadline_ms: u64::MAX,
-        };
-        let cursor = self.cursor.take();
-        if cursor.is_none() {
+        let clock_ms = clock_ms.saturating_add(now.since(seen_at).as_millis());
+        let mut slice = Slice::new(state, clock_ms);
+        let mut pass = self.pass.take().filter(|pass| !pass.is_over()).unwrap_or_else(|| {
             self.next_pass_ms = u64::MAX;
             forget_former_members(state, members, &mut slice);
             images::plan(state, &mut self.prng, &mut slice);
-        }
-        let start = cursor.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        for (name, container) in state.containers().range((start, Bound::Unbounded)) {
-            rollout::plan(name, container, &mut slice);
-            if slice.is_full() || slice.work >= SCHED_SLICE_WORK_MAX {
-                self.cursor = Some(name.clone());
-                break;
+            let mends = clock_ms >= self.next_mend_ms;
+            if mends {
+                self.next_mend_ms = clock_ms.saturating_add(MEND_GAP_MS);
             }
+            Pass::new(mends)
+        });
+        pass.advance(state, &mut slice);
+        if pass.has_put_off_mending {
+            self.next_pass_ms = self.next_pass_ms.min(self.next_mend_ms);
         }
         self.next_pass_ms = self.next_pass_ms.min(slice.next_deadline_ms);
-        slice.steps
+        self.pass = Some(pass);
+        slice
     }
 }
 

@@ -5,23 +5,28 @@
 
 use alloc::vec::Vec;
 
-use super::planner::Slice;
+use base::limits::SCHED_BATCH_MAX;
+
+use super::slice::Slice;
 use crate::planted::Bug;
-use crate::state::{Cause, Container, Pending, Phase, Replica, Step};
+use crate::state::{Cause, Container, Pending, Phase, Replica, State, Step};
 use crate::{Name, ReplicaId};
 
-pub(super) fn plan(name: &Name, container: &Container, slice: &mut Slice) {
+/// Drains what is not needed, and ends an update. Returns whether replicas are due; then the update is left to
+/// the task that places them.
+pub(super) fn survey(state: &State, name: &Name, container: &Container, slice: &mut Slice) -> bool {
     slice.work += 1 + container.replicas.len();
-    let mut rollout = Rollout::of(name, container);
+    let mut rollout = Rollout::of(state, name, container);
     rollout.drain_surplus(slice);
-    let pending = rollout.place_missing(slice);
-    if pending.is_some() {
-        rollout.make_room(slice);
+    rollout.drop_reservations(slice);
+    if rollout.due() == 0 {
+        rollout.conclude_update(None, slice);
     }
-    rollout.conclude_update(pending, slice);
+    rollout.due() > 0
 }
 
-struct Rollout<'a> {
+/// The replicas of a container that are not draining, without its reservations.
+pub(crate) struct Rollout<'a> {
     name: &'a Name,
     container: &'a Container,
     wanted: usize,
@@ -33,21 +38,33 @@ struct Rollout<'a> {
 }
 
 impl<'a> Rollout<'a> {
-    fn of(name: &'a Name, container: &'a Container) -> Rollout<'a> {
+    pub(crate) fn of(state: &State, name: &'a Name, container: &'a Container) -> Rollout<'a> {
         let (wanted, target) = (container.policy.replicas.into(), container.target().number);
-        let (mut new, mut old) = (Vec::new(), Vec::new());
-        for rank in [(true, true), (true, false), (false, true), (false, false)] {
-            for (&number, replica) in &container.replicas {
-                let is_stable = replica.revision == container.stable;
-                if replica.phase != Phase::Draining && (replica.phase.is_ready(), is_stable) == rank
-                {
-                    let list = if replica.revision == target { &mut new } else { &mut old };
-                    list.push((number, replica));
-                }
+        let (mut keys, mut is_draining) = (Vec::new(), false);
+        for (&number, replica) in &container.replicas {
+            is_draining |= replica.phase == Phase::Draining;
+            if !matches!(replica.phase, Phase::Draining | Phase::Reserved) {
+                let is_cordoned = state.nodes().get(&replica.node).is_some_and(|it| it.is_cordoned);
+                let flaws = [
+                    !replica.phase.is_ready(),
+                    replica.revision != container.stable,
+                    replica.phase == Phase::Nominated,
+                    is_cordoned || replica.migration.is_some(),
+                ];
+                let rank = flaws.into_iter().fold(0, |rank, flaw| rank << 1 | u64::from(flaw));
+                keys.push(rank << 16 | u64::from(number));
             }
         }
-        let is_draining = new.len() + old.len() < container.replicas.len();
+        keys.sort_unstable();
+        let replicas = keys.iter().map(|key| (*key as u16, &container.replicas[&(*key as u16)]));
+        let (new, old) = replicas.partition(|(_, replica)| replica.revision == target);
         Rollout { name, container, wanted, new, old, is_draining }
+    }
+
+    /// The number of replicas that are to be placed now.
+    pub(crate) fn due(&self) -> usize {
+        let allowed = self.wanted + usize::from(self.container.policy.surge);
+        self.wanted.min(allowed.saturating_sub(self.old.len())).saturating_sub(self.new.len())
     }
 
     fn id(&self, number: u16) -> ReplicaId {
@@ -56,7 +73,26 @@ impl<'a> Rollout<'a> {
 
     fn drain(&mut self, number: u16, slice: &mut Slice) {
         self.is_draining = true;
-        slice.push(Step::Drain { replica: self.id(number) });
+        self.remove(number, slice);
+    }
+
+    fn remove(&self, number: u16, slice: &mut Slice) {
+        if slice.steps.len() < SCHED_BATCH_MAX {
+            slice.stop(&self.id(number), &self.container.replicas[&number], None);
+        }
+    }
+
+    /// Drops the reservations that are too many, or are for another revision.
+    fn drop_reservations(&self, slice: &mut Slice) {
+        let mut left = self.container.policy.reserved;
+        let replicas = self.container.replicas.iter().rev();
+        for (&number, replica) in replicas.filter(|(_, it)| it.phase == Phase::Reserved) {
+            if replica.revision == self.container.target().number && left > 0 {
+                left -= 1;
+            } else {
+                self.remove(number, slice);
+            }
+        }
     }
 
     fn drain_surplus(&mut self, slice: &mut Slice) {
@@ -80,31 +116,8 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// Returns why a replica that is due could not be placed.
-    fn place_missing(&self, slice: &mut Slice) -> Option<Pending> {
-        let allowed = self.wanted + usize::from(self.container.policy.surge);
-        let due =
-            self.wanted.min(allowed.saturating_sub(self.old.len())).saturating_sub(self.new.len());
-        let free = (1..=u16::MAX).filter(|number| !self.container.replicas.contains_key(number));
-        for number in free.take(due) {
-            if slice.is_full() {
-                break;
-            }
-            match slice.room.take(
-                &self.id(number),
-                self.container.target(),
-                self.container.policy.strategy,
-                &mut slice.work,
-            ) {
-                Ok(spot) => slice.push(Step::Place { replica: self.id(number), spot }),
-                Err(pending) => return Some(pending),
-            }
-        }
-        None
-    }
-
     /// An old replica that serves nobody must not keep out the revision that may repair it.
-    fn make_room(&mut self, slice: &mut Slice) {
+    pub(super) fn make_room(&mut self, slice: &mut Slice) {
         // Without a check, a replica serves from its start, before it counts as ready.
         let serves = |replica: &Replica| {
             let revision = self.container.revision(replica.revision);
@@ -120,7 +133,7 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    fn conclude_update(&self, pending: Option<Pending>, slice: &mut Slice) {
+    pub(super) fn conclude_update(&self, pending: Option<Pending>, slice: &mut Slice) {
         let Some(deadline_ms) = self.container.deadline_ms() else { return };
         let container = self.name.clone();
         if self.container.ready() >= self.container.policy.replicas {
@@ -131,6 +144,8 @@ impl<'a> Rollout<'a> {
             && let Some(cause) = self.cause(pending)
         {
             slice.push(Step::RollBack { container, cause });
+            // Further steps for it would be about the wrong revision.
+            slice.is_closed = true;
         }
     }
 
@@ -141,7 +156,7 @@ impl<'a> Rollout<'a> {
         };
         Some(match (late.last_exit, late.phase) {
             (Some(exit), _) => Cause::Ended { exit },
-            (None, Phase::Starting) => Cause::NotStarted,
+            (None, Phase::Starting | Phase::Nominated) => Cause::NotStarted,
             (None, _) => Cause::Unhealthy,
         })
     }

@@ -1,7 +1,5 @@
 //! Executes commands.
 
-use alloc::vec::Vec;
-
 use base::LogIndex;
 
 use super::{Command, Effect, Outcome, Phase, Reason, Refusal, RefusalKind, State, Step};
@@ -95,19 +93,13 @@ impl State {
     fn try_all(&mut self, steps: &[Step], view: LogIndex) -> Option<()> {
         let mut draft = self.clone();
         steps.iter().try_for_each(|step| draft.step(step, view))?;
-        let mut groups: Vec<Name> = Vec::new();
-        for name in steps.iter().flat_map(|step| draft.groups_joined(step)) {
-            groups.extend((!groups.contains(name)).then(|| name.clone()));
-        }
-        draft.are_complete(&groups, 0).then(|| *self = draft)
+        let mut groups = steps.iter().flat_map(|step| draft.groups_joined(step));
+        groups.all(|name| draft.members_missing(name) == 0).then(|| *self = draft)
     }
 
     /// The same for a step on its own.
     fn try_one(&mut self, step: &Step, view: LogIndex) -> Option<()> {
-        let lacks_others = |name: &Name| {
-            let min = self.group(name.as_str()).map_or(0, |group| group.members_min.into());
-            min > 1 && self.members(name) + 1 < min
-        };
+        let lacks_others = |name: &Name| self.members_missing(name) > 1;
         (!self.groups_joined(step).iter().any(lacks_others)).then_some(())?;
         self.step(step, view)
     }

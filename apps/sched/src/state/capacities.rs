@@ -18,7 +18,7 @@ pub(crate) const NODE_BYTES: usize =
 pub(crate) const IMAGE_BYTES: usize = 51;
 pub(crate) const HOLDING_BYTES: usize = 3;
 pub(crate) const IMAGE_NAME_BYTES: usize = SCHED_NAME_MAX_BYTES + 75;
-pub(crate) const REPLICA_BYTES: usize = 46;
+pub(crate) const REPLICA_BYTES: usize = 48;
 pub(crate) const MIGRATION_BYTES: usize = 13;
 pub(crate) const MOVE_BYTES: usize = SCHED_NAME_MAX_BYTES + 45;
 /// Without the characters of its name, its revisions and its replicas.

@@ -120,6 +120,8 @@ pub struct Replica {
     pub last_exit: Option<Exit>,
     /// The cluster's clock when it was placed, or its last migration has ended.
     pub settled_ms: u64,
+    /// How many of its migrations have failed in a row, unless a node was lost.
+    pub failures: u16,
     /// Its migration in progress.
     pub migration: Option<Migration>,
 }
@@ -134,8 +136,19 @@ record!(Replica {
     restarts,
     last_exit,
     settled_ms,
+    failures,
     migration
 });
+
+/// Failed migrations are forgiven after this time.
+const FAILURES_COUNT_MS: u64 = 600_000;
+
+impl Replica {
+    /// Its [`Replica::failures`], unless the last of them is long ago.
+    pub fn recent_failures(&self, clock_ms: u64) -> u16 {
+        if clock_ms.saturating_sub(self.settled_ms) < FAILURES_COUNT_MS { self.failures } else { 0 }
+    }
+}
 
 /// What a replica does, as far as the log knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -262,7 +275,12 @@ impl Container {
         (ready + usize::from(budget)).saturating_sub(self.policy.replicas.into())
     }
 
-    /// How many of those are ready.
+    /// How many of the wanted replicas of the target revision have no node.
+    pub(crate) fn unplaced(&self) -> u16 {
+        self.policy.replicas.saturating_sub(self.current().count() as u16)
+    }
+
+    /// How many replicas of the target revision are ready.
     pub(crate) fn ready(&self) -> u16 {
         self.current().filter(|replica| replica.phase.is_ready()).count() as u16
     }

@@ -4,10 +4,10 @@ use alloc::format;
 use alloc::rc::Rc;
 
 use super::capacities::check_room;
-use super::{Container, Effect, Outcome, Phase, Refusal, RefusalKind, Replica, State};
-use crate::Name;
+use super::{Effect, Outcome, Phase, Refusal, RefusalKind, Replica, Revision, State};
 use crate::encoding::encoded_bytes;
 use crate::spec::{Constraints, Group, Settings};
+use crate::{Name, ReplicaId};
 
 impl State {
     /// The group with this name.
@@ -16,23 +16,45 @@ impl State {
     }
 
     /// The members of a group that count for [`Group::members_min`]: those that have a node and are to stay,
-    /// or have done their job. This visits all containers.
+    /// or have done their job.
     pub fn members(&self, group: &Name) -> usize {
-        let counts = |container: &Container, replica: &Replica| {
-            let revision = container.revision(replica.revision);
-            !matches!(replica.phase, Phase::Draining | Phase::Reserved)
-                && revision.is_some_and(|it| it.template.constraints.groups.contains(group))
-        };
-        let count = |it: &Container| it.replicas.values().filter(|one| counts(it, one)).count();
-        self.containers.values().map(count).sum()
+        self.members.get(group).copied().unwrap_or(0)
     }
 
-    /// Whether each of these groups has at least its minimum of members without `fewer` of them.
-    pub(super) fn are_complete(&self, groups: &[Name], fewer: usize) -> bool {
-        groups.iter().all(|name| {
-            let min = self.group(name.as_str()).map_or(0, |group| group.members_min.into());
-            min < 2 || self.members(name) >= min + fewer
-        })
+    /// How many members a group lacks for its minimum. A minimum of 1 binds nobody.
+    pub fn members_missing(&self, group: &Name) -> usize {
+        self.members_min(group).saturating_sub(self.members(group))
+    }
+
+    pub(super) fn members_min(&self, group: &Name) -> usize {
+        let min = self.group(group.as_str()).map_or(0, |group| group.members_min);
+        if min < 2 { 0 } else { min.into() }
+    }
+
+    /// The first group of a revision that is below its minimum, and by how much.
+    pub(crate) fn lack_of_members<'a>(&self, revision: &'a Revision) -> Option<(&'a Name, u16)> {
+        let groups = revision.template.constraints.groups.iter();
+        groups
+            .map(|name| (name, self.members_missing(name) as u16))
+            .find(|(_, missing)| *missing > 0)
+    }
+
+    /// The groups for whose minimum a replica counts.
+    pub(super) fn memberships(&self, id: &ReplicaId, replica: &Replica) -> &[Name] {
+        let container = self.containers.get(&id.container);
+        let revision = container.and_then(|container| container.revision(replica.revision));
+        let counts = !matches!(replica.phase, Phase::Draining | Phase::Reserved);
+        revision.filter(|_| counts).map_or(&[], |revision| &revision.template.constraints.groups)
+    }
+
+    /// Counts a replica in or out.
+    pub(super) fn count_member(&mut self, id: &ReplicaId, replica: &Replica, change: isize) {
+        for name in self.memberships(id, replica).to_vec() {
+            match self.members(&name).saturating_add_signed(change) {
+                0 => self.members.remove(&name),
+                count => self.members.insert(name, count),
+            };
+        }
     }
 
     pub(super) fn put_group(&mut self, name: Name, group: Group) -> Outcome {

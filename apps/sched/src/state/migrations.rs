@@ -184,7 +184,11 @@ impl State {
         let before = *self.replica(id)?;
         let Migration { to, epoch, reason } = before.migration?;
         let mut after = Replica { migration: None, settled_ms: self.clock_ms, ..before };
+        after.failures = before
+            .recent_failures(self.clock_ms)
+            .saturating_add((ending != Ending::NodeLost).into());
         if ending == Ending::Moved {
+            after.failures = 0;
             (after.node, after.gpus, after.epoch) = (to.node, to.gpus, epoch);
         }
         self.change(id, after);

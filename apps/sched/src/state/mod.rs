@@ -8,6 +8,7 @@ pub(crate) mod capacities;
 mod command;
 mod container;
 mod containers;
+mod forecast;
 mod groups;
 mod images;
 mod migrations;
@@ -58,6 +59,8 @@ pub struct State {
     room: Room,
     /// All replicas, by their first epochs.
     origins: SortedMap<Epoch, ReplicaId>,
+    /// The number of members of each group that has any.
+    members: SortedMap<Name, usize>,
     usage: Usage,
     demand: Rc<Demand>,
 }
@@ -79,6 +82,7 @@ impl State {
             history: Vec::new(),
             room: Room::default(),
             origins: SortedMap::new(),
+            members: SortedMap::new(),
             usage: Usage::default(),
             demand: Rc::default(),
         }

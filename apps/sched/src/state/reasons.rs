@@ -36,15 +36,20 @@ pub enum Pending {
     NoRoom { counts: [u16; Obstacle::ALL.len()] },
     /// The state holds no further replica until others have drained.
     TooManyReplicas,
+    /// A group lacks so many members for its minimum, and they cannot all be placed.
+    Gang { missing: u16 },
 }
 
-choice!(Pending { 0 => NoNodes, 1 => NoRoom { counts }, 2 => TooManyReplicas });
+choice!(Pending { 0 => NoNodes, 1 => NoRoom { counts }, 2 => TooManyReplicas, 3 => Gang { missing } });
 
 impl fmt::Display for Pending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Pending::NoNodes => f.write_str("no node is available"),
             Pending::TooManyReplicas => f.write_str("the cluster has too many replicas"),
+            Pending::Gang { missing } => {
+                write!(f, "its group needs room for {missing} more at once to reach members_min")
+            }
             Pending::NoRoom { counts } => {
                 f.write_str("no node has room")?;
                 let mut separator = ':';

@@ -6,7 +6,7 @@
 
 use super::{Container, Ending, Observation, Phase, Reason, Replica, Spot, State};
 use crate::room::Role;
-use crate::{NodeKey, ReplicaId};
+use crate::{Name, NodeKey, ReplicaId};
 
 impl State {
     /// Creates a replica of the target revision, in a phase before its start.
@@ -32,6 +32,7 @@ impl State {
             restarts: 0,
             last_exit: None,
             settled_ms: self.clock_ms,
+            failures: 0,
             migration: None,
         };
         self.change(id, replica);
@@ -51,16 +52,36 @@ impl State {
     /// Whether a replica may be stopped for the sake of others: its container's budget allows it, and it does
     /// not leave a group below its minimum.
     pub fn may_evict(&self, id: &ReplicaId) -> bool {
+        self.may_evict_after(id, &[])
+    }
+
+    /// The same, if these others are stopped first.
+    pub(crate) fn may_evict_after(&self, id: &ReplicaId, stopped: &[&ReplicaId]) -> bool {
         let Some((container, replica)) = self.containers.get(&id.container).zip(self.replica(id))
         else {
             return false;
         };
-        let revision = container.revision(replica.revision);
-        let groups = revision.map_or(&[][..], |it| &it.template.constraints.groups);
-        let is_counted = replica.phase != Phase::Reserved && self.are_complete(groups, 0);
+        let count = |counts: &dyn Fn(&ReplicaId, &Replica) -> bool| {
+            stopped.iter().filter(|id| self.replica(id).is_some_and(|it| counts(id, it))).count()
+        };
+        let has_budget = || {
+            let is_peer = |other: &ReplicaId, it: &Replica| {
+                other.container == id.container && it.phase.is_ready()
+            };
+            container.disruptions_left() > count(&is_peer)
+        };
+        // A group that is below its minimum anyway has nothing to lose.
+        let is_at_minimum = |group: &Name| {
+            let min = self.members_min(group);
+            min > 0
+                && self.members(group)
+                    == min + count(&|id, it| self.memberships(id, it).contains(group))
+        };
         !(replica.phase.is_final() || replica.phase == Phase::Draining)
-            && (!replica.phase.is_ready() || container.disruptions_left() > 0)
-            && (!is_counted || self.are_complete(groups, 1))
+            && (!replica.phase.is_ready()
+                || container.policy.disruptions_max.is_none()
+                || has_budget())
+            && !self.memberships(id, replica).iter().any(is_at_minimum)
     }
 
     pub(super) fn evict(&mut self, id: &ReplicaId, reason: Reason) -> Option<()> {

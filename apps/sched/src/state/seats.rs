@@ -46,6 +46,7 @@ impl State {
     /// Adds a replica to the room and the indexes.
     pub(super) fn seat(&mut self, id: &ReplicaId, replica: &Replica) {
         self.origins.insert(replica.origin, id.clone());
+        self.count_member(id, replica, 1);
         self.usage.migrations += usize::from(replica.migration.is_some());
         let revision =
             self.containers.get(&id.container).and_then(|it| it.revision(replica.revision));
@@ -65,6 +66,7 @@ impl State {
     /// The inverse of [`State::seat`].
     pub(super) fn unseat(&mut self, id: &ReplicaId, replica: &Replica) {
         self.origins.remove(&replica.origin);
+        self.count_member(id, replica, -1);
         self.usage.migrations -= usize::from(replica.migration.is_some());
         for (Spot { node, .. }, epoch, _) in seats(replica) {
             let Some(record) = self.nodes.get_mut(&node) else { continue };
@@ -74,7 +76,7 @@ impl State {
         }
     }
 
-    /// Starts the nominated replicas whose room has become free. Those that have nothing left to wait for lose
+    /// Starts the nominated replicas whose room has become free. Those for which too little is leaving lose
     /// their seats: a migration has failed, or the store has grown.
     pub(super) fn admit_nominees(&mut self) {
         let hosts = self.room.hosts().iter().filter(|host| host.nominated != Default::default());
@@ -88,7 +90,7 @@ impl State {
             if seat.load().fits(&self.room.left(host, &host.held)) {
                 self.change(&seat.id, Replica { phase: Phase::Starting, ..replica });
                 self.note_change(&seat.id.container);
-            } else if host.leaving == Default::default() {
+            } else if !seat.load().fits(&self.room.left(host, &host.held.minus(&host.leaving))) {
                 self.remove_replica(&seat.id);
             }
         }

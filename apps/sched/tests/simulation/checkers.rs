@@ -71,7 +71,9 @@ impl World {
     fn reserved(&self, index: usize) -> impl Iterator<Item = ResourceRequirement> {
         self.log.state.containers().values().flat_map(move |container| {
             let replicas = container.replicas.values();
-            let here = replicas.filter(move |it| it.node == key(index) && !it.phase.is_final());
+            let here = replicas.filter(move |it| {
+                it.node == key(index) && !it.phase.is_final() && it.phase != Phase::Nominated
+            });
             here.map(|replica| container.revision(replica.revision).unwrap().template.resources)
         })
     }

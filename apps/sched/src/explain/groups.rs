@@ -1,0 +1,126 @@
+//! Where the members of a group are, and which of its rules hold.
+
+use alloc::rc::Rc;
+use alloc::vec::Vec;
+
+use crate::room::{Obstacle, Room, Roster, Seat};
+use crate::spec::Group;
+use crate::state::State;
+use crate::{Name, NodeKey, PlacementGroup};
+
+/// A group. A member that migrates counts on its target, and one that stops does not count.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupStatus {
+    /// Its name.
+    pub name: Name,
+    /// Its rules.
+    pub group: Rc<Group>,
+    /// The members that count for its minimum …
+    pub members: usize,
+    /// … and how many it lacks for that.
+    pub missing: usize,
+    /// The domains that have members or could take one, in the order of their first nodes.
+    pub domains: Vec<Domain>,
+    /// The difference between the most and the fewest members in those.
+    pub skew: usize,
+    /// The kinds of its rules that do not hold, hard or soft.
+    pub broken: Vec<Obstacle>,
+}
+
+/// Nodes that count as one for a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Domain {
+    /// The value of their label; `None` for a node on its own.
+    pub label: Option<Name>,
+    /// The first of them.
+    pub node: NodeKey,
+    /// The members on them, including reservations.
+    pub members: usize,
+}
+
+/// All groups, in the order of their names.
+pub fn groups(state: &State) -> impl Iterator<Item = GroupStatus> {
+    state.room().groups().iter().map(|(name, roster)| describe(state, name, roster))
+}
+
+/// The group with this name.
+pub fn group(state: &State, name: &str) -> Option<GroupStatus> {
+    let (name, roster) = state.room().groups().get_key_value(name)?;
+    Some(describe(state, name, roster))
+}
+
+fn describe(state: &State, name: &Name, roster: &Roster) -> GroupStatus {
+    let (room, group) = (state.room(), &roster.group);
+    let of_hosts = room.domains(group);
+    let seats = by_domain(room, roster, &of_hosts);
+    let mut is_listed: Vec<bool> = seats.iter().map(|seats| !seats.is_empty()).collect();
+    let request = roster.members.first().map(|(_, seat)| room.request(&seat.id, &seat.revision));
+    for (host, domain) in room.hosts().iter().zip(&of_hosts) {
+        is_listed[*domain] |=
+            request.as_ref().map_or(host.is_open(), |it| it.mismatch(host).is_none());
+    }
+    let domain = |index: usize| {
+        let host = &room.hosts()[index];
+        let label = group.domain.as_ref().and_then(|key| host.profile.label(key)).cloned();
+        Domain { label, node: host.key, members: seats[index].len() }
+    };
+    let domains: Vec<Domain> =
+        (0..seats.len()).filter(|index| is_listed[*index]).map(domain).collect();
+    let counts = domains.iter().map(|domain| domain.members);
+    let most = counts.clone().max().unwrap_or(0);
+    let skew = most - counts.clone().min().unwrap_or(0);
+    let mut broken = Vec::new();
+    broken.extend(match group.rule {
+        Some(PlacementGroup::Spread { max_skew, per_domain_max }) => {
+            let is_crowded = per_domain_max.is_some_and(|max| most > max.into());
+            (skew > max_skew.into() || is_crowded).then_some(Obstacle::Spread)
+        }
+        Some(PlacementGroup::Cluster) => {
+            (counts.sum::<usize>() > most).then_some(Obstacle::Cluster)
+        }
+        Some(PlacementGroup::Partition { partitions }) => {
+            let mut pairs = seats.iter().flat_map(|seats| seats.windows(2));
+            pairs
+                .any(|it| it[0].partition(partitions) != it[1].partition(partitions))
+                .then_some(Obstacle::Partition)
+        }
+        None => None,
+    });
+    for (obstacle, others) in [(Obstacle::Near, &group.near), (Obstacle::Apart, &group.apart)] {
+        let is_broken = |other: &Rc<Roster>| {
+            let theirs = by_domain(room, other, &of_hosts);
+            let mut pairs =
+                seats.iter().zip(&theirs).map(|(own, it)| (!own.is_empty(), !it.is_empty()));
+            match obstacle {
+                Obstacle::Apart => pairs.any(|(own, theirs)| own && theirs),
+                _ => {
+                    most > 0
+                        && pairs.clone().any(|it| it.1)
+                        && pairs.any(|(own, theirs)| own != theirs)
+                }
+            }
+        };
+        let mut others = others.iter().filter_map(|other| room.groups().get(other));
+        broken.extend(others.any(is_broken).then_some(obstacle));
+    }
+    let (members, missing) = (state.members(name), state.members_missing(name));
+    GroupStatus {
+        name: name.clone(),
+        group: group.clone(),
+        members,
+        missing,
+        domains,
+        skew,
+        broken,
+    }
+}
+
+fn by_domain<'a>(room: &Room, roster: &'a Roster, of_hosts: &[usize]) -> Vec<Vec<&'a Seat>> {
+    let mut seats = alloc::vec![Vec::new(); of_hosts.len()];
+    for (node, seat) in roster.members.iter().filter(|(_, seat)| !seat.role.is_leaving()) {
+        if let Some(index) = room.index_of(*node) {
+            seats[of_hosts[index]].push(seat);
+        }
+    }
+    seats
+}

@@ -1,0 +1,44 @@
+//! Lets a copy of the state run ahead of the log, as if everything went well.
+
+use alloc::vec::Vec;
+
+use super::{Command, Effect, Ending, Observation, Outcome, Phase, State, Step};
+use crate::{Epoch, ReplicaId};
+
+impl State {
+    /// Applies a command as if it came next, and no time had passed.
+    pub(crate) fn suppose(&mut self, command: &Command) -> Outcome {
+        self.apply(&command.encode(), self.index.next(), self.clock_ms)
+    }
+
+    /// The same for a plan. Returns whether all steps were carried out.
+    pub(crate) fn suppose_plan(&mut self, steps: Vec<Step>, is_atomic: bool) -> bool {
+        let Some(reign) = self.reign.map(|reign| reign.since) else { return false };
+        let plan = Command::Plan { reign, view: self.index, steps, is_atomic };
+        self.suppose(&plan) == Ok(Effect::Planned { skipped: 0 })
+    }
+
+    pub(crate) fn last_epoch(&self) -> Epoch {
+        self.last_epoch
+    }
+
+    /// Commits all migrations, stops all replicas that drain, and makes those healthy that were placed after the
+    /// epoch `since`. Returns whether that has changed anything.
+    pub(crate) fn suppose_progress(&mut self, since: Epoch) -> bool {
+        let ids: Vec<ReplicaId> = self.origins.values().cloned().collect();
+        let mut has_changed = false;
+        for id in &ids {
+            has_changed |= self.end_migration(id, Ending::Moved).is_some();
+            let Some(&replica) = self.replica(id) else { continue };
+            let phase = match replica.phase {
+                Phase::Draining => None,
+                Phase::Starting if replica.origin > since => Some(Phase::Healthy),
+                _ => continue,
+            };
+            let seen = Observation { epoch: replica.epoch, phase, restarts: 0, last_exit: None };
+            has_changed |= self.observe(replica.node, &seen).is_some();
+        }
+        self.admit_nominees();
+        has_changed
+    }
+}
