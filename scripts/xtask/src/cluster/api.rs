@@ -76,6 +76,11 @@ impl Nodes {
         self.ports.sort_unstable();
     }
 
+    /// Asks the node with this HTTP port first, if it is running.
+    pub(super) fn prefer(&mut self, port: u16) {
+        self.ports.sort_by_key(|other| *other != port);
+    }
+
     /// The HTTP port that has served the latest request.
     pub(super) fn latest(&self) -> u16 {
         self.ports[0]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use redis::{Client, Connection, ConnectionAddr, ConnectionInfo, IntoConnectionInfo};
 use serde_json::Value;
+use ureq::http::{Request, Response};
 
 /// Connects to the Redis port of a node.
 ///
@@ -62,6 +63,39 @@ pub fn request(
         None => agent.get(url).call(),
     };
     status_and_text(response)
+}
+
+/// Sends a request without a body to the HTTP port of a node, and returns the whole response.
+///
+/// # Errors
+/// If there is none in time.
+pub fn exchange(
+    agent: &ureq::Agent,
+    method: &str,
+    port: u16,
+    path: &str,
+) -> anyhow::Result<Response<Vec<u8>>> {
+    let request = Request::builder().method(method).uri(format!("http://127.0.0.1:{port}{path}"));
+    let response = match method {
+        "GET" | "DELETE" => agent.run(request.body(())?),
+        _ => agent.run(request.body("")?),
+    };
+    let (head, mut body) = response.context("no answer on the node's HTTP port")?.into_parts();
+    Ok(Response::from_parts(head, body.read_to_vec()?))
+}
+
+/// The same for a single request, with the status and the text of the response.
+///
+/// # Errors
+/// If there is none in time.
+pub fn call(
+    method: &str,
+    port: u16,
+    path: &str,
+    timeout: Duration,
+) -> anyhow::Result<(u16, String)> {
+    let response = exchange(&agent(timeout), method, port, path)?;
+    Ok((response.status().as_u16(), String::from_utf8(response.into_body())?))
 }
 
 /// An HTTP client for nodes, to which no status is an error.

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use lexopt::prelude::*;
 use vswitch::control::Request;
 
+use super::containers::Patience;
 use super::mesh::{Apply, Command};
 use super::traces::{Format, Query};
 use super::up::Options;
@@ -29,8 +30,8 @@ const USAGE: &str = "\
   down [--wipe]
   status [--json] [--check]
   list
-  add [--json]
-  remove NODE [--keep-disk]
+  add [--append 'WORD...'] [--json]
+  remove NODE [--keep-disk] [--wait SECONDS] [--force]
   trace [ID] [--json] [--format NAME] [--output FILE]
   start NODE
   stop NODE
@@ -58,6 +59,8 @@ const USAGE: &str = "\
   ps [--json]
   logs NAME[/N] [-f]
   snapshot NAME[/N] [--output FILE] [--json]
+  migrate NAME[/N] [--to NODE] [--dry-run] [--json]
+  drain NODE [--wait SECONDS] [--undo] [--dry-run] [--json]
   rm NAME
   images [--json]
 ";
@@ -83,8 +86,8 @@ pub(super) enum Action {
     Kill { node: String },
     Stop { node: String },
     Start { node: String },
-    Add { is_json: bool },
-    Remove { node: String, keeps_disk: bool },
+    Add { is_json: bool, settings: String },
+    Remove { node: String, keeps_disk: bool, patience: Patience },
     Pause { node: String },
     Resume { node: String },
     Fault(Request),
@@ -107,6 +110,9 @@ struct Arguments {
     trace: Query,
     apply: Apply,
     run: super::containers::Run,
+    patience: Patience,
+    to: Option<String>,
+    undo: bool,
     /// A file for `trace` and `snapshot`, and a syntax for `get`.
     output: Option<PathBuf>,
     config: Option<PathBuf>,
@@ -205,9 +211,11 @@ impl Arguments {
             "dry-run" => self.apply.is_dry_run = true,
             "prune" => self.apply.prunes = true,
             "timeout" => self.apply.timeout_s = Some(parser.value()?.parse_with(parse_timeout)?),
-            "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" | "files" => {
-                self.take_run_option(option, parser)?;
-            }
+            _ if containers::is_run_option(option) => self.take_run_option(option, parser)?,
+            "wait" => self.patience.wait_s = parser.value()?.parse()?,
+            "force" => self.patience.is_forced = true,
+            "to" => self.to = Some(parser.value()?.string()?),
+            "undo" => self.undo = true,
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
             "keep-disk" => self.keeps_disk = true,
@@ -320,7 +328,9 @@ impl Arguments {
             "kill" => Action::Kill { node },
             "stop" => Action::Stop { node },
             "start" => Action::Start { node },
-            "remove" => Action::Remove { node, keeps_disk: self.keeps_disk },
+            "remove" => {
+                Action::Remove { node, keeps_disk: self.keeps_disk, patience: self.patience }
+            }
             "pause" => Action::Pause { node },
             _ => Action::Resume { node },
         }
@@ -336,7 +346,9 @@ impl Arguments {
             "status" => Action::Status { is_json: self.is_json, is_check: self.is_check },
             "net" => Action::Net { is_json: self.is_json },
             "heal" => Action::Fault(Request::Heal),
-            "add" => Action::Add { is_json: self.is_json },
+            "add" => {
+                Action::Add { is_json: self.is_json, settings: self.up.append.unwrap_or_default() }
+            }
             "allowed" => Action::Allowed { is_json: self.is_json },
             "list" => Action::List,
             _ => Action::Help,
@@ -367,15 +379,20 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "wipe" => &["down"],
         "json" => &[
             "status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images",
-            "snapshot",
+            "snapshot", "migrate", "drain",
         ],
-        "replicas" | "cpu" | "env" | "restart" | "check-path" | "no-port" | "files" => &["run"],
+        _ if containers::is_run_option(option) => &["run"],
+        "append" => &["up", "add"],
+        "wait" => &["drain", "remove"],
+        "undo" => &["drain"],
+        "to" => &["migrate"],
         "memory" => &["up", "run"],
         "format" => &["trace"],
         "output" => &["trace", "get", "snapshot"],
-        "dry-run" | "prune" | "timeout" => &["apply"],
+        "dry-run" => &["apply", "run", "migrate", "drain"],
+        "prune" | "timeout" => &["apply"],
         "check" => &["status"],
-        "keep-disk" => &["remove"],
+        "keep-disk" | "force" => &["remove"],
         "follow" => &["logs"],
         "stop" => &["capture"],
         "one-way" | "drop" | "duplicate" | "delay" | "jitter" => &["link"],
@@ -440,7 +457,7 @@ mod tests {
         assert!(matches!(removal, Action::Remove { keeps_disk: true, .. }));
         let status = action("status --check").unwrap();
         assert!(matches!(status, Action::Status { is_json: false, is_check: true }));
-        assert!(matches!(action("add --json").unwrap(), Action::Add { is_json: true }));
+        assert!(matches!(action("add --json").unwrap(), Action::Add { is_json: true, .. }));
         assert!(matches!(action("logs 2 -f").unwrap(), Action::Logs { follow: true, .. }));
     }
 

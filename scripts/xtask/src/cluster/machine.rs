@@ -178,7 +178,7 @@ fn settings(description: &Description, node: u16, format: Format, contact: Optio
         description.id,
         clock::since_1970().as_millis(),
         super::tracing::settings(description),
-        description.append
+        super::append::of_node(&description.append, node)
     )
 }
 

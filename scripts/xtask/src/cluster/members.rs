@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::Value;
 
+use super::containers::{Patience, drain};
 use super::state::{Description, Folder};
 use super::up::NODES_MAX;
-use super::{change, client, console, disks, is_running, launch, machine, network, status};
+use super::{append, change, client, console, disks, is_running, launch, machine, network, status};
 use crate::{interrupt, script};
 
 /// The highest node number: it is the last byte of the node's IP address.
@@ -18,8 +19,8 @@ pub(super) const NUMBER_MAX: u16 = 254;
 const NO_PROGRESS_MAX: Duration = Duration::from_secs(120);
 
 /// Adds a node and prints its status.
-pub(super) fn add(folder: Folder, is_json: bool) -> anyhow::Result<()> {
-    let (description, node) = add_one(folder)?;
+pub(super) fn add(folder: Folder, settings: &str, is_json: bool) -> anyhow::Result<()> {
+    let (description, node) = add_with(folder, settings)?;
     let status = status::of_one(&description, node);
     match is_json {
         true => {
@@ -35,6 +36,10 @@ pub(super) fn add(folder: Folder, is_json: bool) -> anyhow::Result<()> {
 /// # Errors
 /// If it does not become a member. It is removed again.
 pub fn add_one(folder: Folder) -> anyhow::Result<(Description, u16)> {
+    add_with(folder, "")
+}
+
+fn add_with(folder: Folder, settings: &str) -> anyhow::Result<(Description, u16)> {
     let (folder, mut description) = change(folder)?;
     interrupt::watch()?;
     anyhow::ensure!(
@@ -55,6 +60,7 @@ pub fn add_one(folder: Folder) -> anyhow::Result<(Description, u16)> {
     // Saved first, so that the number is not reused even if the rest fails.
     description.nodes.insert(node);
     description.next_node += 1;
+    append::extend(&mut description.append, node, settings);
     folder.save(&description)?;
     if let Err(error) = boot(&description, node) {
         roll_back(&folder, &mut description, node)?;
@@ -119,7 +125,7 @@ fn describe(node: u16, raft: Option<&Value>) -> String {
 fn roll_back(folder: &Folder, description: &mut Description, node: u16) -> anyhow::Result<()> {
     launch::kill_nodes([node].into_iter())?;
     // If no other node answers, the user has to repeat the removal.
-    match leave_cluster(description, node) {
+    match find_member(description, node).and_then(|asked| leave_cluster(asked, node)) {
         Ok(()) => forget(folder, description, node, true),
         Err(_) => {
             let remove = script::on_this_cluster(&format!("remove {node}"));
@@ -130,11 +136,17 @@ fn roll_back(folder: &Folder, description: &mut Description, node: u16) -> anyho
 }
 
 /// Removes a node from the cluster, and its machine.
-pub(super) fn remove(folder: Folder, node: &str, keeps_disk: bool) -> anyhow::Result<()> {
+pub(super) fn remove(
+    folder: Folder,
+    node: &str,
+    keeps_disk: bool,
+    patience: Patience,
+) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
     let node = description.parse_node(node)?;
     interrupt::watch()?;
-    leave_cluster(&description, node)?;
+    let asked = find_member(&description, node)?;
+    drain::and_then(&description, asked, node, patience, &|| leave_cluster(asked, node))?;
     // The node is no longer a member, so the rest is done even after an interrupt.
     if is_running(node) {
         launch::stop_node(node)?;
@@ -148,9 +160,8 @@ pub(super) fn remove(folder: Folder, node: &str, keeps_disk: bool) -> anyhow::Re
     Ok(())
 }
 
-/// Removes a node from the membership, if it is a member.
-fn leave_cluster(description: &Description, node: u16) -> anyhow::Result<()> {
-    let asked = find_member(description, node)?;
+/// Asks a member to remove a node from the membership, if it is in that.
+fn leave_cluster(asked: u16, node: u16) -> anyhow::Result<()> {
     let mut membership = membership(asked, node)?;
     if membership.is_none() && is_running(node) {
         // It may be joining; killing it ends that.

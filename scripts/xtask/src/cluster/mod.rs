@@ -3,6 +3,7 @@
 pub mod accel;
 mod allowed;
 mod api;
+mod append;
 pub mod client;
 mod command_line;
 mod config;
@@ -86,8 +87,10 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             writeln!(std::io::stdout(), "stopped node {node}")?;
         }
         Action::Start { node } => start(folder, &node)?,
-        Action::Add { is_json } => members::add(folder, is_json)?,
-        Action::Remove { node, keeps_disk } => members::remove(folder, &node, keeps_disk)?,
+        Action::Add { is_json, settings } => members::add(folder, &settings, is_json)?,
+        Action::Remove { node, keeps_disk, patience } => {
+            members::remove(folder, &node, keeps_disk, patience)?
+        }
         Action::Pause { node } => pause(&enter(&folder)?, &node)?,
         Action::Resume { node } => control(&enter(&folder)?, &node, "cont", "resumed")?,
         Action::Fault(request) => {

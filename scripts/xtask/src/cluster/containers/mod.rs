@@ -1,7 +1,9 @@
 //! The commands for containers and their images.
 
+pub(super) mod drain;
 mod image;
 mod logs;
+mod migrate;
 mod run;
 mod snapshot;
 mod stacks;
@@ -17,6 +19,8 @@ use super::api::{self, Answer};
 use super::state::{Description, Folder};
 use super::{client, enter, status};
 use crate::script;
+pub(super) use drain::{Drain, Patience};
+pub(super) use migrate::Migrate;
 pub(super) use run::Run;
 pub(super) use snapshot::Snapshot;
 
@@ -31,6 +35,8 @@ pub(super) enum Command {
     Logs { name: Name, replica: Option<u16>, follow: bool },
     Remove(Name),
     Snapshot(Snapshot),
+    Migrate(Migrate),
+    Drain(Drain),
 }
 
 pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
@@ -46,6 +52,8 @@ pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
             logs::show(&description, name, *replica, *follow)
         }
         Command::Snapshot(command) => snapshot::take(&description, command),
+        Command::Migrate(command) => migrate::run(&description, command),
+        Command::Drain(command) => drain::run(&description, command),
         Command::Remove(name) => remove(&description, name),
     }
 }
@@ -53,9 +61,8 @@ pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
 fn remove(description: &Description, name: &Name) -> anyhow::Result<()> {
     let mut deleted = Vec::new();
     for kind in ["container", "image"] {
-        let url = |port| format!("http://127.0.0.1:{port}/v1/{kind}s/{name}");
-        let request =
-            |port| client::status_and_text(client::agent(ANSWER_WITHIN).delete(url(port)).call());
+        let path = format!("/v1/{kind}s/{name}");
+        let request = |port| client::call("DELETE", port, &path, ANSWER_WITHIN);
         if document(api::send(description, request)?)?["result"] != "unchanged" {
             deleted.push(kind);
         }
@@ -66,6 +73,32 @@ fn remove(description: &Description, name: &Name) -> anyhow::Result<()> {
         script::on_this_cluster("ps")
     );
     Ok(writeln!(stdout(), "deleted {} '{name}'", deleted.join(" and "))?)
+}
+
+/// Prints what a change would do. It fails if a replica would wait, or stay on a node that is drained.
+fn show_dry_run(report: &Value, is_json: bool) -> anyhow::Result<()> {
+    let problems: Vec<_> =
+        rows(report, "problems").iter().map(|it| sentence(it, "container")).collect();
+    if is_json {
+        writeln!(stdout(), "{report}")?;
+    } else {
+        let steps =
+            if rows(report, "steps").is_empty() { String::new() } else { to_tables(report) };
+        let result = report["result"].as_str().unwrap_or_default();
+        write!(stdout(), "dry run, nothing has changed; the result would be '{result}'\n{steps}")?;
+    }
+    anyhow::ensure!(problems.is_empty(), "{}", problems.join("\n"));
+    Ok(())
+}
+
+fn rows<'a>(report: &'a Value, listing: &str) -> &'a [Value] {
+    report[listing].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The subject of a row, and its problem.
+fn sentence(row: &Value, subject: &str) -> String {
+    let text = |key: &str| row[key].as_str();
+    format!("{}: {}", text(subject).unwrap_or("?"), text("problem").unwrap_or("not done yet"))
 }
 
 fn document(answer: Answer) -> anyhow::Result<Value> {
@@ -85,7 +118,8 @@ fn refusal(text: &str) -> anyhow::Error {
 }
 
 /// The listings of a report, and their columns.
-const TABLES: [(&str, &[&str]); 3] = [
+const TABLES: [(&str, &[&str]); 4] = [
+    ("steps", &["replica", "action", "node"]),
     ("containers", &["name", "condition", "ready", "wanted", "revision", "problem"]),
     ("replicas", &["replica", "node", "phase", "revision", "restarts", "last_exit"]),
     ("images", &["name", "size_bytes", "nodes", "digest"]),

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use crypto::Digest;
 use mesh::config::Name;
 use serde_json::{Value, json};
 
-use super::{ANSWER_WITHIN, document, image};
+use super::{ANSWER_WITHIN, document, image, show_dry_run};
 use crate::cluster::api::{Answer, Nodes};
 use crate::cluster::client;
 use crate::cluster::launch::Progress;
@@ -28,37 +29,31 @@ const STALL_MAX: Duration = Duration::from_secs(90);
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Run {
     pub(in crate::cluster) name: Option<String>,
-    pub(in crate::cluster) arguments: Vec<String>,
-    pub(in crate::cluster) environment: Vec<(String, String)>,
     pub(in crate::cluster) files: Option<PathBuf>,
-    pub(in crate::cluster) replicas: Option<u16>,
-    pub(in crate::cluster) memory_mib: Option<u32>,
-    pub(in crate::cluster) cpu_millis: Option<u64>,
-    pub(in crate::cluster) restart: Option<String>,
-    pub(in crate::cluster) check_path: Option<String>,
-    pub(in crate::cluster) has_no_port: bool,
+    /// The container's JSON, without the image. Null stands for the default.
+    pub(in crate::cluster) fields: Value,
+    pub(in crate::cluster) is_dry_run: bool,
 }
 
 impl Run {
-    fn specification(&self, image: String) -> Value {
-        let environment: Value = self.environment.iter().cloned().collect();
-        let mut body =
-            json!({ "image": image, "arguments": self.arguments, "environment": environment });
-        let optional = [
-            (&["replicas"][..], self.replicas.map(Value::from)),
-            (&["restart"], self.restart.clone().map(Value::from)),
-            (&["ports"], self.has_no_port.then(|| json!([]))),
-            (&["check", "path"], self.check_path.clone().map(Value::from)),
-            (&["resources", "cpu_millis"], self.cpu_millis.map(Value::from)),
-            (
-                &["resources", "memory_bytes"],
-                self.memory_mib.map(|mib| (u64::from(mib) << 20).into()),
-            ),
-        ];
-        for (path, value) in optional {
-            if let Some(value) = value {
-                *path.iter().fold(&mut body, |object, key| &mut object[key]) = value;
-            }
+    pub(in crate::cluster) fn field(&mut self, path: &[&str]) -> &mut Value {
+        path.iter().fold(&mut self.fields, |object, key| &mut object[key])
+    }
+
+    /// Adds a word to a list.
+    pub(in crate::cluster) fn push(&mut self, path: &[&str], word: String) {
+        match self.field(path) {
+            Value::Array(words) => words.push(word.into()),
+            field => *field = json!([word]),
+        }
+    }
+
+    pub(in crate::cluster) fn specification(&self, image: String) -> Value {
+        let mut body = self.fields.clone();
+        body["image"] = image.into();
+        if body["resources"].get("gpus").is_none() && body["resources"].get("gpu_millis").is_some()
+        {
+            body["resources"]["gpus"] = 1.into();
         }
         body
     }
@@ -72,17 +67,22 @@ pub(super) fn run(
 ) -> anyhow::Result<()> {
     let image = image::build(file, run.files.as_deref())?;
     let nodes = &mut Nodes::find(description)?;
+    if run.is_dry_run {
+        let path = format!("/v1/containers/{name}?dry_run=true&image_bytes={}", image.len());
+        let body = run.specification(format!("{name}@sha256:{}", Digest::of(&image))).to_string();
+        return show_dry_run(&document(nodes.ask(&path, Some(&body))?)?, false);
+    }
     let digest = upload(nodes, &image, name).with_context(|| match &run.files {
         Some(files) => format!("{} with the files in {}", file.display(), files.display()),
         None => file.display().to_string(),
     })?;
     let body = run.specification(format!("{name}@{digest}")).to_string();
     let answer = document(nodes.ask(&format!("/v1/containers/{name}"), Some(&body))?)?;
-    if run.replicas == Some(0) {
+    if run.fields["replicas"] == 0 {
         return Ok(writeln!(stdout(), "container '{name}' has no replicas")?);
     }
-    let update = answer["revision"].as_u64();
-    if wait(nodes, name, update)? && !run.has_no_port {
+    let (update, has_port) = (answer["revision"].as_u64(), run.fields["ports"].is_null());
+    if wait(nodes, name, update)? && has_port {
         // The node that is suggested is one that knows an instance.
         nodes.prefer_first();
         wait_for_instance(nodes, name)?;
@@ -90,7 +90,7 @@ pub(super) fn run(
         std::thread::sleep(WATCH_FOR);
     }
     // It may have failed right after its start.
-    if wait(nodes, name, update)? && !run.has_no_port {
+    if wait(nodes, name, update)? && has_port {
         let is_asked = |node: &u16| description.http_port(*node) == nodes.latest();
         let port = description.mesh_port(description.node_numbers().find(is_asked).unwrap_or(1));
         writeln!(

@@ -105,22 +105,18 @@ fn find_replica(status: &Value, name: &Name, wanted: Option<u16>) -> anyhow::Res
 }
 
 impl Owner {
-    fn request(&self, is_post: bool, path: &str) -> anyhow::Result<Response<Vec<u8>>> {
-        let url = format!("http://127.0.0.1:{}{path}", self.port);
-        let response =
-            if is_post { self.agent.post(url).send(&[][..]) } else { self.agent.get(url).call() };
-        let (head, mut body) = response.context("no answer on its HTTP port")?.into_parts();
-        Ok(Response::from_parts(head, body.read_to_vec()?))
+    fn request(&self, method: &str, path: &str) -> anyhow::Result<Response<Vec<u8>>> {
+        client::exchange(&self.agent, method, self.port, path)
     }
 
     fn capture(&self, name: &Name, number: u16) -> anyhow::Result<Captured> {
         let path = format!("/v1/containers/{name}/snapshot?replica={number}");
         let (mut captured, mut progress) = (Captured::default(), Progress::new());
-        let mut response = self.request(true, &path)?;
+        let mut response = self.request("POST", &path)?;
         while response.status() == 503 && progress.elapsed() < BUSY_MAX {
             progress.show(String::from_utf8_lossy(response.body()).trim_end());
             std::thread::sleep(RETRY_AFTER);
-            response = self.request(true, &path)?;
+            response = self.request("POST", &path)?;
         }
         loop {
             captured.parts.extend_from_slice(content(&response)?);
@@ -135,14 +131,14 @@ impl Owner {
             if let mib @ 1.. = (captured.parts.len() >> 20) / 8 * 8 {
                 progress.show(&format!("{mib} MiB are copied"));
             }
-            response = self.request(true, &format!("{path}&next={next}"))?;
+            response = self.request("POST", &format!("{path}&next={next}"))?;
         }
     }
 
     fn image(&self, digest: &str) -> anyhow::Result<Vec<u8>> {
         let mut image = Vec::new();
         for number in 0.. {
-            let response = self.request(false, &format!("/v1/images/{digest}/blocks/{number}"))?;
+            let response = self.request("GET", &format!("/v1/images/{digest}/blocks/{number}"))?;
             if response.status() == 404 && number > 0 {
                 break;
             }

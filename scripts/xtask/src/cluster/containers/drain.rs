@@ -1,0 +1,247 @@
+//! `drain NODE`: moves replicas, images and connections off a node. `remove` does the same first.
+
+use std::io::{Write, stdout};
+use std::time::Duration;
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use super::{document, rows, sentence, show_dry_run};
+use crate::cluster::api::{Answer, Nodes};
+use crate::cluster::launch::Progress;
+use crate::cluster::state::Description;
+use crate::cluster::{client, is_running};
+use crate::{interrupt, script};
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(50);
+/// An error names at most so many replicas and images.
+const NAMED_MAX: usize = 10;
+
+/// The arguments of the command.
+#[derive(Debug)]
+pub(in crate::cluster) struct Drain {
+    pub(in crate::cluster) node: String,
+    pub(in crate::cluster) wait_s: u32,
+    pub(in crate::cluster) undo: bool,
+    pub(in crate::cluster) is_dry_run: bool,
+    pub(in crate::cluster) is_json: bool,
+}
+
+/// How long `remove` waits for a node to be drained, and whether it goes on if that fails.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cluster) struct Patience {
+    pub(in crate::cluster) wait_s: u32,
+    pub(in crate::cluster) is_forced: bool,
+}
+
+impl Default for Patience {
+    fn default() -> Patience {
+        Patience { wait_s: 60, is_forced: false }
+    }
+}
+
+/// The node that is drained, and those that can be asked about it.
+struct Target {
+    node: u16,
+    port: u16,
+    nodes: Nodes,
+}
+
+impl Target {
+    fn find(description: &Description, node: u16) -> anyhow::Result<Target> {
+        Ok(Target { node, port: description.http_port(node), nodes: Nodes::find(description)? })
+    }
+
+    /// Only the node itself knows its connections, so it is asked first.
+    fn ask(&mut self, method: &str, query: &str) -> anyhow::Result<Answer> {
+        let path = format!("/v1/schedule/nodes/{}/drain{query}", self.node);
+        self.nodes.prefer(self.port);
+        self.nodes.send(|port| client::call(method, port, &path, ANSWER_WITHIN))
+    }
+
+    /// Waits until nothing is left on the node or the time is up, and returns what is left then.
+    fn wait(&mut self, wait_s: u32) -> anyhow::Result<Value> {
+        let mut progress = Progress::new();
+        loop {
+            interrupt::check()?;
+            let status = document(self.ask("GET", "")?)?;
+            anyhow::ensure!(status["draining"] == true, "someone else has ended the draining");
+            if status["done"] == true || progress.elapsed().as_secs() >= wait_s.into() {
+                return Ok(status);
+            }
+            progress.show(&summary(&status));
+            std::thread::sleep(PAUSE);
+        }
+    }
+
+    fn command(&self, name: &str, options: &str) -> String {
+        script::on_this_cluster(&format!("{name} {}{options}", self.node))
+    }
+
+    /// Fails unless the node can go without a loss, or the user accepts that.
+    fn check_removal(&self, status: &Value, is_forced: bool) -> anyhow::Result<()> {
+        let (node, Some(losses)) = (self.node, leftovers(status, true)) else { return Ok(()) };
+        let remedy = if status["live"] == true { "make room for that" } else { "start the node" };
+        anyhow::ensure!(
+            is_forced,
+            "node {node} is not removed, because this would be lost:{losses}\nEither {remedy}, or run '{}'",
+            self.command("remove", " --force --wait 0")
+        );
+        eprintln!("this is lost with node {node}:{losses}");
+        Ok(())
+    }
+}
+
+pub(super) fn run(description: &Description, command: &Drain) -> anyhow::Result<()> {
+    let node = description.parse_node(&command.node)?;
+    let mut target = Target::find(description, node)?;
+    let say = |report: &Value, text: String| {
+        writeln!(stdout(), "{}", if command.is_json { report.to_string() } else { text })
+    };
+    let method = if command.undo { "DELETE" } else { "PUT" };
+    let answer = match target.ask(method, &format!("?dry_run={}", command.is_dry_run))? {
+        Answer::NotFound(text) if text.contains("nothing to drain") => {
+            let report = json!({ "node": node, "draining": false, "done": true });
+            return Ok(say(
+                &report,
+                format!("node {node} has nothing to drain: it has never run containers"),
+            )?);
+        }
+        answer => document(answer)?,
+    };
+    if command.is_dry_run {
+        return show_dry_run(&answer, command.is_json);
+    } else if command.undo {
+        let state = if answer["result"] == "unchanged" {
+            "was not drained"
+        } else {
+            "takes replicas again"
+        };
+        return Ok(say(&answer, format!("node {node} {state}"))?);
+    }
+    interrupt::watch()?;
+    let undo = target.command("drain", " --undo");
+    let mut status = target
+        .wait(command.wait_s)
+        .with_context(|| format!("node {node} may still be draining ('{undo}' ends that)"))?;
+    let closed = status["connections"].as_u64().unwrap_or(0);
+    if closed > 0 {
+        document(target.ask("PUT", "?close=true")?)?;
+        eprintln!("closed {} after {} s", count(closed as usize, "connection"), command.wait_s);
+        status["connections"] = 0.into();
+    }
+    let left = leftovers(&status, false);
+    (status["closed_connections"], status["done"]) = (closed.into(), left.is_none().into());
+    if command.is_json || left.is_none() {
+        say(&status, format!("drained node {node}; it gets no replicas until '{undo}'"))?;
+    }
+    left.map_or(Ok(()), |left| {
+        anyhow::bail!(
+            "after {} s, node {node} still has:{left}\nIt goes on draining. Wait with '{}', make room with \
+             '{}', or give up with '{undo}'",
+            command.wait_s,
+            target.command("drain", ""),
+            script::on_this_cluster("add")
+        )
+    })
+}
+
+/// Drains a node if it has a lease, and then removes it with `remove`. `asked` is another member that runs.
+pub(in crate::cluster) fn and_then(
+    description: &Description,
+    asked: u16,
+    node: u16,
+    patience: Patience,
+    remove: &dyn Fn() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    // This needs no majority, and it is all that a cluster without containers has to answer.
+    let schedule = client::page(description.http_port(asked), "/v1/schedule");
+    if schedule.is_ok_and(|status| status["joined"] != true) {
+        return remove();
+    }
+    let mut target = Target::find(description, node)?;
+    let before = match target.ask("GET", "") {
+        Ok(Answer::Document(status)) => status,
+        Err(error) if !patience.is_forced => return Err(error),
+        _ => return remove(),
+    };
+    if before["live"] != true || !is_running(node) {
+        // Its replicas have ended with it, and start elsewhere in any case.
+        target.check_removal(&json!({ "images": before["images"] }), patience.is_forced)?;
+        return remove();
+    }
+    document(target.ask("PUT", "")?)?;
+    let result = target.wait(patience.wait_s).and_then(|status| {
+        target.check_removal(&status, patience.is_forced)?;
+        if let Some(open @ 1..) = status["connections"].as_u64() {
+            eprintln!("closing {}", count(open as usize, "connection"));
+            document(target.ask("PUT", "?close=true")?)?;
+        }
+        remove()
+    });
+    if result.is_err() && before["draining"] != true && target.ask("DELETE", "").is_err() {
+        eprintln!(
+            "node {node} is still draining; '{}' ends that",
+            target.command("drain", " --undo")
+        );
+    }
+    result
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// What a node is waiting for, in one line.
+fn summary(status: &Value) -> String {
+    let (replicas, connections) =
+        (rows(status, "replicas"), status["connections"].as_u64().unwrap_or(0));
+    let counts = [
+        (replicas.len(), "replica"),
+        (rows(status, "images").len(), "image"),
+        (connections as usize, "connection"),
+    ];
+    let counts: Vec<_> = counts.iter().filter(|it| it.0 > 0).map(|it| count(it.0, it.1)).collect();
+    let stuck = replicas.iter().find(|it| it["problem"].is_string());
+    let stuck = stuck.map(|it| format!(" ({})", sentence(it, "replica"))).unwrap_or_default();
+    format!("waiting for {}{stuck}", counts.join(", "))
+}
+
+/// A line for each replica that is left, and for each image that lacks copies, or has `only_last` copies.
+fn leftovers(status: &Value, only_last: bool) -> Option<String> {
+    let replicas =
+        rows(status, "replicas").iter().map(|it| format!("replica {}", sentence(it, "replica")));
+    let images = rows(status, "images").iter().filter(|it| !only_last || it["other_copies"] == 0);
+    let mut lines: Vec<_> =
+        replicas.chain(images.map(|it| format!("image {}", sentence(it, "image")))).collect();
+    if let more @ 1.. = lines.len().saturating_sub(NAMED_MAX) {
+        lines.splice(NAMED_MAX.., [format!("and {more} more")]);
+    }
+    (!lines.is_empty()).then(|| lines.iter().flat_map(|line| ["\n  ", line]).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_left_is_named_with_its_problem() {
+        let mut status = json!({
+            "connections": 2,
+            "replicas": [{"replica": "a/1", "problem": null}, {"replica": "b/1", "problem": "no room"}],
+            "images": [{"image": "a", "other_copies": 1, "problem": "too few"}],
+        });
+        assert_eq!(
+            summary(&status),
+            "waiting for 2 replicas, 1 image, 2 connections (b/1: no room)"
+        );
+        let replicas = "\n  replica a/1: not done yet\n  replica b/1: no room";
+        assert_eq!(leftovers(&status, true).unwrap(), replicas);
+        assert_eq!(leftovers(&status, false).unwrap(), format!("{replicas}\n  image a: too few"));
+        for (replicas, lines) in [(0, 0), (NAMED_MAX, NAMED_MAX), (500, NAMED_MAX + 1)] {
+            status["replicas"] = vec![json!({"replica": "a/1"}); replicas].into();
+            assert_eq!(leftovers(&status, true).unwrap_or_default().matches('\n').count(), lines);
+        }
+    }
+}
