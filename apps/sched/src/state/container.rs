@@ -276,7 +276,7 @@ impl Container {
     }
 
     /// How many of the wanted replicas of the target revision have no node.
-    pub(crate) fn unplaced(&self) -> u16 {
+    pub fn unplaced(&self) -> u16 {
         self.policy.replicas.saturating_sub(self.current().count() as u16)
     }
 

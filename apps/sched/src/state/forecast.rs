@@ -6,8 +6,11 @@ use super::{Command, Effect, Ending, Observation, Outcome, Phase, State, Step};
 use crate::{Epoch, ReplicaId};
 
 impl State {
-    /// Applies a command as if it came next, and no time had passed.
-    pub(crate) fn suppose(&mut self, command: &Command) -> Outcome {
+    /// Applies a command as if it came next, and no time had passed. That is only for copies of the state.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn suppose(&mut self, command: &Command) -> Outcome {
         self.apply(&command.encode(), self.index.next(), self.clock_ms)
     }
 

@@ -12,6 +12,8 @@ use sched::{Name, NodeKey};
 
 use crate::service::{ErrorCode, Request, ServiceError};
 
+pub(super) const NO_NODE: ServiceError =
+    ServiceError::new(ErrorCode::Invalid, "nodes have numbers from 1 to 254");
 const DRY_RUN: &str = "dry_run=true";
 
 pub(super) fn invalid(text: impl core::fmt::Display) -> ServiceError {
@@ -169,7 +171,7 @@ pub(super) fn of_shell(request: Request) -> Option<Request> {
 pub(super) fn node(request: &Request) -> Result<NodeKey, ServiceError> {
     let word = request.arguments.first().map_or(&[][..], |word| word);
     let id = String::from_utf8_lossy(word).parse::<NodeId>();
-    id.map(NodeKey::from).map_err(|_| invalid("nodes have numbers from 1 to 254"))
+    id.map(NodeKey::from).map_err(|_| NO_NODE)
 }
 
 pub(super) fn is_dry_run(request: &Request) -> bool {

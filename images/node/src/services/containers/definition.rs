@@ -42,6 +42,12 @@ pub(crate) const DEFINITION: Definition = Definition {
         ),
         ShellCommand::new("schedule nodes", "", "nodes", "what nodes have for containers, and use"),
         ShellCommand::new("schedule images", "", "images", "images and their copies"),
+        ShellCommand::new(
+            "schedule explain",
+            "NAME",
+            "explain",
+            "why replicas wait, or are where they are",
+        ),
         ShellCommand::new("schedule groups", "", "groups", "placement groups and their members"),
         ShellCommand::new(
             "schedule migration",
@@ -85,6 +91,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         Route::new("PUT", "/v1/containers/NAME", "container.put", arguments::of_container),
         change("DELETE", "/v1/containers/NAME", "container.delete"),
         route("GET", "/v1/containers/NAME/status", "containers"),
+        route("GET", "/v1/containers/NAME/explain", "explain"),
         Route::new("GET", "/v1/containers/NAME/logs", "logs", arguments::of_logs),
         Route::new("POST", "/v1/containers/NAME/snapshot", "snapshot", arguments::of_snapshot),
         Route::new("POST", "/v1/containers/NAME/migrate", "migrate", arguments::of_migration),

@@ -77,6 +77,7 @@ struct Containers {
     is_state_changed: bool,
     /// What the proxy was told.
     is_draining: bool,
+    endings: views::cluster::Endings,
     blobs: Blobs,
     uploads: Uploads,
     programs: Programs,
@@ -122,6 +123,7 @@ impl Containers {
             scheduler: Scheduler::new(config, *seed),
             is_state_changed: false,
             is_draining: false,
+            endings: Default::default(),
             blobs: Blobs::new(store),
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
@@ -162,6 +164,7 @@ impl Containers {
         self.tell_leader();
         self.conclude_uploads();
         self.follow_drain();
+        self.endings.follow(self.scheduler.state());
         let state = self.scheduler.state();
         self.logs.prune(state);
         self.fences.follow(state, &mut self.outbox);

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crypto::Digest;
 use net::http;
 use sched::state::{self, Command, Refusal, RefusalKind, Upload};
-use sched::{Name, status};
+use sched::{Name, explain, status};
 use shell::{Record, Report};
 
 use super::arguments;
@@ -186,6 +186,10 @@ impl Containers {
                 return Ok(json(&group.ok_or(NO_GROUP)?.to_json()));
             }
             ("settings.get", _) => return Ok(json(&state.settings().to_json())),
+            ("explain", name) => {
+                let found = name.and_then(|name| explain::container(state, name.as_str()));
+                views::explanations::container(&found.ok_or(NO_CONTAINER)?)
+            }
             ("nodes", _) => views::nodes(state),
             ("images", _) => views::images(state),
             ("groups", _) => views::placement::groups(state),

@@ -1,6 +1,7 @@
 //! A whole node with containers, and clients over TCP.
 
 mod health;
+mod scheduling;
 mod sharing;
 mod snapshots;
 mod telemetry;

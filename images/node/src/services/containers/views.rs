@@ -1,5 +1,7 @@
 //! Reports and metrics about containers.
 
+pub(super) mod cluster;
+pub(super) mod explanations;
 pub(super) mod placement;
 
 use alloc::format;
@@ -60,6 +62,9 @@ pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant)
         "Times that the lease has run out.",
         counters.lapses,
     );
+    if service.is_in_use() {
+        cluster::write_metrics(service.scheduler.state(), &service.endings, page);
+    }
     write_restarts(service, page);
     for (name, kind, help, value) in
         OF_REPLICAS.iter().filter(|_| service.runs.all().next().is_some())
@@ -103,7 +108,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         replicas.push([Value::text(&run.order.replica), fuel, memory, received, sent, unsupported]);
     }
     let status = service.scheduler.status(now);
-    Record::default()
+    cluster::status(service.scheduler.state())
         .with("controller", status.is_controller)
         .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
         .with("draining", service.is_draining)

@@ -98,7 +98,11 @@ fn rows<'a>(report: &'a Value, listing: &str) -> &'a [Value] {
 /// The subject of a row, and its problem.
 fn sentence(row: &Value, subject: &str) -> String {
     let text = |key: &str| row[key].as_str();
-    format!("{}: {}", text(subject).unwrap_or("?"), text("problem").unwrap_or("not done yet"))
+    format!(
+        "{}: {}",
+        text(subject).unwrap_or("?"),
+        text("problem").or(text("progress")).unwrap_or("not done yet")
+    )
 }
 
 fn document(answer: Answer) -> anyhow::Result<Value> {

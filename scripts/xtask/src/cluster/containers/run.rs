@@ -20,8 +20,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A program without a listener has no other way to show that it works.
 const WATCH_FOR: Duration = Duration::from_millis(250);
-/// How long a container may stay without room. Others may be draining.
-const PENDING_MAX: Duration = Duration::from_secs(3);
+/// How long a container may stay without room. After the first upload, nodes may still be joining.
+const BLOCKED_MAX: Duration = Duration::from_millis(500);
+const HEALTHY_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than an update takes to be rolled back.
 const STALL_MAX: Duration = Duration::from_secs(90);
 
@@ -148,22 +149,33 @@ fn wait(nodes: &mut Nodes, name: &Name, update: Option<u64>) -> anyhow::Result<b
         if started != last_change.0 {
             last_change = (started, progress.elapsed());
         }
-        let is_pending =
-            update.is_none() && container["problem"].is_string() && current.len() < wanted;
+        let stall = progress.elapsed() - last_change.1;
+        let is_pending = container["problem"].is_string() && current.len() < wanted;
+        let blockage =
+            if is_pending && stall >= BLOCKED_MAX { blockage(nodes, name)? } else { None };
+        // An update is rolled back in the end, unless room appears.
         anyhow::ensure!(
-            progress.elapsed() - last_change.1 < if is_pending { PENDING_MAX } else { STALL_MAX },
-            "{started} of {wanted} replicas have started: {problem}; the others wait (see '{}')",
-            script::on_this_cluster("ps")
+            stall < STALL_MAX && (blockage.is_none() || update.is_some()),
+            "{started} of {wanted} replicas have started: {problem}; the others wait (see '{}'){}",
+            script::on_this_cluster("ps"),
+            blockage.as_ref().map(|prospect| format!("\n{prospect}")).unwrap_or_default()
         );
-        progress.show(&format!("{started} of {wanted} replicas have started"));
+        let cause = blockage.map(|_| format!(": {problem}")).unwrap_or_default();
+        progress.show(&format!("{started} of {wanted} replicas have started{cause}"));
         pause(&progress);
     }
+}
+
+/// What the next replica waits for, unless the scheduler is making room for it.
+fn blockage(nodes: &mut Nodes, name: &Name) -> anyhow::Result<Option<String>> {
+    let report = document(nodes.ask(&format!("/v1/containers/{name}/explain"), None)?)?;
+    Ok(report["prospect"].as_str().filter(|_| report["blocked"] == true).map(String::from))
 }
 
 /// A replica gets requests once it has passed its check. One that never does shows in `ps`.
 fn wait_for_instance(nodes: &mut Nodes, name: &Name) -> anyhow::Result<()> {
     let progress = Progress::new();
-    while progress.elapsed() < PENDING_MAX {
+    while progress.elapsed() < HEALTHY_WITHIN {
         if let Answer::Document(health) = nodes.ask(&format!("/v1/mesh/health/{name}"), None)?
             && health["instances"][0].is_object()
         {

@@ -29,13 +29,19 @@ impl Containers {
     ) -> Result<(), ServiceError> {
         let (state, node) = (self.scheduler.state(), arguments::node(request)?);
         let (is_own, [is_dry_run, closes]) = (node == self.id.into(), arguments::numbers(request));
-        if !state.nodes().contains_key(&node) && request.command != "drain.delete" {
-            return Err(NOT_JOINED);
-        } else if closes == 1 && !is_own {
+        if closes == 1 && !is_own {
             return Err(ELSEWHERE);
         }
         let response = match command {
-            None => report(views::placement::drain(state, node, is_own.then(|| self.relayed()))),
+            None => report(
+                views::placement::drain(state, node, is_own.then(|| self.relayed()))
+                    .ok_or(NOT_JOINED)?,
+            ),
+            Some(Command::Cordon { is_cordoned: true, .. })
+                if !state.nodes().contains_key(&node) =>
+            {
+                return Err(NOT_JOINED);
+            }
             Some(command) if is_dry_run == 1 => changes::dry_run(state, request, &command)?,
             Some(command) => {
                 self.change(id, command);

@@ -1,13 +1,13 @@
 //! A request to migrate a replica, which is answered when the migration has ended.
 
 use base::{Duration, Instant};
-use sched::state::{self, Command, Ending, Measurement, Move, Spot, State};
-use sched::{Epoch, NodeKey, ReplicaId};
+use sched::state::{self, Command, Ending, Measurement, Move, State};
+use sched::{Epoch, NodeKey, ReplicaId, explain};
 use shell::{Record, Value};
 
 use super::super::outbox::Awaited;
 use super::super::{Containers, arguments};
-use super::{NO_CONTAINER, NO_REPLICA, Pending, changes, report};
+use super::{NO_CONTAINER, NO_REPLICA, Pending, report};
 use crate::service::{ErrorCode, Request, RequestId, Response, ServiceError};
 
 /// A node that is cut off would never learn the end.
@@ -74,26 +74,26 @@ impl Containers {
         let state = self.scheduler.state();
         let replicas = state.containers().get(&name).ok_or(NO_CONTAINER)?.replicas.iter();
         let wanted = replicas.filter(|(own, _)| number == 0 || u64::from(**own) == number);
-        let target = (node > 0).then(|| NodeKey(node.try_into().unwrap_or(u16::MAX)));
+        let target = (node > 0)
+            .then(|| node.try_into().map(NodeKey))
+            .transpose()
+            .map_err(|_| arguments::NO_NODE)?;
         // Without a number, it is the first that can migrate there.
         let rank = |it: &state::Replica| (state.hindrance(it).is_some(), Some(it.node) == target);
         let (&number, found) = wanted.min_by_key(|(_, it)| rank(it)).ok_or(NO_REPLICA)?;
-        if target.is_some_and(|node| !state.nodes().contains_key(&node)) {
-            return Err(ServiceError::of(
-                ErrorCode::Absent,
-                format_args!("node {node} has not joined the scheduler"),
-            ));
-        }
         let replica = ReplicaId { container: name, number };
-        let to = choose(state, &replica, target)?;
+        let to = explain::migration_target(state, &replica, target).map_err(|problem| {
+            ServiceError::of(
+                ErrorCode::Conflict,
+                format_args!("{replica} cannot migrate: {problem}"),
+            )
+        })?;
         let heading = heading(&replica, found.node, to.node.into());
-        let command = Command::Migrate { replica, to };
         if is_dry_run == 1 {
-            changes::try_on(&mut state.clone(), &command)?;
             self.outbox.respond(id, report(heading.with("result", "moved").with("dry_run", true)));
         } else {
             self.pending.insert(id, Pending::Migration(Wait::default()));
-            self.outbox.propose(Awaited::Request(id), command.encode());
+            self.outbox.propose(Awaited::Request(id), Command::Migrate { replica, to }.encode());
         }
         Ok(())
     }
@@ -114,22 +114,6 @@ impl Containers {
             wait.advance(state, now).map(|response| outbox.respond(*id, response)).is_none()
         });
     }
-}
-
-/// The wanted node, or else the one with the most CPU left.
-fn choose(state: &State, id: &ReplicaId, wanted: Option<NodeKey>) -> Result<Spot, ServiceError> {
-    let (room, replica) = (state.room(), state.replica(id).ok_or(NO_REPLICA)?);
-    let revision =
-        state.containers()[&id.container].revision(replica.revision).ok_or(NO_REPLICA)?;
-    let request = room.request(id, revision);
-    let fits = |(index, host): &(usize, &alloc::rc::Rc<sched::room::Host>)| match wanted {
-        Some(node) => host.key == node,
-        None => host.key != replica.node && request.check(*index, &room.free(host)).is_ok(),
-    };
-    let best =
-        room.hosts().iter().enumerate().filter(fits).max_by_key(|(_, it)| room.free(it).amounts);
-    let (_, host) = best.ok_or(ServiceError::new(ErrorCode::Conflict, "no other node has room"))?;
-    Ok(Spot { node: host.key, gpus: request.tightest_gpus(&room.free(host)) })
 }
 
 fn heading(replica: &ReplicaId, from: NodeKey, to: Option<NodeKey>) -> Record {

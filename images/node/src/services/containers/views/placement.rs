@@ -1,11 +1,14 @@
 //! Reports about groups, migrations and draining.
 
+use alloc::format;
 use alloc::string::ToString;
 
+use sched::explain::{self, Departure, Domain, GroupStatus, ScarceImage};
 use sched::state::State;
 use sched::{Name, NodeKey, PlacementGroup};
 use shell::{Listing, Record, Value};
 
+use super::explanations::constraint;
 use super::list;
 
 fn names(names: &[Name]) -> Value {
@@ -14,26 +17,28 @@ fn names(names: &[Name]) -> Value {
 
 pub(in super::super) fn groups(state: &State) -> Record {
     let mut groups = Listing::new(&[
-        "name",
-        "rule",
-        "domain",
-        "hard",
-        "members",
-        "members_min",
-        "near",
-        "apart",
+        "name", "rule", "domain", "hard", "members", "missing", "skew", "near", "apart", "broken",
+        "domains",
     ]);
-    for (name, roster) in state.room().groups() {
-        let group = &roster.group;
+    for GroupStatus { name, group, members, missing, domains, skew, broken } in
+        explain::groups(state)
+    {
+        let count = |Domain { label, node, members }: &Domain| match label {
+            Some(label) => format!("{label}:{members}"),
+            None => format!("{node}:{members}"),
+        };
         groups.push([
             Value::text(name),
             group.rule.map(PlacementGroup::as_str).into(),
             group.domain.as_ref().map(Value::text).into(),
             group.is_hard.into(),
-            state.members(name).into(),
-            group.members_min.into(),
+            members.into(),
+            missing.into(),
+            skew.into(),
             names(&group.near),
             names(&group.apart),
+            list(&mut broken.iter().map(|it| constraint(*it).into())),
+            list(&mut domains.iter().filter(|it| it.members > 0).map(count)),
         ]);
     }
     Record::default().with("groups", Value::Listing(groups))
@@ -82,18 +87,39 @@ pub(in super::super) fn migrations(state: &State) -> Record {
         .with("ended", Value::Listing(ended))
 }
 
-/// Only the node itself knows the `connections` that it relays.
-pub(in super::super) fn drain(state: &State, key: NodeKey, connections: Option<usize>) -> Record {
-    let node = &state.nodes()[&key];
-    let mut replicas = Listing::new(&["replica", "moving_to", "problem"]);
-    for id in node.replicas.values() {
-        let to = state.replica(id).and_then(|it| it.migration).map(|it| it.to.node.0);
-        replicas.push([Value::text(id), to.into(), Value::Null]);
+/// `None` if the node has not joined. Only the node itself knows the `connections` that it relays.
+pub(in super::super) fn drain(
+    state: &State,
+    key: NodeKey,
+    connections: Option<usize>,
+) -> Option<Record> {
+    let status = explain::drain(state, key)?;
+    let mut replicas = Listing::new(&["replica", "progress", "problem"]);
+    for (id, departure) in &status.replicas {
+        let text = Value::from(departure.map(Value::text));
+        replicas.push(match departure {
+            Some(Departure::Retries { .. } | Departure::Protected | Departure::Stuck { .. }) => {
+                [Value::text(id), Value::Null, text]
+            }
+            _ => [Value::text(id), text, Value::Null],
+        });
     }
-    Record::default()
+    let mut images = Listing::new(&["image", "other_copies", "problem"]);
+    for ScarceImage { digest, copies, wanted } in &status.images {
+        let name = state.image_names().iter().find(|(_, it)| it.current == Some(*digest));
+        images.push([
+            name.map_or(Value::text(format_args!("sha256:{digest}")), |(name, _)| {
+                Value::text(name)
+            }),
+            (*copies).into(),
+            Value::text(format_args!("other nodes have {copies} of {wanted} copies")),
+        ]);
+    }
+    let record = Record::default()
         .with("node", key.0)
-        .with("draining", node.is_cordoned)
-        .with("done", node.is_cordoned && node.replicas.is_empty() && connections.unwrap_or(0) == 0)
-        .with("connections", connections)
-        .with("replicas", Value::Listing(replicas))
+        .with("live", state.nodes()[&key].is_live)
+        .with("draining", status.is_cordoned)
+        .with("done", status.is_done() && connections.unwrap_or(0) == 0)
+        .with("connections", connections);
+    Some(record.with("replicas", Value::Listing(replicas)).with("images", Value::Listing(images)))
 }
