@@ -152,6 +152,11 @@ impl Process {
         Ok(())
     }
 
+    /// Whether a request to the store is unanswered. A restored process would repeat it.
+    pub fn awaits_store(&self) -> bool {
+        self.system.store.is_waiting()
+    }
+
     /// Sets its calendar, in nanoseconds since 1970: after a restore, or when the node's calendar is set.
     pub fn handle_calendar(&mut self, unix_nanos: u64, now: Instant) {
         self.system.advance(now);

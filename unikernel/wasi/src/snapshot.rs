@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! record   magic, version, the instance's record, phase, arguments, environment, clocks, random generator,
-//!          pending call, meter, log, descriptors, streams, request to the store, inodes, the digest of the
-//!          blocks' digests, and the digest of everything before it
+//!          pending call, meter, log, descriptors, streams, request to the store, inodes, the checksum of the
+//!          blocks, and the digest of everything before it
 //! ```
 //!
 //! Equal states have equal records, however they were sliced and wherever they ran.
@@ -25,7 +25,7 @@ use crate::record::{COUNTER_MAX, Loader, Result, Saver, check};
 use crate::system::System;
 
 const MAGIC: &[u8; 4] = b"PSNP";
-const FORMAT_VERSION: u64 = 1;
+const FORMAT_VERSION: u64 = 2;
 
 /// The index of the first block of the files. The chunks of the largest memory end here.
 const FIRST_BLOCK: u32 = 1 << 20;

@@ -6,8 +6,6 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-use crypto::{Digest, Hasher};
-
 use crate::heap;
 use crate::limits::Limits;
 use crate::module::Module;
@@ -35,7 +33,14 @@ const UNTAKEN: u8 = 2;
 struct Chunk {
     bytes: Bytes,
     dirty: u8,
-    digest: Digest,
+    checksum: u64,
+}
+
+/// The checksum of a chunk at this index. A memory's is the sum of those of its written chunks.
+///
+/// SHA-256 would take most of the time of a migration, on a processor without vector registers.
+pub fn chunk_checksum(index: usize, bytes: &[u8; CHUNK_BYTES]) -> u64 {
+    xxhash_rust::xxh64::xxh64(bytes, index as u64)
 }
 
 /// Which chunks to take for a snapshot.
@@ -58,6 +63,8 @@ pub struct Memory {
     pages_max: u32,
     touched: usize,
     touched_max: usize,
+    /// The sum of the checksums of all chunks, including outdated ones.
+    checksum: u64,
     /// The declared maximum, which an importing module may ask for.
     pub(crate) declared_max: Option<u32>,
 }
@@ -74,6 +81,7 @@ impl Memory {
             pages_max: pages_max as u32,
             touched: 0,
             touched_max: (limits.touched_bytes / CHUNK_BYTES as u64) as usize,
+            checksum: 0,
             declared_max: max,
         })
     }
@@ -222,7 +230,7 @@ impl Memory {
             let length = (index + 1 + index / 2).min(self.chunks_max());
             heap::extend_to(&mut self.chunks, length)?;
         }
-        let chunk = Chunk { bytes: *self.chunk(index), dirty: 0, digest: Digest::default() };
+        let chunk = Chunk { bytes: *self.chunk(index), dirty: 0, checksum: 0 };
         self.chunks[index] = Some(heap::boxed(chunk)?);
         self.touched += 1;
         Ok(())
@@ -265,7 +273,7 @@ impl Memory {
             let [chunk] = &mut **chunk.as_mut()?;
             (which == Chunks::All || chunk.dirty & UNTAKEN != 0).then_some((index, chunk))
         })?;
-        chunk.hash();
+        chunk.hash(index, &mut self.checksum);
         chunk.dirty = 0;
         Some((index, &chunk.bytes))
     }
@@ -285,31 +293,26 @@ impl Memory {
         self.chunks.iter().skip(self.size() as usize / CHUNK_BYTES).all(Option::is_none)
     }
 
-    /// Hashes up to `count` chunks whose digests are outdated, and tells whether that was all of them.
+    /// Hashes up to `count` chunks whose checksums are outdated, and tells whether that was all of them.
     pub(crate) fn hash_chunks(&mut self, count: usize) -> bool {
-        let chunks = self.chunks.iter_mut().flatten();
-        let mut outdated = chunks.filter(|chunk| chunk[0].dirty & UNHASHED != 0);
-        outdated.by_ref().take(count).for_each(|chunk| chunk[0].hash());
+        let chunks = self.chunks.iter_mut().enumerate();
+        let written = chunks.filter_map(|(index, chunk)| Some((index, &mut chunk.as_mut()?[0])));
+        let mut outdated = written.filter(|(_, chunk)| chunk.dirty & UNHASHED != 0);
+        outdated.by_ref().take(count).for_each(|(at, chunk)| chunk.hash(at, &mut self.checksum));
         outdated.next().is_none()
     }
 
-    /// The digest of the indices and digests of all written chunks.
-    pub(crate) fn digest(&mut self) -> Digest {
-        let mut hasher = Hasher::new();
-        for (index, chunk) in self.chunks.iter_mut().enumerate() {
-            if let Some([chunk]) = chunk.as_deref_mut() {
-                chunk.hash();
-                hasher.update(&(index as u32).to_le_bytes()).update(&chunk.digest.0);
-            }
-        }
-        hasher.finish()
+    /// The checksum of all written chunks, as they were when they were last hashed.
+    pub(crate) fn checksum(&self) -> u64 {
+        self.checksum
     }
 }
 
 impl Chunk {
-    fn hash(&mut self) {
+    fn hash(&mut self, index: usize, sum: &mut u64) {
         if self.dirty & UNHASHED != 0 {
-            self.digest = Digest::of(&self.bytes);
+            let before = core::mem::replace(&mut self.checksum, chunk_checksum(index, &self.bytes));
+            *sum = sum.wrapping_sub(before).wrapping_add(self.checksum);
             self.dirty &= !UNHASHED;
         }
     }

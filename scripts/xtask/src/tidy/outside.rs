@@ -34,7 +34,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("uart_16550", "platform"),
     ("virtio-drivers", "virtio platform"),
     ("x86_64", "platform"),
-    ("xxhash-rust", "mesh"),
+    ("xxhash-rust", "mesh wasm"),
     ("zeroize", "crypto"),
     ("zerocopy", "virtio"),
     // On the host only.

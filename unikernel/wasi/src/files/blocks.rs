@@ -3,9 +3,8 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crypto::{Digest, Hasher};
 use wasm::SnapshotError::{self, TooLarge};
-use wasm::{CHUNK_BYTES, Chunks};
+use wasm::{CHUNK_BYTES, Chunks, chunk_checksum};
 
 use crate::errno::{Errno, require};
 use crate::heap::{self, OutOfMemory};
@@ -15,7 +14,7 @@ pub(crate) type Bytes = [u8; CHUNK_BYTES];
 struct Block {
     bytes: Box<Bytes>,
     /// `None` if it is outdated.
-    digest: Option<Digest>,
+    checksum: Option<u64>,
     /// Whether it was written since it was taken for a snapshot.
     is_changed: bool,
 }
@@ -67,7 +66,7 @@ impl Blocks {
         while self.slots.len() <= slot {
             heap::push(&mut self.slots, None)?;
         }
-        let replaced = self.slots[slot].replace(Block { bytes, digest: None, is_changed: true });
+        let replaced = self.slots[slot].replace(Block { bytes, checksum: None, is_changed: true });
         self.used += usize::from(replaced.is_none());
         Ok(())
     }
@@ -87,7 +86,7 @@ impl Blocks {
 
     pub(super) fn get_mut(&mut self, slot: u32) -> &mut Bytes {
         let block = self.slots[slot as usize].as_mut().expect("a file has this block");
-        (block.digest, block.is_changed) = (None, true);
+        (block.checksum, block.is_changed) = (None, true);
         &mut block.bytes
     }
 
@@ -100,7 +99,7 @@ impl Blocks {
                     block.as_mut().filter(|block| which == Chunks::All || block.is_changed)?,
                 ))
             })?;
-        block.hash();
+        block.hash(slot);
         block.is_changed = false;
         Some((slot, &block.bytes))
     }
@@ -114,20 +113,15 @@ impl Blocks {
         Ok(())
     }
 
-    /// The digest of the slots and digests of all blocks.
-    pub(super) fn digest(&mut self) -> Digest {
-        let mut hasher = Hasher::new();
-        for (slot, block) in self.slots.iter_mut().enumerate() {
-            if let Some(block) = block {
-                hasher.update(&(slot as u32).to_le_bytes()).update(&block.hash().0);
-            }
-        }
-        hasher.finish()
+    /// The sum of the checksums of all blocks.
+    pub(super) fn checksum(&mut self) -> u64 {
+        let blocks = self.slots.iter_mut().enumerate();
+        blocks.filter_map(|(slot, block)| Some(block.as_mut()?.hash(slot))).fold(0, u64::wrapping_add)
     }
 }
 
 impl Block {
-    fn hash(&mut self) -> Digest {
-        *self.digest.get_or_insert_with(|| Digest::of(&self.bytes[..]))
+    fn hash(&mut self, slot: usize) -> u64 {
+        *self.checksum.get_or_insert_with(|| chunk_checksum(slot, &self.bytes))
     }
 }

@@ -1,4 +1,4 @@
-//! The file system in a snapshot: its nodes, and the digest of its blocks.
+//! The file system in a snapshot: its nodes, and the checksum of its blocks.
 
 use base::limits::{WASI_FILE_MAX_BYTES, WASI_NAME_MAX_BYTES};
 use wasm::{CHUNK_BYTES, SnapshotError};
@@ -21,7 +21,7 @@ impl Files {
                 s.number(u64::from(*index) << 32 | u64::from(*slot));
             }
         }
-        s.raw(&self.blocks.digest().0);
+        s.number(self.blocks.checksum());
     }
 
     /// Fills a file system that has only its blocks so far.
@@ -39,7 +39,7 @@ impl Files {
         for (slot, _) in is_claimed.iter().enumerate().filter(|(_, is_claimed)| **is_claimed == 0) {
             self.blocks.free(slot as u32);
         }
-        let is_complete = l.digest() == self.blocks.digest();
+        let is_complete = l.number() == self.blocks.checksum();
         if is_complete { Ok(()) } else { Err(SnapshotError::WrongChunks) }
     }
 

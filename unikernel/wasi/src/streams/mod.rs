@@ -109,10 +109,17 @@ impl Streams {
     }
 
     /// How many bytes [`Streams::send`] would take. After 0, [`Output::Writable`] follows only if a `send`
-    /// was tried.
+    /// was tried, or after [`Streams::await_credit`].
     pub fn credit(&self, id: StreamId) -> usize {
         let stream = self.get(id).filter(|stream| !stream.is_reset && !stream.has_input_ended);
         stream.map_or(0, |stream| self.buffer_bytes - stream.input.len())
+    }
+
+    /// Asks for [`Output::Writable`] after the program's next read. That changes nothing for the program.
+    pub fn await_credit(&mut self, id: StreamId) {
+        if let Some(stream) = self.get_mut(id) {
+            stream.notices.awaits_credit = true;
+        }
     }
 
     /// Queues as much of `bytes` as fits, and returns the number of bytes.

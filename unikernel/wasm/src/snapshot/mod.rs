@@ -3,7 +3,7 @@
 //! ```text
 //! record   magic, versions of the format and the code, the module's digest, the code's fingerprint,
 //!          status, fuel used, entry function, registers, frames, stack, globals, tables, dropped segments,
-//!          pages, the digest of the chunks' digests, and the digest of everything before it
+//!          pages, the checksum of the chunks, and the digest of everything before it
 //! ```
 //!
 //! Equal states have equal records, however they were sliced and wherever they ran.
@@ -26,7 +26,7 @@ use crate::interpreter::Registers;
 use crate::memory::{CHUNK_BYTES, Chunks};
 
 const MAGIC: &[u8; 4] = b"WSNP";
-const FORMAT_VERSION: u32 = 1;
+const FORMAT_VERSION: u32 = 2;
 
 /// More than the fields of a record that have a fixed size.
 const FIXED_BYTES: usize = 256;
@@ -119,7 +119,8 @@ impl Instance {
         for dropped in &member.dropped {
             w.bool(*dropped);
         }
-        w.u32(self.memories[0].pages()).bytes(&self.memories[0].digest().0);
+        self.memories[0].hash_chunks(usize::MAX);
+        w.u32(self.memories[0].pages()).u64(self.memories[0].checksum());
         let digest: [u8; DIGEST_BYTES] = Digest::of(&record).0;
         record.extend_from_slice(&digest);
         Ok(record)

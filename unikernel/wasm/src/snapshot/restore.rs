@@ -73,7 +73,7 @@ impl Restorer {
         read_globals(&mut instance, r)?;
         read_tables(&mut instance, r)?;
         read_segments(&mut instance, r)?;
-        let (pages, chunks) = (r.u32()?, Digest::decode(r)?);
+        let (pages, chunks) = (r.u32()?, r.u64()?);
         reader.finish()?;
         if Digest::of(contents) != Digest(*digest) {
             return Err(Damaged);
@@ -81,7 +81,7 @@ impl Restorer {
         let memory = &mut instance.memories[0];
         let growth = pages.checked_sub(memory.pages()).ok_or(Inconsistent("memory size"))?;
         memory.grow(growth).ok_or(TooLarge("memory"))?;
-        if !memory.is_within_bounds() || memory.digest() != chunks {
+        if !memory.is_within_bounds() || memory.checksum() != chunks {
             return Err(SnapshotError::WrongChunks);
         }
         let slots = calls::check(&instance)?;
