@@ -242,7 +242,8 @@ impl End {
         let known = self.received.checked_sub(segment.offset).filter(|_| !self.has_input_ended);
         let Some(new) = known.and_then(|known| segment.data.get(known as usize..)) else { return };
         let count = if new.is_empty() { 0 } else { take(new).min(new.len()) };
-        (self.received, self.room) = (self.received + count as u64, self.room.saturating_sub(count));
+        (self.received, self.room) =
+            (self.received + count as u64, self.room.saturating_sub(count));
         if count < new.len() {
             (self.flags, self.room) = (self.flags.with(Flags::REWIND, true), 0);
             self.must_send = true;
@@ -312,7 +313,11 @@ impl End {
     pub fn save(&self, writer: &mut Writer<'_>) {
         writer.u8(self.output as u8).u64(self.acknowledged).u64(self.limit).u64(self.received);
         let (front, back) = self.unacknowledged.as_slices();
-        writer.bool(self.has_input_ended).u32(self.buffered_bytes() as u32).bytes(front).bytes(back);
+        writer
+            .bool(self.has_input_ended)
+            .u32(self.buffered_bytes() as u32)
+            .bytes(front)
+            .bytes(back);
     }
 
     /// The inverse of [`End::save`]. [`End::resynchronize`] must follow.
@@ -329,6 +334,15 @@ impl End {
             return Err(DecodeError);
         }
         let (sent, end) = (acknowledged, End::new(now));
-        Ok(End { output, unacknowledged, acknowledged, sent, limit, received, has_input_ended, ..end })
+        Ok(End {
+            output,
+            unacknowledged,
+            acknowledged,
+            sent,
+            limit,
+            received,
+            has_input_ended,
+            ..end
+        })
     }
 }

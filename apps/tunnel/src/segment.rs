@@ -72,6 +72,12 @@ impl<'a> Segment<'a> {
         if flags > Flags::ALL || length.max(window.into()) > TUNNEL_WINDOW_BYTES {
             return Err(DecodeError);
         }
-        Ok(Segment { flags: Flags(flags), offset, acknowledged, window, data: reader.bytes(length)? })
+        Ok(Segment {
+            flags: Flags(flags),
+            offset,
+            acknowledged,
+            window,
+            data: reader.bytes(length)?,
+        })
     }
 }

@@ -199,8 +199,13 @@ fn forged_segments_and_states_do_no_harm() {
     for _ in 0..20_000 {
         let mut number = || [0, 1, 2, 9, u64::MAX][prng.below(5) as usize];
         let (offset, acknowledged) = (number(), number());
-        let mut bytes =
-            encode(&Segment { flags: Flags::default(), offset, acknowledged, window: 9, data: b"ab" });
+        let mut bytes = encode(&Segment {
+            flags: Flags::default(),
+            offset,
+            acknowledged,
+            window: 9,
+            data: b"ab",
+        });
         bytes[0] = prng.below(32) as u8 & !4;
         sides[0].to_send.push(0);
         sides[0].inbox.push_back(bytes);
@@ -218,5 +223,8 @@ fn forged_segments_and_states_do_no_harm() {
         let bytes = encode(&Segment { data: &vec![0; length], ..Segment::default() });
         Segment::read(&mut Reader::new(&bytes)).is_ok()
     };
-    assert_eq!([TUNNEL_WINDOW_BYTES, TUNNEL_WINDOW_BYTES + 1, 60_000].map(reads), [true, false, false]);
+    assert_eq!(
+        [TUNNEL_WINDOW_BYTES, TUNNEL_WINDOW_BYTES + 1, 60_000].map(reads),
+        [true, false, false]
+    );
 }

@@ -19,14 +19,13 @@ use pool::{Frame, Pool};
 
 use crate::memory::MemoryPlan;
 use crate::output::Card;
-use crate::service::{Definition, Ticket};
+use crate::service::{Definition, LocalStreams, StreamNews, Ticket};
 use crate::services::SERVICES;
 use crate::settings::{Outside, Settings};
 use crate::traffic::Origin;
 pub(crate) use admission::ConnectionBudget;
 use http::HttpClient;
 use pages::Pages;
-use streams::StreamNews;
 
 /// The TCP port for Redis clients.
 pub const RESP_PORT: u16 = 6379;
@@ -52,8 +51,9 @@ pub(crate) struct Clients {
     /// News for services about their connections.
     stream_news: Vec<(Place, &'static Definition, StreamNews)>,
     pages: Pages,
-    /// The nodes whose containers must not be reached.
-    fenced: Vec<core::net::IpAddr>,
+    /// Connections between services, and the service that gets those to addresses with this first byte.
+    local: LocalStreams,
+    interceptor: Option<(u8, &'static Definition)>,
     budget: ConnectionBudget,
     /// Connections that exceeded the budget.
     rejected: u64,
@@ -129,7 +129,8 @@ impl Clients {
             listeners: Vec::new(),
             connections: BTreeMap::new(),
             outgoing: 0,
-            fenced: Vec::new(),
+            local: LocalStreams::default(),
+            interceptor: None,
             places: BTreeMap::new(),
             touched: BTreeSet::new(),
             stream_news: Vec::new(),
@@ -162,6 +163,7 @@ impl Clients {
     /// Whether there has been no input from clients since the last [`Clients::work`], and no timeout is due.
     pub(crate) fn are_at_rest(&self, now: Instant) -> bool {
         self.stacks.iter().all(|(_, stack)| stack.is_at_rest(now))
+            && !self.local.has_news()
             && self.pages.evict_at.is_none_or(|at| now < at)
     }
 
@@ -203,7 +205,7 @@ impl Clients {
         let counters = |card| self.stack(card).map(HostStack::counters);
         ClientCounts {
             connections: self.accepted(),
-            outgoing: self.outgoing,
+            outgoing: self.outgoing + self.local.len(),
             connection_bytes: self.connection_bytes(),
             rejected: self.rejected,
             http_bytes: self.pages.bytes,

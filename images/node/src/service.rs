@@ -5,6 +5,7 @@
 //! does a bounded amount of work. The node knows a service only by its [`Definition`], a table of all its
 //! inputs: Redis commands, shell commands, HTTP routes and messages from other nodes.
 
+mod local;
 mod response;
 mod running;
 mod state_machine;
@@ -14,7 +15,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
+use core::net::SocketAddr;
 
 use base::{Instant, NodeId};
 use block::{BlockCompletion, BlockRequest};
@@ -30,10 +31,11 @@ use crate::node::{Hardware, View};
 use crate::output::Stop;
 use crate::settings::Settings;
 use crate::telemetry::Probe;
+pub(crate) use local::LocalStreams;
 pub(crate) use response::{ErrorCode, Response, ServiceError};
 pub(crate) use running::Services;
 pub(crate) use state_machine::{MachineDefinition, Outcome, Position, StateMachine, Ticket};
-pub(crate) use stream::{Stream, StreamId, Streams};
+pub(crate) use stream::{Carrier, Stream, StreamId, StreamNews, Streams};
 
 /// Only tests check invariants. Without this, the image would contain the checks, as they are in a vtable.
 pub(crate) const CHECKS_INVARIANTS: bool = cfg!(not(target_os = "none"));
@@ -143,6 +145,8 @@ pub(crate) enum Effect {
     Disk(BlockRequest),
     /// Send this to the same service on another node. It may be lost.
     Send { to: NodeId, content: Bytes },
+    /// The same, but it keeps its order among such messages, whatever their sizes, and never delays a vote.
+    SendInOrder { to: NodeId, content: Bytes },
     /// The same, but ignoring flow control.
     #[cfg(feature = "adversary")]
     SendUnbidden { to: NodeId, content: Bytes },
@@ -180,9 +184,9 @@ pub(crate) enum Effect {
     /// Until further notice, the service wants this memory of the store. [`Service::handle_outcome`] follows
     /// when it is free, unless the service has asked again by then.
     BorrowFromStore(Ticket, Loan),
-    /// Reset the connections to the ports of containers at these addresses, and refuse them until further
-    /// notice.
-    Fence(Vec<IpAddr>),
+    /// From now on, connections of other services to IPv4 addresses with this first byte stay in the node, and
+    /// lead to this service. It has to [accept](Stream::accept) or refuse each within five seconds.
+    Intercept(u8),
     /// Tell tracing what work a request has caused on other nodes. It must precede the response.
     Describe(RequestId, trace::Subject),
     /// Collect the node's metrics. [`Service::handle_outcome`] follows.

@@ -8,8 +8,8 @@ use net::host::{self, Capacity, LARGE_BUFFERS_BYTES};
 use net::http::Response;
 
 use super::http::HttpClient;
-use super::streams::StreamNews;
 use super::{Client, Clients, HTTP_PORT, Place, RESP_PORT, stack_mut};
+use crate::service::StreamNews;
 
 /// Memory for an idle connection with small buffers: in the stack, here, and in the store.
 const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 800;
@@ -77,7 +77,8 @@ impl Clients {
     /// Whether a service may open a connection. They have a limit of their own, so that a proxy cannot use up
     /// the room for its clients.
     pub(super) fn may_connect(&self) -> bool {
-        self.outgoing < self.budget.clients / CLIENTS_PER_OUTGOING && self.has_memory()
+        self.outgoing + self.local.len() < self.budget.clients / CLIENTS_PER_OUTGOING
+            && self.has_memory()
     }
 
     /// Whether another connection fits.

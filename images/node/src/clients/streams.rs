@@ -1,41 +1,20 @@
-//! TCP connections of services, in both directions.
+//! Connections of services, in both directions.
 
-use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use base::Instant;
-use base::limits::CONTAINER_FIRST_PORT;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
 
 use super::{Client, Clients, Place, stack_mut};
 use crate::output::Card;
 use crate::service::{
-    Definition, ErrorCode, Outcome, ServiceError, Services, Stream, StreamId, Streams, Ticket,
+    Carrier, Definition, ErrorCode, Outcome, ServiceError, Services, Stream, StreamId, StreamNews,
+    Streams, Ticket,
 };
 
-/// News for a service about one of its connections.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum StreamNews {
-    /// A client has connected.
-    Accepted,
-    /// An outgoing connection is established, or has failed.
-    Connected(Ticket, Result<(), ConnectError>),
-    /// There is something to receive, or room to send.
-    Ready,
-    /// The connection is closed.
-    Closed,
-}
-
-impl StreamNews {
-    /// A connection is closed; one that was still being opened has failed.
-    pub(super) fn of_closed(opening: Option<Ticket>) -> StreamNews {
-        match opening {
-            Some(ticket) => StreamNews::Connected(ticket, Err(ConnectError::Unreachable)),
-            None => StreamNews::Closed,
-        }
-    }
-}
+/// The address of a side of a connection within the node that needs none.
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 impl Clients {
     /// The service that listens on a port.
@@ -65,13 +44,14 @@ impl Clients {
         if !self.may_connect() {
             return Err(ConnectError::TooMany);
         }
+        if let (IpAddr::V4(ip), Some((network, callee))) = (to.ip(), self.interceptor)
+            && ip.octets()[0] == network
+        {
+            return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));
+        }
         let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
         let stack = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?;
         let id = stack.connect(to)?;
-        // This looks like a refusal by the other side, so the mesh tries another instance.
-        if is_fenced(&self.fenced, to) {
-            stack.abort(id);
-        }
         let opening = Some(ticket(StreamId(card, id)));
         self.connections
             .insert((card, id), Client::Service { service, opening, is_outgoing: true });
@@ -79,18 +59,9 @@ impl Clients {
         Ok(StreamId(card, id))
     }
 
-    /// Resets the connections to containers at these addresses, and refuses new ones from now on.
-    pub(crate) fn fence(&mut self, addresses: Vec<IpAddr>) {
-        self.fenced = addresses;
-        let Some(stack) = stack_mut(&mut self.stacks, Card::Cluster) else { return };
-        for (&(card, id), client) in &self.connections {
-            if card == Card::Cluster
-                && matches!(client, Client::Service { is_outgoing: true, .. })
-                && stack.remote(id).is_some_and(|to| is_fenced(&self.fenced, to))
-            {
-                stack.abort(id);
-            }
-        }
+    /// Connections to IPv4 addresses with this first byte lead to a service from now on.
+    pub(crate) fn intercept(&mut self, service: &'static Definition, network: u8) {
+        self.interceptor = Some((network, service));
     }
 
     /// Sets the ports of a service beyond those of its definition.
@@ -124,38 +95,54 @@ impl Clients {
     }
 
     /// Makes sure that a service is called for this connection soon.
-    pub(crate) fn serve_stream(&mut self, StreamId(card, id): StreamId) {
-        self.touched.insert((card, id));
+    pub(crate) fn serve_stream(&mut self, id: StreamId) {
+        if id.is_local() { self.local.note(id) } else { _ = self.touched.insert((id.0, id.1)) }
+    }
+
+    fn stream(&mut self, id: StreamId) -> Stream<'_> {
+        if id.is_local() {
+            return Stream::new(id, Carrier::Local(&mut self.local));
+        }
+        let stack = stack_mut(&mut self.stacks, id.0);
+        Stream::new(id, Carrier::Tcp(stack.expect("the card of a connection exists")))
     }
 
     /// Lets services handle the news of their connections.
     pub(crate) fn serve_streams(&mut self, services: &mut Services, now: Instant) {
-        if self.stream_news.is_empty() {
-            return;
+        if !self.stream_news.is_empty() {
+            for ((card, id), service, news) in core::mem::take(&mut self.stream_news) {
+                tell(services, service, self.stream(StreamId(card, id)), news, now);
+            }
+            self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
         }
-        for ((card, id), service, news) in core::mem::take(&mut self.stream_news) {
-            let Some(stack) = stack_mut(&mut self.stacks, card) else { continue };
-            let stream = StreamId(card, id);
-            match news {
-                StreamNews::Connected(ticket, result) => {
-                    let outcome = match result {
-                        Ok(()) => Outcome::Connected(stream),
-                        Err(error) => Outcome::Failed(explain(error)),
-                    };
-                    services.handle_outcome(service, ticket, outcome, now);
-                }
-                StreamNews::Accepted => {
-                    if let Some(service) = services.get_mut(service) {
-                        service.handle_accepted(&Stream::new(stream, stack), now);
-                    }
-                }
-                StreamNews::Ready => {
-                    services.handle_stream(service, &mut Stream::new(stream, stack), now);
-                }
-                StreamNews::Closed => services.handle_stream_closed(service, stream, now),
+        for (id, service, news) in self.local.take_news() {
+            tell(services, service, self.stream(id), news, now);
+        }
+    }
+}
+
+fn tell(
+    services: &mut Services,
+    service: &'static Definition,
+    mut stream: Stream<'_>,
+    news: StreamNews,
+    now: Instant,
+) {
+    match news {
+        StreamNews::Connected(ticket, result) => {
+            let outcome = match result {
+                Ok(()) => Outcome::Connected(stream.id()),
+                Err(error) => Outcome::Failed(explain(error)),
+            };
+            services.handle_outcome(service, ticket, outcome, now);
+        }
+        StreamNews::Accepted => {
+            if let Some(service) = services.get_mut(service) {
+                service.handle_accepted(&stream, now);
             }
         }
-        self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
+        StreamNews::Ready => services.handle_stream(service, &mut stream, now),
+        StreamNews::Closed => services.handle_stream_closed(service, stream.id(), now),
     }
 }
 
@@ -173,26 +160,35 @@ impl Lent<'_> {
 
 impl Streams for Lent<'_> {
     fn get(&mut self, id: StreamId) -> Stream<'_> {
-        let stack = stack_mut(&mut self.clients.stacks, id.0);
-        Stream::new(id, stack.expect("the card of a connection exists"))
+        self.clients.stream(id)
     }
 
     fn is_finished(&self, id: StreamId) -> bool {
+        if id.is_local() {
+            return self.clients.local.is_finished(id);
+        }
         let stack = self.stack(id);
         stack.is_finished(id.1) && stack.local_port(id.1).is_some()
     }
 
     fn portion(&self, id: StreamId) -> usize {
+        if id.is_local() {
+            return self.clients.local.room(id).max(1);
+        }
         self.stack(id).send_portion(id.1)
     }
 
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
         self.clients.open(self.service, to, |id| Ticket(id.to_number())).ok()
     }
-}
 
-fn is_fenced(fenced: &[IpAddr], to: SocketAddr) -> bool {
-    to.port() >= CONTAINER_FIRST_PORT && fenced.contains(&to.ip())
+    fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId> {
+        let callee = self.clients.listener(port).filter(|_| self.clients.may_connect())?;
+        let parties = [(self.service, from), (callee, SocketAddr::new(NOWHERE.ip(), port))];
+        let id = self.clients.local.open(parties, |id| Ticket(id.to_number()));
+        self.clients.local.accept(id);
+        Some(id)
+    }
 }
 
 fn explain(error: ConnectError) -> ServiceError {

@@ -2,9 +2,11 @@
 
 use base::Instant;
 use trace::SpanHandle;
+use wire::Lane;
 
 use super::{Asker, Node};
 use crate::output::Output;
+use crate::replica::Replica;
 use crate::service::{Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response};
 use crate::{commands, metrics};
 
@@ -34,7 +36,11 @@ impl Node {
         match effect {
             Effect::Disk(request) => self.outputs.push_back(Output::Disk(request)),
             Effect::Send { to, content } => {
-                self.replica.send_for(service.messages, to, content, now);
+                let lane = Replica::lane_for(&content);
+                self.replica.send_for(service.messages, to, lane, content, now);
+            }
+            Effect::SendInOrder { to, content } => {
+                self.replica.send_for(service.messages, to, Lane::Bulk, content, now);
             }
             #[cfg(feature = "adversary")]
             Effect::SendUnbidden { to, content } => {
@@ -74,10 +80,7 @@ impl Node {
             Effect::Listen(ports) => self.clients.listen(service, &ports),
             Effect::Borrow { bytes } => self.state.lend_client_memory(bytes),
             Effect::BorrowFromStore(ticket, loan) => self.lend(service, ticket, loan, now),
-            Effect::Fence(addresses) => {
-                self.clients.fence(addresses);
-                self.has_moved = true;
-            }
+            Effect::Intercept(network) => self.clients.intercept(service, network),
             Effect::Describe(id, subject) => {
                 if let Some(pending) = self.waiting.get_mut(id) {
                     self.probe.get().describe(pending.span, subject);

@@ -63,11 +63,17 @@ impl Replica {
         }
     }
 
+    /// The lane for a message of a service that need not keep its order.
+    pub(crate) fn lane_for(content: &[u8]) -> Lane {
+        if content.len() <= URGENT_MAX_BYTES { Lane::Urgent } else { Lane::Bulk }
+    }
+
     /// Sends a message to a service on another node. It may be lost.
     pub(crate) fn send_for(
         &mut self,
         service: ServiceId,
         to: NodeId,
+        lane: Lane,
         content: Bytes,
         now: Instant,
     ) {
@@ -76,7 +82,6 @@ impl Replica {
             return;
         }
         let trace = TraceContext::default();
-        let lane = if content.len() <= URGENT_MAX_BYTES { Lane::Urgent } else { Lane::Bulk };
         // Services tolerate lost messages.
         let _ = member.links.send(to, service, lane, trace, content, now);
     }

@@ -1,12 +1,13 @@
-//! TCP connections of services.
+//! Connections of services: by TCP, or within the node.
 
 use core::net::SocketAddr;
 
-use net::host::{ConnectionId, HostStack};
+use net::host::{ConnectError, ConnectionId, HostStack};
 
+use super::{LocalStreams, Ticket};
 use crate::output::Card;
 
-/// Identifies a TCP connection of a service. IDs are never reused.
+/// Identifies a connection of a service. IDs are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct StreamId(pub(crate) Card, pub(crate) ConnectionId);
 
@@ -23,7 +24,30 @@ impl StreamId {
     }
 }
 
-/// All TCP connections of a service, lent to it.
+/// News for a service about one of its connections.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StreamNews {
+    /// A client has connected.
+    Accepted,
+    /// An outgoing connection is established, or has failed.
+    Connected(Ticket, Result<(), ConnectError>),
+    /// There is something to receive, or room to send.
+    Ready,
+    /// The connection is closed.
+    Closed,
+}
+
+impl StreamNews {
+    /// A connection is closed; one that was still being opened has failed.
+    pub(crate) fn of_closed(opening: Option<Ticket>) -> StreamNews {
+        match opening {
+            Some(ticket) => StreamNews::Connected(ticket, Err(ConnectError::Unreachable)),
+            None => StreamNews::Closed,
+        }
+    }
+}
+
+/// All connections of a service, lent to it.
 pub(crate) trait Streams {
     /// One of them. If it is closed, its methods do nothing.
     fn get(&mut self, id: StreamId) -> Stream<'_>;
@@ -38,19 +62,29 @@ pub(crate) trait Streams {
     /// Opens a connection, unless there is no room or no route. The ticket of its outcome is the number of
     /// its ID.
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
+
+    /// The same for a connection to the service with this port on this node, which sees the address `from`.
+    fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId>;
 }
 
-/// A TCP connection, lent to its service.
+/// What carries a connection.
+#[derive(Debug)]
+pub(crate) enum Carrier<'a> {
+    Tcp(&'a mut HostStack),
+    Local(&'a mut LocalStreams),
+}
+
+/// A connection, lent to its service.
 #[derive(Debug)]
 pub(crate) struct Stream<'a> {
     id: StreamId,
-    stack: &'a mut HostStack,
+    carrier: Carrier<'a>,
 }
 
 #[cfg_attr(not(any(test, feature = "example")), allow(dead_code, reason = "for services to come"))]
 impl<'a> Stream<'a> {
-    pub(crate) fn new(id: StreamId, stack: &'a mut HostStack) -> Stream<'a> {
-        Stream { id, stack }
+    pub(crate) fn new(id: StreamId, carrier: Carrier<'a>) -> Stream<'a> {
+        Stream { id, carrier }
     }
 
     /// Its ID.
@@ -60,47 +94,94 @@ impl<'a> Stream<'a> {
 
     /// The local port, and the address of the peer.
     pub(crate) fn addresses(&self) -> Option<(u16, SocketAddr)> {
-        self.stack.local_port(self.id.1).zip(self.stack.remote(self.id.1))
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.local_port(self.id.1).zip(stack.remote(self.id.1)),
+            Carrier::Local(all) => all.addresses(self.id).map(|[own, peer]| (own.port(), peer)),
+        }
     }
 
-    /// Stops offering the data that has been received so far again.
+    /// The address for which it was [intercepted](super::Effect::Intercept).
+    pub(crate) fn destination(&self) -> Option<SocketAddr> {
+        let Carrier::Local(all) = &self.carrier else { return None };
+        all.addresses(self.id).map(|[own, _]| own)
+    }
+
+    /// Establishes a connection that was intercepted. To refuse it, [abort](Stream::abort) it.
+    pub(crate) fn accept(&mut self) {
+        if let Carrier::Local(all) = &mut self.carrier {
+            all.accept(self.id);
+        }
+    }
+
+    /// Stops offering the data that has been received so far again. Within the node, it never is.
     pub(crate) fn dismiss_news(&mut self) {
-        self.stack.dismiss_news(self.id.1);
+        if let Carrier::Tcp(stack) = &mut self.carrier {
+            stack.dismiss_news(self.id.1);
+        }
     }
 
-    /// Passes received data to `take`, which returns how many bytes it has consumed. The buffer is a ring, so
-    /// there may be more data after that.
+    /// Passes received data to `take`, which returns how many bytes it has consumed. The buffer of TCP is a
+    /// ring, so there may be more data after that.
     pub(crate) fn receive(&mut self, take: impl FnOnce(&[u8]) -> usize) {
-        self.stack.receive(self.id.1, take);
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.receive(self.id.1, take),
+            Carrier::Local(all) => all.receive(self.id, take),
+        }
     }
 
     /// The number of bytes that can be received.
     pub(crate) fn readable(&self) -> usize {
-        self.stack.readable(self.id.1)
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.readable(self.id.1),
+            Carrier::Local(all) => all.readable(self.id),
+        }
+    }
+
+    /// About how many bytes [`Stream::send`] would take. Within the node, it is exact.
+    pub(crate) fn room(&self) -> usize {
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.send_portion(self.id.1),
+            Carrier::Local(all) => all.room(self.id),
+        }
     }
 
     /// Queues as much of `bytes` as fits, and returns the number of bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> usize {
-        self.stack.send(self.id.1, bytes)
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.send(self.id.1, bytes),
+            Carrier::Local(all) => all.send(self.id, bytes),
+        }
     }
 
     /// Whether the peer has closed its side, and all of its data was received.
     pub(crate) fn is_finished(&self) -> bool {
-        self.stack.is_finished(self.id.1)
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.is_finished(self.id.1),
+            Carrier::Local(all) => all.is_finished(self.id),
+        }
     }
 
     /// Closes the connection after all queued data was acknowledged.
     pub(crate) fn close(&mut self) {
-        self.stack.close(self.id.1);
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.close(self.id.1),
+            Carrier::Local(all) => all.close(self.id),
+        }
     }
 
     /// The same, but the connection stays until all of the peer's data was received.
     pub(crate) fn half_close(&mut self) {
-        self.stack.half_close(self.id.1);
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.half_close(self.id.1),
+            Carrier::Local(all) => all.close(self.id),
+        }
     }
 
     /// Resets the connection.
     pub(crate) fn abort(&mut self) {
-        self.stack.abort(self.id.1);
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.abort(self.id.1),
+            Carrier::Local(all) => all.abort(self.id),
+        }
     }
 }

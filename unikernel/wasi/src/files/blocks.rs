@@ -116,7 +116,9 @@ impl Blocks {
     /// The sum of the checksums of all blocks.
     pub(super) fn checksum(&mut self) -> u64 {
         let blocks = self.slots.iter_mut().enumerate();
-        blocks.filter_map(|(slot, block)| Some(block.as_mut()?.hash(slot))).fold(0, u64::wrapping_add)
+        blocks
+            .filter_map(|(slot, block)| Some(block.as_mut()?.hash(slot)))
+            .fold(0, u64::wrapping_add)
     }
 }
 

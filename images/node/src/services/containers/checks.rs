@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
+use base::codec::{DecodeError, Reader, Writer};
 use base::{Duration, Instant};
 use wasi::{Refusal, StreamId, Streams};
 
@@ -44,6 +45,25 @@ impl Check {
     /// The program was paused for this long, which does not count against it.
     pub(super) fn postpone(&mut self, pause: Duration) {
         self.due += pause;
+    }
+
+    /// Appends its state as of `now`, for a migration.
+    pub(super) fn save(&self, writer: &mut Writer<'_>, now: Instant) {
+        let (stream, start) = self.stream.as_ref().map_or((0, &[][..]), |(id, it)| (id.0, it));
+        writer.u64(stream).length_prefixed(start).u32(self.due.since(now).as_millis() as u32);
+        writer.bool(self.has_passed).u32(self.failures).bool(self.is_withdrawn);
+    }
+
+    /// The inverse of [`Check::save`].
+    pub(super) fn read(reader: &mut Reader<'_>, now: Instant) -> Result<Check, DecodeError> {
+        let (stream, start) = (reader.u64()?, reader.length_prefixed(STATUS_END)?);
+        Ok(Check {
+            stream: (stream > 0).then(|| (StreamId(stream), start.to_vec())),
+            due: now + Duration::from_millis(reader.u32()?.into()),
+            has_passed: reader.bool()?,
+            failures: reader.u32()?,
+            is_withdrawn: reader.bool()?,
+        })
     }
 
     /// Does what is possible now. Returns whether the program is healthy, if a check has ended.

@@ -3,19 +3,16 @@
 //!
 //! - A write to `/kv` goes through the log with its epoch, which is checked when the write is applied.
 //! - A read of `/kv` and a new stream to a service wait for a linearizable read that shows the epoch.
-//! - Nodes reset their connections to the replicas of a node whose session has ended.
+//! - The anchors of [tunnels](super::tunnels) drop what an old epoch sends.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::net::IpAddr;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{Instant, NodeId, limits};
+use base::{Instant, limits};
 use bytes::Bytes;
 use kv::command::{Command, Write};
-use net::addresses::cluster_ip;
-use sched::state::State;
 use sched::{Epoch, Name, NodeKey};
 
 use super::outbox::{Awaited, Outbox};
@@ -46,7 +43,6 @@ pub(super) struct Fences {
     writing: (usize, usize),
     /// Streams that wait for a read, and their services.
     opening: BTreeMap<(RunId, wasi::StreamId), Name>,
-    fenced: Vec<IpAddr>,
 }
 
 impl Fences {
@@ -102,17 +98,6 @@ impl Fences {
     pub(super) fn forget(&mut self, run: RunId) {
         self.writes.retain(|(access, _)| access.run != run);
     }
-
-    /// Fences the nodes without a session. One that joins again has stopped all that it ran before.
-    pub(super) fn follow(&mut self, state: &State, outbox: &mut Outbox) {
-        let ended = state.nodes().iter().filter(|(_, node)| !node.is_live);
-        let ids = ended.filter_map(|(key, _)| NodeId::new(key.0));
-        let fenced: Vec<IpAddr> = ids.map(|id| cluster_ip(id).into()).collect();
-        if fenced != self.fenced {
-            self.fenced.clone_from(&fenced);
-            outbox.effects.push_back(Effect::Fence(fenced));
-        }
-    }
 }
 
 /// The write in a command, if its epoch is current. The scheduler refuses any other as malformed.
@@ -147,7 +132,7 @@ impl Containers {
         let Some((service, run)) = service.zip(self.runs.touch(id)) else { return };
         let is_owner = self.scheduler.state().is_owner(self.id.into(), run.order.epoch);
         if is_owner && *outcome == Outcome::Readable {
-            self.pipes.open(id, stream, service);
+            self.tunnels.calls.open(run.order.epoch, stream, service);
         } else {
             run.process.streams_mut().abort(stream);
         }

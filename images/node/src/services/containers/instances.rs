@@ -1,16 +1,16 @@
-//! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their node.
+//! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their owner.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, NodeId, SortedMap};
-use net::addresses::cluster_ip;
+use base::{Duration, Instant, SortedMap};
+use bytes::Bytes;
 use sched::{Epoch, Name};
 
+use super::addresses;
 use super::outbox::{Awaited, Outbox};
-use super::runs::Run;
+use super::runs::{Order, Run};
 use crate::service::{Effect, Request};
 use crate::services::mesh;
 
@@ -18,48 +18,64 @@ const TTL_SECONDS: u64 = 15;
 const RENEW_AFTER: Duration = Duration::from_secs(TTL_SECONDS / 3);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
+/// The epoch of a program, and the number of one of its listeners.
+pub(super) type Listener = (Epoch, u8);
+
 struct Instance {
     service: String,
+    /// Neither this nor the replica's first epoch changes when it migrates, so the mesh does not notice that.
     id: String,
-    epoch: Epoch,
+    origin: Epoch,
     due: Instant,
     /// Whether the replica's log says that the mesh has no room for it.
     is_refused: bool,
 }
 
-/// The instances of this node, by their ports.
+/// The instances of this node.
+#[derive(Default)]
 pub(super) struct Instances {
-    node: NodeId,
-    instances: SortedMap<u16, Instance>,
-    timers: BTreeSet<(Instant, u16)>,
+    instances: SortedMap<Listener, Instance>,
+    timers: SortedMap<(Instant, Listener), ()>,
 }
 
 impl Instances {
-    pub(super) fn new(node: NodeId) -> Instances {
-        Instances { node, instances: SortedMap::new(), timers: BTreeSet::new() }
+    pub(super) fn register(&mut self, run: &Run, now: Instant) {
+        let Order { replica, epoch, origin, revision, .. } = &run.order;
+        for (number, service) in (0..).zip(services(&replica.container, &revision.template.ports)) {
+            let (id, origin) = (format!("{}-{}", replica.number, origin.0), *origin);
+            self.take((*epoch, number));
+            self.instances.insert(
+                (*epoch, number),
+                Instance { service, id, origin, due: now, is_refused: false },
+            );
+            self.timers.insert((now, (*epoch, number)), ());
+        }
     }
 
-    pub(super) fn register(&mut self, run: &Run, now: Instant) {
-        let (replica, declared) = (&run.order.replica, &run.order.revision.template.ports);
-        for (service, port) in services(&replica.container, declared).zip(&run.ports) {
-            let id = format!("{}-node{}-{port}", replica.number, self.node);
-            let epoch = run.order.epoch;
-            self.instances
-                .insert(*port, Instance { service, id, epoch, due: now, is_refused: false });
-            self.timers.insert((now, *port));
-        }
+    fn take(&mut self, listener: Listener) -> Option<Instance> {
+        let instance = self.instances.remove(&listener)?;
+        self.timers.remove(&(instance.due, listener));
+        Some(instance)
+    }
+
+    /// Stops renewing the instances of a run, and returns them.
+    fn take_all(&mut self, run: &Run) -> Vec<Instance> {
+        let numbers = 0..run.order.revision.template.ports.len() as u8;
+        numbers.filter_map(|number| self.take((run.order.epoch, number))).collect()
+    }
+
+    /// Leaves the instances of a run to its next owner.
+    pub(super) fn forget(&mut self, run: &Run) {
+        self.take_all(run);
     }
 
     /// Removes the instances of a run, and returns how many outcomes follow.
     pub(super) fn remove(&mut self, run: &Run, awaited: Awaited, outbox: &mut Outbox) -> usize {
-        let mut count = 0;
-        for port in &run.ports {
-            let Some(instance) = self.instances.remove(port) else { continue };
-            self.timers.remove(&(instance.due, *port));
-            instance.call("instance.delete", String::new(), awaited, outbox);
-            count += 1;
+        let instances = self.take_all(run);
+        for Instance { service, id, .. } in &instances {
+            call("instance.delete", [service, id, ""], awaited, outbox);
         }
-        count
+        instances.len()
     }
 
     /// Removes the instances of a run that keeps failing its check, and registers them when it passes again.
@@ -72,34 +88,35 @@ impl Instances {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.timers.first().map(|(due, _)| *due)
+        self.timers.keys().next().map(|(due, _)| *due)
     }
 
     /// Registers or renews one instance, if that is due.
     pub(super) fn handle_timeout(&mut self, outbox: &mut Outbox, now: Instant) {
-        let Some(&(_, port)) = self.timers.first().filter(|(due, _)| *due <= now) else { return };
-        let body = format!(
-            r#"{{"address":"{}:{port}","ttl_seconds":{TTL_SECONDS}}}"#,
-            cluster_ip(self.node)
-        );
-        self.instances[&port].call("instance.put", body, Awaited::Registration(port), outbox);
-        self.postpone(port, now + RENEW_AFTER);
+        let Some(&(_, listener)) = self.timers.keys().next().filter(|(due, _)| *due <= now) else {
+            return;
+        };
+        let Instance { service, id, origin, .. } = &self.instances[&listener];
+        let address = addresses::of(*origin, listener.1);
+        let body = format!(r#"{{"address":"{address}","ttl_seconds":{TTL_SECONDS}}}"#);
+        call("instance.put", [service, id, &body], Awaited::Registration(listener), outbox);
+        self.postpone(listener, now + RENEW_AFTER);
     }
 
-    pub(super) fn handle_failure(&mut self, port: u16, now: Instant) {
-        self.postpone(port, now + RETRY_AFTER);
+    pub(super) fn handle_failure(&mut self, listener: Listener, now: Instant) {
+        self.postpone(listener, now + RETRY_AFTER);
     }
 
-    /// The mesh is full. Returns the replica, if that is news.
-    pub(super) fn handle_refusal(&mut self, port: u16) -> Option<Epoch> {
-        let instance = self.instances.get_mut(&port)?;
-        (!core::mem::replace(&mut instance.is_refused, true)).then_some(instance.epoch)
+    /// The mesh is full. Returns the replica's first epoch, if that is news.
+    pub(super) fn handle_refusal(&mut self, listener: Listener) -> Option<Epoch> {
+        let instance = self.instances.get_mut(&listener)?;
+        (!core::mem::replace(&mut instance.is_refused, true)).then_some(instance.origin)
     }
 
-    fn postpone(&mut self, port: u16, due: Instant) {
-        if let Some(instance) = self.instances.get_mut(&port) {
-            self.timers.remove(&(core::mem::replace(&mut instance.due, due), port));
-            self.timers.insert((due, port));
+    fn postpone(&mut self, listener: Listener, due: Instant) {
+        if let Some(instance) = self.instances.get_mut(&listener) {
+            self.timers.remove(&(core::mem::replace(&mut instance.due, due), listener));
+            self.timers.insert((due, listener), ());
         }
     }
 }
@@ -116,20 +133,13 @@ fn services(container: &Name, ports: &[u16]) -> impl Iterator<Item = String> {
 /// fill the mesh.
 pub(super) fn delete_services(container: &Name, ports: &[u16], outbox: &mut Outbox) {
     for service in services(container, ports) {
-        let arguments = Vec::from([service, String::new(), String::new()].map(Into::into));
-        let request = Request { command: "unused.delete", arguments };
-        outbox.ask(Awaited::Nothing, |ticket| Effect::Call {
-            ticket,
-            service: &mesh::DEFINITION,
-            request,
-        });
+        call("unused.delete", [&service, "", ""], Awaited::Nothing, outbox);
     }
 }
 
-impl Instance {
-    fn call(&self, command: &'static str, body: String, awaited: Awaited, outbox: &mut Outbox) {
-        let arguments = Vec::from([self.service.clone(), self.id.clone(), body].map(Into::into));
-        let request = Request { command, arguments };
-        outbox.ask(awaited, |ticket| Effect::Call { ticket, service: &mesh::DEFINITION, request });
-    }
+/// Sends a request to the mesh, with a service, an instance and a body.
+fn call(command: &'static str, arguments: [&str; 3], awaited: Awaited, outbox: &mut Outbox) {
+    let arguments = arguments.iter().map(|it| Bytes::copy_from_slice(it.as_bytes())).collect();
+    let request = Request { command, arguments };
+    outbox.ask(awaited, |ticket| Effect::Call { ticket, service: &mesh::DEFINITION, request });
 }

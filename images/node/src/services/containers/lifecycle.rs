@@ -9,6 +9,7 @@ use crypto::{Digest, Hasher};
 use sched::{Epoch, Event, Output};
 
 use super::fencing::Access;
+use super::instances::Listener;
 use super::outbox::{Awaited, Topic};
 use super::programs::Failure;
 use super::runs::{Order, RunId};
@@ -31,23 +32,34 @@ impl Containers {
                 self.outbox.propose(Awaited::Scheduler(ticket), command)
             }
             Output::Read { ticket } => self.outbox.ask(Awaited::Scheduler(ticket), Effect::Read),
-            Output::Start { replica, epoch, revision, .. } => {
-                self.orders.push_back(Order { replica, epoch, revision })
+            Output::Start { replica, epoch, origin, revision } => {
+                self.orders.push_back(Order { replica, epoch, origin, revision, source: None })
             }
-            Output::Emigrate { epoch, .. } | Output::Receive { epoch, .. } => {
-                let event = Event::MigrationFailed(sched::state::Ending::Rejected);
-                self.scheduler.handle_event(epoch, event, now);
+            Output::Receive { replica, epoch, origin, revision, from } => {
+                let source = NodeId::new(from.0);
+                self.orders.extend(source.map(|_| Order {
+                    replica,
+                    epoch,
+                    origin,
+                    revision,
+                    source,
+                }));
             }
-            Output::Stay { .. } | Output::Resume { .. } => {}
+            Output::Resume { epoch } => self.resume(epoch, now),
+            Output::Emigrate { epoch, next, to } => {
+                self.emigrate(epoch, next, NodeId::new(to.0), now)
+            }
+            Output::Stay { epoch } => self.stay(epoch, now),
             Output::Register { epoch, .. } => {
-                if let Some(run) = self.runs.of_epoch(epoch).and_then(|id| self.runs.touch(id)) {
+                if let Some(run) = self.runs.touch_epoch(epoch) {
                     self.instances.register(run, now);
                 }
             }
             Output::Drain { epoch, .. } => self.drain(epoch, now),
             Output::Stop { epoch, .. } => {
                 self.orders.retain(|order| order.epoch != epoch);
-                self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id));
+                self.forget_arrival(epoch);
+                self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id, now));
             }
             Output::FetchImage { digest, size_bytes, from } => match NodeId::new(from.0) {
                 Some(from) => self.blobs.fetch(digest, size_bytes, from, now),
@@ -77,6 +89,9 @@ impl Containers {
             self.programs.load(order.revision.digest);
             return self.orders.push_front(order);
         };
+        if let Some(source) = order.source {
+            return self.receive(order, source, program, now);
+        }
         let mut hasher = Hasher::new();
         hasher.update(b"container").update(&self.secret.0);
         self.secret = Digest::of(&self.secret.0);
@@ -84,13 +99,10 @@ impl Containers {
             (order.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
         let seed = hasher.finish().0;
         #[cfg(feature = "slicing")]
-        self.slicer.note_start(epoch, seed, now);
-        match self.runs.start(order, program, seed, unix_nanos, now) {
-            Ok(()) => {
-                self.outbox.effects.push_back(Effect::Listen(self.runs.ports()));
-                self.scheduler.handle_event(epoch, Event::Started, now);
-            }
-            Err(reason) => self.fail_to_start(epoch, &reason, now),
+        self.slicer.note_start(order.origin, seed, now);
+        match self.runs.start(order.clone(), program, seed, unix_nanos, now) {
+            Ok(()) => self.scheduler.handle_event(epoch, Event::Started, now),
+            Err(reason) => self.fail_to_start(&order, &reason, now),
         }
     }
 
@@ -110,21 +122,24 @@ impl Containers {
         };
         for order in core::mem::take(&mut self.orders) {
             if order.revision.digest == digest {
-                self.fail_to_start(order.epoch, &reason, now);
+                self.fail_to_start(&order, &reason, now);
             } else {
                 self.orders.push_back(order);
             }
         }
     }
 
-    fn fail_to_start(&mut self, epoch: Epoch, reason: &str, now: Instant) {
-        self.logs.note(epoch, &format!("cannot start: {reason}"));
-        self.scheduler.handle_event(epoch, Event::Trapped, now);
+    fn fail_to_start(&mut self, order: &Order, reason: &str, now: Instant) {
+        if order.source.is_some() {
+            return self.reject(&order.replica, order.epoch, reason, now);
+        }
+        self.logs.note(order.origin, &format!("cannot start: {reason}"));
+        self.scheduler.handle_event(order.epoch, Event::Trapped, now);
     }
 
     /// Lets the next program execute, if this node still owns it. If not, the scheduler is about to stop it.
     pub(super) fn run_slice(&mut self, now: Instant) {
-        let Some((id, run)) = self.runs.next_turn(now) else { return };
+        let Some((_, run)) = self.runs.next_turn(now) else { return };
         if run.ending.is_none()
             && run.paused_at.is_none()
             && self.scheduler.may_run(run.order.epoch, now)
@@ -133,14 +148,19 @@ impl Containers {
             #[cfg(feature = "slicing")]
             let fuel = self.slicer.fuel(fuel);
             run.process.run(fuel, now);
-            self.pipes.handle_slice(id);
+            run.rests_until = (run.rest > Duration::ZERO).then(|| now + run.rest);
+            self.tunnels.outlets.handle_slice(run.order.epoch);
         }
     }
 
     /// Takes the outputs of the next program to which something has happened. Returns whether there was one.
     pub(super) fn settle_next(&mut self, now: Instant) -> bool {
         let Some((id, run)) = self.runs.poll_touched() else { return false };
-        let epoch = run.order.epoch;
+        let Order { epoch, origin, .. } = run.order;
+        if run.is_frozen {
+            self.runs.schedule(id);
+            return true;
+        }
         if run.paused_at.is_none()
             && let Some(is_healthy) = run.check.advance(&run.order, run.process.streams_mut(), now)
         {
@@ -149,7 +169,7 @@ impl Containers {
             self.instances.follow_check(run, &mut self.outbox, now);
         }
         while let (offset, bytes @ [_, ..]) = run.process.log().read(run.logged) {
-            self.logs.append(epoch, offset - run.logged, bytes);
+            self.logs.append(origin, offset - run.logged, bytes);
             run.logged = offset + bytes.len() as u64;
         }
         self.take_outputs(id, now);
@@ -157,7 +177,7 @@ impl Containers {
         self.disturb(id, now);
         let Some(run) = self.runs.get_mut(id) else { return true };
         if let Some((event, text)) = run.poll_end() {
-            self.logs.note(epoch, &text);
+            self.logs.note(origin, &text);
             self.instances.remove(run, Awaited::Nothing, &mut self.outbox);
             // A program that is over its memory must give it up at once.
             let is_alive =
@@ -165,8 +185,8 @@ impl Containers {
             run.ending = Some((event, if is_alive { now } else { now + LINGER }));
         }
         match run.ending {
-            Some((event, until)) if until <= now || !self.pipes.has_output_of(id) => {
-                self.discard(id);
+            Some((event, until)) if until <= now || !self.tunnels.outlets.has_output_of(epoch) => {
+                self.discard(id, now);
                 self.scheduler.handle_event(epoch, event, now);
             }
             _ => self.runs.schedule(id),
@@ -188,18 +208,18 @@ impl Containers {
     }
 
     /// The mesh has answered a registration, or not.
-    pub(super) fn handle_registered(&mut self, port: u16, outcome: Outcome, now: Instant) {
+    pub(super) fn handle_registered(&mut self, listener: Listener, outcome: Outcome, now: Instant) {
         match outcome {
             Outcome::Answered(Response::Json(_)) => {}
             Outcome::Answered(Response::Error(error)) if error.code() == ErrorCode::Full => {
-                if let Some(epoch) = self.instances.handle_refusal(port) {
+                if let Some(origin) = self.instances.handle_refusal(listener) {
                     self.logs.note(
-                        epoch,
+                        origin,
                         &format!("clients cannot reach this replica: {}", error.text()),
                     );
                 }
             }
-            _ => self.instances.handle_failure(port, now),
+            _ => self.instances.handle_failure(listener, now),
         }
     }
 
@@ -212,10 +232,18 @@ impl Containers {
         }
     }
 
-    fn discard(&mut self, id: RunId) {
+    fn discard(&mut self, id: RunId, now: Instant) {
         let Some(run) = self.runs.remove(id) else { return };
-        self.instances.remove(&run, Awaited::Nothing, &mut self.outbox);
-        let Order { replica, revision, .. } = &run.order;
+        let Order { replica, epoch, revision, .. } = &run.order;
+        // A frozen program may go on at another node, with its instances and connections.
+        if run.is_frozen {
+            self.instances.forget(&run);
+            self.tunnels.outlets.forget(*epoch);
+        } else {
+            self.instances.remove(&run, Awaited::Nothing, &mut self.outbox);
+            self.tunnels.outlets.end_all(*epoch);
+        }
+        self.end_departure(*epoch, now);
         if self
             .scheduler
             .state()
@@ -229,14 +257,13 @@ impl Containers {
                 &mut self.outbox,
             );
         }
-        self.pipes.end_all(id);
+        self.tunnels.calls.cancel(*epoch, None);
         self.fences.forget(id);
         self.is_state_changed = true;
-        self.outbox.effects.push_back(Effect::Listen(self.runs.ports()));
     }
 
     pub(super) fn take_outputs(&mut self, id: RunId, now: Instant) {
-        let Containers { runs, pipes, fences, outbox, .. } = self;
+        let Containers { runs, tunnels, fences, outbox, .. } = self;
         let Some(run) = runs.get_mut(id) else { return };
         let (process, owner) = (&mut run.process, (self.id.into(), run.order.epoch));
         while let Some(output) = process.poll_output() {
@@ -246,11 +273,12 @@ impl Containers {
                     Err(_) => process.streams_mut().abort(stream),
                 },
                 wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
-                    pipes.handle_stream(id, stream)
+                    tunnels.outlets.handle_stream(owner.1, stream)
                 }
                 wasi::Output::Closed { stream, is_reset } => {
                     fences.handle_stream_closed(id, stream);
-                    pipes.handle_stream_closed(id, stream, is_reset)
+                    tunnels.calls.cancel(owner.1, Some(stream));
+                    tunnels.outlets.handle_closed(owner.1, stream, is_reset)
                 }
                 wasi::Output::Store { ticket, request } => {
                     let access = Access { run: id, ticket, operation: request.operation };

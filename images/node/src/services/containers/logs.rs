@@ -1,6 +1,6 @@
-//! The latest output of each replica of this node, across its restarts, and the messages that fetch it.
+//! The latest output of each replica of this node, across its restarts and migrations, and the messages that fetch it.
 //!
-//! A question is 0, the ID of its request, an epoch and an offset (u64 each). The answer is 1, the same with
+//! A question is 0, the ID of its request, the replica's first epoch and an offset (u64 each). The answer is 1, the same with
 //! the offset of its first byte, and the bytes.
 
 use alloc::boxed::Box;
@@ -12,18 +12,19 @@ use base::SortedMap;
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::CONTAINER_LOG_BYTES;
 use net::http;
-use sched::Epoch;
 use sched::state::State;
+use sched::{Epoch, NodeKey};
 
 use crate::service::{RequestId, Response};
 
 #[derive(Default)]
-struct Log {
+pub(super) struct Log {
     start: u64,
     bytes: VecDeque<u8>,
 }
 
 pub(super) struct Logs {
+    /// By the first epochs of their replicas.
     logs: SortedMap<Epoch, Log>,
     /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
     count_max: usize,
@@ -35,6 +36,14 @@ pub(super) struct Excerpt {
     pub(super) epoch: Epoch,
     pub(super) offset: u64,
     pub(super) bytes: Option<Vec<u8>>,
+}
+
+impl Log {
+    /// The inverse of [`Logs::save`].
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Log, DecodeError> {
+        let start = reader.u64()?.min(u64::MAX / 2);
+        Ok(Log { start, bytes: reader.length_prefixed(CONTAINER_LOG_BYTES)?.to_vec().into() })
+    }
 }
 
 impl Logs {
@@ -67,13 +76,31 @@ impl Logs {
         self.append(epoch, 0, format!("{line_end}coterie: {text}\n").as_bytes());
     }
 
-    /// Drops the logs of replicas that no longer exist, and the oldest of those that have ended.
-    pub(super) fn prune(&mut self, state: &State) {
+    /// Appends the log of a replica, for a migration.
+    pub(super) fn save(&self, epoch: Epoch, writer: &mut Writer<'_>) {
+        let empty = Log::default();
+        let Log { start, bytes } = self.logs.get(&epoch).unwrap_or(&empty);
+        writer
+            .u64(*start)
+            .u32(bytes.len() as u32)
+            .bytes(bytes.as_slices().0)
+            .bytes(bytes.as_slices().1);
+    }
+
+    pub(super) fn put(&mut self, epoch: Epoch, log: Log) {
+        self.logs.insert(epoch, log);
+    }
+
+    /// Drops the logs of replicas that are no longer on this node, and the oldest of those that have ended.
+    pub(super) fn prune(&mut self, state: &State, node: NodeKey) {
         if !self.logs.is_empty() {
             let replicas = state.containers().values().flat_map(|it| it.replicas.values());
             let (mut kept, mut ended) = (BTreeSet::new(), BTreeSet::new());
-            for replica in replicas.filter(|replica| self.logs.contains_key(&replica.epoch)) {
-                if replica.phase.is_final() { &mut ended } else { &mut kept }.insert(replica.epoch);
+            for replica in replicas
+                .filter(|replica| replica.node == node && self.logs.contains_key(&replica.origin))
+            {
+                if replica.phase.is_final() { &mut ended } else { &mut kept }
+                    .insert(replica.origin);
             }
             kept.extend(ended.into_iter().rev().take(self.count_max));
             self.logs.retain(|epoch, _| kept.contains(epoch));

@@ -1,5 +1,6 @@
 //! Containers: the scheduler on the replicated log, images on the disk, and programs on this node.
 
+mod addresses;
 mod arguments;
 mod checks;
 mod definition;
@@ -9,9 +10,9 @@ mod keys;
 mod lifecycle;
 mod logs;
 mod memory;
+mod migration;
 mod outbox;
 mod partition;
-mod pipes;
 mod programs;
 mod requests;
 mod runs;
@@ -21,11 +22,13 @@ mod snapshots;
 mod spans;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 mod uploads;
 mod views;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
+use alloc::vec::Vec;
 
 use base::codec::DecodeError;
 use base::{Instant, NodeId};
@@ -34,7 +37,6 @@ use block::BlockCompletion;
 use bytes::Bytes;
 use crypto::Digest;
 use kv::command::Write;
-use net::addresses::cluster_ip;
 use sched::Scheduler;
 use sched::state::{Capacities, encode_outcome};
 
@@ -50,14 +52,15 @@ use fencing::Fences;
 use instances::Instances;
 use logs::{Excerpt, Logs};
 use memory::Memory;
+use migration::Migrations;
 use outbox::{Awaited, Outbox, Topic};
 pub use partition::ImageHardware;
-use pipes::Pipes;
 use programs::Programs;
 use requests::Pending;
 use runs::{Order, Runs};
 use snapshots::Snapshots;
 use spans::Spans;
+use tunnels::Tunnels;
 use uploads::Uploads;
 
 /// The tag of its requests to the disk. The ledger's have the highest bit, and the log's are small.
@@ -67,8 +70,8 @@ struct Containers {
     id: NodeId,
     has_partition: bool,
     memory: Memory,
-    /// The number of nodes in the cluster.
-    members: u16,
+    /// The other nodes of the cluster.
+    peers: Vec<NodeId>,
     /// The leader, and what the scheduler was told about it.
     leader: Option<NodeId>,
     told_leader: Option<NodeId>,
@@ -84,7 +87,9 @@ struct Containers {
     /// Replicas that wait for their programs.
     orders: VecDeque<Order>,
     runs: Runs,
-    pipes: Pipes,
+    tunnels: Tunnels,
+    migrations: Migrations,
+    spans: Spans,
     fences: Fences,
     instances: Instances,
     logs: Logs,
@@ -112,11 +117,13 @@ impl Containers {
         let profile = settings.offer.profile(memory_bytes, store.capacity_bytes()).into();
         let config =
             sched::Config { id: id.into(), boot: *seed, profile, capacities: Capacities::NODE };
+        let mut outbox = Outbox::default();
+        outbox.effects.push_back(Effect::Intercept(addresses::NETWORK));
         Containers {
             id,
             has_partition: images.is_some(),
             memory,
-            members: 1,
+            peers: Vec::new(),
             leader: None,
             told_leader: None,
             is_disk_read: false,
@@ -128,20 +135,19 @@ impl Containers {
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
             orders: VecDeque::new(),
-            runs: Runs::new(*seed),
-            pipes: Pipes::new(
-                (cluster_ip(id), mesh::MESH_PORT).into(),
-                Spans::new((*probe).clone()),
-            ),
+            runs: Runs::new(),
+            tunnels: Tunnels::new(id, Spans::new((*probe).clone()), *seed),
+            migrations: Migrations::default(),
+            spans: Spans::new((*probe).clone()),
             fences: Fences::default(),
-            instances: Instances::new(id),
+            instances: Instances::default(),
             logs: Logs::new(log_bytes),
             snapshots: Snapshots::new((*probe).clone(), *seed),
             pending: BTreeMap::new(),
             secret: Digest::of(&[&b"containers"[..], &hardware.entropy.to_le_bytes()].concat()),
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
             invalid_messages: 0,
-            outbox: Outbox::default(),
+            outbox,
             #[cfg(feature = "slicing")]
             slicer: slicing::Slicer::default(),
         }
@@ -160,16 +166,16 @@ impl Containers {
         }
     }
 
-    fn follow_state(&mut self) {
+    fn follow_state(&mut self, now: Instant) {
         self.tell_leader();
         self.conclude_uploads();
         self.follow_drain();
         self.endings.follow(self.scheduler.state());
         let state = self.scheduler.state();
-        self.logs.prune(state);
-        self.fences.follow(state, &mut self.outbox);
+        self.logs.prune(state, self.id.into());
+        self.tunnels.handle_state(&self.scheduler, now);
         // Until then, a replica that starts again finds its program.
-        if state.nodes().get(&self.id.into()).is_none_or(|node| node.replicas.is_empty()) {
+        if state.room().host(self.id.into()).is_none_or(|host| host.seats.is_empty()) {
             self.programs.prune();
         }
     }
@@ -233,6 +239,8 @@ impl Containers {
             Topic::Scheduler => self.scheduler.handle_message(from.into(), &message, now),
             Topic::Blobs => self.blobs.handle_message(from, &message, now)?,
             Topic::Logs => self.handle_excerpt(from, Excerpt::decode(&message)?),
+            Topic::Tunnels => self.tunnels.handle_message(from, message),
+            Topic::Migration => self.handle_migration_message(from, &message, now)?,
         }
         Ok(())
     }
@@ -254,7 +262,7 @@ impl Service for Containers {
     }
 
     fn handle_peers(&mut self, peers: &BTreeSet<NodeId>, _: Instant) {
-        self.members = peers.len() as u16 + 1;
+        self.peers = peers.iter().copied().collect();
         self.scheduler
             .handle_members(peers.iter().chain([&self.id]).map(|id| (*id).into()).collect());
     }
@@ -262,6 +270,11 @@ impl Service for Containers {
     fn handle_leader(&mut self, leader: Option<NodeId>, _: Instant) {
         self.leader = leader;
         self.tell_leader();
+    }
+
+    fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
+        self.tunnels.handle_unreachable(peer, now);
+        self.give_up_migrations_to(peer, now);
     }
 
     fn handle_completion(
@@ -280,13 +293,14 @@ impl Service for Containers {
         self.scheduler.handle_timeout(now);
         self.blobs.handle_timeout(now);
         self.answer_migrations(now);
-        self.pipes.handle_timeout(now);
+        self.tunnels.handle_timeout(now);
         self.instances.handle_timeout(&mut self.outbox, now);
         if self.can_begin_upload() {
             self.uploads.begin(&mut self.blobs.store, &mut self.outbox);
         }
         self.uploads.handle_timeout(&mut self.blobs.store, &mut self.outbox, now);
         self.snapshots.handle_timeout(&mut self.runs, now);
+        self.advance_migrations(now);
         self.start_next(now);
         self.run_slice(now);
     }
@@ -302,7 +316,8 @@ impl Service for Containers {
             self.uploads.poll_timeout(),
             self.snapshots.poll_timeout(),
             self.runs.poll_timeout(),
-            self.pipes.poll_timeout(),
+            self.tunnels.poll_timeout(),
+            self.migrations.poll_timeout(),
             self.instances.poll_timeout(),
         ])
     }
@@ -314,39 +329,36 @@ impl Service for Containers {
             } else if let Some(output) = self.blobs.poll_output(now) {
                 self.take_from_blobs(output, now);
             } else if core::mem::take(&mut self.is_state_changed) {
-                self.follow_state();
+                self.follow_state(now);
             } else if !self.settle_next(now) && !self.borrow() {
-                return self.pipes.has_work().then_some(Effect::Relay);
+                return self.tunnels.has_work().then_some(Effect::Relay);
             }
         }
         self.outbox.effects.pop_front()
     }
 
     fn handle_accepted(&mut self, stream: &Stream<'_>, now: Instant) {
-        let target = stream.addresses().and_then(|(port, _)| self.runs.of_port(port));
-        self.pipes.handle_accepted(stream.id(), target, now);
+        let target = stream.destination().and_then(addresses::resolve);
+        self.tunnels.handle_accepted(stream.id(), target, &self.scheduler, now);
     }
 
     fn handle_stream(&mut self, stream: &mut Stream<'_>, _: Instant) {
-        stream.dismiss_news();
-        self.pipes.handle_ready(stream.id());
+        self.tunnels.handle_ready(stream.id());
     }
 
     fn handle_stream_closed(&mut self, id: StreamId, _: Instant) {
-        self.pipes.handle_closed(id, &mut self.runs);
+        self.tunnels.handle_closed(id);
     }
 
     fn handle_streams(&mut self, streams: &mut dyn Streams, now: Instant) {
-        self.pipes.work(streams, &mut self.runs, now);
+        self.tunnels.work(streams, &mut self.runs, &self.scheduler, &mut self.outbox, now);
     }
 
     fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Instant) {
         let is_answered = matches!(outcome, Outcome::Answered(Response::Json(_)));
         match (self.outbox.take(ticket), outcome) {
-            (None, Outcome::Connected(id)) => self.pipes.handle_ready(id),
-            // It has asked for another loan since.
-            (None, Outcome::Lent) => {}
-            (None, _) => self.pipes.handle_closed(StreamId::from_number(ticket.0), &mut self.runs),
+            // A connection to the proxy is established at once, or it has asked for another loan since.
+            (None, _) => {}
             (Some(Awaited::Scheduler(ticket)), outcome) => {
                 self.scheduler.handle_outcome(ticket, !matches!(outcome, Outcome::Failed(_)), now);
             }
@@ -361,8 +373,8 @@ impl Service for Containers {
             }
             (Some(Awaited::Open(id, stream)), outcome) => self.finish_opening(id, stream, &outcome),
             (Some(Awaited::Loan), _) => self.memory.handle_lent(),
-            (Some(Awaited::Registration(port)), outcome) => {
-                self.handle_registered(port, outcome, now)
+            (Some(Awaited::Registration(listener)), outcome) => {
+                self.handle_registered(listener, outcome, now)
             }
             (Some(Awaited::Drain(id)), _) if is_answered => self.handle_drained(id, now),
             // A replica that does not drain is stopped when its time is up.

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use base::{NodeId, SortedMap};
 
 use super::fencing::Access;
+use super::instances::Listener;
 use super::runs::RunId;
 use crate::service::{Effect, Loan, RequestId, Response, Ticket};
 
@@ -17,8 +18,8 @@ const FIRST_TICKET: u64 = 1 << 63;
 pub(super) enum Awaited {
     Scheduler(sched::Ticket),
     Request(RequestId),
-    /// The instance with this port is registered, or its lease renewed.
-    Registration(u16),
+    /// The instance with this listener of this epoch is registered, or its lease renewed.
+    Registration(Listener),
     /// An instance of this run is removed from the mesh, and has no requests any more.
     Drain(RunId),
     Read(Access),
@@ -36,11 +37,14 @@ pub(super) enum Topic {
     Scheduler,
     Blobs,
     Logs,
+    Tunnels,
+    Migration,
 }
 
 impl Topic {
     pub(super) fn of(byte: u8) -> Option<Topic> {
-        [Topic::Scheduler, Topic::Blobs, Topic::Logs].get(usize::from(byte)).copied()
+        let all = [Topic::Scheduler, Topic::Blobs, Topic::Logs, Topic::Tunnels, Topic::Migration];
+        all.get(usize::from(byte)).copied()
     }
 }
 

@@ -108,8 +108,12 @@ impl Containers {
 
     /// An image is on this node's disk.
     pub(super) fn name_image(&mut self, Stored { id, name, size_bytes }: Stored, digest: Digest) {
-        let command =
-            Command::PutImage { name: name.clone(), digest, size_bytes, members: self.members };
+        let command = Command::PutImage {
+            name: name.clone(),
+            digest,
+            size_bytes,
+            members: self.peers.len() as u16 + 1,
+        };
         self.pending.insert(id, Pending::Image { name, digest, is_applied: false });
         self.outbox.propose(Awaited::Request(id), command.encode());
     }
@@ -229,7 +233,7 @@ impl Containers {
         let found =
             container.replicas.iter().find(|(own, _)| number == 0 || u64::from(**own) == number);
         let (_, replica) = found.ok_or(NO_REPLICA)?;
-        let question = Excerpt { request: id, epoch: replica.epoch, offset, bytes: None };
+        let question = Excerpt { request: id, epoch: replica.origin, offset, bytes: None };
         match NodeId::new(replica.node.0).filter(|owner| *owner != self.id) {
             Some(owner) => {
                 self.pending.insert(id, Pending::Log(owner));

@@ -7,10 +7,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use base::limits::{
-    CONTAINER_FIRST_PORT, CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES,
-    CONTAINER_STREAM_BUFFER_BYTES, WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
+    CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
+    WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
 };
-use base::{Instant, SortedMap};
+use base::{Duration, Instant, NodeId, SortedMap};
 use sched::state::Revision;
 use sched::{Epoch, Event, ReplicaId, ResourceRequirement};
 use wasi::{Process, Program, Rate, Status};
@@ -27,17 +27,20 @@ const FRAMES_SHOWN_MAX: usize = 32;
 pub(super) struct RunId(u64);
 
 /// What the scheduler wants started.
+#[derive(Clone)]
 pub(super) struct Order {
     pub(super) replica: ReplicaId,
     pub(super) epoch: Epoch,
+    /// The replica's first epoch.
+    pub(super) origin: Epoch,
     pub(super) revision: Rc<Revision>,
+    /// The node from which it migrates.
+    pub(super) source: Option<NodeId>,
 }
 
 pub(super) struct Run {
     pub(super) order: Order,
     pub(super) process: Process,
-    /// The node's port for each of its listeners.
-    pub(super) ports: Vec<u16>,
     pub(super) check: Check,
     /// How much of its output was copied to the replica's log.
     pub(super) logged: u64,
@@ -45,13 +48,45 @@ pub(super) struct Run {
     pub(super) draining: usize,
     /// How it has ended, and until when its connections may take their last bytes.
     pub(super) ending: Option<(Event, Instant)>,
-    /// Since when a snapshot keeps it from executing.
+    /// Since when a snapshot or a migration keeps it from executing.
     pub(super) paused_at: Option<Instant>,
+    /// Whether it is migrating, and whether its last state is sent. Then nothing about it may change.
+    pub(super) is_leaving: bool,
+    pub(super) is_frozen: bool,
+    /// How long it waits after each slice, so that a migration catches up with it, and until when.
+    pub(super) rest: Duration,
+    pub(super) rests_until: Option<Instant>,
     is_queued: bool,
     due: Option<Instant>,
 }
 
 impl Run {
+    pub(super) fn new(order: Order, process: Process, now: Instant) -> Run {
+        Run {
+            order,
+            process,
+            check: Check::new(now),
+            logged: 0,
+            draining: 0,
+            ending: None,
+            paused_at: None,
+            is_leaving: false,
+            is_frozen: false,
+            rest: Duration::ZERO,
+            rests_until: None,
+            is_queued: false,
+            due: None,
+        }
+    }
+
+    /// Lets it execute again, at its full speed.
+    pub(super) fn resume(&mut self, now: Instant) {
+        self.rest = Duration::ZERO;
+        if let Some(paused_at) = self.paused_at.take() {
+            self.check.postpone(now.since(paused_at));
+        }
+    }
+
     /// The memory that counts towards its limit.
     pub(super) fn memory_bytes(&self) -> u64 {
         let usage = self.process.usage();
@@ -91,12 +126,9 @@ impl Run {
 pub(super) struct Runs {
     runs: SortedMap<RunId, Run>,
     by_epoch: SortedMap<Epoch, RunId>,
-    by_port: SortedMap<u16, RunId>,
     /// Invariant: the memory that all runs may use.
     reserved_bytes: u64,
     last_id: RunId,
-    /// Ports are used in turn, so that an outdated address does not lead to another program.
-    last_port: u16,
     runnable: VecDeque<RunId>,
     timers: BTreeSet<(Instant, RunId)>,
     /// Those that may have outputs, or another status.
@@ -104,14 +136,12 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    pub(super) fn new(seed: u64) -> Runs {
+    pub(super) fn new() -> Runs {
         Runs {
             runs: SortedMap::new(),
             by_epoch: SortedMap::new(),
-            by_port: SortedMap::new(),
             reserved_bytes: 0,
             last_id: RunId(0),
-            last_port: seed as u16 | CONTAINER_FIRST_PORT,
             runnable: VecDeque::new(),
             timers: BTreeSet::new(),
             touched: BTreeSet::new(),
@@ -134,9 +164,6 @@ impl Runs {
             template.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let environment: Vec<&str> = variables.iter().map(String::as_str).collect();
         let (listeners, limits) = (template.ports.len(), limits_of(&template.resources));
-        if self.by_port.len() + listeners > usize::from(u16::MAX - CONTAINER_FIRST_PORT) {
-            return Err("this node has no ports left".into());
-        }
         let config = wasi::Config {
             arguments: &arguments,
             environment: &environment,
@@ -146,43 +173,22 @@ impl Runs {
         };
         let process =
             Process::new(program, &config, seed, now).map_err(|error| error.to_string())?;
-        self.reserved_bytes += template.resources.memory_bytes;
-        self.last_id.0 += 1;
-        let (id, check) = (self.last_id, Check::new(now));
-        let ports = (0..listeners).map(|_| self.take_port(id)).collect();
-        self.by_epoch.insert(order.epoch, id);
-        let run = Run {
-            order,
-            process,
-            ports,
-            check,
-            logged: 0,
-            draining: 0,
-            ending: None,
-            paused_at: None,
-            is_queued: false,
-            due: None,
-        };
-        self.runs.insert(id, run);
-        self.touched.insert(id);
+        self.add(Run::new(order, process, now));
         Ok(())
     }
 
-    fn take_port(&mut self, id: RunId) -> u16 {
-        loop {
-            self.last_port = self.last_port.checked_add(1).unwrap_or(CONTAINER_FIRST_PORT);
-            if !self.by_port.contains_key(&self.last_port) {
-                self.by_port.insert(self.last_port, id);
-                return self.last_port;
-            }
-        }
+    pub(super) fn add(&mut self, run: Run) {
+        self.reserved_bytes += run.order.revision.template.resources.memory_bytes;
+        self.last_id.0 += 1;
+        self.by_epoch.insert(run.order.epoch, self.last_id);
+        self.runs.insert(self.last_id, run);
+        self.touched.insert(self.last_id);
     }
 
     pub(super) fn remove(&mut self, id: RunId) -> Option<Run> {
         let run = self.runs.remove(&id)?;
         self.by_epoch.remove(&run.order.epoch);
         self.reserved_bytes -= run.order.revision.template.resources.memory_bytes;
-        run.ports.iter().for_each(|port| _ = self.by_port.remove(port));
         if let Some(due) = run.due {
             self.timers.remove(&(due, id));
         }
@@ -201,14 +207,14 @@ impl Runs {
         self.by_epoch.get(&epoch).copied()
     }
 
-    /// The run that a port leads to, and the number of its listener.
-    pub(super) fn of_port(&self, port: u16) -> Option<(RunId, usize)> {
-        let id = *self.by_port.get(&port)?;
-        Some((id, self.runs[&id].ports.iter().position(|other| *other == port)?))
+    /// Whether this epoch has a program here that is not frozen.
+    pub(super) fn is_awake(&self, epoch: Epoch) -> bool {
+        self.of_epoch(epoch).is_some_and(|id| !self.runs[&id].is_frozen)
     }
 
-    pub(super) fn ports(&self) -> Vec<u16> {
-        self.by_port.keys().copied().collect()
+    /// The same as [`Runs::touch`], by the epoch.
+    pub(super) fn touch_epoch(&mut self, epoch: Epoch) -> Option<&mut Run> {
+        self.touch(self.of_epoch(epoch)?)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Run> {
@@ -238,13 +244,15 @@ impl Runs {
     pub(super) fn schedule(&mut self, id: RunId) {
         let Some(run) = self.runs.get_mut(&id) else { return };
         let may_run = run.ending.is_none() && run.paused_at.is_none();
-        if may_run && run.process.status() == Status::Runnable && !run.is_queued {
+        let is_runnable = may_run && run.process.status() == Status::Runnable;
+        if is_runnable && run.rests_until.is_none() && !run.is_queued {
             run.is_queued = true;
             self.runnable.push_back(id);
         }
         let due = match run.ending {
             Some((_, until)) => Some(until),
             None if !may_run => None,
+            None if run.rests_until.is_some() => run.rests_until,
             None => {
                 Instant::earliest([run.process.poll_timeout(), run.check.poll_timeout(&run.order)])
             }
@@ -273,7 +281,7 @@ impl Runs {
         let id = core::iter::from_fn(|| self.runnable.pop_front())
             .find(|id| self.runs.contains_key(id))?;
         let run = self.touch(id)?;
-        run.is_queued = false;
+        (run.is_queued, run.rests_until) = (false, None);
         Some((id, run))
     }
 }

@@ -139,7 +139,7 @@ impl Slicer {
 
     fn note_ending(&mut self, run: &mut Run, now: Instant) {
         if let Status::Exited(_) | Status::Trapped(_) = run.process.status()
-            && let Some((seed, started)) = self.starts.remove(&run.order.epoch)
+            && let Some((seed, started)) = self.starts.remove(&run.order.origin)
         {
             self.report.endings.push(Ending {
                 container: run.order.replica.container.as_str().into(),
@@ -154,10 +154,13 @@ impl Slicer {
 impl Containers {
     /// May replace a program by its snapshot. All of its outputs must have been taken.
     pub(super) fn disturb(&mut self, id: RunId, now: Instant) {
-        let Containers { runs, slicer, pipes, .. } = self;
+        let Containers { runs, slicer, tunnels, .. } = self;
         let Some(run) = runs.get_mut(id) else { return };
         slicer.note_ending(run, now);
-        if !slicer.chance.as_mut().is_some_and(|(prng, every)| prng.chance(1, *every)) {
+        // A copy has other marks of changed chunks.
+        if run.is_leaving
+            || !slicer.chance.as_mut().is_some_and(|(prng, every)| prng.chance(1, *every))
+        {
             return;
         }
         run.process = copy(run, now);
@@ -171,7 +174,7 @@ impl Containers {
                 Output::Store { .. } => slicer.report.restores_in_requests += 1,
                 Output::Open { .. } => slicer.report.restores_in_opens += 1,
                 Output::Readable(stream) | Output::Writable(stream) => {
-                    pipes.handle_stream(id, stream)
+                    tunnels.outlets.handle_stream(run.order.epoch, stream)
                 }
                 Output::Closed { .. } => panic!("snapshots: only the copy has {output:?}"),
             }

@@ -8,6 +8,7 @@ use core::fmt::Write;
 
 use base::limits::CONTAINER_SNAPSHOT_IDLE_MAX_MS;
 use base::{Duration, Instant};
+use sched::Epoch;
 use wasi::Capture;
 
 use super::arguments;
@@ -24,11 +25,11 @@ const NOT_HERE: ServiceError = ServiceError::new(
 );
 const BUSY: ServiceError = ServiceError::new(
     ErrorCode::Busy,
-    "this node is busy with another snapshot, or an upload: try again later",
+    "this node is busy with another snapshot, an upload or this replica's migration: try again later",
 );
 const GIVEN_UP: ServiceError = ServiceError::new(
     ErrorCode::Conflict,
-    "the snapshot was given up, because it has stalled or its program has ended: begin again",
+    "the snapshot was given up, because it has stalled, or its program has ended or migrates: begin again",
 );
 
 struct Snapshot {
@@ -70,7 +71,7 @@ impl Snapshots {
                 replica.container == name && (number == 0 || number == u64::from(replica.number))
             });
             let run = wanted.min_by_key(|run| run.order.replica.number).ok_or(NOT_HERE)?;
-            if !(may_begin && self.is_idle()) {
+            if !(may_begin && self.is_idle()) || run.is_leaving {
                 return Err(BUSY);
             }
             let capture = Capture::new(&run.process);
@@ -114,6 +115,13 @@ impl Snapshots {
         Ok(binary(part, fields))
     }
 
+    /// A migration needs the marks of changed chunks.
+    pub(super) fn give_up(&mut self, epoch: Epoch, runs: &mut Runs, now: Instant) {
+        if self.current.take_if(|snapshot| Some(snapshot.run) == runs.of_epoch(epoch)).is_some() {
+            runs.touch_epoch(epoch).into_iter().for_each(|run| run.resume(now));
+        }
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         self.current.as_ref().map(|snapshot| snapshot.until)
     }
@@ -122,14 +130,6 @@ impl Snapshots {
         let stalled = self.current.take_if(|snapshot| snapshot.until <= now);
         if let Some(run) = stalled.and_then(|snapshot| runs.touch(snapshot.run)) {
             run.resume(now);
-        }
-    }
-}
-
-impl Run {
-    fn resume(&mut self, now: Instant) {
-        if let Some(paused_at) = self.paused_at.take() {
-            self.check.postpone(now.since(paused_at));
         }
     }
 }

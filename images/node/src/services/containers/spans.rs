@@ -1,4 +1,4 @@
-//! Makes a span of each connection that is offered to a program.
+//! Makes a span of each connection that is offered to a program, and a trace of each migration.
 //!
 //! A connection may last for days, so its span is made when it ends. Until then it would take one of the
 //! tracer's few slots from requests.
@@ -6,10 +6,12 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::Instant;
-use sched::{Name, ReplicaId};
-use trace::{Annotation, Interest, OperationId, SpanError, SpanKind, Template};
+use base::{Instant, NodeId};
+use sched::Name;
+use sched::state::{self, Measurement};
+use trace::{Annotation, Interest, OperationId, Relation, SpanError, SpanKind, Template};
 
+use super::runs::Order;
 use crate::telemetry::Probe;
 
 /// So many containers have an operation of their own, as in the mesh.
@@ -18,11 +20,15 @@ const OPERATIONS_MAX: usize = 16;
 const CONNECTION: Template =
     Template { kind: SpanKind::Server, interest: Interest::Normal, attributes: &[] };
 
-/// The bytes that a connection has carried, as the program sees them.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Traffic {
-    pub(super) received: usize,
-    pub(super) sent: usize,
+const MIGRATION: Template =
+    Template { kind: SpanKind::Internal, interest: Interest::Rare, attributes: &[] };
+
+/// When the copy of a migration and its pause have begun, and when it has ended.
+#[derive(Clone, Copy)]
+pub(super) struct MigrationTimes {
+    pub(super) began: Instant,
+    pub(super) paused: Option<Instant>,
+    pub(super) ended: Instant,
 }
 
 /// What the span of a connection begins with.
@@ -53,8 +59,9 @@ impl Spans {
         Spans { probe, named: Vec::new() }
     }
 
-    /// A connection that has arrived at this time and port is offered to a replica.
-    pub(super) fn open(&mut self, replica: &ReplicaId, port: u16, at: Instant) -> Option<Opening> {
+    /// A connection that has arrived at this time is offered to a replica.
+    pub(super) fn open(&mut self, order: &Order, at: Instant) -> Option<Opening> {
+        let replica = &order.replica;
         let (mut telemetry, name) = (self.probe.get(), &replica.container);
         if !telemetry.is_on() {
             return None;
@@ -62,17 +69,18 @@ impl Spans {
         if self.named.len() < OPERATIONS_MAX && !self.named.contains(name) {
             self.named.push(name.clone());
         }
-        // Attributes cannot hold a name. The port is part of the instance's ID in the mesh.
+        // Attributes cannot hold a name. The first epoch is part of the instance's ID in the mesh.
         let (name, replica) = if self.named.contains(name) {
             let number = Annotation::Integer(&"container.replica", replica.number.into());
             (format!("container {name}"), number)
         } else {
-            ("container".into(), Annotation::Integer(&"server.port", port.into()))
+            ("container".into(), Annotation::Integer(&"container.origin", order.origin.0 as i64))
         };
         Some(Opening { operation: telemetry.tracer.operation(&name, CONNECTION), replica, at })
     }
 
-    pub(super) fn end(&mut self, opening: Opening, traffic: Traffic, ending: Ending) {
+    /// It has carried so many bytes to the program, and from it.
+    pub(super) fn end(&mut self, opening: Opening, (received, sent): (u64, u64), ending: Ending) {
         let mut telemetry = self.probe.get();
         if !telemetry.is_on() {
             return;
@@ -88,8 +96,8 @@ impl Spans {
         let span = tracer.start_root(opening.operation, || opening.at);
         for attribute in [
             opening.replica,
-            Annotation::Integer(&"container.received_bytes", traffic.received as i64),
-            Annotation::Integer(&"container.sent_bytes", traffic.sent as i64),
+            Annotation::Integer(&"container.received_bytes", received as i64),
+            Annotation::Integer(&"container.sent_bytes", sent as i64),
             Annotation::Text(&"container.outcome", outcome),
         ] {
             tracer.annotate(span, attribute);
@@ -99,6 +107,45 @@ impl Spans {
                 tracer.fail(span, SpanError { kind: outcome, message, stack: &[] }, now)
             }
             None => telemetry.end_request(span, None),
+        }
+    }
+
+    /// A migration from this node to another has ended.
+    pub(super) fn migration(
+        &self,
+        times: &MigrationTimes,
+        figures: &Measurement,
+        to: NodeId,
+        ending: state::Ending,
+    ) {
+        let mut telemetry = self.probe.get();
+        if !telemetry.is_on() {
+            return;
+        }
+        let (tracer, MigrationTimes { began, paused, ended }) = (&mut telemetry.tracer, *times);
+        let operation = tracer.operation("migration", MIGRATION);
+        let root = tracer.start_root(operation, || began);
+        tracer.annotate(root, Annotation::Integer(&"migration.target", to.get().into()));
+        tracer.annotate(root, Annotation::Integer(&"migration.rounds", figures.rounds.into()));
+        tracer.annotate(
+            root,
+            Annotation::Integer(&"migration.sent_bytes", figures.sent_bytes as i64),
+        );
+        let copy = ("migration copy", began, paused.unwrap_or(ended));
+        let pause = paused.map(|paused| ("migration pause", paused, ended));
+        for (name, start, end) in [copy].into_iter().chain(pause) {
+            let Some(parent) = tracer.context(root) else { break };
+            let operation = tracer.operation(name, MIGRATION);
+            let span = tracer.start_child(operation, &parent, Relation::ChildOf, || start);
+            tracer.end(span, || end);
+        }
+        match ending {
+            state::Ending::Moved => tracer.end(root, || ended),
+            _ => tracer.fail(
+                root,
+                SpanError { kind: "aborted", message: ending.as_str(), stack: &[] },
+                ended,
+            ),
         }
     }
 }

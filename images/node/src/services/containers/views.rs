@@ -117,11 +117,16 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("disk_free_bytes", service.blobs.store.free_bytes())
         .with("borrowed_bytes", service.memory.lent_bytes())
         .with("program_bytes", service.programs.memory_bytes())
-        .with("connections", service.pipes.len())
+        .with("connections", service.tunnels.outlets.len())
         .with("starts", status.counters.starts)
         .with("failures", status.counters.failures)
         .with("lapses", status.counters.lapses)
-        .with("invalid_messages", service.invalid_messages + status.counters.malformed_messages)
+        .with(
+            "invalid_messages",
+            service.invalid_messages
+                + service.tunnels.malformed
+                + status.counters.malformed_messages,
+        )
         .with("replicas", Value::Listing(replicas))
 }
 

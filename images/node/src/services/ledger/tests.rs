@@ -212,7 +212,8 @@ impl World {
                     | Effect::Serve(_)
                     | Effect::Relay
                     | Effect::BorrowFromStore(..)
-                    | Effect::Fence(_)
+                    | Effect::Intercept(_)
+                    | Effect::SendInOrder { .. }
                     | Effect::Listen(_)
                     | Effect::Borrow { .. } => {
                         panic!("it has no connections")

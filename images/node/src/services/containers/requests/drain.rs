@@ -54,7 +54,7 @@ impl Containers {
 
     /// The number of connections to containers that would end with this node.
     fn relayed(&self) -> usize {
-        self.pipes.len()
+        self.tunnels.anchors()
     }
 
     /// Tells the proxy when this node's draining begins or ends.

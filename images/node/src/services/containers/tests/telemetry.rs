@@ -88,9 +88,9 @@ fn containers_beyond_sixteen_share_an_operation() {
         assert_eq!(ask(&mut world, &name, 1), ["v1"]);
     }
     assert_eq!(spans(&mut world, "container+a16").len(), 1);
-    let port = &spans(&mut world, "container")[0]["attributes"]["server.port"];
+    let origin = &spans(&mut world, "container")[0]["attributes"]["container.origin"];
     let instances = get(&mut world, "/v1/mesh/health/a17")["instances"].to_string();
-    assert!(instances.contains(&format!("1-node1-{port}")), "{port} {instances}");
+    assert!(instances.contains(&format!("\"1-{origin}\"")), "{origin} {instances}");
 }
 
 #[test]
