@@ -1,7 +1,7 @@
 //! Ends the HTTP connections of a node that is being drained, without failing a request.
 //!
-//! A client that is busy learns it from a response or a `GOAWAY` frame, which cannot cross a request. Only one
-//! that stays silent is disconnected. New clients are still served, and relayed connections go on.
+//! A client that is busy learns it from a response or a `GOAWAY` frame, which cannot cross a request. Only
+//! one that stays silent is disconnected. New clients are still served, and relayed connections go on.
 
 use base::{Duration, Instant};
 

@@ -133,11 +133,10 @@ fn each_limit_holds_at_above_and_far_above_its_value() {
             "placement.groups",
             |n| json!({"placement": {"groups": names(n, 1)}}),
         ),
-        (
-            SCHED_CONSTRAINTS_MAX,
-            "placement.labels",
-            |n| json!({"placement": {"labels": names(n, 1).into_iter().map(|it| (it, ["a"])).collect::<Value>()}}),
-        ),
+        (SCHED_CONSTRAINTS_MAX, "placement.labels", |n| {
+            let labels: Value = names(n, 1).into_iter().map(|it| (it, ["a"])).collect();
+            json!({"placement": {"labels": labels}})
+        }),
         (
             16,
             "placement.labels",
@@ -209,7 +208,9 @@ fn groups_and_settings_are_written_back() {
         json!({"rule": "partition", "partitions": 4}),
         json!({"rule": null}),
     ] {
-        let mut json = json!({"domain": "zone", "hard": false, "members_min": 5, "near": ["a"], "apart": ["b"]});
+        let mut json = json!({
+            "domain": "zone", "hard": false, "members_min": 5, "near": ["a"], "apart": ["b"],
+        });
         json.as_object_mut().unwrap().extend(rule.as_object().unwrap().clone());
         assert_eq!(Group::parse(json.to_string().as_bytes()).unwrap().to_json(), json);
     }

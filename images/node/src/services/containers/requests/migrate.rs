@@ -145,3 +145,74 @@ fn describe(Move { replica, from, to, ending, measurement, .. }: &Move) -> Respo
         format_args!("{replica} has not moved from node {from} ({}): {cause}", ending.as_str());
     Response::Error(ServiceError::of(ErrorCode::Conflict, text))
 }
+
+#[cfg(test)]
+mod tests {
+    use sched::packing::Rig;
+    use sched::{Profile, ResourceRequirement};
+
+    use super::*;
+
+    const START: Instant = Instant::from_millis(1);
+
+    /// A state in which `web/1` has begun to migrate from node 1 to node 2.
+    fn begin() -> (State, Wait, Epoch) {
+        let needs = ResourceRequirement::new(1, 1 << 20, 1);
+        let profile = Profile::of(ResourceRequirement { storage_bytes: 1 << 20, ..needs });
+        let (mut rig, container) = (Rig::new(vec![profile; 2], 1), "web".parse().unwrap());
+        rig.offer(&container, Rig::specification(needs)).unwrap();
+        rig.run(Duration::from_millis(1));
+        let (mut state, replica) = (rig.state().clone(), ReplicaId { container, number: 1 });
+        let to = explain::migration_target(&state, &replica, Some(NodeKey(2))).unwrap();
+        let wait =
+            Wait::default().begun(state.suppose(&Command::Migrate { replica, to }).unwrap(), START);
+        (state, wait, wait.begun.unwrap().0)
+    }
+
+    fn end(state: &mut State, epoch: Epoch, ending: Ending) {
+        let (node, endings) = (NodeKey(2), vec![(epoch, ending)]);
+        state
+            .suppose(&Command::Conclude { node, session: state.nodes()[&node].session, endings })
+            .unwrap();
+    }
+
+    fn text(response: Option<Response>) -> String {
+        let page = response.expect("it is time to respond").to_http();
+        format!("{} {}", page.status, str::from_utf8(&page.content).unwrap().trim_end())
+    }
+
+    #[test]
+    fn the_figures_are_waited_for_but_not_for_long() {
+        let (mut state, mut wait, epoch) = begin();
+        assert_eq!(wait.advance(&state, START), None);
+        end(&mut state, epoch, Ending::Moved);
+        assert_eq!(wait.advance(&state, START), None);
+        assert_eq!(wait.due(&state), Some(START + MEASURED_WITHIN));
+        assert!(
+            text(wait.clone().advance(&state, START + MEASURED_WITHIN))
+                .ends_with(r#""pause_us":null}"#)
+        );
+        let measurement = Measurement { rounds: 3, sent_bytes: 4, duration_us: 5, pause_us: 6 };
+        state.suppose(&Command::Measure { epoch, measurement }).unwrap();
+        let expected = r#"200 {"replica":"web/1","from":1,"to":2,"result":"moved","#.to_owned()
+            + r#""rounds":3,"sent_bytes":4,"duration_us":5,"pause_us":6}"#;
+        assert_eq!(text(wait.advance(&state, START)), expected);
+    }
+
+    #[test]
+    fn a_failure_is_told_from_an_unknown_end() {
+        let (mut state, mut wait, epoch) = begin();
+        assert!(
+            text(wait.advance(&state, START + ENDS_WITHIN))
+                .starts_with("503 the migration has begun")
+        );
+        end(&mut state, epoch, Ending::TimedOut);
+        assert!(
+            text(wait.advance(&state, START))
+                .starts_with("409 web/1 has not moved from node 1 (timed_out)")
+        );
+        // So many others have ended since that it is forgotten.
+        wait.begun = Some((Epoch(99), START + ENDS_WITHIN));
+        assert!(text(wait.advance(&state, START)).starts_with("503"));
+    }
+}

@@ -1,4 +1,4 @@
-//! Figures of the whole cluster, for the status and the metrics. They follow from this node's copy of the log.
+//! Figures of the whole cluster, for the status and the metrics, from this node's copy of the log.
 
 use alloc::format;
 use alloc::vec::Vec;
