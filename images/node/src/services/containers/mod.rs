@@ -78,8 +78,8 @@ struct Containers {
     is_disk_read: bool,
     scheduler: Scheduler,
     is_state_changed: bool,
-    /// What the proxy was told.
-    is_draining: bool,
+    /// When the proxy was told that the node is being drained.
+    draining_since: Option<Instant>,
     endings: views::cluster::Endings,
     blobs: Blobs,
     uploads: Uploads,
@@ -129,7 +129,7 @@ impl Containers {
             is_disk_read: false,
             scheduler: Scheduler::new(config, *seed),
             is_state_changed: false,
-            is_draining: false,
+            draining_since: None,
             endings: Default::default(),
             blobs: Blobs::new(store),
             uploads: Uploads::new(program_bytes),
@@ -169,7 +169,7 @@ impl Containers {
     fn follow_state(&mut self, now: Instant) {
         self.tell_leader();
         self.conclude_uploads();
-        self.follow_drain();
+        self.follow_drain(now);
         self.endings.follow(self.scheduler.state());
         let state = self.scheduler.state();
         self.logs.prune(state, self.id.into());

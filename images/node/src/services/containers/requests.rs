@@ -127,7 +127,7 @@ impl Containers {
         let response = match (self.pending.remove(&id), outcome) {
             (None, _) => return Ok(()),
             (_, Outcome::Failed(error)) => return Err(error),
-            (Some(Pending::Query(request)), _) => return self.handle_read(id, &request),
+            (Some(Pending::Query(request)), _) => return self.handle_read(id, &request, now),
             (Some(Pending::Migration(wait)), Outcome::Applied(result)) => {
                 self.pending.insert(id, Pending::Migration(wait.begun(effect_of(&result)?, now)));
                 self.outbox.effects.push_back(Effect::Defer(id));
@@ -164,12 +164,17 @@ impl Containers {
     }
 
     /// This node has caught up with the log.
-    fn handle_read(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
+    fn handle_read(
+        &mut self,
+        id: RequestId,
+        request: &Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
         let response = match (request.command, changes::command(request)?) {
             ("logs", _) => return self.read_log(id, request),
             ("migrate", _) => return self.request_migration(id, request),
             ("drain.get" | "drain.put" | "drain.delete", command) => {
-                return self.answer_drain(id, request, command);
+                return self.answer_drain(id, request, command, now);
             }
             (_, Some(command)) => changes::dry_run(self.scheduler.state(), request, &command)?,
             (_, None) => self.query(request)?,

@@ -111,7 +111,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
     cluster::status(service.scheduler.state())
         .with("controller", status.is_controller)
         .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
-        .with("draining", service.is_draining)
+        .with("draining", service.draining_since.is_some())
         .with("lease_left_ms", status.lease_left.as_millis())
         .with("images", service.blobs.store.digests().count())
         .with("disk_free_bytes", service.blobs.store.free_bytes())

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use base::{Duration, Instant};
 use sched::state::Command;
 
 use super::super::outbox::Awaited;
@@ -9,6 +10,10 @@ use super::super::{Containers, arguments, views};
 use super::{changes, report};
 use crate::service::{Effect, ErrorCode, Request, RequestId, ServiceError};
 use crate::services::mesh;
+
+/// A connection that was opened during the draining counts once it is this old. Otherwise clients that keep
+/// sending requests to the node would keep the draining from ending, and then lose those in progress.
+const SHORT_REQUEST: Duration = Duration::from_secs(1);
 
 const NOT_JOINED: ServiceError = ServiceError::new(
     ErrorCode::Absent,
@@ -26,16 +31,23 @@ impl Containers {
         id: RequestId,
         request: &Request,
         command: Option<Command>,
+        now: Instant,
     ) -> Result<(), ServiceError> {
         let (state, node) = (self.scheduler.state(), arguments::node(request)?);
         let (is_own, [is_dry_run, closes]) = (node == self.id.into(), arguments::numbers(request));
         if closes == 1 && !is_own {
             return Err(ELSEWHERE);
         }
+        let opened_by =
+            self.draining_since.map_or(now, |since| since + now.since(since + SHORT_REQUEST));
         let response = match command {
             None => report(
-                views::placement::drain(state, node, is_own.then(|| self.relayed()))
-                    .ok_or(NOT_JOINED)?,
+                views::placement::drain(
+                    state,
+                    node,
+                    is_own.then(|| self.tunnels.anchors(opened_by)),
+                )
+                .ok_or(NOT_JOINED)?,
             ),
             Some(Command::Cordon { is_cordoned: true, .. })
                 if !state.nodes().contains_key(&node) =>
@@ -44,6 +56,9 @@ impl Containers {
             }
             Some(command) if is_dry_run == 1 => changes::dry_run(state, request, &command)?,
             Some(command) => {
+                if closes == 1 {
+                    self.tunnels.reset_anchors(opened_by);
+                }
                 self.change(id, command);
                 return Ok(());
             }
@@ -52,16 +67,12 @@ impl Containers {
         Ok(())
     }
 
-    /// The number of connections to containers that would end with this node.
-    fn relayed(&self) -> usize {
-        self.tunnels.anchors()
-    }
-
     /// Tells the proxy when this node's draining begins or ends.
-    pub(in super::super) fn follow_drain(&mut self) {
+    pub(in super::super) fn follow_drain(&mut self, now: Instant) {
         let own = self.scheduler.state().nodes().get(&self.id.into());
         let is_cordoned = own.is_some_and(|node| node.is_cordoned);
-        if is_cordoned != core::mem::replace(&mut self.is_draining, is_cordoned) {
+        if is_cordoned != self.draining_since.is_some() {
+            self.draining_since = is_cordoned.then_some(now);
             let command = if is_cordoned { "drain.begin" } else { "drain.end" };
             let (service, request) =
                 (&mesh::DEFINITION, Request { command, arguments: Vec::new() });

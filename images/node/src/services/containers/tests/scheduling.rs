@@ -182,6 +182,29 @@ fn the_only_node_keeps_its_replica_and_says_why() {
     assert!(!is_sent_away(world));
 }
 
+#[test]
+fn draining_counts_and_closes_only_connections_that_last() {
+    let world = &mut World::with_containers();
+    run(world, "web", &server(200, "v1"), json!({}));
+    assert_eq!(ask(world, "web", 1), ["v1"]);
+    let open = |world: &mut World| {
+        let client = world.connect_many(mesh::MESH_PORT, 1)[0];
+        world.send(client, "CONNECT web:80 HTTP/1.1\r\nHost: web\r\n\r\n");
+        client
+    };
+    let old = open(world);
+    send(world, "PUT", DRAIN, Value::Null);
+    let young = open(world);
+    assert_eq!(get(world, DRAIN)["connections"], 1);
+    send(world, "PUT", &format!("{DRAIN}?close=true&dry_run=true"), Value::Null);
+    assert!(!world.is_closed(old));
+    send(world, "PUT", &format!("{DRAIN}?close=true"), Value::Null);
+    assert_eq!([world.is_closed(old), world.is_closed(young)], [true, false]);
+    world.pass_ms(1_000);
+    assert_eq!(get(world, DRAIN)["connections"], 1);
+    assert!(world.send(young, "GET / HTTP/1.1\r\n\r\n").ends_with("v1"));
+}
+
 /// Whether the proxy closes a connection after its response.
 fn is_sent_away(world: &mut World) -> bool {
     let client = world.connect_many(mesh::MESH_PORT, 1)[0];

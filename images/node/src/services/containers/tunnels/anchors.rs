@@ -23,6 +23,7 @@ struct Anchor {
     /// The last state in which the replica had an owner.
     seen: LogIndex,
     end: End,
+    opened: Instant,
     counted_bytes: usize,
     is_ready: bool,
 }
@@ -46,8 +47,8 @@ impl Anchors {
         Anchors { anchors, first_number, announced, ready, refused, buffered, due }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.anchors.len()
+    pub(super) fn count(&self, opened_by: Instant) -> usize {
+        self.anchors.values().filter(|anchor| anchor.opened <= opened_by).count()
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -73,7 +74,7 @@ impl Anchors {
         };
         let route =
             self.announced.get(&origin).copied().filter(|it| it.1 > route.1).unwrap_or(route);
-        self.insert(id, (origin, listener), route, state, End::open(now));
+        self.insert(id, (origin, listener), route, state, End::open(now), now);
     }
 
     /// Adds the anchor of a connection that a program has opened, and returns the number of its tunnel.
@@ -85,14 +86,22 @@ impl Anchors {
         state: &State,
         now: Instant,
     ) -> u64 {
-        self.insert(id, (origin, 0), route, state, End::new(now));
+        self.insert(id, (origin, 0), route, state, End::new(now), now);
         self.first_number.wrapping_add(id.to_number())
     }
 
-    fn insert(&mut self, id: StreamId, to: (Epoch, u8), route: Route, state: &State, end: End) {
+    fn insert(
+        &mut self,
+        id: StreamId,
+        to: (Epoch, u8),
+        route: Route,
+        state: &State,
+        end: End,
+        opened: Instant,
+    ) {
         let ((origin, listener), seen) = (to, state.index());
         let anchor =
-            Anchor { origin, listener, route, seen, end, counted_bytes: 0, is_ready: true };
+            Anchor { origin, listener, route, seen, end, opened, counted_bytes: 0, is_ready: true };
         self.anchors.insert(id.to_number(), Box::new(anchor));
         self.ready.push(id.to_number());
     }
@@ -124,10 +133,9 @@ impl Anchors {
         }
     }
 
-    pub(super) fn reset_all(&mut self) {
+    pub(super) fn reset(&mut self, opened_by: Instant) {
         self.visit(&mut |anchor| {
-            anchor.end.abort();
-            true
+            (anchor.opened <= opened_by).then(|| anchor.end.abort()).is_some()
         });
     }
 

@@ -48,14 +48,15 @@ impl Tunnels {
         }
     }
 
-    /// The number of connections that this node relays, to its own replicas or to those of others.
-    pub(super) fn anchors(&self) -> usize {
-        self.anchors.len()
+    /// The number of connections that this node has relayed since this time or longer, to its own replicas or
+    /// to those of others.
+    pub(super) fn anchors(&self, opened_by: Instant) -> usize {
+        self.anchors.count(opened_by)
     }
 
-    /// Resets all of those.
-    pub(super) fn reset_anchors(&mut self) {
-        self.anchors.reset_all();
+    /// Resets those.
+    pub(super) fn reset_anchors(&mut self, opened_by: Instant) {
+        self.anchors.reset(opened_by);
     }
 
     pub(super) fn has_work(&self) -> bool {
