@@ -1,7 +1,7 @@
-//! For tests: a whole node, and clients over TCP.
+//! For tests: a whole node, or three, and clients over TCP.
 
 use base::{Duration, Instant, NodeId};
-use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac};
+use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, node_of_mac};
 use net::host::{Capacity, Config, ConnectionId, HostStack};
 use pool::{Frame, PAGE_BYTES, Pool};
 
@@ -19,10 +19,12 @@ const DISK_SECTORS: u64 = 256 * 1024;
 /// A response is complete when nothing has followed for this many milliseconds.
 const SILENCE_MS: usize = 100;
 
-/// A node that leads alone, and a machine with clients.
+/// Node 1, which usually leads alone, and a machine with clients that has the address of node 2.
 pub(crate) struct World {
     pub(crate) node: Node,
     disk: Disk,
+    /// The other nodes that are running.
+    others: Vec<(u16, Node, Disk)>,
     packets: Pool,
     pub(crate) machine: HostStack,
     now: Instant,
@@ -33,7 +35,8 @@ fn id(number: u16) -> NodeId {
 }
 
 fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> Node {
-    let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes";
+    let alone = if settings.contains("coterie.id=") { "" } else { "coterie.id=1 coterie.peers=1" };
+    let line = format!("{alone} coterie.cluster=1 coterie.format=yes");
     let settings = Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
     // With containers, it has room for the largest image.
     let disk_sectors = if has_containers { DISK_SECTORS / 4 * 5 } else { DISK_SECTORS };
@@ -51,7 +54,8 @@ fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> N
         has_continuous_clock: false,
     };
     let raft = settings.consensus();
-    Node::new(settings, raft, hardware, now.as_millis(), now).expect("the settings work")
+    let seed = now.as_millis() + (u64::from(settings.id.get() - 1) << 32);
+    Node::new(settings, raft, hardware, seed, now).expect("the settings work")
 }
 
 impl World {
@@ -74,6 +78,23 @@ impl World {
         World::of(settings, true)
     }
 
+    /// Starts the nodes 1, 3 and 4, which run containers.
+    pub(crate) fn with_three_nodes() -> World {
+        let settings = |number| format!("coterie.id={number} coterie.peers=1,3,4");
+        let mut world = World::of(&settings(1), true);
+        for number in [3, 4] {
+            let node = boot(&settings(number), true, &world.packets, world.now);
+            world.others.push((number, node, Disk::default()));
+        }
+        world.pass_ms(1_500);
+        world
+    }
+
+    /// The power of node 3 or 4 fails.
+    pub(crate) fn kill(&mut self, number: u16) {
+        self.others.retain(|(other, ..)| *other != number);
+    }
+
     fn of(settings: &str, has_containers: bool) -> World {
         let (packets, now) = (Pool::on_heap(4_096, PAGE_BYTES), Instant::from_millis(1));
         let node = boot(settings, has_containers, &packets, now);
@@ -87,7 +108,8 @@ impl World {
         };
         let mut machine = HostStack::new(config, packets.clone(), 2, now);
         machine.set_capacity(Capacity { connections: 5_000, buffer_bytes: 256 << 20 });
-        let mut world = World { node, disk: Disk::default(), packets, machine, now };
+        let (disk, others) = Default::default();
+        let mut world = World { node, disk, others, packets, machine, now };
         world.pass_ms(1_000);
         world
     }
@@ -102,7 +124,7 @@ impl World {
         self.now
     }
 
-    fn copy(&self, frame: &Frame) -> Frame {
+    fn copy(&self, frame: &[u8]) -> Frame {
         let mut copy = self.packets.allocate_frame().expect("the pool suffices");
         copy.append_copy(frame);
         copy
@@ -111,20 +133,25 @@ impl World {
     /// A millisecond passes.
     pub(crate) fn step(&mut self) {
         self.now += Duration::from_millis(1);
-        self.node.handle_timeout(self.now);
-        while let Some(output) = self.node.poll_output(self.now) {
-            match output {
-                Output::Disk(request) => {
-                    self.disk.requests.push_back(request);
-                    let completion = self.disk.finish().expect("there is a request");
-                    self.node.handle_completion(completion, self.now);
+        let mut frames = Vec::new();
+        let others = self.others.iter_mut().map(|(_, node, disk)| (node, disk));
+        for (node, disk) in [(&mut self.node, &mut self.disk)].into_iter().chain(others) {
+            node.handle_timeout(self.now);
+            while let Some(output) = node.poll_output(self.now) {
+                match output {
+                    Output::Disk(request) => {
+                        disk.requests.push_back(request);
+                        node.handle_completion(
+                            disk.finish().expect("there is a request"),
+                            self.now,
+                        );
+                    }
+                    Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
+                    _ => {}
                 }
-                Output::Transmit(Card::Cluster, frame) => {
-                    self.machine.handle_frame(self.copy(&frame), self.now);
-                }
-                _ => {}
             }
         }
+        frames.iter().for_each(|frame| self.deliver(frame));
         self.machine.poll(self.now);
         self.machine.set_room(|_| 32);
         self.machine.flush(self.now);
@@ -132,6 +159,18 @@ impl World {
             self.node.handle_frame(Card::Cluster, self.copy(&frame), self.now);
         }
         self.node.handle_turn(1, Duration::from_micros(100));
+    }
+
+    fn deliver(&mut self, bytes: &[u8]) {
+        let address = bytes.first_chunk().expect("a frame begins with its destination");
+        let (to, frame) = (node_of_mac(*address).map_or(2, NodeId::get), self.copy(bytes));
+        let other = self.others.iter_mut().find(|(number, ..)| *number == to);
+        match (to, other) {
+            (_, Some((_, node, _))) => node.handle_frame(Card::Cluster, frame, self.now),
+            (1, _) => self.node.handle_frame(Card::Cluster, frame, self.now),
+            (2, _) => self.machine.handle_frame(frame, self.now),
+            _ => {}
+        }
     }
 
     pub(crate) fn pass_ms(&mut self, count: usize) {

@@ -32,6 +32,7 @@ mod settings;
 mod store;
 mod stream;
 mod traceparent;
+mod tunnel;
 mod vhost;
 mod volume;
 mod wasi_calls;
@@ -165,6 +166,7 @@ pub(crate) const ALL: &[Target] = &[
         mesh_messages::run,
     ),
     target("blobs", "images with forged entries and messages: no space is lost", 1_000, blobs::run),
+    target("tunnel", "forged segments and states: an end stays bounded", 5_000, tunnel::run),
     target(
         "sched",
         "a scheduler with forged commands, snapshots, messages and JSON: it stays sound",

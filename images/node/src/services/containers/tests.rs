@@ -1,6 +1,7 @@
 //! A whole node with containers, and clients over TCP.
 
 mod health;
+mod migration;
 mod scheduling;
 mod sharing;
 mod snapshots;
