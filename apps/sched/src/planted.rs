@@ -17,6 +17,7 @@ pub(crate) enum Bug {
     CommitBeforeComplete,
     ResumeWithoutLog,
     RestartWhileMigrating,
+    ConclusionEpochIgnored,
 }
 
 #[cfg(test)]

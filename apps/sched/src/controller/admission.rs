@@ -178,6 +178,8 @@ pub(crate) struct Numbers<'a> {
     container: &'a Container,
     /// For each partition: its members, and the lowest number that may be free.
     partitions: Vec<(usize, usize)>,
+    /// The number of partitions, of which the last may be left out there.
+    stride: usize,
 }
 
 impl<'a> Numbers<'a> {
@@ -188,30 +190,40 @@ impl<'a> Numbers<'a> {
         container: &'a Container,
         planned: &[Member<'_>],
     ) -> Numbers<'a> {
-        let (target, mut partitions) = (container.target(), alloc::vec![(0, 1)]);
+        let (target, mut partitions, mut stride) = (container.target(), alloc::vec![(0, 1)], 1);
         let constraints = &target.template.constraints;
         for group in constraints.groups.iter().filter(|_| constraints.partition.is_none()) {
             let Some(roster) = room.groups().get(group) else { continue };
             let Some(PlacementGroup::Partition { partitions: count }) = roster.group.rule else {
                 continue;
             };
-            partitions = (1..=count.into()).map(|first| (0, first)).collect();
+            // Among so many, one is always empty and has a free number.
+            let enough = roster.members.len()
+                + planned.len()
+                + container.replicas.len()
+                + container.policy.places();
+            partitions = (1..=usize::from(count).min(enough + 1)).map(|first| (0, first)).collect();
+            stride = count.into();
+            let mut add = |partition: u16| {
+                if let Some((members, _)) = partitions.get_mut(usize::from(partition)) {
+                    *members += 1;
+                }
+            };
             for (_, seat) in roster.members.iter().filter(|(_, seat)| !seat.role.is_leaving()) {
                 let own =
                     container.replicas.get(&seat.id.number).filter(|_| seat.id.container == *name);
                 // Its reservations and old replicas are what the new ones replace.
                 if own.is_none_or(|it| it.revision == target.number && it.phase != Phase::Reserved)
                 {
-                    partitions[usize::from(seat.partition(count))].0 += 1;
+                    add(seat.partition(count));
                 }
             }
             for member in planned.iter().filter(|member| member.groups().contains(group)) {
-                let partition = member.container.target().partition(member.id.number, count);
-                partitions[usize::from(partition)].0 += 1;
+                add(member.container.target().partition(member.id.number, count));
             }
             break;
         }
-        Numbers { name, container, partitions }
+        Numbers { name, container, partitions, stride }
     }
 }
 
@@ -219,11 +231,10 @@ impl Iterator for Numbers<'_> {
     type Item = ReplicaId;
 
     fn next(&mut self) -> Option<ReplicaId> {
-        let stride = self.partitions.len();
         loop {
             let (members, next) = self.partitions.iter_mut().min()?;
             let number = u16::try_from(*next).ok()?;
-            *next += stride;
+            *next += self.stride;
             if !self.container.replicas.contains_key(&number) {
                 *members += 1;
                 return Some(ReplicaId { container: self.name.clone(), number });

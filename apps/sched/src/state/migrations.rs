@@ -8,6 +8,7 @@ use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
 use super::{Effect, Outcome, Phase, Refusal, RefusalKind, Replica, Spot, State};
 use crate::encoding::{choice, record};
+use crate::planted::Bug;
 use crate::room::Role;
 use crate::{Epoch, NodeKey, ReplicaId};
 
@@ -171,7 +172,11 @@ impl State {
 
     /// The source or the target says how the migration with this epoch ends.
     pub(super) fn conclude(&mut self, node: NodeKey, epoch: Epoch, ending: Ending) -> Option<()> {
-        let id = self.nodes.values().find_map(|node| node.arrivals.get(&epoch))?.clone();
+        let mut id = self.nodes.values().find_map(|node| node.arrivals.get(&epoch));
+        if Bug::ConclusionEpochIgnored.is_planted() {
+            id = id.or(self.nodes.get(&node)?.arrivals.values().next());
+        }
+        let id = id?.clone();
         let before = *self.replica(&id)?;
         let to = before.migration?.to;
         let may_say = node == to.node || (node == before.node && ending != Ending::Moved);

@@ -1,9 +1,15 @@
 //! Tests of single parts, and what they have in common.
 
+mod brute_force;
+mod cluster;
 mod commands;
+mod decisions;
+mod draining;
 mod leases;
 mod limits;
 mod planning;
+pub(crate) mod reference;
+mod seats;
 mod specifications;
 
 use base::LogIndex;

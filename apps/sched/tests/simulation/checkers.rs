@@ -1,47 +1,112 @@
 //! What must hold. The checkers look at what really runs, and at the state of the whole log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::SCHED_IMAGE_COPIES;
+use base::limits::{SCHED_IMAGE_COPIES, SCHED_LEASE_MS};
 use crypto::Digest;
 
-use super::machine::{CAPACITY, Machine, Program, behaviour};
+use super::machine::{CAPACITY, Machine};
+use super::programs::{Program, behaviour};
 use super::world::{World, index_of, key};
+use crate::explain::{self, Departure};
 use crate::state::{Container, Holding, Phase};
-use crate::{Epoch, Name, ResourceRequirement, status};
+use crate::tests::reference::{Reference, When};
+use crate::{Epoch, Name, ReplicaId, status};
 
 /// Longer than an upload may take, which is the longest wait there is.
 const CONVERGE_WITHIN_S: u64 = 120;
 
+/// A cluster is at rest after this time without a plan. That is longer than any wait between two moves.
+const REST_MS: u64 = 9_000;
+
+/// A lease on a slow clock, and the time to tell the log.
+const FAILOVER_MS: u64 = SCHED_LEASE_MS + 1_000;
+
 impl World {
     /// The programs that would execute now. Only on a machine that has just been paused does that depend on
     /// asking the scheduler; any other must have been told to stop in time.
-    fn executing<'a>(&self, machine: &'a Machine) -> impl Iterator<Item = (Epoch, &'a Program)> {
+    fn executing<'a>(
+        &self,
+        machine: &'a Machine,
+    ) -> impl Iterator<Item = (Epoch, &'a Program)> + use<'a> {
         let now = machine.clock(self.now);
         let programs = machine.programs.iter().map(|(epoch, program)| (*epoch, program));
-        programs.filter(move |(epoch, _)| {
+        programs.filter(move |(epoch, program)| {
             let scheduler = machine.scheduler.as_ref();
-            !machine.was_paused || scheduler.is_some_and(|it| it.may_run(*epoch, now))
+            !program.is_frozen
+                && (!machine.was_paused || scheduler.is_some_and(|it| it.may_run(*epoch, now)))
         })
     }
 
-    pub(super) fn check_owners(&self) {
-        let mut seen = BTreeSet::new();
+    /// Also has each program answer a message.
+    pub(super) fn check_owners(&mut self) {
+        let (mut seen, mut running) = (BTreeSet::new(), Vec::new());
         for (index, machine) in self.machines.iter().enumerate() {
             for (epoch, Program { id, .. }) in self.executing(machine) {
                 assert!(seen.insert(id), "one owner: {id} runs twice");
                 let is_owner = self.log.state.is_current(id, epoch)
                     && self.log.state.replica(id).is_some_and(|it| it.node == key(index));
                 assert!(is_owner, "one owner: {id} runs under an epoch that has ended");
+                running.push((index, epoch));
             }
+        }
+        running.into_iter().for_each(|(index, epoch)| self.answer(index, epoch));
+    }
+
+    /// A program that runs answers a message with its count, which must be the next one that clients expect.
+    pub(super) fn answer(&mut self, index: usize, epoch: Epoch) {
+        let Program { id, memory, is_frozen, .. } =
+            self.machines[index].programs.get_mut(&epoch).unwrap();
+        if !*is_frozen {
+            let expected = self.answers.entry(memory.life).or_default();
+            assert!(
+                memory.messages == *expected,
+                "messages: {id} is at {} of {expected}",
+                memory.messages
+            );
+            (memory.messages, *expected) = (*expected + 1, *expected + 1);
         }
     }
 
-    pub(super) fn check_start(&self, index: usize, epoch: Epoch) {
-        self.check_owners();
+    /// A replica that runs as far as the log knows does so in fact, or is taken from its node within a failover
+    /// after the last fault of that node, of its target or of the log.
+    pub(super) fn check_stalls(&mut self) {
+        let (mut stalls, leader) = (BTreeMap::new(), &self.machines[self.log.leader]);
+        for (origin, id) in
+            self.log.state.origins().iter().filter(|_| self.has_leader() && !self.is_noisy)
+        {
+            let replica = self.log.state.replica(id).unwrap();
+            let owner = &self.machines[index_of(replica.node)];
+            let runs = owner.backlog.is_none()
+                && owner.programs.get(&replica.epoch).is_some_and(|it| !it.is_frozen);
+            if !runs && replica.phase == Phase::Healthy {
+                let target =
+                    replica.migration.map_or(owner, |it| &self.machines[index_of(it.to.node)]);
+                let faults = [owner, target, leader].map(|machine| machine.disturbed_at);
+                let since = self.stalls.get(origin).copied().unwrap_or(self.now);
+                let since = faults.into_iter().fold(since.max(self.log.leaderless_until), u64::max);
+                assert!(
+                    self.now - since <= FAILOVER_MS,
+                    "failover: {id} has had no owner since {since}"
+                );
+                stalls.insert(*origin, since);
+            }
+        }
+        self.stalls = stalls;
+        if self.stalls.values().any(|since| self.now - since > SCHED_LEASE_MS / 2) {
+            self.count("long stall");
+        }
+    }
+
+    pub(super) fn check_load(&self, index: usize, epoch: Epoch) {
         let machine = &self.machines[index];
-        let needs = machine.programs.values().map(|program| program.revision.template.resources);
-        assert!(fits(needs), "capacity: machine {index} runs too much");
+        let needs =
+            machine.programs.values().map(|program| program.revision.template.resources.amounts());
+        let sum = needs.fold([0; 4], |sum, it| std::array::from_fn(|at| sum[at] + it[at]));
+        let mut capacity = CAPACITY;
+        capacity.cpu_millis = capacity.cpu_millis * u64::from(self.cpu_percent_max) / 100;
+        let fits = sum.iter().zip(capacity.amounts()).all(|(sum, max)| *sum <= max);
+        assert!(fits, "capacity: machine {index} runs too much");
         let digest = machine.programs[&epoch].revision.digest;
         assert!(machine.disk.contains(&digest), "images: machine {index} lacks what it starts");
     }
@@ -49,9 +114,11 @@ impl World {
     pub(super) fn check_commit(&mut self) {
         self.check_owners();
         let state = &self.log.state;
-        for index in 0..self.machines.len() {
-            assert!(fits(self.reserved(index)), "capacity: machine {index} is given too much");
+        let reference = Reference::of(state);
+        for node in state.nodes().keys() {
+            assert!(!reference.is_overfull(*node), "capacity: node {node} is given too much");
         }
+        self.cpu_percent_max = self.cpu_percent_max.max(state.settings().cpu_percent);
         for (name, container) in state.containers() {
             for revision in &container.revisions {
                 assert!(
@@ -68,26 +135,20 @@ impl World {
         self.check_availability();
     }
 
-    fn reserved(&self, index: usize) -> impl Iterator<Item = ResourceRequirement> {
-        self.log.state.containers().values().flat_map(move |container| {
-            let replicas = container.replicas.values();
-            let here = replicas.filter(move |it| {
-                it.node == key(index) && !it.phase.is_final() && it.phase != Phase::Nominated
-            });
-            here.map(|replica| container.revision(replica.revision).unwrap().template.resources)
-        })
-    }
-
     pub(super) fn serving(&self, name: &Name) -> impl Iterator<Item = &Program> {
         let programs = self.machines.iter().flat_map(|machine| machine.programs.values());
-        programs.filter(move |program| program.is_serving && program.id.container == *name)
+        programs.filter(move |program| {
+            program.is_complete && program.memory.is_serving && program.id.container == *name
+        })
     }
 
     /// Without faults, a container never has fewer replicas in the mesh than it has had, up to the wanted
     /// number.
     pub(super) fn check_availability(&self) {
         for (name, floor) in self.floors.iter().filter(|_| self.is_calm) {
-            let serving = self.serving(name).count();
+            // While one migrates, its connections wait for either copy.
+            let serving =
+                self.serving(name).map(|it| it.memory.life).collect::<BTreeSet<_>>().len();
             assert!(serving >= *floor, "availability: {name} has {serving} of {floor} replicas");
         }
     }
@@ -114,7 +175,9 @@ impl World {
     }
 
     fn converged(&self) -> Result<(), String> {
-        let state = &self.log.state;
+        let (state, reference) = (&self.log.state, Reference::of(&self.log.state));
+        require(self.log.planned_at + REST_MS <= self.now, "it keeps planning", &"the controller")?;
+        let open = state.nodes().values().filter(|node| !node.is_cordoned).count();
         for (index, machine) in self.machines.iter().enumerate() {
             let scheduler = machine.scheduler.as_ref().unwrap();
             let has_lease = scheduler.status(machine.clock(self.now)).lease_left.as_millis() > 0;
@@ -126,20 +189,42 @@ impl World {
             let is_named = state.image_names().values().any(|it| it.current == Some(*digest));
             let mut revisions = state.containers().values().flat_map(|it| &it.revisions);
             require(is_named || revisions.any(|it| it.digest == *digest), "it is unused", digest)?;
-            require(image.holders.len() >= SCHED_IMAGE_COPIES, "too few copies", digest)?;
+            require(image.holders.len() >= SCHED_IMAGE_COPIES.min(open), "too few copies", digest)?;
         }
-        state.containers().iter().try_for_each(|(name, container)| self.settled(name, container))
+        for (name, container) in state.containers() {
+            self.settled(name, container, &reference)?;
+        }
+        let cordoned = state.nodes().iter().filter(|(_, node)| node.is_cordoned);
+        for (id, departure) in
+            cordoned.flat_map(|(key, _)| explain::drain(state, *key).unwrap().replicas)
+        {
+            let is_right = match departure {
+                Some(Departure::Protected) => !reference.may_evict(&id),
+                Some(Departure::Stuck { .. }) => {
+                    reference.spots(&id, &reference.entry(&id).revision, When::Now).is_empty()
+                }
+                _ => false,
+            };
+            require(is_right, "it could leave its node", &id)?;
+        }
+        Ok(())
     }
 
-    fn settled(&self, name: &Name, container: &Container) -> Result<(), String> {
+    fn settled(
+        &self,
+        name: &Name,
+        container: &Container,
+        reference: &Reference,
+    ) -> Result<(), String> {
         require(container.update.is_none() && !container.is_deleted, "it is changing", name)?;
         let (target, wanted) = (container.target(), usize::from(container.policy.replicas));
         let (mut new, mut ready, mut old) = (0, 0, 0);
-        for replica in container.replicas.values() {
-            require(replica.phase != Phase::Draining, "a replica drains", name)?;
+        for replica in container.replicas.values().filter(|it| it.phase != Phase::Reserved) {
+            let is_waiting = matches!(replica.phase, Phase::Draining | Phase::Nominated);
+            require(!is_waiting && replica.migration.is_none(), "a replica is on its way", name)?;
             let program = behaviour(container.revision(replica.revision).unwrap());
             let programs = &self.machines[index_of(replica.node)].programs;
-            let is_serving = programs.get(&replica.epoch).is_some_and(|it| it.is_serving);
+            let is_serving = programs.get(&replica.epoch).is_some_and(|it| it.memory.is_serving);
             let is_well = is_serving && replica.phase == Phase::Healthy;
             require(is_well || program != "good", "a replica does not serve", name)?;
             let is_new = replica.revision == target.number;
@@ -147,23 +232,30 @@ impl World {
             ready += usize::from(is_new && replica.phase.is_ready());
         }
         require(new <= wanted && ready + old <= wanted, "too many replicas", name)?;
+        let is_in_gang =
+            target.template.constraints.groups.iter().any(|it| reference.missing(it) > 1);
+        let has_room =
+            |id: &ReplicaId| !is_in_gang && !reference.spots(id, target, When::Now).is_empty();
         if new < wanted && new + old < wanted + usize::from(container.policy.surge) {
-            let has_room = |index| fits(self.reserved(index).chain([target.template.resources]));
-            require(!(0..self.machines.len()).any(has_room), "a replica is not placed", name)?;
+            let waiting =
+                explain::container(&self.log.state, name.as_str()).unwrap().waiting.unwrap();
+            require(!has_room(&waiting.replica), "a replica is not placed", name)?;
             let status = status::container(&self.log.state, name.as_str()).unwrap();
             require(status.pending.is_some(), "it does not say why it waits", name)?;
         }
-        Ok(())
+        let reserved = container.replicas.values().filter(|it| it.phase == Phase::Reserved).count();
+        let number =
+            (1..=u16::MAX).rfind(|number| !container.replicas.contains_key(number)).unwrap();
+        let is_complete =
+            target.template.constraints.groups.iter().all(|it| reference.missing(it) == 0);
+        let could_reserve = is_complete && has_room(&ReplicaId { container: name.clone(), number });
+        let wanted = usize::from(container.policy.reserved);
+        require(
+            reserved == wanted || (reserved < wanted && !could_reserve),
+            "wrong reservations",
+            name,
+        )
     }
-}
-
-fn fits(needs: impl Iterator<Item = ResourceRequirement>) -> bool {
-    let sum = needs.fold([0; 3], |[cpu, memory, bandwidth], it| {
-        [cpu + it.cpu_millis, memory + it.memory_bytes, bandwidth + it.bandwidth_bytes_per_second]
-    });
-    sum[0] <= CAPACITY.cpu_millis
-        && sum[1] <= CAPACITY.memory_bytes
-        && sum[2] <= CAPACITY.bandwidth_bytes_per_second
 }
 
 fn require(condition: bool, problem: &str, subject: &dyn std::fmt::Display) -> Result<(), String> {

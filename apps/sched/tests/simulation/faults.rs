@@ -25,15 +25,45 @@ impl World {
                 let companion = self.any_machine();
                 self.cut_off(victim);
                 self.cut_off(companion);
-                self.schedule(millis, Happening::Recover { machine: companion });
+                self.recover_after(companion, millis);
             }
             4 | 5 => self.machines[victim].is_mute = true,
             6 => self.machines[victim].is_disk_full = true,
             7 => return self.is_noisy = !self.is_noisy,
             _ => return self.change_leader(),
         }
-        self.note(format_args!("machine {victim} has a fault for {millis} ms"));
-        self.schedule(millis, Happening::Recover { machine: victim });
+        self.recover_after(victim, millis);
+    }
+
+    fn recover_after(&mut self, machine: usize, millis: u64) {
+        self.note(format_args!("machine {machine} has a fault for {millis} ms"));
+        self.machines[machine].disturbed_at = self.now;
+        self.schedule(millis, Happening::Recover { machine });
+    }
+
+    /// A migration has taken a step. Its source, its target or the leader may fail right after that.
+    pub(super) fn tempt_fate(&mut self, source: usize, target: usize) {
+        if self.is_hostile && self.prng.chance(1, 10) {
+            let victims = [
+                (source, "source struck"),
+                (target, "target struck"),
+                (self.log.leader, "leader struck"),
+            ];
+            let ((machine, what), delay) = (self.pick(&victims), self.prng.below(8));
+            self.count(what);
+            self.schedule(delay, Happening::Strike { machine });
+        }
+    }
+
+    pub(super) fn strike(&mut self, victim: usize) {
+        if self.is_hostile {
+            self.pick(&[World::crash as fn(&mut World, usize), World::pause, World::cut_off])(
+                self, victim,
+            );
+            let longest = self.pick(&[1_000, 3_000, 9_000]);
+            let millis = self.prng.below(longest);
+            self.recover_after(victim, millis);
+        }
     }
 
     pub(super) fn crash(&mut self, index: usize) {
@@ -61,6 +91,7 @@ impl World {
         self.note(format_args!("machine {index} recovers"));
         let machine = &mut self.machines[index];
         (machine.is_cut_off, machine.is_mute, machine.is_disk_full) = (false, false, false);
+        machine.disturbed_at = self.now;
         if machine.scheduler.is_none() {
             return self.boot(index);
         }
@@ -74,7 +105,7 @@ impl World {
     }
 
     pub(super) fn heal(&mut self) {
-        self.is_noisy = false;
+        (self.is_noisy, self.is_hostile) = (false, false);
         (0..self.machines.len()).for_each(|index| self.recover(index));
     }
 }

@@ -3,9 +3,10 @@
 
 use base::LogIndex;
 
+use super::rules;
 use super::world::{Happening, Input, World};
 use crate::Ticket;
-use crate::state::{Capacities, Command, Effect, Outcome, State, Step};
+use crate::state::{Capacities, Command, Effect, Ending, Outcome, Reason, State, Step};
 
 /// The node's deadline for commands and reads.
 const OUTCOME_WITHIN: u64 = 3_000;
@@ -21,6 +22,8 @@ pub(super) struct Log {
     pub(super) leader: usize,
     /// Until then, an election is in progress.
     pub(super) leaderless_until: u64,
+    /// When the last plan was committed.
+    pub(super) planned_at: u64,
 }
 
 impl Log {
@@ -32,12 +35,13 @@ impl Log {
             snapshot: (0, Vec::new()),
             leader: 0,
             leaderless_until: 0,
+            planned_at: 0,
         }
     }
 }
 
 impl World {
-    fn has_leader(&self) -> bool {
+    pub(super) fn has_leader(&self) -> bool {
         self.machines[self.log.leader].is_in_touch() && self.now >= self.log.leaderless_until
     }
 
@@ -73,11 +77,20 @@ impl World {
 
     pub(super) fn commit(&mut self, command: Vec<u8>) -> Outcome {
         let length = self.log.entries.len() + 1;
+        let before = self.log.state.clone();
         let outcome = self.log.state.apply(&command, LogIndex(length as u64), self.now);
         let decoded = Command::decode(&command).expect("schedulers propose well-formed commands");
         self.note(format_args!("{length}: {decoded:?} -> {outcome:?}"));
         if let Ok(effect) = outcome {
             self.count_effects(&decoded, effect);
+        }
+        if matches!(decoded, Command::Plan { .. } | Command::Migrate { .. }) {
+            self.log.planned_at = self.now;
+            let steps = rules::check(&before, &self.log.state, &decoded, &outcome);
+            self.count_steps(&before, &steps);
+        }
+        if before.history().last() != self.log.state.history().last() {
+            self.count_endings(&before);
         }
         self.log.entries.push((command, self.now, outcome.clone()));
         self.check_commit();
@@ -95,7 +108,6 @@ impl World {
             (_, Effect::Updating { .. }) => self.count("update"),
             (_, Effect::Planned { skipped: 1.. }) => self.count("skipped step"),
             (Command::Plan { steps, .. }, _) => steps.iter().for_each(|step| match step {
-                Step::Place { .. } => self.count("placement"),
                 Step::Promote { .. } => self.count("promotion"),
                 Step::RollBack { .. } => self.count("rollback"),
                 Step::Collect { .. } => self.count("collection"),
@@ -103,6 +115,36 @@ impl World {
             }),
             _ => {}
         }
+    }
+
+    fn count_steps(&mut self, before: &State, steps: &[Step]) {
+        for step in steps {
+            match step {
+                Step::Place { replica, spot } => {
+                    let target = before.containers()[&replica.container].target();
+                    if before.lack_of_members(target).is_some_and(|(_, missing)| missing > 1) {
+                        self.count("gang");
+                    }
+                    self.count(if spot.gpus.0 == 0 { "placement" } else { "placement on GPUs" });
+                }
+                Step::Nominate { .. } => self.count("nomination"),
+                Step::Reserve { .. } => self.count("reservation"),
+                Step::Move { reason, .. } => self.count(reason.as_str()),
+                Step::Evict { replica, reason } => {
+                    self.floors.remove(&replica.container);
+                    self.count(if *reason == Reason::Drain { "replacement" } else { "eviction" });
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn count_endings(&mut self, before: &State) {
+        let history = self.log.state.history().iter();
+        let is_new = |epoch| before.history().iter().all(|it| it.epoch != epoch);
+        let endings: Vec<Ending> =
+            history.filter(|it| is_new(it.epoch)).map(|it| it.ending).collect();
+        endings.into_iter().for_each(|ending| self.count(ending.as_str()));
     }
 
     fn replicate(&mut self) {
@@ -130,6 +172,7 @@ impl World {
     /// Those who are cut off keep believing in the leader that they knew.
     pub(super) fn heartbeat(&mut self) {
         self.schedule(HEARTBEAT, Happening::Heartbeat);
+        self.check_stalls();
         if !self.machines[self.log.leader].is_in_touch() {
             return self.elect();
         }

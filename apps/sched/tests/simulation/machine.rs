@@ -1,27 +1,21 @@
-//! A node around a scheduler: its clock, its disk with images, and programs that do what their argument says.
+//! A node around a scheduler: its clock, its disk with images, and its programs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use base::limits::LEASE_CLOCK_ERROR_MAX_PERCENT;
 use base::{Instant, LogIndex, Prng};
 use crypto::Digest;
 
+use super::programs::{Program, Signal};
 use super::world::{Input, World, index_of, key};
-use crate::state::{Capacities, Revision};
-use crate::tests::with_disk;
-use crate::{Config, Epoch, Event, Output, Profile, ReplicaId, ResourceRequirement, Scheduler};
+use crate::state::Capacities;
+use crate::tests::{name, with_disk};
+use crate::{Config, Epoch, Event, Output, Profile, ResourceRequirement, Scheduler};
 
-pub(super) const CAPACITY: ResourceRequirement =
-    with_disk(ResourceRequirement::new(1_000, 64 << 20, 8 << 20));
-
-pub(super) struct Program {
-    pub(super) id: ReplicaId,
-    pub(super) revision: Rc<Revision>,
-    /// Whether it is in the mesh.
-    pub(super) is_serving: bool,
-    serial: u64,
-}
+pub(super) const CAPACITY: ResourceRequirement = ResourceRequirement {
+    gpus: 2,
+    ..with_disk(ResourceRequirement::new(1_000, 64 << 20, 8 << 20))
+};
 
 #[derive(Default)]
 pub(super) struct Machine {
@@ -40,6 +34,8 @@ pub(super) struct Machine {
     /// Whether the messages of its scheduler are lost, although the log works.
     pub(super) is_mute: bool,
     pub(super) is_disk_full: bool,
+    /// When a fault has last begun or ended.
+    pub(super) disturbed_at: u64,
     booted_at: u64,
     /// Its nanoseconds in a true millisecond.
     rate: u64,
@@ -67,7 +63,9 @@ impl World {
     /// The machine starts with an empty state, and replays the log.
     pub(super) fn boot(&mut self, index: usize) {
         let (boot, members) = (self.next_serial(), (0..self.machines.len()).map(key).collect());
-        let profile = Profile::of(CAPACITY).into();
+        let gpu_model = Some(name(["t4", "a10"][index % 2]));
+        let labels = vec![(name("zone"), name(["a", "a", "b", "b", "c"][index]))];
+        let profile = Profile { capacity: CAPACITY, gpu_model, labels }.into();
         let config = Config { id: key(index), boot, profile, capacities: Capacities::NODE };
         let mut scheduler = Scheduler::new(config, self.prng.next_u64());
         let machine = &mut self.machines[index];
@@ -115,14 +113,7 @@ impl World {
                     scheduler.handle_outcome(ticket, is_done, now);
                 }
             }
-            Input::Program { epoch, serial, event } => {
-                if let Some(program) =
-                    machine.programs.get_mut(&epoch).filter(|it| it.serial == serial)
-                {
-                    program.is_serving &= !matches!(event, Event::Exited(_) | Event::Trapped);
-                    scheduler.handle_event(epoch, event, now);
-                }
-            }
+            Input::Program { epoch, signal } => self.handle_signal(index, scheduler, epoch, signal),
             Input::Fetched { digest, from } => {
                 let has_room = !machine.is_disk_full;
                 let source = &self.machines[from];
@@ -176,26 +167,30 @@ impl World {
         }
         let programs = &mut self.machines[index].programs;
         match output {
-            Output::Send { to, message } => self.send(index, index_of(to), message),
+            Output::Send { to, message } => {
+                self.transmit(index, index_of(to), Input::Message { from: key(index), message })
+            }
             Output::Propose { ticket, command } => self.propose(index, Some(ticket), command),
             Output::Read { ticket } => self.read(index, ticket),
             Output::Start { replica, epoch, revision, .. } => {
-                self.start(index, replica, epoch, revision)
+                self.load(index, replica, epoch, revision);
+                self.start(index, epoch);
             }
-            Output::Emigrate { .. }
-            | Output::Stay { .. }
-            | Output::Receive { .. }
-            | Output::Resume { .. } => {
-                panic!("nothing migrates")
+            Output::Emigrate { epoch, next, to } => self.emigrate(index, epoch, next, to),
+            Output::Receive { replica, epoch, revision, .. } => {
+                self.load(index, replica, epoch, revision)
             }
-            Output::Register { epoch, .. } => programs.get_mut(&epoch).unwrap().is_serving = true,
+            Output::Stay { epoch } | Output::Resume { epoch } => self.thaw(index, epoch),
+            Output::Register { epoch, .. } => {
+                programs.get_mut(&epoch).unwrap().memory.is_serving = true
+            }
             Output::Drain { epoch, .. } => {
                 let program = programs.get_mut(&epoch).unwrap();
-                program.is_serving = false;
+                program.memory.is_serving = false;
                 let (serial, event) = (program.serial, Event::Drained);
                 // Some have a connection that outlasts the time to drain.
                 let delay = if self.prng.chance(1, 8) { 60_000 } else { self.prng.below(300) };
-                self.tell(index, delay, Input::Program { epoch, serial, event });
+                self.signal(index, delay, epoch, Signal::Event { serial, event });
                 self.check_availability();
             }
             Output::Stop { epoch, .. } => {
@@ -212,36 +207,4 @@ impl World {
             }
         }
     }
-
-    fn start(&mut self, index: usize, id: ReplicaId, epoch: Epoch, revision: Rc<Revision>) {
-        let (serial, later) = (self.next_serial(), self.prng.between(2_000, 20_000));
-        let (healthy, started) = ((self.prng.between(2, 200), Event::Healthy), (1, Event::Started));
-        let script = match behaviour(&revision) {
-            "good" => vec![started, healthy],
-            "sick" => vec![started, (50, Event::Unhealthy)],
-            "broken" => vec![(1, Event::Trapped)],
-            "brief" => vec![started, healthy, (300, Event::Exited(1))],
-            "job" => vec![started, healthy, (later / 10, Event::Exited(0))],
-            "flaky" => {
-                vec![started, healthy, (later / 2, Event::Unhealthy), (later, Event::Trapped)]
-            }
-            other => panic!("no program is called {other}"),
-        };
-        for (delay, event) in script {
-            if matches!(event, Event::Trapped | Event::Exited(1)) {
-                self.count("program failure");
-            }
-            self.tell(index, delay, Input::Program { epoch, serial, event });
-        }
-        let program = Program { id, revision, is_serving: false, serial };
-        assert!(
-            self.machines[index].programs.insert(epoch, program).is_none(),
-            "it is started once"
-        );
-        self.check_start(index, epoch);
-    }
-}
-
-pub(super) fn behaviour(revision: &Revision) -> &str {
-    &revision.template.arguments[0]
 }

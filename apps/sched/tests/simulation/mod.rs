@@ -7,6 +7,8 @@ mod faults;
 mod log;
 mod machine;
 mod operator;
+mod programs;
+mod rules;
 mod stories;
 mod world;
 
@@ -23,6 +25,10 @@ enum Profile {
     Calm,
     /// Every kind of fault.
     Stormy,
+    /// As calm, with groups, GPUs, priorities, drains and migrations.
+    Moving,
+    /// Those with every kind of fault, some of them in the midst of migrations.
+    Hostile,
 }
 
 impl Profile {
@@ -31,6 +37,8 @@ impl Profile {
         match self {
             Profile::Calm => 8,
             Profile::Stormy => 16,
+            Profile::Moving => 4,
+            Profile::Hostile => 8,
         }
     }
 }
@@ -38,13 +46,24 @@ impl Profile {
 /// Returns how often each thing has happened.
 fn run(profile: Profile, seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, if seed.is_multiple_of(3) { 3 } else { 5 });
-    world.is_calm = matches!(profile, Profile::Calm);
+    world.is_calm = matches!(profile, Profile::Calm | Profile::Moving);
+    world.is_hostile = matches!(profile, Profile::Hostile);
+    let is_moving = matches!(profile, Profile::Moving | Profile::Hostile);
     world.run_for(2_000);
+    if is_moving {
+        world.prepare();
+    }
     for _ in 0..40 {
-        world.operate();
+        if is_moving {
+            world.rearrange()
+        } else {
+            world.operate()
+        }
         match profile {
-            Profile::Calm => world.change_leader(),
-            Profile::Stormy => world.inject_fault(),
+            Profile::Calm | Profile::Moving => world.change_leader(),
+            // Migrations need replicas that run, and bring faults of their own.
+            Profile::Hostile if world.prng.chance(2, 3) => {}
+            Profile::Stormy | Profile::Hostile => world.inject_fault(),
         }
         let pause_ms = world.prng.between(0, 3_000);
         world.run_for(pause_ms);
@@ -85,8 +104,22 @@ fn ownership_survives_every_fault() {
     sweep(Profile::Stormy, &[&faults[..], &effects[..]].concat());
 }
 
+#[test]
+fn placement_keeps_its_rules_and_migrations_lose_no_replica() {
+    let placements = ["placement on GPUs", "gang", "reservation", "nomination", "eviction"];
+    let moves = ["request", "drain", "preemption", "group", "moved", "rejected"];
+    sweep(Profile::Moving, &[&placements[..], &moves[..]].concat());
+}
+
+#[test]
+fn migrations_survive_every_fault() {
+    let faults = ["source struck", "target struck", "leader struck", "long stall", "late command"];
+    let endings = ["moved", "evicted", "node_lost", "program_ended", "timed_out", "rejected"];
+    sweep(Profile::Hostile, &[&faults[..], &endings[..]].concat());
+}
+
 /// Each bug with what it violates, and the seed at which the search begins: the last that has found it.
-const BUGS: [(Bug, Profile, &str, u64); 11] = [
+const BUGS: [(Bug, Profile, &str, u64); 16] = [
     (Bug::NoDriftMargin, Profile::Stormy, "one owner", 5),
     (Bug::LeaseCountedFromGrant, Profile::Stormy, "one owner", 13),
     (Bug::NoWaitAfterLeaderChange, Profile::Stormy, "one owner", 0),
@@ -98,6 +131,11 @@ const BUGS: [(Bug, Profile, &str, u64); 11] = [
     (Bug::DrainBeforeHealthy, Profile::Calm, "availability", 0),
     (Bug::UsedImageCollected, Profile::Calm, "images", 0),
     (Bug::NoRollback, Profile::Calm, "convergence", 0),
+    (Bug::MoveCountedOnce, Profile::Moving, "capacity", 0),
+    (Bug::CommitBeforeComplete, Profile::Moving, "one owner", 0),
+    (Bug::ResumeWithoutLog, Profile::Hostile, "one owner", 0),
+    (Bug::RestartWhileMigrating, Profile::Hostile, "one owner", 0),
+    (Bug::ConclusionEpochIgnored, Profile::Hostile, "one owner", 0),
 ];
 
 #[test]

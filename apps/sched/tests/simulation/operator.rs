@@ -1,18 +1,23 @@
-//! A user who uploads images, and puts and deletes containers.
+//! A user who uploads images, puts and deletes containers and groups, drains nodes and moves replicas.
 
 use crypto::Digest;
 
-use super::world::World;
-use crate::spec::{HealthCheck, RestartPolicy, Specification};
+use super::world::{World, key};
+use crate::spec::{Group, HealthCheck, RestartPolicy, Settings, Specification};
 use crate::state::Command;
 use crate::tests::{digest, name, specification};
+use crate::{PlacementGroup, SchedulingStrategy, explain};
 
 const IMAGES: [&str; 2] = ["one", "two"];
 const CONTAINERS: [&str; 3] = ["a", "b", "c"];
+const GROUPS: [&str; 2] = ["g", "h"];
 
 /// The last two would cost availability without any fault.
 const PROGRAMS: [&str; 9] =
     ["good", "good", "good", "good", "sick", "broken", "brief", "job", "flaky"];
+
+const QUICK: Settings =
+    Settings { cpu_percent: 100, bandwidth_percent: 100, defragments: true, settle_ms: 2_000 };
 
 /// A container of the image `one`.
 pub(super) fn container(program: &str, replicas: u16) -> Specification {
@@ -24,7 +29,7 @@ pub(super) fn container(program: &str, replicas: u16) -> Specification {
 }
 
 impl World {
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.prng.below(choices.len() as u64) as usize]
     }
 
@@ -49,6 +54,93 @@ impl World {
             _ => Command::PutContainer { name: subject, specification: self.any_container(image) },
         };
         self.propose(machine, None, command.encode());
+    }
+
+    /// Does something that concerns placement.
+    pub(super) fn rearrange(&mut self) {
+        let (machine, other) = (self.any_machine(), self.any_machine());
+        let state = &self.log.state;
+        let ids: Vec<_> = state.origins().values().cloned().collect();
+        let cordoned: Vec<_> =
+            state.nodes().iter().filter(|it| it.1.is_cordoned).map(|it| *it.0).collect();
+        let command = match self.prng.below(16) {
+            _ if !self.machines[machine].is_in_touch() => return,
+            _ if !state.image_names().contains_key("one") => {
+                return self.upload(machine, "one", digest(1));
+            }
+            0 => return self.operate(),
+            1 => {
+                let (cpu_percent, defragments) =
+                    (self.pick(&[100, 100, 150]), self.prng.chance(7, 8));
+                Command::Configure { settings: Settings { cpu_percent, defragments, ..QUICK } }
+            }
+            2 | 3 => self.any_group(),
+            4..=6 if cordoned.len() as u64 > self.prng.below(2) => {
+                Command::Cordon { node: self.pick(&cordoned), is_cordoned: false }
+            }
+            4..=6 => Command::Cordon { node: key(other), is_cordoned: true },
+            7..=9 if !ids.is_empty() => {
+                let replica = ids[self.prng.below(ids.len() as u64) as usize].clone();
+                let wanted = self.prng.chance(1, 2).then_some(key(other));
+                let Ok(to) = explain::migration_target(state, &replica, wanted) else { return };
+                Command::Migrate { replica, to }
+            }
+            _ => {
+                let name = name(self.pick(&["a", "b", "c", "d", "e"]));
+                Command::PutContainer { name, specification: self.any_demanding_container() }
+            }
+        };
+        self.propose(machine, None, command.encode());
+    }
+
+    /// Defines the groups, and lets the controller move replicas soon.
+    pub(super) fn prepare(&mut self) {
+        let group = Group { rule: None, ..Group::of(PlacementGroup::Cluster) };
+        let groups = GROUPS.map(|it| Command::PutGroup { name: name(it), group: group.clone() });
+        let rules = [self.any_group(), self.any_group(), Command::Configure { settings: QUICK }];
+        groups.iter().chain(&rules).for_each(|command| _ = self.commit(command.encode()).unwrap());
+    }
+
+    fn any_group(&mut self) -> Command {
+        let per_domain_max = self.pick(&[None, None, Some(1), Some(2)]);
+        let spread = Some(PlacementGroup::Spread { max_skew: 1, per_domain_max });
+        let partition = Some(PlacementGroup::Partition { partitions: 2 });
+        let (own, relation) = (self.prng.below(2) as usize, self.prng.below(6));
+        let other = |is_related: bool| Vec::from_iter(is_related.then(|| name(GROUPS[1 - own])));
+        let group = Group {
+            rule: self.pick(&[None, spread, spread, Some(PlacementGroup::Cluster), partition]),
+            domain: self.pick(&[None, Some("zone")]).map(name),
+            is_hard: self.prng.chance(2, 3),
+            members_min: self.pick(&[0, 0, 2, 3]),
+            near: other(relation == 0),
+            apart: other(relation == 1),
+        };
+        Command::PutGroup { name: name(GROUPS[own]), group }
+    }
+
+    fn any_demanding_container(&mut self) -> Specification {
+        use SchedulingStrategy::{BestFit, BinPack, FirstFit};
+        let mut container = self.any_container("one");
+        let Specification { template, policy, .. } = &mut container;
+        if self.prng.chance(2, 3) {
+            template.arguments = vec!["good".into()];
+        }
+        (template.resources.gpus, template.resources.gpu_millis) =
+            self.pick(&[(0, 1_000), (0, 1_000), (0, 1_000), (1, 400), (1, 1_000), (2, 1_000)]);
+        let constraints = &mut template.constraints;
+        if template.resources.gpus > 0 && self.prng.chance(1, 3) {
+            constraints.gpu_models = vec![name("t4")];
+        }
+        if self.prng.chance(1, 8) {
+            constraints.labels = vec![(name("zone"), vec![name("a"), name("c")])];
+        }
+        constraints.groups =
+            GROUPS.into_iter().filter(|_| self.prng.chance(1, 3)).map(name).collect();
+        (policy.priority, policy.reserved) = (self.pick(&[0, 0, 1, 2]), self.pick(&[0, 0, 0, 1]));
+        policy.strategy = self.pick(&[FirstFit, BestFit, BinPack]);
+        policy.disruptions_max = self.pick(&[None, None, Some(0), Some(1)]);
+        policy.is_movable = self.prng.chance(5, 6);
+        container
     }
 
     pub(super) fn upload(&mut self, index: usize, image: &str, digest: Digest) {

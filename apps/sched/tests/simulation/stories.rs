@@ -2,8 +2,8 @@
 
 use base::limits::{SCHED_LEASE_MS, SCHED_RESTART_REPORT_GAP_MS, SCHED_UPLOAD_TIMEOUT_MS};
 
-use super::machine::behaviour;
 use super::operator::container;
+use super::programs::behaviour;
 use super::world::{World, key};
 use crate::spec::{RestartPolicy, Specification};
 use crate::state::{Command, Effect, Exit, Phase, Upload};

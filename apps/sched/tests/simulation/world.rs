@@ -7,7 +7,8 @@ use crypto::Digest;
 
 use super::log::Log;
 use super::machine::Machine;
-use crate::{Epoch, Event, Name, NodeKey, Ticket};
+use super::programs::Signal;
+use crate::{Epoch, Name, NodeKey, Ticket};
 
 /// What a machine is told. It waits while the machine is paused, and is lost if the machine restarts.
 #[derive(Clone, Debug)]
@@ -23,11 +24,9 @@ pub(super) enum Input {
         length: usize,
         outcome: Option<(Ticket, bool)>,
     },
-    /// `serial` tells apart the starts of an epoch.
     Program {
         epoch: Epoch,
-        serial: u64,
-        event: Event,
+        signal: Signal,
     },
     Fetched {
         digest: Digest,
@@ -51,6 +50,10 @@ pub(super) enum Happening {
         deadline: u64,
     },
     Heartbeat,
+    /// A fault in the midst of a migration.
+    Strike {
+        machine: usize,
+    },
     Recover {
         machine: usize,
     },
@@ -67,6 +70,14 @@ pub(super) struct World {
     pub(super) is_noisy: bool,
     /// How many replicas of each container must serve.
     pub(super) floors: BTreeMap<Name, usize>,
+    /// Whether faults are aimed at the steps of migrations.
+    pub(super) is_hostile: bool,
+    /// The number of messages that clients have had answered by each start of a program, wherever it was.
+    pub(super) answers: BTreeMap<u64, u64>,
+    /// Since when each replica that should run does not, by its first epoch.
+    pub(super) stalls: BTreeMap<Epoch, u64>,
+    /// The most that CPU was ever oversubscribed. A machine may not know yet that this has ended.
+    pub(super) cpu_percent_max: u16,
     pub(super) tally: BTreeMap<&'static str, u64>,
     pub(super) is_verbose: bool,
     queue: BTreeMap<(u64, u64), Happening>,
@@ -84,6 +95,10 @@ impl World {
             is_calm: true,
             is_noisy: false,
             floors: BTreeMap::new(),
+            is_hostile: false,
+            answers: BTreeMap::new(),
+            stalls: BTreeMap::new(),
+            cpu_percent_max: 100,
             tally: BTreeMap::new(),
             is_verbose: std::env::var_os("SCHED_LOG").is_some(),
             queue: BTreeMap::new(),
@@ -128,7 +143,7 @@ impl World {
         self.prng.between(1, longest)
     }
 
-    pub(super) fn send(&mut self, from: usize, to: usize, message: Vec<u8>) {
+    pub(super) fn transmit(&mut self, from: usize, to: usize, input: Input) {
         let [sender, receiver] = [from, to].map(|index| &self.machines[index]);
         let is_cut = sender.is_cut_off != receiver.is_cut_off || sender.is_mute;
         if is_cut || (self.is_noisy && self.prng.chance(1, 5)) {
@@ -136,7 +151,7 @@ impl World {
         }
         for _ in 0..1 + u8::from(self.is_noisy && self.prng.chance(1, 5)) {
             let delay = self.delay();
-            self.tell(to, delay, Input::Message { from: key(from), message: message.clone() });
+            self.tell(to, delay, input.clone());
         }
     }
 
@@ -149,6 +164,7 @@ impl World {
                 Happening::Input { machine, boot, input } => self.deliver(machine, boot, input),
                 Happening::Commit { .. } => self.try_commit(happening),
                 Happening::Heartbeat => self.heartbeat(),
+                Happening::Strike { machine } => self.strike(machine),
                 Happening::Recover { machine } => self.recover(machine),
             }
         }

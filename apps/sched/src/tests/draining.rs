@@ -1,0 +1,108 @@
+//! How nodes are drained.
+
+use super::cluster::{in_group, in_zone, wanting, words};
+use super::decisions::pinned;
+use super::{Bench, PLENTY, digest, name};
+use crate::spec::Group;
+use crate::state::{Capacities, Command, Step};
+use crate::{NodeKey, PlacementGroup, explain};
+
+impl Bench {
+    /// How the replicas of node 1 leave.
+    fn departures(&self) -> Vec<String> {
+        let replicas = explain::drain(&self.state, NodeKey(1)).unwrap().replicas;
+        replicas.iter().map(|(id, departure)| format!("{id} {}", departure.unwrap())).collect()
+    }
+
+    fn is_drained(&self) -> bool {
+        explain::drain(&self.state, NodeKey(1)).unwrap().is_done()
+    }
+}
+
+#[test]
+fn replicas_leave_four_at_a_time_and_none_is_stopped() {
+    let mut bench = Bench::of(&[100, 100]);
+    bench.run_on("web", wanting(0, 1, 0), &[1; 50]);
+    let cordon = Command::Cordon { node: NodeKey(1), is_cordoned: true };
+    let forecast = explain::dry_run(&bench.state, &cordon).steps;
+    bench.apply(&cordon).unwrap();
+    let mut steps = bench.plans().concat();
+    assert_eq!(
+        bench.departures()[3..5],
+        ["web/4 migrates to node 2", "web/5 waits for other migrations"]
+    );
+    assert!(steps.len() == 4 && !bench.is_drained());
+    steps.extend(bench.finish());
+    assert!(steps.len() == 50 && steps.iter().all(|step| matches!(step, Step::Move { .. })));
+    assert!(bench.is_drained() && steps == forecast);
+}
+
+#[test]
+fn replicas_that_cannot_move_are_replaced_within_their_budget_and_only_if_there_is_room() {
+    let mut bench = Bench::of(&[100, 20]);
+    bench.run_on("web", pinned(wanting(0, 10, 0), Some(1)), &[1; 3]);
+    bench.cordon(1, true);
+    assert_eq!(bench.decide(), "evict web/1 | place web/4 on 2");
+    assert!(bench.departures()[1].ends_with("disruptions_max or members_min forbids stopping it"));
+    assert_eq!(words(&bench.finish()), "evict web/2, place web/1 on 2");
+    assert_eq!(bench.departures(), ["web/3 no node has room: 1 is drained, 1 lacks CPU"]);
+}
+
+#[test]
+fn two_replicas_never_count_on_the_same_room() {
+    let mut bench = Bench::of(&[100, 10]);
+    bench.run_on("a", pinned(wanting(0, 10, 0), None), &[1]);
+    bench.run_on("b", pinned(wanting(0, 10, 0), None), &[1]);
+    bench.cordon(1, true);
+    assert_eq!(words(&bench.finish()), "evict a/1, place a/2 on 2");
+}
+
+#[test]
+fn a_replica_without_room_displaces_lower_priorities_which_do_not_take_that_room_back() {
+    let mut bench = Bench::of(&[100, 100]);
+    bench.run_on("high", wanting(0, 100, 1), &[1]);
+    bench.run_on("low", wanting(0, 50, 0), &[2, 2]);
+    bench.cordon(1, true);
+    assert_eq!(bench.decide(), "evict low/1, evict low/2");
+    bench.observe(2, &super::replica("low", 1), None);
+    assert_eq!(bench.decide(), "");
+    assert_eq!(bench.departures(), ["high/1 waits for room on node 2"]);
+    assert_eq!(words(&bench.finish()), "move high/1 to 2");
+}
+
+#[test]
+fn a_cluster_group_leaves_for_a_domain_that_takes_all_of_it_and_reservations_are_made_anew() {
+    let nodes = [("a", 100), ("b", 50), ("c", 50), ("c", 50)];
+    let mut bench = Bench::with(Capacities::NODE, nodes.map(|(zone, cpu)| in_zone(zone, cpu)));
+    bench
+        .put_group("g", Group { domain: Some(name("zone")), ..Group::of(PlacementGroup::Cluster) })
+        .unwrap();
+    bench.run_on("web", in_group("g", wanting(0, 40, 0)), &[1, 1]);
+    let mut spare = wanting(0, 20, 0);
+    spare.policy.reserved = 1;
+    bench.put("spare", spare).unwrap();
+    assert_eq!(bench.decide(), "reserve spare/65535 on 1");
+    bench.cordon(1, true);
+    assert_eq!(
+        bench.decide(),
+        "drain spare/65535, move web/1 to 3, move web/2 to 4 | reserve spare/65535 on 2"
+    );
+}
+
+#[test]
+fn a_node_is_not_drained_while_its_images_have_too_few_other_copies() {
+    let mut bench = Bench::usual();
+    assert!(!bench.is_drained() && explain::drain(&bench.state, NodeKey(2)).is_none());
+    bench.cordon(1, true);
+    let scarce = |bench: &Bench| {
+        let images = explain::drain(&bench.state, NodeKey(1)).unwrap().images;
+        images.first().map(|image| (image.copies, image.wanted))
+    };
+    assert_eq!(scarce(&bench), Some((0, 1)));
+    (2..=5).for_each(|node| _ = bench.join(node, PLENTY).unwrap());
+    for (node, copies) in (2..).zip(0..3) {
+        assert!(scarce(&bench) == Some((copies, 3)) && !bench.is_drained());
+        bench.report(node, vec![], vec![(digest(1), true)]).unwrap();
+    }
+    assert!(bench.is_drained());
+}
