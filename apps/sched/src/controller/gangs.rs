@@ -19,20 +19,31 @@ const REORDERINGS: usize = 3;
 /// How hard a search tries.
 #[derive(Clone, Copy)]
 struct Mode {
-    /// It revises the nodes of earlier members.
-    backtracks: bool,
+    effort: Effort,
     /// It leaves out members that no minimum needs.
     skips: bool,
-    /// It nominates members, and preempts for them.
-    displaces: bool,
 }
 
-const MODES: [Mode; 5] = [
-    Mode { backtracks: false, skips: false, displaces: false },
-    Mode { backtracks: true, skips: false, displaces: false },
-    Mode { backtracks: false, skips: false, displaces: true },
-    Mode { backtracks: true, skips: true, displaces: false },
-    Mode { backtracks: false, skips: true, displaces: true },
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effort {
+    /// Each member takes the node that its strategy likes best.
+    Greedy,
+    /// It revises the nodes of earlier members …
+    Backtracking,
+    /// … and their order too: a maximum skew may keep one member waiting for another.
+    Permuting,
+    /// It is greedy, but also nominates members, and preempts for them.
+    Displacing,
+}
+
+const MODES: [Mode; 7] = [
+    Mode { effort: Effort::Greedy, skips: false },
+    Mode { effort: Effort::Backtracking, skips: false },
+    Mode { effort: Effort::Permuting, skips: false },
+    Mode { effort: Effort::Displacing, skips: false },
+    Mode { effort: Effort::Backtracking, skips: true },
+    Mode { effort: Effort::Permuting, skips: true },
+    Mode { effort: Effort::Displacing, skips: true },
 ];
 
 /// A replica that is due.
@@ -64,6 +75,20 @@ struct Level {
     tried: Vec<NodeKey>,
     has_tried_reservations: bool,
     is_skipped: bool,
+    /// How many other members have had this place in the order.
+    turns: usize,
+}
+
+impl Level {
+    fn new(plan: Slice) -> Level {
+        Level {
+            plan,
+            tried: Vec::new(),
+            has_tried_reservations: false,
+            is_skipped: false,
+            turns: 0,
+        }
+    }
 }
 
 /// An atomic plan for the replicas that are due together with those of this container. `None` if there are no
@@ -174,16 +199,10 @@ impl<'a> Party<'a> {
             Some(Domains::rank(self.state.group(anchor.as_str())?, &demand, first?, slice))
         });
         self.members.truncate(SCHED_BATCH_MAX);
-        let may_displace = self.members.iter().any(|member| member.container.policy.priority > 0)
-            || room.hosts().iter().any(|host| host.leaving != Default::default());
-        let needs_all = matches!(self.gangs[..], [(_, missing)] if missing >= self.members.len());
         let allowance = SCHED_SLICE_WORK_MAX + 8 * self.members.len() * room.hosts().len();
-        for mode in MODES {
-            if (mode.displaces && !may_displace) || (mode.skips && needs_all) {
-                continue;
-            }
+        for mode in MODES.into_iter().filter(|mode| self.may_help(*mode)) {
             let (mut order, end) = (self.order(mode), slice.work + allowance);
-            let needs_room_for_all = !mode.skips && !mode.displaces;
+            let needs_room_for_all = !mode.skips && mode.effort != Effort::Displacing;
             for (domains, domain) in domains.iter().flat_map(|it| it.best(needs_room_for_all)) {
                 if slice.work >= end {
                     break;
@@ -200,6 +219,31 @@ impl<'a> Party<'a> {
             }
         }
         None
+    }
+
+    /// Whether a mode can find anything that those before it cannot.
+    fn may_help(&self, mode: Mode) -> bool {
+        let limits_skew = |name: &Name| {
+            let group = self.state.group(name.as_str());
+            group.is_some_and(|it| {
+                it.is_hard && matches!(it.rule, Some(PlacementGroup::Spread { .. }))
+            })
+        };
+        let needs_all = matches!(self.gangs[..], [(_, missing)] if missing >= self.members.len());
+        let is_of_use = match mode.effort {
+            Effort::Greedy | Effort::Backtracking => true,
+            Effort::Permuting => self.members.iter().flat_map(Member::groups).any(limits_skew),
+            Effort::Displacing => {
+                self.members.iter().any(|member| member.container.policy.priority > 0)
+                    || self
+                        .state
+                        .room()
+                        .hosts()
+                        .iter()
+                        .any(|host| host.leaving != Default::default())
+            }
+        };
+        is_of_use && !(mode.skips && needs_all)
     }
 
     /// Large members first, because small ones fit in the gaps. To reach a minimum, small ones are better.
@@ -238,19 +282,14 @@ impl<'a> Party<'a> {
     /// place of the last member that it has got to.
     fn attempt(
         &self,
-        order: &[usize],
+        order: &mut [usize],
         mode: Mode,
         within: Allowed<'_>,
         end: usize,
         slice: &mut Slice,
     ) -> Result<Slice, usize> {
-        let level = |plan| Level {
-            plan,
-            tried: Vec::new(),
-            has_tried_reservations: false,
-            is_skipped: false,
-        };
-        let (mut levels, mut deepest) = (alloc::vec![level(slice.fork())], 0);
+        let (mut levels, mut deepest) = (alloc::vec![Level::new(slice.fork())], 0);
+        let revises = matches!(mode.effort, Effort::Backtracking | Effort::Permuting);
         while let Some(depth) = levels.len().checked_sub(1) {
             deepest = deepest.max(depth);
             let is_viable =
@@ -267,12 +306,27 @@ impl<'a> Party<'a> {
             slice.charge(&mut top.plan);
             slice.work += 1;
             match next {
-                Some(plan) => levels.push(level(plan)),
-                None if mode.backtracks && slice.work < end => _ = levels.pop(),
-                None => break,
+                Some(plan) => levels.push(Level::new(plan)),
+                None if !revises || slice.work >= end => break,
+                None if mode.effort == Effort::Permuting
+                    && is_viable
+                    && self.turn(&mut order[depth..], top) => {}
+                None => _ = levels.pop(),
             }
         }
         Err(deepest)
+    }
+
+    /// Gives a level to the next of the remaining members that is of another container. When there is none, they
+    /// are in their order again.
+    fn turn(&self, rest: &mut [usize], level: &mut Level) -> bool {
+        let container = &self.members[rest[0]].id.container;
+        while level.turns < rest.len() && self.members[rest[0]].id.container == *container {
+            rest.rotate_left(1);
+            level.turns += 1;
+        }
+        (level.tried, level.has_tried_reservations, level.is_skipped) = Default::default();
+        level.turns < rest.len()
     }
 
     /// Whether these choices can lead to a plan that places somebody, and leaves no gang in part.
@@ -297,7 +351,7 @@ impl<'a> Party<'a> {
         mode: Mode,
         allowed: Allowed<'_>,
     ) -> Option<Slice> {
-        let Level { plan, tried, has_tried_reservations, is_skipped } = level;
+        let Level { plan, tried, has_tried_reservations, is_skipped, .. } = level;
         if *is_skipped {
             return None;
         }
@@ -314,7 +368,7 @@ impl<'a> Party<'a> {
                 next.place(id, container.target(), spot, Phase::Starting);
                 return Some(next);
             }
-            if mode.displaces
+            if mode.effort == Effort::Displacing
                 && let Some(next) = displace(self.state, id, container, allowed, plan)
             {
                 return Some(next);

@@ -124,6 +124,7 @@ impl Pass {
             && container.policy.is_movable
             && container.update.is_none()
             && !container.target().template.constraints.groups.is_empty();
+        let mut checked = Vec::new();
         for (&number, replica) in &container.replicas {
             let is_cordoned = state.nodes().get(&replica.node).is_some_and(|it| it.is_cordoned);
             match replica.phase {
@@ -132,7 +133,11 @@ impl Pass {
                 _ if is_cordoned => note(Task::Evacuate, number),
                 Phase::Nominated => note(Task::Hasten, number),
                 Phase::Running | Phase::Healthy if may_mend && self.mends => {
-                    note(Task::Mend, number)
+                    // Its replicas on one node break the same rules.
+                    if !checked.contains(&replica.node) {
+                        checked.push(replica.node);
+                        note(Task::Mend, number);
+                    }
                 }
                 Phase::Running | Phase::Healthy => self.has_put_off_mending |= may_mend,
                 _ => {}

@@ -9,7 +9,7 @@ use base::limits::SCHED_SLICE_WORK_MAX;
 
 use super::moves::{self, Mobility};
 use super::slice::{Allowed, Slice};
-use crate::resources::{Load, MEMORY};
+use crate::resources::{Load, MEMORY, STORAGE};
 use crate::room::{Host, Request, Room, Seat};
 use crate::state::{Container, Reason, Replica, Revision, Spot, State};
 use crate::{NodeKey, ReplicaId};
@@ -20,6 +20,8 @@ const WORK_ENOUGH: usize = 4 * SCHED_SLICE_WORK_MAX;
 const WORK_MAX: usize = 16 * SCHED_SLICE_WORK_MAX;
 /// It tries so many further sets on a node after the greedy one.
 const SETS_PER_NODE: usize = 512;
+/// So often a victim whose room others have taken goes first in another attempt.
+const REORDERINGS: usize = 3;
 
 /// The harm of a set of victims. The fields count in their order. Priorities are raised by 1, and 0 is nobody.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -181,9 +183,8 @@ impl<'a> Search<'a> {
         if self.explore(&mut site, false) {
             for victim in site.victims.iter_mut().filter(|victim| victim.may_move) {
                 let (id, revision) = (&victim.seat.id, &victim.seat.revision);
-                victim.may_move = !self.is_exhausted()
-                    && self.slice.choose(id, victim.container, revision, &|_| true).is_ok()
-                    || self.is_exhausted();
+                victim.may_move = self.is_exhausted()
+                    || self.slice.choose(id, victim.container, revision, &|_| true).is_ok();
             }
             self.explore(&mut site, true);
         }
@@ -217,7 +218,7 @@ impl<'a> Search<'a> {
         let (free, needs) =
             (self.room.left(site.host, &site.taken), &self.claimant.revision.template.resources);
         let mut wanted = Load { amounts: needs.amounts(), ..Load::default() };
-        wanted.amounts[crate::resources::STORAGE] += site
+        wanted.amounts[STORAGE] += site
             .host
             .further_bytes(&self.claimant.revision.digest, self.claimant.revision.image_bytes);
         let lacks_gpus = !self.request.fits_gpus(self.request.tightest_gpus(&free), &free);
@@ -277,8 +278,7 @@ impl<'a> Search<'a> {
             };
             (taken, next) = (taken.plus(&victims[last].load), last + 1);
         }
-        // Sparing may still make the greedy set better than the best.
-        true
+        false
     }
 
     fn may_stop(
@@ -299,41 +299,50 @@ impl<'a> Search<'a> {
                 taken = taken.plus(&set.remove(at).load);
             }
         }
-        let mut plan = self.slice.fork();
-        let outcome = self.displace(site, &set, none, &mut plan);
-        self.slice.charge(&mut plan);
-        if let Some((cost, spot)) = outcome.filter(|(cost, _)| self.beats_best(*cost)) {
-            self.best = Some((cost, spot, plan));
-        }
-    }
-
-    fn displace(
-        &self,
-        site: &Site<'a>,
-        set: &[Victim<'a>],
-        mut cost: Cost,
-        plan: &mut Slice,
-    ) -> Option<(Cost, Spot)> {
         // The free room goes first to those that must not be stopped, and then to the higher priorities.
         let key = |(at, victim): (usize, &Victim<'_>)| {
-            let may_stop = self.may_stop(victim, &mut core::iter::empty(), plan);
+            let may_stop = self.may_stop(victim, &mut core::iter::empty(), self.slice);
             u64::from(may_stop) << 48
                 | u64::from(!victim.container.policy.priority) << 32
                 | at as u64
         };
         let mut keys: Vec<u64> = set.iter().enumerate().map(key).collect();
         keys.sort_unstable();
-        for victim in keys.iter().map(|key| &set[*key as u32 as usize]) {
+        set = keys.iter().map(|key| set[*key as u32 as usize]).collect();
+        for _ in 0..=REORDERINGS {
+            let (mut plan, mut crowded_out) = (self.slice.fork(), None);
+            let outcome = self.displace(site, &set, none, &mut plan, &mut crowded_out);
+            self.slice.charge(&mut plan);
+            if let Some((cost, spot)) = outcome.filter(|(cost, _)| self.beats_best(*cost)) {
+                self.best = Some((cost, spot, plan));
+            }
+            let Some(at) = crowded_out.filter(|_| !self.is_exhausted()) else { return };
+            set[..=at].rotate_right(1);
+        }
+    }
+
+    /// Moves or stops each of a set. `crowded_out` becomes the last one whose room those before it have taken.
+    fn displace(
+        &self,
+        site: &Site<'a>,
+        set: &[Victim<'a>],
+        mut cost: Cost,
+        plan: &mut Slice,
+        crowded_out: &mut Option<usize>,
+    ) -> Option<(Cost, Spot)> {
+        for (at, victim) in set.iter().enumerate() {
             let id = &victim.seat.id;
             let target = victim.may_move.then(|| moves::target(self.state, id, &|_| true, plan));
-            match target {
-                Some(Ok(to)) => plan.migrate(id, site.host.key, to, Reason::Preemption),
-                _ if self.may_stop(victim, &mut core::iter::empty(), plan) => {
-                    plan.stop(id, victim.record, Some(Reason::Preemption));
-                }
-                _ => return None,
-            }
             cost = cost.with(victim, !matches!(target, Some(Ok(_))));
+            if let Some(Ok(to)) = target {
+                plan.migrate(id, site.host.key, to, Reason::Preemption);
+                continue;
+            }
+            if victim.may_move {
+                *crowded_out = Some(at);
+            }
+            self.may_stop(victim, &mut core::iter::empty(), plan).then_some(())?;
+            plan.stop(id, victim.record, Some(Reason::Preemption));
         }
         // The victims may be members of groups that have a say.
         plan.count_request(self.claimant.revision);

@@ -201,6 +201,17 @@ fn waiting(state: &State, name: &Name, container: &Container) -> Option<Waiting>
     let mut slice = Slice::new(state, state.clock_ms());
     let pending = slice.room.obstacle(&replica, target);
     admission::admit(state, name, container, &mut Vec::new(), &mut slice);
+    if planned(name, &slice).is_none() && !slice.steps.is_empty() {
+        // The plan for its groups has left it out, so it is on its own.
+        slice = Slice::new(state, state.clock_ms());
+        admission::admit(
+            state,
+            name,
+            container,
+            &mut target.template.constraints.groups.clone(),
+            &mut slice,
+        );
+    }
     let prospect = planned(name, &slice).unwrap_or_else(|| match state.lack_of_members(target) {
         _ if Rollout::of(state, name, container).due() == 0 => Prospect::Update,
         Some((group, missing)) => Prospect::Gang { group: group.clone(), missing },

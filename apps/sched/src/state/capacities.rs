@@ -79,6 +79,7 @@ impl Capacities {
 pub(crate) struct Usage {
     pub(super) wanted: usize,
     pub(super) migrations: usize,
+    pub(super) nominees: usize,
     pub(super) settings_bytes: usize,
 }
 

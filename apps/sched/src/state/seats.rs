@@ -47,6 +47,7 @@ impl State {
     pub(super) fn seat(&mut self, id: &ReplicaId, replica: &Replica) {
         self.origins.insert(replica.origin, id.clone());
         self.count_member(id, replica, 1);
+        self.usage.nominees += usize::from(replica.phase == Phase::Nominated);
         self.usage.migrations += usize::from(replica.migration.is_some());
         let revision =
             self.containers.get(&id.container).and_then(|it| it.revision(replica.revision));
@@ -67,6 +68,7 @@ impl State {
     pub(super) fn unseat(&mut self, id: &ReplicaId, replica: &Replica) {
         self.origins.remove(&replica.origin);
         self.count_member(id, replica, -1);
+        self.usage.nominees -= usize::from(replica.phase == Phase::Nominated);
         self.usage.migrations -= usize::from(replica.migration.is_some());
         for (Spot { node, .. }, epoch, _) in seats(replica) {
             let Some(record) = self.nodes.get_mut(&node) else { continue };
@@ -79,6 +81,9 @@ impl State {
     /// Starts the nominated replicas whose room has become free. Those for which too little is leaving lose
     /// their seats: a migration has failed, or the store has grown.
     pub(super) fn admit_nominees(&mut self) {
+        if self.usage.nominees == 0 {
+            return;
+        }
         let hosts = self.room.hosts().iter().filter(|host| host.nominated != Default::default());
         let seats = hosts.flat_map(|host| host.seats.iter().map(|seat| (host.key, seat)));
         let nominees = seats.filter(|(_, seat)| seat.role == Role::Nominated);

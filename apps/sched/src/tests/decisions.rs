@@ -1,9 +1,10 @@
 //! What the planner decides in particular situations, and how it explains that.
 
-use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX};
+use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX, SCHED_SLICE_WORK_MAX};
 
-use super::cluster::{in_group, in_zone, wanting, words};
+use super::cluster::{in_group, in_zone, wanting, with_cpu, words};
 use super::{Bench, PLENTY, name, replica};
+use crate::controller::{pass::Pass, slice::Slice};
 use crate::spec::{Group, Settings, Specification};
 use crate::state::{Capacities, Command, Step};
 use crate::{NodeKey, PlacementGroup, explain, status};
@@ -88,7 +89,7 @@ fn groups_that_stay_together_choose_a_domain_with_room_for_all() {
         let mut bench = zoned(&[("a", 100), ("b", 100), ("b", 100), ("c", 60), ("c", 120)]);
         bench.put_group("g", Group { is_hard, ..over_zones(PlacementGroup::Cluster) }).unwrap();
         bench.put("web", in_group("g", wanting(3, 60, 0))).unwrap();
-        assert_eq!(bench.decide(), "place web/1 on 4, place web/2 on 5, place web/3 on 5");
+        assert_eq!((bench.plans().len(), bench.nodes_of("web")), (1, vec![5, 5, 4]));
     }
     let mut bench = Bench::of(&[100, 120]);
     bench.put_group("g", gang(0)).unwrap();
@@ -291,4 +292,37 @@ fn answers_about_the_largest_container_are_cut_short() {
     bench.proceed();
     let explanation = explain::container(&bench.state, "web").unwrap();
     assert!(explanation.omitted > 0 && explanation.omitted + explanation.replicas.len() == 1_024);
+}
+
+#[test]
+fn a_full_cluster_of_1_523_nodes_and_11_000_containers_is_planned_in_bounded_slices() {
+    let (nodes, count) = (1_523, 11_000);
+    let capacities = Capacities {
+        nodes,
+        containers: count + 1,
+        replicas: count + 8,
+        settings_bytes: 1 << 22,
+        ..Capacities::NODE
+    };
+    let mut bench = Bench::with(capacities, vec![with_cpu(800); nodes]);
+    let names: Vec<String> = (0..count).map(|n| format!("c{n:05}")).collect();
+    for (n, container) in names.iter().enumerate() {
+        bench.put(container, wanting(1, 100, (n % 4) as u16)).unwrap();
+        assert_eq!(bench.plan(vec![super::place(container, 1, (n % nodes + 1) as u16)]), 0);
+    }
+    bench.proceed();
+    bench.cordon(1, true);
+    bench.put_group("g", gang(2)).unwrap();
+    bench.put("large", in_group("g", wanting(2, 400, 4))).unwrap();
+    let (mut pass, mut steps) = (Pass::new(true), Vec::new());
+    while !pass.is_over() {
+        let mut slice = Slice::new(&bench.state, 0);
+        pass.advance(&bench.state, &mut slice);
+        // Each of the two searches for victims may take four times the usual work, and then finishes its node.
+        assert!(slice.work < 12 * SCHED_SLICE_WORK_MAX, "{}", slice.work);
+        steps.extend(slice.steps.clone());
+        assert!(bench.state.suppose_plan(slice.steps, slice.is_atomic));
+    }
+    let moves = steps.iter().filter(|step| matches!(step, Step::Move { .. })).count();
+    assert_eq!((moves, steps.len(), bench.nodes_of("large").len()), (2 * 3 + 4, 12, 2));
 }

@@ -45,7 +45,7 @@ fn replicas_that_cannot_move_are_replaced_within_their_budget_and_only_if_there_
     assert_eq!(bench.decide(), "evict web/1 | place web/4 on 2");
     assert!(bench.departures()[1].ends_with("disruptions_max or members_min forbids stopping it"));
     assert_eq!(words(&bench.finish()), "evict web/2, place web/1 on 2");
-    assert_eq!(bench.departures(), ["web/3 no node has room: 1 is drained, 1 lacks CPU"]);
+    assert_eq!(bench.departures(), ["web/3 no node has room: 1 lacks CPU"]);
 }
 
 #[test]

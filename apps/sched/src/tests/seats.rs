@@ -226,8 +226,10 @@ fn a_migration_ends_with_a_session_or_with_its_program() {
 
 #[test]
 fn a_migration_that_cannot_begin_says_why() {
-    let (mut bench, _) = migrating();
+    let mut bench = Bench::of(&[100, 100, 100]);
+    bench.run_on("web", wanting(1, 100, 0), &[1]);
     bench.run_on("other", wanting(1, 50, 0), &[3]);
+    bench.migrate("web", 1, 2).unwrap();
     bench.put("new", wanting(1, 1, 0)).unwrap();
     bench.plan(vec![place("new", 1, 3)]);
     for (container, node, reason) in [

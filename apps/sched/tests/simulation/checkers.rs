@@ -84,7 +84,7 @@ impl World {
                     replica.migration.map_or(owner, |it| &self.machines[index_of(it.to.node)]);
                 let faults = [owner, target, leader].map(|machine| machine.disturbed_at);
                 let since = self.stalls.get(origin).copied().unwrap_or(self.now);
-                let since = faults.into_iter().fold(since.max(self.log.leaderless_until), u64::max);
+                let since = faults.into_iter().fold(since.max(self.log.led_at), u64::max);
                 assert!(
                     self.now - since <= FAILOVER_MS,
                     "failover: {id} has had no owner since {since}"

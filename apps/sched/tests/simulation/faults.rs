@@ -42,8 +42,8 @@ impl World {
     }
 
     /// A migration has taken a step. Its source, its target or the leader may fail right after that.
-    pub(super) fn tempt_fate(&mut self, source: usize, target: usize) {
-        if self.is_hostile && self.prng.chance(1, 10) {
+    pub(super) fn tempt_fate(&mut self, source: usize, target: usize, is_last_round: bool) {
+        if self.is_hostile && self.prng.chance(1, if is_last_round { 3 } else { 20 }) {
             let victims = [
                 (source, "source struck"),
                 (target, "target struck"),
@@ -57,10 +57,15 @@ impl World {
 
     pub(super) fn strike(&mut self, victim: usize) {
         if self.is_hostile {
-            self.pick(&[World::crash as fn(&mut World, usize), World::pause, World::cut_off])(
-                self, victim,
-            );
-            let longest = self.pick(&[1_000, 3_000, 9_000]);
+            match self.prng.below(5) {
+                0 => self.crash(victim),
+                1 => self.pause(victim),
+                _ => self.cut_off(victim),
+            }
+            if self.prng.chance(1, 3) {
+                self.drop_emigrants(victim);
+            }
+            let longest = self.pick(&[3_000, 3_000, 9_000]);
             let millis = self.prng.below(longest);
             self.recover_after(victim, millis);
         }

@@ -24,6 +24,8 @@ pub(super) struct Log {
     pub(super) leaderless_until: u64,
     /// When the last plan was committed.
     pub(super) planned_at: u64,
+    /// When the last reign has begun, which gives every session a full lease.
+    pub(super) led_at: u64,
 }
 
 impl Log {
@@ -36,6 +38,7 @@ impl Log {
             leader: 0,
             leaderless_until: 0,
             planned_at: 0,
+            led_at: 0,
         }
     }
 }
@@ -104,6 +107,7 @@ impl World {
 
     fn count_effects(&mut self, command: &Command, effect: Effect) {
         match (command, effect) {
+            (Command::Lead { .. }, _) => self.log.led_at = self.now,
             (Command::Expire { .. }, _) => self.count("expiry"),
             (_, Effect::Updating { .. }) => self.count("update"),
             (_, Effect::Planned { skipped: 1.. }) => self.count("skipped step"),

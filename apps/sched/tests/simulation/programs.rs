@@ -152,7 +152,7 @@ impl World {
         self.program(index, epoch).emigration =
             Some(Emigration { next, to, rounds_left, heard_at });
         self.signal(index, 2, epoch, Signal::Repeat { next });
-        self.tempt_fate(index, to);
+        self.tempt_fate(index, to, false);
     }
 
     pub(super) fn handle_signal(
@@ -231,18 +231,25 @@ impl World {
         let program = self.program(index, epoch);
         let is_current = |it: &&mut Emigration| (it.next, it.rounds_left) == (next, acknowledged);
         let emigration = program.emigration.as_mut().filter(is_current)?;
-        let Some(rounds_left) = acknowledged.checked_sub(1) else {
-            program.emigration = None;
-            return None;
-        };
+        // After the last round it waits for the log, and gives up if that takes too long.
+        let rounds_left = acknowledged.checked_sub(1)?;
         (emigration.rounds_left, emigration.heard_at) = (rounds_left, now);
         program.is_frozen = rounds_left == 0;
-        let (to, restarts) =
-            (emigration.to, program.revision.template.restart != RestartPolicy::Never);
+        let to = emigration.to;
         self.send_round(index, epoch);
-        self.tempt_fate(index, to);
-        // A node that runs out of memory drops a program, even a frozen one.
-        (restarts && !self.is_calm && self.prng.chance(1, 12)).then_some(Event::Trapped)
+        self.tempt_fate(index, to, rounds_left == 0);
+        None
+    }
+
+    /// A node that runs out of memory drops the programs that are leaving it, even frozen ones.
+    pub(super) fn drop_emigrants(&mut self, index: usize) {
+        let programs = self.machines[index].programs.iter().filter(|(_, program)| {
+            program.emigration.is_some()
+                && program.revision.template.restart != RestartPolicy::Never
+        });
+        for (epoch, serial) in programs.map(|(epoch, it)| (*epoch, it.serial)).collect::<Vec<_>>() {
+            self.signal(index, 0, epoch, Signal::Event { serial, event: Event::Trapped });
+        }
     }
 
     fn receive(
@@ -260,7 +267,7 @@ impl World {
         }
         let program = self.program(index, epoch);
         (program.memory, program.is_complete) = (memory, is_last);
-        self.tempt_fate(from, index);
+        self.tempt_fate(from, index, is_last);
         is_last.then_some(Event::Received)
     }
 }
