@@ -120,22 +120,22 @@ fn migrations_survive_every_fault() {
 
 /// Each bug with what it violates, and the seed at which the search begins: the last that has found it.
 const BUGS: [(Bug, Profile, &str, u64); 16] = [
-    (Bug::NoDriftMargin, Profile::Stormy, "one owner", 5),
-    (Bug::LeaseCountedFromGrant, Profile::Stormy, "one owner", 13),
+    (Bug::NoDriftMargin, Profile::Stormy, "one owner", 17),
+    (Bug::LeaseCountedFromGrant, Profile::Stormy, "one owner", 15),
     (Bug::NoWaitAfterLeaderChange, Profile::Stormy, "one owner", 0),
-    (Bug::GrantWithoutRead, Profile::Stormy, "one owner", 1),
-    (Bug::GrantWhileExpiring, Profile::Stormy, "one owner", 6),
+    (Bug::GrantWithoutRead, Profile::Stormy, "one owner", 5),
+    (Bug::GrantWhileExpiring, Profile::Stormy, "one owner", 16),
     (Bug::FormerLeaderObeyed, Profile::Stormy, "one owner", 0),
-    (Bug::SessionSurvivesRestart, Profile::Stormy, "one owner", 0),
+    (Bug::SessionSurvivesRestart, Profile::Stormy, "one owner", 44),
     (Bug::CapacityIgnored, Profile::Calm, "capacity", 0),
     (Bug::DrainBeforeHealthy, Profile::Calm, "availability", 0),
     (Bug::UsedImageCollected, Profile::Calm, "images", 0),
-    (Bug::NoRollback, Profile::Calm, "convergence", 0),
-    (Bug::MoveCountedOnce, Profile::Moving, "capacity", 0),
+    (Bug::NoRollback, Profile::Calm, "convergence", 1),
+    (Bug::MoveCountedOnce, Profile::Moving, "capacity", 1),
     (Bug::CommitBeforeComplete, Profile::Moving, "one owner", 0),
-    (Bug::ResumeWithoutLog, Profile::Hostile, "one owner", 0),
-    (Bug::RestartWhileMigrating, Profile::Hostile, "one owner", 0),
-    (Bug::ConclusionEpochIgnored, Profile::Hostile, "one owner", 0),
+    (Bug::ResumeWithoutLog, Profile::Hostile, "one owner", 4),
+    (Bug::RestartWhileMigrating, Profile::Hostile, "one owner", 1),
+    (Bug::ConclusionEpochIgnored, Profile::Hostile, "one owner", 23),
 ];
 
 #[test]
