@@ -25,6 +25,11 @@ const ARENA_PART: u64 = 8;
 /// third of a MiB for each further processor. The heap gets the rest.
 const KERNEL_BYTES: u64 = 8 << 20;
 
+/// SeaBIOS runs its initialisation right below the memory that it reserves at the top for a while. Its size
+/// depends on the version and the machine.
+const FIRMWARE_RESERVED_BYTES: [u64; 2] = [256 << 10, 16 << 20];
+const FIRMWARE_CODE_BYTES: u64 = 128 << 10;
+
 /// Start of the arena; 0 if there is none, or after it was taken.
 static ARENA_START: AtomicU64 = AtomicU64::new(0);
 /// Size of the arena. Written before its start.
@@ -35,6 +40,8 @@ static ARENA_BYTES: AtomicU64 = AtomicU64::new(0);
 /// # Safety
 /// The memory is RAM that `entry.s` maps and nobody uses, and this is called once, before the kernel runs.
 pub(crate) unsafe fn divide(image_end: u64, memory_end: u64) -> u64 {
+    // SAFETY: as the caller says.
+    unsafe { erase_firmware_code(image_end, memory_end) };
     let kernel_end = image_end + KERNEL_BYTES;
     let arena_bytes = (memory_end / ARENA_PART).clamp(ARENA_MIN_BYTES, ARENA_MAX_BYTES);
     let arena_start = memory_end.saturating_sub(arena_bytes) & !(PAGE_BYTES as u64 - 1);
@@ -47,6 +54,26 @@ pub(crate) unsafe fn divide(image_end: u64, memory_end: u64) -> u64 {
     // SAFETY: as the caller says, and neither the kernel nor a device hears of it.
     unsafe { give_to_heap(kernel_end, arena_start) };
     kernel_end
+}
+
+/// Overwrites the code that SeaBIOS has run from what is now free memory.
+///
+/// QEMU's translator checks each store to a page from which it has translated code, until all of that code is
+/// overwritten. A busy object on such a page makes the whole node several times slower.
+///
+/// # Safety
+/// The range is RAM that `entry.s` maps and nobody uses.
+unsafe fn erase_firmware_code(start: u64, end: u64) {
+    let top = end.next_multiple_of(1 << 20);
+    for reserved in FIRMWARE_RESERVED_BYTES {
+        let code_end = top.saturating_sub(reserved);
+        let code = code_end.saturating_sub(FIRMWARE_CODE_BYTES).max(start)..code_end.min(end & !7);
+        for address in code.step_by(size_of::<u64>()) {
+            let word = core::ptr::with_exposed_provenance_mut::<u64>(address as usize);
+            // SAFETY: it is aligned, and within the range.
+            unsafe { word.write_volatile(0) };
+        }
+    }
 }
 
 /// Adds a memory range to the heap.
