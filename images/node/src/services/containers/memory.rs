@@ -11,8 +11,8 @@ use crate::service::Loan;
 
 /// Replicas leave at least so much to the data.
 pub(super) const DATA_MIN_BYTES: u64 = 4 << 20;
-/// For the scheduler's state, while there are containers.
-const STATE_BYTES: usize = 768 * 1024;
+/// For the scheduler's state, tunnels and the parts of a migration, while there are containers.
+const STATE_BYTES: usize = 1_280 * 1024;
 /// Of the rest, one part in so many is for logs. Programs and an upload get half of what remains.
 const LOGS_PART: usize = 12;
 /// A node with less room for programs runs none.

@@ -127,8 +127,9 @@ impl Departure {
             self.stage = Stage::Ready;
         }
         let count = taken.wrapping_sub(self.confirmed) as usize;
-        // A target that hears nothing goes on reporting.
-        if (1..=self.window.len()).contains(&count) || (count == 0 && self.window.is_empty()) {
+        // A target that hears nothing, or cannot commit, goes on reporting.
+        let is_idle = count == 0 && self.window.is_empty() && self.paused_at.is_none();
+        if is_idle || (1..=self.window.len()).contains(&count) {
             self.window.drain(..count);
             (self.confirmed, self.repeat_at) = (taken, now + REPEAT_AFTER);
             self.give_up_at = now + self.patience();

@@ -98,7 +98,8 @@ impl Client {
         }
         world.machine.abort(operator);
         let answer = String::from_utf8(answer).unwrap();
-        serde_json::from_str(answer.split_once("\r\n\r\n").expect("it ends").1).unwrap()
+        let (_, body) = answer.split_once("\r\n\r\n").expect("it ends");
+        serde_json::from_str(body).unwrap_or_else(|_| json!({ "result": body }))
     }
 
     fn move_to(&mut self, world: &mut World, name: &str, to: u16, ahead: usize) -> Value {
@@ -166,7 +167,8 @@ fn writes_to_the_store_happen_once_and_connections_to_services_stay_open() {
         relayed.move_to(world, "inner", to, 1);
         written.move_to(world, "writer", to, 3);
     }
-    [&mut relayed, &mut written].map(|client| client.finish(world));
+    relayed.finish(world);
+    written.finish(world);
     let value = succeed(world, "GET", "/v1/kv/log", b"");
     assert!(value.bytes().eq((0..written.sent).map(byte_at)), "{value}");
 }
@@ -185,12 +187,16 @@ fn clients_that_wait_for_room_and_a_check_in_progress_move_along() {
     // Each is accepted only after those before it, which say nothing yet.
     let answers = world.send_all(&clients, "CONNECT web:1 HTTP/1.1\r\nHost: web\r\n\r\n");
     assert!(answers.iter().all(|it| statuses(it) == ["200"]));
-    [3, 4].map(|to| bystander.move_to(world, "web", to, 1));
+    for to in [3, 4] {
+        bystander.move_to(world, "web", to, 1);
+    }
     for client in &clients {
         world.machine.send(*client, b"hello");
         world.machine.half_close(*client);
     }
-    [1, 3, 4].map(|to| bystander.move_to(world, "web", to, 1));
+    for to in [1, 3, 4] {
+        bystander.move_to(world, "web", to, 1);
+    }
     world.pass_ms(1_500);
     assert!(world.send_all(&clients, "").iter().all(|it| it.ends_with("v1")));
     let replica = replica(world, "web");

@@ -9,6 +9,7 @@ use sched::Epoch;
 use sched::state::State;
 use tunnel::{End, Fate};
 
+use super::SCAN_GAP;
 use super::post::{Buffered, Letter, Post};
 use crate::service::{StreamId, Streams};
 
@@ -146,7 +147,7 @@ impl Anchors {
         let mut due = None;
         self.visit(&mut |anchor| {
             let at = anchor.end.poll_timeout();
-            due = Instant::earliest([due, Some(at).filter(|at| *at > now)]);
+            due = Instant::earliest([due, (at > now).then(|| at.max(now + SCAN_GAP))]);
             at <= now
         });
         self.due = due;

@@ -11,7 +11,7 @@ mod post;
 use alloc::collections::VecDeque;
 
 use base::codec::{DecodeError, Reader};
-use base::{Instant, NodeId};
+use base::{Duration, Instant, NodeId};
 use bytes::Bytes;
 use sched::{Epoch, Scheduler};
 
@@ -23,6 +23,9 @@ use anchors::Anchors;
 use calls::Calls;
 pub(super) use outlets::{Luggage, Outlets};
 use post::{Letter, Post};
+
+/// A timeout visits all anchors or outlets, so those that are due within this time are handled together.
+const SCAN_GAP: Duration = Duration::from_millis(20);
 
 pub(super) struct Tunnels {
     anchors: Anchors,

@@ -10,6 +10,7 @@ use sched::Epoch;
 use tunnel::{End, Fate, Flags};
 use wasi::Refusal;
 
+use super::SCAN_GAP;
 use super::post::{Buffered, Letter, Post};
 use crate::services::containers::runs::{Run, Runs};
 use crate::services::containers::spans::{Ending, Opening, Spans};
@@ -49,7 +50,7 @@ pub(in super::super) struct Outlets {
     outlets: SortedMap<Key, Box<Outlet>>,
     by_stream: SortedMap<(Epoch, wasi::StreamId), Key>,
     /// Those that wait for room at a listener, in the order of their arrival.
-    queue: Vec<(Epoch, Key)>,
+    queue: Vec<(Epoch, u8, Key)>,
     ready: Vec<Key>,
     buffered: Buffered,
     due: Option<Instant>,
@@ -93,11 +94,8 @@ impl Outlets {
     pub(in super::super) fn handle_slice(&mut self, epoch: Epoch) {
         let mut tried = [false; SCHED_PORTS_MAX];
         for place in 0..self.queue.len() {
-            let (of, key) = self.queue[place];
-            if of == epoch
-                && let Stage::Queued(listener) = self.outlets[&key].stage
-                && !core::mem::replace(&mut tried[usize::from(listener)], true)
-            {
+            let (of, listener, key) = self.queue[place];
+            if of == epoch && !core::mem::replace(&mut tried[usize::from(listener)], true) {
                 self.touch(key);
             }
         }
@@ -180,7 +178,7 @@ impl Outlets {
         for (key, outlet) in self.outlets.iter_mut() {
             let at = outlet.poll_timeout();
             if at > now {
-                self.due = Instant::earliest([self.due, Some(at)]);
+                self.due = Instant::earliest([self.due, Some(at.max(now + SCAN_GAP))]);
             } else if !core::mem::replace(&mut outlet.is_ready, true) {
                 self.ready.push(*key);
             }
@@ -201,7 +199,7 @@ impl Outlets {
     fn insert(&mut self, key: Key, outlet: Outlet) {
         match outlet.stage {
             Stage::Joined(stream) => _ = self.by_stream.insert((outlet.epoch, stream), key),
-            Stage::Queued(_) => self.queue.push((outlet.epoch, key)),
+            Stage::Queued(listener) => self.queue.push((outlet.epoch, listener, key)),
             Stage::Silent(_) | Stage::Lingering => {}
         }
         self.outlets.insert(key, Box::new(outlet));
@@ -279,14 +277,14 @@ impl Outlets {
                 outlet.stage = Stage::Joined(stream);
                 self.by_stream.insert((epoch, stream), key);
                 if was_queued {
-                    self.queue.retain(|(_, other)| *other != key);
+                    self.queue.retain(|(.., other)| *other != key);
                     self.handle_slice(epoch);
                 }
             }
             Err(Refusal::Full) if was_queued => {}
             Err(Refusal::Full) => {
                 outlet.stage = Stage::Queued(listener);
-                self.queue.push((epoch, key));
+                self.queue.push((epoch, listener, key));
             }
             Err(Refusal::NotListening) => self.detach(key, Ending::Refused),
         }
@@ -379,7 +377,7 @@ impl Outlets {
     fn unlist(&mut self, key: Key) {
         match self.outlets.get(&key).map(|outlet| (outlet.epoch, outlet.stage)) {
             Some((epoch, Stage::Joined(stream))) => _ = self.by_stream.remove(&(epoch, stream)),
-            Some((_, Stage::Queued(_))) => self.queue.retain(|(_, other)| *other != key),
+            Some((_, Stage::Queued(_))) => self.queue.retain(|(.., other)| *other != key),
             _ => {}
         }
     }
