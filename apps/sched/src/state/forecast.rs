@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use base::LogIndex;
+
 use super::{Command, Effect, Ending, Observation, Outcome, Phase, State, Step};
 use crate::{Epoch, ReplicaId};
 
@@ -11,7 +13,7 @@ impl State {
     /// # Errors
     /// Why it is refused.
     pub fn suppose(&mut self, command: &Command) -> Outcome {
-        self.apply(&command.encode(), self.index.next(), self.clock_ms)
+        self.apply(&command.encode(), LogIndex(self.index.0.saturating_add(1)), self.clock_ms)
     }
 
     /// The same for a plan. Returns whether all steps were carried out.

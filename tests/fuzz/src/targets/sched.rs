@@ -1,5 +1,6 @@
 //! A scheduler that leads a cluster of its own, with forged commands, snapshots, messages and JSON: what is
-//! refused changes nothing, the state stays sound, and the scheduler comes to rest.
+//! refused changes nothing, the state stays sound and can be explained, and the scheduler comes to rest. The input
+//! also plays a second node, to and from which replicas migrate.
 //!
 //! A step is an action, a length of 8 bits, and so many bytes.
 
@@ -7,10 +8,13 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Instant, LogIndex};
 use crypto::Digest;
-use sched::spec::Specification;
-use sched::state::{Capacities, Command, decode_outcome, encode_outcome};
+use sched::spec::{Group, Settings, SpecError, Specification};
+use sched::state::{
+    Capacities, Command, Ending, Measurement, Observation, Outcome, Phase, State, decode_outcome,
+    encode_outcome,
+};
 use sched::{
-    Config, Epoch, Event, NodeKey, Output, Profile, ResourceRequirement, Scheduler, status,
+    Config, Epoch, Event, NodeKey, Output, Profile, ResourceRequirement, Scheduler, explain, status,
 };
 
 use crate::input::Input;
@@ -26,9 +30,23 @@ const EVENT: u8 = 4;
 /// The bytes change an earlier command, or the current snapshot.
 const CHANGED_COMMAND: u8 = 5;
 const CHANGED_SNAPSHOT: u8 = 6;
-const ACTIONS: u8 = 7;
+const GROUP_JSON: u8 = 7;
+const SETTINGS_JSON: u8 = 8;
+/// The bytes choose a well-formed command that concerns placement.
+const PLACEMENT: u8 = 9;
+const ACTIONS: u8 = 10;
+
+const ENDINGS: [Ending; 6] = [
+    Ending::Moved,
+    Ending::Evicted,
+    Ending::NodeLost,
+    Ending::ProgramEnded,
+    Ending::TimedOut,
+    Ending::Rejected,
+];
 
 const ID: NodeKey = NodeKey(1);
+const PEER: NodeKey = NodeKey(2);
 
 /// Small, so that inputs reach them.
 const CAPACITIES: Capacities = Capacities {
@@ -56,28 +74,93 @@ pub(super) fn run(bytes: &[u8]) {
         }
         let (action, length) = (input.below(ACTIONS), input.u8());
         node.step(action, input.take(length.into()));
-        node.settle();
+        // Plans follow each other with a gap.
+        for millis in [5, 5, 690] {
+            node.settle();
+            node.now += Duration::from_millis(millis);
+        }
         node.scheduler.check_invariants();
-        let state = node.scheduler.state();
-        assert_eq!(status::containers(state).count(), state.containers().len());
-        node.now += Duration::from_millis(700);
+        explain_all(node.scheduler.state());
     }
+}
+
+fn explain_all(state: &State) {
+    assert_eq!(status::containers(state).count(), state.containers().len());
+    assert_eq!(explain::groups(state).count(), state.room().groups().len());
+    assert!(state.nodes().keys().all(|node| explain::drain(state, *node).is_some()));
+    for (name, container) in state.containers() {
+        let explanation = explain::container(state, name.as_str()).unwrap();
+        assert_eq!(explanation.replicas.len(), container.replicas.len());
+        assert!(explanation.waiting.is_none_or(|it| !it.prospect.to_string().is_empty()));
+    }
+}
+
+fn profile() -> Profile {
+    let resources = ResourceRequirement::new(1_000, 64 << 20, 8 << 20);
+    Profile::of(ResourceRequirement { storage_bytes: 1 << 20, gpus: 2, ..resources })
+}
+
+/// What a parser accepts is read again from what is written for it.
+fn parse<T: PartialEq + std::fmt::Debug>(
+    json: &[u8],
+    read: fn(&[u8]) -> Result<T, SpecError>,
+    write: fn(&T) -> serde_json::Value,
+) -> Option<T> {
+    let parsed = read(json)
+        .map_err(|it| assert!(!it.problem.is_empty(), "an error names its problem"))
+        .ok()?;
+    assert_eq!(read(write(&parsed).to_string().as_bytes()).as_ref(), Ok(&parsed));
+    Some(parsed)
+}
+
+fn placement_command(state: &State, input: &mut Input<'_>) -> Option<Command> {
+    let session = state.nodes().get(&PEER).map(|node| node.session).unwrap_or_default();
+    let (action, choice, detail) = (input.below(7), input.u8(), input.u8());
+    let (node, epoch) = ([ID, PEER][usize::from(choice & 1)], Epoch(choice.into()));
+    Some(match action {
+        0 => Command::Join { node: PEER, boot: 1, previous: session, profile: profile().into() },
+        1 => Command::Cordon { node, is_cordoned: detail & 1 == 1 },
+        2 => {
+            let replica = state.origins().values().nth(choice.into())?.clone();
+            Command::Migrate { to: explain::migration_target(state, &replica, None).ok()?, replica }
+        }
+        3 => {
+            let endings = vec![(epoch, ENDINGS[usize::from(detail) % ENDINGS.len()])];
+            Command::Conclude { node: PEER, session, endings }
+        }
+        4 => Command::Measure { epoch, measurement: Measurement::default() },
+        5 => {
+            let phase = (detail & 1 == 0).then_some(Phase::Healthy);
+            let replicas = vec![Observation { epoch, phase, restarts: 0, last_exit: None }];
+            Command::Report {
+                node: PEER,
+                session,
+                view: state.index(),
+                replicas,
+                images: Vec::new(),
+            }
+        }
+        _ => {
+            let mut specification = Specification::of("app".parse().unwrap());
+            specification.template.resources.cpu_millis = 4 * u64::from(choice);
+            (specification.policy.priority, specification.policy.replicas) =
+                (1, u16::from(detail % 4));
+            Command::PutContainer { name: "rival".parse().unwrap(), specification }
+        }
+    })
 }
 
 impl Node {
     /// It holds the image `app`, and runs the container `web`.
     fn new() -> Node {
-        let resources = ResourceRequirement::new(1_000, 64 << 20, 8 << 20);
-        let profile =
-            Profile::of(ResourceRequirement { storage_bytes: 1 << 20, ..resources }).into();
-        let config = Config { id: ID, boot: 1, profile, capacities: CAPACITIES };
+        let config = Config { id: ID, boot: 1, profile: profile().into(), capacities: CAPACITIES };
         let (commands, programs) = Default::default();
         let scheduler = Scheduler::new(config, 1);
         let mut node = Node { scheduler, now: Instant::ORIGIN, commands, programs };
         let (name, digest) = ("app".parse().unwrap(), Digest([7; 32]));
         node.scheduler.handle_leader(Some(ID));
         node.scheduler.handle_image(digest, true, node.now);
-        node.apply(Command::PutImage { name, digest, size_bytes: 8, members: 1 }.encode());
+        node.apply(Command::PutImage { name, digest, size_bytes: 8, members: 1 }.encode()).unwrap();
         node.settle();
         node.put(br#"{"image": "app"}"#);
         node.now += Duration::from_millis(10);
@@ -90,7 +173,7 @@ impl Node {
         let mut input = Input::new(bytes);
         match action {
             JSON => self.put(bytes),
-            COMMAND => self.apply(bytes.to_vec()),
+            COMMAND => _ = self.apply(bytes.to_vec()),
             SNAPSHOT => self.restore(bytes),
             MESSAGE => self.scheduler.handle_message(
                 NodeKey(input.below(3).into()),
@@ -98,33 +181,49 @@ impl Node {
                 self.now,
             ),
             EVENT => {
-                use Event::{Drained, Exited, Healthy, Started, Trapped, Unhealthy};
-                let events = [Started, Healthy, Unhealthy, Drained, Exited(0), Exited(1), Trapped];
-                let (epoch, event) = (input.below(8).into(), events[usize::from(input.below(7))]);
+                use Event::{Drained, Exited, Healthy, Received, Started, Trapped, Unhealthy};
+                let plain =
+                    [Started, Healthy, Unhealthy, Drained, Exited(0), Exited(1), Trapped, Received];
+                let events = [&plain[..], &ENDINGS.map(Event::MigrationFailed)].concat();
+                let (epoch, event) =
+                    (input.below(16).into(), events[usize::from(input.u8()) % events.len()]);
                 self.scheduler.handle_event(Epoch(epoch), event, self.now);
             }
             CHANGED_COMMAND => {
                 let earlier = self.commands[usize::from(input.u8()) % self.commands.len()].clone();
-                self.apply(input.flip_bits(earlier));
+                _ = self.apply(input.flip_bits(earlier));
             }
-            CHANGED_SNAPSHOT.. => self.restore(&input.flip_bits(self.scheduler.state().save())),
+            CHANGED_SNAPSHOT => self.restore(&input.flip_bits(self.scheduler.state().save())),
+            GROUP_JSON => {
+                let name = ["g", "h"][usize::from(input.below(2))].parse().unwrap();
+                let group = parse(input.rest(), Group::parse, Group::to_json);
+                self.request(group.map(|group| Command::PutGroup { name, group }));
+            }
+            SETTINGS_JSON => {
+                let settings = parse(bytes, Settings::parse, Settings::to_json);
+                self.request(settings.map(|settings| Command::Configure { settings }));
+            }
+            PLACEMENT.. => self.request(placement_command(self.scheduler.state(), &mut input)),
         }
     }
 
     fn put(&mut self, json: &[u8]) {
-        match Specification::parse(json) {
-            Ok(specification) => {
-                let written = specification.to_json().to_string();
-                assert_eq!(Specification::parse(written.as_bytes()).as_ref(), Ok(&specification));
-                self.apply(
-                    Command::PutContainer { name: "web".parse().unwrap(), specification }.encode(),
-                );
-            }
-            Err(error) => assert!(!error.problem.is_empty(), "an error names its problem"),
-        }
+        let (name, parsed) =
+            ("web".parse().unwrap(), parse(json, Specification::parse, Specification::to_json));
+        self.request(parsed.map(|specification| Command::PutContainer { name, specification }));
     }
 
-    fn apply(&mut self, command: Vec<u8>) {
+    fn request(&mut self, command: Option<Command>) {
+        let Some(command) = command else { return };
+        let forecast = explain::dry_run(self.scheduler.state(), &command).outcome;
+        assert_eq!(
+            self.apply(command.encode()),
+            forecast,
+            "a dry run has the outcome of its command"
+        );
+    }
+
+    fn apply(&mut self, command: Vec<u8>) -> Outcome {
         let before = self.scheduler.state().clone();
         let index = LogIndex(before.index().0.saturating_add(1));
         let outcome = self.scheduler.apply(&command, index, self.now.as_millis());
@@ -132,11 +231,12 @@ impl Node {
             outcome.is_ok() || *self.scheduler.state() == before,
             "what is refused changes nothing"
         );
-        assert_eq!(decode_outcome(&encode_outcome(&outcome)), Ok(outcome));
+        assert_eq!(decode_outcome(&encode_outcome(&outcome)), Ok(outcome.clone()));
         if let Ok(decoded) = Command::decode(&command) {
             assert_eq!(decoded.encode(), command, "what is read is written back");
             self.commands.push(command);
         }
+        outcome
     }
 
     fn restore(&mut self, bytes: &[u8]) {
@@ -151,13 +251,21 @@ impl Node {
             let Some(output) = self.scheduler.poll_output(self.now) else { return };
             match output {
                 Output::Propose { ticket, command } => {
-                    self.apply(command);
+                    _ = self.apply(command);
                     self.scheduler.handle_outcome(ticket, true, self.now);
                 }
                 Output::Read { ticket } => self.scheduler.handle_outcome(ticket, true, self.now),
                 Output::Start { epoch, .. } => {
                     assert!(self.programs.insert(epoch), "a program is started once");
                     self.scheduler.handle_event(epoch, Event::Started, self.now);
+                }
+                Output::Receive { epoch, .. } => {
+                    assert!(self.programs.insert(epoch), "it is received once")
+                }
+                Output::Emigrate { epoch, .. }
+                | Output::Stay { epoch }
+                | Output::Resume { epoch } => {
+                    assert!(self.programs.contains(&epoch), "only a program that is here migrates");
                 }
                 Output::Stop { epoch, .. } => assert!(self.programs.remove(&epoch)),
                 Output::FetchImage { digest, .. } => {
