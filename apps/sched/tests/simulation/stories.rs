@@ -1,10 +1,13 @@
 //! What a user sees in particular situations.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use base::limits::{SCHED_LEASE_MS, SCHED_RESTART_REPORT_GAP_MS, SCHED_UPLOAD_TIMEOUT_MS};
 
 use super::operator::container;
 use super::programs::behaviour;
-use super::world::{World, key};
+use super::world::{World, index_of, key};
+use crate::explain;
 use crate::spec::{RestartPolicy, Specification};
 use crate::state::{Command, Effect, Exit, Phase, Upload};
 use crate::status::{self, Condition, ContainerStatus, Counters};
@@ -262,4 +265,22 @@ fn an_upload_that_cannot_be_copied_is_abandoned_and_the_name_keeps_its_image() {
         (uploads, world.log.state.images().len()),
         ([Upload::Accepted, Upload::Abandoned], 1)
     );
+}
+
+#[test]
+fn a_program_migrates_with_its_count_and_a_lost_message_would_be_noticed() {
+    let mut world = running(container("good", 1));
+    let (id, before) = world.web().replicas[0].clone();
+    world.commit(Command::Cordon { node: before.node, is_cordoned: true }.encode()).unwrap();
+    world.run_for(2_000);
+    let after = world.web().replicas[0].1;
+    assert!(
+        after.node != before.node && after.origin == before.origin && after.phase == Phase::Healthy
+    );
+    assert!(explain::drain(&world.log.state, before.node).unwrap().is_done());
+    assert_eq!((world.total(|it| it.starts), world.answers.len()), (1, 1), "{id} was started once");
+    world.machines[index_of(after.node)].programs.get_mut(&after.epoch).unwrap().memory.messages -=
+        1;
+    let panic = catch_unwind(AssertUnwindSafe(|| world.check_owners())).unwrap_err();
+    assert!(panic.downcast_ref::<String>().unwrap().starts_with("messages"));
 }
