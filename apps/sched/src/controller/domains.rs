@@ -53,8 +53,8 @@ pub(super) struct Domains {
 }
 
 impl Domains {
-    /// First come those whose free room covers the demand, the tightest first unless the strategy is first fit.
-    /// The others follow, the roomiest first.
+    /// First come those whose free room covers the demand, the tightest first unless the strategy is first
+    /// fit. The others follow, the roomiest first.
     pub(super) fn rank(
         group: &Group,
         demand: &Demand,

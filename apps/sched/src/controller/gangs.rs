@@ -278,8 +278,8 @@ impl<'a> Party<'a> {
         None
     }
 
-    /// A depth-first search, which revises nothing once the work has reached `end`. If it fails, it returns the
-    /// place of the last member that it has got to.
+    /// A depth-first search, which revises nothing once the work has reached `end`. If it fails, it returns
+    /// the place of the last member that it has got to.
     fn attempt(
         &self,
         order: &mut [usize],
@@ -317,8 +317,8 @@ impl<'a> Party<'a> {
         Err(deepest)
     }
 
-    /// Gives a level to the next of the remaining members that is of another container. When there is none, they
-    /// are in their order again.
+    /// Gives a level to the next of the remaining members that is of another container. When there is none,
+    /// they are in their order again.
     fn turn(&self, rest: &mut [usize], level: &mut Level) -> bool {
         let container = &self.members[rest[0]].id.container;
         while level.turns < rest.len() && self.members[rest[0]].id.container == *container {

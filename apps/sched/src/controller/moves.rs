@@ -215,8 +215,8 @@ fn clear(
     Progress::Done
 }
 
-/// Moves a replica that breaks a rule of a group to a node where it keeps all of them, or at least the hard ones
-/// if it breaks one of those. Its groups must be at rest, so that two members never swap their mistakes.
+/// Moves a replica that breaks a rule of a group to a node where it keeps all of them, or at least the hard
+/// ones if it breaks one of those. Its groups must be at rest, so that two members never swap their mistakes.
 pub(super) fn mend(
     state: &State,
     id: &ReplicaId,

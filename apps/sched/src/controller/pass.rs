@@ -132,12 +132,11 @@ impl Pass {
                 _ if replica.migration.is_some() => {}
                 _ if is_cordoned => note(Task::Evacuate, number),
                 Phase::Nominated => note(Task::Hasten, number),
+                // Its replicas on one node break the same rules.
+                _ if checked.contains(&replica.node) => {}
                 Phase::Running | Phase::Healthy if may_mend && self.mends => {
-                    // Its replicas on one node break the same rules.
-                    if !checked.contains(&replica.node) {
-                        checked.push(replica.node);
-                        note(Task::Mend, number);
-                    }
+                    checked.push(replica.node);
+                    note(Task::Mend, number);
                 }
                 Phase::Running | Phase::Healthy => self.has_put_off_mending |= may_mend,
                 _ => {}

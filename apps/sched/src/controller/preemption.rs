@@ -1,7 +1,7 @@
 //! Makes room for a replica: finds the node on which the least has to give way, and moves that if it can.
 //!
-//! On each node, a branch-and-bound search runs through the sets of victims. Its first set is the greedy one, so
-//! it can be cut short at any time.
+//! On each node, a branch-and-bound search runs through the sets of victims. Its first set is the greedy one,
+//! so it can be cut short at any time.
 
 use alloc::vec::Vec;
 
@@ -23,7 +23,8 @@ const SETS_PER_NODE: usize = 512;
 /// So often a victim whose room others have taken goes first in another attempt.
 const REORDERINGS: usize = 3;
 
-/// The harm of a set of victims. The fields count in their order. Priorities are raised by 1, and 0 is nobody.
+/// The harm of a set of victims. The fields count in their order. Priorities are raised by 1, and 0 is
+/// nobody.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 struct Cost {
     highest_stopped: u32,
@@ -103,8 +104,8 @@ impl<'a> Claimant<'a> {
         Claimant { id, revision, priority: container.policy.priority.into(), may_stop: true }
     }
 
-    /// The spot that it can have when others have left, and a plan that makes those leave. There are no victims
-    /// if enough is leaving already.
+    /// The spot that it can have when others have left, and a plan that makes those leave. There are no
+    /// victims if enough is leaving already.
     pub(crate) fn search(
         &self,
         state: &State,
@@ -212,8 +213,8 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Puts those first that can move, then those of a low priority, then those that help most. Drops those that
-    /// do not help.
+    /// Puts those first that can move, then those of a low priority, then those that help most. Drops those
+    /// that do not help.
     fn sort(&self, site: &mut Site<'a>) {
         let (free, needs) =
             (self.room.left(site.host, &site.taken), &self.claimant.revision.template.resources);
@@ -321,7 +322,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Moves or stops each of a set. `crowded_out` becomes the last one whose room those before it have taken.
+    /// Moves or stops each of a set. `crowded_out` becomes the last one whose room those before it have
+    /// taken.
     fn displace(
         &self,
         site: &Site<'a>,

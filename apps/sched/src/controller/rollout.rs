@@ -12,8 +12,8 @@ use crate::planted::Bug;
 use crate::state::{Cause, Container, Pending, Phase, Replica, State, Step};
 use crate::{Name, ReplicaId};
 
-/// Drains what is not needed, and ends an update. Returns whether replicas are due; then the update is left to
-/// the task that places them.
+/// Drains what is not needed, and ends an update. Returns whether replicas are due; then the update is left
+/// to the task that places them.
 pub(super) fn survey(state: &State, name: &Name, container: &Container, slice: &mut Slice) -> bool {
     slice.work += 1 + container.replicas.len();
     let mut rollout = Rollout::of(state, name, container);

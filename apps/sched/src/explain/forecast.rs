@@ -18,7 +18,8 @@ const WORK_MAX: usize = 32 * SCHED_SLICE_WORK_MAX;
 pub struct DryRun {
     /// The result of the command. If it is refused, the lists are empty.
     pub outcome: Outcome,
-    /// What the controller would do, including what is due anyway, but for copies of images and defragmentation.
+    /// What the controller would do, including what is due anyway, but for copies of images and
+    /// defragmentation.
     pub steps: Vec<Step>,
     /// The containers that would lack replicas then: how many, and why.
     pub pending: Vec<(Name, u16, Option<Pending>)>,

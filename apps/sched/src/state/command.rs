@@ -16,6 +16,7 @@ use crate::{Epoch, Name, NodeKey, Profile, ReplicaId};
 /// A change to the state. Those before `Join` come from users, and the others from the nodes themselves.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
+#[expect(clippy::large_enum_variant, reason = "commands are encoded, not stored")]
 pub enum Command {
     /// Starts to copy an image that a node has stored. It gets the name when enough nodes hold it.
     /// `members` is the size of the cluster, whose nodes may not have joined yet.

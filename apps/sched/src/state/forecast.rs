@@ -27,8 +27,8 @@ impl State {
         self.last_epoch
     }
 
-    /// Commits all migrations, stops all replicas that drain, and makes those healthy that were placed after the
-    /// epoch `since`. Returns whether that has changed anything.
+    /// Commits all migrations, stops all replicas that drain, and makes those healthy that were placed after
+    /// the epoch `since`. Returns whether that has changed anything.
     pub(crate) fn suppose_progress(&mut self, since: Epoch) -> bool {
         let ids: Vec<ReplicaId> = self.origins.values().cloned().collect();
         let mut has_changed = false;

@@ -212,8 +212,8 @@ fn a_gang_is_placed_if_there_is_any_way() {
     assert!(outcomes.iter().all(|count| *count > 40), "{outcomes:?}");
 }
 
-/// The highest priority that is stopped, the number of those, and then the highest priority, the number and the
-/// sum of priorities of all victims.
+/// The highest priority that is stopped, the number of those, and then the highest priority, the number and
+/// the sum of priorities of all victims.
 type Harm = (Option<u16>, usize, Option<u16>, usize, u16);
 
 /// `victims` has the priority of each, and whether it is stopped.

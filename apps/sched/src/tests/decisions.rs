@@ -318,7 +318,8 @@ fn a_full_cluster_of_1_523_nodes_and_11_000_containers_is_planned_in_bounded_sli
     while !pass.is_over() {
         let mut slice = Slice::new(&bench.state, 0);
         pass.advance(&bench.state, &mut slice);
-        // Each of the two searches for victims may take four times the usual work, and then finishes its node.
+        // Each of the two searches for victims may take four times the usual work, and then finishes its
+        // node.
         assert!(slice.work < 12 * SCHED_SLICE_WORK_MAX, "{}", slice.work);
         steps.extend(slice.steps.clone());
         assert!(bench.state.suppose_plan(slice.steps, slice.is_atomic));

@@ -303,7 +303,8 @@ fn a_snapshot_has_all_of_it_and_a_damaged_one_is_refused_or_sound() {
     bench.cordon(3, true);
     assert_eq!(
         bench.decide(),
-        "place shared/1 on 4, place shared/2 on 4 | drain next/1, place next/1 on 4 | reserve shared/65535 on 4"
+        "place shared/1 on 4, place shared/2 on 4 | drain next/1, place next/1 on 4 \
+         | reserve shared/65535 on 4"
     );
     bench.put("last", wanting(1, 100, 0)).unwrap();
     bench.plan(vec![nominate("last", 1)]);

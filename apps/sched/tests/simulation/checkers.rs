@@ -68,8 +68,8 @@ impl World {
         }
     }
 
-    /// A replica that runs as far as the log knows does so in fact, or is taken from its node within a failover
-    /// after the last fault of that node, of its target or of the log.
+    /// A replica that runs as far as the log knows does so in fact, or is taken from its node within a
+    /// failover after the last fault of that node, of its target or of the log.
     pub(super) fn check_stalls(&mut self) {
         let (mut stalls, leader) = (BTreeMap::new(), &self.machines[self.log.leader]);
         for (origin, id) in

@@ -1,5 +1,5 @@
-//! Programs that do what their argument says, and count messages. A migration copies that count in rounds, and
-//! freezes the program before the last one.
+//! Programs that do what their argument says, and count messages. A migration copies that count in rounds,
+//! and freezes the program before the last one.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -1,6 +1,6 @@
 //! A scheduler that leads a cluster of its own, with forged commands, snapshots, messages and JSON: what is
-//! refused changes nothing, the state stays sound and can be explained, and the scheduler comes to rest. The input
-//! also plays a second node, to and from which replicas migrate.
+//! refused changes nothing, the state stays sound and can be explained, and the scheduler comes to rest. The
+//! input also plays a second node, to and from which replicas migrate.
 //!
 //! A step is an action, a length of 8 bits, and so many bytes.
 
