@@ -250,6 +250,13 @@ impl Node {
         service.and_then(|it| it.slicer()).expect("a service with a state machine always runs")
     }
 
+    /// Lets tests see where containers are.
+    #[cfg(feature = "slicing")]
+    pub fn scheduler(&self) -> &sched::Scheduler {
+        let scheduler = self.services.running().find_map(|(_, service)| service.scheduler());
+        scheduler.expect("a service with a state machine always runs")
+    }
+
     /// Handles a received frame.
     pub fn handle_frame(&mut self, card: Card, frame: Frame, now: Instant) {
         self.note_time(now);

@@ -109,6 +109,12 @@ pub(crate) trait Service {
         None
     }
 
+    /// Its scheduler, if it has one.
+    #[cfg(feature = "slicing")]
+    fn scheduler(&self) -> Option<&sched::Scheduler> {
+        None
+    }
+
     /// Adds the service's metrics to the page.
     fn write_metrics(&self, _page: &mut Page, _view: &View<'_>) {}
 

@@ -157,11 +157,43 @@ pub enum Kind {
     PagesServed,
     /// … or fetched from another one for its client.
     PagesRelayed,
+    /// Replicas that migrated because a user asked for it …
+    MovedOnRequest,
+    /// … because their node was drained …
+    MovedByDrain,
+    /// … because another one needed their room …
+    MovedByPreemption,
+    /// … or for the sake of the packing or of their group.
+    MovedToImprove,
+    /// Replicas that were stopped instead.
+    Evictions,
+    /// Migrations that were refused.
+    MovesRefused,
+    /// Migrations that ended with the session of their source or target …
+    MovesLosingNode,
+    /// … or with their program …
+    MovesLosingProgram,
+    /// … or by a timeout …
+    MovesTimedOut,
+    /// … or because the target did not take the state.
+    MovesRejected,
+    /// Power failures during a migration: of its source …
+    SourcesCrashed,
+    /// … of its target …
+    TargetsCrashed,
+    /// … and of the leader.
+    LeadersCrashedInMoves,
+    /// Connections that ended with all bytes, after their program had migrated …
+    StreamsMoved,
+    /// … with a connection of its own to another one.
+    PipesMoved,
+    /// Connections that a fault has cut.
+    StreamsCut,
 }
 
 impl Kind {
     /// All kinds with their names, in the order of declaration.
-    pub const ALL: [(Kind, &'static str); 75] = [
+    pub const ALL: [(Kind, &'static str); 91] = [
         (Kind::FramesSent, "frames sent"),
         (Kind::FramesLost, "frames lost"),
         (Kind::FramesDelayed, "frames delayed"),
@@ -237,6 +269,22 @@ impl Kind {
         (Kind::LogsRead, "logs read"),
         (Kind::PagesServed, "pages served"),
         (Kind::PagesRelayed, "pages relayed"),
+        (Kind::MovedOnRequest, "moved on request"),
+        (Kind::MovedByDrain, "moved by drains"),
+        (Kind::MovedByPreemption, "moved by preemption"),
+        (Kind::MovedToImprove, "moved to improve"),
+        (Kind::Evictions, "evictions"),
+        (Kind::MovesRefused, "moves refused"),
+        (Kind::MovesLosingNode, "moves losing a node"),
+        (Kind::MovesLosingProgram, "moves losing the program"),
+        (Kind::MovesTimedOut, "moves timed out"),
+        (Kind::MovesRejected, "moves rejected"),
+        (Kind::SourcesCrashed, "sources crashed"),
+        (Kind::TargetsCrashed, "targets crashed"),
+        (Kind::LeadersCrashedInMoves, "leaders crashed in moves"),
+        (Kind::StreamsMoved, "streams moved"),
+        (Kind::PipesMoved, "pipes moved"),
+        (Kind::StreamsCut, "streams cut"),
     ];
 }
 

@@ -58,6 +58,8 @@ pub struct Machine {
     pub is_stopping: bool,
     /// The clock.
     pub clock: LocalClock,
+    /// How often it has jumped.
+    pub leaps: u64,
     /// How far the wall clock is ahead of simulated time, in milliseconds.
     pub calendar_ahead_ms: i64,
     /// Whether the node has finished a startup, which formats the disk. It must not be formatted again.
@@ -104,6 +106,7 @@ impl Machine {
             stuck: Vec::new(),
             is_stopping: false,
             clock: LocalClock::draw(errors, &mut Prng::new(!seed)),
+            leaps: 0,
             calendar_ahead_ms: 0,
             is_formatted: false,
             beginning,

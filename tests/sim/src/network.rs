@@ -143,6 +143,11 @@ impl Network {
         self.slow.insert((from, to), extra);
     }
 
+    /// Whether a link from or to this node is blocked, or has additional latency.
+    pub fn is_impaired(&self, id: NodeId) -> bool {
+        self.blocked.iter().chain(self.slow.keys()).any(|(from, to)| *from == id || *to == id)
+    }
+
     /// Removes all blocks and additional latency.
     pub fn heal(&mut self) {
         self.blocked.clear();

@@ -1,4 +1,4 @@
-//! Containers without faults: only slices and restores disturb them, and nobody must notice.
+//! Containers without faults: only slices, restores and migrations disturb them, and nobody must notice.
 
 use sim::counts::{Counts, Kind};
 use sim::disk::DiskTemper;
@@ -8,7 +8,7 @@ use sim::trace::Trace;
 use sim::world::World;
 
 #[test]
-fn restores_cut_no_connection_and_restart_no_program() {
+fn restores_and_migrations_cut_no_connection_and_restart_no_program() {
     let mut counts = Counts::default();
     for seed in 0..2 {
         let plan = Plan {
@@ -16,6 +16,7 @@ fn restores_cut_no_connection_and_restart_no_program() {
             weather: Weather::calm(),
             temper: DiskTemper::calm(),
             troubles: Vec::new(),
+            reactions: Vec::new(),
             restores_every: Some(2),
             ..Plan::with_profile(seed, Some(Profile::Containers))
         };
@@ -26,7 +27,10 @@ fn restores_cut_no_connection_and_restart_no_program() {
         Kind::RestoresInOpens,
         Kind::EndingsCompared,
         Kind::PagesRelayed,
+        Kind::StreamsMoved,
+        Kind::PipesMoved,
     ];
     assert!(seen.iter().all(|kind| counts.get(*kind) > 0), "\n{counts}");
-    assert_eq!(counts.get(Kind::Takeovers), 0);
+    let unseen = [Kind::Takeovers, Kind::StreamsCut, Kind::MovesLosingNode, Kind::MovesTimedOut];
+    assert!(unseen.iter().all(|kind| counts.get(*kind) == 0), "\n{counts}");
 }

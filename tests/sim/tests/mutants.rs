@@ -6,7 +6,7 @@
 
 use base::Duration;
 use sim::bug::Bug;
-use sim::plan::{Plan, Profile, Trouble};
+use sim::plan::{Act, Moment, Plan, Profile, Reaction, Trouble};
 use sim::runner::{self, Options};
 use sim::swarm;
 use sim::trace::Trace;
@@ -153,6 +153,7 @@ fn a_write_of_a_replica_whose_epoch_has_ended() {
         (plan.nodes, plan.troubles) = (3, vec![(1, Trouble::OversleepWithWrites)]);
         (plan.trouble, plan.pause) = (Duration::from_secs(30), Duration::from_secs(8));
         plan.tuning.lease_reads = false;
+        plan.reactions.clear();
         swarm::caught(|| World::of_seed(seed, plan, bug, Trace::new(false)).run()).err()
     };
     let bug = Some(Bug::Containers(node::ContainerMutant::WritesWithoutFence));
@@ -166,6 +167,36 @@ fn a_write_of_a_replica_whose_epoch_has_ended() {
 fn a_request_that_is_carried_out_again_after_a_restore() {
     let bug = Bug::Containers(node::ContainerMutant::RepeatsRequests);
     must_be_found_in(Some(Profile::Containers), bug, "exactly once");
+}
+
+#[test]
+fn a_migration_that_is_committed_before_its_state_is_complete() {
+    let bug = Bug::Containers(node::ContainerMutant::CommitsEarly);
+    must_be_found_in(Some(Profile::Containers), bug, "complete state");
+}
+
+#[test]
+fn a_reset_of_a_tunnel_that_has_moved() {
+    let bug = Bug::Containers(node::ContainerMutant::ResetsAnyEpoch);
+    must_be_found_in(Some(Profile::Containers), bug, "cut without a fault");
+}
+
+/// The source must be cut off between its last part and the commit, which few of the profile's faults do.
+#[test]
+fn a_source_that_goes_on_without_asking_the_log() {
+    let violation = |seed, bug| {
+        let mut plan = Plan::with_profile(seed, Some(Profile::Containers));
+        let (moment, delay_max) = (Moment::Frozen, Duration::from_millis(2));
+        plan.reactions =
+            vec![Reaction { moment, chance_per_mille: 300, delay_max, act: Act::CutOff }];
+        (plan.troubles, plan.pause) = (vec![(1, Trouble::Mend)], Duration::from_secs(3));
+        swarm::caught(|| World::of_seed(seed, plan, bug, Trace::new(false)).run()).err()
+    };
+    let bug = Some(Bug::Containers(node::ContainerMutant::ThawsWithoutLog));
+    let finds = |seed: &u64| violation(*seed, bug).is_some_and(|it| it.contains("one owner"));
+    let seed = (0..SEEDS_MAX).find(finds).expect("a seed finds ThawsWithoutLog");
+    println!("ThawsWithoutLog: seed {seed}: one owner");
+    assert_eq!(violation(seed, None), None);
 }
 
 #[test]

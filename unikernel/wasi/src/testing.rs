@@ -132,3 +132,13 @@ pub fn send_chunks(process: &mut Process, which: Chunks, restorer: &mut Restorer
 pub fn migrate(process: &mut Process, limits: Limits, now: Instant) -> Process {
     restorer_with_chunks(process, limits).finish(&process.save_state(now).unwrap(), now).unwrap()
 }
+
+/// The seed of a process's random bytes.
+pub fn seed(process: &Process) -> [u8; 32] {
+    process.system.random.seed
+}
+
+/// The owner's time at which a process has this age, which it must not have reached yet.
+pub fn time_at_age(process: &Process, age: base::Duration) -> Instant {
+    process.system.clock.after(age.as_nanos() - process.system.clock.monotonic)
+}

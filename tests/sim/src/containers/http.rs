@@ -62,7 +62,7 @@ pub struct Call {
 /// The machine.
 #[derive(Debug)]
 pub struct Host {
-    stack: HostStack,
+    pub(super) stack: HostStack,
     packets: Pool,
 }
 
@@ -81,6 +81,11 @@ impl Host {
         Host { stack: HostStack::new(config, packets.clone(), seed, Instant::ORIGIN), packets }
     }
 
+    pub(super) fn connect(&mut self, id: NodeId, port: u16) -> ConnectionId {
+        let connection = self.stack.connect((outside(id).address, port).into());
+        connection.expect("there is room for a connection")
+    }
+
     /// Starts a request, on a connection of its own.
     ///
     /// # Panics
@@ -88,13 +93,13 @@ impl Host {
     pub fn call(&mut self, id: NodeId, request: &Request, now: Instant) -> Call {
         let Request { service, line, body } = request;
         let port = if service.is_some() { node::MESH_PORT } else { node::HTTP_PORT };
-        let connection = self.stack.connect((outside(id).address, port).into());
+        let connection = self.connect(id, port);
         let (host, length) = (service.unwrap_or("node"), body.len());
         let head = format!(
             "{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
         );
         Call {
-            connection: connection.expect("there is room for a connection"),
+            connection,
             unsent: [head.as_bytes(), body].concat(),
             received: Vec::new(),
             until: now + PATIENCE,

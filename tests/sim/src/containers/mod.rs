@@ -2,18 +2,23 @@
 //!
 //! The nodes give each slice random fuel, and often replace a program by its own snapshot. [`programs`]
 //! checks that nothing shows this, [`owners`] that a replica has one owner at a time, and [`survey`] that the
-//! cluster ends up as the [`operator`] wants it. Users reach the nodes through [`http`].
+//! cluster ends up as the [`operator`] wants it. The [`mover`] migrates replicas while clients [`talk`] to them,
+//! and [`placements`] follows that in the log. Users reach the nodes through [`http`].
 
 pub mod http;
+pub mod mover;
 pub mod operator;
 pub mod owners;
+pub mod placements;
 pub mod programs;
 pub mod survey;
+pub mod talk;
 
 use base::{Duration, Instant, NodeId, Prng};
 
 use crate::counts::{Counts, Kind};
 use http::{Call, Host, Request, Response};
+use mover::Mover;
 use operator::Operator;
 use programs::App;
 
@@ -24,7 +29,7 @@ const VISIT_EVERY_MAX: Duration = Duration::from_millis(400);
 /// A request that has failed is repeated after this time.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// The operator, and a visitor who reads pages and logs. Each has at most one request in progress.
+/// The operator, the mover, and a visitor who reads pages and logs. Each has at most one request in progress.
 #[derive(Debug)]
 pub struct Users {
     /// Their machine.
@@ -33,6 +38,7 @@ pub struct Users {
     pub operator: Operator,
     /// What they have done.
     pub counts: Counts,
+    mover: Mover,
     change: Option<Call>,
     change_due: Instant,
     visit: Option<(App, Call)>,
@@ -51,12 +57,13 @@ pub fn visit(app: App) -> Request {
 
 impl Users {
     /// Users who are about to run all apps. Unless they expect faults, every page must be complete.
-    pub fn new(seed: u64, expect_faults: bool) -> Users {
+    pub fn new(seed: u64, nodes: u16, expect_faults: bool) -> Users {
         let mut prng = Prng::new(seed);
         Users {
             host: Host::new(prng.next_u64()),
             operator: Operator::new(&mut prng),
             counts: Counts::default(),
+            mover: Mover::new(nodes, prng.next_u64()),
             change: None,
             change_due: Instant::ORIGIN,
             visit: None,
@@ -87,6 +94,7 @@ impl Users {
             self.check_visit(app, &response);
             (self.visit, self.visit_due) = (None, now + self.draw(VISIT_EVERY_MAX));
         }
+        self.mover.advance(&mut self.host, id.filter(|_| are_busy), &mut self.counts, now);
         let Some(id) = id else { return };
         if self.change.is_none() && (now >= self.change_due || !are_busy) {
             if are_busy && self.operator.is_done() {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use base::Prng;
+use serde_json::json;
 
 use super::http::{Request, Response};
 use super::programs::{App, VERSIONS};
@@ -22,6 +23,8 @@ pub struct Wish {
 /// The user.
 #[derive(Debug)]
 pub struct Operator {
+    /// The settings and groups that are still to be put, before anything else.
+    preparations: Vec<Request>,
     /// The changes that are still to be made; `None` deletes. Each takes two requests.
     changes: VecDeque<(App, Option<Wish>)>,
     has_made_first_request: bool,
@@ -31,10 +34,12 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// A user who begins by running every app.
+    /// A user who begins by running every app but the giant.
     pub fn new(prng: &mut Prng) -> Operator {
+        let apps = App::ALL.into_iter().filter(|app| *app != App::Giant);
         Operator {
-            changes: App::ALL.map(|app| (app, Some(draw_wish(app, prng)))).into(),
+            preparations: draw_preparations(prng),
+            changes: apps.map(|app| (app, Some(draw_wish(app, prng)))).collect(),
             has_made_first_request: false,
             acknowledged: BTreeMap::new(),
             doubtful: BTreeSet::new(),
@@ -48,9 +53,11 @@ impl Operator {
 
     /// Decides on another change.
     pub fn plan_change(&mut self, prng: &mut Prng) {
-        let app = [App::Sum, App::Sum, App::Web, App::Web, App::Relay, App::Spin];
+        let app =
+            [App::Sum, App::Sum, App::Web, App::Web, App::Relay, App::Spin, App::Giant, App::Giant];
         let app = app[prng.below(app.len() as u64) as usize];
-        let deletes = self.acknowledged.contains_key(&app) && prng.chance(1, 4);
+        let deletes =
+            self.acknowledged.contains_key(&app) && (app == App::Giant || prng.chance(1, 4));
         self.changes.push_back((app, (!deletes).then(|| draw_wish(app, prng))));
     }
 
@@ -61,6 +68,9 @@ impl Operator {
 
     /// The request that is due.
     pub fn request(&self) -> Option<Request> {
+        if let Some(request) = self.preparations.last() {
+            return Some(request.clone());
+        }
         let (app, wish) = *self.changes.front()?;
         let (route, body) = match (wish, self.has_made_first_request) {
             (Some(wish), false) => ("PUT /v1/images", app.image(wish.version).to_vec()),
@@ -80,6 +90,14 @@ impl Operator {
     pub fn handle_response(&mut self, response: &Response, counts: &mut Counts) {
         let (app, wish) = self.changes[0];
         let text = String::from_utf8_lossy(&response.body);
+        if let Some(Request { line, .. }) = self.preparations.last() {
+            assert!(
+                matches!(response.status, 0 | 200 | 503..),
+                "containers: {line} is refused: {text}"
+            );
+            self.preparations.pop_if(|_| response.status == 200);
+            return;
+        }
         match response.status {
             200 => {}
             0 | 500.. => _ = self.doubtful.insert(app),
@@ -100,10 +118,31 @@ impl Operator {
 
     /// Whether the cluster may have this container, or none, once all changes are acknowledged.
     pub fn accepts(&self, app: App, found: Option<Wish>) -> bool {
-        // All requests for an owner ask for the same.
-        let is_open = self.doubtful.contains(&app) && !App::OWNERS.contains(&app);
+        // All requests for these ask for the same.
+        let is_open = self.doubtful.contains(&app) && !app.is_constant();
         is_open || self.acknowledged.get(&app) == found.as_ref()
     }
+}
+
+/// The groups that [`App::specification`] names, and settings with which the controller moves replicas soon.
+fn draw_preparations(prng: &mut Prng) -> Vec<Request> {
+    let cpu_percent = if prng.chance(1, 4) { 150 } else { 100 };
+    let bodies = [
+        (
+            "schedule/settings",
+            json!({ "cpu_percent": cpu_percent, "settle_ms": prng.between(500, 4_000) }),
+        ),
+        ("groups/owners", json!({ "rule": "spread", "per_domain_max": 1 })),
+        (
+            "groups/webs",
+            json!({ "rule": if prng.chance(1, 2) { "spread" } else { "cluster" }, "hard": false }),
+        ),
+    ];
+    let put = |(path, body): (&str, serde_json::Value)| Request {
+        body: body.to_string().into(),
+        ..Request::new(format!("PUT /v1/{path}"))
+    };
+    bodies.map(put).into()
 }
 
 fn draw_wish(app: App, prng: &mut Prng) -> Wish {

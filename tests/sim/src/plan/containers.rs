@@ -2,7 +2,7 @@
 
 use base::{Duration, Prng};
 
-use super::{Plan, Trouble, Who};
+use super::{Act, Moment, Plan, Reaction, Topology, Trouble, Who};
 
 /// One run in this many has the profile. Each takes as long as several others.
 const CONTAINERS_EVERY: u64 = 40;
@@ -24,7 +24,33 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
         plan.temper.slow_per_mille = prng.between(2, 20);
         plan.temper.slow_max = Duration::from_millis(prng.between(200, 1_000));
     }
-    plan.troubles = vec![
+    // Each random fault excuses much, so half of the runs have only those that are aimed at migrations.
+    let has_only_aimed = prng.chance(1, 2);
+    plan.troubles = if has_only_aimed { vec![(1, Trouble::Mend)] } else { random_troubles() };
+    plan.reactions = draw_reactions(if has_only_aimed { 40 } else { 15 }, prng);
+}
+
+/// Faults in migrations. Each kind is left out of half of the runs.
+fn draw_reactions(chance_per_mille: u64, prng: &mut Prng) -> Vec<Reaction> {
+    let mut reactions = Vec::new();
+    for (moment, delay_max_ms) in
+        [(Moment::Migrating, 30), (Moment::Frozen, 10), (Moment::Moved, 5)]
+    {
+        for act in [Act::Crash, Act::CrashLeader, Act::CutOff, Act::Pause] {
+            let delay_max = Duration::from_millis(delay_max_ms);
+            reactions.extend(prng.chance(1, 2).then_some(Reaction {
+                moment,
+                chance_per_mille,
+                delay_max,
+                act,
+            }));
+        }
+    }
+    reactions
+}
+
+fn random_troubles() -> Vec<(u64, Trouble)> {
+    vec![
         (3, Trouble::Oversleep(Who::Anyone)),
         (3, Trouble::OversleepWithWrites),
         (1, Trouble::Pause(Who::Leader)),
@@ -36,7 +62,13 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
         (1, Trouble::Blackout),
         (1, Trouble::HangDisk(Who::Anyone)),
         (1, Trouble::Leap(Who::Anyone)),
-        (2, Trouble::Mend),
-        (2, Trouble::Restore),
-    ];
+        (1, Trouble::OneWaySplit),
+        (1, Trouble::Arrange(Topology::Chain)),
+        (1, Trouble::LoseDisk(Who::Anyone)),
+        (1, Trouble::SetCalendar(Who::Anyone)),
+        (1, Trouble::HandOver),
+        (1, Trouble::Stop(Who::Anyone)),
+        (3, Trouble::Mend),
+        (4, Trouble::Restore),
+    ]
 }

@@ -82,6 +82,12 @@ pub enum Moment {
     FirstCommitted,
     /// The node has answered a client.
     Answered,
+    /// A migration from or to the node has begun in the log.
+    Migrating,
+    /// The node has paused a program to send the last of its state.
+    Frozen,
+    /// A migration from or to the node is committed. The node may not know that yet.
+    Moved,
 }
 
 /// A fault at such a moment.
@@ -89,6 +95,10 @@ pub enum Moment {
 pub enum Act {
     /// The node loses power for a short time.
     Crash,
+    /// The leader does, whichever node that is.
+    CrashLeader,
+    /// The node is paused for less than a second.
+    Pause,
     /// The node is partitioned from all others, and all other links are restored.
     CutOff,
     /// The voter loses power for a short time, and the candidate is partitioned.

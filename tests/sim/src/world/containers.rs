@@ -11,8 +11,9 @@ use super::queue::Event;
 use crate::containers::http::{Request, Response};
 use crate::containers::programs::{self, App};
 use crate::containers::survey::Survey;
-use crate::containers::{Users, owners, visit};
+use crate::containers::{Users, mover, owners, visit};
 use crate::counts::Kind;
+use crate::plan::Moment;
 
 /// How often the users' machine works.
 const TICK: Duration = Duration::from_millis(4);
@@ -32,6 +33,7 @@ impl World {
         let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
         let id = (is_ready && machine.paused_until.is_none()).then_some(id);
         self.users().advance(id, are_busy, now);
+        self.serve_talks(id.filter(|_| are_busy));
         for frame in self.users().host.flush(now) {
             let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
             for to in self.ids().filter(is_for) {
@@ -42,7 +44,7 @@ impl World {
         self.queue.push(now + TICK, Event::Users);
     }
 
-    /// Checks the programs that have ended on a node.
+    /// Checks the programs that have run or ended on a node, and its scheduler's state.
     pub(super) fn look_at_programs(&mut self, id: NodeId) {
         let Some(report) = self.node_mut(id).map(|node| node.slicer().take_report()) else {
             return;
@@ -53,10 +55,25 @@ impl World {
         self.counts.add(Kind::RestoresInRequests, report.restores_in_requests);
         self.counts.add(Kind::RestoresInOpens, report.restores_in_opens);
         self.counts.add(Kind::EndingsCompared, report.endings.len() as u64);
+        report.ran.into_iter().for_each(|epoch| self.placements.note_slice(id, epoch));
+        if report.has_frozen {
+            self.react(Moment::Frozen, id);
+        }
+        let Some(node) = &self.machines[usize::from(id.get()) - 1].node else { return };
+        let failures = node.scheduler().status(self.now).counters.failures;
+        assert!(failures == 0, "complete state: a program has failed on node {id}");
+        if let Some(moments) = self.placements.follow(node.scheduler().state(), &mut self.counts) {
+            self.note_epochs();
+            moments.into_iter().for_each(|(moment, id)| self.react(moment, id));
+        }
     }
 
     /// Checks that everything that is wanted runs and works, and that nothing runs once it is deleted.
     pub(super) fn check_containers(&mut self) {
+        self.insist(|world| match world.talks.are_all_over() {
+            true => Ok(()),
+            false => Err(format!("a connection hangs: {}", world.talks.describe())),
+        });
         let survey = self.insist(World::survey);
         let has_web = survey.has(App::Web);
         for app in [App::Sum, App::Web, App::Relay] {
@@ -97,6 +114,10 @@ impl World {
             return Err(format!("{} does not succeed", request.line));
         }
         let id = self.anyone();
+        if let Some(key) = self.placements.drained() {
+            let Response { status, .. } = self.fetch(id, &mover::drain("DELETE", key.0.into()));
+            return Err(format!("node {key} stays drained: {status}"));
+        }
         let (containers, images) = (self.get(id, "/v1/containers")?, self.get(id, "/v1/images")?);
         let nodes = self.ids().map(|id| Ok((id, self.get(id, "/v1/schedule")?)));
         let survey = Survey { containers, images, nodes: nodes.collect::<Result<_, String>>()? };

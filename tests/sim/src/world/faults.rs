@@ -264,6 +264,11 @@ impl World {
         self.trace.tell(self.now, || format!("reaction at node {id}: {act:?}"));
         match act {
             Act::Crash => self.interrupt(id, OFF_MAX),
+            Act::CrashLeader => {
+                let leader = self.choose(Who::Leader);
+                self.interrupt(leader, OFF_MAX);
+            }
+            Act::Pause => self.pause(id, PAUSE_MIN, PAUSE_MAX),
             Act::CutOff => self.cut_off(&[id]),
             Act::HangDisk => self.hang_disk(id),
             Act::Oversleep => {

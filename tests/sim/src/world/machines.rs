@@ -88,6 +88,7 @@ impl World {
         self.trace.tell(now, || format!("node {id}'s clock leaps by {} ms", span.as_millis()));
         let machine = self.machine_mut(id);
         machine.clock.leap(span);
+        machine.leaps += 1;
         if machine.is_on() {
             machine.wake = Some(now);
             self.counts.note(Kind::ClockLeaps);

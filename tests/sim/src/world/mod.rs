@@ -9,6 +9,7 @@ mod queue;
 mod recovery;
 mod rot;
 mod steps;
+mod talks;
 
 use std::collections::BTreeSet;
 
@@ -19,6 +20,7 @@ use crate::bug::Bug;
 use crate::checkers::{Checkers, Spans};
 use crate::clients::Clients;
 use crate::containers::Users;
+use crate::containers::placements::Placements;
 use crate::counts::{Counts, Kind};
 use crate::machine::Machine;
 use crate::network::Network;
@@ -73,6 +75,10 @@ pub struct World {
     clients: Clients,
     /// The users of containers, if the plan has any.
     users: Option<Users>,
+    /// Where the log has put their replicas.
+    placements: Placements,
+    /// Their lasting connections.
+    talks: talks::Talks,
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
@@ -115,7 +121,9 @@ impl World {
             clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
             users: plan
                 .restores_every
-                .map(|_| Users::new(prng.next_u64(), !plan.troubles.is_empty())),
+                .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.troubles.is_empty())),
+            placements: Placements::default(),
+            talks: talks::Talks::default(),
             checkers: Checkers::default(),
             spans: Spans::default(),
             machines,

@@ -202,6 +202,7 @@ impl World {
         self.collect_spans(id);
         let open = self.node_mut(id).map(|node| node.open_traces());
         self.spans.note_crash(id, open.unwrap_or_default());
+        self.placements.note_crash(id, self.machine(id).is_leader(), &mut self.counts);
         self.machine_mut(id).crash();
         self.resume(id);
         self.trace.mix(self.now, CRASH, id, &[]);

@@ -98,8 +98,6 @@ impl Containers {
         let (epoch, unix_nanos) =
             (order.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
         let seed = hasher.finish().0;
-        #[cfg(feature = "slicing")]
-        self.slicer.note_start(order.origin, seed, now);
         match self.runs.start(order.clone(), program, seed, unix_nanos, now) {
             Ok(()) => self.scheduler.handle_event(epoch, Event::Started, now),
             Err(reason) => self.fail_to_start(&order, &reason, now),
@@ -146,7 +144,7 @@ impl Containers {
         {
             let fuel = CONTAINER_SLICE_FUEL;
             #[cfg(feature = "slicing")]
-            let fuel = self.slicer.fuel(fuel);
+            let fuel = self.slicer.fuel(fuel, run.order.epoch);
             run.process.run(fuel, now);
             run.rests_until = (run.rest > Duration::ZERO).then(|| now + run.rest);
             self.tunnels.outlets.handle_slice(run.order.epoch);

@@ -391,6 +391,11 @@ impl Service for Containers {
         Some(&mut self.slicer)
     }
 
+    #[cfg(feature = "slicing")]
+    fn scheduler(&self) -> Option<&Scheduler> {
+        Some(&self.scheduler)
+    }
+
     fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
         views::write_metrics(self, page, view.now);
     }

@@ -2,7 +2,6 @@
 //!
 //! Neither may change what a program does. Only builds with the feature `slicing` contain this.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -17,13 +16,14 @@ use super::runs::{Run, RunId, limits_of};
 /// The age at which states are compared. By then every allowance of fuel and bandwidth is full again.
 const COMPARED_AT: Duration = Duration::from_secs(3_600);
 
+/// One in so many parts with the chunks of a migration is damaged.
+const DAMAGES_EVERY: u64 = 100;
+
 /// Disturbs the programs of a node, once it is [enabled](Slicer::enable).
 #[derive(Debug, Default)]
 pub struct Slicer {
     /// Its random numbers, and in one of how many turns a program is restored.
     chance: Option<(Prng, u64)>,
-    /// The seed of each program, and when it started.
-    starts: BTreeMap<Epoch, ([u8; 32], Instant)>,
     report: SlicerReport,
     mutant: Option<ContainerMutant>,
 }
@@ -35,11 +35,23 @@ pub enum ContainerMutant {
     WritesWithoutFence,
     /// The requests that a restored program repeats are carried out again.
     RepeatsRequests,
+    /// The target of a migration reports the state as complete after its first part.
+    CommitsEarly,
+    /// A source that hears nothing from its target lets the frozen program go on, without asking the log.
+    ThawsWithoutLog,
+    /// A node resets the tunnels that it does not know, whichever epoch they are for.
+    ResetsAnyEpoch,
 }
 
 impl ContainerMutant {
     /// All of them.
-    pub const ALL: [ContainerMutant; 2] = [Self::WritesWithoutFence, Self::RepeatsRequests];
+    pub const ALL: [ContainerMutant; 5] = [
+        Self::WritesWithoutFence,
+        Self::RepeatsRequests,
+        Self::CommitsEarly,
+        Self::ThawsWithoutLog,
+        Self::ResetsAnyEpoch,
+    ];
 }
 
 /// What a [`Slicer`] has done and seen.
@@ -53,6 +65,10 @@ pub struct SlicerReport {
     pub restores_in_requests: u64,
     /// … or for a connection to a service.
     pub restores_in_opens: u64,
+    /// The epochs of the programs that have had a slice.
+    pub ran: Vec<Epoch>,
+    /// Whether a program was frozen for the end of a migration.
+    pub has_frozen: bool,
     /// The programs that have exited or trapped.
     pub endings: Vec<Ending>,
 }
@@ -84,22 +100,23 @@ pub struct FinalState {
 }
 
 impl FinalState {
-    /// The state of a process that has started at this time.
+    /// The state of a process.
     ///
     /// # Panics
     /// If the allocator has no room.
-    pub fn of(mut process: Process, started: Instant) -> FinalState {
+    pub fn of(mut process: Process) -> FinalState {
+        let then = wasi::testing::time_at_age(&process, COMPARED_AT);
         let (mut output, mut from) = (Vec::new(), 0);
         while let (offset, bytes @ [_, ..]) = process.log().read(from) {
             output.extend(bytes);
             from = offset + bytes.len() as u64;
         }
-        process.handle_calendar(0, started + COMPARED_AT);
+        process.handle_calendar(0, then);
         FinalState {
             status: process.status(),
             fuel: process.fuel_used(),
             output: String::from_utf8_lossy(&output).into(),
-            digest: process.digest(started + COMPARED_AT).expect("there is memory"),
+            digest: process.digest(then).expect("there is memory"),
         }
     }
 }
@@ -121,14 +138,11 @@ impl Slicer {
         core::mem::take(&mut self.report)
     }
 
-    pub(super) fn note_start(&mut self, epoch: Epoch, seed: [u8; 32], now: Instant) {
-        self.starts.extend(self.chance.is_some().then_some((epoch, (seed, now))));
-    }
-
     /// The fuel of the next slice: at most twice the usual, with all orders of magnitude equally likely.
-    pub(super) fn fuel(&mut self, usual: u64) -> u64 {
+    pub(super) fn fuel(&mut self, usual: u64, epoch: Epoch) -> u64 {
         let Some((prng, _)) = &mut self.chance else { return usual };
         self.report.slices += 1;
+        self.report.ran.push(epoch);
         let most = (2 * usual) >> prng.below(u64::from(usual.ilog2()) + 2);
         prng.between(1, most)
     }
@@ -137,15 +151,40 @@ impl Slicer {
         self.mutant == Some(ContainerMutant::WritesWithoutFence)
     }
 
+    pub(super) fn commits_early(&self) -> bool {
+        self.mutant == Some(ContainerMutant::CommitsEarly)
+    }
+
+    /// A part of a migration as it arrives. The target must notice if a chunk is damaged and not sent again.
+    pub(super) fn damage(&mut self, part: &[u8], has_chunks: bool) -> Vec<u8> {
+        let mut part = part.to_vec();
+        if let (Some((prng, _)), Some(last)) = (&mut self.chance, part.last_mut()) {
+            *last ^= u8::from(has_chunks && prng.chance(1, DAMAGES_EVERY));
+        }
+        part
+    }
+
+    /// A part of this program's migration was sent.
+    pub(super) fn note_part(&mut self, run: &Run) {
+        self.report.has_frozen |= run.is_frozen;
+    }
+
+    /// The source gives up the migration of this program.
+    pub(super) fn note_failure(&self, run: Option<&mut Run>) {
+        if let (Some(run), Some(ContainerMutant::ThawsWithoutLog)) = (run, self.mutant) {
+            run.is_frozen = false;
+        }
+    }
+
     fn note_ending(&mut self, run: &mut Run, now: Instant) {
         if let Status::Exited(_) | Status::Trapped(_) = run.process.status()
-            && let Some((seed, started)) = self.starts.remove(&run.order.origin)
+            && self.chance.is_some()
         {
             self.report.endings.push(Ending {
                 container: run.order.replica.container.as_str().into(),
                 image: run.order.revision.digest,
-                seed,
-                state: FinalState::of(copy(run, now), started),
+                seed: wasi::testing::seed(&run.process),
+                state: FinalState::of(copy(run, now)),
             });
         }
     }
@@ -157,6 +196,7 @@ impl Containers {
         let Containers { runs, slicer, tunnels, .. } = self;
         let Some(run) = runs.get_mut(id) else { return };
         slicer.note_ending(run, now);
+        tunnels.ignores_epochs = slicer.mutant == Some(ContainerMutant::ResetsAnyEpoch);
         // A copy has other marks of changed chunks.
         if run.is_leaving
             || !slicer.chance.as_mut().is_some_and(|(prng, every)| prng.chance(1, *every))

@@ -22,6 +22,10 @@ pub enum App {
     Owner,
     /// The same with another key, on another node.
     OtherOwner,
+    /// Sends back what it receives, on many connections.
+    Echo,
+    /// Joins each connection to one of its own to [`App::Echo`].
+    Pipe,
     /// Computes for about a second, and exits.
     Sum,
     /// Serves a page.
@@ -30,6 +34,8 @@ pub enum App {
     Relay,
     /// Loops for ever.
     Spin,
+    /// Sleeps, but asks for most of a node, and displaces others.
+    Giant,
 }
 
 /// The images of all apps, by version.
@@ -52,14 +58,22 @@ static PAGES: LazyLock<[String; VERSIONS as usize]> = LazyLock::new(|| {
 
 impl App {
     /// All of them, in the order of declaration.
-    pub const ALL: [App; 6] =
-        [App::Owner, App::OtherOwner, App::Sum, App::Web, App::Relay, App::Spin];
+    pub const ALL: [App; 9] = {
+        use App::*;
+        [Owner, OtherOwner, Echo, Pipe, Sum, Web, Relay, Spin, Giant]
+    };
     /// Those that have one replica and are never updated, because an update runs two at once.
     pub const OWNERS: [App; 2] = [App::Owner, App::OtherOwner];
 
     /// The name of its container, image, service and key.
     pub fn name(self) -> &'static str {
-        ["owner", "other-owner", "sum", "web", "relay", "spin"][self as usize]
+        ["owner", "other-owner", "echo", "pipe", "sum", "web", "relay", "spin", "giant"]
+            [self as usize]
+    }
+
+    /// Whether it is never changed or evicted, so that only faults end its program.
+    pub fn is_constant(self) -> bool {
+        matches!(self, App::Owner | App::OtherOwner | App::Echo | App::Pipe)
     }
 
     /// One of its [`VERSIONS`] images.
@@ -76,15 +90,29 @@ impl App {
             App::Sum | App::Spin => (1, json!([]), "never"),
             // They do not all fit one node.
             App::Web | App::Relay => (150, json!([80]), "always"),
+            App::Echo | App::Pipe => (20, json!([80]), "always"),
+            App::Giant => (800, json!([]), "always"),
         };
         let mut specification = json!({
             "image": self.name(), "replicas": replicas, "ports": ports, "restart": restart,
             "resources": { "cpu_millis": cpu_millis, "memory_bytes": 256 << 10 },
             "update": { "min_healthy_ms": 200, "drain_ms": 1_000 },
         });
-        if self == App::Web {
-            specification["check"] = json!({ "path": "/" });
+        match self {
+            App::Owner | App::OtherOwner => {
+                specification["placement"] = json!({ "groups": ["owners"] })
+            }
+            App::Echo | App::Pipe => specification["resources"]["memory_bytes"] = json!(416 << 10),
+            App::Web => {
+                specification["check"] = json!({ "path": "/" });
+                specification["placement"] = json!({ "groups": ["webs"] });
+            }
+            // There is no room for two.
+            App::Giant => specification["update"]["unavailable"] = json!(1),
+            _ => {}
         }
+        specification["priority"] =
+            json!(if self.is_constant() { 2 } else { u8::from(self == App::Giant) });
         specification
     }
 
@@ -94,6 +122,16 @@ impl App {
             App::Sum => include_str!("sum.wat").into(),
             App::Web => response(&PAGES[version]) + include_str!("web.wat"),
             App::Relay => include_str!("relay.wat").into(),
+            App::Echo | App::Pipe => {
+                let forwards = u8::from(self == App::Pipe);
+                format!(
+                    "(global $forwards i32 (i32.const {forwards})) {}",
+                    include_str!("echo.wat")
+                )
+            }
+            App::Giant => r#"(func (export "_start")
+                (loop $again (drop (call $wait (i64.const 500) (i32.const 1))) (br $again)))"#
+                .into(),
             App::Spin => r#"(func (export "_start") (loop $again (br $again)))"#.into(),
         };
         let (prelude, padding) = (include_str!("prelude.wat"), "-".repeat(PADDING_BYTES[version]));
@@ -121,7 +159,7 @@ fn run_undisturbed(image: &[u8], name: &str, seed: [u8; 32]) -> FinalState {
     let process = wasi::Process::new(wasi::testing::program(image), &config, seed, Instant::ORIGIN);
     let mut process = process.expect("the program fits the default limits");
     process.run(u64::MAX, Instant::ORIGIN);
-    FinalState::of(process, Instant::ORIGIN)
+    FinalState::of(process)
 }
 
 /// Checks that a program has ended exactly as it does in one slice, without a node.

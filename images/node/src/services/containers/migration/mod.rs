@@ -221,7 +221,13 @@ impl Containers {
         let Some(arrival) = arrivals.find(|it| (it.order.epoch, it.from) == (epoch, from)) else {
             return;
         };
+        #[cfg(feature = "slicing")]
+        let bytes = &self.slicer.damage(bytes, part.0 == CHUNKS);
         match arrival.handle_part(part, bytes, now) {
+            #[cfg(feature = "slicing")]
+            Ok(_) if self.slicer.commits_early() => {
+                self.scheduler.handle_event(epoch, Event::Received, now)
+            }
             Ok(true) => self.scheduler.handle_event(epoch, Event::Received, now),
             Ok(false) => {}
             Err(reason) => {
@@ -253,8 +259,12 @@ impl Containers {
             {
                 let save = |run: &mut Run| state::save(run, logs, &tunnels.outlets, now);
                 progress = departure.send_part(run, &save, outbox, now);
+                #[cfg(feature = "slicing")]
+                self.slicer.note_part(run);
             }
             if let Progress::Failed(ending) = progress {
+                #[cfg(feature = "slicing")]
+                self.slicer.note_failure(runs.touch_epoch(departure.epoch));
                 // One that is frozen has to wait for the log: the target may be about to commit.
                 let run = runs.touch_epoch(departure.epoch).filter(|run| !run.is_frozen);
                 run.into_iter().for_each(|run| run.resume(now));

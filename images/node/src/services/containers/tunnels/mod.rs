@@ -36,6 +36,8 @@ pub(super) struct Tunnels {
     inbox: VecDeque<(NodeId, Bytes)>,
     /// The number of messages that were malformed.
     pub(super) malformed: u64,
+    #[cfg(feature = "slicing")]
+    pub(super) ignores_epochs: bool,
 }
 
 impl Tunnels {
@@ -48,6 +50,8 @@ impl Tunnels {
             post: Post::new(id),
             inbox: VecDeque::new(),
             malformed: 0,
+            #[cfg(feature = "slicing")]
+            ignores_epochs: false,
         }
     }
 
@@ -164,6 +168,8 @@ impl Tunnels {
                     // Unless this node has the replica for sure, the tunnel may exist at another one.
                     let is_sure =
                         runs.is_awake(letter.epoch) || scheduler.is_sole_owner(letter.epoch);
+                    #[cfg(feature = "slicing")]
+                    let is_sure = is_sure || self.ignores_epochs;
                     !is_known && is_sure
                 }
             };
