@@ -80,7 +80,13 @@ impl Stream {
 }
 
 /// Sends a request to the HTTP port of a node.
-pub(super) fn call(rig: &Rig, node: u16, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {
+pub(super) fn call(
+    rig: &Rig,
+    node: u16,
+    method: &str,
+    path: &str,
+    body: &Value,
+) -> anyhow::Result<Value> {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     fetch(&agent(), method, rig.cluster.http_port(node), "node", path, &body)?.json()
 }
@@ -89,7 +95,8 @@ pub(super) fn call(rig: &Rig, node: u16, method: &str, path: &str, body: &Value)
 pub(super) fn nodes_of(rig: &Rig, node: u16, name: &str) -> anyhow::Result<Vec<u16>> {
     let mut status = Value::Null;
     clock::wait(&format!("{name} is ready"), WITHIN, || {
-        status = client::json(rig.cluster.http_port(node), &format!("/v1/containers/{name}/status"))?;
+        status =
+            client::json(rig.cluster.http_port(node), &format!("/v1/containers/{name}/status"))?;
         ensure!(status["containers"][0]["condition"] == "ready", "{status}");
         Ok(true)
     })?;
@@ -136,7 +143,8 @@ pub fn moves(world: &mut World) -> anyhow::Result<Ending> {
 fn check_trace(rig: &Rig) -> anyhow::Result<()> {
     clock::wait("the migration is a trace with its pause", WITHIN, || {
         let list = rig.cluster.run(&["trace"])?;
-        let line = list.lines().find(|line| line.contains("migration")).context("none is listed")?;
+        let line =
+            list.lines().find(|line| line.contains("migration")).context("none is listed")?;
         Ok(rig.cluster.run(&["trace", &line[..32]])?.contains("migration pause"))
     })
 }
@@ -152,7 +160,9 @@ fn kill_in_migration(rig: &Rig, witness: u16, target: u16, victim: u16) -> anyho
             ensure!(!request.is_finished(), "the migration has ended before the kill");
         }
         nix::sys::signal::kill(*pid, nix::sys::signal::SIGKILL)?;
-        clock::wait("the machine starts again", WITHIN, || rig.cluster.order("start", victim).map(|()| true))?;
+        clock::wait("the machine starts again", WITHIN, || {
+            rig.cluster.order("start", victim).map(|()| true)
+        })?;
         let report = request.join().expect("a request does not panic");
         ensure!(report.is_err(), "the migration has succeeded: {report:?}");
         Ok(())
@@ -162,7 +172,7 @@ fn kill_in_migration(rig: &Rig, witness: u16, target: u16, victim: u16) -> anyho
 
 fn is_migrating(rig: &Rig, node: u16) -> anyhow::Result<bool> {
     let all = client::json(rig.cluster.http_port(node), "/v1/schedule/migrations")?;
-    Ok(all["migrations"].as_array().into_iter().flatten().any(|it| it["result"] == "migrating"))
+    Ok(all["in_progress"][0].is_object())
 }
 
 fn restart(rig: &Rig, node: u16) -> anyhow::Result<()> {
@@ -173,6 +183,7 @@ fn restart(rig: &Rig, node: u16) -> anyhow::Result<()> {
 
 pub(super) fn wait_for_lease(rig: &Rig, node: u16) -> anyhow::Result<()> {
     clock::wait(&format!("node {node} has a lease"), WITHIN, || {
-        Ok(client::json(rig.cluster.http_port(node), "/v1/schedule")?["lease_left_ms"].as_u64() > Some(0))
+        Ok(client::json(rig.cluster.http_port(node), "/v1/schedule")?["lease_left_ms"].as_u64()
+            > Some(0))
     })
 }

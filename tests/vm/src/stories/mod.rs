@@ -224,7 +224,12 @@ pub const ALL: &[Story] = &[
     story("containers", 180, containers::serve, "programs are started, updated and contained"),
     story("containers-memory", 120, containers::share_memory, "programs and data take turns"),
     story("containers-many", 120, containers::many, "512 replicas on three nodes of 256 MiB"),
-    story("migration", 90, migration::moves, "a program moves with its connections, while nodes die"),
+    story(
+        "migration",
+        90,
+        migration::moves,
+        "a program moves with its connections, while nodes die",
+    ),
     story("scheduling", 90, scheduling::places, "GPUs, zones, preemption, draining and removing"),
     story("netio", 60, netio::numbers, "network statistics and rate limits in the shell"),
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),

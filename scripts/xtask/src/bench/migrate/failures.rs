@@ -109,7 +109,7 @@ impl Trial<'_> {
         let witness = node % 3 + 1;
         let pid = process::running(Path::new(".")).remove(&Role::Node(node));
         let pid = pid.with_context(|| format!("node {node} has stopped by itself"))?;
-        let (before, delay) = (operator::migrations(rig, witness)?, self.draw_moment());
+        let (before, delay) = (operator::history(rig, witness)?, self.draw_moment());
         let (signalled, gone) = std::thread::scope(|scope| {
             // Its report says nothing certain if the leader is killed.
             let call = scope.spawn(|| operator::migrate(rig, witness, NAME, target));
@@ -126,7 +126,10 @@ impl Trial<'_> {
         })?;
         // A node's new session ends the migrations of its old one.
         wait_until("the node has a lease again", || operator::has_lease(rig, node))?;
-        let has_moved = self.has_moved(witness, &before)?;
+        // The figures in a row tell it from all others.
+        let latest = operator::history(rig, witness)?.into_iter().next();
+        let has_moved =
+            latest.is_some_and(|row| before.first() != Some(&row) && row["result"] == "moved");
         self.survived += usize::from(has_moved);
         let was_owner = node == if has_moved { target } else { source };
         self.kills.push(Kill { node, was_owner, signalled, gone });
@@ -141,17 +144,6 @@ impl Trial<'_> {
         latest.sort();
         let median = latest.get(latest.len() / 2).map_or(0, |it| it.as_micros() as u64);
         Duration::from_micros(self.prng.between(0, median))
-    }
-
-    /// Whether the log has given the container to the target, after it had these migrations.
-    fn has_moved(&self, witness: u16, before: &[serde_json::Value]) -> anyhow::Result<bool> {
-        let mut new = Vec::new();
-        wait_until("the migration has ended", || {
-            new = operator::migrations(self.rig, witness)?;
-            new.retain(|row| before.iter().all(|old| old["epoch"] != row["epoch"]));
-            Ok(new.iter().all(operator::has_ended))
-        })?;
-        Ok(new.iter().any(|row| row["result"] == "moved"))
     }
 
     fn find_owner(&mut self) -> anyhow::Result<()> {

@@ -50,9 +50,14 @@ pub(super) fn migrate(rig: &Rig, through: u16, name: &str, to: u16) -> anyhow::R
     Ok(report)
 }
 
-/// The migrations that a node knows, with those in progress.
-pub(super) fn migrations(rig: &Rig, node: u16) -> anyhow::Result<Vec<Value>> {
-    Ok(rows(&rig.get(node, "/v1/schedule/migrations")?, "migrations")?.clone())
+/// Waits until no migration is in progress, and returns those that have ended, the latest first.
+pub(super) fn history(rig: &Rig, node: u16) -> anyhow::Result<Vec<Value>> {
+    let mut all = Value::Null;
+    wait_until("all migrations have ended", || {
+        all = rig.get(node, "/v1/schedule/migrations")?;
+        Ok(rows(&all, "in_progress")?.is_empty())
+    })?;
+    rows(&all, "ended").cloned()
 }
 
 /// Drains a node, or lets it have replicas again.
@@ -77,9 +82,4 @@ pub(super) fn third(one: u16, other: u16) -> u16 {
 
 fn rows<'a>(report: &'a Value, table: &str) -> anyhow::Result<&'a Vec<Value>> {
     report[table].as_array().with_context(|| format!("there are no {table} in {report}"))
-}
-
-/// Whether a row of [`migrations`] is no longer in progress.
-pub(super) fn has_ended(migration: &Value) -> bool {
-    migration["result"].as_str().is_some_and(|result| result != "migrating")
 }
