@@ -70,7 +70,8 @@ impl HostStack {
         }
         let count = connection.socket_mut().send_slice(bytes).unwrap_or(0);
         connection.position.written += count;
-        if core::mem::replace(&mut connection.is_full, count < bytes.len()) {
+        // An attempt in vain must not bring dismissed news back, or the user would try again at once.
+        if core::mem::replace(&mut connection.is_full, count < bytes.len()) && count > 0 {
             self.note_news(id);
         }
         if count > 0 {

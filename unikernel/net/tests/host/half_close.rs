@@ -70,3 +70,19 @@ fn dismissed_news_return_with_more_data() {
         (0..1_000).for_each(|_| world.step());
     }
 }
+
+#[test]
+fn dismissed_news_do_not_return_when_both_directions_are_full() {
+    let mut world = World::new(64);
+    world.is_echoing = false;
+    world.stack.set_other_ports(vec![5432]);
+    let handle = world.connect_to((NODE.into(), 5432), 50_000);
+    (0..1_000).for_each(|_| world.step());
+    world.sockets.get_mut::<Socket>(handle).send_slice(b"unread").unwrap();
+    (0..1_000).for_each(|_| world.step());
+    let id = world.accepted[0];
+    while world.stack.send(id, &[0; 1_000]) > 0 {}
+    world.stack.dismiss_news(id);
+    assert_eq!(world.stack.send(id, &[0; 1_000]), 0);
+    assert_eq!(world.stack.with_news().count(), 0);
+}
