@@ -25,6 +25,7 @@ pub mod commands;
 pub mod echo;
 pub mod meter;
 pub mod pace;
+pub mod placement_cost;
 pub mod probe;
 pub mod recall;
 pub mod rfc2544;

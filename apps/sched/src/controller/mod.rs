@@ -4,6 +4,8 @@
 //! wrongly believes to lead can neither grant a lease nor end one.
 
 pub(crate) mod admission;
+mod consolidation;
+mod defragmentation;
 mod domains;
 mod gangs;
 mod images;
@@ -13,6 +15,7 @@ pub(crate) mod pass;
 pub(crate) mod placement;
 mod planner;
 pub(crate) mod preemption;
+pub(crate) mod repacking;
 pub(crate) mod rollout;
 pub(crate) mod slice;
 

@@ -3,12 +3,13 @@
 use alloc::rc::Rc;
 use core::cell::OnceCell;
 
+use super::repacking::{self, Advice};
 use crate::packing::{Demand, Mix};
 use crate::planted::Bug;
 use crate::resources::{GPU_MILLIS, Load};
 use crate::room::{Host, Obstacle, Request, Role, Room, Seat};
 use crate::state::{Pending, Revision, Spot, State};
-use crate::{GpuSet, Name, ReplicaId, ResourceRequirement, SchedulingStrategy};
+use crate::{GpuSet, Name, NodeKey, ReplicaId, ResourceRequirement, SchedulingStrategy};
 
 /// Nodes whose fragmentation would grow by the same multiple of this are equal in that respect.
 const GRAIN: i64 = Mix::NODE as i64 / 4_096;
@@ -19,6 +20,8 @@ pub(crate) struct Draft {
     pub(crate) room: Room,
     /// How many more replicas the state can hold.
     pub(crate) replicas_left: usize,
+    /// Where replicas with the strategy `bin_pack` should go.
+    pub(crate) advice: Advice,
     demand: Rc<Demand>,
     mix: OnceCell<Rc<Mix>>,
 }
@@ -26,7 +29,8 @@ pub(crate) struct Draft {
 impl Draft {
     pub(crate) fn of(state: &State) -> Draft {
         let (room, demand) = (state.room().clone(), state.demand().clone());
-        Draft { room, replicas_left: state.replicas_left(), demand, mix: OnceCell::new() }
+        let (advice, mix) = Default::default();
+        Draft { room, replicas_left: state.replicas_left(), advice, demand, mix }
     }
 
     /// Why a new replica cannot be placed, if it cannot.
@@ -64,8 +68,9 @@ impl Draft {
         self.mix.get_or_init(|| Rc::new(Mix::of(&self.demand, &self.room)))
     }
 
-    /// The best spot for a replica among the nodes that are `allowed`, and on which it has no seat yet, or why
-    /// there is none. It adds the nodes that it has looked at to `work`, and more for those that it has scored.
+    /// The best spot for a replica among the nodes that are `allowed`, and on which it has no seat yet, or
+    /// why there is none. It adds the nodes that it has looked at to `work`, and more for those that it has
+    /// scored.
     pub(crate) fn choose(
         &self,
         id: &ReplicaId,
@@ -77,7 +82,14 @@ impl Draft {
         let (room, mut counts) = (&self.room, [0u16; Obstacle::ALL.len()]);
         let request = room.request(id, revision);
         let mut choice = Choice::new(self, &request, id, &revision.template.resources, strategy);
-        for (index, host) in room.hosts().iter().enumerate().filter(|(_, host)| allowed(host)) {
+        let advised = choice.advised.and_then(|node| room.index_of(node));
+        for index in
+            advised.into_iter().chain((0..room.hosts().len()).filter(|at| Some(*at) != advised))
+        {
+            let host = &*room.hosts()[index];
+            if !allowed(host) {
+                continue;
+            }
             *work += 1;
             let free =
                 if Bug::CapacityIgnored.is_planted() { host.capacity } else { room.free(host) };
@@ -99,7 +111,10 @@ impl Draft {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct Rank {
     penalty: u32,
+    ignores_advice: bool,
     opens_node: bool,
+    /// The slack once more, for `bin_pack`: a node that is not filled up may become empty by itself.
+    gap: u64,
     /// The fragmentation that the replica adds, in grains.
     waste: i64,
     siblings: usize,
@@ -113,6 +128,7 @@ struct Choice<'a> {
     id: &'a ReplicaId,
     needs: &'a ResourceRequirement,
     strategy: SchedulingStrategy,
+    advised: Option<NodeKey>,
     best: Option<(Rank, Spot)>,
     /// What the last node that was scored has left, and the result. Equal nodes often follow each other.
     last: Option<(Load, (i64, GpuSet))>,
@@ -126,12 +142,13 @@ impl<'a> Choice<'a> {
         needs: &'a ResourceRequirement,
         strategy: SchedulingStrategy,
     ) -> Choice<'a> {
-        Choice { draft, request, id, needs, strategy, best: None, last: None }
+        let advised = repacking::find(&draft.advice, id).flatten();
+        Choice { draft, request, id, needs, strategy, advised, best: None, last: None }
     }
 
     fn is_final(&self) -> bool {
-        self.strategy == SchedulingStrategy::FirstFit
-            && self.best.is_some_and(|(rank, _)| rank.penalty == 0)
+        let Some((rank, _)) = &self.best else { return false };
+        rank.penalty == 0 && (self.strategy == SchedulingStrategy::FirstFit || !rank.ignores_advice)
     }
 
     fn is_beaten_by(&self, rank: &Rank) -> bool {
@@ -141,8 +158,15 @@ impl<'a> Choice<'a> {
     /// Fills in the rank from its cheap parts to its dear ones, as long as the node can still win.
     fn consider(&mut self, host: &Host, free: &Load, penalty: u32, work: &mut usize) {
         let opens_node = self.strategy == SchedulingStrategy::BinPack && host.seats.is_empty();
-        let mut rank = Rank { penalty, opens_node, ..Rank::default() };
+        let ignores_advice = self.advised != Some(host.key);
+        let mut rank = Rank { penalty, ignores_advice, opens_node, ..Rank::default() };
+        if self.strategy == SchedulingStrategy::BinPack {
+            rank.gap = slack(host, free, self.needs);
+        }
         let gpus = if self.strategy == SchedulingStrategy::FirstFit {
+            if !self.is_beaten_by(&rank) {
+                return;
+            }
             self.request.tightest_gpus(free)
         } else {
             if !self.is_beaten_by(&Rank { waste: i64::MIN, ..rank }) {

@@ -4,8 +4,10 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant, LogIndex, Prng};
 
+use super::defragmentation::Defragmenter;
 use super::images;
 use super::pass::Pass;
+use super::repacking::Repacker;
 use super::slice::Slice;
 use crate::output::{Outbox, Proposer};
 use crate::state::{Command, State, Step};
@@ -28,6 +30,8 @@ pub(super) struct Planner {
     /// The index and the clock of the state, and when they were first seen.
     seen: (LogIndex, u64, Instant),
     pass: Option<Pass>,
+    repacker: Repacker,
+    defragmenter: Defragmenter,
     /// The steps of the last plan, and how many plans before it had the same.
     last: (Vec<Step>, u32),
     /// The cluster's clock from which on a pass checks the rules of groups.
@@ -46,6 +50,8 @@ impl Planner {
             plans,
             seen,
             pass,
+            repacker: Repacker::default(),
+            defragmenter: Defragmenter::default(),
             last,
             next_mend_ms: 0,
             next_pass_ms: 0,
@@ -73,7 +79,7 @@ impl Planner {
             self.look_again();
         }
         if !self.is_due(outbox, now) {
-            return;
+            return self.defragment(state, outbox, now);
         }
         let Slice { steps, is_atomic, .. } = self.plan_slice(state, members, now);
         self.next_slice = now + SLICE_GAP;
@@ -81,11 +87,39 @@ impl Planner {
         if steps.is_empty() {
             // Only asks to be called for the next slice.
             self.is_due(outbox, now);
+            self.defragment(state, outbox, now);
         } else {
             self.look_again();
             self.note_repeats(&steps, now);
             let plan = Command::Plan { reign: self.reign, view: state.index(), steps, is_atomic };
             self.plans.propose(&plan, now, outbox);
+        }
+    }
+
+    /// Gives the defragmenter a slice, if no pass is due or in progress.
+    fn defragment(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
+        let (_, seen_ms, seen_at) = self.seen;
+        let clock_ms = seen_ms.saturating_add(now.since(seen_at).as_millis());
+        while self.next_pass_ms > clock_ms
+            && self.pass.as_ref().is_none_or(Pass::is_over)
+            && let Some(due_ms) = self.defragmenter.due_ms(state)
+            && let at = seen_at + Duration::from_millis(due_ms.saturating_sub(seen_ms))
+            && self.plans.is_ready(outbox, now)
+            // The first slice of a round is short, and mostly finds that there is nothing to do.
+            && outbox.is_due(if self.defragmenter.is_waiting() { at } else { self.next_slice }, now)
+        {
+            if !self.defragmenter.is_waiting() {
+                self.next_slice = now + SLICE_GAP;
+                outbox.counters.slices += 1;
+            }
+            if let Some(step) = self.defragmenter.advance(state, clock_ms) {
+                let (reign, view, steps) = (self.reign, state.index(), alloc::vec![step]);
+                self.plans.propose(
+                    &Command::Plan { reign, view, steps, is_atomic: false },
+                    now,
+                    outbox,
+                );
+            }
         }
     }
 
@@ -113,6 +147,10 @@ impl Planner {
         let (_, clock_ms, seen_at) = self.seen;
         let clock_ms = clock_ms.saturating_add(now.since(seen_at).as_millis());
         let mut slice = Slice::new(state, clock_ms);
+        if self.pass.as_ref().is_none_or(Pass::is_over) && self.repacker.is_busy(state, now) {
+            return slice;
+        }
+        slice.room.advice = self.repacker.advice.clone();
         let mut pass = self.pass.take().filter(|pass| !pass.is_over()).unwrap_or_else(|| {
             self.next_pass_ms = u64::MAX;
             forget_former_members(state, members, &mut slice);

@@ -10,7 +10,9 @@ use crate::spec::PlacementGroup;
 const PAIRS_MAX: usize = 1 << 15;
 
 /// The amounts, the thousandths of all GPUs, and the number of GPUs of which that is more than half.
-pub(crate) type Vector = [u64; 6];
+pub(crate) type Vector = [u64; DIMENSIONS];
+
+pub(super) const DIMENSIONS: usize = 6;
 
 /// Whatever fits on a node also fits as a vector. The converse can fail for shared GPUs.
 pub(crate) fn vector(load: &Load) -> Vector {
@@ -19,13 +21,13 @@ pub(crate) fn vector(load: &Load) -> Vector {
     [cpu, memory, storage, bandwidth, load.gpu_millis(), large as u64]
 }
 
-pub(super) fn nodes(room: &Room) -> usize {
+pub(crate) fn nodes_bound(room: &Room) -> usize {
     let hosts = || room.hosts().iter().filter(|host| host.is_live);
     let bins: Vec<Vector> = hosts().map(|host| vector(&host.capacity)).collect();
     let seats = hosts().flat_map(|host| &host.seats).filter(|seat| counts(seat));
     let items: Vec<Vector> = seats.map(|seat| vector(&seat.load())).collect();
     let by_groups = room.groups().values().map(|roster| by_rule(room, roster));
-    let by_sums = (0..6).map(|at| by_sum(&bins, &items, at));
+    let by_sums = (0..DIMENSIONS).map(|at| by_sum(&bins, &items, at));
     by_groups.chain(by_sums).fold(by_conflicts(&bins, &items), usize::max)
 }
 
@@ -36,25 +38,31 @@ fn counts(seat: &Seat) -> bool {
 
 /// Even the nodes that have most of a resource must have enough of it together.
 fn by_sum(bins: &[Vector], items: &[Vector], at: usize) -> usize {
-    let mut missing = items.iter().fold(0, |sum: u64, item| sum.saturating_add(item[at]));
-    let mut sizes: Vec<u64> = bins.iter().map(|bin| bin[at]).collect();
+    let sum = items.iter().fold(0, |sum: u64, item| sum.saturating_add(item[at]));
+    to_cover(sum, bins.iter().map(|bin| bin[at]).collect())
+}
+
+/// The fewest of these sizes that add up to an amount, or all of them.
+pub(super) fn to_cover(mut missing: u64, mut sizes: Vec<u64>) -> usize {
+    let count = sizes.len();
     sizes.sort_unstable();
     while missing > 0
         && let Some(size) = sizes.pop()
     {
         missing = missing.saturating_sub(size);
     }
-    bins.len() - sizes.len()
+    count - sizes.len()
 }
 
 /// Replicas of which no two fit together, even on a node with the most of everything, need a node each.
 fn by_conflicts(bins: &[Vector], items: &[Vector]) -> usize {
     let most: Vector = core::array::from_fn(|at| bins.iter().fold(0, |max, it| it[at].max(max)));
-    let conflict = |one: &Vector, other: &Vector| (0..6).any(|at| one[at] + other[at] > most[at]);
+    let conflict =
+        |one: &Vector, other: &Vector| (0..DIMENSIONS).any(|at| one[at] + other[at] > most[at]);
     let over_half = |at: usize| items.iter().filter(|item| item[at] > most[at] / 2).count();
     let mut ranks = Vec::new();
     for (index, item) in items.iter().enumerate().filter(|(_, item)| conflict(item, item)) {
-        let share: u64 = (0..6).map(|at| item[at] / (most[at] >> 10).max(1)).sum();
+        let share: u64 = (0..DIMENSIONS).map(|at| item[at] / (most[at] >> 10).max(1)).sum();
         ranks.push(share << 32 | index as u64);
     }
     ranks.sort_unstable();
@@ -68,7 +76,7 @@ fn by_conflicts(bins: &[Vector], items: &[Vector]) -> usize {
             clique.push(item);
         }
     }
-    (0..6).map(over_half).fold(clique.len(), usize::max)
+    (0..DIMENSIONS).map(over_half).fold(clique.len(), usize::max)
 }
 
 /// Each domain that a hard rule makes the members take has a node of its own.

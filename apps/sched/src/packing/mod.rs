@@ -4,12 +4,21 @@
 
 mod bound;
 mod demand;
+mod ejection;
+mod filling;
 mod mix;
+mod problem;
 mod rig;
+mod search;
+#[cfg(test)]
+mod tests;
 
+pub(crate) use bound::{Vector, nodes_bound, vector};
 pub(crate) use demand::Demand;
 pub(crate) use mix::Mix;
+pub(crate) use problem::{Allowed, Problem};
 pub use rig::Rig;
+pub(crate) use search::{Plan, Search};
 
 use crate::state::State;
 
@@ -37,7 +46,7 @@ pub fn summary(state: &State) -> Summary {
     Summary {
         nodes_used,
         // More than that only follows from a rule that is broken at present.
-        nodes_bound: bound::nodes(room).min(nodes_used),
+        nodes_bound: nodes_bound(room).min(nodes_used),
         fragmentation: (waste / worth.div_ceil(1_000).max(1)) as u16,
     }
 }

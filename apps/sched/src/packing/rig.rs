@@ -9,12 +9,17 @@ use crypto::Digest;
 
 use crate::controller::Controller;
 use crate::controller::placement::Draft;
+use crate::controller::repacking::Packing;
 use crate::output::Outbox;
+use crate::room::Role;
 use crate::spec::{Group, ImageReference, Specification};
 use crate::state::{
     Capacities, Command, Effect, Ending, Observation, Outcome, Phase, Spot, State, Step,
 };
-use crate::{Name, NodeKey, Output, PlacementGroup, Profile, ReplicaId, ResourceRequirement};
+use crate::{
+    Name, NodeKey, Output, PlacementGroup, Profile, ReplicaId, ResourceRequirement,
+    SchedulingStrategy,
+};
 
 const IMAGE: Digest = Digest([1; 32]);
 const LEADER: NodeKey = NodeKey(1);
@@ -38,7 +43,7 @@ impl Rig {
     /// # Panics
     /// If there is no node, or a profile is invalid.
     pub fn new(profiles: Vec<Profile>, replicas: usize) -> Rig {
-        let (nodes, containers, settings_bytes) = (profiles.len(), replicas, usize::MAX);
+        let (nodes, containers, settings_bytes) = (profiles.len(), replicas, 1 << 30);
         let capacities =
             Capacities { nodes, containers, replicas, settings_bytes, ..Capacities::NODE };
         let (state, controller) =
@@ -137,14 +142,38 @@ impl Rig {
             self.must(&Command::DeleteContainer { name: name.clone() });
             return None;
         };
-        let steps = alloc::vec![Step::Place {
-            replica: ReplicaId { container: name.clone(), number: 1 },
-            spot
-        }];
+        self.place(ReplicaId { container: name.clone(), number: 1 }, spot);
+        Some(spot)
+    }
+
+    /// Packs the waiting replicas with the strategy `bin_pack` as the controller does, but with the caller's
+    /// deadline: `has_time` is asked between slices. Returns the number of those that have found no node.
+    ///
+    /// # Panics
+    /// If a placement is refused.
+    pub fn pack(&mut self, has_time: &mut dyn FnMut() -> bool) -> usize {
+        let mut packing = Packing::of(&self.state);
+        while packing.advance() && has_time() {}
+        let (mut draft, mut unplaced) = (Draft::of(&self.state), 0);
+        draft.advice = packing.advice();
+        for (id, _) in draft.advice.clone().iter() {
+            let target = self.state.containers()[&id.container].target();
+            match draft.choose(id, target, SchedulingStrategy::BinPack, &|_| true, &mut 0) {
+                Ok(spot) => {
+                    draft.seat(id, target, spot, Role::Resident);
+                    self.place(id.clone(), spot);
+                }
+                Err(_) => unplaced += 1,
+            }
+        }
+        unplaced
+    }
+
+    pub(super) fn place(&mut self, replica: ReplicaId, spot: Spot) {
         let reign = self.state.reign().map_or(LogIndex(0), |reign| reign.since);
+        let steps = alloc::vec![Step::Place { replica, spot }];
         let plan = Command::Plan { reign, view: self.state.index(), steps, is_atomic: false };
         assert!(self.must(&plan) == Effect::Planned { skipped: 0 }, "a placement was refused");
-        Some(spot)
     }
 
     /// Lets the controller work for so much simulated time.

@@ -34,6 +34,7 @@ enum CommandId {
     Stats,
     Result,
     Spans,
+    Place,
     PowerOff,
 }
 
@@ -106,6 +107,7 @@ const COMMANDS: CommandTable<CommandId> = CommandTable::new(&[
     Command::new("stats", CommandId::Stats, "", "counters of the card: drops, kicks, polls"),
     Command::new("result", CommandId::Result, "", "result of the last measurement"),
     Command::new("spans", CommandId::Spans, "", "measure the nanoseconds per span of the tracer"),
+    Command::new("place", CommandId::Place, "", "measure the nanoseconds per placement decision"),
     Command::new("poweroff", CommandId::PowerOff, "", "shut down the machine"),
 ]);
 
@@ -152,6 +154,7 @@ fn perform(
     let began = || Report::Text("Started. 'result' shows the outcome.\n".into());
     let report = match id {
         CommandId::Spans => words.end().map(|()| crate::span_cost::report(clock))?,
+        CommandId::Place => words.end().map(|()| crate::placement_cost::report(&clock))?,
         CommandId::Generate => {
             let plan = words.plan()?;
             words.end()?;

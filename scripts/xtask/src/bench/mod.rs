@@ -18,6 +18,7 @@ mod meter;
 mod migrate;
 mod net;
 mod raft;
+mod sched;
 mod sim;
 mod sizes;
 mod soak;
@@ -49,8 +50,8 @@ const LIST: &str = include_str!("list.txt");
 pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let mut parser = lexopt::Parser::from_args(arguments);
     let (mut name, mut is_json, mut is_quick, mut is_smp) = (None, false, false, false);
-    let (mut against, mut parts) = (None, Vec::new());
-    let (mut booted, mut modules) = (None, None);
+    let (mut against, mut parts, mut sched_parts) = (None, Vec::new(), Vec::new());
+    let (mut booted, mut modules, mut data) = (None, None, None);
     let mut moves = migrate::Options::default();
     while let Some(argument) = parser.next()? {
         match argument {
@@ -70,6 +71,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             Long("modules") if name.as_deref() == Some("differential") => {
                 modules = Some(parser.value()?.parse()?)
             }
+            Long("data") if name.as_deref() == Some("sched") => {
+                data = Some(PathBuf::from(parser.value()?))
+            }
             Long("list") => {
                 write!(std::io::stdout(), "{LIST}")?;
                 return Ok(ExitCode::SUCCESS);
@@ -84,6 +88,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             }
             Value(word) if name.as_deref() == Some("migrate") => {
                 moves.parts.push(migrate::part(&word.string()?)?)
+            }
+            Value(word) if name.as_deref() == Some("sched") => {
+                sched_parts.push(sched::part(&word.string()?)?)
             }
             _ => return Err(argument.unexpected().into()),
         }
@@ -115,6 +122,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("differential") => wasm::differential::measure(is_quick, modules)?,
         Some("containers") => containers::measure(is_quick, booted)?,
         Some("migrate") => migrate::measure(&moves, is_quick, booted)?,
+        Some("sched") => sched::measure(&sched_parts, data.as_deref(), is_quick)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,

@@ -1,0 +1,241 @@
+//! Moves running replicas when that frees a node, or gains more usable capacity than the move costs.
+//!
+//! It cannot oscillate. Freeing a node lowers the number of nodes in use. Any other move keeps that from
+//! rising, and lowers the sum of the fragmentation scores, whose mix does not depend on where replicas are.
+
+use alloc::boxed::Box;
+
+use base::LogIndex;
+
+use super::consolidation::{Consolidation, Moves};
+use super::placement::{Draft, siblings};
+use super::repacking::{SLICE_WORK, allowed};
+use crate::packing::{Mix, nodes_bound};
+use crate::resources::MEMORY;
+use crate::room::{Host, Role, Room, Seat};
+use crate::state::{Reason, Spot, State, Step};
+use crate::{NodeKey, ReplicaId, SchedulingStrategy};
+
+/// While less than so many thousandths of every resource are asked for, fragments keep nobody out.
+const PRESSURE_MIN: u64 = 500;
+
+/// For so many nodes that are needed, one more may be in use. Freeing the last ones takes the most moves, and
+/// the next replicas would take them again.
+const SPARE_NODE_PER: usize = 12;
+
+/// A move has to gain this much beyond its cost.
+const GAIN_MIN: u64 = Mix::NODE / 16;
+
+/// After a round, the next one waits at least this long …
+const REST_MIN_MS: u64 = 1_000;
+
+/// … and so many times as long as the round took …
+const REST_FACTOR: u64 = 10;
+
+/// … up to this.
+const REST_MAX_MS: u64 = 30_000;
+
+#[derive(Debug, Default)]
+enum Task {
+    #[default]
+    Waiting,
+    Consolidating(Box<Consolidation>),
+    /// With whether the last of the moves has been proposed.
+    Moving(Moves, bool),
+    /// With the places of the next node and seat.
+    Scanning(usize, usize),
+}
+
+/// Works in rounds while the planner is idle, and proposes one move at a time.
+#[derive(Debug, Default)]
+pub(super) struct Defragmenter {
+    task: Task,
+    /// The index of the state, and the cluster's clock, when the last round began.
+    began: (LogIndex, u64),
+    /// No round begins before this …
+    rest_ms: u64,
+    /// … and one begins at this time even if the state is the same, because a replica has settled.
+    settled_ms: u64,
+    /// The index of a state in which it has to wait for replicas that are leaving.
+    blocked: Option<LogIndex>,
+}
+
+impl Defragmenter {
+    /// The cluster's clock at which it wants its next slice, if it has anything to do.
+    pub(super) fn due_ms(&self, state: &State) -> Option<u64> {
+        match self.task {
+            _ if !state.settings().defragments || self.blocked == Some(state.index()) => None,
+            Task::Waiting if self.began.0 != state.index() => Some(self.rest_ms),
+            Task::Waiting => {
+                (self.settled_ms < u64::MAX).then(|| self.settled_ms.max(self.rest_ms))
+            }
+            _ => Some(0),
+        }
+    }
+
+    /// Whether it is between two rounds.
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.task, Task::Waiting)
+    }
+
+    /// Works for one slice.
+    pub(super) fn advance(&mut self, state: &State, clock_ms: u64) -> Option<Step> {
+        // Room that is being vacated may be meant for a replica that waits.
+        if state.room().hosts().iter().any(|host| host.leaving != Default::default()) {
+            self.blocked = Some(state.index());
+            return None;
+        }
+        match &mut self.task {
+            Task::Waiting => self.begin(state, clock_ms),
+            Task::Consolidating(search) => match search.advance(state, clock_ms)? {
+                moves if moves.is_empty() => {
+                    (self.settled_ms, self.task) = (search.settled_ms, Task::Scanning(0, 0));
+                }
+                moves => self.task = Task::Moving(moves, false),
+            },
+            Task::Moving(moves, is_begun) => {
+                let has_arrived = |(id, to): &mut (ReplicaId, NodeKey)| {
+                    state.replica(id).is_some_and(|it| it.node == *to)
+                };
+                let may_go_on =
+                    !core::mem::replace(is_begun, true) || moves.pop_if(has_arrived).is_some();
+                let step =
+                    moves.last().filter(|_| may_go_on).and_then(|(id, to)| verify(state, id, *to));
+                if step.is_none() {
+                    // A plan that has failed must not be made again at once.
+                    let rest_ms = if moves.is_empty() {
+                        0
+                    } else {
+                        REST_MIN_MS.max(state.settings().settle_ms.into())
+                    };
+                    (self.task, self.settled_ms) = (Task::Waiting, 0);
+                    self.rest_ms = clock_ms.saturating_add(rest_ms);
+                }
+                return step;
+            }
+            &mut Task::Scanning(host, seat) => return self.scan(state, (host, seat), clock_ms),
+        }
+        None
+    }
+
+    fn begin(&mut self, state: &State, clock_ms: u64) {
+        (self.began, self.settled_ms) = ((state.index(), clock_ms), u64::MAX);
+        let (room, mut containers) = (state.room(), state.containers().values());
+        if containers
+            .any(|it| it.policy.strategy == SchedulingStrategy::BinPack && it.policy.is_movable)
+            && let bound = nodes_bound(room)
+            && bound + bound / SPARE_NODE_PER
+                < room.hosts().iter().filter(|it| !it.seats.is_empty()).count()
+        {
+            self.task = Task::Consolidating(Box::new(Consolidation::new(state)));
+        } else if Mix::of(state.demand(), room).pressure >= PRESSURE_MIN {
+            self.task = Task::Scanning(0, 0);
+        }
+    }
+
+    /// Looks for a replica whose node is fragmented, and that would do better on another.
+    fn scan(
+        &mut self,
+        state: &State,
+        (first, mut next): (usize, usize),
+        clock_ms: u64,
+    ) -> Option<Step> {
+        let (draft, mut work) = (Draft::of(state), 0);
+        let (room, mix) = (&draft.room, draft.mix());
+        let hosts = room.hosts().iter().filter(|_| mix.pressure >= PRESSURE_MIN);
+        for (index, host) in hosts.enumerate().skip(first) {
+            work += 4;
+            let is_fragmented = host.is_open() && mix.waste(&room.free(host)) > GAIN_MIN;
+            while let Some(seat) = host.seats.get(next).filter(|_| is_fragmented) {
+                if work >= SLICE_WORK {
+                    return None;
+                }
+                (next, work) = (next + 1, work + 1);
+                self.task = Task::Scanning(index, next);
+                let Some(Eligibility { settled_ms, .. }) = Eligibility::of(state, seat) else {
+                    continue;
+                };
+                match better_spot(&draft, host, seat, &mut work) {
+                    Some(_) if settled_ms > clock_ms => {
+                        self.settled_ms = self.settled_ms.min(settled_ms)
+                    }
+                    Some(to) => return Some(step(seat, to)),
+                    None => {}
+                }
+            }
+            (next, self.task) = (0, Task::Scanning(index + 1, 0));
+        }
+        let rest_ms = clock_ms.saturating_sub(self.began.1).saturating_mul(REST_FACTOR);
+        (self.task, self.rest_ms) =
+            (Task::Waiting, clock_ms.saturating_add(rest_ms.clamp(REST_MIN_MS, REST_MAX_MS)));
+        None
+    }
+}
+
+/// What is known about a replica that the controller may move.
+pub(super) struct Eligibility {
+    pub(super) strategy: SchedulingStrategy,
+    /// It is left alone until then.
+    pub(super) settled_ms: u64,
+}
+
+impl Eligibility {
+    pub(super) fn of(state: &State, seat: &Seat) -> Option<Eligibility> {
+        let container = state.containers().get(&seat.id.container)?;
+        let replica = container.replicas.get(&seat.id.number)?;
+        let is_calm = container.update.is_none() && state.hindrance(replica).is_none();
+        let settled_ms = replica.settled_ms.saturating_add(state.settings().settle_ms.into());
+        (seat.role == Role::Resident && container.policy.is_movable && is_calm)
+            .then_some(Eligibility { strategy: container.policy.strategy, settled_ms })
+    }
+}
+
+/// What moving a replica away from a node costs, in the unit of the score. Its memory has to be copied.
+pub(super) fn cost(host: &Host, seat: &Seat) -> u64 {
+    let unit = host.capacity.amounts[MEMORY].div_ceil(1_024).max(1);
+    Mix::NODE / 256 + seat.revision.template.resources.memory_bytes / unit * (Mix::NODE / 8 / 1_024)
+}
+
+/// Changes a room as a migration that has succeeded would.
+pub(super) fn relocate(room: &mut Room, seat: &Seat, from: NodeKey, to: Spot) {
+    room.remove(from, &seat.id);
+    room.add(to.node, &Seat { gpus: to.gpus, ..seat.clone() });
+}
+
+/// It is on a node in use, in the same domains, and brings no more replicas of a container together.
+fn better_spot(draft: &Draft, from: &Host, seat: &Seat, work: &mut usize) -> Option<Spot> {
+    let (room, Seat { id, revision, .. }) = (&draft.room, seat);
+    let (allowed, crowd) =
+        (allowed(room, id, revision, from.key, work), siblings(from, &id.container));
+    let is_allowed = |host: &Host| {
+        let allowed = allowed.as_ref().zip(room.index_of(host.key));
+        !host.seats.is_empty()
+            && allowed.is_none_or(|(allowed, index)| allowed[index])
+            && siblings(host, &id.container) < crowd
+    };
+    *work += room.hosts().len();
+    let to = draft.choose(id, revision, SchedulingStrategy::BestFit, &is_allowed, work).ok()?;
+    let mut after = room.clone();
+    relocate(&mut after, seat, from.key, to);
+    let waste = |room: &Room| {
+        let hosts = [from.key, to.node].into_iter().filter_map(|node| room.host(node));
+        hosts.map(|host| draft.mix().waste(&room.free(host))).sum::<u64>()
+    };
+    (waste(room) > waste(&after) + GAIN_MIN + cost(from, seat)).then_some(to)
+}
+
+/// The step for a move of a plan, unless that is no longer possible.
+fn verify(state: &State, id: &ReplicaId, to: NodeKey) -> Option<Step> {
+    let (draft, from) = (Draft::of(state), state.replica(id)?.node);
+    let seat = draft.room.host(from)?.seat(id)?;
+    Eligibility::of(state, seat)?;
+    let (allowed, index) =
+        (allowed(&draft.room, id, &seat.revision, from, &mut 0), draft.room.index_of(to)?);
+    let is_target = |host: &Host| host.key == to && allowed.as_ref().is_none_or(|it| it[index]);
+    let spot = draft.choose(id, &seat.revision, SchedulingStrategy::FirstFit, &is_target, &mut 0);
+    Some(step(seat, spot.ok()?))
+}
+
+fn step(seat: &Seat, to: Spot) -> Step {
+    Step::Move { replica: seat.id.clone(), to, reason: Reason::Defragmentation }
+}
