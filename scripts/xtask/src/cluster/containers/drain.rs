@@ -62,7 +62,7 @@ impl Target {
 
     /// Waits until nothing is left on the node or the time is up, and returns what is left then.
     fn wait(&mut self, wait_s: u32) -> anyhow::Result<Value> {
-        let mut progress = Progress::new();
+        let (mut progress, mut shown_s) = (Progress::new(), 0);
         loop {
             interrupt::check()?;
             let status = document(self.ask("GET", "")?)?;
@@ -70,7 +70,10 @@ impl Target {
             if status["done"] == true || progress.elapsed().as_secs() >= wait_s.into() {
                 return Ok(status);
             }
-            progress.show(&summary(&status));
+            // The counts change all the time.
+            if std::mem::replace(&mut shown_s, progress.elapsed().as_secs()) != shown_s {
+                progress.show(&summary(&status));
+            }
             std::thread::sleep(PAUSE);
         }
     }
