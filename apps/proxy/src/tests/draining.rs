@@ -37,6 +37,7 @@ fn idle_clients_have_time_for_a_request_that_is_on_its_way() {
     let mut bench = Bench::new();
     let (late, pooled) = bench.warm_up();
     let silent = bench.request(GET);
+    assert!(bench.read(pooled).starts_with("GET "));
     assert_eq!(bench.answer(pooled, OK, silent), OK);
     bench.drain();
     bench.expect_state(pooled, Finished);

@@ -88,8 +88,7 @@ impl Target {
         let remedy = if status["live"] == true { "make room for that" } else { "start the node" };
         anyhow::ensure!(
             is_forced,
-            "node {node} is not removed, because this would be lost:{losses}\nEither {remedy}, or run '{}'",
-            self.command("remove", " --force --wait 0")
+            "node {node} is not removed, because this would be lost:{losses}\nEither {remedy}, or add --force"
         );
         eprintln!("this is lost with node {node}:{losses}");
         Ok(())
