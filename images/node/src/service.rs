@@ -190,8 +190,8 @@ pub(crate) enum Effect {
     /// Until further notice, the service wants this memory of the store. [`Service::handle_outcome`] follows
     /// when it is free, unless the service has asked again by then.
     BorrowFromStore(Ticket, Loan),
-    /// From now on, connections of other services to IPv4 addresses with this first byte stay in the node, and
-    /// lead to this service. It has to [accept](Stream::accept) or refuse each within five seconds.
+    /// From now on, connections of other services to IPv4 addresses with this first byte stay in the node,
+    /// and lead to this service. It has to [accept](Stream::accept) or refuse each within five seconds.
     Intercept(u8),
     /// Tell tracing what work a request has caused on other nodes. It must precede the response.
     Describe(RequestId, trace::Subject),

@@ -1,7 +1,8 @@
-//! The latest output of each replica of this node, across its restarts and migrations, and the messages that fetch it.
+//! The latest output of each replica of this node, across its restarts and migrations, and the messages that
+//! fetch it.
 //!
-//! A question is 0, the ID of its request, the replica's first epoch and an offset (u64 each). The answer is 1, the same with
-//! the offset of its first byte, and the bytes.
+//! A question is 0, the ID of its request, the replica's first epoch and an offset (u64 each). The answer is
+//! 1, the same with the offset of its first byte, and the bytes.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};

@@ -1,4 +1,5 @@
-//! The source's side of a migration: rounds of chunks while the program runs, and the rest while it is paused.
+//! The source's side of a migration: rounds of chunks while the program runs, and the rest while it is
+//! paused.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -60,8 +60,8 @@ impl Anchors {
         self.due.filter(|_| !self.anchors.is_empty())
     }
 
-    /// Opens a tunnel to a listener. The connection is accepted when the owner has answered, so the proxy tries
-    /// another instance if it does not.
+    /// Opens a tunnel to a listener. The connection is accepted when the owner has answered, so the proxy
+    /// tries another instance if it does not.
     pub(super) fn open(
         &mut self,
         id: StreamId,

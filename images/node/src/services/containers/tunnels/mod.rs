@@ -1,7 +1,8 @@
 //! Carries the connections of programs, so that they survive a migration.
 //!
-//! A connection is *anchored* at one node for good: where its client has reached the proxy, or where the program
-//! has opened it. A tunnel leads from there to an *outlet* at the replica's owner, which moves with the program.
+//! A connection is *anchored* at one node for good: where its client has reached the proxy, or where the
+//! program has opened it. A tunnel leads from there to an *outlet* at the replica's owner, which moves with
+//! the program.
 
 mod anchors;
 mod calls;

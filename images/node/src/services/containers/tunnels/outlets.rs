@@ -1,4 +1,5 @@
-//! The ends of tunnels at the owner of a replica. Each is joined to a stream of the program, and moves with it.
+//! The ends of tunnels at the owner of a replica. Each is joined to a stream of the program, and moves with
+//! it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
