@@ -67,7 +67,9 @@ fn admit_one(
             Ok(None)
         }
         Err(pending @ Pending::TooManyReplicas) => Err(pending),
-        Err(pending) => displace(state, id, container, &|_| true, slice).map(Some).ok_or(pending),
+        Err(pending) => {
+            displace(state, id, container, &[], &|_| true, slice).map(Some).ok_or(pending)
+        }
     }
 }
 
@@ -81,10 +83,11 @@ pub(super) fn displace(
     state: &State,
     id: &ReplicaId,
     container: &Container,
+    gangs: &[(&Name, usize)],
     allowed: Allowed<'_>,
     slice: &mut Slice,
 ) -> Option<Slice> {
-    let claimant = Claimant::of(id, container, container.target());
+    let claimant = Claimant { gangs, ..Claimant::of(id, container, container.target()) };
     let (spot, mut trial) = claimant.search(state, allowed, slice)?;
     trial.place(id, container.target(), spot, Phase::Nominated);
     Some(trial)

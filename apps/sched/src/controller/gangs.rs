@@ -369,7 +369,7 @@ impl<'a> Party<'a> {
                 return Some(next);
             }
             if mode.effort == Effort::Displacing
-                && let Some(next) = displace(self.state, id, container, allowed, plan)
+                && let Some(next) = displace(self.state, id, container, &self.gangs, allowed, plan)
             {
                 return Some(next);
             }

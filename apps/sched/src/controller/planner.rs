@@ -1,7 +1,5 @@
 //! Passes over the state in slices of bounded work, and proposes the steps of each slice as one command.
 
-use alloc::vec::Vec;
-
 use base::{Duration, Instant, LogIndex, Prng};
 
 use super::defragmentation::Defragmenter;
@@ -16,8 +14,8 @@ use crate::{NodeKey, Ticket};
 /// The rest of the node gets at least this much time between two slices.
 const SLICE_GAP: Duration = Duration::from_millis(1);
 
-/// The wait after the state has refused the same plan again doubles so many times.
-const REPEATS_MAX: u32 = 10;
+/// While the state skips whole plans, the gap between them doubles up to so many times.
+const REFUSALS_MAX: u32 = 10;
 
 /// The shortest time between two passes that check the rules of groups.
 const MEND_GAP_MS: u64 = 1_000;
@@ -32,8 +30,9 @@ pub(super) struct Planner {
     pass: Option<Pass>,
     repacker: Repacker,
     defragmenter: Defragmenter,
-    /// The steps of the last plan, and how many plans before it had the same.
-    last: (Vec<Step>, u32),
+    /// The count of skipped steps that is reached if all of the last plan is skipped, and the number of such
+    /// plans in a row.
+    refusals: (u64, u32),
     /// The cluster's clock from which on a pass checks the rules of groups.
     next_mend_ms: u64,
     /// The cluster's clock at which another pass is needed.
@@ -43,7 +42,7 @@ pub(super) struct Planner {
 
 impl Planner {
     pub(super) fn new(reign: LogIndex, prng: Prng) -> Planner {
-        let (plans, seen, pass, last, next_slice) = Default::default();
+        let (plans, seen, pass, next_slice) = Default::default();
         Planner {
             reign,
             prng,
@@ -52,7 +51,7 @@ impl Planner {
             pass,
             repacker: Repacker::default(),
             defragmenter: Defragmenter::default(),
-            last,
+            refusals: (u64::MAX, 0),
             next_mend_ms: 0,
             next_pass_ms: 0,
             next_slice,
@@ -90,7 +89,7 @@ impl Planner {
             self.defragment(state, outbox, now);
         } else {
             self.look_again();
-            self.note_repeats(&steps, now);
+            self.pace(outbox.counters.skipped_steps, steps.len(), now);
             let plan = Command::Plan { reign: self.reign, view: state.index(), steps, is_atomic };
             self.plans.propose(&plan, now, outbox);
         }
@@ -123,12 +122,13 @@ impl Planner {
         }
     }
 
-    /// A plan that the state keeps refusing must neither fill the log nor hold up the tasks after it.
-    fn note_repeats(&mut self, steps: &[Step], now: Instant) {
-        let repeats = if self.last.0 == steps { REPEATS_MAX.min(self.last.1 + 1) } else { 0 };
-        self.last = (steps.to_vec(), repeats);
-        self.next_slice = now + SLICE_GAP.times(1 << repeats);
-        if let Some(pass) = self.pass.as_mut().filter(|_| repeats > 1) {
+    /// Plans that the state keeps skipping must neither fill the log nor hold up the tasks after them.
+    fn pace(&mut self, skipped: u64, steps: usize, now: Instant) {
+        let (mark, before) = self.refusals;
+        let refusals = if skipped >= mark { REFUSALS_MAX.min(before + 1) } else { 0 };
+        self.refusals = (skipped + steps as u64, refusals);
+        self.next_slice = now + SLICE_GAP.times(1 << refusals);
+        if let Some(pass) = self.pass.as_mut().filter(|_| refusals > 1) {
             pass.skip_task();
         }
     }

@@ -12,7 +12,7 @@ use super::slice::{Allowed, Slice};
 use crate::resources::{Load, MEMORY, STORAGE};
 use crate::room::{Host, Request, Room, Seat};
 use crate::state::{Container, Reason, Replica, Revision, Spot, State};
-use crate::{NodeKey, ReplicaId};
+use crate::{Name, NodeKey, ReplicaId};
 
 /// After so much work, the search settles for the best that it has …
 const WORK_ENOUGH: usize = 4 * SCHED_SLICE_WORK_MAX;
@@ -61,6 +61,8 @@ pub(crate) struct Claimant<'a> {
     pub(crate) priority: u32,
     /// Whether it may stop those that cannot move.
     pub(crate) may_stop: bool,
+    /// The groups that its plan brings up to their minimum. Stopping their members would undo that.
+    pub(crate) gangs: &'a [(&'a Name, usize)],
 }
 
 /// A replica that could give way.
@@ -101,7 +103,13 @@ struct Search<'a> {
 
 impl<'a> Claimant<'a> {
     pub(super) fn of(id: &'a ReplicaId, container: &Container, revision: &'a Revision) -> Self {
-        Claimant { id, revision, priority: container.policy.priority.into(), may_stop: true }
+        Claimant {
+            id,
+            revision,
+            priority: container.policy.priority.into(),
+            may_stop: true,
+            gangs: &[],
+        }
     }
 
     /// The spot that it can have when others have left, and a plan that makes those leave. There are no
@@ -290,7 +298,10 @@ impl<'a> Search<'a> {
     ) -> bool {
         let mut stopped = plan.stopped();
         others.for_each(|id| stopped.push(id));
-        self.claimant.may_stop && self.state.may_evict_after(&victim.seat.id, &stopped)
+        let groups = self.state.memberships(&victim.seat.id, victim.record);
+        self.claimant.may_stop
+            && !self.claimant.gangs.iter().any(|(gang, _)| groups.contains(gang))
+            && self.state.may_evict_after(&victim.seat.id, &stopped)
     }
 
     /// Spares those of a set that are not needed, and plans for the others.

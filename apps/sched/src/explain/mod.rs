@@ -216,8 +216,13 @@ fn waiting(state: &State, name: &Name, container: &Container) -> Option<Waiting>
         _ if Rollout::of(state, name, container).due() == 0 => Prospect::Update,
         Some((group, missing)) => Prospect::Gang { group: group.clone(), missing },
         None => {
-            let claimant =
-                Claimant { id: &replica, revision: target, priority: u32::MAX, may_stop: false };
+            let claimant = Claimant {
+                id: &replica,
+                revision: target,
+                priority: u32::MAX,
+                may_stop: false,
+                gangs: &[],
+            };
             let found = claimant.search(state, &|_| true, &mut Slice::new(state, state.clock_ms()));
             let found = found.filter(|_| pending != Some(Pending::TooManyReplicas));
             found.map_or(Prospect::Stuck, |(spot, plan)| Prospect::WouldFit {

@@ -40,7 +40,7 @@ impl State {
     }
 
     /// The groups for whose minimum a replica counts.
-    pub(super) fn memberships(&self, id: &ReplicaId, replica: &Replica) -> &[Name] {
+    pub(crate) fn memberships(&self, id: &ReplicaId, replica: &Replica) -> &[Name] {
         let container = self.containers.get(&id.container);
         let revision = container.and_then(|container| container.revision(replica.revision));
         let counts = !matches!(replica.phase, Phase::Draining | Phase::Reserved);

@@ -1,13 +1,15 @@
 //! What the planner decides in particular situations, and how it explains that.
 
 use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX, SCHED_SLICE_WORK_MAX};
+use base::{Instant, Prng};
 
 use super::cluster::{in_group, in_zone, wanting, with_cpu, words};
 use super::{Bench, PLENTY, name, replica};
-use crate::controller::{pass::Pass, slice::Slice};
+use crate::controller::{Controller, pass::Pass, slice::Slice};
+use crate::output::Outbox;
 use crate::spec::{Group, Settings, Specification};
 use crate::state::{Capacities, Command, Step};
-use crate::{NodeKey, PlacementGroup, explain, status};
+use crate::{NodeKey, Output, PlacementGroup, explain, status};
 
 const SPREAD: PlacementGroup = PlacementGroup::Spread { max_skew: 1, per_domain_max: None };
 
@@ -69,6 +71,39 @@ fn a_gang_starts_without_members_that_it_does_not_need() {
     bench.put("large", in_group("g", wanting(1, 90, 0))).unwrap();
     bench.put("small", in_group("g", wanting(3, 30, 0))).unwrap();
     assert_eq!(bench.decide(), "place small/1 on 1, place small/2 on 1, place small/3 on 1");
+}
+
+#[test]
+fn a_gang_does_not_stop_its_own_members_to_reach_its_minimum() {
+    let mut bench = Bench::of(&[100, 100]);
+    bench.put_group("g", gang(0)).unwrap();
+    bench.run_on("member", in_group("g", wanting(1, 100, 0)), &[1]);
+    bench.run_on("other", wanting(1, 100, 1), &[2]);
+    bench.put_group("g", gang(2)).unwrap();
+    bench.put("high", in_group("g", wanting(1, 100, 2))).unwrap();
+    assert_eq!(bench.decide(), "evict other/1, nominate high/1 on 2");
+}
+
+#[test]
+fn plans_that_the_state_keeps_skipping_do_not_flood_the_log() {
+    let mut bench = Bench::of(&[100]);
+    bench.put("web", wanting(1, 1, 0)).unwrap();
+    let mut controller = Controller::new(NodeKey(1), 1, Prng::new(1));
+    controller.handle_leader(Some(NodeKey(1)));
+    let (mut outbox, mut now) = (Outbox::default(), Instant::ORIGIN);
+    while now.as_millis() < 4_000 {
+        outbox.wake = None;
+        controller.advance(&bench.state, &mut outbox, now);
+        match outbox.outputs.pop_front() {
+            Some(Output::Propose { ticket, .. }) => {
+                outbox.counters.skipped_steps += 1;
+                controller.handle_outcome(ticket, true, now);
+            }
+            _ => now = outbox.wake.unwrap(),
+        }
+    }
+    // Ten gaps double up to a second.
+    assert!((10..=15).contains(&outbox.counters.proposals), "{:?}", outbox.counters);
 }
 
 #[test]

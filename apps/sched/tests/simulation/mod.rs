@@ -107,7 +107,7 @@ fn ownership_survives_every_fault() {
 #[test]
 fn placement_keeps_its_rules_and_migrations_lose_no_replica() {
     let placements = ["placement on GPUs", "gang", "reservation", "nomination", "eviction"];
-    let moves = ["request", "drain", "preemption", "group", "moved", "rejected"];
+    let moves = ["request", "drain", "preemption", "group", "defragmentation", "moved", "rejected"];
     sweep(Profile::Moving, &[&placements[..], &moves[..]].concat());
 }
 
@@ -133,7 +133,7 @@ const BUGS: [(Bug, Profile, &str, u64); 16] = [
     (Bug::NoRollback, Profile::Calm, "convergence", 1),
     (Bug::MoveCountedOnce, Profile::Moving, "capacity", 1),
     (Bug::CommitBeforeComplete, Profile::Moving, "one owner", 0),
-    (Bug::ResumeWithoutLog, Profile::Hostile, "one owner", 4),
+    (Bug::ResumeWithoutLog, Profile::Hostile, "one owner", 10),
     (Bug::RestartWhileMigrating, Profile::Hostile, "one owner", 1),
     (Bug::ConclusionEpochIgnored, Profile::Hostile, "one owner", 23),
 ];
