@@ -165,18 +165,21 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
         slice.stop(id, replica, None);
         return done(Departure::Stops);
     }
-    let moves = match mobility(container, replica, slice) {
-        Mobility::Later => return done(Departure::Retries { failures: replica.failures }),
+    let mobility = match mobility(container, replica, slice) {
         Mobility::Now if departures >= DEPARTURES_MAX || !slice.may_migrate(state) => {
             return done(Departure::Queued);
         }
         Mobility::Never if !state.may_evict_after(id, &slice.stopped()) => {
             return done(Departure::Protected);
         }
-        mobility => mobility == Mobility::Now,
+        mobility => mobility,
     };
     match target(state, id, &|_| true, slice) {
-        Ok(to) if moves => {
+        Ok(to) if mobility == Mobility::Later => {
+            slice.claim(to.node, Load::of(&revision.template.resources, to.gpus));
+            done(Departure::Retries { failures: replica.failures })
+        }
+        Ok(to) if mobility == Mobility::Now => {
             slice.migrate(id, replica.node, to, Reason::Drain);
             done(Departure::Migrates { to: to.node })
         }

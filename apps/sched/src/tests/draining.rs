@@ -49,6 +49,21 @@ fn replicas_that_cannot_move_are_replaced_within_their_budget_and_only_if_there_
 }
 
 #[test]
+fn a_replica_keeps_its_room_while_it_waits_to_try_again_and_says_if_that_is_gone() {
+    let mut bench = Bench::of(&[100, 100]);
+    bench.run_on("web", wanting(0, 100, 1), &[1]);
+    bench.cordon(1, true);
+    bench.put("low", wanting(1, 100, 0)).unwrap();
+    assert_eq!(bench.decide(), "move web/1 to 2");
+    bench.fail_migration("web");
+    assert_eq!(bench.decide(), "");
+    assert_eq!(bench.departures(), ["web/1 will try again after failed migration 1 of 5"]);
+    bench.put("high", wanting(1, 100, 2)).unwrap();
+    assert_eq!(bench.decide(), "place high/1 on 2");
+    assert_eq!(bench.departures(), ["web/1 no node has room: 1 lacks CPU"]);
+}
+
+#[test]
 fn two_replicas_never_count_on_the_same_room() {
     let mut bench = Bench::of(&[100, 10]);
     bench.run_on("a", pinned(wanting(0, 10, 0), None), &[1]);

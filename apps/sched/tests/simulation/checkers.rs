@@ -72,9 +72,9 @@ impl World {
     /// failover after the last fault of that node, of its target or of the log.
     pub(super) fn check_stalls(&mut self) {
         let (mut stalls, leader) = (BTreeMap::new(), &self.machines[self.log.leader]);
-        for (origin, id) in
-            self.log.state.origins().iter().filter(|_| self.has_leader() && !self.is_noisy)
-        {
+        // A leader whose grants are lost stops all programs for as long as that lasts.
+        let is_sound = self.has_leader() && !leader.is_mute && !self.is_noisy;
+        for (origin, id) in self.log.state.origins().iter().filter(|_| is_sound) {
             let replica = self.log.state.replica(id).unwrap();
             let owner = &self.machines[index_of(replica.node)];
             let runs = owner.backlog.is_none()
