@@ -12,6 +12,9 @@ use sim::runner::{self, Options, Success};
 /// profile.
 const DRAWN: std::ops::Range<u64> = 0..60;
 const OF_EACH: std::ops::Range<u64> = 0..8;
+/// Runs with containers take long, and some ends of a migration come in only one of ten. So these run until
+/// nothing is missing.
+const OF_CONTAINERS: std::ops::Range<u64> = 0..60;
 
 fn success(seed: u64, options: &Options) -> Success {
     runner::run(seed, options).unwrap_or_else(|failure| panic!("{failure}"))
@@ -43,7 +46,8 @@ fn every_fault_fires() {
     let results = run_all(DRAWN, 2);
     results.values().for_each(|(_, more)| counts += *more);
     assert_eq!(results.len() as u64, DRAWN.end - DRAWN.start);
-    for profile in Profile::ALL.into_iter().filter(|profile| *profile != Profile::Large) {
+    let is_quick = |profile: &Profile| !matches!(profile, Profile::Large | Profile::Containers);
+    for profile in Profile::ALL.into_iter().filter(is_quick) {
         let options = Options { profile: Some(profile), ..Options::default() };
         let results = run_all_of(&options, OF_EACH, 2);
         results.values().for_each(|(_, more)| counts += *more);
@@ -54,6 +58,13 @@ fn every_fault_fires() {
     counts += world.insist_on_recovery().counts;
     let (mut world, _) = scenes::lost_state(1);
     counts += world.insist_on_recovery().counts;
+    let containers = Options { profile: Some(Profile::Containers), ..Options::default() };
+    for seed in OF_CONTAINERS {
+        if counts.missing().is_empty() {
+            break;
+        }
+        counts += success(seed, &containers).summary.counts;
+    }
     assert_eq!(counts.missing(), Vec::<&str>::new(), "\n{counts}");
 }
 

@@ -2,8 +2,8 @@
 //!
 //! The nodes give each slice random fuel, and often replace a program by its own snapshot. [`programs`]
 //! checks that nothing shows this, [`owners`] that a replica has one owner at a time, and [`survey`] that the
-//! cluster ends up as the [`operator`] wants it. The [`mover`] migrates replicas while clients [`talk`] to them,
-//! and [`placements`] follows that in the log. Users reach the nodes through [`http`].
+//! cluster ends up as the [`operator`] wants it. The [`mover`] migrates replicas while clients [`talk`] to
+//! them, and [`placements`] follows that in the log. Users reach the nodes through [`http`].
 
 pub mod http;
 pub mod mover;

@@ -1,7 +1,7 @@
 //! Keeps connections to containers open, and checks that only a fault at their anchor or owner cuts them.
 //!
-//! A power failure, a lost lease or a leap of the clock excuses a cut at any later time, unless the program has
-//! left that node. A pause or a broken link does so only until later bytes have come back.
+//! A power failure, a lost lease or a leap of the clock excuses a cut at any later time, unless the program
+//! has left that node. A pause or a broken link does so only until later bytes have come back.
 
 use std::collections::BTreeMap;
 

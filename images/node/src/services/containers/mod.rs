@@ -409,8 +409,13 @@ impl Service for Containers {
         if !crate::service::CHECKS_INVARIANTS {
             return;
         }
-        self.scheduler.check_invariants();
         self.blobs.store.check_invariants();
+        // The simulator checks each state once, which takes much less time.
+        #[cfg(feature = "slicing")]
+        if self.slicer.is_enabled() {
+            return;
+        }
+        self.scheduler.check_invariants();
     }
 }
 

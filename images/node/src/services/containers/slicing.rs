@@ -16,8 +16,11 @@ use super::runs::{Run, RunId, limits_of};
 /// The age at which states are compared. By then every allowance of fuel and bandwidth is full again.
 const COMPARED_AT: Duration = Duration::from_secs(3_600);
 
+/// A program is restored less often for each such amount of its memory, because that takes longer.
+const RESTORED_BYTES: u64 = 32 << 10;
+
 /// One in so many parts with the chunks of a migration is damaged.
-const DAMAGES_EVERY: u64 = 100;
+const DAMAGES_EVERY: u64 = 50;
 
 /// Disturbs the programs of a node, once it is [enabled](Slicer::enable).
 #[derive(Debug, Default)]
@@ -122,8 +125,8 @@ impl FinalState {
 }
 
 impl Slicer {
-    /// Gives each slice random fuel, and restores a program after one in `restores_every` of its turns, which
-    /// must be above 1. Call it before a program starts.
+    /// Gives each slice random fuel, and restores a small program after one in `restores_every` of its turns,
+    /// which must be above 1. Call it before a program starts.
     pub fn enable(&mut self, seed: u64, restores_every: u64) {
         self.chance = Some((Prng::new(seed), restores_every));
     }
@@ -145,6 +148,10 @@ impl Slicer {
         self.report.ran.push(epoch);
         let most = (2 * usual) >> prng.below(u64::from(usual.ilog2()) + 2);
         prng.between(1, most)
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.chance.is_some()
     }
 
     pub(super) fn ignores_epochs(&self) -> bool {
@@ -197,9 +204,10 @@ impl Containers {
         let Some(run) = runs.get_mut(id) else { return };
         slicer.note_ending(run, now);
         tunnels.ignores_epochs = slicer.mutant == Some(ContainerMutant::ResetsAnyEpoch);
+        let weight = 1 + run.process.usage().memory_bytes / RESTORED_BYTES;
         // A copy has other marks of changed chunks.
         if run.is_leaving
-            || !slicer.chance.as_mut().is_some_and(|(prng, every)| prng.chance(1, *every))
+            || !slicer.chance.as_mut().is_some_and(|(prng, every)| prng.chance(1, *every * weight))
         {
             return;
         }

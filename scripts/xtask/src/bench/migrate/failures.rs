@@ -47,8 +47,8 @@ pub(super) fn measure(figures: &mut Figures, setup: &Setup) -> anyhow::Result<()
         format!(
             "churn.wasm with {} KiB moves to a random other node of 64 MiB; at each of the three nodes one \
              client has a CONNECT stream and one sends POST requests, {} ms after each answer; in every \
-             {KILL_EVERY}th migration the source, the target, the leader or the third node is killed in turn, \
-             at a random moment, and started again at once",
+             {KILL_EVERY}th migration the source, the target, the leader or the third node is killed in \
+             turn, at a random moment, and started again at once",
             SIZE.filled_kib,
             PAUSE.as_millis()
         ),
