@@ -31,9 +31,6 @@ pub const CONTAINER_STREAM_BUFFER_BYTES: usize = 4 * 1_024;
 /// A snapshot is given up if its client asks for no part for this long, because the program may be paused.
 pub const CONTAINER_SNAPSHOT_IDLE_MAX_MS: u64 = 2_000;
 
-/// The ports from this one on lead to containers. Outgoing connections use those below.
-pub const CONTAINER_FIRST_PORT: u16 = 61_440;
-
 /// A tunnel has at most so many bytes under way in each direction.
 pub const TUNNEL_WINDOW_BYTES: usize = 2 * CONTAINER_STREAM_BUFFER_BYTES;
 

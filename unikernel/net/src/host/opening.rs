@@ -6,7 +6,7 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::ops::RangeInclusive;
 
-use base::{Duration, Instant, limits};
+use base::{Duration, Instant};
 use smoltcp::wire::IpEndpoint;
 
 use super::connection::{Connection, Phase};
@@ -15,8 +15,8 @@ use crate::packet;
 
 /// A client that does not complete its handshake for this long makes room for others when there are too many.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(1);
-/// The local ports of outgoing connections (RFC 6335, section 6), except for those of containers.
-const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=limits::CONTAINER_FIRST_PORT - 1;
+/// The local ports of outgoing connections (RFC 6335, section 6).
+const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
 
 /// Why a connection cannot be opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
