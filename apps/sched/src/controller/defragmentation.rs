@@ -8,6 +8,7 @@ use alloc::boxed::Box;
 use base::LogIndex;
 
 use super::consolidation::{Consolidation, Moves};
+use super::moves::FAILURES_MAX;
 use super::placement::{Draft, siblings};
 use super::repacking::{SLICE_WORK, allowed};
 use crate::packing::{Mix, nodes_bound};
@@ -183,7 +184,9 @@ impl Eligibility {
     pub(super) fn of(state: &State, seat: &Seat) -> Option<Eligibility> {
         let container = state.containers().get(&seat.id.container)?;
         let replica = container.replicas.get(&seat.id.number)?;
-        let is_calm = container.update.is_none() && state.hindrance(replica).is_none();
+        let is_calm = container.update.is_none()
+            && state.hindrance(replica).is_none()
+            && replica.recent_failures(state.clock_ms()) < FAILURES_MAX;
         let settled_ms = replica.settled_ms.saturating_add(state.settings().settle_ms.into());
         (seat.role == Role::Resident && container.policy.is_movable && is_calm)
             .then_some(Eligibility { strategy: container.policy.strategy, settled_ms })

@@ -16,7 +16,7 @@ const DEPARTURES_MAX: usize = 4;
 /// The wait after a migration has failed. It doubles with each further failure …
 const RETRY_MS: u64 = 500;
 /// … and after so many, the replica counts as one that cannot move.
-const FAILURES_MAX: u16 = 5;
+pub(super) const FAILURES_MAX: u16 = 5;
 
 /// So many domains are tried for the first member of a cluster group that leaves.
 const DOMAINS_MAX: usize = 4;

@@ -233,8 +233,11 @@ fn whenever_the_target_is_lost_the_program_stays_or_has_moved() {
         let world = &mut World::with_three_nodes();
         start(world, "echo", &echo("", ""), json!({}));
         let mut client = Client::of(world, "echo");
-        let kill =
-            |world: &mut World, millis| (millis == lost_at).then(|| world.kill(4)).unwrap_or(());
+        let kill = |world: &mut World, millis| {
+            if millis == lost_at {
+                world.kill(4);
+            }
+        };
         let answer = client.migrate(world, ("echo", 4), 1, &kill);
         results.push(answer["result"] == "moved");
         if answer["result"] != "moved" {
