@@ -8,7 +8,7 @@ use base::limits::SCHED_SLICE_WORK_MAX;
 use crate::controller::pass::Pass;
 use crate::controller::slice::Slice;
 use crate::state::{Command, Outcome, Pending, State, Step};
-use crate::{Name, NodeKey, ReplicaId, status};
+use crate::{Epoch, Name, NodeKey, ReplicaId, status};
 
 /// A dry run ends after so much work.
 const WORK_MAX: usize = 32 * SCHED_SLICE_WORK_MAX;
@@ -29,42 +29,69 @@ pub struct DryRun {
     pub is_complete: bool,
 }
 
-/// Tries a command on a copy of the state.
-pub fn dry_run(state: &State, command: &Command) -> DryRun {
-    let mut state = state.clone();
-    let outcome = state.suppose(command);
-    let (steps, pending, stranded) = Default::default();
-    let mut run = DryRun { outcome, steps, pending, stranded, is_complete: true };
-    if run.outcome.is_ok() {
-        run.is_complete = run_ahead(&mut state, &mut run.steps);
-        let waiting = status::containers(&state).filter(|container| container.unplaced > 0);
-        run.pending = waiting.map(|it| (it.name, it.unplaced, it.pending)).collect();
-        let cordoned = state.nodes().values().filter(|node| node.is_cordoned);
-        run.stranded = cordoned.flat_map(|node| node.replicas.values().cloned()).collect();
-    }
-    run
+/// A dry run in progress, on its own copy of the state.
+#[derive(Debug)]
+pub struct Forecast {
+    state: State,
+    run: DryRun,
+    /// Replicas with later epochs are its own.
+    since: Epoch,
+    pass: Pass,
+    /// The number of steps before this pass.
+    steps_before: usize,
+    work: usize,
 }
 
-/// Returns whether the planner has come to rest.
-fn run_ahead(state: &mut State, steps: &mut Vec<Step>) -> bool {
-    // This is refused unless the cluster has never had a controller.
-    _ = state.suppose(&Command::Lead { node: NodeKey(0), boot: 0, previous: LogIndex(0) });
-    let (since, mut work) = (state.last_epoch(), 0);
-    loop {
-        let (mut pass, before) = (Pass::new(true), steps.len());
-        while !pass.is_over() {
-            let mut slice = Slice::new(state, state.clock_ms());
-            pass.advance(state, &mut slice);
-            work += slice.work + state.origins().len();
-            steps.extend_from_slice(&slice.steps);
-            let is_refused =
-                !slice.steps.is_empty() && !state.suppose_plan(slice.steps, slice.is_atomic);
-            if is_refused || work >= WORK_MAX {
-                return false;
-            }
-        }
-        if !state.suppose_progress(since) && steps.len() == before {
-            return true;
-        }
+impl Forecast {
+    /// Applies a command to a copy of the state.
+    pub fn new(mut state: State, command: &Command) -> Forecast {
+        let outcome = state.suppose(command);
+        // This is refused unless the cluster has never had a controller.
+        _ = state.suppose(&Command::Lead { node: NodeKey(0), boot: 0, previous: LogIndex(0) });
+        let (steps, pending, stranded) = Default::default();
+        let run = DryRun { outcome, steps, pending, stranded, is_complete: true };
+        let (since, pass) = (state.last_epoch(), Pass::new(true));
+        Forecast { state, run, since, pass, steps_before: 0, work: 0 }
     }
+
+    /// Plans one slice, as the controller would. Returns whether there is more to do.
+    pub fn advance(&mut self) -> bool {
+        let Forecast { state, run, pass, .. } = self;
+        if run.outcome.is_err() {
+            return false;
+        }
+        if pass.is_over() {
+            let has_planned =
+                run.steps.len() > core::mem::replace(&mut self.steps_before, run.steps.len());
+            *pass = Pass::new(true);
+            return state.suppose_progress(self.since) || has_planned;
+        }
+        let mut slice = Slice::new(state, state.clock_ms());
+        pass.advance(state, &mut slice);
+        self.work += slice.work + state.origins().len();
+        run.steps.extend_from_slice(&slice.steps);
+        let is_accepted =
+            slice.steps.is_empty() || state.suppose_plan(slice.steps, slice.is_atomic);
+        run.is_complete = is_accepted && self.work < WORK_MAX;
+        run.is_complete
+    }
+
+    /// The result, once there is nothing more to do.
+    pub fn finish(self) -> DryRun {
+        let Forecast { state, mut run, .. } = self;
+        if run.outcome.is_ok() {
+            let waiting = status::containers(&state).filter(|container| container.unplaced > 0);
+            run.pending = waiting.map(|it| (it.name, it.unplaced, it.pending)).collect();
+            let cordoned = state.nodes().values().filter(|node| node.is_cordoned);
+            run.stranded = cordoned.flat_map(|node| node.replicas.values().cloned()).collect();
+        }
+        run
+    }
+}
+
+/// A whole [`Forecast`] in one call, which can take as long as 32 slices of the controller.
+pub fn dry_run(state: &State, command: &Command) -> DryRun {
+    let mut forecast = Forecast::new(state.clone(), command);
+    while forecast.advance() {}
+    forecast.finish()
 }

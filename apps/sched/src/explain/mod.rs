@@ -12,7 +12,7 @@ use core::fmt;
 
 use base::limits::SCHED_SLICE_WORK_MAX;
 
-pub use forecast::{DryRun, dry_run};
+pub use forecast::{DryRun, Forecast, dry_run};
 pub use groups::{Domain, GroupStatus, group, groups};
 pub use nodes::{DrainStatus, ScarceImage, drain};
 

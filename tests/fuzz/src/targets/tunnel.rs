@@ -9,11 +9,11 @@ use crate::input::Input;
 
 pub(super) fn run(bytes: &[u8]) {
     let (mut input, mut now) = (Input::new(bytes), Instant::ORIGIN);
-    let mut end = if input.u8() % 2 == 0 { End::open(now) } else { End::new(now) };
+    let mut end = if input.below(2) == 0 { End::open(now) } else { End::new(now) };
     while !input.is_empty() && end.fate().is_none() {
         match input.below(8) {
             0 => _ = end.write(&[0; 9_000][..usize::from(input.u16()) % 9_000], input.u16().into()),
-            1 if input.u8() % 2 == 0 => end.close(),
+            1 if input.below(2) == 0 => end.close(),
             1 => end.abort_after_output(),
             2 => end.set_room(input.u16().into()),
             3 => now += Duration::from_millis(input.u16().into()),
@@ -41,7 +41,7 @@ fn receive(end: &mut End, input: &mut Input<'_>, now: Instant) {
     Segment { offset, acknowledged, window, data, ..Segment::default() }
         .write(&mut Writer::new(&mut bytes));
     bytes[0] = input.u8() % 40;
-    if input.u8() % 8 == 0 {
+    if input.below(8) == 0 {
         bytes = input.flip_bits(bytes);
     }
     if let Ok(segment) = Segment::read(&mut Reader::new(&bytes)) {

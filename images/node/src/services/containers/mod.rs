@@ -56,7 +56,7 @@ use migration::Migrations;
 use outbox::{Awaited, Outbox, Topic};
 pub use partition::ImageHardware;
 use programs::Programs;
-use requests::Pending;
+use requests::{DryRuns, Pending};
 use runs::{Order, Runs};
 use snapshots::Snapshots;
 use spans::Spans;
@@ -95,6 +95,7 @@ struct Containers {
     logs: Logs,
     snapshots: Snapshots,
     pending: BTreeMap<RequestId, Pending>,
+    dry_runs: DryRuns,
     /// The next program's random bytes are derived from it.
     secret: Digest,
     /// The calendar time at which the node's clock began.
@@ -144,6 +145,7 @@ impl Containers {
             logs: Logs::new(log_bytes),
             snapshots: Snapshots::new((*probe).clone(), *seed),
             pending: BTreeMap::new(),
+            dry_runs: DryRuns::default(),
             secret: Digest::of(&[&b"containers"[..], &hardware.entropy.to_le_bytes()].concat()),
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
             invalid_messages: 0,
@@ -254,6 +256,7 @@ impl Service for Containers {
 
     fn handle_cancel(&mut self, id: RequestId) {
         self.pending.remove(&id);
+        self.dry_runs.cancel(id);
         self.uploads.cancel(id, &mut self.blobs.store);
     }
 
@@ -293,6 +296,7 @@ impl Service for Containers {
         self.scheduler.handle_timeout(now);
         self.blobs.handle_timeout(now);
         self.answer_migrations(now);
+        self.advance_dry_run();
         self.tunnels.handle_timeout(now);
         self.instances.handle_timeout(&mut self.outbox, now);
         if self.can_begin_upload() {
@@ -306,8 +310,10 @@ impl Service for Containers {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let has_work =
-            self.can_start() || self.can_begin_upload() || !self.outbox.effects.is_empty();
+        let has_work = self.can_start()
+            || self.can_begin_upload()
+            || self.dry_runs.has_work()
+            || !self.outbox.effects.is_empty();
         Instant::earliest([
             has_work.then_some(Instant::ORIGIN),
             self.scheduler.poll_timeout(),

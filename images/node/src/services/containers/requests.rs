@@ -2,6 +2,7 @@
 
 mod changes;
 mod drain;
+mod dry_runs;
 mod migrate;
 
 use alloc::boxed::Box;
@@ -23,6 +24,7 @@ use super::outbox::{Awaited, Topic};
 use super::uploads::Stored;
 use super::{Containers, views};
 use crate::service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
+pub(super) use dry_runs::DryRuns;
 
 const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
 const NO_GROUP: ServiceError = ServiceError::new(ErrorCode::Absent, "no such group");
@@ -176,7 +178,10 @@ impl Containers {
             ("drain.get" | "drain.put" | "drain.delete", command) => {
                 return self.answer_drain(id, request, command, now);
             }
-            (_, Some(command)) => changes::dry_run(self.scheduler.state(), request, &command)?,
+            (_, Some(_)) => {
+                self.queue_dry_run(id, request);
+                return Ok(());
+            }
             (_, None) => self.query(request)?,
         };
         self.outbox.respond(id, response);

@@ -1,22 +1,14 @@
-//! The commands that requests stand for, and what they would do.
+//! The commands that requests stand for.
 
-use alloc::vec::Vec;
-
-use sched::spec::{Group, ImageReference, Settings, Specification};
-use sched::state::{Command, Effect, State};
-use sched::{Node, explain};
+use sched::spec::{Group, Settings, Specification};
+use sched::state::{Command, Effect};
 use shell::Record;
 
 use super::super::arguments::{self, invalid};
 use super::super::outbox::Awaited;
-use super::super::{Containers, instances, views};
-use super::{Pending, refused, report};
-use crate::service::{ErrorCode, Request, RequestId, Response, ServiceError};
-
-const TOO_FEW_NODES: ServiceError = ServiceError::new(
-    ErrorCode::Conflict,
-    "too few nodes have joined the scheduler for a dry run; they do with the first image, group or setting",
-);
+use super::super::{Containers, instances};
+use super::Pending;
+use crate::service::{Request, RequestId, ServiceError};
 
 /// The command of a request, if it follows from the request alone.
 pub(super) fn command(request: &Request) -> Result<Option<Command>, ServiceError> {
@@ -55,47 +47,6 @@ impl Containers {
         self.pending.insert(id, Pending::Change);
         self.outbox.propose(Awaited::Request(id), command.encode());
     }
-}
-
-pub(super) fn dry_run(
-    state: &State,
-    request: &Request,
-    command: &Command,
-) -> Result<Response, ServiceError> {
-    let (subject, run) = match (command, arguments::numbers(request)) {
-        (Command::PutContainer { name, specification }, [_, bytes @ (1..)]) => (
-            Some(name),
-            explain::dry_run(&with_image(state, &specification.image, bytes)?, command),
-        ),
-        (Command::PutContainer { name, .. }, _) => (Some(name), explain::dry_run(state, command)),
-        _ => (None, explain::dry_run(state, command)),
-    };
-    let result = describe(run.outcome.clone().map_err(refused)?);
-    Ok(report(views::explanations::dry_run(result, state, subject, &run)))
-}
-
-/// A copy of the state in which an image has been uploaded.
-fn with_image(state: &State, image: &ImageReference, bytes: u64) -> Result<State, ServiceError> {
-    let ImageReference::Pinned { name: Some(name), digest } = image.clone() else {
-        return Err(invalid("with image_bytes, the image must be NAME@sha256:HEX"));
-    };
-    let mut copy = state.clone();
-    let size_bytes = bytes.try_into().unwrap_or(u32::MAX);
-    copy.suppose(&Command::PutImage { name, digest, size_bytes, members: 1 }).map_err(refused)?;
-    for (&node, &Node { session, .. }) in state.nodes() {
-        if copy.resolve(image).is_none() {
-            let (view, images) = (copy.index(), [(digest, true)].into());
-            // That of a node that is down is refused.
-            _ = copy.suppose(&Command::Report {
-                node,
-                session,
-                view,
-                replicas: Vec::new(),
-                images,
-            });
-        }
-    }
-    copy.resolve(image).map(|_| copy).ok_or(TOO_FEW_NODES)
 }
 
 pub(super) fn describe(effect: Effect) -> Record {

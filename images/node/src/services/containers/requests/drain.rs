@@ -7,7 +7,7 @@ use sched::state::Command;
 
 use super::super::outbox::Awaited;
 use super::super::{Containers, arguments, views};
-use super::{changes, report};
+use super::report;
 use crate::service::{Effect, ErrorCode, Request, RequestId, ServiceError};
 use crate::services::mesh;
 
@@ -54,7 +54,10 @@ impl Containers {
             {
                 return Err(NOT_JOINED);
             }
-            Some(command) if is_dry_run == 1 => changes::dry_run(state, request, &command)?,
+            Some(_) if is_dry_run == 1 => {
+                self.queue_dry_run(id, request);
+                return Ok(());
+            }
             Some(command) => {
                 if closes == 1 {
                     self.tunnels.reset_anchors(opened_by);
