@@ -267,3 +267,8 @@ fn mesh_registry() {
 fn mesh_messages() {
     run("mesh_messages");
 }
+
+#[test]
+fn tunnel() {
+    run("tunnel");
+}

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use base::limits::{SCHED_BATCH_MAX, SCHED_SLICE_WORK_MAX};
+use base::limits::SCHED_BATCH_MAX;
 
 use super::admission::{Numbers, displace, use_reservation};
 use super::domains::{Demand, Domains};
@@ -199,7 +199,7 @@ impl<'a> Party<'a> {
             Some(Domains::rank(self.state.group(anchor.as_str())?, &demand, first?, slice))
         });
         self.members.truncate(SCHED_BATCH_MAX);
-        let allowance = SCHED_SLICE_WORK_MAX + 8 * self.members.len() * room.hosts().len();
+        let allowance = slice.work_max() + 8 * self.members.len() * room.hosts().len();
         for mode in MODES.into_iter().filter(|mode| self.may_help(*mode)) {
             let (mut order, end) = (self.order(mode), slice.work + allowance);
             let needs_room_for_all = !mode.skips && mode.effort != Effort::Displacing;

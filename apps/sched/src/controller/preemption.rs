@@ -8,16 +8,16 @@ use alloc::vec::Vec;
 use base::limits::SCHED_SLICE_WORK_MAX;
 
 use super::moves::{self, Mobility};
-use super::slice::{Allowed, Slice};
+use super::slice::{Allowed, Slice, WORK_PER_NODE};
 use crate::resources::{Load, MEMORY, STORAGE};
 use crate::room::{Host, Request, Room, Seat};
 use crate::state::{Container, Reason, Replica, Revision, Spot, State};
 use crate::{Name, NodeKey, ReplicaId};
 
-/// After so much work, the search settles for the best that it has …
-const WORK_ENOUGH: usize = 4 * SCHED_SLICE_WORK_MAX;
-/// … and after so much it gives up.
-const WORK_MAX: usize = 16 * SCHED_SLICE_WORK_MAX;
+/// The search settles for the best that it has after a slice's work, or up to so many in a large cluster …
+const SLICES_ENOUGH: usize = 4;
+/// … and gives up after so many times that.
+const PATIENCE: usize = 4;
 /// It tries so many further sets on a node after the greedy one.
 const SETS_PER_NODE: usize = 512;
 /// So often a victim whose room others have taken goes first in another attempt.
@@ -163,7 +163,9 @@ fn widest(room: &Room) -> Load {
 
 impl<'a> Search<'a> {
     fn is_exhausted(&self) -> bool {
-        self.slice.work - self.start >= if self.best.is_some() { WORK_ENOUGH } else { WORK_MAX }
+        let enough = (self.room.hosts().len() * WORK_PER_NODE)
+            .clamp(self.slice.work_max(), SLICES_ENOUGH * SCHED_SLICE_WORK_MAX);
+        self.slice.work - self.start >= if self.best.is_some() { enough } else { PATIENCE * enough }
     }
 
     fn beats_best(&self, cost: Cost) -> bool {
@@ -261,6 +263,8 @@ impl<'a> Search<'a> {
             let is_promising = self.beats_best(cost) && self.fits(host, &taken.minus(&rest[next]));
             if is_promising && !self.fits(host, &taken) {
                 let victim = &victims[next];
+                // Budgets count the other victims.
+                self.slice.work += usize::from(!victim.may_move) * chosen.len() / 2;
                 let stops = chosen.iter().map(|(at, _)| &victims[*at]).filter(|it| !it.may_move);
                 if victim.may_move
                     || self.may_stop(victim, &mut stops.map(|it| &it.seat.id), self.slice)
@@ -345,6 +349,7 @@ impl<'a> Search<'a> {
     ) -> Option<(Cost, Spot)> {
         for (at, victim) in set.iter().enumerate() {
             let id = &victim.seat.id;
+            plan.work += 4 + at / 2;
             let target = victim.may_move.then(|| moves::target(self.state, id, &|_| true, plan));
             cost = cost.with(victim, !matches!(target, Some(Ok(_))));
             if let Some(Ok(to)) = target {

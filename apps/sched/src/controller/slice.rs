@@ -11,6 +11,9 @@ use crate::room::{Host, Role, Seat};
 use crate::state::{Container, Pending, Phase, Reason, Replica, Revision, Spot, State, Step};
 use crate::{NodeKey, ReplicaId};
 
+/// A slice may take this much work for each node.
+pub(super) const WORK_PER_NODE: usize = 64;
+
 /// Which nodes may be chosen.
 pub(crate) type Allowed<'a> = &'a dyn Fn(&Host) -> bool;
 
@@ -57,16 +60,23 @@ impl Slice {
         }
     }
 
+    /// The work after which it ends. A real cluster gets the least: without KVM that takes about 15 ms, during
+    /// which the leader sends no heartbeats.
+    pub(crate) fn work_max(&self) -> usize {
+        (self.room.room.hosts().len() * WORK_PER_NODE)
+            .clamp(SCHED_SLICE_WORK_MAX / 4, SCHED_SLICE_WORK_MAX)
+    }
+
     /// A slice without a step is never full, so that even the largest container makes progress.
     pub(super) fn is_full(&self) -> bool {
         self.is_closed
             || self.steps.len() >= SCHED_BATCH_MAX
-            || (self.work >= SCHED_SLICE_WORK_MAX && !self.steps.is_empty())
+            || (self.work >= self.work_max() && !self.steps.is_empty())
     }
 
     /// Whether no further task may begin.
     pub(super) fn is_spent(&self) -> bool {
-        self.is_full() || self.work >= SCHED_SLICE_WORK_MAX
+        self.is_full() || self.work >= self.work_max()
     }
 
     /// A step that does not fit is found again in the next pass, which every plan leads to.

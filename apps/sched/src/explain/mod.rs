@@ -26,7 +26,7 @@ use crate::state::{Container, Move, Pending, Replica, Spot, State, Step};
 use crate::{Name, NodeKey, ReplicaId};
 
 /// An answer leaves out details once it has taken this much work.
-const WORK_MAX: usize = 16 * SCHED_SLICE_WORK_MAX;
+const WORK_MAX: usize = SCHED_SLICE_WORK_MAX;
 
 /// Where the replicas of a container stand.
 #[derive(Clone, PartialEq, Eq, Debug)]

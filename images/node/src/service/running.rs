@@ -291,7 +291,7 @@ mod tests {
         let error = saved(MOST + 1).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the state of state machine 9 has 262145 bytes, more than 262144"
+            "the state of state machine 9 has 393217 bytes, more than 393216"
         );
     }
 }
