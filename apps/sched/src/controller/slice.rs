@@ -60,8 +60,8 @@ impl Slice {
         }
     }
 
-    /// The work after which it ends. A real cluster gets the least: without KVM that takes about 15 ms, during
-    /// which the leader sends no heartbeats.
+    /// The work after which it ends. A real cluster gets the least: without KVM that takes about 15 ms,
+    /// during which the leader sends no heartbeats.
     pub(crate) fn work_max(&self) -> usize {
         (self.room.room.hosts().len() * WORK_PER_NODE)
             .clamp(SCHED_SLICE_WORK_MAX / 4, SCHED_SLICE_WORK_MAX)

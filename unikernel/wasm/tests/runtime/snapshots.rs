@@ -30,7 +30,7 @@ const PROGRESS: usize = 77;
 const DEPTH: usize = 89;
 const FRAMES: usize = 93;
 // And from its end.
-const PAGES: usize = 68;
+const PAGES: usize = 44;
 const SEGMENTS: usize = PAGES + 3;
 const TABLE: usize = SEGMENTS + 20;
 const GLOBALS: usize = TABLE + 24;
@@ -127,7 +127,7 @@ fn forged_fields_are_refused_by_name() {
     let word = |offset: usize| u32::from_le_bytes(*record[offset..].first_chunk().unwrap());
     let end = record.len();
     let cases = [
-        (4, 2, OtherVersion),
+        (4, 3, OtherVersion),
         (CODE_VERSION, 0, OtherVersion),
         (FINGERPRINT, 0, OtherVersion),
         (STATUS, 0, Inconsistent("status")),
@@ -167,7 +167,7 @@ fn a_forged_record_that_is_accepted_runs_like_any_state() {
     original.resume(&[]).unwrap();
     let record = original.save_state().unwrap();
     let mut accepted = 0;
-    for offset in STATUS..record.len() - 64 {
+    for offset in STATUS..record.len() - 40 {
         for byte in (0..32).chain([0x80, 0xff]) {
             let forged = forge(&record, offset, &[byte]);
             let Ok(mut copy) = restore(&mut original, &forged) else { continue };
