@@ -1,12 +1,14 @@
 //! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their owner.
 
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant, SortedMap};
 use bytes::Bytes;
-use sched::{Epoch, Name};
+use sched::state::{Command, Revision, State};
+use sched::{Epoch, Name, ReplicaId};
 
 use super::addresses;
 use super::outbox::{Awaited, Outbox};
@@ -42,7 +44,7 @@ impl Instances {
     pub(super) fn register(&mut self, run: &Run, now: Instant) {
         let Order { replica, epoch, origin, revision, .. } = &run.order;
         for (number, service) in (0..).zip(services(&replica.container, &revision.template.ports)) {
-            let (id, origin) = (format!("{}-{}", replica.number, origin.0), *origin);
+            let (id, origin) = (instance_id(replica, *origin), *origin);
             self.take((*epoch, number));
             self.instances.insert(
                 (*epoch, number),
@@ -117,6 +119,48 @@ impl Instances {
         if let Some(instance) = self.instances.get_mut(&listener) {
             self.timers.remove(&(core::mem::replace(&mut instance.due, due), listener));
             self.timers.insert((due, listener), ());
+        }
+    }
+}
+
+fn instance_id(replica: &ReplicaId, origin: Epoch) -> String {
+    format!("{}-{}", replica.number, origin.0)
+}
+
+/// The replicas that would be lost if a command ends sessions, each with its first epoch.
+///
+/// Their owners cannot remove their instances. Until the TTL does, a node that has just started would spend
+/// the tries of its first requests on them.
+pub(super) struct AtStake(Vec<(ReplicaId, Epoch, Rc<Revision>)>);
+
+impl AtStake {
+    pub(super) fn of(state: &State, command: &[u8]) -> AtStake {
+        let nodes = match Command::decode(command) {
+            Ok(Command::Join { node, .. }) => Vec::from([node]),
+            Ok(Command::Expire { sessions, .. }) => {
+                sessions.iter().map(|(node, _)| *node).collect()
+            }
+            _ => Vec::new(),
+        };
+        let mut replicas = Vec::new();
+        for seat in
+            nodes.iter().filter_map(|node| state.room().host(*node)).flat_map(|it| &it.seats)
+        {
+            let origin = state.replica(&seat.id).map(|replica| replica.origin);
+            replicas.extend(origin.map(|origin| (seat.id.clone(), origin, seat.revision.clone())));
+        }
+        AtStake(replicas)
+    }
+
+    /// Removes the instances of those that the state after the command lacks.
+    pub(super) fn remove_lost(self, state: &State, outbox: &mut Outbox) {
+        for (replica, origin, revision) in
+            self.0.iter().filter(|it| !state.origins().contains_key(&it.1))
+        {
+            let id = instance_id(replica, *origin);
+            for service in services(&replica.container, &revision.template.ports) {
+                call("lost.delete", [&service, &id, ""], Awaited::Nothing, outbox);
+            }
         }
     }
 }

@@ -49,7 +49,7 @@ use crate::service::{
 };
 pub(crate) use definition::DEFINITION;
 use fencing::Fences;
-use instances::Instances;
+use instances::{AtStake, Instances};
 use logs::{Excerpt, Logs};
 use memory::Memory;
 use migration::Migrations;
@@ -428,7 +428,13 @@ impl Service for Containers {
 impl StateMachine for Containers {
     fn apply(&mut self, command: &Bytes, at: Position) -> Bytes {
         self.is_state_changed = true;
-        encode_outcome(&self.scheduler.apply(command, at.index, at.clock_ms)).into()
+        let leads = self.leader == Some(self.id);
+        let at_stake = leads.then(|| AtStake::of(self.scheduler.state(), command));
+        let outcome = self.scheduler.apply(command, at.index, at.clock_ms);
+        if let Some(at_stake) = at_stake {
+            at_stake.remove_lost(self.scheduler.state(), &mut self.outbox);
+        }
+        encode_outcome(&outcome).into()
     }
 
     fn as_write(&self, command: &Bytes) -> Option<Write> {

@@ -84,8 +84,9 @@ fn parse(command: &str, arguments: Arguments<'_>) -> Result<(Command, Change), S
             Command::PutService { name, policy: TrafficPolicy::parse(body).map_err(invalid)? }
         }
         "service.delete" => Command::DeleteService { name },
-        // It has no route: containers send it.
+        // These have no routes: containers send them, and wait for no requests.
         "unused.delete" => Command::DeleteUnusedService { name },
+        "lost.delete" => Command::DeleteInstance { service: name, id: arguments.id()? },
         "instance.put" => {
             let (id, instance) = (arguments.id()?, ServiceInstance::parse(body).map_err(invalid)?);
             Command::PutInstance { service: name, id, instance }

@@ -265,6 +265,9 @@ fn connections_to_an_owner_are_reset_when_its_session_ends() {
     // The session ends long before the tunnel would give up.
     world.pass_ms(3_000);
     assert!(world.is_closed(client.connection));
+    // The leader has removed the instance before its TTL, so only the successor's is left.
+    let instances = get(world, "/v1/mesh/health/echo")["instances"].take();
+    assert_eq!(instances.as_array().unwrap().len(), 1, "{instances}");
 }
 
 #[test]
