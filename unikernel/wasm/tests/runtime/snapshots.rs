@@ -7,7 +7,7 @@ use crate::support::{begin, call, instance, module, send_chunks};
 
 /// `run` stops in an import, three calls deep, after it has changed every kind of state.
 const PROGRAM: &str = r#"(module (import "host" "wait" (func $wait))
-    (memory 1 4) (table 2 9 funcref) (elem (i32.const 0) $inner) (data (i32.const 0) "x") (data "passive")
+    (memory 1 4) (table 2 6 funcref) (elem (i32.const 0) $inner) (data (i32.const 0) "x") (data "passive")
     (global $count (mut i32) (i32.const 0)) (global i32 (i32.const 5))
     (global (mut funcref) (ref.func $inner))
     (func $inner (param i32) (result i32) call $wait (i32.load (local.get 0)))
@@ -148,7 +148,7 @@ fn forged_fields_are_refused_by_name() {
         (end - GLOBALS + 8, 6, Inconsistent("global")),
         (end - GLOBALS + 16, 5, Inconsistent("global")),
         (end - TABLE, 1, Inconsistent("table size")),
-        (end - TABLE, 10, Inconsistent("table size")),
+        (end - TABLE, 7, Inconsistent("table size")),
         (end - TABLE + 4, 5, Inconsistent("table element")),
         (end - SEGMENTS, 0, Inconsistent("segment")),
         (end - PAGES, 0, Inconsistent("memory size")),
