@@ -121,6 +121,7 @@ path = "../../../../{FOLDER}/src/bin/once/main.rs"
 base.path = "../../../../unikernel/base"
 crypto.path = "../../../../unikernel/crypto"
 libm = {{ version = "0.2", default-features = false, features = ["arch"] }}
+xxhash-rust = {{ version = "0.8", default-features = false, features = ["xxh64"] }}
 
 [lints.rust]
 unused = "allow"
