@@ -8,8 +8,9 @@
 //! | nothing | not used yet | it is created unless it exists, and may be formatted |
 //! | made | empty start | no node has formatted it yet: it may be formatted |
 //! | made | data | it is recorded as formatted |
-//! | formatted | anything | it must not be formatted |
-//! | made or formatted | missing | it is lost: the node does not start again |
+//! | formatted | data | it must not be formatted |
+//! | formatted | empty start | it is lost: the node does not start again |
+//! | made or formatted | missing | the same, unless the whole volume is missing |
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,10 +18,15 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use block::SECTOR_BYTES;
 use serde::{Deserialize, Serialize};
+use store::Table;
 
 use super::state::{self, Description};
-use crate::script;
+
+mod problem;
+
+pub use problem::Problem;
 
 /// The recorded state of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -49,11 +55,96 @@ pub fn path(description: &Description, node: u16) -> PathBuf {
     }
 }
 
+/// Why the disk of a node cannot be used, if it cannot. Nothing is changed, and the machine may be running.
+///
+/// # Errors
+/// If the recorded states cannot be read.
+pub fn problem(description: &Description, node: u16) -> anyhow::Result<Option<Problem>> {
+    Ok(problem_by(&load(Path::new(FILE))?, description, node))
+}
+
+fn problem_by(
+    known: &BTreeMap<u16, Known>,
+    description: &Description,
+    node: u16,
+) -> Option<Problem> {
+    if is_unmounted(known, description) {
+        return Some(Problem::Unmounted);
+    }
+    let (path, known) = (path(description, node), known.get(&node).copied());
+    let (found, front) = match read_front(&path) {
+        Ok(read) => read,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return known.map(|_| Problem::Missing);
+        }
+        Err(error) => return Some(Problem::Unreadable(error.to_string())),
+    };
+    let table = Table::find(&front);
+    if let Some(table) = table.as_ref().filter(|table| !is_of(table, description, node)) {
+        return Some(misplaced(table, description, node));
+    }
+    let bytes = u64::from(description.disk_mib) << 20;
+    let is_blank = front.iter().all(|byte| *byte == 0);
+    let is_formatted = known == Some(Known::Formatted);
+    let needed = table.as_ref().map_or(bytes, |table| table.disk_sectors * SECTOR_BYTES as u64);
+    if found == 0 {
+        // Without a record, its creation was interrupted.
+        known.map(|_| Problem::Empty)
+    } else if is_formatted && is_blank {
+        Some(Problem::Empty)
+    } else if known.is_some() && found < needed {
+        Some(Problem::Truncated(found))
+    } else if found != bytes {
+        Some(Problem::WrongSize(found))
+    } else if is_formatted && table.is_none() && !front.starts_with(MAGIC) {
+        Some(Problem::OtherData)
+    } else {
+        let opened = File::options().write(true).open(&path);
+        opened.err().map(|error| Problem::ReadOnly(error.to_string()))
+    }
+}
+
+/// Whether the folder of `--disk-dir` is missing, or has none of the disks that were made in it.
+fn is_unmounted(known: &BTreeMap<u16, Known>, description: &Description) -> bool {
+    let Some(folder) = &description.disk_dir else { return false };
+    let is_gone = |node: &u16| matches!(path(description, *node).try_exists(), Ok(false));
+    matches!(folder.try_exists(), Ok(false)) || (!known.is_empty() && known.keys().all(is_gone))
+}
+
+/// The size of a disk, and the sectors that name its owner.
+fn read_front(path: &Path) -> std::io::Result<(u64, Vec<u8>)> {
+    let (file, mut front) = (File::open(path)?, Vec::new());
+    let bytes = file.metadata()?.len();
+    file.take(Table::FRONT_SECTORS * SECTOR_BYTES as u64).read_to_end(&mut front)?;
+    Ok((bytes, front))
+}
+
+fn is_of(table: &Table, description: &Description, node: u16) -> bool {
+    u64::from_str_radix(&description.id, 16) == Ok(table.cluster.0) && table.node.get() == node
+}
+
+/// The problem of a node in whose place is the disk with this table.
+fn misplaced(table: &Table, description: &Description, node: u16) -> Problem {
+    let owner = table.node.get();
+    if !is_of(table, description, owner) {
+        return Problem::Foreign(table.cluster);
+    }
+    let is_own = |path: &PathBuf| {
+        let table = read_front(path).ok().and_then(|(_, front)| Table::find(&front));
+        table.is_some_and(|table| is_of(&table, description, node))
+    };
+    let own = description.node_numbers().map(|other| path(description, other)).find(is_own);
+    Problem::Swapped { owner, own }
+}
+
 /// Creates a node's disk unless it exists.
 ///
 /// # Errors
-/// If that fails, the disk has the wrong size, or an earlier one is lost.
+/// If that fails, or the disk has a [`problem`].
 pub fn prepare(description: &Description, node: u16) -> anyhow::Result<Format> {
+    if let Some(problem) = problem(description, node)? {
+        anyhow::bail!(problem.explain(description, node));
+    }
     prepare_by(Path::new(FILE), description, node)
 }
 
@@ -63,18 +154,6 @@ fn prepare_by(file: &Path, description: &Description, node: u16) -> anyhow::Resu
     if before.is_none() {
         make(&path, description)?;
     }
-    let found = match fs::metadata(&path) {
-        Ok(found) => found.len(),
-        Err(error) if error.kind() == ErrorKind::NotFound => anyhow::bail!(lost(&path, node)),
-        Err(error) => return Err(error).with_context(|| format!("{}", path.display())),
-    };
-    let bytes = u64::from(description.disk_mib) << 20;
-    anyhow::ensure!(
-        found == bytes,
-        "{} has {found} bytes instead of {bytes}; if a change of its size was interrupted, run '{}' again",
-        path.display(),
-        script::on_this_cluster(&format!("up --disk-size {}", found >> 20))
-    );
     let after = match before {
         None => Known::Made,
         Some(Known::Made) if is_formatted(&path)? => Known::Formatted,
@@ -91,7 +170,7 @@ fn prepare_by(file: &Path, description: &Description, node: u16) -> anyhow::Resu
 }
 
 /// Enlarges all disks while their machines are off. If it is interrupted it can be repeated. Missing disks
-/// are left to [`prepare`].
+/// are left to [`problem`].
 ///
 /// # Errors
 /// If that fails, or a disk has neither the old nor the new size.
@@ -133,30 +212,6 @@ fn make(path: &Path, description: &Description) -> anyhow::Result<()> {
     }
 }
 
-fn lost(path: &Path, node: u16) -> String {
-    format!(
-        "the disk of node {node} is missing ({}). The node has lost its votes and acknowledged writes and \
-         must not rejoin; replace it: '{}', then '{}'",
-        path.display(),
-        script::on_this_cluster(&format!("remove {node}")),
-        script::on_this_cluster("add")
-    )
-}
-
-/// The nodes whose disks are lost, each with an explanation.
-///
-/// # Errors
-/// If the recorded states cannot be read.
-pub fn all_lost(description: &Description) -> anyhow::Result<BTreeMap<u16, String>> {
-    let known = load(Path::new(FILE))?;
-    let lost = |node: u16| {
-        let path = path(description, node);
-        let is_lost = known.contains_key(&node) && !path.exists();
-        is_lost.then(|| (node, lost(&path, node)))
-    };
-    Ok(description.node_numbers().filter_map(lost).collect())
-}
-
 /// Records which disks have been formatted.
 ///
 /// # Errors
@@ -169,7 +224,7 @@ fn note_formatted_by(file: &Path, description: &Description) -> anyhow::Result<(
     let mut known = load(file)?;
     let before = known.clone();
     for (node, known) in &mut known {
-        // Missing and unreadable disks are reported by `prepare`.
+        // Missing and unreadable disks are reported by `problem`.
         if is_formatted(&path(description, *node)).unwrap_or(false) {
             *known = Known::Formatted;
         }
@@ -188,6 +243,8 @@ pub fn forget(node: u16) -> anyhow::Result<()> {
     save(file, &known)
 }
 
+/// The first bytes of a disk in any format. A node explains those that it does not support.
+const MAGIC: &[u8] = b"COTERIE\0";
 /// The superblock and its copy, which formatting writes last.
 const FRONT_BYTES: usize = 2 * 512;
 
@@ -214,113 +271,4 @@ fn save(file: &Path, known: &BTreeMap<u16, Known>) -> anyhow::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A cluster's folder, gone when the test is over.
-    struct Scene {
-        folder: PathBuf,
-        register: PathBuf,
-        description: Description,
-    }
-
-    impl Drop for Scene {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.folder);
-        }
-    }
-
-    impl Scene {
-        fn new(name: &str) -> Scene {
-            let folder = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
-            fs::create_dir_all(&folder).unwrap();
-            let description = Description {
-                disk_mib: 1,
-                disk_dir: Some(folder.clone()),
-                ..Description::example(name)
-            };
-            Scene { register: folder.join(FILE), folder, description }
-        }
-
-        fn prepare(&self) -> anyhow::Result<Format> {
-            prepare_by(&self.register, &self.description, 1)
-        }
-
-        fn disk(&self) -> PathBuf {
-            path(&self.description, 1)
-        }
-
-        /// What a node does.
-        fn format(&self) {
-            let mut bytes = fs::read(self.disk()).unwrap();
-            bytes[..4].copy_from_slice(b"ours");
-            fs::write(self.disk(), bytes).unwrap();
-        }
-    }
-
-    #[test]
-    fn a_disk_is_made_and_formatted_once() {
-        let scene = Scene::new("disk-once");
-        assert_eq!(scene.prepare().unwrap(), Format::Allowed);
-        assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
-        assert_eq!(scene.prepare().unwrap(), Format::Allowed, "its machine has not got that far");
-        scene.format();
-        assert_eq!(scene.prepare().unwrap(), Format::Forbidden);
-        // An empty one in its place is none that is new.
-        File::create(scene.disk()).unwrap().set_len(1 << 20).unwrap();
-        assert_eq!(scene.prepare().unwrap(), Format::Forbidden);
-    }
-
-    #[test]
-    fn a_disk_that_is_gone_is_not_made_again() {
-        let scene = Scene::new("disk-gone");
-        scene.prepare().unwrap();
-        // The launcher was interrupted: it has not seen that the disk was formatted.
-        scene.format();
-        fs::remove_file(scene.disk()).unwrap();
-        for _ in 0..2 {
-            let error = scene.prepare().unwrap_err().to_string();
-            assert!(error.contains("must not rejoin"), "{error}");
-        }
-        assert!(!scene.disk().exists());
-        // What was seen is written down, and outlives the disk.
-        let scene = Scene::new("disk-noted");
-        scene.prepare().unwrap();
-        scene.format();
-        note_formatted_by(&scene.register, &scene.description).unwrap();
-        File::create(scene.disk()).unwrap().set_len(1 << 20).unwrap();
-        assert_eq!(scene.prepare().unwrap(), Format::Forbidden);
-    }
-
-    #[test]
-    fn disks_grow_also_after_an_interruption_and_never_shrink() {
-        let mut scene = Scene::new("disk-grown");
-        enlarge(&scene.description, 2).unwrap();
-        assert!(!scene.disk().exists(), "it is made when it is needed");
-        scene.prepare().unwrap();
-        scene.format();
-        for _ in 0..2 {
-            enlarge(&scene.description, 2).unwrap();
-            assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 2 << 20);
-            assert!(scene.prepare().is_err(), "the description is still to be written");
-        }
-        scene.description.disk_mib = 2;
-        assert_eq!(scene.prepare().unwrap(), Format::Forbidden, "it is the same disk");
-        scene.description.disk_mib = 4;
-        assert!(
-            enlarge(&scene.description, 8).unwrap_err().to_string().contains("was not changed")
-        );
-        assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 2 << 20);
-    }
-
-    /// Wherever the launcher is interrupted before a machine has had the disk, the disk is as good as new.
-    #[test]
-    fn a_disk_that_was_never_formatted_is_not_refused() {
-        let scene = Scene::new("disk-begun");
-        File::create(scene.disk()).unwrap();
-        assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it had no length yet");
-        fs::remove_file(&scene.register).unwrap();
-        assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it was not written down yet");
-        assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
-    }
-}
+mod tests;

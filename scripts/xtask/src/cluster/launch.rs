@@ -16,9 +16,9 @@ use super::{
 use crate::{clock, interrupt, script};
 
 /// How long nodes may take until they serve.
-const SERVES_WITHIN: Duration = Duration::from_secs(120);
+pub(super) const SERVES_WITHIN: Duration = Duration::from_secs(120);
 /// Timeout of one request to a node.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Progress is reported after this time.
 const QUIET_FOR: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,9 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     fs::create_dir_all(machine::node_folder(node))?;
     moved::ensure_image(description)?;
     let format = disks::prepare(description, node)?;
-    ports::check(description, node)?;
+    // It may not exist.
+    let _ = fs::remove_file(machine::start_failure(node));
+    ports::check(description, node).map_err(|error| note_failure(node, error))?;
     mesh::port::claim(description, node)?;
     supervisor::reload(Some(node))?;
     let tap = network::tap(description, node)?;
@@ -50,22 +52,28 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     process::start(&mut command, &machine::node_folder(node).join("qemu.log"))
 }
 
-/// Starts the network and all stopped machines, except nodes whose disks are lost.
+/// Starts the network and the supervisor, unless they are running.
 ///
 /// # Errors
 /// If one cannot be started.
-pub fn start_all(description: &Description) -> anyhow::Result<Vec<(u16, Child)>> {
+pub fn start_network(description: &Description) -> anyhow::Result<()> {
     // A machine listens on the sockets in its folder.
     for node in description.node_numbers() {
         fs::create_dir_all(machine::node_folder(node))?;
     }
     network::start(description)?;
-    supervisor::reload(None)?;
+    supervisor::reload(None)
+}
+
+/// Starts the network and all stopped machines.
+///
+/// # Errors
+/// If one cannot be started.
+pub fn start_all(description: &Description) -> anyhow::Result<Vec<(u16, Child)>> {
+    start_network(description)?;
     let running = process::running(Path::new("."));
-    let lost = disks::all_lost(description)?;
     let stopped =
         description.node_numbers().filter(|node| !running.contains_key(&Role::Node(*node)));
-    let stopped = stopped.filter(|node| !lost.contains_key(node));
     let mut children = Vec::new();
     for node in stopped {
         interrupt::check()?;
@@ -118,10 +126,21 @@ pub fn wait_until_serving(
 pub fn check_machines(children: &mut [(u16, Child)]) -> anyhow::Result<()> {
     for (node, child) in children {
         if let Some(status) = child.try_wait()? {
-            anyhow::bail!("node {node} stopped ({status}): {}", last_log_line(*node));
+            let line = last_log_line(*node);
+            return Err(note_failure(
+                *node,
+                anyhow::anyhow!("node {node} stopped ({status}): {line}"),
+            ));
         }
     }
     Ok(())
+}
+
+/// Keeps the reason why a node did not start, for `status`.
+fn note_failure(node: u16, error: anyhow::Error) -> anyhow::Error {
+    // The reason may well be a full disk.
+    let _ = fs::write(machine::start_failure(node), format!("{error:#}"));
+    error
 }
 
 /// The last line of a node's log, or of QEMU's if the node has printed nothing since its start.

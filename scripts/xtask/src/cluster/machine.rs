@@ -34,6 +34,11 @@ pub fn serial_log(node: u16) -> PathBuf {
     node_folder(node).join("serial.log")
 }
 
+/// The file that says why the last start of a node has failed, if it has.
+pub fn start_failure(node: u16) -> PathBuf {
+    node_folder(node).join("start-failure")
+}
+
 /// The QMP socket of a node's machine.
 pub fn qmp_socket(node: u16) -> PathBuf {
     node_folder(node).join("qmp.sock")

@@ -4,6 +4,7 @@ pub mod accel;
 mod allowed;
 mod api;
 mod append;
+mod boot;
 pub mod client;
 mod command_line;
 mod config;
@@ -23,6 +24,8 @@ mod places;
 mod ports;
 pub mod process;
 pub mod qmp;
+mod removal;
+mod roster;
 mod serial_log;
 pub mod state;
 pub mod status;
@@ -212,6 +215,9 @@ fn start(folder: Folder, node: &str) -> anyhow::Result<()> {
     let (_folder, description) = change(folder)?;
     let node = description.parse_node(node)?;
     interrupt::watch()?;
+    if let Some(problem) = disks::problem(&description, node)?.filter(|_| !is_running(node)) {
+        anyhow::bail!(problem.explain(&description, node));
+    }
     network::start(&description)?;
     let mut children = [(node, launch::start_node(&description, node)?)];
     // It can only serve if a majority is running, so it is enough that it answers.
@@ -221,9 +227,8 @@ fn start(folder: Folder, node: &str) -> anyhow::Result<()> {
             launch::kill_nodes([node].into_iter())?;
             return Err(interrupted);
         }
-        if let Some(status) = children[0].1.try_wait()? {
-            anyhow::bail!("node {node} stopped ({status}): {}", launch::last_log_line(node));
-        }
+        launch::check_machines(&mut children)?;
+        paused::check(node)?;
         if client::raft_status(description.http_port(node)).is_ok() {
             disks::note_formatted(&description)?;
             break;

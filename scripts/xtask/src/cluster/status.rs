@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::process::{self, Role};
 use super::state::Description;
-use super::{client, mesh, paused};
+use super::{client, disks, machine, mesh, paused};
 
 /// The status of a node.
 #[derive(Clone, Debug)]
@@ -24,6 +24,66 @@ pub struct NodeStatus {
     pub reason: Option<String>,
     /// Its Raft status, if it answers.
     pub raft: Option<Value>,
+    /// Whether it is of use to the cluster.
+    pub health: Health,
+}
+
+/// Whether a node is of use to the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Health {
+    /// What a node says of itself in `raft status`; or `unreachable`, `paused`, `stopped` or `cannot_start`.
+    pub name: String,
+    /// Why it is not healthy.
+    pub reason: Option<String>,
+}
+
+impl Health {
+    /// A health other than `healthy`.
+    pub(super) fn new(name: &str, reason: impl Into<String>) -> Health {
+        Health { name: name.into(), reason: Some(reason.into()) }
+    }
+
+    /// According to a node's Raft status. For earlier versions it is derived from the other fields.
+    pub(super) fn of_raft(raft: &Value) -> Health {
+        let text = |field: &str| raft[field].as_str().map(String::from);
+        match (raft["membership"].as_str(), text("health")) {
+            (Some("rejected"), name) if name.as_deref() != Some("rejected") => {
+                Health::new("rejected", "it has lost state, and the other members refuse it")
+            }
+            (_, Some(name)) => Health { name, reason: text("health_reason") },
+            (Some("removed"), _) => Health::new("removed", "it is no longer a member"),
+            (Some("joining"), _) => Health { name: "joining".into(), reason: text("joining") },
+            _ if raft["damage"].is_string() => {
+                Health { name: "stuck".into(), reason: text("damage") }
+            }
+            _ if raft["leader"].is_null() => Health::new("isolated", "it knows no leader"),
+            (Some("learner"), _) => Health::new("catching_up", "it does not vote yet"),
+            _ => Health { name: "healthy".into(), reason: None },
+        }
+    }
+
+    /// Of a node whose machine is off.
+    fn of_stopped(description: &Description, node: u16) -> Health {
+        match disks::problem(description, node) {
+            Ok(Some(problem)) => Health::new("cannot_start", problem.explain(description, node)),
+            Err(error) => Health::new("cannot_start", format!("{error:#}")),
+            Ok(None) => match std::fs::read_to_string(machine::start_failure(node)) {
+                Ok(reason) => Health::new("cannot_start", format!("at the last attempt, {reason}")),
+                Err(_) => Health { name: "stopped".into(), reason: None },
+            },
+        }
+    }
+
+    /// The health of a node in a line.
+    pub(super) fn sentence(&self, node: u16) -> String {
+        let reason = self.reason.as_deref();
+        let what = match self.name.as_str() {
+            "paused" => return format!("node {node} is {}", reason.unwrap_or("paused")),
+            "cannot_start" => "cannot start".into(),
+            name => format!("is {}", name.replace('_', " ")),
+        };
+        format!("node {node} {what}{}", reason.map(|text| format!(": {text}")).unwrap_or_default())
+    }
 }
 
 /// The processes of a cluster, also if it belongs to another user.
@@ -52,14 +112,23 @@ pub fn of_one(description: &Description, node: u16) -> NodeStatus {
 
 fn of_node(description: &Description, node: u16, running: &BTreeMap<Role, Pid>) -> NodeStatus {
     let Some(pid) = running.get(&Role::Node(node)).copied() else {
-        return NodeStatus { node, state: "stopped", pid: None, reason: None, raft: None };
+        let health = Health::of_stopped(description, node);
+        return NodeStatus { node, state: "stopped", pid: None, reason: None, raft: None, health };
     };
     if let Some(cause) = paused::cause(node) {
-        let reason = Some(cause.describe(node));
-        return NodeStatus { node, state: "paused", pid: Some(pid), reason, raft: None };
+        let health = Health::new("paused", cause.describe(node));
+        let reason = health.reason.clone();
+        return NodeStatus { node, state: "paused", pid: Some(pid), reason, raft: None, health };
     }
-    let raft = client::raft_status(description.http_port(node)).ok();
-    NodeStatus { node, state: "running", pid: Some(pid), reason: None, raft }
+    let raft = client::raft_status(description.http_port(node));
+    let health = match raft.as_ref().map_err(ToString::to_string) {
+        Ok(raft) => Health::of_raft(raft),
+        Err(text) if text.contains("reading its disk") => {
+            Health::new("starting", "it reads its disk")
+        }
+        Err(text) => Health::new("unreachable", text),
+    };
+    NodeStatus { node, state: "running", pid: Some(pid), reason: None, raft: raft.ok(), health }
 }
 
 /// How long a node may take to answer whether the cluster serves.
@@ -100,6 +169,8 @@ pub fn node_to_json(description: &Description, status: &NodeStatus) -> Value {
         "http": format!("127.0.0.1:{}", description.http_port(status.node)),
         "mesh": mesh_address(description, status.node),
         "reason": status.reason,
+        "health": status.health.name,
+        "health_reason": status.health.reason,
         "raft": status.raft,
     })
 }
@@ -118,7 +189,8 @@ pub fn leader(nodes: &[NodeStatus]) -> Option<u16> {
 /// The status as a table.
 pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
     let mut rows = vec![
-        ["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "MESH"].map(String::from),
+        ["NODE", "STATE", "ROLE", "TERM", "COMMIT", "REDIS", "HTTP", "MESH", "HEALTH"]
+            .map(String::from),
     ];
     for status in nodes {
         let of = |field: &str| match status.raft.as_ref().map(|raft| &raft[field]) {
@@ -139,11 +211,11 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             format!("127.0.0.1:{}", description.resp_port(status.node)),
             format!("127.0.0.1:{}", description.http_port(status.node)),
             mesh_address(description, status.node).unwrap_or_else(|| "-".into()),
+            status.health.name.clone(),
         ]);
     }
-    let reasons = nodes.iter().filter_map(|status| {
-        status.reason.as_ref().map(|reason| format!("node {} is {reason}\n", status.node))
-    });
+    let unwell = nodes.iter().filter(|status| status.health.reason.is_some());
+    let reasons = unwell.map(|status| status.health.sentence(status.node) + "\n");
     align(&rows) + &reasons.collect::<String>()
 }
 

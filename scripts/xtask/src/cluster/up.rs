@@ -12,7 +12,8 @@ use serde::Deserialize;
 use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use super::{
-    accel, config, disks, keys, launch, mesh, moved, paused, ports, status, supervisor, tracing,
+    accel, boot, config, disks, keys, mesh, moved, paused, ports, removal, status, supervisor,
+    tracing,
 };
 use crate::{image, interrupt, script};
 
@@ -162,7 +163,7 @@ fn within<T: PartialOrd>(
     if range.contains(&value) { Ok(value) } else { Err(rule()) }
 }
 
-/// Starts a cluster, waits until it serves, and prints its addresses.
+/// Starts every node that can start, waits until the cluster serves, and prints its addresses.
 pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     let mut folder = folder;
     folder.lock()?;
@@ -176,6 +177,7 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     let before = process::running(Path::new("."));
     let mut running: Vec<_> =
         description.node_numbers().filter(|node| before.contains_key(&Role::Node(*node))).collect();
+    boot::check_volume(&description, &running)?;
     paused::recover(&description, &mut running)?;
     if running.len() == description.nodes.len() {
         writeln!(std::io::stdout(), "cluster '{}' is already running", description.name)?;
@@ -193,19 +195,15 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
         change_stopped(&folder, known, &description, running.is_empty())?;
     }
     mesh::warn_of_busy_ports(&description);
-    if let Err(error) = boot(&description) {
-        // Only the machines that were started now are stopped.
-        let started = description.node_numbers().filter(|node| !running.contains(node));
-        launch::kill_nodes(started)?;
-        if running.is_empty() {
-            launch::stop_all(&description)?;
-        }
-        return Err(error);
+    let outcome = boot::boot(&description, &running)?;
+    if outcome.have_options_worked {
+        // They also apply to nodes that are started or added later.
+        folder.save(&description)?;
     }
-    // Nodes that are started or added later get the options that have worked.
-    folder.save(&description)?;
+    let first = outcome.first_serving?;
+    let mut description = description;
+    removal::catch_up(&folder, &mut description)?;
     write!(std::io::stdout(), "{}", status::to_table(&description, &status::of(&description)))?;
-    let first = description.node_numbers().next().unwrap_or(1);
     let port = description.resp_port(first);
     writeln!(std::io::stdout(), "\nTry: redis-cli -p {port} set greeting hello")?;
     let shell = script::on_this_cluster(&format!("shell {first}"));
@@ -255,16 +253,6 @@ fn enlarge_disks(folder: &Folder, known: Description, disk_mib: u32) -> anyhow::
     folder.save(&Description { disk_mib, ..known })?;
     writeln!(std::io::stdout(), "enlarged the disks from {before} to {disk_mib} MiB")?;
     Ok(())
-}
-
-fn boot(description: &Description) -> anyhow::Result<()> {
-    let mut children = launch::start_all(description)?;
-    let lost = disks::all_lost(description)?;
-    lost.values().for_each(|sentence| eprintln!("{sentence}"));
-    let nodes: Vec<_> =
-        description.node_numbers().filter(|node| !lost.contains_key(node)).collect();
-    launch::wait_until_serving(description, &nodes, &mut children)?;
-    disks::note_formatted(description)
 }
 
 /// The description of an existing cluster with new options. Only some of them can change.

@@ -1,0 +1,243 @@
+//! The work of `up`: starts every node that can start, explains each one that cannot, and waits until the
+//! others serve or it is clear that they will not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Child;
+use std::time::Duration;
+
+use super::disks::{self, Problem};
+use super::launch::{self, Progress, REQUEST_TIMEOUT, SERVES_WITHIN};
+use super::roster::{self, Roster};
+use super::state::Description;
+use super::{client, is_running, moved, paused, status};
+use crate::{interrupt, script};
+
+/// How long a node may be isolated or stuck while the cluster serves, before nobody waits for it.
+const UNWELL_MAX: Duration = Duration::from_secs(10);
+/// How often all nodes that do not serve yet are examined.
+const EXAMINE_EVERY: Duration = Duration::from_secs(1);
+
+/// What came of starting the nodes.
+pub(super) struct Outcome {
+    /// The first node that serves, or why none does.
+    pub(super) first_serving: anyhow::Result<u16>,
+    /// False if machines were started, and all of them have stopped: their options may be the reason.
+    pub(super) have_options_worked: bool,
+}
+
+/// Checks that the volume with the disks is mounted, if any node has to be started.
+///
+/// # Errors
+/// If it is not.
+pub(super) fn check_volume(description: &Description, running: &[u16]) -> anyhow::Result<()> {
+    let Some(node) = description.node_numbers().find(|node| !running.contains(node)) else {
+        return Ok(());
+    };
+    match disks::problem(description, node)? {
+        Some(problem @ Problem::Unmounted) => anyhow::bail!(problem.explain(description, node)),
+        _ => Ok(()),
+    }
+}
+
+/// Starts the nodes that are not `running`, and waits for all. Healthy nodes keep running even if the cluster
+/// does not serve.
+///
+/// # Errors
+/// On an interrupt, or a failure that concerns all nodes. The machines that were started are then stopped.
+pub(super) fn boot(description: &Description, running: &[u16]) -> anyhow::Result<Outcome> {
+    let mut boot = Boot {
+        description,
+        children: BTreeMap::new(),
+        waiting: running.iter().copied().collect(),
+        serving: BTreeSet::new(),
+        bad_disks: BTreeSet::new(),
+        unwell_since: BTreeMap::new(),
+        progress: Progress::new(),
+    };
+    let result = boot.start().and_then(|()| boot.wait());
+    if result.is_err() {
+        launch::kill_nodes(boot.children.keys().copied())?;
+    }
+    let is_any_running = description.node_numbers().any(is_running);
+    if !is_any_running {
+        launch::stop_all(description)?;
+    }
+    result?;
+    disks::note_formatted(description)?;
+    let has_survivor = boot.children.keys().copied().any(is_running);
+    Ok(Outcome {
+        first_serving: boot.serving.first().copied().ok_or_else(|| boot.failure()),
+        have_options_worked: has_survivor || (boot.children.is_empty() && is_any_running),
+    })
+}
+
+struct Boot<'a> {
+    description: &'a Description,
+    /// The machines that were started.
+    children: BTreeMap<u16, [(u16, Child); 1]>,
+    /// The nodes that run, and may yet serve.
+    waiting: BTreeSet<u16>,
+    serving: BTreeSet<u16>,
+    /// The nodes whose disks cannot be used.
+    bad_disks: BTreeSet<u16>,
+    /// Since when nodes have been isolated or stuck while the cluster serves.
+    unwell_since: BTreeMap<u16, Duration>,
+    progress: Progress,
+}
+
+impl Boot<'_> {
+    fn start(&mut self) -> anyhow::Result<()> {
+        let description = self.description;
+        let (mut problems, mut startable) = (BTreeMap::new(), Vec::new());
+        for node in description.node_numbers().filter(|node| !self.waiting.contains(node)) {
+            match disks::problem(description, node)? {
+                Some(problem) => drop(problems.insert(node, problem)),
+                None => startable.push(node),
+            }
+        }
+        self.bad_disks = problems.keys().copied().collect();
+        for (node, problem) in &problems {
+            // Replacing a node takes a majority.
+            match self.has_enough_disks() || !problem.is_lost() {
+                true => eprintln!("{}", problem.explain(description, *node)),
+                false => eprintln!("{}", problem.describe(description, *node)),
+            }
+        }
+        if !startable.is_empty() {
+            moved::ensure_image(description)?;
+        }
+        launch::start_network(description)?;
+        for node in startable {
+            interrupt::check()?;
+            match launch::start_node(description, node) {
+                Ok(child) => {
+                    self.children.insert(node, [(node, child)]);
+                    self.waiting.insert(node);
+                }
+                Err(error) => eprintln!("node {node} cannot start: {error:#}"),
+            }
+        }
+        Ok(())
+    }
+
+    fn has_enough_disks(&self) -> bool {
+        roster::is_majority(&self.description.nodes, |node| !self.bad_disks.contains(&node))
+    }
+
+    /// Waits until each node serves or is given up, or the rest cannot be a majority.
+    fn wait(&mut self) -> anyhow::Result<()> {
+        let (mut examined_at, mut last) = (self.progress.elapsed(), 0);
+        while let Some(next) = self.waiting.range(last + 1..).chain(&self.waiting).next().copied() {
+            interrupt::check()?;
+            last = next;
+            // One node at a time, to leave the processor to the machines.
+            let is_hopeless = self.is_hopeless();
+            if !is_hopeless && client::serves(self.description.resp_port(next), REQUEST_TIMEOUT) {
+                self.waiting.remove(&next);
+                self.serving.insert(next);
+                continue;
+            }
+            let is_due = self.progress.elapsed() - examined_at >= EXAMINE_EVERY;
+            for node in self.waiting.clone() {
+                if let Err(error) = self.examine(node, is_due, node == next) {
+                    eprintln!("{error:#}");
+                    self.waiting.remove(&node);
+                }
+            }
+            if is_due {
+                examined_at = self.progress.elapsed();
+            }
+            if is_hopeless {
+                break;
+            }
+            let (ready, all) = (self.serving.len(), self.serving.len() + self.waiting.len());
+            self.progress.show(&format!("{ready} of {all} nodes are ready"));
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        interrupt::check()
+    }
+
+    /// Whether too few nodes are left for a majority, and all of them have booted. They are asked, because the
+    /// description may list nodes that do not vote.
+    fn is_hopeless(&self) -> bool {
+        let is_left = |node| self.waiting.contains(&node);
+        let is_short = |node: &u16| {
+            client::raft_status(self.description.http_port(*node)).is_ok_and(|raft| {
+                let roster = Roster::ask(self.description, *node);
+                roster.map_or(raft["leader"].is_null(), |it| {
+                    !roster::is_majority(&it.voters, is_left)
+                })
+            })
+        };
+        self.serving.is_empty()
+            && !roster::is_majority(&self.description.nodes, is_left)
+            && self.waiting.iter().all(is_short)
+    }
+
+    /// Fails with the reason if there is no point in waiting for a node. Its machine is only asked if that
+    /// `is_due`, and the node itself if it `was_asked` in vain.
+    fn examine(&mut self, node: u16, is_due: bool, was_asked: bool) -> anyhow::Result<()> {
+        if let Some(child) = self.children.get_mut(&node) {
+            launch::check_machines(child)?;
+        } else if is_due {
+            anyhow::ensure!(
+                is_running(node),
+                "node {node} stopped: {}",
+                launch::last_log_line(node)
+            );
+        }
+        if is_due {
+            paused::check(node)?;
+        }
+        let now = self.progress.elapsed();
+        anyhow::ensure!(
+            now < SERVES_WITHIN,
+            "node {node} is not ready after {} s; see '{}'",
+            SERVES_WITHIN.as_secs(),
+            script::on_this_cluster(&format!("logs {node}"))
+        );
+        let ask = || client::raft_status(self.description.http_port(node)).ok();
+        let Some(raft) = was_asked.then(ask).flatten() else { return Ok(()) };
+        let health = status::Health::of_raft(&raft);
+        let is_given_up = match health.name.as_str() {
+            "rejected" | "removed" => true,
+            "isolated" | "stuck" if !self.serving.is_empty() => {
+                now - *self.unwell_since.entry(node).or_insert(now) >= UNWELL_MAX
+            }
+            _ => {
+                self.unwell_since.remove(&node);
+                false
+            }
+        };
+        anyhow::ensure!(!is_given_up, health.sentence(node));
+        Ok(())
+    }
+
+    /// Why the cluster does not serve.
+    fn failure(&self) -> anyhow::Error {
+        let nodes = &self.description.nodes;
+        let (all, needed) = (nodes.len(), nodes.len() / 2 + 1);
+        let running =
+            roster::names(self.description.node_numbers().filter(|node| is_running(*node)));
+        if self.has_enough_disks() {
+            return anyhow::anyhow!(
+                "the cluster does not serve: it needs {needed} of its {all} nodes (running: {running})"
+            );
+        }
+        let usable: Vec<_> = nodes.difference(&self.bad_disks).collect();
+        let way_out = match usable.first() {
+            Some(node) => format!(
+                "create a new cluster from a remaining disk with '{}', or restore a backup",
+                script::on_this_cluster(&format!("recover --from {node}"))
+            ),
+            None => {
+                format!("restore a backup with '{}'", script::on_cluster("NEW", "restore FILE"))
+            }
+        };
+        anyhow::anyhow!(
+            "the cluster does not serve: no majority of its disks is usable, only {} of {all} (running: \
+             {running}). If the others are gone for good, {way_out}",
+            usable.len()
+        )
+    }
+}

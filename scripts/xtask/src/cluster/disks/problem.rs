@@ -1,0 +1,125 @@
+//! Why a disk cannot be used, and what to do about it.
+
+use std::path::{Path, PathBuf};
+
+use base::ClusterId;
+
+use super::path;
+use crate::cluster::state::Description;
+use crate::script;
+
+/// Why the disk of a node cannot be used.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Problem {
+    /// The folder of `--disk-dir` is missing, or contains none of the cluster's disks.
+    Unmounted,
+    /// The file is gone.
+    Missing,
+    /// It had data, and has none now.
+    Empty,
+    /// It has only so many bytes left.
+    Truncated(u64),
+    /// It is complete, but has this size instead of the cluster's.
+    WrongSize(u64),
+    /// It was overwritten with something that is no disk of a node.
+    OtherData,
+    /// It belongs to this other cluster.
+    Foreign(ClusterId),
+    /// It belongs to another node of the cluster.
+    Swapped {
+        /// That node.
+        owner: u16,
+        /// Where the disk of this node is, if it is in the place of another one.
+        own: Option<PathBuf>,
+    },
+    /// It cannot be opened for writing, with this error.
+    ReadOnly(String),
+    /// It cannot be read, with this error.
+    Unreadable(String),
+}
+
+impl Problem {
+    /// Whether the node has lost its state, so that it can never take part again.
+    pub fn is_lost(&self) -> bool {
+        match self {
+            Problem::Missing
+            | Problem::Empty
+            | Problem::Truncated(_)
+            | Problem::OtherData
+            | Problem::Foreign(_) => true,
+            Problem::Swapped { own, .. } => own.is_none(),
+            Problem::Unmounted
+            | Problem::WrongSize(_)
+            | Problem::ReadOnly(_)
+            | Problem::Unreadable(_) => false,
+        }
+    }
+
+    /// What is wrong, as a sentence without a full stop.
+    pub fn describe(&self, description: &Description, node: u16) -> String {
+        let (path, bytes) = (path(description, node), u64::from(description.disk_mib) << 20);
+        let shown = absolute(&path);
+        let what = match self {
+            Problem::Unmounted => {
+                let folder = absolute(path.parent().unwrap_or(&path));
+                return format!(
+                    "none of the cluster's disks is in {folder}: the volume is not mounted"
+                );
+            }
+            Problem::Empty => {
+                return format!("node {node} has no data: the disk is empty ({shown})");
+            }
+            Problem::Missing => "is missing".into(),
+            Problem::Truncated(found) => format!("is truncated to {found} of {bytes} bytes"),
+            Problem::WrongSize(found) => format!("has {found} bytes instead of {bytes}"),
+            Problem::OtherData => "is overwritten with other data".into(),
+            Problem::Foreign(cluster) => format!("belongs to another cluster, {cluster}"),
+            Problem::Swapped { owner, .. } => format!("belongs to node {owner}"),
+            Problem::ReadOnly(error) => format!("is read-only: {error}"),
+            Problem::Unreadable(error) => format!("cannot be read: {error}"),
+        };
+        format!("the disk of node {node} {what} ({shown})")
+    }
+
+    /// The same with what to do about it, provided that the other nodes are a majority.
+    pub fn explain(&self, description: &Description, node: u16) -> String {
+        let command = |words: &str| script::on_this_cluster(words);
+        let (up, bytes) = (command("up"), u64::from(description.disk_mib) << 20);
+        let replace = format!(
+            "replace it: '{}', then '{}'",
+            command(&format!("remove {node}")),
+            command("add")
+        );
+        let advice = match self {
+            Problem::Unmounted => format!("Mount it, then run '{up}'"),
+            Problem::WrongSize(found) if *found >= 2 * bytes => format!(
+                "If a change of its size was interrupted, run '{}' again",
+                command(&format!("up --disk-size {}", found >> 20))
+            ),
+            Problem::WrongSize(_) => format!(
+                "Run 'truncate --size {bytes} {}', then '{up}'",
+                script::escaped(&absolute(&path(description, node)))
+            ),
+            Problem::Swapped { own: Some(own), .. } => {
+                format!("Its own disk is {}: swap them back, then run '{up}'", absolute(own))
+            }
+            Problem::Foreign(_) | Problem::Swapped { own: None, .. } => {
+                format!("Put the node's own disk back and run '{up}', or {replace}")
+            }
+            Problem::ReadOnly(_) | Problem::Unreadable(_) => {
+                format!("Make it readable and writable, then run '{up}'")
+            }
+            Problem::Missing | Problem::Empty | Problem::Truncated(_) | Problem::OtherData => {
+                format!(
+                    "The node has lost its votes and acknowledged writes and must not rejoin; {replace}"
+                )
+            }
+        };
+        format!("{}. {advice}", self.describe(description, node))
+    }
+}
+
+/// A path for messages: the user's working directory is not the cluster's folder.
+fn absolute(path: &Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).display().to_string()
+}

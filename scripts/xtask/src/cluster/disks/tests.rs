@@ -1,0 +1,196 @@
+//! Disks in a temporary folder.
+
+use super::*;
+
+/// A cluster's folder, gone when the test is over.
+struct Scene {
+    folder: PathBuf,
+    register: PathBuf,
+    description: Description,
+}
+
+impl Drop for Scene {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+impl Scene {
+    fn new(name: &str) -> Scene {
+        let folder = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        fs::create_dir(folder.join("volume")).unwrap();
+        let description = Description {
+            nodes: [1, 2].into(),
+            disk_mib: 1,
+            disk_dir: Some(folder.join("volume")),
+            ..Description::example(name)
+        };
+        let scene = Scene { register: folder.join(FILE), folder, description };
+        prepare_by(&scene.register, &scene.description, 2).unwrap();
+        scene
+    }
+
+    fn prepare(&self) -> anyhow::Result<Format> {
+        if let Some(problem) = self.problem(1) {
+            anyhow::bail!(problem.explain(&self.description, 1));
+        }
+        prepare_by(&self.register, &self.description, 1)
+    }
+
+    fn problem(&self, node: u16) -> Option<Problem> {
+        problem_by(&load(&self.register).unwrap(), &self.description, node)
+    }
+
+    fn resize(&self, bytes: u64) {
+        File::options().write(true).open(self.disk()).unwrap().set_len(bytes).unwrap();
+    }
+
+    fn disk(&self) -> PathBuf {
+        path(&self.description, 1)
+    }
+
+    /// What a node does.
+    fn format(&self) {
+        format_as(&self.disk(), 1, 1);
+    }
+}
+
+/// Writes a disk of 1 MiB that has only a partition table.
+fn format_as(disk: &Path, cluster: u64, node: u16) {
+    let mut bytes = MAGIC.to_vec();
+    let mut writer = base::codec::Writer::new(&mut bytes);
+    writer.u32(4).u16(node).u16(1).u64(cluster).u64(1).u64(2_048);
+    writer.u32(store::Kind::LOG.0).u32(0).u64(0).u64(2_048);
+    bytes.resize(SECTOR_BYTES - 4, 0);
+    bytes.extend(base::checksum::crc32c(&bytes).to_le_bytes());
+    bytes.resize(1 << 20, 0);
+    assert!(Table::find(&bytes).is_some());
+    fs::write(disk, bytes).unwrap();
+}
+
+#[test]
+fn a_disk_is_made_and_formatted_once() {
+    let scene = Scene::new("disk-once");
+    assert_eq!(scene.prepare().unwrap(), Format::Allowed);
+    assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
+    assert_eq!(scene.prepare().unwrap(), Format::Allowed, "its machine has not got that far");
+    scene.format();
+    assert_eq!(scene.prepare().unwrap(), Format::Forbidden);
+    // An empty one in its place is none that is new.
+    File::create(scene.disk()).unwrap().set_len(1 << 20).unwrap();
+    assert_eq!(scene.problem(1), Some(Problem::Empty));
+    assert_eq!(prepare_by(&scene.register, &scene.description, 1).unwrap(), Format::Forbidden);
+}
+
+#[test]
+fn a_disk_that_is_gone_is_not_made_again() {
+    let scene = Scene::new("disk-gone");
+    scene.prepare().unwrap();
+    // The launcher was interrupted: it has not seen that the disk was formatted.
+    scene.format();
+    fs::remove_file(scene.disk()).unwrap();
+    for _ in 0..2 {
+        let error = scene.prepare().unwrap_err().to_string();
+        assert!(error.contains("must not rejoin"), "{error}");
+    }
+    assert!(!scene.disk().exists());
+    // What was seen is written down, and outlives the disk.
+    let scene = Scene::new("disk-noted");
+    scene.prepare().unwrap();
+    scene.format();
+    note_formatted_by(&scene.register, &scene.description).unwrap();
+    File::create(scene.disk()).unwrap().set_len(1 << 20).unwrap();
+    assert_eq!(scene.problem(1), Some(Problem::Empty));
+    assert_eq!(prepare_by(&scene.register, &scene.description, 1).unwrap(), Format::Forbidden);
+}
+
+#[test]
+fn disks_grow_also_after_an_interruption_and_never_shrink() {
+    let mut scene = Scene::new("disk-grown");
+    enlarge(&scene.description, 2).unwrap();
+    assert!(!scene.disk().exists(), "it is made when it is needed");
+    scene.prepare().unwrap();
+    scene.format();
+    for _ in 0..2 {
+        enlarge(&scene.description, 2).unwrap();
+        assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 2 << 20);
+        assert!(scene.prepare().is_err(), "the description is still to be written");
+    }
+    scene.description.disk_mib = 2;
+    assert_eq!(scene.prepare().unwrap(), Format::Forbidden, "it is the same disk");
+    scene.description.disk_mib = 4;
+    assert!(enlarge(&scene.description, 8).unwrap_err().to_string().contains("was not changed"));
+    assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 2 << 20);
+}
+
+/// Wherever the launcher is interrupted before a machine has had the disk, the disk is as good as new.
+#[test]
+fn a_disk_that_was_never_formatted_is_not_refused() {
+    let scene = Scene::new("disk-begun");
+    File::create(scene.disk()).unwrap();
+    assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it had no length yet");
+    fs::remove_file(&scene.register).unwrap();
+    assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it was not written down yet");
+    assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
+}
+
+#[test]
+fn each_problem_is_named_and_changes_nothing() {
+    let scene = Scene::new("disk-problems");
+    assert_eq!(scene.problem(1), None);
+    assert!(!scene.disk().exists());
+    scene.prepare().unwrap();
+    scene.format();
+    scene.prepare().unwrap();
+    let recorded = fs::read(&scene.register).unwrap();
+    let expect = |problem: Problem, is_lost: bool| {
+        assert_eq!(problem.is_lost(), is_lost, "{problem:?}");
+        assert_eq!(scene.problem(1), Some(problem));
+        assert!(scene.prepare().is_err());
+    };
+    scene.resize((1 << 20) + 1);
+    expect(Problem::WrongSize((1 << 20) + 1), false);
+    for bytes in [(1 << 20) - 1, 4_096, 1] {
+        scene.resize(bytes);
+        expect(Problem::Truncated(bytes), true);
+    }
+    scene.resize(0);
+    expect(Problem::Empty, true);
+    fs::write(scene.disk(), vec![7; 1 << 20]).unwrap();
+    expect(Problem::OtherData, true);
+    format_as(&scene.disk(), 9, 1);
+    expect(Problem::Foreign(base::ClusterId(9)), true);
+    format_as(&scene.disk(), 1, 2);
+    expect(Problem::Swapped { owner: 2, own: None }, true);
+    let other = path(&scene.description, 2);
+    format_as(&other, 1, 1);
+    expect(Problem::Swapped { owner: 2, own: Some(other) }, false);
+    fs::remove_file(scene.disk()).unwrap();
+    expect(Problem::Missing, true);
+    fs::create_dir(scene.disk()).unwrap();
+    assert!(matches!(scene.problem(1), Some(Problem::Unreadable(_))));
+    fs::remove_dir(scene.disk()).unwrap();
+    scene.format();
+    assert_eq!((scene.problem(1), fs::read(&scene.register).unwrap()), (None, recorded));
+    // Permissions do not bind root.
+    fs::set_permissions(scene.disk(), std::os::unix::fs::PermissionsExt::from_mode(0o444)).unwrap();
+    let is_refused = matches!(scene.problem(1), Some(Problem::ReadOnly(_)));
+    assert_eq!(is_refused, !nix::unistd::geteuid().is_root());
+}
+
+#[test]
+fn the_disks_of_a_volume_that_is_not_mounted_are_not_lost() {
+    let scene = Scene::new("disk-unmounted");
+    let (volume, away) = (scene.folder.join("volume"), scene.folder.join("away"));
+    fs::rename(&volume, &away).unwrap();
+    for has_mount_point in [false, true] {
+        assert_eq!([1, 2].map(|node| scene.problem(node)), [const { Some(Problem::Unmounted) }; 2]);
+        let error = scene.prepare().unwrap_err().to_string();
+        assert!(error.contains("mounted") && !error.contains("lost"), "{error}");
+        assert_eq!(fs::read_dir(&volume).map(Iterator::count).ok(), has_mount_point.then_some(0));
+        fs::create_dir_all(&volume).unwrap();
+    }
+    fs::rename(away, volume).unwrap();
+    assert_eq!(scene.prepare().unwrap(), Format::Allowed);
+}
