@@ -4,8 +4,8 @@
 //! - Before a member starts an election it asks whether it would win, which changes nobody's state: a member
 //!   that was partitioned comes back without pushing the others into a later term.
 //! - A member that hears from a leader grants no votes. So a leader that reaches a majority stays.
-//! - A leader that hears from no majority steps down (`replication`), and a candidate that was not elected in
-//!   time starts over with a pre-vote: terms do not race ahead while no majority is reachable.
+//! - A leader that hears from no majority steps down (`check_quorum`), and a candidate that was not elected
+//!   in time starts over with a pre-vote: terms do not race ahead while no majority is reachable.
 //!
 //! The limits of this (etcd's issue 8334 and similar ones): while a leader reaches a bridging node but no
 //! majority, that node's stickiness can keep a majority on the other side from electing another leader. This

@@ -14,6 +14,7 @@ use crate::damage::Damage;
 use crate::message::{Message, SnapshotMeta};
 use crate::node::{FetchPurpose, RaftNode, Role};
 use crate::output::{Event, Output};
+use crate::pace::Download;
 
 /// A snapshot chunk from a peer.
 pub(crate) struct Part {
@@ -68,6 +69,11 @@ impl Receiving {
     /// The caller has stored everything before this offset.
     pub(crate) fn stored(&self) -> u64 {
         self.stored
+    }
+
+    pub(crate) fn download(&self) -> Download {
+        let waits_for_caller = self.stored < self.given || self.is_complete();
+        Download { index: self.index, stored_bytes: self.stored, waits_for_caller }
     }
 
     /// Whether the leader sends it unasked.

@@ -17,6 +17,7 @@
 //! | `node` | dispatch of inputs |
 //! | `timing` | election timeouts |
 //! | `election` | leader election (PreVote and CheckQuorum are always on) |
+//! | `check_quorum` | a leader without a majority steps down |
 //! | `canvass` | the order in which a candidate requests votes |
 //! | `suspicion`, `heartbeats` | early elections when the leader seems to be gone |
 //! | `transfer` | leadership transfer |
@@ -30,6 +31,7 @@
 //! | `discard_damaged` | discarding damaged entries that were never committed |
 //! | `recall` | recovering the state after the loss of a snapshot |
 //! | `reads`, `questions`, `lease` | linearizable reads (ReadIndex, thesis section 6.4) |
+//! | `pace` | whether a member is heard, and how far it is behind |
 //! | `status` | status and counters for operators |
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
@@ -39,6 +41,7 @@ extern crate alloc;
 mod assembler;
 mod canvass;
 mod change;
+mod check_quorum;
 mod codec;
 mod commit;
 mod config;
@@ -58,6 +61,7 @@ mod message;
 mod named;
 mod node;
 mod output;
+mod pace;
 mod persist;
 mod progress;
 mod proposals;
@@ -86,6 +90,7 @@ pub use message::{
 pub use named::{NamedCommand, StateMachineId};
 pub use node::RaftNode;
 pub use output::{Event, FetchId, FetchRequest, Output, Persist, StepDown, Ticket};
+pub use pace::{Download, PROBE, Pace, Probes};
 pub use progress::ProgressState;
 pub use start::Restored;
 pub use status::{

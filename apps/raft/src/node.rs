@@ -17,6 +17,7 @@ use crate::log::Log;
 use crate::membership::Membership;
 use crate::message::{HardState, LogEntry, Message};
 use crate::output::{Event, FetchId, Output, StepDown, Ticket};
+use crate::pace::{PROBE, Probes};
 use crate::persist::Persistence;
 use crate::questions::PendingReads;
 use crate::quorum::Quorum;
@@ -68,6 +69,7 @@ pub struct RaftNode {
     /// Peers need a snapshot of this entry, or of a later one.
     pub(crate) snapshot_wanted: LogIndex,
     pub(crate) reads: PendingReads,
+    pub(crate) probes: Probes,
     /// The current randomized election timeout.
     pub(crate) election_timeout: Duration,
     /// When a follower starts an election, and a candidate starts over.
@@ -256,9 +258,7 @@ impl RaftNode {
             Message::Heartbeat { commit, round, .. } => {
                 if self.follow(from, now) {
                     self.follow_commit(commit);
-                    let (term, is_bound) = (self.hard_state.term, self.config.lease_reads);
-                    let reply = Message::HeartbeatReply { term, round, is_bound };
-                    self.persistence.withhold(from, reply, &self.log);
+                    self.answer_heartbeat(from, round, now);
                 }
             }
             Message::HeartbeatReply { round, is_bound, .. } => {
@@ -282,6 +282,10 @@ impl RaftNode {
             }
             Message::SnapshotAccepted { index, snapshot_term, next_offset, .. } => {
                 self.handle_snapshot_accepted(from, (index, snapshot_term), next_offset, now);
+            }
+            Message::ReadIndex { context: PROBE, .. } => self.answer_probe(from),
+            Message::ReadIndexReply { context: PROBE, index, .. } => {
+                self.handle_probe_answer(index)
             }
             Message::ReadIndex { context, .. } => self.handle_read_index(from, context, now),
             Message::ReadIndexReply { context, index, .. } => {
@@ -338,7 +342,7 @@ impl RaftNode {
     }
 
     /// Starts a linearizable read. The read index is returned as an output with the same `context`, which
-    /// must never have been used before.
+    /// must never have been used before, and must not be [`PROBE`].
     ///
     /// # Errors
     /// If the read is rejected; then nothing has changed.

@@ -56,7 +56,9 @@ pub(crate) struct Progress {
     pub(crate) told_commit: LogIndex,
     /// When its last message arrived.
     pub(crate) last_heard: Option<Instant>,
-    /// Whether it has responded since the last CheckQuorum.
+    /// The start of its silence, for CheckQuorum: without the time in which the leader was not running.
+    pub(crate) silent_since: Option<Instant>,
+    /// Whether it has responded since the last search for silent followers.
     pub(crate) is_active: bool,
     /// The latest heartbeat round that it answered.
     pub(crate) acknowledged_round: u64,
@@ -84,6 +86,7 @@ impl Progress {
             probe_round: 0,
             told_commit: LogIndex(0),
             last_heard: None,
+            silent_since: None,
             is_active: true,
             acknowledged_round: 0,
             bound_round: 0,

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use base::{Instant, LogIndex, NodeId, Term};
 
+use crate::check_quorum::NO_ROUND;
 use crate::config::{Config, Mutant};
 use crate::followers::Followers;
 use crate::lease::Lease;
@@ -26,9 +27,11 @@ pub(crate) struct Leadership {
     pub(crate) first_own: LogIndex,
     /// The number of the latest heartbeat.
     pub(crate) round: u64,
-    heartbeat_due: Instant,
-    /// When the next CheckQuorum is due.
-    quorum_due: Instant,
+    pub(crate) heartbeat_due: Instant,
+    /// When it steps down, unless it has heard more (see `check_quorum`).
+    pub(crate) quorum_deadline: Instant,
+    /// When it next looks for silent followers.
+    sweep_due: Instant,
     pub(crate) reads: LeaderReads,
     pub(crate) lease: Lease,
     /// Sizes of its own uncommitted entries.
@@ -52,7 +55,8 @@ impl Leadership {
             first_own: last.next(),
             round: 0,
             heartbeat_due: now,
-            quorum_due: now + config.election_timeout_max,
+            quorum_deadline: now + config.election_timeout_max,
+            sweep_due: now + config.election_timeout_max,
             reads: LeaderReads::default(),
             lease: Lease::default(),
             uncommitted: VecDeque::new(),
@@ -68,7 +72,7 @@ impl Leadership {
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let is_alone = self.followers.is_empty();
-        let due = self.heartbeat_due.min(self.quorum_due);
+        let due = self.heartbeat_due.min(self.quorum_deadline).min(self.sweep_due);
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
         (!is_alone).then(|| transfer.map_or(due, |deadline| due.min(deadline)))
     }
@@ -121,30 +125,33 @@ impl RaftNode {
             self.resign(StepDown::DiskStalled, now);
             return;
         }
-        let own = self.config.id;
-        let quorum = self.membership.current().quorum();
-        let Role::Leader(leadership) = &mut self.role else { return };
-        if now >= leadership.quorum_due {
-            leadership.quorum_due = now + self.config.election_timeout_max;
-            let is_active = |id| leadership.followers.get(id).is_some_and(|peer| peer.is_active);
-            let has_quorum = quorum.has(|id| id == own || is_active(id));
-            self.abandon_removed();
-            let Role::Leader(leadership) = &mut self.role else { return };
-            for (_, peer) in leadership.followers.iter_mut() {
-                // Silent followers are not sent entries, which would only fill the links.
-                if !core::mem::take(&mut peer.is_active) {
-                    peer.note_unreachable();
-                }
-            }
-            if !has_quorum {
-                self.step_down(StepDown::NoQuorum, now);
-                return;
-            }
+        if !self.renew_quorum(now) {
+            // Nobody answers a removed leader that has handed over.
+            let reason = if self.may_stand() { StepDown::NoQuorum } else { StepDown::Removed };
+            self.step_down(reason, now);
+            return;
         }
+        self.sweep_silent(now);
         let Role::Leader(leadership) = &mut self.role else { return };
         if now >= leadership.heartbeat_due {
             leadership.heartbeat_due = now + self.config.heartbeat;
             self.send_heartbeats();
+        }
+    }
+
+    /// Stops sending entries to followers that have become silent, which would only fill the links.
+    fn sweep_silent(&mut self, now: Instant) {
+        let Role::Leader(leadership) = &mut self.role else { return };
+        if now < leadership.sweep_due {
+            return;
+        }
+        leadership.sweep_due = now + self.config.election_timeout_max;
+        self.abandon_removed();
+        let Role::Leader(leadership) = &mut self.role else { return };
+        for (_, peer) in leadership.followers.iter_mut() {
+            if !core::mem::take(&mut peer.is_active) {
+                peer.note_unreachable();
+            }
         }
     }
 
@@ -317,6 +324,7 @@ impl RaftNode {
         let Role::Leader(leadership) = &mut self.role else { return None };
         let progress = leadership.followers.get_mut(from)?;
         progress.last_heard = Some(now);
+        progress.silent_since = Some(now);
         progress.is_active = true;
         Some(progress)
     }
@@ -364,6 +372,9 @@ impl RaftNode {
     ) {
         let last = self.log.last_index();
         let Some(progress) = self.hear(from, now) else { return };
+        if round == NO_ROUND {
+            return;
+        }
         progress.note_heard(round, last);
         if is_bound {
             progress.bound_round = progress.bound_round.max(round);

@@ -82,6 +82,7 @@ impl RaftNode {
             recalled: SortedMap::new(),
             snapshot_wanted: LogIndex(0),
             reads: PendingReads::default(),
+            probes: crate::Probes::default(),
             election_timeout: config.election_timeout_max,
             election_deadline: now,
             unsent_vote: None,

@@ -1,6 +1,7 @@
 //! Tests of a group of members: scenarios, randomized runs, and transcripts.
 
 mod behaviour;
+mod check_quorum;
 mod cluster;
 mod company;
 mod discard_damaged;
