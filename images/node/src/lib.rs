@@ -19,6 +19,7 @@ extern crate alloc;
 mod budget;
 mod clients;
 mod commands;
+mod health;
 mod journal;
 mod machines;
 pub mod members;

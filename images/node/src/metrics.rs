@@ -6,6 +6,7 @@ use alloc::string::String;
 
 use wire::FrameError;
 
+use crate::health::State;
 use crate::memory::{self, Share};
 use crate::node::View;
 use crate::output::Card;
@@ -32,6 +33,16 @@ fn node(page: &mut Page, view: &View<'_>) {
     let labels =
         alloc::format!("node=\"{}\",cluster=\"{}\"", view.settings.id, view.settings.cluster);
     page.sample("coterie_node_info", &labels, 1);
+    page.metric(
+        "coterie_health",
+        "gauge",
+        "1 for the state of this node's health, 0 for the others.",
+    );
+    let health = view.health();
+    for state in State::ALL {
+        let label = alloc::format!("state=\"{}\"", state.name());
+        page.sample("coterie_health", &label, u8::from(state == health.state));
+    }
     let uptime = view.now.as_millis();
     let seconds = alloc::format!("{}.{:03}", uptime / 1_000, uptime % 1_000);
     page.gauge("coterie_uptime_seconds", "Time since the image was started.", seconds);

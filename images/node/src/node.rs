@@ -13,6 +13,7 @@ use store::Store;
 use crate::budget::Budget;
 use crate::clients::Clients;
 use crate::commands::COMMANDS;
+use crate::health::Monitor;
 use crate::journal::Journal;
 use crate::memory::MemoryPlan;
 use crate::output::{Card, Output, Stop};
@@ -44,6 +45,7 @@ mod tests;
 mod time;
 mod view;
 mod waiting;
+mod watching;
 
 use applying::Incoming;
 use executing::Issuer;
@@ -110,6 +112,7 @@ pub struct Node {
     traffic: Traffic,
     probe: Probe,
     journal: Journal,
+    monitor: Monitor,
     outputs: VecDeque<Output>,
     console: Console,
     /// Commands that the node executes in the store, by their client.
@@ -217,6 +220,7 @@ impl Node {
             },
             probe,
             journal,
+            monitor: Monitor::default(),
             outputs: VecDeque::new(),
             executing: BTreeMap::new(),
             has_moved: false,
@@ -316,6 +320,7 @@ impl Node {
             self.services.poll_timeout(),
             self.waiting.poll_timeout(),
             self.held.poll_timeout(),
+            self.monitor.poll_timeout(),
             self.probe.get().poll_timeout(),
         ]);
         let traffic = self.traffic.poll_timeout();
@@ -370,7 +375,7 @@ impl Node {
                 self.take_from_replica(output, now);
             } else if let Some((service, effect)) = self.services.poll_effect(now) {
                 self.carry_out(service, effect, now);
-            } else {
+            } else if !self.watch_health(now) {
                 break;
             }
         }

@@ -238,6 +238,16 @@ impl Replica {
         }
     }
 
+    /// Asks the leader how far it has committed.
+    pub(crate) fn probe_leader(&mut self) {
+        self.member.iter_mut().for_each(|member| member.raft.probe_leader());
+    }
+
+    /// How much of the snapshot on the disk the services have been given.
+    pub(crate) fn restored_bytes(&self) -> u64 {
+        self.state_read
+    }
+
     /// Transfers leadership to `to`, or to the best follower, and returns the target.
     pub(crate) fn hand_over(
         &mut self,
@@ -462,8 +472,11 @@ impl Replica {
             (self.config.probe.get().sending(to, message), member.encoder.encode(message));
         // Raft tolerates lost messages.
         let _ = match message {
-            // A lost heartbeat is replaced by the next one, which contains the same information.
-            raft::Message::Heartbeat { .. } | raft::Message::HeartbeatReply { .. } => {
+            // A lost heartbeat or probe is replaced by the next one, which contains the same information.
+            raft::Message::Heartbeat { .. }
+            | raft::Message::HeartbeatReply { .. }
+            | raft::Message::ReadIndex { context: raft::PROBE, .. }
+            | raft::Message::ReadIndexReply { context: raft::PROBE, .. } => {
                 member.links.send_datagram(to, ServiceId::RAFT, trace, bytes)
             }
             message => {

@@ -1,10 +1,10 @@
-//! Routes HTTP requests: `/healthz`, `/metrics`, and the routes of services.
+//! Routes HTTP requests: the health pages, `/metrics`, and the routes of services.
 
 use alloc::string::String;
 
 use net::http::{BodyRule, Request, Response};
 
-use crate::members::Standing;
+use crate::health::{Health, State};
 use crate::metrics;
 use crate::node::View;
 use crate::service::{self, Definition, Route};
@@ -122,7 +122,12 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
 type Page = fn(&Request, &View<'_>) -> Response;
 
 /// The node's own pages, beside the list of all of them.
-const PAGES: [(&str, Page); 2] = [("/healthz", health), ("/metrics", metrics_page)];
+const PAGES: [(&str, Page); 4] = [
+    ("/healthz", health_page),
+    ("/livez", liveness_page),
+    ("/readyz", readiness_page),
+    ("/metrics", metrics_page),
+];
 
 /// All paths that can be read.
 fn index(_: &Request, view: &View<'_>) -> Response {
@@ -135,23 +140,37 @@ fn index(_: &Request, view: &View<'_>) -> Response {
     Response::text(200, &text)
 }
 
-/// A node is healthy if it knows a leader and has applied all entries that it knows to be committed.
-fn health(_: &Request, view: &View<'_>) -> Response {
-    let standing = |raft| view.members.map(|members| members.standing(raft));
-    match view.raft {
-        None => Response::text(503, "this node is reading its disk"),
-        Some(raft) if standing(raft) == Some(Standing::Removed) => {
-            Response::text(503, "this node was removed from the cluster")
-        }
-        Some(raft) if standing(raft) == Some(Standing::Joining) => {
-            Response::text(503, "this node is not a member yet")
-        }
-        Some(raft) if raft.leader().is_none() => Response::text(503, "no leader is known"),
-        Some(raft) if raft.last_applied() < raft.commit_index() => {
-            Response::text(503, "this node is still applying its log")
-        }
-        Some(_) => Response::text(200, "ok"),
+/// Whether the node is healthy.
+fn health_page(_: &Request, view: &View<'_>) -> Response {
+    let health = view.health();
+    match health.state {
+        State::Healthy => Response { content: b"ok\n".into(), ..verdict(true, &health) },
+        _ => verdict(false, &health),
     }
+}
+
+/// Whether to leave the node running.
+fn liveness_page(_: &Request, view: &View<'_>) -> Response {
+    let health = view.health();
+    verdict(health.is_live, &health)
+}
+
+/// Whether to send clients to the node.
+fn readiness_page(_: &Request, view: &View<'_>) -> Response {
+    let mut health = view.health();
+    if view.is_leaving() {
+        health.reason.get_or_insert_with(|| "this node is shutting down".into());
+    }
+    verdict(health.reason.is_none(), &health)
+}
+
+/// The answer of a health page, which names the state.
+fn verdict(passes: bool, health: &Health) -> Response {
+    let state = health.state.name();
+    let text = health.reason.as_ref().map(|reason| alloc::format!("{state}: {reason}"));
+    let fields = alloc::format!("Coterie-Health: {state}\r\n").into();
+    let status = if passes { 200 } else { 503 };
+    Response { fields, ..Response::text(status, text.as_deref().unwrap_or(state)) }
 }
 
 fn metrics_page(request: &Request, view: &View<'_>) -> Response {

@@ -28,6 +28,10 @@ pub(crate) struct World {
     packets: Pool,
     pub(crate) machine: HostStack,
     now: Instant,
+    /// Whether the frames of node 1 to other nodes are lost.
+    pub(crate) is_mute: bool,
+    /// Whether the disk of node 1 completes nothing.
+    pub(crate) is_disk_stalled: bool,
 }
 
 fn id(number: u16) -> NodeId {
@@ -90,6 +94,12 @@ impl World {
         world
     }
 
+    /// A node that is running.
+    pub(crate) fn node_mut(&mut self, number: u16) -> &mut Node {
+        let other = self.others.iter_mut().find(|(other, ..)| *other == number);
+        other.map_or(&mut self.node, |(_, node, _)| node)
+    }
+
     /// The power of node 3 or 4 fails.
     pub(crate) fn kill(&mut self, number: u16) {
         self.others.retain(|(other, ..)| *other != number);
@@ -108,8 +118,9 @@ impl World {
         };
         let mut machine = HostStack::new(config, packets.clone(), 2, now);
         machine.set_capacity(Capacity { connections: 5_000, buffer_bytes: 256 << 20 });
-        let (disk, others) = Default::default();
-        let mut world = World { node, disk, others, packets, machine, now };
+        let (disk, others, is_mute, is_disk_stalled) = Default::default();
+        let mut world =
+            World { node, disk, others, packets, machine, now, is_mute, is_disk_stalled };
         world.pass_ms(1_000);
         world
     }
@@ -134,11 +145,18 @@ impl World {
     pub(crate) fn step(&mut self) {
         self.now += Duration::from_millis(1);
         let mut frames = Vec::new();
-        let others = self.others.iter_mut().map(|(_, node, disk)| (node, disk));
-        for (node, disk) in [(&mut self.node, &mut self.disk)].into_iter().chain(others) {
+        let others = self.others.iter_mut().map(|(_, node, disk)| (node, disk, false));
+        for (node, disk, is_first) in
+            [(&mut self.node, &mut self.disk, true)].into_iter().chain(others)
+        {
+            let is_stalled = is_first && self.is_disk_stalled;
+            while !is_stalled && let Some(completion) = disk.finish() {
+                node.handle_completion(completion, self.now);
+            }
             node.handle_timeout(self.now);
             while let Some(output) = node.poll_output(self.now) {
                 match output {
+                    Output::Disk(request) if is_stalled => disk.requests.push_back(request),
                     Output::Disk(request) => {
                         disk.requests.push_back(request);
                         node.handle_completion(
@@ -146,6 +164,10 @@ impl World {
                             self.now,
                         );
                     }
+                    Output::Transmit(_, frame)
+                        if is_first
+                            && self.is_mute
+                            && !frame.starts_with(&cluster_mac(id(2)).0) => {}
                     Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
                     _ => {}
                 }

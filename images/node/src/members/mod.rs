@@ -39,6 +39,8 @@ pub enum Standing {
     Joining,
     /// It was removed permanently.
     Removed,
+    /// The members refuse it, because it has lost state.
+    Rejected,
 }
 
 impl Standing {
@@ -49,6 +51,7 @@ impl Standing {
             Standing::Learner => "learner",
             Standing::Joining => "joining",
             Standing::Removed => "removed",
+            Standing::Rejected => "rejected",
         }
     }
 }
@@ -141,7 +144,7 @@ impl Members {
         let joining = self.joining.as_ref()?;
         match self.standing(raft) {
             Standing::Joining => Some(joining.trouble()),
-            Standing::Voter | Standing::Learner | Standing::Removed => None,
+            Standing::Voter | Standing::Learner | Standing::Removed | Standing::Rejected => None,
         }
     }
 

@@ -10,6 +10,7 @@ use store::Store;
 
 use super::Node;
 use crate::clients::{ClientCounts, RESP_PORT};
+use crate::health::Health;
 use crate::members::Members;
 use crate::memory::MemoryPlan;
 use crate::replica::{SnapshotCounts, Snapshots};
@@ -65,6 +66,18 @@ pub(crate) struct View<'a> {
     pub(crate) machine: MachineReport,
     pub(crate) memory: &'a MemoryPlan,
     pub(crate) now: Instant,
+    node: &'a Node,
+}
+
+impl View<'_> {
+    pub(crate) fn health(&self) -> Health {
+        self.node.health(self.now)
+    }
+
+    /// Whether the node is shutting down.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.node.leaving.is_some()
+    }
 }
 
 impl Node {
@@ -89,6 +102,7 @@ impl Node {
             machine: about.machine,
             memory: &about.memory,
             now,
+            node: self,
         }
     }
 

@@ -180,7 +180,7 @@ impl Telemetry {
                     self.emit(&origin, &span.awaited_if(false), &[vote]);
                 }
             }
-            Message::ReadIndexReply { context, .. } => {
+            Message::ReadIndexReply { context, .. } if context != raft::PROBE => {
                 self.read_step(Step::ReadAnswered, to, context)
             }
             _ => {}
@@ -210,7 +210,7 @@ impl Telemetry {
                 let mark = self.new_mark(Step::Accepted, match_index.0 - u64::from(count - 1));
                 self.record_entries(Mark { count, term: term.0 as u32, peer: from, ..mark });
             }
-            (&Message::ReadIndex { context, .. }, _) => {
+            (&Message::ReadIndex { context, .. }, _) if context != raft::PROBE => {
                 self.read_step(Step::ReadAsked, from, context)
             }
             _ => {}

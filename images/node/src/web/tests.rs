@@ -14,7 +14,8 @@ fn pipelined_requests_are_answered_in_order() {
                 GET /healthz HTTP/1.1\r\nConnection: TE, Close\r\nHost: a\r\n\r\nGET / HTTP/1.1\r\n\r\n";
     let responses = world.send(connection, text);
     assert_eq!(statuses(&responses), ["200", "404", "200", "405", "200"], "{responses}");
-    assert!(responses.ends_with("Connection: close\r\n\r\nok\n") && world.is_closed(connection));
+    let end = "Connection: close\r\nCoterie-Health: healthy\r\n\r\nok\n";
+    assert!(responses.ends_with(end) && world.is_closed(connection));
 }
 
 #[test]

@@ -95,9 +95,7 @@ fn report(request: &Request, view: &View<'_>) -> Response {
         return Response::Declined("this node is still reading its disk".into());
     };
     Response::Report(match request.command {
-        "status" => {
-            Report::Record(views::status(raft, members, links, view.snapshot_activity, view.now))
-        }
+        "status" => Report::Record(views::status(raft, members, links, view)),
         "nodes" => Report::Listing(views::nodes(raft, links, view.now)),
         "elections" => Report::Listing(views::elections(raft)),
         "replication" if raft.leader() != Some(view.settings.id) => {

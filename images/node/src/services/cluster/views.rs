@@ -11,16 +11,10 @@ use wire::FrameError;
 
 use crate::members::Members;
 use crate::node::View;
-use crate::replica::Snapshots;
 
 /// `raft status`, and `/v1/raft/status`.
-pub(super) fn status(
-    raft: &RaftNode,
-    members: &Members,
-    links: &Links,
-    snapshots: &Snapshots,
-    now: Instant,
-) -> Record {
+pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &View<'_>) -> Record {
+    let (snapshots, health, now) = (view.snapshot_activity, view.health(), view.now);
     let status = raft.status(now);
     let mut peers =
         Listing::new(&["id", "match_index", "next_index", "state", "in_flight", "silent_ms"]);
@@ -31,6 +25,8 @@ pub(super) fn status(
         .with("id", status.id.get())
         .with("role", role(status.state))
         .with("membership", members.standing(raft).name())
+        .with("health", health.state.name())
+        .with("health_reason", health.reason.map(Value::text))
         .with("joining", members.trouble(raft).map(Value::text))
         .with("leader", status.leader.map(NodeId::get))
         .with("term", status.term.0)
