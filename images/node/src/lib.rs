@@ -26,6 +26,7 @@ pub mod members;
 mod memory;
 mod metrics;
 mod node;
+pub mod offline;
 mod output;
 mod raft_trace;
 mod replica;

@@ -22,6 +22,7 @@ mod cells;
 mod deadlines;
 mod edit;
 mod events;
+mod export;
 mod history;
 mod item;
 mod keyspace;

@@ -96,6 +96,11 @@ impl Registry {
         self.token
     }
 
+    /// Forgets that secret, which must not get into a backup. The leader then proposes another one.
+    pub fn forget_token(&mut self) {
+        self.token = None;
+    }
+
     /// The lease to renew in place of this registration, if the instance has a TTL and is registered with
     /// exactly these settings.
     pub fn renewable(

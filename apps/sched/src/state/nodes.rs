@@ -113,6 +113,17 @@ impl State {
         Some(())
     }
 
+    /// Removes everything that names a node, for a new cluster that continues from this state. Epochs go on
+    /// from where they are.
+    pub fn forget_nodes(&mut self) {
+        while let Some((&key, _)) = self.nodes.last_key_value() {
+            self.end_session(key);
+            self.forget(key);
+        }
+        self.reign = None;
+        self.history.clear();
+    }
+
     pub(super) fn lead(&mut self, node: NodeKey, boot: u64, previous: LogIndex) -> Outcome {
         let last = self.reign.map(|reign| reign.since).unwrap_or_default();
         Refusal::conflict_unless(last == previous, "another reign has begun since")?;

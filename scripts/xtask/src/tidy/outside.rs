@@ -8,7 +8,7 @@ use super::manifest::{Dependency, Manifests, Package};
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
     ("base64ct", "trace"),
-    ("bytes", "bft blobs raft sessions kv ledger net store node sim bench fuzz"),
+    ("bytes", "bft blobs raft sessions kv ledger net store node backup sim bench fuzz"),
     ("crc", "base"),
     ("ed25519-dalek", "crypto bench"),
     ("hermit-entry", "platform"),
@@ -21,10 +21,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.
     ("rand_xoshiro", "base vswitch"),
     ("raw-cpuid", "platform"),
-    ("serde", "shell trace mesh vswitch xtask"),
+    ("serde", "shell trace mesh vswitch backup xtask"),
     (
         "serde_json",
-        "shell trace mesh sched node vswitch xtask bench interpreters guests fuzz sim vm",
+        "shell trace mesh sched node vswitch backup xtask bench interpreters guests fuzz sim vm",
     ),
     ("sha2", "crypto"),
     ("siphasher", "sessions kv netio"),
@@ -38,7 +38,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("zeroize", "crypto"),
     ("zerocopy", "virtio"),
     // On the host only.
-    ("anyhow", "vswitch xtask sim vm"),
+    ("anyhow", "vswitch backup xtask sim vm"),
     ("arbitrary", "interpreters"),
     ("curve25519-dalek", "crypto"),
     ("etherparse", "vswitch"),
@@ -56,6 +56,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("slog", "bench"),
     ("socket2", "gateway vswitch"),
     ("stats_alloc", "bench interpreters"),
+    ("tar", "backup"),
     ("tinywasm", "interpreters"),
     ("toml", "xtask"),
     ("ureq", "xtask vm"),

@@ -1,6 +1,6 @@
 //! Containers: the scheduler on the replicated log, images on the disk, and programs on this node.
 
-mod addresses;
+pub(crate) mod addresses;
 mod arguments;
 mod checks;
 mod definition;

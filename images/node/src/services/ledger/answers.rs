@@ -2,19 +2,15 @@
 
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::fmt::Write;
 
 use base::{Instant, NodeId};
-use bytes::Bytes;
-use crypto::Digest;
-use ledger::{AppendError, Archived, Author, Decision, Gateway, Ledger, Request, Unfit, chain};
-use serde_json::json;
+use ledger::{AppendError, Archived, Decision, Gateway, Ledger, Request, Unfit, chain};
 use store::Record;
 
 use super::command::Command;
 use super::history::Run;
+use super::proof::entry_proof;
 use super::{LedgerService, ROOM_MIN_SHARE, ROOM_PER_MEMBER_BYTES};
 use crate::service::{Effect, ErrorCode, RequestId, Response, ServiceError};
 
@@ -182,64 +178,7 @@ impl LedgerService {
         for (place, entry) in request.entries.iter().enumerate().take(at + 1).skip(1) {
             head = chain(head, run.first + place as u64, request.author, entry);
         }
-        let text = self.proof(wanted, &entry, (&request, sealed), head, decision);
+        let text = entry_proof(&self.keyring, decision, (run.place, at), (position, head))?;
         Some(Response::Json(text.into()))
     }
-
-    /// The entry with everything needed to verify it, except the public keys of the group: the request
-    /// contains the entry, the batch contains the digest of the request, and a quorum certificate covers the
-    /// batch.
-    fn proof(
-        &self,
-        wanted: Wanted,
-        entry: &Bytes,
-        (request, sealed): (&Request, &Bytes),
-        head: Digest,
-        decision: &Decision,
-    ) -> String {
-        let certificate = &decision.certificate;
-        let member = |slot: usize| self.keyring.member(slot).map(|id| id.get());
-        let digests = decision.batch.digests().iter();
-        let (gateway, client) = match request.author {
-            Author::Gateway(id) => (Some(id), None),
-            Author::Client(key) => (None, Some(key)),
-        };
-        json!({
-            "seq": wanted.position,
-            "digest": format!("{head}"),
-            "view": certificate.view.0,
-            "entry": core::str::from_utf8(entry).ok(),
-            "entry_hex": hex(entry),
-            "gateway": gateway.map(NodeId::get),
-            "client": client.map(|key| hex(&key)),
-            "serial": request.serial,
-            "request": hex(sealed),
-            "batch": {
-                "number": certificate.sequence.0,
-                "place": wanted.run.place,
-                "requests": digests.map(|digest| format!("{digest}")).collect::<Vec<_>>(),
-                "digest": format!("{}", decision.batch.digest()),
-            },
-            "certificate": {
-                "phase": format!("{}", certificate.phase),
-                "view": certificate.view.0,
-                "number": certificate.sequence.0,
-                "digest": format!("{}", certificate.digest),
-                "signers": certificate.signers.iter().filter_map(member).collect::<Vec<_>>(),
-                "signatures": certificate.signatures.iter().map(|one| hex(&one.0))
-                    .collect::<Vec<_>>(),
-            },
-            "group": format!("{}", self.keyring.group()),
-        })
-        .to_string()
-    }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        // Writing to a string does not fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }

@@ -73,8 +73,8 @@ impl Signing {
     }
 }
 
-/// Encodes a record for the log.
-pub(super) fn encode(record: &Record) -> (u8, Bytes) {
+/// Encodes a record for the signature log: its kind and its payload.
+pub fn encode(record: &Record) -> (u8, Bytes) {
     let mut bytes = Vec::new();
     record.encode(&mut bytes);
     (kind::SIGNED, bytes.into())

@@ -1,0 +1,177 @@
+//! The replicated state outside of a running node, for programs that read and write disks. The image does not
+//! use this module.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+
+use base::{Instant, LogIndex, Prng};
+use bytes::Bytes;
+use kv::KvMachine;
+use kv::machine::{Outcome, RestoreError, Settings as Agreed, States};
+use pool::{PAGE_BYTES, Pool};
+use raft::{Assembler, LogEntry, Payload, StateMachineId};
+
+use crate::machines::{self, SETTINGS, STORE};
+use crate::memory::MemoryPlan;
+use crate::node::Hardware;
+use crate::service::{Position, Services};
+pub use crate::services::ledger::{entry_proof, signed_record};
+use crate::services::{VERSION, containers};
+use crate::settings::Settings;
+use crate::telemetry::Probe;
+
+/// The ID of the mesh's registry in [`States`].
+pub const REGISTRY: u16 = machines::MESH.0;
+/// The ID of the scheduler's state in [`States`].
+pub const SCHEDULE: u16 = machines::SCHEDULE.0;
+/// The first byte of the addresses of replicas.
+pub const REPLICA_NETWORK: u8 = containers::addresses::NETWORK;
+
+/// State machines do not depend on the node that runs them, so any node will do.
+const ANY_NODE: &str = "coterie.id=1 coterie.cluster=1 coterie.peers=1";
+const ANY_HEAP_BYTES: usize = 32 << 20;
+
+/// How much data a node with this heap has room for, as [`KvMachine::memory_bytes`] counts it.
+pub fn data_bytes_in_memory(heap_bytes: usize) -> u64 {
+    MemoryPlan::of(heap_bytes).map_or(0, |plan| plan.data_bytes() as u64)
+}
+
+/// The same for a disk whose snapshots can have this size.
+pub fn data_bytes_on_disk(snapshot_max_bytes: u64) -> u64 {
+    Agreed::possible(VERSION, u64::MAX, snapshot_max_bytes).store_bytes
+}
+
+/// The store and the state machines of all services, which take a snapshot and entries as in a node.
+#[derive(Debug)]
+pub struct Replay {
+    machine: KvMachine,
+    services: Services,
+    assembler: Assembler,
+}
+
+impl Replay {
+    /// The initial state, with this much memory for data.
+    ///
+    /// # Errors
+    /// If there is not enough memory.
+    pub fn new(memory_bytes: usize) -> Result<Replay, String> {
+        let machine = KvMachine::with_memory(memory_bytes)
+            .map_err(|error| format!("not enough memory for the store: {error}"))?;
+        let settings = Settings::parse(ANY_NODE).map_err(|error| error.to_string())?;
+        let memory = MemoryPlan::of(ANY_HEAP_BYTES)?;
+        let mut hardware = Hardware {
+            packets: Pool::on_heap(1, PAGE_BYTES),
+            blocks: Pool::on_heap(1, blobs::BLOCK_BYTES),
+            disk_sectors: 0,
+            memory_bytes: ANY_HEAP_BYTES,
+            region: None,
+            ledger: None,
+            images: None,
+            has_continuous_clock: false,
+            entropy: 0,
+            instruments: None,
+        };
+        let probe = Probe::new(&settings, &memory.tracing, None, 0, Instant::ORIGIN);
+        let services =
+            Services::start(&settings, &mut hardware, &memory, &probe, &mut Prng::new(0))
+                .map_err(|stop| format!("{stop:?}"))?;
+        Ok(Replay { machine, services, assembler: Assembler::default() })
+    }
+
+    /// Restores the next part of a snapshot, before any entry is applied.
+    ///
+    /// # Errors
+    /// If the snapshot is invalid, or too large.
+    pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
+        if !self.machine.is_restoring() {
+            self.machine.begin_restore();
+        }
+        self.machine.restore(bytes)
+    }
+
+    /// Completes the snapshot, and returns the last entry that it includes.
+    ///
+    /// # Errors
+    /// If it is incomplete, or of a later version.
+    pub fn finish_restore(&mut self) -> Result<LogIndex, RestoreError> {
+        self.restore(&[])?;
+        let restored = self.machine.finish_restore()?;
+        check_version(self.machine.settings())?;
+        self.services.restore(restored.states)?;
+        self.machine.set_ceiling(self.services.store_bytes_max());
+        Ok(restored.applied)
+    }
+
+    /// Applies the next entry.
+    ///
+    /// # Errors
+    /// If it is of a later version, or there is not enough memory.
+    ///
+    /// # Panics
+    /// If it is not after the last one.
+    pub fn apply(&mut self, entry: LogEntry) -> Result<(), String> {
+        while !self.machine.can_apply() && self.machine.is_untidy() {
+            self.machine.tidy();
+        }
+        if !self.machine.can_apply() {
+            return Err(format!("not enough memory for entry {}", entry.index));
+        }
+        let command = self.assembler.take(&entry);
+        let outcome = match (entry.payload, command) {
+            (Payload::Command(command), _) | (_, Some((STORE, command))) => {
+                self.machine.apply(entry.index, &command).outcome
+            }
+            (_, Some((SETTINGS, command))) => return self.apply_settings(entry.index, &command),
+            (_, Some((id, command))) => self.apply_named(entry.index, id, &command)?,
+            (Payload::Noop | Payload::Configuration(_) | Payload::Named(_), None) => {
+                self.machine.skip(entry.index);
+                return Ok(());
+            }
+        };
+        if let Outcome::Executed(answer) = outcome {
+            self.machine.release(answer);
+        }
+        Ok(())
+    }
+
+    fn apply_settings(&mut self, index: LogIndex, command: &[u8]) -> Result<(), String> {
+        let settings =
+            Agreed::decode(command).map_err(|_| format!("entry {index} has malformed settings"))?;
+        check_version(settings).map_err(|error| error.to_string())?;
+        self.machine.apply_settings(index, settings);
+        Ok(())
+    }
+
+    fn apply_named(
+        &mut self,
+        index: LogIndex,
+        id: StateMachineId,
+        command: &Bytes,
+    ) -> Result<Outcome, String> {
+        let (mut is_known, store_bytes) = (true, self.machine.memory_bytes() as u64);
+        let applied = self.machine.apply_named(index, command, |clock_ms, index, command| {
+            let result =
+                self.services.apply(id, command, Position { index, clock_ms }, store_bytes);
+            is_known = result.is_some();
+            result.unwrap_or(kv::Reply::Nil.into())
+        });
+        self.machine.set_ceiling(self.services.store_bytes_max());
+        match is_known {
+            true => Ok(applied.outcome),
+            false => Err(format!("entry {index} is for an unknown state machine, {}", id.0)),
+        }
+    }
+
+    /// The store, and the saved states of the services. An incomplete command is dropped.
+    ///
+    /// # Errors
+    /// If a state is too large.
+    pub fn finish(mut self) -> Result<(KvMachine, States), String> {
+        let states = self.services.save(self.machine.settings().version);
+        Ok((self.machine, states.map_err(|error| error.to_string())?))
+    }
+}
+
+fn check_version(Agreed { version, .. }: Agreed) -> Result<(), RestoreError> {
+    if version > VERSION { Err(RestoreError::Unsupported { version }) } else { Ok(()) }
+}

@@ -1,0 +1,147 @@
+//! Verifies a ledger, finds entries in it, and reads its reference to the ledger before.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use ledger::{Archived, Author, Decision, Fault, Ledger, Request, Verifier};
+use node::offline::entry_proof;
+use serde::{Deserialize, Serialize};
+
+use crate::archive::Records;
+use crate::keys::Keys;
+use crate::manifest::LedgerSummary;
+
+/// The serial of the request with a link. Running nodes begin at 2³² + 1, so no client can make one sign it.
+pub(crate) const LINK_SERIAL: u64 = 1;
+
+/// The end of a ledger, as the first entry of the next one names it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Link {
+    /// The identity of its cluster.
+    pub cluster: String,
+    /// The digest of its members and their keys.
+    pub group: String,
+    /// The position of its last entry.
+    pub entries: u64,
+    /// The head there.
+    pub head: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct LinkEntry {
+    previous_ledger: Link,
+}
+
+impl Link {
+    /// The entry with this link.
+    pub fn to_entry(&self) -> String {
+        let entry = LinkEntry { previous_ledger: self.clone() };
+        serde_json::to_string(&entry).expect("it consists of strings and a number")
+    }
+
+    /// The link in the first decision of a ledger, if there is one.
+    fn of(decision: &Decision) -> Option<Link> {
+        let request = Request::read(decision.batch.requests().first()?).ok()?;
+        let is_link = matches!(request.author, Author::Gateway(_)) && request.serial == LINK_SERIAL;
+        let entry = request.entries.first().filter(|_| is_link)?;
+        serde_json::from_slice(entry).ok().map(|entry: LinkEntry| entry.previous_ledger)
+    }
+}
+
+/// The verified part of a ledger.
+#[derive(Debug)]
+pub struct Chain {
+    keys: Keys,
+    verifier: Verifier,
+    previous: Option<Link>,
+    gaps: Vec<[u64; 2]>,
+    /// The position of the entry that is looked for, and its proof.
+    wanted: Option<u64>,
+    proof: Option<String>,
+}
+
+impl Chain {
+    /// A chain before its first record, which looks for the entry at the position `wanted`.
+    ///
+    /// # Errors
+    /// If the keys are not those of a ledger.
+    pub fn new(keys: &Keys, wanted: Option<u64>) -> anyhow::Result<Chain> {
+        let verifier = Verifier::new(keys.keyring.clone(), keys.quorums()?);
+        let (keys, gaps) = (keys.clone(), Vec::new());
+        Ok(Chain { keys, verifier, previous: None, gaps, wanted, proof: None })
+    }
+
+    /// Verifies the file of a ledger that has ended.
+    ///
+    /// # Errors
+    /// If something in it does not verify.
+    pub fn of_archive(keys: &Keys, file: impl Read) -> anyhow::Result<Chain> {
+        let (mut chain, mut records) = (Chain::new(keys, None)?, Records::open(file)?);
+        while let Some((kind, payload)) = records.read()? {
+            chain.take(kind, &payload)?;
+        }
+        Ok(chain)
+    }
+
+    /// Verifies the next record of an entry log.
+    ///
+    /// # Errors
+    /// If it is invalid.
+    pub fn take(&mut self, kind: u8, payload: &Bytes) -> Result<(), Fault> {
+        let length = self.verifier.ledger().length();
+        let is_ahead = self.wanted.is_some_and(|position| position > length);
+        let before = is_ahead.then(|| self.verifier.ledger().clone());
+        self.verifier.take(kind, payload)?;
+        let after = self.verifier.ledger().length();
+        match Archived::decode(kind, payload) {
+            Ok(Archived::Decision { decision, is_clean }) => {
+                if is_clean && decision.certificate.sequence.0 == 1 {
+                    self.previous = Link::of(&decision);
+                }
+                if let Some((before, position)) = before.zip(self.wanted).filter(|it| it.1 <= after)
+                {
+                    self.proof = prove(before, &decision, position);
+                }
+            }
+            Ok(Archived::State { .. }) if after > length => self.gaps.push([length + 1, after]),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// What has verified the records.
+    pub fn verifier(&self) -> &Verifier {
+        &self.verifier
+    }
+
+    /// The wanted entry with its proof, as a node returns it, if it was found.
+    pub fn proof(&self) -> Option<&str> {
+        self.proof.as_deref()
+    }
+
+    /// What it contains.
+    pub fn summary(&self) -> LedgerSummary {
+        let ledger = self.verifier.ledger();
+        let end = Link {
+            cluster: self.keys.cluster.to_string(),
+            group: self.keys.keyring.group().to_string(),
+            entries: ledger.length(),
+            head: ledger.head().to_string(),
+        };
+        let (previous, gaps) = (self.previous.clone(), self.gaps.clone());
+        LedgerSummary { end, members: self.keys.members(), previous, gaps }
+    }
+}
+
+/// The proof of the entry at a position, which this decision adds to this ledger.
+fn prove(mut ledger: Ledger, decision: &Decision, position: u64) -> Option<String> {
+    let executed = ledger.apply(decision.certificate.sequence, &decision.batch);
+    let request = executed.iter().rfind(|request| request.first <= position)?;
+    let at = (position - request.first) as usize;
+    entry_proof(
+        ledger.keyring(),
+        decision,
+        (request.place, at),
+        (position, *request.heads.get(at)?),
+    )
+}

@@ -1,0 +1,212 @@
+//! Reads the disk of a node, without changing it.
+
+use anyhow::{Context, bail, ensure};
+use base::{ClusterId, LogIndex, NodeId, Term};
+use block::SECTOR_BYTES;
+use crypto::Digest;
+use node::Region;
+use node::offline::Replay;
+use raft::{LogEntry, Payload};
+use store::{Kind, Record, Recovered, Table};
+
+use crate::device::{Device, Overlay};
+use crate::images::Images;
+use crate::log::{Log, Place};
+use crate::state::State;
+
+/// The last entry of a log. Of two logs, the one with the greater end is more recent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct LogEnd {
+    /// Its term.
+    pub term: Term,
+    /// Its index.
+    pub index: LogIndex,
+}
+
+/// The result of replaying a log.
+#[derive(Debug)]
+pub struct Replayed {
+    /// The state.
+    pub state: State,
+    /// The term of the last entry that the state includes.
+    pub term: Term,
+    /// The last entry of the snapshot. A disk does not record which later ones are committed.
+    pub snapshot: LogIndex,
+    /// The end of the log. If all was to be replayed and the state ends earlier, the next entry is damaged.
+    pub end: LogEnd,
+    /// The latest term that the node has seen.
+    pub latest_term: Term,
+    /// How often the node has started with this disk.
+    pub starts: u64,
+}
+
+/// The disk of a node that is off, or a copy of one moment.
+pub struct NodeDisk<'a> {
+    device: &'a dyn Device,
+    table: Table,
+    region: Option<Region>,
+    /// The size that it should have.
+    sectors: u64,
+}
+
+impl<'a> NodeDisk<'a> {
+    /// Finds the partitions.
+    ///
+    /// # Errors
+    /// If it is not the disk of this node of this cluster.
+    pub fn open(
+        device: &'a dyn Device,
+        cluster: ClusterId,
+        node: NodeId,
+    ) -> anyhow::Result<NodeDisk<'a>> {
+        let mut front = vec![0; Table::FRONT_SECTORS as usize * SECTOR_BYTES];
+        Overlay::new(device, Table::FRONT_SECTORS).read(0, &mut front)?;
+        let Some(table) = Table::find(&front) else {
+            ensure!(front.iter().any(|byte| *byte != 0), "the disk is empty");
+            bail!(
+                "this is not the disk of a node, or both copies of its partition table are damaged"
+            );
+        };
+        ensure!(
+            (table.cluster, table.node) == (cluster, node),
+            "the disk belongs to node {} of cluster {}",
+            table.node,
+            table.cluster
+        );
+        let region = Region::find(&front, device.sectors(), false);
+        // With the size of the file, the store would move into space that was added since its last start.
+        let ends = region.iter().flat_map(|region| region.partitions()).map(|part| part.end());
+        let sectors = ends.fold(table.disk_sectors, u64::max);
+        Ok(NodeDisk { device, table, region, sectors })
+    }
+
+    /// Whether it is shorter than when it was formatted.
+    pub fn is_truncated(&self) -> bool {
+        self.device.sectors() < self.sectors
+    }
+
+    fn owner(&self) -> (ClusterId, NodeId) {
+        (self.table.cluster, self.table.node)
+    }
+
+    fn overlay(&self) -> Overlay<'a> {
+        Overlay::new(self.device, self.sectors)
+    }
+
+    fn log_place(&self) -> Place {
+        let others = self.region.iter().flat_map(|region| region.partitions());
+        Place::of_log(self.owner(), self.sectors, others.collect())
+    }
+
+    /// The end of its replicated log.
+    ///
+    /// # Errors
+    /// If the log cannot be recovered.
+    pub fn log_end(&self) -> anyhow::Result<LogEnd> {
+        Ok(end_of(&Log::open(&mut self.overlay(), self.log_place())?.found))
+    }
+
+    /// Replays the snapshot and the log, with at most this much memory for data: up to an entry that is known
+    /// to be `committed`, or else as far as the log is intact.
+    ///
+    /// # Errors
+    /// If the disk has no state, or none that includes the committed entry.
+    pub fn replay(
+        &self,
+        committed: Option<LogIndex>,
+        memory_bytes: usize,
+    ) -> anyhow::Result<Replayed> {
+        let mut overlay = self.overlay();
+        let mut log = Log::open(&mut overlay, self.log_place())?;
+        let end = end_of(&log.found);
+        let (mut replay, mut reached) = load_snapshot(&mut log, memory_bytes)?;
+        let (snapshot, last) = (reached.index, committed.unwrap_or(end.index));
+        ensure!(last <= end.index, "the log ends at entry {}, before entry {last}", end.index);
+        while reached.index < last {
+            let records = log.read(reached.index.next(), last)?;
+            if records.is_empty() {
+                ensure!(committed.is_none(), "entry {} is damaged", reached.index.next());
+                break;
+            }
+            for Record { index, term, kind, payload } in records {
+                let payload = Payload::from_parts(kind, payload).ok();
+                let payload =
+                    payload.with_context(|| format!("entry {index} has an unknown type"))?;
+                replay.apply(LogEntry { index, term, payload }).map_err(anyhow::Error::msg)?;
+                reached = LogEnd { term, index };
+            }
+        }
+        ensure!(reached.index > LogIndex(0), "the disk has no intact entry of the log");
+        let (latest_term, starts) = (log.found.hard_state.term, log.found.epoch - 1);
+        let state = State::of(replay)?;
+        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term, starts })
+    }
+
+    /// Visits the intact records of the ledger's entry log.
+    pub(crate) fn visit_entries(
+        &self,
+        visit: impl FnMut(Record) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let [_, entries] = self.region.context("the disk has no ledger")?.parts();
+        Log::open(&mut self.overlay(), Place::of_part(self.owner(), entries))?.visit(visit)
+    }
+
+    /// The highest number of a batch that the node has voted for, or knows to be decided.
+    pub(crate) fn last_vote(&self) -> anyhow::Result<u64> {
+        let [signed, _] = self.region.context("the disk has no ledger")?.parts();
+        let mut last = 0;
+        Log::open(&mut self.overlay(), Place::of_part(self.owner(), signed))?.visit(|record| {
+            last = last.max(match bft::Record::decode(&record.payload) {
+                Ok(bft::Record::Accepted { sequence, .. }) => sequence.0,
+                Ok(bft::Record::Prepared(proof) | bft::Record::Stable(proof)) => proof.sequence.0,
+                _ => 0,
+            });
+            Ok(())
+        })?;
+        Ok(last)
+    }
+
+    /// Visits those of these images of which it has an intact copy.
+    pub(crate) fn visit_images(
+        &self,
+        wanted: &[Digest],
+        mut visit: impl FnMut(Digest, &[u8]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let partition = self.table.partition(Kind::IMAGES).filter(|_| !wanted.is_empty());
+        let Some(partition) = partition else { return Ok(()) };
+        let mut overlay = self.overlay();
+        let mut images = Images::open(&mut overlay, partition)?;
+        for digest in wanted {
+            if let Some(image) = images.read(*digest)? {
+                visit(*digest, &image)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn end_of(found: &Recovered) -> LogEnd {
+    let term = found.terms.last().map_or(found.front_term, |(_, term)| *term);
+    LogEnd { term, index: found.last_index }
+}
+
+/// The state of the newest intact snapshot that the log reaches back to, and its last entry.
+fn load_snapshot(log: &mut Log<'_>, memory_bytes: usize) -> anyhow::Result<(Replay, LogEnd)> {
+    let mut snapshot = log.found.snapshot.clone();
+    loop {
+        let mut replay = Replay::new(memory_bytes).map_err(anyhow::Error::msg)?;
+        let Some(meta) = snapshot.map(|stored| stored.meta) else {
+            return Ok((replay, LogEnd { term: Term(0), index: LogIndex(0) }));
+        };
+        if log.visit_snapshot(|part| Ok(replay.restore(part)?))? {
+            ensure!(replay.finish_restore()? == meta.index, "the snapshot is of another entry");
+            return Ok((replay, LogEnd { term: meta.term, index: meta.index }));
+        }
+        snapshot = log.store().fall_back().ok().with_context(|| {
+            format!(
+                "the snapshot of entry {} is damaged, and the log before it is gone",
+                meta.index
+            )
+        })?;
+    }
+}

@@ -1,0 +1,144 @@
+//! Reads and verifies a backup.
+
+use std::io::{self, Read, Seek, Write};
+
+use anyhow::{Context, ensure};
+use base::limits::BLOB_MAX_BYTES;
+use crypto::Digest;
+use kv::machine::RESERVE_BYTES;
+use node::offline::Replay;
+use store::SNAPSHOT_BLOCK_BYTES;
+
+use crate::chain::Chain;
+use crate::collector::broken_links;
+use crate::container::Reader;
+use crate::keys::from_hex;
+use crate::manifest::Manifest;
+use crate::state::State;
+
+pub(crate) const MANIFEST: &str = "manifest.json";
+pub(crate) const STATE: &str = "state";
+const MANIFEST_MAX_BYTES: u64 = 16 << 20;
+/// No item takes more memory than this many times its length in a snapshot.
+const EXPANSION_MAX: u64 = 4;
+/// Far beyond what a cluster reaches, and far below what a store accepts.
+const INDEX_MAX: u64 = 1 << 60;
+
+pub(crate) fn image_member(digest: &str) -> String {
+    format!("images/{digest}.wasm")
+}
+
+/// The members with the records and the keys of the ledger at this place, counted from 0.
+pub(crate) fn ledger_members(place: usize) -> [String; 2] {
+    ["entries", "public"].map(|name| format!("ledgers/{}/{name}", place + 1))
+}
+
+/// A backup that was verified. Its state is in memory, and the rest in the file.
+#[derive(Debug)]
+pub struct Backup<R> {
+    reader: Reader<R>,
+    pub(crate) manifest: Manifest,
+    pub(crate) state: State,
+    pub(crate) state_bytes: u64,
+}
+
+impl<R: Read + Seek> Backup<R> {
+    /// Verifies everything: the digests of all members, the state by loading it as a node would, each
+    /// signature of each ledger, and that the manifest describes all that.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn open(file: R) -> anyhow::Result<Backup<R>> {
+        let mut reader = Reader::open(file)?;
+        let manifest = reader.read(MANIFEST, MANIFEST_MAX_BYTES)?;
+        let manifest: Manifest = serde_json::from_slice(&manifest).context(MANIFEST)?;
+        let member = reader.member(STATE)?;
+        let state_bytes = member.limit();
+        let state = load(member, state_bytes).context("the state in the backup is invalid")?;
+        ensure!(state.contents() == manifest.contents, "the manifest does not describe the state");
+        let is_in_range = |number| (1..INDEX_MAX).contains(&number);
+        ensure!(
+            is_in_range(manifest.term) && is_in_range(state.index().0),
+            "invalid index or term"
+        );
+        let mut backup = Backup { reader, manifest, state, state_bytes };
+        backup.check_images()?;
+        backup.check_ledgers()?;
+        Ok(backup)
+    }
+
+    fn check_images(&mut self) -> anyhow::Result<()> {
+        let mut wanted = self.state.images();
+        for place in 0..self.manifest.images.len() {
+            let (digest, image) = self.image(place)?;
+            let summary = &self.manifest.images[place];
+            ensure!(
+                wanted.remove(&digest).as_ref() == Some(&summary.names)
+                    && image.len() as u64 == summary.bytes,
+                "the manifest does not describe image sha256:{digest}"
+            );
+        }
+        for digest in wanted.into_keys().map(|digest| digest.to_string()) {
+            let is_declared = self.manifest.missing.iter().any(|it| it.contains(&digest));
+            ensure!(is_declared, "the backup lacks image sha256:{digest}");
+        }
+        Ok(())
+    }
+
+    fn check_ledgers(&mut self) -> anyhow::Result<()> {
+        for (place, summary) in self.manifest.ledgers.iter().enumerate() {
+            let [entries, public] = ledger_members(place);
+            let keys = summary.keys().with_context(|| public.clone())?;
+            let chain = Chain::of_archive(&keys, self.reader.member(&entries)?);
+            let found = chain.with_context(|| entries.clone())?.summary();
+            ensure!(found == *summary, "the manifest does not describe '{entries}'");
+            let is_same = self.reader.digest(&public)? == Digest::of(keys.to_toml().as_bytes());
+            ensure!(is_same, "the manifest does not describe '{public}'");
+        }
+        for sentence in broken_links(&self.manifest.ledgers) {
+            ensure!(self.manifest.missing.contains(&sentence), "the backup lacks {sentence}");
+        }
+        Ok(())
+    }
+
+    /// What it contains.
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// The replicated state.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// The image at this place of the manifest.
+    pub(crate) fn image(&mut self, place: usize) -> anyhow::Result<(Digest, Vec<u8>)> {
+        let text = &self.manifest.images[place].digest;
+        let digest = Digest(from_hex(text).context("the digest of an image is invalid")?);
+        let image = self.reader.read(&image_member(text), BLOB_MAX_BYTES as u64)?;
+        ensure!(Digest::of(&image) == digest, "image sha256:{digest} has another digest");
+        Ok((digest, image))
+    }
+
+    /// Copies the file of the ledger at this place of the manifest.
+    ///
+    /// # Errors
+    /// If there is none, or it cannot be copied.
+    pub fn copy_ledger(&mut self, place: usize, out: &mut impl Write) -> anyhow::Result<()> {
+        let [entries, _] = ledger_members(place);
+        io::copy(&mut self.reader.member(&entries)?, out)?;
+        Ok(())
+    }
+}
+
+fn load(mut snapshot: impl Read, bytes: u64) -> anyhow::Result<State> {
+    // Memory that is not used is only reserved.
+    let memory_bytes = bytes.saturating_mul(EXPANSION_MAX).min(u32::MAX.into()) as usize;
+    let mut replay = Replay::new(memory_bytes + RESERVE_BYTES).map_err(anyhow::Error::msg)?;
+    let mut part = vec![0; SNAPSHOT_BLOCK_BYTES];
+    while let length @ 1.. = snapshot.read(&mut part)? {
+        replay.restore(&part[..length])?;
+    }
+    replay.finish_restore()?;
+    State::of(replay)
+}

@@ -1,0 +1,222 @@
+//! Writes the disks of a new cluster from a backup. Each gets the state as a snapshot, its share of the images,
+//! and the first entry of the new ledger.
+
+use std::io::{Read, Seek};
+
+use anyhow::{Context, ensure};
+use base::limits::SCHED_IMAGE_COPIES;
+use base::{ClusterId, LogIndex, NodeId, Term};
+use blobs::BLOCK_BYTES;
+use crypto::{Hasher, KEY_BYTES, Keyring, SigningKey};
+use node::offline::data_bytes_on_disk;
+use node::{Identity, ImageHardware, Region};
+use pool::Pool;
+use raft::Configuration;
+use store::{Partition, SnapshotMeta};
+
+use crate::device::{Device, Overlay, Sparse};
+use crate::file::Backup;
+use crate::genesis::{self, Logs};
+use crate::images::Images;
+use crate::log::{Log, Place};
+
+/// How far the log of a new cluster begins behind the backup. Indices are the versions of keys, and fencing
+/// tokens. The old cluster has issued more of them after the backup, and none may be used again.
+pub const INDEX_GAP: u64 = 1_000_000_000_000;
+
+/// The disks of a new cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Shape {
+    /// Their number. Nodes are numbered from 1.
+    pub nodes: u16,
+    /// The size of each.
+    pub disk_sectors: u64,
+    /// Whether they have partitions for the ledger.
+    pub has_ledger: bool,
+    /// Whether they have one for images.
+    pub has_images: bool,
+}
+
+/// A new cluster.
+pub struct NewCluster<'a> {
+    /// Its identity.
+    pub cluster: ClusterId,
+    /// Its disks.
+    pub shape: Shape,
+    /// The secret key of each node, if it has a ledger.
+    pub secrets: &'a [[u8; KEY_BYTES]],
+    /// See [`INDEX_GAP`].
+    pub index_gap: u64,
+}
+
+impl Shape {
+    fn region(self) -> Option<Region> {
+        self.has_ledger.then(|| Region::of(self.disk_sectors))
+    }
+
+    fn images(self) -> Option<Partition> {
+        let buffers = Pool::on_heap(1, BLOCK_BYTES);
+        let found = ImageHardware::find(&[], self.disk_sectors, self.region(), buffers);
+        found.filter(|_| self.has_images).map(|images| images.partition)
+    }
+
+    fn log_place(self, owner: (ClusterId, NodeId)) -> Place {
+        let ledger = self.region().into_iter().flat_map(Region::partitions);
+        Place::of_log(owner, self.disk_sectors, ledger.chain(self.images()).collect())
+    }
+
+    fn ids(self) -> Vec<NodeId> {
+        (1..=self.nodes).filter_map(NodeId::new).collect()
+    }
+}
+
+impl<R: Read + Seek> Backup<R> {
+    /// Checks that these disks have room for everything.
+    ///
+    /// # Errors
+    /// What does not fit.
+    pub fn check_room(&self, shape: Shape) -> anyhow::Result<()> {
+        let owner = (ClusterId(1), *shape.ids().first().context("there are no nodes")?);
+        let mut disk = Sparse::new(shape.disk_sectors);
+        let room =
+            Log::format(&mut disk, shape.log_place(owner))?.store().status().snapshot_max_bytes;
+        let (needed, available) = (self.manifest.contents.memory_bytes, data_bytes_on_disk(room));
+        ensure!(
+            needed <= available
+                && self.state_bytes + base::limits::CONFIGURATION_MAX_BYTES as u64 <= room,
+            "the data takes {} KiB, and a disk has room for {} KiB",
+            needed.max(self.state_bytes) >> 10,
+            available >> 10
+        );
+        self.place_images(shape).map(drop)
+    }
+
+    /// For each disk, the places in the manifest of the images that it gets. Every image has one copy before
+    /// any has a second.
+    fn place_images(&self, shape: Shape) -> anyhow::Result<Vec<Vec<usize>>> {
+        let mut empty = Sparse::new(shape.disk_sectors);
+        let images = shape.images().map(|partition| Images::open(&mut empty, partition));
+        let (places, blocks) = images.transpose()?.map_or((0, 0), Images::room);
+        let mut disks = vec![(blocks, Vec::new()); shape.nodes.into()];
+        let sizes = self.manifest.images.iter().map(|it| it.bytes.div_ceil(BLOCK_BYTES as u64));
+        let mut images: Vec<(u64, usize)> = sizes.zip(0..).collect();
+        images.sort_unstable_by(|one, other| other.cmp(one));
+        for copy in 0..SCHED_IMAGE_COPIES {
+            for &(blocks, image) in &images {
+                let has_room = |(free, held): &&mut (u64, Vec<usize>)| {
+                    *free >= blocks && held.len() < places && !held.contains(&image)
+                };
+                match disks.iter_mut().filter(has_room).max_by_key(|(free, _)| *free) {
+                    Some((free, held)) => {
+                        *free -= blocks;
+                        held.push(image);
+                    }
+                    None => {
+                        ensure!(copy > 0, "the disks have no room for all {} images", images.len())
+                    }
+                }
+            }
+        }
+        Ok(disks.into_iter().map(|(_, held)| held).collect())
+    }
+
+    /// Writes the empty disks of a new cluster, and reads them back. Returns the index after which its log
+    /// begins.
+    ///
+    /// # Errors
+    /// If a disk is too small, not empty, or fails.
+    pub fn restore<D: Device>(
+        &mut self,
+        new: &NewCluster<'_>,
+        disks: &mut [D],
+    ) -> anyhow::Result<LogIndex> {
+        let ids = new.shape.ids();
+        ensure!(ids.len() == disks.len(), "every node needs a disk");
+        self.check_room(new.shape)?;
+        let index = LogIndex(self.manifest.contents.index + new.index_gap);
+        self.state.skip_to(index);
+        let mut members = Vec::new();
+        Configuration::of_voters(ids.clone()).encode(&mut members);
+        let term = Term(self.manifest.term);
+        let meta = SnapshotMeta { index: self.state.index(), term, configuration: members.into() };
+        let shares = self.place_images(new.shape)?.into_iter().zip(self.first_entry(new)?);
+        for ((id, disk), (images, logs)) in ids.into_iter().zip(disks).zip(shares) {
+            let owner = (new.cluster, id);
+            self.write_state(disk, new.shape, owner, &meta)
+                .and_then(|()| self.write_images(disk, new.shape, &images))
+                .and_then(|()| write_ledger(disk, new.shape, owner, &logs))
+                .with_context(|| format!("the disk of node {id}"))?;
+        }
+        Ok(meta.index)
+    }
+
+    /// The ledger's logs for each node. They are empty unless there is a ledger to continue.
+    fn first_entry(&self, new: &NewCluster<'_>) -> anyhow::Result<Vec<Logs>> {
+        let ids = new.shape.ids();
+        let Some(last) = self.manifest.ledgers.last().filter(|_| new.shape.has_ledger) else {
+            return Ok(ids.iter().map(|_| Logs::default()).collect());
+        };
+        ensure!(ids.len() == new.secrets.len(), "every node needs a key");
+        let public = new.secrets.iter().map(|it| SigningKey::take(&mut it.clone()).verifying_key());
+        let keyring =
+            Keyring::new(new.cluster, Identity::EPOCH, ids.into_iter().zip(public).collect())?;
+        genesis::decide(&keyring, new.secrets, &last.end)
+    }
+
+    fn write_state(
+        &mut self,
+        disk: &mut dyn Device,
+        shape: Shape,
+        owner: (ClusterId, NodeId),
+        meta: &SnapshotMeta,
+    ) -> anyhow::Result<()> {
+        let (mut written, mut read) = (Hasher::new(), Hasher::new());
+        let parts =
+            self.state.snapshot(&meta.configuration).inspect(|part| _ = written.update(part));
+        Log::format(disk, shape.log_place(owner))?.install(meta.clone(), parts)?;
+        let mut overlay = Overlay::new(disk, shape.disk_sectors);
+        let mut log = Log::open(&mut overlay, shape.log_place(owner))?;
+        let is_intact = log.visit_snapshot(|part| {
+            read.update(part);
+            Ok(())
+        })?;
+        ensure!(
+            is_intact && log.found.last_index == meta.index && read.finish() == written.finish(),
+            "the state differs from what was written"
+        );
+        Ok(())
+    }
+
+    fn write_images(
+        &mut self,
+        disk: &mut dyn Device,
+        shape: Shape,
+        places: &[usize],
+    ) -> anyhow::Result<()> {
+        let Some(partition) = shape.images().filter(|_| !places.is_empty()) else { return Ok(()) };
+        let mut images = Images::open(disk, partition)?;
+        places.iter().try_for_each(|place| {
+            let (digest, image) = self.image(*place)?;
+            images.write(digest, &image)
+        })
+    }
+}
+
+fn write_ledger(
+    disk: &mut dyn Device,
+    shape: Shape,
+    owner: (ClusterId, NodeId),
+    logs: &Logs,
+) -> anyhow::Result<()> {
+    let parts = shape.region().into_iter().flat_map(Region::parts);
+    for (part, records) in parts.zip([&logs.signed, &logs.entries]) {
+        Log::format(disk, Place::of_part(owner, part))?.fill(records)?;
+        let (mut overlay, mut read) = (Overlay::new(disk, shape.disk_sectors), Vec::new());
+        Log::open(&mut overlay, Place::of_part(owner, part))?.visit(|record| {
+            read.push((record.kind, record.payload));
+            Ok(())
+        })?;
+        ensure!(read == *records, "the ledger differs from what was written");
+    }
+    Ok(())
+}

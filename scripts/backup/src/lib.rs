@@ -1,0 +1,36 @@
+//! Backups of a cluster, and new clusters from them. `docs/backup.md` describes the file.
+//!
+//! ```text
+//! disks of nodes -> Collector -> file -> Backup -> disks of a new cluster
+//! ```
+//!
+//! Disks are read and written by the same store and state machines as in a node. The crate opens no file and
+//! reads no clock, so the simulator runs it, too.
+#![forbid(unsafe_code)]
+
+mod archive;
+mod chain;
+mod collector;
+mod container;
+mod device;
+mod disk;
+mod file;
+mod founding;
+mod genesis;
+mod images;
+mod keys;
+mod log;
+mod manifest;
+mod merging;
+mod state;
+
+pub use archive::{ARCHIVE_MAGIC, Records};
+pub use chain::{Chain, Link};
+pub use collector::{Collector, Origin};
+pub use device::{Device, Sparse};
+pub use disk::{LogEnd, NodeDisk, Replayed};
+pub use file::Backup;
+pub use founding::{INDEX_GAP, NewCluster, Shape};
+pub use keys::Keys;
+pub use manifest::{Contents, ImageSummary, LedgerSummary, Manifest};
+pub use state::State;

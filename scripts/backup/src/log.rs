@@ -1,0 +1,203 @@
+//! A store whose requests are carried out at once.
+
+use anyhow::{Context, bail};
+use base::{ClusterId, Instant, LogIndex, NodeId, Term};
+use bytes::Bytes;
+use node::Part;
+use pool::Pool;
+use store::{
+    Config, HardState, Output, Partition, Record, Recovered, SNAPSHOT_BLOCK_BYTES, SnapshotMeta,
+    Store,
+};
+
+use crate::device::{Device, carry_out};
+
+/// How much of the log is read at once.
+const READ_BYTES: usize = 1 << 20;
+/// The store's buffers: how many, and how long.
+const BUFFERS: (usize, usize) = (4, 1 << 16);
+
+/// Where a store is, and whose.
+pub(crate) struct Place {
+    first: u64,
+    config: Config,
+}
+
+impl Place {
+    /// The replicated log on a disk of this size, beside these partitions.
+    pub(crate) fn of_log(
+        (cluster, node): (ClusterId, NodeId),
+        capacity_sectors: u64,
+        others: Vec<Partition>,
+    ) -> Place {
+        let (wanted_kinds, may_format, has_snapshots) = (&[], false, true);
+        let config = Config {
+            cluster,
+            node,
+            capacity_sectors,
+            wanted_kinds,
+            may_format,
+            has_snapshots,
+            others,
+        };
+        Place { first: 0, config }
+    }
+
+    /// One of the ledger's logs.
+    pub(crate) fn of_part(owner: (ClusterId, NodeId), part: Part) -> Place {
+        let log = Place::of_log(owner, part.sectors(), Vec::new());
+        Place { first: part.first(), config: Config { has_snapshots: false, ..log.config } }
+    }
+}
+
+/// See the module.
+pub(crate) struct Log<'a> {
+    driver: Driver<'a>,
+    /// What recovery has found.
+    pub(crate) found: Recovered,
+}
+
+struct Driver<'a> {
+    device: &'a mut dyn Device,
+    first: u64,
+    store: Store,
+}
+
+impl Driver<'_> {
+    /// Carries out all requests, and returns the other outputs.
+    fn turn(&mut self) -> anyhow::Result<Vec<Output>> {
+        let mut outputs = Vec::new();
+        while let Some(output) = self.store.poll_output() {
+            match output {
+                Output::Request(request) => {
+                    let completion = carry_out(self.device, self.first, request)?;
+                    self.store.handle_completion(completion, Instant::ORIGIN);
+                }
+                Output::Failed(failure) => {
+                    // The advice behind the first clause is for the operator of a node that has stopped.
+                    let text = failure.to_string();
+                    bail!("{}", text.split(';').next().unwrap_or_default())
+                }
+                other => outputs.push(other),
+            }
+        }
+        Ok(outputs)
+    }
+}
+
+impl<'a> Log<'a> {
+    /// Recovers an existing store.
+    pub(crate) fn open(device: &'a mut dyn Device, place: Place) -> anyhow::Result<Log<'a>> {
+        let store = Store::new(place.config, Pool::on_heap(BUFFERS.0, BUFFERS.1))?;
+        let mut driver = Driver { device, first: place.first, store };
+        let found = driver.turn()?.into_iter().find_map(|output| match output {
+            Output::Recovered(found) => Some(found),
+            _ => None,
+        });
+        Ok(Log { driver, found: found.context("the log cannot be read")? })
+    }
+
+    /// Creates a store on an empty disk.
+    pub(crate) fn format(device: &'a mut dyn Device, mut place: Place) -> anyhow::Result<Log<'a>> {
+        place.config.may_format = true;
+        let log = Log::open(device, place)?;
+        anyhow::ensure!(log.found.is_fresh, "the disk is not empty");
+        Ok(log)
+    }
+
+    pub(crate) fn store(&mut self) -> &mut Store {
+        &mut self.driver.store
+    }
+
+    /// Some records from `from` on, up to `to`. There are none if the first one is damaged.
+    pub(crate) fn read(&mut self, from: LogIndex, to: LogIndex) -> anyhow::Result<Vec<Record>> {
+        self.store().read(0, from, to, READ_BYTES).with_context(|| format!("entry {from}"))?;
+        let records = self.driver.turn()?.into_iter().find_map(|output| match output {
+            Output::Read(_, records) => Some(records),
+            _ => None,
+        });
+        Ok(records.unwrap_or_default())
+    }
+
+    /// Visits all intact records.
+    pub(crate) fn visit(
+        &mut self,
+        mut visit: impl FnMut(Record) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let (mut next, last) = (self.found.first_index, self.found.last_index);
+        while next <= last {
+            let records = self.read(next, last)?;
+            next = records.last().map_or(next, |record| record.index).next();
+            records.into_iter().try_for_each(&mut visit)?;
+        }
+        Ok(())
+    }
+
+    /// Visits the parts of the current snapshot. Returns false if one is damaged.
+    pub(crate) fn visit_snapshot(
+        &mut self,
+        mut visit: impl FnMut(&[u8]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<bool> {
+        let (mut offset, total) = (0, self.store().status().snapshot_bytes);
+        while offset < total {
+            self.store().read_snapshot(0, offset, SNAPSHOT_BLOCK_BYTES)?;
+            let part = self.driver.turn()?.into_iter().find_map(|output| match output {
+                Output::SnapshotRead { bytes, .. } if !bytes.is_empty() => Some(bytes),
+                _ => None,
+            });
+            let Some(part) = part else { return Ok(false) };
+            visit(&part)?;
+            offset += part.len() as u64;
+        }
+        Ok(true)
+    }
+
+    /// Writes a snapshot, and lets the log continue behind it.
+    pub(crate) fn install(
+        mut self,
+        meta: SnapshotMeta,
+        parts: impl Iterator<Item = Bytes>,
+    ) -> anyhow::Result<()> {
+        let (index, term) = (meta.index, meta.term);
+        self.store().begin_snapshot(meta)?;
+        for part in parts {
+            self.store().append_snapshot(&part)?;
+            self.driver.turn()?;
+        }
+        self.store().finish_snapshot()?;
+        self.driver.turn()?;
+        self.store().reset_log(index, term).ok().context("the snapshot is not on the disk")?;
+        self.persist(Some(HardState { term, vote: None }), Vec::new())?;
+        self.close()
+    }
+
+    /// Writes the first records of one of the ledger's logs.
+    pub(crate) fn fill(mut self, records: &[(u8, Bytes)]) -> anyhow::Result<()> {
+        let record = |((kind, payload), index): (&(u8, Bytes), u64)| Record {
+            index: LogIndex(index),
+            term: Term(1),
+            kind: *kind,
+            payload: payload.clone(),
+        };
+        self.persist(None, records.iter().zip(1..).map(record).collect())?;
+        self.close()
+    }
+
+    pub(crate) fn persist(
+        &mut self,
+        hard_state: Option<HardState>,
+        records: Vec<Record>,
+    ) -> anyhow::Result<()> {
+        self.store().persist(1, hard_state, records).ok().context("the log is full")?;
+        self.driver.turn().map(drop)
+    }
+
+    /// Lets the store mark its last batch as complete.
+    fn close(mut self) -> anyhow::Result<()> {
+        while let Some(due) = self.store().poll_timeout() {
+            self.store().handle_timeout(due);
+            self.driver.turn()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! Puts a ledger together from the disks of several replicas. None of them need have all of it: a replica
+//! that has caught up by state transfer lacks the decisions before that state.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+
+use base::limits::BFT_CHECKPOINT_EVERY;
+use bft::{PhaseState, QuorumCertificate, Quorums};
+use bytes::Bytes;
+use crypto::Digest;
+use ledger::Archived;
+
+use crate::archive::{ARCHIVE_MAGIC, write_record};
+use crate::chain::Chain;
+use crate::keys::Keys;
+
+/// A temporary file for what has been collected, which may be larger than the host's memory.
+pub(crate) struct Spool<S>(pub(crate) S);
+
+/// A place in the spool.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span {
+    offset: u64,
+    pub(crate) length: usize,
+}
+
+impl<S: Read + Write + Seek> Spool<S> {
+    pub(crate) fn put(&mut self, bytes: &[u8]) -> io::Result<Span> {
+        let offset = self.0.seek(SeekFrom::End(0))?;
+        self.0.write_all(bytes)?;
+        Ok(Span { offset, length: bytes.len() })
+    }
+
+    pub(crate) fn get(&mut self, span: Span) -> io::Result<Bytes> {
+        let mut bytes = vec![0; span.length];
+        self.0.seek(SeekFrom::Start(span.offset))?;
+        self.0.read_exact(&mut bytes)?;
+        Ok(bytes.into())
+    }
+}
+
+/// The kinds of records with the same sequence number, in the order in which they are used.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Rank {
+    Decision,
+    State,
+    Checkpoint,
+}
+
+/// The records that have a valid certificate, each once.
+pub(crate) struct Merger {
+    keys: Keys,
+    quorums: Quorums,
+    records: BTreeMap<(u64, Rank), (u8, Span)>,
+}
+
+/// The records that form a chain.
+#[derive(Default)]
+pub(crate) struct Selection {
+    records: Vec<(u8, Span)>,
+    /// The number of the last batch.
+    pub(crate) last: u64,
+    /// The first and the last batch of each run that a state replaces.
+    pub(crate) gaps: Vec<[u64; 2]>,
+    /// The highest number in any certificate. Batches behind a gap without a state have no positions.
+    pub(crate) decided: u64,
+}
+
+impl Merger {
+    pub(crate) fn new(keys: Keys) -> anyhow::Result<Merger> {
+        Ok(Merger { quorums: keys.quorums()?, keys, records: BTreeMap::new() })
+    }
+
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// So many replicas have one in common with every quorum.
+    pub(crate) fn witnesses_needed(&self) -> usize {
+        self.quorums.replicas() - self.quorums.quorum() + 1
+    }
+
+    /// Adds a record of an entry log, unless it is known or invalid.
+    pub(crate) fn add<S: Read + Write + Seek>(
+        &mut self,
+        kind: u8,
+        payload: &Bytes,
+        spool: &mut Spool<S>,
+    ) -> io::Result<()> {
+        let Ok(archived) = Archived::decode(kind, payload) else { return Ok(()) };
+        let key = match &archived {
+            Archived::Decision { decision, .. } => {
+                (decision.certificate.sequence.0, Rank::Decision)
+            }
+            Archived::State { certificate, .. } => (certificate.sequence.0, Rank::State),
+            Archived::Checkpoint(certificate) => (certificate.sequence.0, Rank::Checkpoint),
+        };
+        if !self.records.contains_key(&key) && self.is_valid(&archived) {
+            self.records.insert(key, (kind, spool.put(payload)?));
+        }
+        Ok(())
+    }
+
+    fn is_valid(&self, archived: &Archived) -> bool {
+        let is_checkpoint = |proof: &QuorumCertificate| {
+            proof.phase == PhaseState::Checkpoint
+                && proof.sequence.0.is_multiple_of(BFT_CHECKPOINT_EVERY)
+                && proof.verify(&self.keys.keyring, self.quorums).is_ok()
+        };
+        match archived {
+            Archived::Decision { decision, .. } => {
+                decision.verify(&self.keys.keyring, self.quorums).is_ok()
+            }
+            Archived::Checkpoint(certificate) => is_checkpoint(certificate),
+            Archived::State { certificate, state } => {
+                certificate.digest == Digest::of(state) && is_checkpoint(certificate)
+            }
+        }
+    }
+
+    /// The longest chain. It uses a state only where a decision is missing.
+    pub(crate) fn select(&self) -> Selection {
+        let mut chosen = Selection::default();
+        for (&(number, rank), record) in &self.records {
+            chosen.decided = number;
+            match rank {
+                Rank::Decision if number == chosen.last + 1 => {}
+                Rank::State if number > chosen.last => chosen.gaps.push([chosen.last + 1, number]),
+                Rank::Checkpoint if number == chosen.last => {}
+                _ => continue,
+            }
+            chosen.last = number;
+            chosen.records.push(*record);
+        }
+        chosen
+    }
+
+    /// Writes the longest chain as the file of a ledger, and verifies it on the way.
+    pub(crate) fn write<S: Read + Write + Seek>(
+        &self,
+        spool: &mut Spool<S>,
+        out: &mut dyn Write,
+    ) -> anyhow::Result<Chain> {
+        let mut chain = Chain::new(&self.keys, None)?;
+        out.write_all(ARCHIVE_MAGIC)?;
+        for (kind, span) in self.select().records {
+            let mut record = (kind, spool.get(span)?);
+            if let Err(fault) = chain.take(record.0, &record.1) {
+                // No certificate covers a replica's claim that all requests of a batch were executed.
+                let Ok(Archived::Decision { decision, .. }) = Archived::decode(kind, &record.1)
+                else {
+                    return Err(fault.into());
+                };
+                record = Archived::Decision { decision, is_clean: false }.encode();
+                chain.take(record.0, &record.1)?;
+            }
+            write_record(out, record.0, &record.1)?;
+        }
+        Ok(chain)
+    }
+}

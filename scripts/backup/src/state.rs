@@ -1,0 +1,130 @@
+//! The replicated state, without anything that belongs to the nodes of one cluster.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, anyhow};
+use base::LogIndex;
+use bytes::Bytes;
+use crypto::Digest;
+use kv::KvMachine;
+use kv::machine::{SnapshotPart, States};
+use mesh::registry::{Command, Registry};
+use node::offline::{REGISTRY, REPLICA_NETWORK, Replay, SCHEDULE};
+use sched::state::Capacities;
+use store::SNAPSHOT_BLOCK_BYTES;
+
+use crate::manifest::Contents;
+
+/// The store, the registry of the mesh, and the containers.
+#[derive(Debug)]
+pub struct State {
+    machine: KvMachine,
+    /// The saved states of all services.
+    states: States,
+    registry: Registry,
+    schedule: sched::state::State,
+}
+
+impl State {
+    pub(crate) fn of(replay: Replay) -> anyhow::Result<State> {
+        let (mut machine, mut states) = replay.finish().map_err(anyhow::Error::msg)?;
+        machine.forget_sessions();
+        let mut registry = Registry::new();
+        let mut schedule = sched::state::State::new(Capacities::NODE);
+        for (id, saved) in &mut states {
+            if *id == REGISTRY {
+                registry.restore(saved).context("the registry")?;
+                registry.forget_token();
+                forget_replicas(&mut registry)?;
+                *saved = registry.save().into();
+            } else if *id == SCHEDULE {
+                schedule.restore(saved).context("the containers")?;
+                schedule.forget_nodes();
+                *saved = schedule.save().into();
+            }
+        }
+        Ok(State { machine, states, registry, schedule })
+    }
+
+    /// The store.
+    pub fn store(&self) -> &KvMachine {
+        &self.machine
+    }
+
+    /// The registry of the mesh.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// Containers, and the catalogue of images.
+    pub fn schedule(&self) -> &sched::state::State {
+        &self.schedule
+    }
+
+    /// The last entry of the log that it includes.
+    pub fn index(&self) -> LogIndex {
+        self.machine.applied()
+    }
+
+    /// The images that have a name or a container, with their names. Uploads in progress were not
+    /// acknowledged.
+    pub(crate) fn images(&self) -> BTreeMap<Digest, Vec<String>> {
+        let used = self.schedule.images().iter().filter(|(_, image)| image.users > 0);
+        let mut images: BTreeMap<_, _> = used.map(|(digest, _)| (*digest, Vec::new())).collect();
+        for (name, entry) in self.schedule.image_names() {
+            if let Some(digest) = entry.current {
+                images.entry(digest).or_default().push(name.as_str().to_owned());
+            }
+        }
+        images
+    }
+
+    pub(crate) fn contents(&self) -> Contents {
+        let containers = self.schedule.containers().values();
+        Contents {
+            index: self.index().0,
+            keys: self.machine.len() as u64,
+            expiring_keys: self.machine.deadlines() as u64,
+            memory_bytes: self.machine.memory_bytes() as u64,
+            services: self.registry.services().count() as u64,
+            instances: self.registry.instance_count() as u64,
+            routes: self.registry.routes().count() as u64,
+            containers: containers.filter(|container| !container.is_deleted).count() as u64,
+        }
+    }
+
+    /// Moves on to a later index, as if the entries up to it were empty.
+    pub(crate) fn skip_to(&mut self, index: LogIndex) {
+        if index > self.index() {
+            self.machine.skip(index);
+        }
+    }
+
+    /// The parts of a snapshot, for a cluster with these encoded members.
+    pub(crate) fn snapshot(&mut self, members: &[u8]) -> impl Iterator<Item = Bytes> + use<'_> {
+        self.machine.begin_snapshot(members, &self.states);
+        std::iter::from_fn(|| match self.machine.snapshot_part(SNAPSHOT_BLOCK_BYTES) {
+            SnapshotPart::Bytes(bytes) => Some(bytes),
+            SnapshotPart::End | SnapshotPart::Lost => None,
+        })
+    }
+}
+
+/// Removes the instances that stand for replicas of containers. Until their TTL ends, they would get the
+/// requests for their successors.
+fn forget_replicas(registry: &mut Registry) -> anyhow::Result<()> {
+    let mut commands = Vec::new();
+    for (name, service) in registry.services() {
+        for registered in &service.instances {
+            let network = registered.instance.address.socket().ip().octets()[0];
+            if network == REPLICA_NETWORK && registered.instance.ttl_seconds.is_some() {
+                let (service, id) = (name.clone(), registered.id.clone());
+                commands.push(Command::DeleteInstance { service, id });
+            }
+        }
+    }
+    for command in commands {
+        registry.apply(&command.encode()).map_err(|refusal| anyhow!("{refusal:?}"))?;
+    }
+    Ok(())
+}
