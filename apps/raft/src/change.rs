@@ -5,10 +5,13 @@
 //! as it is in the log; a joint one ends when it is committed. A removed member keeps receiving entries until
 //! it has the one that removes it. A leader that is removed leads until that entry is committed, without
 //! counting itself, and then transfers its leadership.
+//!
+//! A change that cannot be committed stays in the log, blocks all others, and takes effect whenever enough
+//! members return. So callers hold a [`RollCall`] first.
 
 use alloc::boxed::Box;
 
-use base::{Instant, LogIndex, NodeId, limits};
+use base::{Instant, LogIndex, NodeId, Term, limits};
 
 use crate::configuration::{Change, Configuration};
 use crate::errors::ChangeError;
@@ -17,13 +20,56 @@ use crate::node::{RaftNode, Role};
 use crate::output::{Event, Output, StepDown};
 use crate::progress::{Progress, ProgressState};
 
+/// A heartbeat round that shows which members are reachable. Earlier contact proves nothing: they may have
+/// failed a moment ago.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RollCall {
+    term: Term,
+    round: u64,
+}
+
 impl RaftNode {
+    /// Starts a roll call, if this member leads. Later heartbeats repeat it.
+    pub fn call_roll(&mut self) -> Option<RollCall> {
+        self.send_heartbeats();
+        let Role::Leader(leadership) = &self.role else { return None };
+        Some(RollCall { term: self.hard_state.term, round: leadership.round })
+    }
+
+    /// Whether a member has answered this leader since the roll call began. The leader itself counts.
+    pub fn has_answered(&self, call: RollCall, id: NodeId) -> bool {
+        let Role::Leader(leadership) = &self.role else { return false };
+        let acknowledged = leadership.followers.get(id).map(|peer| peer.acknowledged_round);
+        call.term == self.hard_state.term
+            && (id == self.config.id || acknowledged >= Some(call.round))
+    }
+
+    /// Checks that [`RaftNode::change_membership`] would accept these changes now, and that those who have
+    /// answered the roll call are a quorum both before and after them.
+    ///
+    /// # Errors
+    /// If not. [`ChangeError::NoQuorum`] may pass when more answers arrive.
+    pub fn check_change(&self, call: RollCall, changes: &[Change]) -> Result<(), ChangeError> {
+        let has_quorum = |of: &Configuration| of.quorum().has(|id| self.has_answered(call, id));
+        // Without a quorum this leader may have been deposed, and other reasons may be outdated.
+        if self.is_leader() && !has_quorum(self.membership.current()) {
+            return Err(ChangeError::NoQuorum);
+        }
+        if has_quorum(&self.changed(changes)?) { Ok(()) } else { Err(ChangeError::NoQuorum) }
+    }
+
     /// Changes the members of the group, and returns the index of the change. The change is complete when
     /// that entry is committed, and also the one that leaves the joint configuration, if there is one.
     ///
     /// # Errors
     /// If the change is rejected; then nothing has changed.
     pub fn change_membership(&mut self, changes: &[Change]) -> Result<LogIndex, ChangeError> {
+        let next = self.changed(changes)?;
+        Ok(self.append_configuration(next))
+    }
+
+    /// The configuration after these changes, if this member may make them now.
+    fn changed(&self, changes: &[Change]) -> Result<Configuration, ChangeError> {
         let Role::Leader(leadership) = &self.role else {
             return Err(ChangeError::NotLeader { leader: self.leader() });
         };
@@ -44,7 +90,7 @@ impl RaftNode {
                 return Err(ChangeError::NotCaughtUp(*id));
             }
         }
-        Ok(self.append_configuration(next))
+        Ok(next)
     }
 
     /// Whether a learner can be promoted: it lacks few entries, and the entry that made it a learner is on

@@ -99,6 +99,8 @@ pub enum ChangeError {
     LastVoter,
     /// The group would exceed its maximum size.
     TooMany,
+    /// No quorum of the current voters, or none of the future ones, has answered the roll call yet.
+    NoQuorum,
 }
 
 impl fmt::Display for ChangeError {
@@ -130,6 +132,7 @@ impl fmt::Display for ChangeError {
             ChangeError::NotCaughtUp(id) => {
                 write!(f, "learner {id} has not caught up with the log; retry later")
             }
+            ChangeError::NoQuorum => f.write_str("too few voters answer to commit the change"),
             ChangeError::LastVoter => f.write_str("the last voter cannot be removed"),
             ChangeError::TooMany => {
                 write!(f, "a cluster has at most {} members", limits::CLUSTER_NODES_MAX)

@@ -79,6 +79,7 @@ mod timing;
 mod transfer;
 
 pub use assembler::Assembler;
+pub use change::RollCall;
 pub use codec::Encoder;
 pub use config::{Config, ConfigError, Mutant};
 pub use configuration::{Change, Configuration};

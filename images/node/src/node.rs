@@ -185,6 +185,7 @@ impl Node {
         let config = replica::Config {
             raft,
             beginning: settings.beginning.clone(),
+            founders: hardware.ledger.as_ref().map(|it| it.identity.founders()).unwrap_or_default(),
             cluster: settings.cluster,
             seed: prng.next_u64(),
             nonce: u32::try_from(prng.between(1, u64::from(u32::MAX))).expect("it is below that"),

@@ -27,7 +27,7 @@ use wire::{FrameError, Lane, ServiceId};
 
 use crate::budget::Budget;
 use crate::journal::Level;
-use crate::members::{Members, RemovalError};
+use crate::members::{Founders, Members, RemovalError};
 use crate::settings::Beginning;
 use crate::telemetry::{Activity, Probe, Step};
 use loading::Loading;
@@ -46,6 +46,8 @@ const MTU: usize = 1500;
 pub(crate) struct Config {
     pub(crate) raft: raft::Config,
     pub(crate) beginning: Beginning,
+    /// The nodes that keep the ledger, if this one does.
+    pub(crate) founders: Founders,
     pub(crate) cluster: ClusterId,
     pub(crate) seed: u64,
     /// Distinguishes this start of the node from others for its peers; not 0.

@@ -215,8 +215,8 @@ pub(crate) struct Loan {
 pub(crate) enum Operation {
     /// Transfer leadership to this node, or to the best follower.
     Transfer(Option<NodeId>),
-    /// Remove a member.
-    Remove(NodeId),
+    /// Remove a member; if so requested, even though the ledger loses its quorum.
+    Remove { node: NodeId, abandons_ledger: bool },
     /// Start or stop the trace on this node's console.
     Trace(bool),
 }

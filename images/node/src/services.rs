@@ -31,7 +31,7 @@ services![
 /// The version of the cluster that this image supports: the newest one that introduced a format, a message or
 /// a state machine.
 pub(crate) const VERSION: u32 = {
-    let (mut newest, mut service) = (crate::telemetry::VERSION, 0);
+    let (mut newest, mut service) = (crate::members::VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

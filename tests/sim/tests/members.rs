@@ -157,6 +157,22 @@ fn a_node_that_was_removed_while_it_was_off_is_told() {
     world.insist_on_recovery();
 }
 
+/// The leader has not noticed yet that it is alone.
+#[test]
+fn a_removal_just_after_the_majority_has_failed_never_takes_effect() {
+    for seed in 0..6 {
+        let mut world = cluster(3, seed);
+        let leader = leader(&mut world);
+        let lost = others(&world, leader);
+        lost.iter().for_each(|id| world.power_off(*id));
+        let (text, status) = world.order(leader, &format!("raft remove {}", lost[1]));
+        assert!(status == 1 && text.contains("is not removed"), "seed {seed}: {text}");
+        lost.iter().for_each(|id| world.power_on(*id));
+        world.insist_on_recovery();
+        assert_eq!(world.configuration(leader).voters, [1, 2, 3].map(node), "seed {seed}");
+    }
+}
+
 /// While a member was off, all members that it knew were replaced. It must learn that from the new ones.
 #[test]
 fn a_member_that_was_away_meets_a_group_of_others() {

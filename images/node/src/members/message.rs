@@ -31,6 +31,9 @@ pub enum Message {
     /// How much the sender can store, and in which formats; sent to the leader. The first release ignores
     /// this message.
     Storage(Settings),
+    /// The nodes that keep the ledger, in ascending order, for members that have joined later. Since
+    /// [`super::VERSION`].
+    Founders(Vec<NodeId>),
 }
 
 /// A request to change the membership.
@@ -50,13 +53,23 @@ pub enum Wish {
     /// To join the cluster. Contains the last index of the requester's log, which is 0 if the log is empty.
     Join(LogIndex),
     /// To remove a member permanently.
-    Remove(NodeId),
+    Remove(NodeId, Terms),
+}
+
+/// The terms of a removal. Others than the default exist since [`super::VERSION`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Terms {
+    /// The leader only says whether it would accept the removal.
+    pub is_dry_run: bool,
+    /// The removal may leave the ledger without a quorum.
+    pub abandons_ledger: bool,
 }
 
 /// The result of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// The leader has appended the change to its log. It takes effect unless that entry is lost.
+    /// The leader has appended the change to its log. It takes effect unless that entry is lost. In a dry run:
+    /// it would have.
     Accepted,
     /// Not possible now; retry.
     NotYet(Delay),
@@ -73,6 +86,10 @@ pub enum Delay {
     OtherChange,
     /// The leader has just been elected, or is transferring leadership.
     LeaderBusy,
+    /// The voters that answer could not commit the change. Since [`super::VERSION`].
+    NoQuorum,
+    /// The other founders that answer are no quorum of the ledger. Since [`super::VERSION`].
+    NoLedgerQuorum,
 }
 
 /// Why a change is refused.
@@ -88,6 +105,8 @@ pub enum Reason {
     Unknown,
     /// It is the last voter.
     LastVoter,
+    /// The ledger would be left with fewer founders than its quorum. Since [`super::VERSION`].
+    Ledger,
 }
 
 impl fmt::Display for Delay {
@@ -96,6 +115,12 @@ impl fmt::Display for Delay {
             Delay::NoLeader => "no leader is known",
             Delay::OtherChange => "another membership change is in progress",
             Delay::LeaderBusy => "the leader has just been elected, or is transferring leadership",
+            Delay::NoQuorum => {
+                "too few voters answer to form a majority before and after the change"
+            }
+            Delay::NoLedgerQuorum => {
+                "too few of the other founders answer to form a quorum of the ledger"
+            }
         })
     }
 }
@@ -120,6 +145,10 @@ impl fmt::Display for Reason {
             }
             Reason::Unknown => f.write_str("there is no such member; 'raft nodes' lists them"),
             Reason::LastVoter => f.write_str("it is the last voter"),
+            Reason::Ledger => f.write_str(
+                "the ledger would lose its quorum for good. Move to a new cluster with 'scripts/cluster \
+                 backup' and 'restore', or add the word 'abandon-ledger'",
+            ),
         }
     }
 }
@@ -131,10 +160,30 @@ const NOT_YET: u8 = 4;
 const REFUSED: u8 = 5;
 const REMOVED: u8 = 6;
 const STORAGE: u8 = 7;
+const ASK_REMOVE_ON_TERMS: u8 = 8;
+const FOUNDERS: u8 = 9;
 
-const DELAYS: [Delay; 3] = [Delay::NoLeader, Delay::OtherChange, Delay::LeaderBusy];
-const REASONS: [Reason; 5] =
-    [Reason::Retired, Reason::InUse, Reason::Full, Reason::Unknown, Reason::LastVoter];
+const DELAYS: [Delay; 5] = [
+    Delay::NoLeader,
+    Delay::OtherChange,
+    Delay::LeaderBusy,
+    Delay::NoQuorum,
+    Delay::NoLedgerQuorum,
+];
+const REASONS: [Reason; 6] = [
+    Reason::Retired,
+    Reason::InUse,
+    Reason::Full,
+    Reason::Unknown,
+    Reason::LastVoter,
+    Reason::Ledger,
+];
+/// All terms but the default.
+const TERMS: [Terms; 3] = [
+    Terms { is_dry_run: true, abandons_ledger: false },
+    Terms { is_dry_run: false, abandons_ledger: true },
+    Terms { is_dry_run: true, abandons_ledger: true },
+];
 
 impl Message {
     /// Appends the encoded message to `bytes`.
@@ -144,14 +193,20 @@ impl Message {
             Message::Ask(Request { asker, number, wish }) => {
                 writer.u8(match wish {
                     Wish::Join(_) => ASK_JOIN,
-                    Wish::Remove(_) => ASK_REMOVE,
+                    Wish::Remove(_, terms) if TERMS.contains(terms) => ASK_REMOVE_ON_TERMS,
+                    Wish::Remove(..) => ASK_REMOVE,
                 });
                 writer.node_id(*asker);
                 writer.u64(*number);
                 match wish {
                     Wish::Join(last) => writer.log_index(*last),
-                    Wish::Remove(node) => writer.node_id(*node),
+                    Wish::Remove(node, _) => writer.node_id(*node),
                 };
+                if let Wish::Remove(_, terms) = wish
+                    && let Some(place) = TERMS.iter().position(|known| known == terms)
+                {
+                    writer.u8(place as u8);
+                }
             }
             Message::Answer { asker, number, verdict, members } => {
                 writer.u8(match verdict {
@@ -170,11 +225,9 @@ impl Message {
                         writer.u8(*reason as u8);
                     }
                 }
-                writer.u16(members.len() as u16);
-                for member in members {
-                    writer.node_id(*member);
-                }
+                encode_members(&mut writer, members);
             }
+            Message::Founders(founders) => encode_members(writer.u8(FOUNDERS), founders),
             Message::Removed => {
                 writer.u8(REMOVED);
             }
@@ -192,11 +245,12 @@ impl Message {
         let mut reader = Reader::new(bytes);
         let kind = reader.u8()?;
         let message = match kind {
-            ASK_JOIN | ASK_REMOVE => {
+            ASK_JOIN | ASK_REMOVE | ASK_REMOVE_ON_TERMS => {
                 let (asker, number) = (reader.node_id()?, reader.u64()?);
                 let wish = match kind {
                     ASK_JOIN => Wish::Join(reader.log_index()?),
-                    _ => Wish::Remove(reader.node_id()?),
+                    ASK_REMOVE => Wish::Remove(reader.node_id()?, Terms::default()),
+                    _ => Wish::Remove(reader.node_id()?, pick(&TERMS, reader.u8()?)?),
                 };
                 Message::Ask(Request { asker, number, wish })
             }
@@ -211,6 +265,7 @@ impl Message {
                 Message::Answer { asker, number, verdict, members }
             }
             REMOVED => Message::Removed,
+            FOUNDERS => Message::Founders(decode_members(&mut reader)?),
             STORAGE => {
                 Message::Storage(Settings { version: reader.u32()?, store_bytes: reader.u64()? })
             }
@@ -218,6 +273,13 @@ impl Message {
         };
         reader.finish()?;
         Ok(message)
+    }
+}
+
+fn encode_members(writer: &mut Writer<'_>, members: &[NodeId]) {
+    writer.u16(members.len() as u16);
+    for member in members {
+        writer.node_id(*member);
     }
 }
 
@@ -255,22 +317,27 @@ mod tests {
     fn message() -> impl Strategy<Value = Message> {
         let wish = prop_oneof![
             any::<u64>().prop_map(|last| Wish::Join(LogIndex(last))),
-            node().prop_map(Wish::Remove)
+            (node(), any::<bool>(), any::<bool>()).prop_map(
+                |(node, is_dry_run, abandons_ledger)| {
+                    Wish::Remove(node, Terms { is_dry_run, abandons_ledger })
+                }
+            )
         ];
-        let members = prop::collection::btree_set(node(), 0..=limits::CLUSTER_NODES_MAX);
+        let members = || prop::collection::btree_set(node(), 0..=limits::CLUSTER_NODES_MAX);
         prop_oneof![
             (node(), any::<u64>(), wish).prop_map(|(asker, number, wish)| Message::Ask(Request {
                 asker,
                 number,
                 wish
             })),
-            (node(), any::<u64>(), verdict(), members).prop_map(
+            (node(), any::<u64>(), verdict(), members()).prop_map(
                 |(asker, number, verdict, members)| {
                     let members = members.into_iter().collect();
                     Message::Answer { asker, number, verdict, members }
                 }
             ),
             Just(Message::Removed),
+            members().prop_map(|founders| Message::Founders(founders.into_iter().collect())),
             (any::<u32>(), any::<u64>()).prop_map(|(version, store_bytes)| {
                 Message::Storage(Settings { version, store_bytes })
             }),
@@ -318,7 +385,7 @@ mod tests {
         assert!(Message::decode(&of(Verdict::Accepted, more)).is_err(), "one too many");
         let twice = [1, 1].map(|number| NodeId::new(number).unwrap());
         assert!(Message::decode(&of(Verdict::Accepted, twice.to_vec())).is_err(), "out of order");
-        let mut reason = of(Verdict::Refused(Reason::LastVoter), Vec::new());
+        let mut reason = of(Verdict::Refused(Reason::Ledger), Vec::new());
         let place = reason.len() - 3;
         reason[place] += 1;
         assert!(Message::decode(&reason).is_err(), "no such reason");

@@ -4,8 +4,10 @@
 //! A node that wants a change sends a request to the leader, directly or through any member, and repeats it
 //! until the change appears in its own log. So replies need not be stored, and a lost message only costs a
 //! quarter of a second. The leader adds a joining node as a learner, and promotes learners that have caught
-//! up to voters.
+//! up to voters. It proposes no change that the reachable members could not commit.
 
+mod decisions;
+mod founders;
 mod joining;
 mod message;
 mod removal;
@@ -17,16 +19,21 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::{Instant, LogIndex, NodeId};
-use raft::{Change, ChangeError, RaftNode};
+use raft::RaftNode;
 
 use crate::journal::Level;
 use crate::settings::Beginning;
+use decisions::Decisions;
+pub(crate) use founders::Founders;
 use joining::Joining;
 use kv::machine::Settings;
-pub use message::{Delay, Message, Reason, Request, Verdict, Wish};
+pub use message::{Delay, Message, Reason, Request, Terms, Verdict, Wish};
 use removal::Removal;
 pub use removal::RemovalError;
 use storage::{Step, Storage};
+
+/// The version of the cluster that introduced dry runs of removals, and the protection of the ledger.
+pub(crate) const VERSION: u32 = 5;
 
 /// The role of a node in the cluster, as far as it knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,6 +91,8 @@ pub(crate) struct Members {
     /// Whether the removal of this node has been logged.
     is_removal_noted: bool,
     storage: Storage,
+    decisions: Decisions,
+    founders: Founders,
     /// The ID of the next request.
     next_number: u64,
     outputs: VecDeque<Output>,
@@ -110,9 +119,16 @@ impl Members {
             is_told_removed: false,
             is_removal_noted: false,
             storage: Storage::new(id, storage, now),
+            decisions: Decisions::default(),
+            founders: Founders::default(),
             next_number: epoch << 32,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// The same for a node that knows the founders from its keys.
+    pub(crate) fn with_founders(self, founders: Founders) -> Members {
+        Members { founders, ..self }
     }
 
     /// The role of this node.
@@ -167,7 +183,7 @@ impl Members {
     /// If the removal cannot be requested from this node.
     pub(crate) fn remove(
         &mut self,
-        node: NodeId,
+        (node, abandons_ledger): (NodeId, bool),
         raft: &mut RaftNode,
         now: Instant,
     ) -> Result<(), RemovalError> {
@@ -177,9 +193,17 @@ impl Members {
         if !raft.configuration().contains(self.id) {
             return Err(RemovalError::NotAMember);
         }
-        self.next_number += 1;
-        let number = self.next_number;
-        self.removal = Some(Removal::new(node, number, now));
+        let is_agreed = self.storage.has_agreed(VERSION);
+        // The leader may be of a version that does not protect the ledger.
+        let is_guard = !is_agreed && !abandons_ledger;
+        if is_guard && self.founders.check_removal(node, raft.configuration(), |_| true).is_err() {
+            let result = Err(RemovalError::Refused(Reason::Ledger));
+            self.outputs.push_back(Output::RemovalEnded { node, result });
+            return Ok(());
+        }
+        self.next_number += 2;
+        self.removal =
+            Some(Removal::new((node, abandons_ledger), self.next_number, is_agreed, now));
         self.ask(raft, now);
         Ok(())
     }
@@ -193,7 +217,7 @@ impl Members {
         now: Instant,
     ) {
         match message {
-            Message::Ask(request) => self.take_request(from, request, raft),
+            Message::Ask(request) => self.take_request(from, request, raft, now),
             Message::Answer { asker, number, verdict, members } if asker == self.id => {
                 self.take_answer(from, number, (verdict, members), raft, now);
             }
@@ -205,33 +229,72 @@ impl Members {
                 }
             }
             Message::Removed => self.is_told_removed |= raft.configuration().contains(from),
-            Message::Storage(settings) => self.storage.take(from, settings, now),
+            Message::Storage(settings) => {
+                self.storage.take(from, settings, now);
+                self.tell_founders(from, raft);
+            }
+            Message::Founders(founders) => {
+                if self.founders.0.is_empty() && raft.configuration().contains(from) {
+                    self.founders = Founders(founders);
+                }
+            }
+        }
+    }
+
+    /// Tells a member that has joined later who the founders are, so that it protects the ledger as a leader.
+    fn tell_founders(&mut self, to: NodeId, raft: &RaftNode) {
+        let Founders(founders) = &self.founders;
+        let is_news = !founders.is_empty() && !founders.contains(&to);
+        if is_news && self.storage.has_agreed(VERSION) && raft.configuration().contains(to) {
+            self.outputs
+                .push_back(Output::Send { to, message: Message::Founders(founders.clone()) });
         }
     }
 
     /// Handles a request for a change, which only the leader can decide.
-    fn take_request(&mut self, from: NodeId, request: Request, raft: &mut RaftNode) {
+    fn take_request(&mut self, from: NodeId, request: Request, raft: &mut RaftNode, now: Instant) {
         let is_member = |id: NodeId, raft: &RaftNode| raft.configuration().contains(id);
         let is_own = from == request.asker;
         let may_ask = match request.wish {
             Wish::Join(_) => true,
-            Wish::Remove(_) => is_member(request.asker, raft),
+            Wish::Remove(..) => is_member(request.asker, raft),
         };
         if !may_ask || (!is_own && !is_member(from, raft)) {
             return;
         }
         let verdict = match raft.leader() {
-            Some(leader) if leader == self.id => decide(request, raft),
+            Some(leader) if leader == self.id => self.decisions.take(from, request, raft, now),
             Some(leader) if is_own && leader != from => {
                 let message = Message::Ask(request);
                 return self.outputs.push_back(Output::Send { to: leader, message });
             }
-            Some(_) | None => Verdict::NotYet(Delay::NoLeader),
+            Some(_) | None => Some(Verdict::NotYet(Delay::NoLeader)),
         };
+        if let Some(verdict) = verdict {
+            self.answer((from, request, verdict), raft, now);
+        }
+    }
+
+    /// Sends a verdict to the node that the request has come from, which may be this one.
+    fn answer(
+        &mut self,
+        (to, request, verdict): (NodeId, Request, Verdict),
+        raft: &RaftNode,
+        now: Instant,
+    ) {
         let Request { asker, number, .. } = request;
         let members = raft.configuration().members().collect();
+        if to == self.id {
+            return self.take_answer(to, number, (verdict, members), raft, now);
+        }
+        let verdict = match verdict {
+            Verdict::NotYet(Delay::NoQuorum) if !self.storage.has_agreed(VERSION) => {
+                Verdict::NotYet(Delay::LeaderBusy)
+            }
+            verdict => verdict,
+        };
         let message = Message::Answer { asker, number, verdict, members };
-        self.outputs.push_back(Output::Send { to: from, message });
+        self.outputs.push_back(Output::Send { to, message });
     }
 
     fn take_answer(
@@ -242,13 +305,11 @@ impl Members {
         raft: &RaftNode,
         now: Instant,
     ) {
-        if let Some(removal) = self.removal.take_if(|removal| removal.number() == number) {
-            return match removal.take_verdict(verdict) {
-                Ok(removal) => self.removal = Some(removal),
-                Err((node, error)) => {
-                    self.outputs.push_back(Output::RemovalEnded { node, result: Err(error) });
-                }
-            };
+        if let Some(removal) = self.removal.as_mut().filter(|removal| removal.number() == number) {
+            if let Err(error) = removal.take_verdict(verdict, now) {
+                self.end_removal(Err(error));
+            }
+            return;
         }
         let is_outside = self.standing(raft) == Standing::Joining;
         let (must_ask, has_log) = (self.must_ask(raft), raft.last_index() > LogIndex(0));
@@ -281,6 +342,7 @@ impl Members {
     /// Called when the deadline of [`Members::poll_timeout`] has passed.
     pub(crate) fn handle_timeout(&mut self, raft: &mut RaftNode, now: Instant) {
         self.ask(raft, now);
+        self.decide(raft, now);
     }
 
     /// When to call [`Members::handle_timeout`].
@@ -288,14 +350,17 @@ impl Members {
         let joining = self.joining.as_ref().map(Joining::ask_at);
         let joining = joining.filter(|_| self.must_ask(raft));
         let removal = self.removal.as_ref().map(Removal::due);
-        Instant::earliest([joining, removal, self.storage.poll_timeout()])
+        Instant::earliest([
+            joining,
+            removal,
+            self.storage.poll_timeout(),
+            self.decisions.poll_timeout(),
+        ])
     }
 
     /// Sends requests that are due, and gives up on those that have timed out.
     fn ask(&mut self, raft: &mut RaftNode, now: Instant) {
-        if let Some(removal) = self.removal.take() {
-            self.pursue(removal, raft, now);
-        }
+        self.pursue_removal(raft, now);
         let must_ask = self.must_ask(raft);
         let Some(joining) = self.joining.as_mut().filter(|_| must_ask) else { return };
         if now < joining.ask_at() {
@@ -313,63 +378,67 @@ impl Members {
         }
     }
 
-    fn pursue(&mut self, mut removal: Removal, raft: &mut RaftNode, now: Instant) {
+    /// Ends the removal if it is committed or late, and otherwise sends its request when that is due.
+    fn pursue_removal(&mut self, raft: &mut RaftNode, now: Instant) {
+        let Some(removal) = &mut self.removal else { return };
         let node = removal.node();
         if raft.final_configuration().retired.contains(&node) {
-            return self.outputs.push_back(Output::RemovalEnded { node, result: Ok(()) });
+            return self.end_removal(Ok(()));
         }
-        if removal.is_late(now) {
-            let result = Err(removal.late());
-            return self.outputs.push_back(Output::RemovalEnded { node, result });
+        if let Some(error) = removal.late(now) {
+            // An earlier command may have proposed it.
+            let is_proposed = raft.configuration().retired.contains(&node);
+            return self.end_removal(Err(if is_proposed { RemovalError::Unknown } else { error }));
         }
-        if now < removal.ask_at() {
-            self.removal = Some(removal);
-            return;
+        let Some((to, request)) = removal.ask(self.id, raft.leader(), now) else { return };
+        if to != self.id {
+            self.outputs.push_back(Output::Send { to, message: Message::Ask(request) });
+        } else if let Some(verdict) = self.decisions.take(to, request, raft, now) {
+            self.answer((to, request, verdict), raft, now);
         }
-        removal.note_asked(now);
-        let request =
-            Request { asker: self.id, number: removal.number(), wish: Wish::Remove(node) };
-        let verdict = match raft.leader() {
-            Some(leader) if leader == self.id => decide(request, raft),
-            Some(to) => {
-                self.outputs.push_back(Output::Send { to, message: Message::Ask(request) });
-                self.removal = Some(removal);
-                return;
-            }
-            None => Verdict::NotYet(Delay::NoLeader),
-        };
-        match removal.take_verdict(verdict) {
-            Ok(removal) => self.removal = Some(removal),
-            Err((node, error)) => {
-                self.outputs.push_back(Output::RemovalEnded { node, result: Err(error) });
-            }
+    }
+
+    fn end_removal(&mut self, result: Result<(), RemovalError>) {
+        if let Some(removal) = self.removal.take() {
+            self.outputs.push_back(Output::RemovalEnded { node: removal.node(), result });
+        }
+    }
+
+    /// Answers the requests whose roll calls are over.
+    fn decide(&mut self, raft: &mut RaftNode, now: Instant) {
+        // Until all members can ask to abandon the ledger, only the asker protects it.
+        let nobody = Founders::default();
+        loop {
+            let founders = if self.storage.has_agreed(VERSION) { &self.founders } else { &nobody };
+            let Some(decision) = self.decisions.poll(founders, raft, now) else { return };
+            self.answer(decision, raft, now);
+            self.pursue_removal(raft, now);
         }
     }
 
     /// Reacts to the state of consensus: learners may have caught up, a removal may have been committed, and
-    /// this node may have been admitted or removed.
-    pub(crate) fn look(&mut self, raft: &mut RaftNode, now: Instant) {
+    /// this node may have been admitted or removed. Returns whether consensus may have new outputs.
+    pub(crate) fn look(&mut self, raft: &mut RaftNode, now: Instant) -> bool {
         while let Some(step) = self.storage.step(raft, now) {
-            self.outputs.push_back(match step {
-                Step::Tell(to, own) => Output::Send { to, message: Message::Storage(own) },
-                Step::Agree(settings) => Output::Agree(settings),
-            });
+            match step {
+                Step::Tell(to, own) => {
+                    self.outputs.push_back(Output::Send { to, message: Message::Storage(own) });
+                    self.tell_founders(to, raft);
+                }
+                Step::Agree(settings) => self.outputs.push_back(Output::Agree(settings)),
+            }
         }
-        if let Some(learner) = raft.promotable(now) {
-            // This should succeed. If not, it is retried after further input.
-            let _ = raft.change_membership(&[Change::Promote(learner)]);
+        if self.removal.is_some() || self.decisions.poll_timeout().is_some() {
+            self.pursue_removal(raft, now);
+            self.decide(raft, now);
         }
-        if let Some(node) = self.removal.as_ref().map(Removal::node)
-            && raft.final_configuration().retired.contains(&node)
-        {
-            self.removal = None;
-            self.outputs.push_back(Output::RemovalEnded { node, result: Ok(()) });
-        }
+        self.decisions.promote(raft, now);
         if !self.is_removal_noted && self.standing(raft) == Standing::Removed {
             self.is_removal_noted = true;
             let text = "this node was removed from the cluster";
             self.outputs.push_back(Output::Note(Level::Warn, text.into()));
         }
+        self.decisions.take_has_acted()
     }
 
     /// Sets the storage settings that the cluster has agreed on, as far as this node has applied the log.
@@ -381,58 +450,6 @@ impl Members {
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
-}
-
-/// The leader's decision about a request.
-fn decide(request: Request, raft: &mut RaftNode) -> Verdict {
-    let result = match request.wish {
-        Wish::Join(last) => decide_join(request.asker, last, raft),
-        Wish::Remove(node) => decide_removal(node, raft),
-    };
-    result.err().unwrap_or(Verdict::Accepted)
-}
-
-fn decide_join(node: NodeId, last: LogIndex, raft: &mut RaftNode) -> Result<(), Verdict> {
-    let current = raft.configuration();
-    if raft.final_configuration().retired.contains(&node) {
-        return Err(Verdict::Refused(Reason::Retired));
-    }
-    // The member has a non-empty log, but this node reports an empty one. So they are two different nodes, or
-    // the node has lost its disk.
-    let has_log = current.is_voter(node) || raft.match_index(node) > Some(LogIndex(0));
-    match current.contains(node) {
-        true if last == LogIndex(0) && has_log => Err(Verdict::Refused(Reason::InUse)),
-        true => Ok(()),
-        false => change(Change::AddLearner(node), raft),
-    }
-}
-
-fn decide_removal(node: NodeId, raft: &mut RaftNode) -> Result<(), Verdict> {
-    if raft.configuration().retired.contains(&node) {
-        return Ok(());
-    }
-    change(Change::Remove(node), raft)
-}
-
-fn change(change: Change, raft: &mut RaftNode) -> Result<(), Verdict> {
-    let error = match raft.change_membership(&[change]) {
-        Ok(_) => return Ok(()),
-        Err(error) => error,
-    };
-    Err(match error {
-        ChangeError::NotLeader { .. } => Verdict::NotYet(Delay::NoLeader),
-        ChangeError::Transferring { .. } | ChangeError::TooEarly => {
-            Verdict::NotYet(Delay::LeaderBusy)
-        }
-        ChangeError::InProgress
-        | ChangeError::Nothing
-        | ChangeError::NotCaughtUp(_)
-        | ChangeError::AlreadyMember(_) => Verdict::NotYet(Delay::OtherChange),
-        ChangeError::Unknown(_) => Verdict::Refused(Reason::Unknown),
-        ChangeError::UsedBefore(_) => Verdict::Refused(Reason::Retired),
-        ChangeError::LastVoter => Verdict::Refused(Reason::LastVoter),
-        ChangeError::TooMany => Verdict::Refused(Reason::Full),
-    })
 }
 
 #[cfg(test)]

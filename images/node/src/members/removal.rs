@@ -1,10 +1,14 @@
 //! A removal that was requested at this node, until it succeeds or times out.
+//!
+//! Requests may be delayed and duplicated, so a leader's refusal says nothing about the other copies. A removal
+//! therefore begins with a dry run, and only that can be refused: once the real request has been sent, the
+//! outcome is unknown until the removal is committed.
 
 use core::fmt;
 
 use base::{Duration, Instant, NodeId, limits};
 
-use super::message::{Delay, Reason, Verdict};
+use super::message::{Delay, Reason, Request, Terms, Verdict, Wish};
 
 const ASK_EVERY: Duration = Duration::from_millis(limits::MEMBERS_ASK_EVERY_MS);
 const PATIENCE: Duration = Duration::from_millis(limits::MEMBERS_ANSWER_WITHIN_MS);
@@ -18,12 +22,12 @@ pub enum RemovalError {
     NotAMember,
     /// The leader has refused.
     Refused(Reason),
-    /// The removal was not possible before the timeout.
+    /// The removal was not possible before the timeout, and was not proposed.
     NotYet(Delay),
-    /// The leader did not reply in time.
+    /// The leader did not reply to the dry run in time.
     NoAnswer,
-    /// A leader has appended the removal to its log, but it is not known to be committed.
-    Uncommitted,
+    /// The removal was or may have been proposed, but is not known to be committed.
+    Unknown,
 }
 
 impl fmt::Display for RemovalError {
@@ -36,50 +40,103 @@ impl fmt::Display for RemovalError {
                 f.write_str("this node is not a member of the cluster; ask one that is")
             }
             RemovalError::Refused(reason) => write!(f, "{reason}"),
-            RemovalError::NotYet(delay) => write!(f, "{delay}: try again"),
-            RemovalError::NoAnswer => {
-                f.write_str("the leader did not answer; the member may still be removed")
+            RemovalError::NotYet(delay @ Delay::NoLeader) => {
+                write!(f, "{delay}; a majority of the members must be running and connected")
             }
-            RemovalError::Uncommitted => {
-                f.write_str("no majority has agreed yet; the member may still be removed")
+            RemovalError::NotYet(delay @ Delay::NoQuorum) => {
+                write!(f, "{delay}; first start the others, or remove those that are lost")
             }
+            RemovalError::NotYet(delay @ Delay::NoLedgerQuorum) => {
+                write!(f, "{delay}; start them first, or add the word 'abandon-ledger'")
+            }
+            RemovalError::NotYet(delay) => write!(f, "{delay}; try again"),
+            RemovalError::NoAnswer => f.write_str("the leader did not answer; try again"),
+            RemovalError::Unknown => f.write_str("no majority has confirmed the removal in time"),
         }
     }
 }
 
 impl core::error::Error for RemovalError {}
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    /// Only dry runs have been requested. Contains the error to report after a timeout.
+    DryRun(RemovalError),
+    /// The dry run has succeeded.
+    Real,
+    /// There is no dry run, because the leader may not know them. Whether a request has been sent.
+    Direct { has_asked: bool },
+}
+
 /// A removal in progress.
 #[derive(Debug)]
 pub(super) struct Removal {
     node: NodeId,
+    abandons_ledger: bool,
+    /// The ID of its requests. The dry run has the one before.
     number: u64,
+    phase: Phase,
     ask_at: Instant,
     give_up: Instant,
-    /// The error to report after a timeout.
-    last: RemovalError,
 }
 
 impl Removal {
-    pub(super) fn new(node: NodeId, number: u64, now: Instant) -> Removal {
-        let (ask_at, give_up) = (now, now + PATIENCE);
-        Removal { node, number, ask_at, give_up, last: RemovalError::NoAnswer }
+    /// `is_agreed` tells whether all members know [`Terms`].
+    pub(super) fn new(
+        (node, abandons_ledger): (NodeId, bool),
+        number: u64,
+        is_agreed: bool,
+        now: Instant,
+    ) -> Removal {
+        let phase = match is_agreed {
+            true => Phase::DryRun(RemovalError::NotYet(Delay::NoLeader)),
+            false => Phase::Direct { has_asked: false },
+        };
+        Removal { node, abandons_ledger, number, phase, ask_at: now, give_up: now + PATIENCE }
     }
 
     pub(super) fn node(&self) -> NodeId {
         self.node
     }
 
+    /// The ID of the current request.
     pub(super) fn number(&self) -> u64 {
-        self.number
+        self.number - u64::from(matches!(self.phase, Phase::DryRun(_)))
     }
 
-    pub(super) fn ask_at(&self) -> Instant {
-        self.ask_at
-    }
-
-    pub(super) fn note_asked(&mut self, now: Instant) {
+    /// The request to send to the leader, if one is due and there is a leader.
+    pub(super) fn ask(
+        &mut self,
+        asker: NodeId,
+        leader: Option<NodeId>,
+        now: Instant,
+    ) -> Option<(NodeId, Request)> {
+        if now < self.ask_at {
+            return None;
+        }
         self.ask_at = now + ASK_EVERY;
+        let no_leader = RemovalError::NotYet(Delay::NoLeader);
+        let mut terms = Terms { is_dry_run: false, abandons_ledger: self.abandons_ledger };
+        match &mut self.phase {
+            Phase::Direct { has_asked: false } if leader == Some(asker) => {
+                (self.phase, terms.is_dry_run) = (Phase::DryRun(no_leader), true);
+            }
+            Phase::Direct { has_asked } => {
+                *has_asked |= leader.is_some();
+                terms.abandons_ledger &= leader == Some(asker);
+            }
+            Phase::DryRun(last) => {
+                terms.is_dry_run = true;
+                match leader {
+                    None => *last = no_leader,
+                    Some(_) if *last == no_leader => *last = RemovalError::NoAnswer,
+                    Some(_) => {}
+                }
+            }
+            Phase::Real => {}
+        }
+        let wish = Wish::Remove(self.node, terms);
+        Some((leader?, Request { asker, number: self.number(), wish }))
     }
 
     /// When the next action is due.
@@ -87,25 +144,34 @@ impl Removal {
         self.ask_at.min(self.give_up)
     }
 
-    pub(super) fn is_late(&self, now: Instant) -> bool {
-        now >= self.give_up
+    /// The error, if the time is up.
+    pub(super) fn late(&self, now: Instant) -> Option<RemovalError> {
+        (now >= self.give_up).then_some(match self.phase {
+            Phase::DryRun(last) => last,
+            Phase::Direct { has_asked: false } => RemovalError::NotYet(Delay::NoLeader),
+            Phase::Direct { has_asked: true } | Phase::Real => RemovalError::Unknown,
+        })
     }
 
-    /// The reason for the timeout.
-    pub(super) fn late(&self) -> RemovalError {
-        self.last
-    }
-
-    /// Handles the leader's reply: the removal continues, or fails.
+    /// Handles the leader's reply to the current request.
+    ///
+    /// # Errors
+    /// If the removal ends with that.
     pub(super) fn take_verdict(
-        mut self,
+        &mut self,
         verdict: Verdict,
-    ) -> Result<Removal, (NodeId, RemovalError)> {
-        self.last = match verdict {
-            Verdict::Accepted => RemovalError::Uncommitted,
-            Verdict::NotYet(delay) => RemovalError::NotYet(delay),
-            Verdict::Refused(reason) => return Err((self.node, RemovalError::Refused(reason))),
-        };
-        Ok(self)
+        now: Instant,
+    ) -> Result<(), RemovalError> {
+        match (&mut self.phase, verdict) {
+            (Phase::DryRun(_), Verdict::Accepted) if now < self.give_up => {
+                (self.phase, self.ask_at) = (Phase::Real, now);
+            }
+            (Phase::DryRun(last), Verdict::NotYet(delay)) => *last = RemovalError::NotYet(delay),
+            (Phase::DryRun(_) | Phase::Direct { .. }, Verdict::Refused(reason)) => {
+                return Err(RemovalError::Refused(reason));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 }

@@ -54,6 +54,11 @@ impl Storage {
         self.agreed = agreed;
     }
 
+    /// Whether all members support this version.
+    pub(super) fn has_agreed(&self, version: u32) -> bool {
+        self.agreed.version >= version
+    }
+
     /// Handles a report from another node.
     pub(super) fn take(&mut self, from: NodeId, settings: Settings, now: Instant) {
         if self.leader.is_some_and(|(leader, _)| leader == self.id)

@@ -7,6 +7,8 @@ use raft::{Config, Restored};
 
 use super::*;
 
+mod quorums;
+
 fn node(number: u16) -> NodeId {
     NodeId::new(number).unwrap()
 }
@@ -46,6 +48,13 @@ impl At {
     }
 
     fn settle(&mut self) {
+        self.settle_raft();
+        while self.members.look(&mut self.raft, self.now) {
+            self.settle_raft();
+        }
+    }
+
+    fn settle_raft(&mut self) {
         while let Some(output) = self.raft.poll_output() {
             match output {
                 raft::Output::Persist(persist) => {
@@ -57,7 +66,6 @@ impl At {
                 _ => {}
             }
         }
-        self.members.look(&mut self.raft, self.now);
     }
 
     fn hear(&mut self, from: u16, message: Message) {
@@ -113,7 +121,7 @@ fn a_leader_lets_in_who_asks_and_says_who_else_is_there() {
 fn a_number_is_not_used_twice() {
     let mut at = At::alone();
     at.ask(4, 4, EMPTY);
-    at.ask(1, 1, Wish::Remove(node(4)));
+    at.ask(1, 1, Wish::Remove(node(4), Terms::default()));
     at.sent();
     assert_eq!(at.raft.final_configuration().retired, [node(4)]);
     at.ask(4, 4, EMPTY);
@@ -139,9 +147,9 @@ fn a_cluster_has_a_largest_size() {
 #[test]
 fn a_removal_is_refused_for_a_reason() {
     let mut at = At::alone();
-    at.ask(1, 1, Wish::Remove(node(9)));
+    at.ask(1, 1, Wish::Remove(node(9), Terms::default()));
     assert_eq!(at.verdict(), Verdict::Refused(Reason::Unknown));
-    at.ask(1, 1, Wish::Remove(node(1)));
+    at.ask(1, 1, Wish::Remove(node(1), Terms::default()));
     assert_eq!(at.verdict(), Verdict::Refused(Reason::LastVoter));
 }
 
@@ -150,8 +158,8 @@ fn strangers_remove_nobody_and_speak_for_nobody() {
     let mut at = At::alone();
     at.ask(2, 2, EMPTY);
     at.sent();
-    at.ask(9, 9, Wish::Remove(node(2)));
-    at.ask(9, 1, Wish::Remove(node(2)));
+    at.ask(9, 9, Wish::Remove(node(2), Terms::default()));
+    at.ask(9, 1, Wish::Remove(node(2), Terms::default()));
     at.ask(9, 8, EMPTY);
     assert_eq!(at.sent(), []);
     assert_eq!(at.raft.configuration().learners, [node(2)]);
@@ -245,8 +253,8 @@ fn who_is_refused_says_why_once_and_stops_if_its_number_is_gone() {
 #[test]
 fn a_removal_that_nobody_answers_is_given_up_in_time() {
     let mut at = At::founding(1, &[1, 2, 3]);
-    at.members.remove(node(3), &mut at.raft, at.now).unwrap();
-    let again = at.members.remove(node(2), &mut at.raft, at.now);
+    at.members.remove((node(3), false), &mut at.raft, at.now).unwrap();
+    let again = at.members.remove((node(2), false), &mut at.raft, at.now);
     assert_eq!(again, Err(RemovalError::Busy));
     let mut ended = None;
     for _ in 0..20 {
@@ -261,6 +269,6 @@ fn a_removal_that_nobody_answers_is_given_up_in_time() {
     assert_eq!(ended, Some((node(3), Err(no_leader))));
     assert_eq!(at.members.poll_timeout(&at.raft), None);
     let mut outside = At::joining(4, 1);
-    let refused = outside.members.remove(node(1), &mut outside.raft, outside.now);
+    let refused = outside.members.remove((node(1), false), &mut outside.raft, outside.now);
     assert_eq!(refused, Err(RemovalError::NotAMember));
 }

@@ -7,7 +7,7 @@ use raft::{Change, ChangeError};
 
 use super::Node;
 use crate::members::RemovalError;
-use crate::service::{Operation, RequestId, Response};
+use crate::service::{ErrorCode, Operation, RequestId, Response, ServiceError};
 
 impl Node {
     /// Carries out an operation, and responds when it has finished or failed.
@@ -21,14 +21,16 @@ impl Node {
                 Ok(to) => Response::Done(format!("transferring leadership to node {to}").into()),
                 Err(error) => Response::Declined(format!("{error}").into()),
             },
-            Operation::Remove(node) => match self.replica.remove(node, now) {
-                Ok(()) => {
-                    // A removal has a deadline of its own.
-                    self.removing = Some(id);
-                    return self.waiting.defer(id);
+            Operation::Remove { node, abandons_ledger } => {
+                match self.replica.remove(node, abandons_ledger, now) {
+                    Ok(()) => {
+                        // A removal has a deadline of its own.
+                        self.removing = Some(id);
+                        return self.waiting.defer(id);
+                    }
+                    Err(error) => Response::Declined(format!("{error}").into()),
                 }
-                Err(error) => Response::Declined(format!("{error}").into()),
-            },
+            }
         };
         self.respond(id, response, now);
     }
@@ -44,6 +46,13 @@ impl Node {
             Ok(()) => Response::Done(
                 format!("node {node} is removed; its number cannot be reused").into(),
             ),
+            Err(error @ RemovalError::Unknown) => Response::Error(ServiceError::of(
+                ErrorCode::Unknown,
+                format_args!(
+                    "the outcome is unknown: {error}. Run 'raft remove {node}' again to find out, or to \
+                     finish it"
+                ),
+            )),
             Err(error) => Response::Declined(format!("node {node} is not removed: {error}").into()),
         };
         self.respond(id, response, now);

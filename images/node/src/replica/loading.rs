@@ -177,7 +177,8 @@ impl Replica {
                 let snapshot_bytes = self.store.status().snapshot_max_bytes;
                 let storage = Settings::possible(VERSION, self.config.data_bytes, snapshot_bytes);
                 let members =
-                    Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now);
+                    Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
+                        .with_founders(self.config.founders.clone());
                 let (linked, encoder, leader) = (None, Encoder::default(), None);
                 self.member = Some(Member { raft, links, members, linked, encoder, leader });
                 self.note_room();

@@ -13,9 +13,14 @@ use crate::members::{Message, Output, RemovalError};
 
 impl Replica {
     /// Starts the removal of a member; the result is reported as an output.
-    pub(crate) fn remove(&mut self, node: NodeId, now: Instant) -> Result<(), RemovalError> {
+    pub(crate) fn remove(
+        &mut self,
+        node: NodeId,
+        abandons_ledger: bool,
+        now: Instant,
+    ) -> Result<(), RemovalError> {
         match &mut self.member {
-            Some(member) => member.members.remove(node, &mut member.raft, now),
+            Some(member) => member.members.remove((node, abandons_ledger), &mut member.raft, now),
             None => Err(RemovalError::NotAMember),
         }
     }
@@ -42,8 +47,7 @@ impl Replica {
     pub(super) fn advance_members(&mut self, now: Instant) -> bool {
         self.follow_configuration(now);
         let Some(member) = &mut self.member else { return false };
-        member.members.look(&mut member.raft, now);
-        let mut has_moved = false;
+        let mut has_moved = member.members.look(&mut member.raft, now);
         while let Some(output) = member.members.poll_output() {
             has_moved = true;
             match output {

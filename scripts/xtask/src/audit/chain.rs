@@ -2,6 +2,7 @@
 //! record is checked by the verifier behind the shell command `bft verify`.
 
 use std::io;
+use std::ops::Range;
 
 use base::{ClusterId, Instant, LogIndex, NodeId};
 use bft::{FaultBound, Quorums, Sequence};
@@ -27,6 +28,8 @@ pub struct Audit {
     pub owner: Option<(NodeId, ClusterId)>,
     /// The verified part of the chain.
     pub chain: Chain,
+    /// The positions of the verified entries that the disk contains.
+    pub stored: Vec<Range<u64>>,
     /// Damage that recovery could repair.
     pub remarks: Remarks,
     /// The first problem, if not everything is valid.
@@ -194,7 +197,7 @@ impl<'a> Replay<'a> {
         while verified.is_ok() && next <= found.last_index {
             verified = match self.read(next, found.last_index)? {
                 Ok(records) => records.into_iter().try_for_each(|record| {
-                    self.take(&record)?;
+                    self.take(&record, &mut audit.stored)?;
                     next = record.index.next();
                     Ok(())
                 }),
@@ -255,8 +258,15 @@ impl<'a> Replay<'a> {
         Ok(news)
     }
 
-    fn take(&mut self, record: &Record) -> Result<(), Flaw> {
+    fn take(&mut self, record: &Record, stored: &mut Vec<Range<u64>>) -> Result<(), Flaw> {
+        let (first, absent) = (self.verifier.ledger().length() + 1, self.verifier.absent());
         let taken = self.verifier.take(record.kind, &record.payload);
+        let new = first..self.verifier.ledger().length() + 1;
+        // A state stands for entries that it does not contain.
+        if taken.is_ok() && self.verifier.absent() == absent && !new.is_empty() {
+            let before = stored.pop_if(|last| last.end == first);
+            stored.push(before.map_or(first, |last| last.start)..new.end);
+        }
         taken.map_err(|fault| Flaw {
             block: Some(fault.block),
             record: Some(record.index),

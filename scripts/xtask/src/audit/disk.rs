@@ -27,13 +27,22 @@ impl Disk {
     /// # Errors
     /// If it cannot be read, or a running machine is using it.
     pub fn open(path: &Path) -> anyhow::Result<Disk> {
-        let name = || format!("{}", path.display());
-        let mut file = File::open(path).with_context(name)?;
+        let disk = Disk::open_anyway(path)?;
         anyhow::ensure!(
-            !is_in_use(&file).with_context(name)?,
+            !is_in_use(&disk.file).with_context(|| format!("{}", path.display()))?,
             "{}: a running machine is using this disk; stop the machine or use a copy",
             path.display()
         );
+        Ok(disk)
+    }
+
+    /// The same, even if a machine is writing to it. What it writes meanwhile may look like damage.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn open_anyway(path: &Path) -> anyhow::Result<Disk> {
+        let name = || format!("{}", path.display());
+        let mut file = File::open(path).with_context(name)?;
         let bytes = file.seek(SeekFrom::End(0)).with_context(name)?;
         let sectors = bytes / SECTOR_BYTES as u64;
         Ok(Disk { file, sectors, written: BTreeMap::new() })

@@ -82,3 +82,16 @@ fn prove(options: &Options) -> anyhow::Result<chain::Audit> {
     });
     audit.with_context(|| format!("{}", options.image.display()))
 }
+
+/// The positions of the verified entries on a disk, and whether all of it could be verified.
+///
+/// # Errors
+/// If it cannot be read.
+pub(crate) fn stored(
+    image: &std::path::Path,
+    keys: &Public,
+    progress: impl FnMut(u64, u64),
+) -> anyhow::Result<(Vec<std::ops::Range<u64>>, bool)> {
+    let audit = chain::audit(&mut Disk::open_anyway(image)?, keys, progress)?;
+    Ok((audit.stored, audit.flaw.is_none()))
+}

@@ -1,5 +1,6 @@
 //! Requests to the HTTP API, through any node that can serve them.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -45,10 +46,11 @@ pub(super) fn ask_and_wait(
     body: Option<&str>,
     wait: Duration,
 ) -> anyhow::Result<Answer> {
-    send(description, |port| client::request(port, path, body, wait + ANSWER_WITHIN))
+    let request = |port| client::request(port, path, body, wait + ANSWER_WITHIN);
+    Nodes::find(description)?.send_as(body.is_some(), request)
 }
 
-/// Sends any request to the HTTP port of one node after the other, until one serves it.
+/// Sends a request that changes something to the HTTP port of one node after the other, until one serves it.
 ///
 /// # Errors
 /// If none does.
@@ -88,23 +90,55 @@ impl Nodes {
 
     /// Like [`ask`].
     pub(super) fn ask(&mut self, path: &str, body: Option<&str>) -> anyhow::Result<Answer> {
-        self.send(|port| client::request(port, path, body, ANSWER_WITHIN))
+        self.send_as(body.is_some(), |port| client::request(port, path, body, ANSWER_WITHIN))
     }
 
     /// Like [`send`]. The node that serves it is asked first the next time.
     pub(super) fn send(
         &mut self,
+        request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
+    ) -> anyhow::Result<Answer> {
+        self.send_as(true, request)
+    }
+
+    fn send_as(
+        &mut self,
+        is_change: bool,
         mut request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
     ) -> anyhow::Result<Answer> {
-        let mut latest = 0;
+        let (mut latest, mut is_in_doubt) = (0, false);
         let answer = ask_any(&self.ports, RETRY_FOR, |port| {
             latest = port;
-            request(port)
+            let response = request(port);
+            is_in_doubt |= is_change && may_have_run(&response);
+            response
         });
         self.ports.sort_by_key(|port| *port != latest);
-        answer.with_context(|| {
-            format!("no node can serve the request (see '{}')", script::on_this_cluster("status"))
-        })
+        conclude(answer, is_in_doubt)
+    }
+}
+
+/// Whether an attempt has failed in a way that leaves its outcome unknown.
+fn may_have_run(response: &anyhow::Result<(u16, String)>) -> bool {
+    match response.as_ref().map_err(anyhow::Error::downcast_ref) {
+        Ok((status, text)) => *status == 503 && text.contains("may or may not"),
+        Err(Some(ureq::Error::Io(error))) => error.kind() != ErrorKind::ConnectionRefused,
+        Err(error) => error.is_some(),
+    }
+}
+
+/// The answer for the user. The last attempt says nothing about an earlier one whose outcome `is_in_doubt`.
+fn conclude(answer: anyhow::Result<Answer>, is_in_doubt: bool) -> anyhow::Result<Answer> {
+    const NOTE: &str = " (an earlier attempt got no answer, and may have taken effect)";
+    let status = || script::on_this_cluster("status");
+    match answer {
+        Ok(Answer::NotFound(text)) if is_in_doubt => Ok(Answer::NotFound(text + NOTE)),
+        Ok(Answer::Refused(text)) if is_in_doubt => Ok(Answer::Refused(text + NOTE)),
+        Err(error) if is_in_doubt => Err(error.context(format!(
+            "the outcome is unknown; repeat the command when the cluster serves (see '{}')",
+            status()
+        ))),
+        _ => answer.with_context(|| format!("no node can serve the request (see '{}')", status())),
     }
 }
 
@@ -177,6 +211,21 @@ mod tests {
     fn dead_and_unavailable_nodes_are_passed_over() {
         let (answer, asked) = play(&[0, 503, 0, 200], RETRY_FOR);
         assert_eq!((answer.unwrap(), asked), (Answer::Document(200.into()), vec![1, 2, 1, 2]));
+    }
+
+    #[test]
+    fn an_attempt_with_an_unknown_outcome_is_not_forgotten() {
+        let failed = |kind: ErrorKind| client::status_and_text(Err(ureq::Error::Io(kind.into())));
+        assert!(may_have_run(&failed(ErrorKind::ConnectionReset)));
+        assert!(!may_have_run(&failed(ErrorKind::ConnectionRefused)));
+        assert!(may_have_run(&Ok((503, "the command may or may not be executed".into()))));
+        assert!(!may_have_run(&Ok((503, "not executed".into()))));
+        for is_in_doubt in [false, true] {
+            let error = conclude(Err(anyhow::anyhow!("not executed")), is_in_doubt).unwrap_err();
+            assert_eq!(error.to_string().contains("unknown"), is_in_doubt);
+            let answer = conclude(Ok(Answer::NotFound("gone".into())), is_in_doubt).unwrap();
+            assert_eq!(answer != Answer::NotFound("gone".into()), is_in_doubt);
+        }
     }
 
     #[test]

@@ -200,7 +200,7 @@ impl Boot<'_> {
         let Some(raft) = was_asked.then(ask).flatten() else { return Ok(()) };
         let health = status::Health::of_raft(&raft);
         let is_given_up = match health.name.as_str() {
-            "rejected" | "removed" => true,
+            _ if health.is_out() => true,
             "isolated" | "stuck" if !self.serving.is_empty() => {
                 now - *self.unwell_since.entry(node).or_insert(now) >= UNWELL_MAX
             }

@@ -13,6 +13,7 @@ use vswitch::control::Request;
 
 use super::containers::Patience;
 use super::mesh::{Apply, Command};
+use super::removal;
 use super::traces::{Format, Query};
 use super::up::Options;
 use super::{absolute, config, tracing};
@@ -31,7 +32,7 @@ const USAGE: &str = "\
   status [--json] [--check]
   list
   add [--append 'WORD...'] [--json]
-  remove NODE [--keep-disk] [--wait SECONDS] [--force]
+  remove NODE [--keep-disk] [--wait SECONDS] [--force] [--abandon-ledger]
   trace [ID] [--json] [--format NAME] [--output FILE]
   start NODE
   stop NODE
@@ -87,7 +88,7 @@ pub(super) enum Action {
     Stop { node: String },
     Start { node: String },
     Add { is_json: bool, settings: String },
-    Remove { node: String, keeps_disk: bool, patience: Patience },
+    Remove { node: String, options: removal::Options },
     Pause { node: String },
     Resume { node: String },
     Fault(Request),
@@ -120,6 +121,7 @@ struct Arguments {
     is_json: bool,
     is_check: bool,
     keeps_disk: bool,
+    abandons_ledger: bool,
     follow: bool,
     stop: bool,
     one_way: bool,
@@ -218,6 +220,7 @@ impl Arguments {
             "undo" => self.undo = true,
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
+            "abandon-ledger" => self.abandons_ledger = true,
             "keep-disk" => self.keeps_disk = true,
             "json" => self.is_json = true,
             "follow" => self.follow = true,
@@ -329,7 +332,11 @@ impl Arguments {
             "stop" => Action::Stop { node },
             "start" => Action::Start { node },
             "remove" => {
-                Action::Remove { node, keeps_disk: self.keeps_disk, patience: self.patience }
+                let Self { keeps_disk, abandons_ledger, patience, .. } = *self;
+                Action::Remove {
+                    node,
+                    options: removal::Options { keeps_disk, abandons_ledger, patience },
+                }
             }
             "pause" => Action::Pause { node },
             _ => Action::Resume { node },
@@ -392,7 +399,7 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "dry-run" => &["apply", "run", "migrate", "drain"],
         "prune" | "timeout" => &["apply"],
         "check" => &["status"],
-        "keep-disk" | "force" => &["remove"],
+        "keep-disk" | "force" | "abandon-ledger" => &["remove"],
         "follow" => &["logs"],
         "stop" => &["capture"],
         "one-way" | "drop" | "duplicate" | "delay" | "jitter" => &["link"],
@@ -454,7 +461,7 @@ mod tests {
         };
         assert_eq!((loss_per_mille, delay_ms), (50, 20));
         let removal = action("remove 4 --keep-disk").unwrap();
-        assert!(matches!(removal, Action::Remove { keeps_disk: true, .. }));
+        assert!(matches!(removal, Action::Remove { options, .. } if options.keeps_disk));
         let status = action("status --check").unwrap();
         assert!(matches!(status, Action::Status { is_json: false, is_check: true }));
         assert!(matches!(action("add --json").unwrap(), Action::Add { is_json: true, .. }));

@@ -10,7 +10,9 @@ mod command_line;
 mod config;
 pub mod console;
 mod containers;
+mod copies;
 pub mod disks;
+mod founders;
 pub mod keys;
 pub mod launch;
 mod logs;
@@ -91,9 +93,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         }
         Action::Start { node } => start(folder, &node)?,
         Action::Add { is_json, settings } => members::add(folder, &settings, is_json)?,
-        Action::Remove { node, keeps_disk, patience } => {
-            members::remove(folder, &node, keeps_disk, patience)?
-        }
+        Action::Remove { node, options } => removal::remove(folder, &node, options)?,
         Action::Pause { node } => pause(&enter(&folder)?, &node)?,
         Action::Resume { node } => control(&enter(&folder)?, &node, "cont", "resumed")?,
         Action::Fault(request) => {
@@ -175,10 +175,21 @@ fn show_status(
     is_json: bool,
     is_check: bool,
 ) -> anyhow::Result<ExitCode> {
-    let nodes = status::of(description);
-    match is_json {
-        true => writeln!(std::io::stdout(), "{}", status::to_json(description, &nodes))?,
-        false => write!(std::io::stdout(), "{}", status::to_table(description, &nodes))?,
+    let nodes = removal::statuses(description);
+    let founders = founders::Founders::of(description, &nodes);
+    if is_json {
+        let mut report = status::to_json(description, &nodes);
+        report["ledger"] = founders.map(|founders| founders.to_json()).into();
+        writeln!(std::io::stdout(), "{report}")?;
+    } else {
+        write!(std::io::stdout(), "{}", status::to_table(description, &nodes))?;
+        // That a stopped cluster has no quorum is no news.
+        let is_on = nodes.iter().any(|status| status.pid.is_some());
+        if let Some(problem) =
+            founders.filter(|it| is_on || !it.has_quorum()).and_then(|it| it.problem())
+        {
+            writeln!(std::io::stdout(), "{problem}")?;
+        }
     }
     if supervisor::is_missed() {
         let up = script::on_this_cluster("up");

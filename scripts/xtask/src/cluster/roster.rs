@@ -6,6 +6,8 @@ use serde_json::Value;
 
 use super::client;
 use super::state::Description;
+use super::status::NodeStatus;
+use crate::script;
 
 /// The members according to one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -17,6 +19,14 @@ pub(super) struct Roster {
 }
 
 impl Roster {
+    /// Asks the node that knows the most.
+    pub(super) fn of(description: &Description, nodes: &[NodeStatus]) -> Option<Roster> {
+        let committed = |status: &NodeStatus| {
+            Some((status.raft.as_ref()?["commit_index"].as_u64(), status.node))
+        };
+        Roster::ask(description, nodes.iter().filter_map(committed).max()?.1)
+    }
+
     /// Asks a node. Those of earlier versions do not tell.
     pub(super) fn ask(description: &Description, node: u16) -> Option<Roster> {
         let rows = client::page(description.http_port(node), "/v1/raft/nodes").ok()?;
@@ -35,6 +45,37 @@ impl Roster {
 /// Whether those that are present are more than half of the voters.
 pub(super) fn is_majority(voters: &BTreeSet<u16>, is_present: impl Fn(u16) -> bool) -> bool {
     2 * voters.iter().filter(|node| is_present(**node)).count() > voters.len()
+}
+
+/// Checks that the voters that are running are a majority, with and without the one that leaves. The leader
+/// checks that too, but knows less about the reasons.
+///
+/// # Errors
+/// If they are not, with what to do first.
+pub(super) fn check_removal(
+    voters: &BTreeSet<u16>,
+    nodes: &[NodeStatus],
+    leaving: u16,
+) -> anyhow::Result<()> {
+    let is_present = |node| {
+        nodes.iter().any(|it| it.node == node && it.state == "running" && !it.health.is_out())
+    };
+    let rest: BTreeSet<_> = voters.iter().copied().filter(|node| *node != leaving).collect();
+    let absent =
+        |voters: &BTreeSet<u16>| names(voters.iter().copied().filter(|node| !is_present(*node)));
+    let (up, status) = (script::on_this_cluster("up"), script::on_this_cluster("status"));
+    anyhow::ensure!(
+        is_majority(voters, is_present),
+        "the cluster has no majority without {}; first run '{up}'",
+        absent(voters)
+    );
+    anyhow::ensure!(
+        is_majority(&rest, is_present),
+        "the remaining nodes would have no majority without {}; first start them with '{up}', or remove those \
+         that are lost ('{status}' shows which)",
+        absent(&rest)
+    );
+    Ok(())
 }
 
 /// "node 1", or "nodes 1, 2".

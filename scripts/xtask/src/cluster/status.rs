@@ -74,6 +74,11 @@ impl Health {
         }
     }
 
+    /// Whether the node will never take part again.
+    pub(super) fn is_out(&self) -> bool {
+        matches!(self.name.as_str(), "rejected" | "removed")
+    }
+
     /// The health of a node in a line.
     pub(super) fn sentence(&self, node: u16) -> String {
         let reason = self.reason.as_deref();

@@ -34,9 +34,36 @@ impl World {
         let voters = node.raft().map_or(0, |raft| raft.configuration().voters.len());
         if voters > LEFT_MIN {
             self.orders_end = now + ANSWERED_WITHIN;
+            self.note_removal(leaving);
             let node = self.node_mut(asked).expect("it was on just now");
             node.handle_console(format!("\u{1e}sim raft remove {leaving}\n").as_bytes(), now);
             self.drain(asked);
+        }
+    }
+
+    /// Counts a request to remove a node.
+    fn note_removal(&mut self, leaving: NodeId) {
+        self.check_refusals();
+        *self.removals_open.entry(leaving).or_default() += 1;
+    }
+
+    /// Looks for the refusal of a removal in the output of a console.
+    pub(super) fn note_refusal(&mut self, said: &[u8]) {
+        if self.removals_open.is_empty() {
+            return;
+        }
+        let said = String::from_utf8_lossy(said);
+        for (leaving, open) in &mut self.removals_open {
+            *open -= usize::from(said.contains(&format!("node {leaving} is not removed")));
+        }
+    }
+
+    /// A removal that was reported as refused must never reach a log.
+    fn check_refusals(&self) {
+        let rafts = || self.present().filter_map(|machine| machine.node.as_ref()?.raft());
+        for (id, _) in self.removals_open.iter().filter(|(_, open)| **open == 0) {
+            let is_proposed = rafts().any(|raft| raft.configuration().retired.contains(id));
+            assert!(!is_proposed, "members: node {id} is removed, although that was refused");
         }
     }
 
@@ -93,6 +120,7 @@ impl World {
 
     /// Removes the machines of removed nodes.
     pub(super) fn retire_removed(&mut self) {
+        self.check_refusals();
         let removed: Vec<NodeId> = self.ids().filter(|id| self.is_retired(*id)).collect();
         removed.into_iter().for_each(|id| self.retire(id));
     }
@@ -171,6 +199,11 @@ impl World {
     /// # Errors
     /// If the node refuses.
     pub fn change(&mut self, id: NodeId, changes: &[Change]) -> Result<LogIndex, ChangeError> {
+        for change in changes {
+            if let Change::Remove(leaving) = change {
+                self.note_removal(*leaving);
+            }
+        }
         let node = self.node_mut(id).expect("the machine is on");
         let result = node.change_members(changes);
         let is_joint =
@@ -187,6 +220,10 @@ impl World {
     pub fn order(&mut self, id: NodeId, command: &str) -> (String, u8) {
         let (local, end) = (self.machine(id).local(self.now), self.now + ANSWERED_WITHIN);
         self.heard = Some((id, Vec::new()));
+        let removed = command.strip_prefix("raft remove ").and_then(|rest| rest.split(' ').next());
+        if let Some(leaving) = removed.and_then(|word| word.parse().ok()).and_then(NodeId::new) {
+            self.note_removal(leaving);
+        }
         let node = self.node_mut(id).expect("the machine is on");
         node.handle_console(format!("\u{1e}sim {command}\n").as_bytes(), local);
         self.drain(id);

@@ -103,6 +103,8 @@ pub struct World {
     changes: Changes,
     /// Until this time, a node may still try to remove a member.
     orders_end: Instant,
+    /// For each node, the requests to remove it that were not reported as refused.
+    removals_open: std::collections::BTreeMap<NodeId, usize>,
     /// A bug in every node.
     bug: Option<Bug>,
     /// The node whose console is recorded, and its output.
@@ -143,6 +145,7 @@ impl World {
             found: None,
             changes: Changes::default(),
             orders_end: Instant::ORIGIN,
+            removals_open: Default::default(),
             bug,
             heard: None,
             prng,

@@ -233,6 +233,7 @@ impl World {
                 }
                 Output::Console(text) => {
                     self.trace.take_console(&text);
+                    self.note_refusal(&text);
                     if let Some((_, heard)) = self.heard.as_mut().filter(|(from, _)| *from == id) {
                         heard.extend_from_slice(&text);
                     }

@@ -27,6 +27,7 @@ pub(crate) const DEFINITION: Definition = Definition {
     shell: SHELL,
     routes: &[
         Route::page("/v1/raft/status", "status"),
+        Route::page("/v1/raft/nodes", "nodes"),
         Route::page("/v1/raft/elections", "elections"),
     ],
     absence: "",
@@ -53,7 +54,7 @@ const SHELL: &[ShellCommand] = &[
     ),
     ShellCommand::new(
         "raft remove",
-        "NODE",
+        "NODE [abandon-ledger]",
         "remove",
         "remove a member; its number cannot be reused",
     ),
@@ -70,7 +71,13 @@ impl Service for Cluster {
         let operation = match (request.command, request.arguments.first().map(|word| &word[..])) {
             ("transfer", None) => Some(Operation::Transfer(None)),
             ("transfer", Some(word)) => node(word).map(|to| Operation::Transfer(Some(to))),
-            ("remove", Some(word)) => node(word).map(Operation::Remove),
+            ("remove", Some(word)) => {
+                let abandons_ledger = request.arguments.len() > 1;
+                let is_valid = request.arguments[1..].iter().all(|word| word == "abandon-ledger");
+                node(word)
+                    .filter(|_| is_valid)
+                    .map(|node| Operation::Remove { node, abandons_ledger })
+            }
             ("trace", Some(word @ (b"on" | b"off"))) => Some(Operation::Trace(word == b"on")),
             (_, Some(_)) => None,
             (_, None) => return self.effects.push_back(Effect::Inspect(id, request, report)),

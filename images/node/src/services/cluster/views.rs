@@ -157,10 +157,11 @@ pub(super) fn nodes(raft: &RaftNode, links: &Links, now: Instant) -> Listing {
     for id in configuration.retired.iter().filter(|id| !configuration.contains(**id)) {
         let (address, is_self) = (Value::text(cluster_ip(*id)), (*id == status.id).into());
         let unknown = || Value::Null;
+        let is_committed = raft.final_configuration().retired.contains(id);
         nodes.push([
             id.get().into(),
             address,
-            "retired".into(),
+            if is_committed { "retired" } else { "leaving" }.into(),
             unknown(),
             is_self,
             unknown(),

@@ -43,7 +43,7 @@ const NO_BLOCK: ServiceError = ServiceError::new(
     "this node has no copy of that image, or it has no such block",
 );
 const NOT_COPIED: Response = Response::error(
-    ErrorCode::Unavailable,
+    ErrorCode::Unknown,
     "too few nodes have stored the image in time, or its name was changed meanwhile; see 'schedule status'",
 );
 

@@ -1,6 +1,9 @@
 //! Index from positions in the ledger to records on the disk.
 
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt::Write;
+use core::ops::Range;
 
 use base::{LogIndex, SortedMap};
 use crypto::Digest;
@@ -24,6 +27,8 @@ pub(super) struct Run {
 pub(super) struct History {
     /// Sorted by position.
     runs: Vec<Run>,
+    /// The positions between runs, which this node has skipped by taking over a state.
+    gaps: Vec<Range<u64>>,
     recent: SortedMap<LogIndex, Decision>,
 }
 
@@ -32,6 +37,8 @@ impl History {
     pub(super) fn note(&mut self, executed: &Executed, record: LogIndex) {
         let Some(head) = executed.heads.first().copied() else { return };
         let (first, place) = (executed.first, executed.place);
+        let end = self.runs.last().map(|run| run.first + run.count);
+        self.gaps.extend(end.filter(|end| *end < first).map(|end| end..first));
         self.runs.push(Run { first, count: executed.heads.len() as u64, record, place, head });
     }
 
@@ -47,6 +54,22 @@ impl History {
 
     pub(super) fn recent(&self, record: LogIndex) -> Option<&Decision> {
         self.recent.get(&record)
+    }
+
+    /// The positions that are on this node's disk, such as `1-3 9-12`.
+    pub(super) fn durable(&self) -> String {
+        let is_durable = |run: &Run| self.recent.get(&run.record).is_none();
+        let runs = &self.runs[..self.runs.partition_point(is_durable)];
+        let Some(end) = runs.last().map(|run| run.first + run.count) else { return String::new() };
+        let gaps = self.gaps.iter().take_while(|gap| gap.end < end);
+        let (mut text, mut first) = (String::new(), runs[0].first);
+        for gap in gaps.chain([&(end..end)]) {
+            let separator = if text.is_empty() { "" } else { " " };
+            // Writing to a string does not fail.
+            let _ = write!(text, "{separator}{first}-{}", gap.start - 1);
+            first = gap.end;
+        }
+        text
     }
 
     /// Finds the entry at a position, if it is on this node.
@@ -77,5 +100,9 @@ mod tests {
         let (a, b, c) = (Some((1, 3)), Some((3, 3)), Some((9, 7)));
         let n = None;
         assert_eq!(all, [n, a, a, b, n, n, n, n, n, c, c, c, c, n]);
+        assert_eq!(
+            (history.durable().as_str(), History::default().durable().as_str()),
+            ("1-3 9-12", "")
+        );
     }
 }

@@ -11,6 +11,8 @@ use base::codec::{DecodeError, Reader};
 use base::{ClusterId, NodeId, limits};
 use crypto::{KEY_BYTES, KeyError, Keyring, KeyringError, SigningKey, VerifyingKey};
 
+use crate::members::Founders;
+
 /// The keys of one replica.
 #[derive(Debug)]
 pub struct Identity {
@@ -55,6 +57,11 @@ impl Identity {
     pub const EPOCH: u64 = 0;
     /// Maximum size of an identity file.
     pub const FILE_MAX_BYTES: usize = KEY_BYTES + 2 + limits::BFT_REPLICAS_MAX * (2 + KEY_BYTES);
+
+    /// The nodes of the group.
+    pub(crate) fn founders(&self) -> Founders {
+        Founders((0..self.keyring.size()).filter_map(|slot| self.keyring.member(slot)).collect())
+    }
 
     /// Reads the identity of node `id` from a file. The secret key in `file` is zeroised in any case.
     ///

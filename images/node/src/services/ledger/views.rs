@@ -73,6 +73,10 @@ impl LedgerService {
             .with("low_watermark", number(|status| status.low.0))
             .with("high_watermark", number(|status| status.high.0))
             .with("entries", ledger.map(ledger::Ledger::length))
+            .with(
+                "stored",
+                self.replica.as_ref().map(|replica| Value::text(replica.history.durable())),
+            )
             .with("group", Value::text(self.keyring.group()))
             .with("head", ledger.map(|ledger| Value::text(ledger.head())))
             .with("waiting", (waiting + under_way) as u64)

@@ -248,7 +248,7 @@ impl MeshService {
             )),
             Renewal::Lapsed => return self.propose(id, command, Change::Command),
             Renewal::Failed => {
-                Response::error(ErrorCode::Unavailable, "not renewed: no leader has answered")
+                Response::error(ErrorCode::Unknown, "no leader has answered: it may or may not be renewed")
             }
         };
         self.effects.push_back(Effect::Respond(id, response));

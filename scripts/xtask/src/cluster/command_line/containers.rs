@@ -207,10 +207,11 @@ mod tests {
             panic!("not drain")
         };
         assert_eq!((it.node.as_str(), it.wait_s, it.undo, it.is_json), ("2", 0, false, true));
-        let Action::Remove { patience, .. } = invoke("remove 2 --force").unwrap().action else {
+        let Action::Remove { options, .. } = invoke("remove 2 --force").unwrap().action else {
             panic!("not remove")
         };
-        assert_eq!((patience.wait_s, patience.is_forced), (60, true));
+        assert_eq!((options.patience.wait_s, options.patience.is_forced), (60, true));
+        assert!(!options.abandons_ledger);
     }
 
     #[test]

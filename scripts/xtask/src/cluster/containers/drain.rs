@@ -57,7 +57,10 @@ impl Target {
     fn ask(&mut self, method: &str, query: &str) -> anyhow::Result<Answer> {
         let path = format!("/v1/schedule/nodes/{}/drain{query}", self.node);
         self.nodes.prefer(self.port);
-        self.nodes.send(|port| client::call(method, port, &path, ANSWER_WITHIN))
+        match method {
+            "GET" => self.nodes.ask(&path, None),
+            _ => self.nodes.send(|port| client::call(method, port, &path, ANSWER_WITHIN)),
+        }
     }
 
     /// Waits until nothing is left on the node or the time is up, and returns what is left then.
