@@ -27,6 +27,7 @@ mod nonsense;
 mod others;
 mod packets;
 mod power;
+mod removals;
 mod same_number;
 mod scheduling;
 mod scripts;
@@ -34,6 +35,7 @@ mod serves;
 mod shell;
 mod sizes;
 mod snapshots;
+mod startup;
 mod tracing;
 mod upgrade;
 
@@ -180,6 +182,12 @@ pub const ALL: &[Story] = &[
     ),
     story("wiped", 120, members::wiped, "a node with a lost disk is replaced"),
     story("add-interrupted", 120, members::add_interrupted, "Ctrl-C during 'add'"),
+    story("founders", 180, removals::founders, "replacing founders keeps the ledger's quorum"),
+    story("ledger-gaps", 180, removals::gaps, "'remove' keeps entries that other founders skipped"),
+    story("no-majority", 120, removals::without_majority, "a refused removal never takes effect"),
+    story("last-image", 120, removals::last_image, "'remove' keeps the last copy of an image"),
+    story("bad-nodes", 120, startup::bad_nodes, "'up' starts the nodes that can start"),
+    story("unmounted", 60, startup::unmounted, "the volume with the disks is not mounted"),
     story("full", 90, disk::full, "a full store rejects writes, and deleting keys makes room"),
     story("resized", 90, sizes::changed, "more and less memory, and larger disks"),
     story(
