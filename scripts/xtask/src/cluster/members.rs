@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::state::{Description, Folder};
 use super::up::NODES_MAX;
 use super::{
-    append, change, client, disks, is_running, launch, machine, network, removal, roster, status,
+    append, change, client, disks, is_running, launch, machine, network, paused, removal, roster,
+    status,
 };
 use crate::{interrupt, script};
 
@@ -117,6 +118,9 @@ fn wait_until_voting(description: &Description, node: u16, child: Child) -> anyh
         interrupt::check()?;
         launch::check_machines(&mut children)?;
         let raft = client::raft_status(description.http_port(node)).ok();
+        if raft.is_none() {
+            paused::check(node)?;
+        }
         let membership = raft.as_ref().and_then(|raft| raft["membership"].as_str());
         if membership == Some("voter") {
             break;

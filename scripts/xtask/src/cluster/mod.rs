@@ -151,7 +151,17 @@ fn down(folder: Folder, wipe: bool) -> anyhow::Result<()> {
     }
     let (folder, description) = change(folder)?;
     launch::stop_all(&description)?;
-    if wipe {
+    let is_unmounted =
+        |node| matches!(disks::problem(&description, node), Ok(Some(disks::Problem::Unmounted)));
+    if wipe && description.node_numbers().any(is_unmounted) {
+        folder.remove()?;
+        let (name, volume) = (folder.name(), description.disk_dir.unwrap_or_default());
+        writeln!(
+            std::io::stdout(),
+            "deleted cluster '{name}'; its disks were not found in {}",
+            volume.display()
+        )?;
+    } else if wipe {
         for node in description.node_numbers() {
             let disk = disks::path(&description, node);
             // It may not exist.
