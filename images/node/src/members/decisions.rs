@@ -35,7 +35,8 @@ pub(super) struct Decisions {
 }
 
 impl Decisions {
-    /// Takes a request at the leader. Unless there is a verdict at once, [`Decisions::poll`] returns it later.
+    /// Takes a request at the leader. Unless there is a verdict at once, [`Decisions::poll`] returns it
+    /// later.
     pub(super) fn take(
         &mut self,
         from: NodeId,

@@ -68,8 +68,8 @@ pub struct Terms {
 /// The result of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// The leader has appended the change to its log. It takes effect unless that entry is lost. In a dry run:
-    /// it would have.
+    /// The leader has appended the change to its log. It takes effect unless that entry is lost. In a dry
+    /// run: it would have.
     Accepted,
     /// Not possible now; retry.
     NotYet(Delay),

@@ -1,8 +1,8 @@
 //! A removal that was requested at this node, until it succeeds or times out.
 //!
-//! Requests may be delayed and duplicated, so a leader's refusal says nothing about the other copies. A removal
-//! therefore begins with a dry run, and only that can be refused: once the real request has been sent, the
-//! outcome is unknown until the removal is committed.
+//! Requests may be delayed and duplicated, so a leader's refusal says nothing about the other copies. A
+//! removal therefore begins with a dry run, and only that can be refused: once the real request has been
+//! sent, the outcome is unknown until the removal is committed.
 
 use core::fmt;
 

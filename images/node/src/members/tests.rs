@@ -121,13 +121,14 @@ fn a_leader_lets_in_who_asks_and_says_who_else_is_there() {
 fn a_number_is_not_used_twice() {
     let mut at = At::alone();
     at.ask(4, 4, EMPTY);
-    at.ask(1, 1, Wish::Remove(node(4), Terms::default()));
+    at.ask(2, 2, EMPTY);
+    at.ask(2, 2, Wish::Remove(node(4), Terms::default()));
     at.sent();
     assert_eq!(at.raft.final_configuration().retired, [node(4)]);
     at.ask(4, 4, EMPTY);
     assert_eq!(at.verdict(), Verdict::Refused(Reason::Retired), "pitfall 30");
     // Nor can two nodes use a number at the same time: a voter has a non-empty log.
-    at.ask(1, 1, EMPTY);
+    at.ask(2, 1, EMPTY);
     assert_eq!(at.verdict(), Verdict::Refused(Reason::InUse));
 }
 
@@ -147,9 +148,10 @@ fn a_cluster_has_a_largest_size() {
 #[test]
 fn a_removal_is_refused_for_a_reason() {
     let mut at = At::alone();
-    at.ask(1, 1, Wish::Remove(node(9), Terms::default()));
+    at.ask(2, 2, EMPTY);
+    at.ask(2, 2, Wish::Remove(node(9), Terms::default()));
     assert_eq!(at.verdict(), Verdict::Refused(Reason::Unknown));
-    at.ask(1, 1, Wish::Remove(node(1), Terms::default()));
+    at.ask(2, 2, Wish::Remove(node(1), Terms::default()));
     assert_eq!(at.verdict(), Verdict::Refused(Reason::LastVoter));
 }
 

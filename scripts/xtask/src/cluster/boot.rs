@@ -157,8 +157,8 @@ impl Boot<'_> {
         interrupt::check()
     }
 
-    /// Whether too few nodes are left for a majority, and all of them have booted. They are asked, because the
-    /// description may list nodes that do not vote.
+    /// Whether too few nodes are left for a majority, and all of them have booted. They are asked, because
+    /// the description may list nodes that do not vote.
     fn is_hopeless(&self) -> bool {
         let is_left = |node| self.waiting.contains(&node);
         let is_short = |node: &u16| {
