@@ -9,6 +9,8 @@ use crypto::{Digest, Hasher};
 use tar::{Archive, Builder, EntryType, Header};
 
 const FORMAT_NAME: &str = "coterie-backup";
+/// The first bytes of a backup: the name of its first member.
+pub const FILE_MAGIC: &[u8; 15] = b"coterie-backup\0";
 const FORMAT: &str = "1\n";
 /// In the format of `sha256sum`.
 const SUMS_NAME: &str = "SHA256SUMS";
@@ -96,12 +98,9 @@ impl<R: Read + Seek> Reader<R> {
         let length = file.seek(SeekFrom::End(0))?;
         file.rewind()?;
         let mut start = Vec::new();
-        file.by_ref().take(FORMAT_NAME.len() as u64 + 1).read_to_end(&mut start)?;
+        file.by_ref().take(FILE_MAGIC.len() as u64).read_to_end(&mut start)?;
         ensure!(length > 0, "the file is empty");
-        ensure!(
-            start == [FORMAT_NAME.as_bytes(), b"\0"].concat(),
-            "this is not a backup of Coterie"
-        );
+        ensure!(start == FILE_MAGIC, "this is not a backup of Coterie");
         file.rewind()?;
         let listed = list(&mut file, length)?;
         let mut reader = Reader { file, members: listed.iter().cloned().collect() };
@@ -179,6 +178,13 @@ fn list(file: impl Read + Seek, length: u64) -> anyhow::Result<Vec<(String, Memb
     let mut members = Vec::new();
     for entry in Archive::new(file).entries_with_seek()?.raw(true) {
         let entry = entry.context("the backup is damaged")?;
+        // Its checksum has several spellings, so a changed digit could go unnoticed.
+        let mut header = entry.header().clone();
+        header.set_cksum();
+        ensure!(
+            header.as_bytes() == entry.header().as_bytes(),
+            "the backup is damaged, or was repacked"
+        );
         let member = Member { offset: entry.raw_file_position(), length: entry.size() };
         ensure!(member.length <= length.saturating_sub(member.offset), TRUNCATED);
         ensure!(members.len() < MEMBERS_MAX, "the backup has more than {MEMBERS_MAX} members");

@@ -23,6 +23,20 @@ pub trait Device {
     fn write(&mut self, sector: u64, bytes: &[u8]) -> io::Result<()>;
 }
 
+impl<D: Device> Device for &mut D {
+    fn sectors(&self) -> u64 {
+        (**self).sectors()
+    }
+
+    fn read(&self, sector: u64, bytes: &mut [u8]) -> io::Result<()> {
+        (**self).read(sector, bytes)
+    }
+
+    fn write(&mut self, sector: u64, bytes: &[u8]) -> io::Result<()> {
+        (**self).write(sector, bytes)
+    }
+}
+
 /// A disk in memory, on which only written sectors take space.
 #[derive(Clone, Debug)]
 pub struct Sparse {

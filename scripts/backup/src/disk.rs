@@ -152,7 +152,10 @@ impl<'a> NodeDisk<'a> {
     }
 
     /// The highest number of a batch that the node has voted for, or knows to be decided.
-    pub(crate) fn last_vote(&self) -> anyhow::Result<u64> {
+    ///
+    /// # Errors
+    /// If it has no ledger, or its signature log cannot be recovered.
+    pub fn last_vote(&self) -> anyhow::Result<u64> {
         let [signed, _] = self.region.context("the disk has no ledger")?.parts();
         let mut last = 0;
         Log::open(&mut self.overlay(), Place::of_part(self.owner(), signed))?.visit(|record| {

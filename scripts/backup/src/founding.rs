@@ -50,17 +50,17 @@ pub struct NewCluster<'a> {
 }
 
 impl Shape {
-    fn region(self) -> Option<Region> {
+    pub(crate) fn region(self) -> Option<Region> {
         self.has_ledger.then(|| Region::of(self.disk_sectors))
     }
 
-    fn images(self) -> Option<Partition> {
+    pub(crate) fn images(self) -> Option<Partition> {
         let buffers = Pool::on_heap(1, BLOCK_BYTES);
         let found = ImageHardware::find(&[], self.disk_sectors, self.region(), buffers);
         found.filter(|_| self.has_images).map(|images| images.partition)
     }
 
-    fn log_place(self, owner: (ClusterId, NodeId)) -> Place {
+    pub(crate) fn log_place(self, owner: (ClusterId, NodeId)) -> Place {
         let ledger = self.region().into_iter().flat_map(Region::partitions);
         Place::of_log(owner, self.disk_sectors, ledger.chain(self.images()).collect())
     }

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use base::{Instant, NodeId};
 use bft::{BftNode, Config, FaultBound, Message, Output, Record};
 use bytes::Bytes;
@@ -13,7 +13,9 @@ use node::offline::signed_record;
 
 use crate::chain::{LINK_SERIAL, Link};
 
-const NOW: Instant = Instant::ORIGIN;
+const START: Instant = Instant::ORIGIN;
+/// Far more than replicas need if no message is lost.
+const TIMEOUTS_MAX: usize = 100;
 
 /// The records of a replica's logs, each with its kind.
 #[derive(Default)]
@@ -39,27 +41,41 @@ pub(crate) fn decide(
     for slot in 0..secrets.len() {
         let id = keyring.member(slot).context("there are more secret keys than replicas")?;
         let config = Config::new(id, keyring.clone(), FaultBound::Quarter)?;
-        let bft = BftNode::new(config, key(slot), slot as u64, NOW)?;
+        let bft = BftNode::new(config, key(slot), slot as u64, START)?;
         replicas.push(Replica { id, bft, logs: Logs::default() });
     }
     let primary = replicas.first_mut().context("there are no replicas")?;
     let (author, entries) = (Author::Gateway(primary.id), vec![link.to_entry().into()]);
     let request = Request { author, serial: LINK_SERIAL, entries };
-    primary.bft.propose(request.seal(&key(0), keyring), NOW)?;
+    primary.bft.propose(request.seal(&key(0), keyring), START)?;
+    let mut now = START;
+    for _ in 0..TIMEOUTS_MAX {
+        exchange(&mut replicas, now)?;
+        if replicas.iter().all(|replica| !replica.logs.entries.is_empty()) {
+            return Ok(replicas.into_iter().map(|replica| replica.logs).collect());
+        }
+        // Replicas that were not asked to vote hear of the decision a little later.
+        let due = replicas.iter().filter_map(|replica| replica.bft.poll_timeout()).min();
+        now = now.max(due.unwrap_or(now));
+        replicas.iter_mut().for_each(|replica| replica.bft.handle_timeout(now));
+    }
+    anyhow::bail!("the replicas have not decided the first entry of the ledger")
+}
+
+/// Delivers messages until there are no more.
+fn exchange(replicas: &mut [Replica], now: Instant) -> anyhow::Result<()> {
     let mut network = VecDeque::new();
-    primary.drain(&mut network);
+    replicas.iter_mut().for_each(|replica| replica.drain(&mut network, now));
     while let Some((from, to, message)) = network.pop_front() {
         let replica = replicas.iter_mut().find(|replica| replica.id == to).context("no replica")?;
-        replica.bft.handle_message(from, message, NOW);
-        replica.drain(&mut network);
+        replica.bft.handle_message(from, message, now);
+        replica.drain(&mut network, now);
     }
-    let is_decided = replicas.iter().all(|replica| replica.logs.entries.len() == 1);
-    ensure!(is_decided, "the replicas have not decided the first entry of the ledger");
-    Ok(replicas.into_iter().map(|replica| replica.logs).collect())
+    Ok(())
 }
 
 impl Replica {
-    fn drain(&mut self, network: &mut VecDeque<(NodeId, NodeId, Message)>) {
+    fn drain(&mut self, network: &mut VecDeque<(NodeId, NodeId, Message)>, now: Instant) {
         while let Some(output) = self.bft.poll_output() {
             match output {
                 Output::Send { to, message } => network.push_back((self.id, to, message)),
@@ -68,7 +84,7 @@ impl Replica {
                     let votes =
                         persist.records.iter().filter(|it| !matches!(it, Record::Committed(_)));
                     self.logs.signed.extend(votes.map(signed_record));
-                    self.bft.handle_persisted(persist.ticket, NOW);
+                    self.bft.handle_persisted(persist.ticket, now);
                 }
                 Output::Apply { sequence, batch, certificate } => {
                     let decision = Decision { batch, certificate };

@@ -23,10 +23,13 @@ mod log;
 mod manifest;
 mod merging;
 mod state;
+#[cfg(test)]
+mod tests;
 
 pub use archive::{ARCHIVE_MAGIC, Records};
 pub use chain::{Chain, Link};
 pub use collector::{Collector, Origin};
+pub use container::FILE_MAGIC;
 pub use device::{Device, Sparse};
 pub use disk::{LogEnd, NodeDisk, Replayed};
 pub use file::Backup;

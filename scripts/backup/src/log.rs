@@ -193,7 +193,7 @@ impl<'a> Log<'a> {
     }
 
     /// Lets the store mark its last batch as complete.
-    fn close(mut self) -> anyhow::Result<()> {
+    pub(crate) fn close(mut self) -> anyhow::Result<()> {
         while let Some(due) = self.store().poll_timeout() {
             self.store().handle_timeout(due);
             self.driver.turn()?;

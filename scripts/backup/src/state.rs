@@ -68,7 +68,7 @@ impl State {
 
     /// The images that have a name or a container, with their names. Uploads in progress were not
     /// acknowledged.
-    pub(crate) fn images(&self) -> BTreeMap<Digest, Vec<String>> {
+    pub fn images(&self) -> BTreeMap<Digest, Vec<String>> {
         let used = self.schedule.images().iter().filter(|(_, image)| image.users > 0);
         let mut images: BTreeMap<_, _> = used.map(|(digest, _)| (*digest, Vec::new())).collect();
         for (name, entry) in self.schedule.image_names() {
