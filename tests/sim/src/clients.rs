@@ -280,6 +280,16 @@ impl Clients {
         lost
     }
 
+    /// The cluster was replaced by a backup that began at one time, and copied the state at another. Calls in
+    /// between may be in it, and later ones are not. `link` is the first entry of the new ledger.
+    pub fn note_restored(&mut self, began: Instant, copied: Instant, link: Option<String>) {
+        for history in self.histories.values_mut() {
+            history.retain(|call| call.called <= copied);
+            history.iter_mut().for_each(|call| _ = call.answered.take_if(|(at, _)| *at >= began));
+        }
+        self.entries = link.map(Entries::beginning_with);
+    }
+
     /// Checks that the histories of all keys and of the counter are linearizable.
     ///
     /// # Panics

@@ -125,6 +125,10 @@ pub enum Kind {
     ServiceCommands,
     /// Entries that were appended to the ledger.
     EntriesAppended,
+    /// Clusters that were restored from a backup …
+    BackupsRestored,
+    /// … and those of them whose ledger continues an earlier one.
+    LedgersContinued,
     /// Texts that the echo service returned over a connection between nodes.
     TextsEchoed,
     /// Long values that were read.
@@ -193,7 +197,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds with their names, in the order of declaration.
-    pub const ALL: [(Kind, &'static str); 91] = [
+    pub const ALL: [(Kind, &'static str); 93] = [
         (Kind::FramesSent, "frames sent"),
         (Kind::FramesLost, "frames lost"),
         (Kind::FramesDelayed, "frames delayed"),
@@ -253,6 +257,8 @@ impl Kind {
         (Kind::Writes, "writes answered"),
         (Kind::ServiceCommands, "service calls answered"),
         (Kind::EntriesAppended, "ledger entries"),
+        (Kind::BackupsRestored, "backups restored"),
+        (Kind::LedgersContinued, "ledgers continued"),
         (Kind::TextsEchoed, "texts echoed"),
         (Kind::LongValuesRead, "long values read"),
         (Kind::Unknown, "calls unknown"),

@@ -304,6 +304,23 @@ impl SimDisk {
     }
 }
 
+/// The disk as the host sees it: with unflushed writes, and without delays or faults.
+impl backup::Device for SimDisk {
+    fn sectors(&self) -> u64 {
+        self.capacity_sectors
+    }
+
+    fn read(&self, first: u64, bytes: &mut [u8]) -> std::io::Result<()> {
+        (first..).zip(bytes.as_chunks_mut().0).for_each(|(at, room)| *room = *self.current(at));
+        Ok(())
+    }
+
+    fn write(&mut self, first: u64, bytes: &[u8]) -> std::io::Result<()> {
+        self.durable.extend((first..).zip(bytes.as_chunks().0.iter().copied()));
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use pool::{PAGE_BYTES, Pool};

@@ -2,33 +2,78 @@
 
 use std::collections::BTreeMap;
 
+use ::ledger::{Archived, Ledger, Request};
+use backup::{Keys, Records};
 use base::{ClusterId, NodeId};
 use bytes::Bytes;
-use crypto::{KEY_BYTES, SigningKey};
+use crypto::{KEY_BYTES, Keyring, SigningKey};
 use kv::Reply;
 use node::{Identity, LedgerHardware};
 use pool::Pool;
 
 use crate::plan::node;
 
-/// The keys of a node, which are derived from the node IDs, and its disk buffers.
-pub fn hardware(id: NodeId, members: u16, blocks: &[Pool; 2]) -> LedgerHardware {
-    let secret = |id: NodeId| [id.get() as u8; KEY_BYTES];
+/// The secret key of a node, which is derived from its ID.
+pub fn secret(id: NodeId) -> [u8; KEY_BYTES] {
+    [id.get() as u8; KEY_BYTES]
+}
+
+/// The public keys of a ledger.
+pub fn keys(cluster: ClusterId, members: u16) -> Keys {
+    let member = |id| (id, SigningKey::take(&mut secret(id)).verifying_key());
+    let members = (1..=members).map(node).map(member).collect();
+    let keyring = Keyring::new(cluster, Identity::EPOCH, members).expect("the keys differ");
+    Keys { cluster, keyring }
+}
+
+/// The keys of a node, and its disk buffers.
+pub fn hardware(
+    id: NodeId,
+    cluster: ClusterId,
+    members: u16,
+    blocks: &[Pool; 2],
+) -> LedgerHardware {
     let mut file = secret(id).to_vec();
     file.extend(members.to_le_bytes());
     for member in (1..=members).map(node) {
         file.extend(member.get().to_le_bytes());
         file.extend(SigningKey::take(&mut secret(member)).verifying_key().to_bytes());
     }
-    let identity = Identity::take(id, ClusterId(1), &mut file).expect("the file is well-formed");
+    let identity = Identity::take(id, cluster, &mut file).expect("the file is well-formed");
     LedgerHardware { identity, blocks: blocks.clone() }
 }
 
 /// Acknowledged entries by position.
-#[derive(Debug, Default)]
-pub struct Entries(BTreeMap<u64, i64>);
+#[derive(Clone, Debug, Default)]
+pub struct Entries(BTreeMap<u64, Bytes>);
 
 impl Entries {
+    /// A ledger that begins with this entry.
+    pub fn beginning_with(first: String) -> Entries {
+        Entries([(1, first.into())].into())
+    }
+
+    /// Checks that the file of a ledger has all entries at their positions.
+    ///
+    /// # Panics
+    /// If it does not.
+    pub fn check_archive(&self, keys: &Keys, file: &[u8]) {
+        let (mut ledger, mut found) = (Ledger::new(keys.keyring.clone()), Vec::new());
+        let mut records = Records::open(file).expect("it was verified");
+        while let Some((kind, payload)) = records.read().expect("it was verified") {
+            if let Ok(Archived::Decision { decision, .. }) = Archived::decode(kind, &payload) {
+                for executed in ledger.replay(decision.certificate.sequence, &decision.batch) {
+                    let request = Request::read(&decision.batch.requests()[executed.place]);
+                    found.extend(request.expect("it was executed").entries);
+                }
+            }
+        }
+        for (position, entry) in &self.0 {
+            let found = found.get(*position as usize - 1);
+            assert_eq!(found, Some(entry), "backup: the ledger lacks entry {position}");
+        }
+    }
+
     /// The command that appends an entry.
     pub fn append(value: i64) -> Vec<Bytes> {
         vec![Bytes::from_static(b"LEDGER.APPEND"), entry(value)]
@@ -47,16 +92,16 @@ impl Entries {
             Reply::Error(_) => return false,
             _ => panic!("an append was answered {reply:?}"),
         };
-        let before = self.0.insert(position, value);
+        let before = self.0.insert(position, entry(value));
         assert!(before.is_none(), "ledger: {before:?} and {value} are both at position {position}");
         true
     }
 
     /// The commands that read all acknowledged entries, and their replies.
     pub fn reads(&self) -> impl Iterator<Item = (Vec<Bytes>, Reply)> {
-        self.0.iter().map(|(position, value)| {
+        self.0.iter().map(|(position, entry)| {
             let words = vec![Bytes::from_static(b"LEDGER.GET"), position.to_string().into()];
-            (words, Reply::Bulk(entry(*value)))
+            (words, Reply::Bulk(entry.clone()))
         })
     }
 }

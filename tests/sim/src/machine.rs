@@ -15,7 +15,7 @@ use crate::plan::{Plan, Tuning, node};
 /// The size of each disk.
 pub const DISK_SECTORS: u64 = 128 * 1024;
 /// The heap size of each machine, which is about that of a real machine with 64 MiB of memory.
-const MEMORY_BYTES: usize = 48 << 20;
+pub(crate) const MEMORY_BYTES: usize = 48 << 20;
 /// Real machines have more buffers. Here, frames are sent immediately, so that few buffers are in use.
 const PACKET_BUFFERS: usize = 64;
 const BLOCK_BUFFERS: usize = 8;
@@ -67,7 +67,8 @@ pub struct Machine {
     /// Whether the node founds the cluster or joins it.
     pub beginning: Beginning,
     /// The number of members of the ledger, if there is one.
-    ledger: Option<u16>,
+    pub(crate) ledger: Option<u16>,
+    cluster: ClusterId,
     /// The disk buffer for images.
     image_blocks: Pool,
     restores_every: Option<u64>,
@@ -111,12 +112,25 @@ impl Machine {
             is_formatted: false,
             beginning,
             ledger: plan.has_ledger.then_some(plan.nodes),
+            cluster: plan.cluster,
             image_blocks: Pool::on_heap(1, ImageHardware::BLOCK_BYTES),
             restores_every: plan.restores_every,
             tuning: plan.tuning,
             bug,
             counts: Counts::default(),
         }
+    }
+
+    /// The disks of a cluster of so many machines like this one.
+    pub(crate) fn shape(&self, nodes: u16) -> backup::Shape {
+        let (has_ledger, has_images) = (self.ledger.is_some(), self.restores_every.is_some());
+        backup::Shape { nodes, disk_sectors: DISK_SECTORS, has_ledger, has_images }
+    }
+
+    /// The empty disk, for a backup to be restored on it. The node must not format it.
+    pub(crate) fn disk_to_restore(&mut self) -> &mut SimDisk {
+        self.is_formatted = true;
+        &mut self.disk
     }
 
     /// Whether the machine is on.
@@ -150,7 +164,7 @@ impl Machine {
             zone: None,
             offer: Default::default(),
             id: self.id,
-            cluster: ClusterId(1),
+            cluster: self.cluster,
             beginning: self.beginning.clone(),
             may_format: !self.is_formatted,
             outside: self.restores_every.map(|_| http::outside(self.id)),
@@ -174,9 +188,9 @@ impl Machine {
             disk_sectors: self.disk.capacity_sectors(),
             memory_bytes: MEMORY_BYTES,
             region: self.ledger.map(|_| Region::of(self.disk.capacity_sectors())),
-            ledger: self
-                .ledger
-                .map(|members| ledger::hardware(self.id, members, &self.ledger_blocks)),
+            ledger: self.ledger.map(|members| {
+                ledger::hardware(self.id, self.cluster, members, &self.ledger_blocks)
+            }),
             has_continuous_clock: self.tuning.lease_reads,
         };
         let now = self.local(now);

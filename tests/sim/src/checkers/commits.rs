@@ -27,6 +27,12 @@ pub(super) struct Commits {
 }
 
 impl Commits {
+    /// All entries up to this one count as committed in this term.
+    pub(super) fn up_to(last: LogIndex, term: Term) -> Commits {
+        let entries = vec![Committed { term, known_in: term }; last.0 as usize];
+        Commits { entries, runs: vec![(LogIndex(1), term)], states: BTreeMap::new() }
+    }
+
     /// Checks the entries after `known` that a node considers committed.
     pub(super) fn check<'a>(
         &mut self,

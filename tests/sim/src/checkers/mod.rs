@@ -153,6 +153,11 @@ pub struct Checkers {
 }
 
 impl Checkers {
+    /// For a cluster that was restored from a backup: its log begins after this entry.
+    pub fn after(index: LogIndex, term: Term) -> Checkers {
+        Checkers { commits: Commits::up_to(index, term), ..Checkers::default() }
+    }
+
     /// Writes the terms of all entries of a log to `whole`, for a log that begins after a snapshot. The
     /// snapshot ends with entry `base` of term `base_term`. It only contains committed entries, whose terms
     /// are known.

@@ -51,6 +51,12 @@ impl Spans {
         self.edges = Some(Vec::new());
     }
 
+    /// Forgets the nodes, for a new cluster whose log begins after this entry.
+    pub fn begin_anew(&mut self, committed: LogIndex) {
+        let (batch, edges) = (self.batch.take(), self.edges.as_ref().map(|_| Vec::new()));
+        *self = Spans { batch, edges, committed, ..Spans::default() };
+    }
+
     /// Takes the latest spans of a node.
     ///
     /// # Panics

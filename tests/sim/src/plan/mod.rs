@@ -1,11 +1,12 @@
 //! The plan of a run: its profile, its faults and all other options. Everything follows from the seed.
 
+mod backups;
 mod containers;
 mod profile;
 mod topology;
 mod trouble;
 
-use base::{Duration, NodeId, Prng};
+use base::{ClusterId, Duration, NodeId, Prng};
 
 use crate::disk::DiskTemper;
 use crate::network::Weather;
@@ -25,6 +26,8 @@ const LEDGER_EVERY: u64 = 6;
 pub struct Plan {
     /// The profile.
     pub profile: Profile,
+    /// The identity of the cluster. Each restored backup gets the next one.
+    pub cluster: ClusterId,
     /// The number of nodes.
     pub nodes: u16,
     /// The number of clients.
@@ -92,7 +95,7 @@ impl Plan {
         plan.draw_clocks(&mut prng);
         // Has its own random numbers, so that the rest of the plan does not depend on it. Tests that start
         // from a given profile change the plan, and expect the store alone.
-        plan.has_ledger =
+        plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
         plan
     }
@@ -118,6 +121,7 @@ impl Plan {
         let pause = Duration::from_millis(prng.between(100, 600));
         Plan {
             profile,
+            cluster: ClusterId(1),
             nodes: [3, 3, 3, 5, 5, 7][prng.below(6) as usize],
             clients,
             readers: 0,

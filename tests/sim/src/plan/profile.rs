@@ -55,6 +55,8 @@ pub enum Profile {
     Large,
     /// Containers that are run, updated and deleted, while their nodes fail.
     Containers,
+    /// Backups that are taken and restored, while machines and the network fail.
+    Backups,
 }
 
 impl Profile {
@@ -76,7 +78,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 22] = [
+    pub const ALL: [Profile; 23] = [
         Profile::Calm,
         Profile::Lossy,
         Profile::Partitions,
@@ -99,6 +101,7 @@ impl Profile {
         Profile::Members,
         Profile::Large,
         Profile::Containers,
+        Profile::Backups,
     ];
 
     /// The profile with this name, as `Debug` prints it, ignoring case.
@@ -113,7 +116,7 @@ impl Profile {
             return Profile::Large;
         }
         // Half of the calm runs are replaced by runs with membership changes.
-        let others = Profile::ALL.len() as u64 - 3;
+        let others = Profile::ALL.len() as u64 - 4;
         match Profile::ALL[prng.below(others) as usize] {
             Profile::Calm if prng.chance(1, 2) => Profile::Members,
             other => other,
@@ -145,6 +148,7 @@ impl Profile {
             Profile::Members => shape_members(plan, prng),
             Profile::Large => shape_large(plan),
             Profile::Containers => super::containers::shape(plan, prng),
+            Profile::Backups => super::backups::shape(plan, prng),
         }
     }
 }

@@ -67,6 +67,9 @@ pub enum Trouble {
     Restore,
     /// Damages data on a disk that is still available elsewhere.
     Rot,
+    /// Backs up the cluster, and a little later continues the run on a new one that is restored from the file.
+    /// Not for runs with containers.
+    Backup,
 }
 
 /// A moment of a node at which faults are most likely to reveal a bug.

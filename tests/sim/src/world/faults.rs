@@ -101,6 +101,7 @@ impl World {
             Trouble::Mend => self.network.heal(),
             Trouble::Restore => self.restore(),
             Trouble::Rot => self.rot(),
+            Trouble::Backup => self.begin_backup(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The simulated cluster: machines, network, clients and time.
 
+mod backups;
 mod containers;
 mod faults;
 mod harm;
@@ -79,6 +80,10 @@ pub struct World {
     placements: Placements,
     /// Their lasting connections.
     talks: talks::Talks,
+    /// The backup that is being taken, or waits to be restored.
+    backup: Option<backups::Job>,
+    /// The files of the ledgers of earlier clusters, with their keys.
+    earlier_ledgers: Vec<(backup::Keys, Vec<u8>)>,
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
@@ -126,6 +131,8 @@ impl World {
                 .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.troubles.is_empty())),
             placements: Placements::default(),
             talks: talks::Talks::default(),
+            backup: None,
+            earlier_ledgers: Vec::new(),
             checkers: Checkers::default(),
             spans: Spans::default(),
             machines,

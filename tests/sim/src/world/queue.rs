@@ -21,6 +21,8 @@ pub(super) enum Event {
     Users,
     /// A random fault is injected.
     Trouble,
+    /// A backup takes its next step.
+    Backup,
     /// A reaction to a critical moment is carried out.
     Act(super::faults::Deed),
     /// A pause ends, unless it has been extended since.
@@ -71,6 +73,11 @@ impl Queue {
     pub(super) fn push(&mut self, at: Instant, event: Event) {
         self.events.push(Reverse(Planned { at, number: self.next_number, event }));
         self.next_number += 1;
+    }
+
+    /// Removes all events but these.
+    pub(super) fn retain(&mut self, keeps: impl Fn(&Event) -> bool) {
+        self.events.retain(|Reverse(planned)| keeps(&planned.event));
     }
 
     /// The next event, if it is due by `end`.

@@ -53,6 +53,7 @@ impl World {
             Event::Client { .. }
             | Event::Users
             | Event::Trouble
+            | Event::Backup
             | Event::Act(_)
             | Event::Resume { .. }
             | Event::DiskGoesOn { .. }
@@ -72,6 +73,7 @@ impl World {
             Event::Wake { id, at } => self.wake(id, at),
             Event::Client { client } => self.call(client),
             Event::Users => self.serve_users(),
+            Event::Backup => self.advance_backup(),
             Event::Trouble if self.is_troubled => self.make_next_trouble(),
             Event::Act(deed) if self.is_troubled => self.act(deed),
             Event::Trouble | Event::Act(_) => {}
@@ -272,6 +274,7 @@ impl World {
 
     fn take_answer(&mut self, id: NodeId, request: node::RequestId, reply: kv::Reply) {
         self.trace.tell(self.now, || format!("node {id} answers {reply:?}"));
+        self.note_answer_for_backup(id, request, &reply);
         if self.awaited == Some((id, request)) {
             self.awaited = None;
             self.found = Some(reply);

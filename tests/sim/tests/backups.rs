@@ -1,0 +1,19 @@
+//! Clusters that are restored from backups.
+
+use sim::counts::{Counts, Kind};
+use sim::plan::Profile;
+use sim::runner::{self, Options};
+
+/// The checkers demand everything that was acknowledged before a backup began. Some runs restore a cluster that
+/// was restored itself.
+#[test]
+fn a_restored_cluster_has_all_that_was_acknowledged() {
+    let options = Options { profile: Some(Profile::Backups), ..Options::default() };
+    let (mut counts, mut most) = (Counts::default(), 0);
+    for seed in 100..112 {
+        let run = runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}"));
+        most = most.max(run.summary.counts.get(Kind::LedgersContinued));
+        counts += run.summary.counts;
+    }
+    assert!(counts.get(Kind::BackupsRestored) >= 8 && most >= 2, "\n{counts}");
+}
