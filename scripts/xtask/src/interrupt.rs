@@ -23,6 +23,11 @@ pub fn watch() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Forgets the signals so far, so that the command can clean up.
+pub fn forget() {
+    INTERRUPTED.store(false, Ordering::Relaxed);
+}
+
 /// Fails once one of these signals has arrived.
 ///
 /// # Errors

@@ -4,16 +4,18 @@
 use std::io;
 use std::ops::Range;
 
+use backup::LedgerSummary;
 use base::{ClusterId, Instant, LogIndex, NodeId};
-use bft::{FaultBound, Quorums, Sequence};
+use bft::Sequence;
 use crypto::Digest;
-use ledger::Verifier;
+use ledger::Fault;
 use node::{Part, Region};
 use pool::Pool;
 use store::anatomy::{self, Owner};
 use store::{Config, Damage, Failure, Kind, Output, Record, Recovered, Store, Table};
 
 use super::disk::Disk;
+use super::earlier::Earlier;
 use crate::cluster::keys::Public;
 
 /// How much of the log is read at once.
@@ -34,6 +36,28 @@ pub struct Audit {
     pub remarks: Remarks,
     /// The first problem, if not everything is valid.
     pub flaw: Option<Flaw>,
+    /// Where the verified part ends, what it lacks, and what it references.
+    pub summary: Option<LedgerSummary>,
+    /// The entry that was looked for, with its proof.
+    pub proof: Option<String>,
+    /// The ledgers before this one, the latest first.
+    pub earlier: Vec<Earlier>,
+}
+
+impl Audit {
+    /// So many records are verified, with this result.
+    pub fn note(&mut self, chain: &backup::Chain, records: u64) {
+        let (verifier, ledger) = (chain.verifier(), chain.verifier().ledger());
+        self.chain = Chain {
+            records,
+            blocks: ledger.applied().0,
+            entries: ledger.length(),
+            head: ledger.head(),
+            checkpoints: verifier.checkpoints(),
+            absent: verifier.absent(),
+        };
+        (self.summary, self.proof) = (Some(chain.summary()), chain.proof().map(String::from));
+    }
 }
 
 /// A verified chain.
@@ -75,16 +99,27 @@ pub struct Flaw {
 
 impl Flaw {
     /// A problem that does not concern a particular block.
-    fn of_all(reason: impl Into<String>) -> Flaw {
+    pub fn of_all(reason: impl Into<String>) -> Flaw {
         Flaw { block: None, record: None, reason: reason.into() }
+    }
+
+    /// A record that does not verify.
+    pub fn of_record(fault: Fault, record: LogIndex) -> Flaw {
+        Flaw { block: Some(fault.block), record: Some(record), reason: fault.flaw.to_string() }
     }
 }
 
-/// Verifies the ledger on a disk. `progress` receives the number of verified records and their total.
+/// Verifies the ledger on a disk, and looks for the entry at the position `wanted`. `progress` receives the
+/// number of verified records and their total.
 ///
 /// # Errors
 /// If the image cannot be read. Problems in its content are part of the result.
-pub fn audit(disk: &mut Disk, keys: &Public, progress: impl FnMut(u64, u64)) -> io::Result<Audit> {
+pub fn audit(
+    disk: &mut Disk,
+    keys: &Public,
+    wanted: Option<u64>,
+    progress: impl FnMut(u64, u64),
+) -> io::Result<Audit> {
     let mut audit = Audit::default();
     let front = disk.front(0, u64::from(Region::FRONT_SECTORS))?;
     let region = Region::find(&front, disk.sectors(), true);
@@ -98,7 +133,7 @@ pub fn audit(disk: &mut Disk, keys: &Public, progress: impl FnMut(u64, u64)) -> 
         Err(flaw) => return Ok(Audit { flaw: Some(flaw), ..audit }),
     };
     audit.owner = Some((owner.node, owner.cluster));
-    audit.flaw = match Replay::start(disk, part, owner, keys) {
+    audit.flaw = match Replay::start(disk, part, owner, keys, wanted) {
         Ok(replay) => replay.run(&mut audit, progress)?.err(),
         Err(flaw) => Some(flaw),
     };
@@ -163,7 +198,7 @@ struct Replay<'a> {
     disk: &'a mut Disk,
     part: Part,
     store: Store,
-    verifier: Verifier,
+    chain: backup::Chain,
 }
 
 impl<'a> Replay<'a> {
@@ -172,13 +207,13 @@ impl<'a> Replay<'a> {
         part: Part,
         owner: Owner,
         keys: &Public,
+        wanted: Option<u64>,
     ) -> Result<Replay<'a>, Flaw> {
-        let quorums = Quorums::of(keys.keyring.size(), FaultBound::Quarter);
-        let quorums = quorums.map_err(|error| Flaw::of_all(error.to_string()))?;
+        let chain = backup::Chain::new(&keys.to_keys(), wanted);
+        let chain = chain.map_err(|error| Flaw::of_all(error.to_string()))?;
         let store = Store::new(config(part, owner), Pool::on_heap(BUFFERS.0, BUFFERS.1));
         let store = store.map_err(|error| Flaw::of_all(error.to_string()))?;
-        let verifier = Verifier::new(keys.keyring.clone(), quorums);
-        Ok(Replay { disk, part, store, verifier })
+        Ok(Replay { disk, part, store, chain })
     }
 
     /// Everything, in its order; the audit knows how far it came.
@@ -203,7 +238,7 @@ impl<'a> Replay<'a> {
                 }),
                 Err(flaw) => Err(flaw),
             };
-            audit.chain = self.chain(next.0 - found.first_index.0);
+            audit.note(&self.chain, next.0 - found.first_index.0);
             progress(next.0 - 1, found.last_index.0);
         }
         Ok(verified)
@@ -259,36 +294,20 @@ impl<'a> Replay<'a> {
     }
 
     fn take(&mut self, record: &Record, stored: &mut Vec<Range<u64>>) -> Result<(), Flaw> {
-        let (first, absent) = (self.verifier.ledger().length() + 1, self.verifier.absent());
-        let taken = self.verifier.take(record.kind, &record.payload);
-        let new = first..self.verifier.ledger().length() + 1;
+        let (first, absent) = (self.chain.verifier().ledger().length() + 1, self.chain.verifier().absent());
+        let taken = self.chain.take(record.kind, &record.payload);
+        let new = first..self.chain.verifier().ledger().length() + 1;
         // A state stands for entries that it does not contain.
-        if taken.is_ok() && self.verifier.absent() == absent && !new.is_empty() {
+        if taken.is_ok() && self.chain.verifier().absent() == absent && !new.is_empty() {
             let before = stored.pop_if(|last| last.end == first);
             stored.push(before.map_or(first, |last| last.start)..new.end);
         }
-        taken.map_err(|fault| Flaw {
-            block: Some(fault.block),
-            record: Some(record.index),
-            reason: fault.flaw.to_string(),
-        })
-    }
-
-    fn chain(&self, records: u64) -> Chain {
-        let ledger = self.verifier.ledger();
-        Chain {
-            records,
-            blocks: ledger.applied().0,
-            entries: ledger.length(),
-            head: ledger.head(),
-            checkpoints: self.verifier.checkpoints(),
-            absent: self.verifier.absent(),
-        }
+        taken.map_err(|fault| Flaw::of_record(fault, record.index))
     }
 
     /// This record is not what was written.
     fn damaged(&self, record: LogIndex, damage: Option<Damage>) -> Flaw {
-        let fault = self.verifier.damaged();
+        let fault = self.chain.verifier().damaged();
         let place = damage.map(|damage| self.part.first() + damage.sector);
         let place = place.map_or_else(String::new, |sector| format!(" (sector {sector})"));
         let reason = format!("{}{place}", fault.flaw);

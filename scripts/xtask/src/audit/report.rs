@@ -5,6 +5,7 @@ use std::fmt::Write;
 use serde_json::{Value, json};
 
 use super::chain::{Audit, Flaw};
+use super::earlier::Earlier;
 
 /// The result as text. The first line is the verdict.
 pub fn to_text(audit: &Audit) -> String {
@@ -30,6 +31,11 @@ pub fn to_text(audit: &Audit) -> String {
     }
     if chain.absent > 0 {
         line(format!("{} replaced by a verified state", blocks(chain.absent)));
+    }
+    for Earlier { link, is_verified } in &audit.earlier {
+        let entries = counted(link.entries, "entry", "entries");
+        let verdict = if *is_verified { "valid" } else { "NOT VERIFIED" };
+        line(format!("continues the ledger of cluster {}, {entries}: {verdict}", link.cluster));
     }
     if audit.remarks.headers_from_copies > 0 {
         let headers = counted(audit.remarks.headers_from_copies as u64, "header", "headers");
@@ -59,6 +65,12 @@ pub fn to_json(audit: &Audit) -> Value {
         "head": chain.head.to_string(),
         "headers_from_copies": audit.remarks.headers_from_copies,
         "torn_records": audit.remarks.torn,
+        "earlier": audit.earlier.iter().map(|Earlier { link, is_verified }| json!({
+            "cluster": link.cluster,
+            "entries": link.entries,
+            "head": link.head,
+            "verified": is_verified,
+        })).collect::<Vec<_>>(),
         "fault": flaw.map(|flaw| json!({
             "block": flaw.block.map(|block| block.0),
             "record": flaw.record.map(|record| record.0),

@@ -137,7 +137,7 @@ impl Image {
     fn audit_by(&self, keys: &Public) -> Audit {
         let before = fs::read(&self.0).unwrap();
         let mut last = 0;
-        let found = audit(&mut self.disk(), keys, |done, of| {
+        let found = audit(&mut self.disk(), keys, None, |done, of| {
             assert!(last <= done && done <= of);
             last = done;
         });

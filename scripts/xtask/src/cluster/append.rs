@@ -29,6 +29,17 @@ pub(super) fn extend(words: &mut String, node: u16, settings: &str) {
     }
 }
 
+/// The words for a new cluster, whose nodes 1, 2, … take the places of these.
+pub(super) fn renumber(words: &str, old: &std::collections::BTreeSet<u16>) -> String {
+    let renumber = |word| {
+        let (Some(nodes), setting) = split(word) else { return Some(word.to_owned()) };
+        let places = old.iter().zip(1..).filter(|(node, _)| nodes.contains(node));
+        let places: Vec<_> = places.map(|(_, place): (_, u16)| place.to_string()).collect();
+        (!places.is_empty()).then(|| format!("{}:{setting}", places.join(",")))
+    };
+    words.split_whitespace().filter_map(renumber).collect::<Vec<_>>().join(" ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -39,5 +50,6 @@ mod tests {
         extend(&mut words, 13, "c=1 a=2");
         let all = [1, 2, 3, 13].map(|node| of_node(&words, node));
         assert_eq!(all, ["a=x:1 b=y:2,z:3", "a=x:1", "b=y:2,z:3 a=w", "c=1 a=2"]);
+        assert_eq!(renumber(&words, &[1, 4, 13].into()), "a=x:1 1:b=y:2,z:3 3:c=1 3:a=2");
     }
 }

@@ -1,5 +1,6 @@
 //! The command line of `scripts/cluster`.
 
+mod backup;
 mod containers;
 mod mesh;
 mod values;
@@ -33,6 +34,9 @@ const USAGE: &str = "\
   list
   add [--append 'WORD...'] [--json]
   remove NODE [--keep-disk] [--wait SECONDS] [--force] [--abandon-ledger]
+  backup FILE [--force] [--verify] [--json]
+  restore FILE [OPTION]... [--verify] [--json]
+  recover --from NODE [--into NAME] [OPTION]... [--dry-run] [--json]
   trace [ID] [--json] [--format NAME] [--output FILE]
   start NODE
   stop NODE
@@ -97,6 +101,7 @@ pub(super) enum Action {
     Deny { port: u16 },
     Allowed { is_json: bool },
     Trace(Query),
+    Backup { command: super::backup::Command, is_json: bool },
     Mesh(Command),
     Containers(super::containers::Command),
 }
@@ -114,6 +119,9 @@ struct Arguments {
     patience: Patience,
     to: Option<String>,
     undo: bool,
+    from: Option<String>,
+    into: Option<String>,
+    verifies: bool,
     /// A file for `trace` and `snapshot`, and a syntax for `get`.
     output: Option<PathBuf>,
     config: Option<PathBuf>,
@@ -217,6 +225,9 @@ impl Arguments {
             "wait" => self.patience.wait_s = parser.value()?.parse()?,
             "force" => self.patience.is_forced = true,
             "to" => self.to = Some(parser.value()?.string()?),
+            "from" => self.from = Some(parser.value()?.string()?),
+            "into" => self.into = Some(parser.value()?.string()?),
+            "verify" => self.verifies = true,
             "undo" => self.undo = true,
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
@@ -278,6 +289,7 @@ impl Arguments {
                 let [port, file] = self.exactly(command)?;
                 Action::Fault(Request::Capture { port, file: absolute(&PathBuf::from(file))? })
             }
+            "backup" | "restore" | "recover" => self.into_backup_action(command)?,
             "trace" => Action::Trace(self.trace_query()?),
             "apply" | "get" | "expose" | "unexpose" | "exposed" => {
                 Action::Mesh(self.into_mesh_command(command)?)
@@ -343,12 +355,16 @@ impl Arguments {
         }
     }
 
+    fn into_up_options(self) -> anyhow::Result<Options> {
+        Ok(match &self.config {
+            Some(file) => self.up.or(config::read(file)?),
+            None => self.up,
+        })
+    }
+
     fn of_cluster(self, command: &str) -> anyhow::Result<Action> {
         Ok(match command {
-            "up" => Action::Up(match &self.config {
-                Some(file) => self.up.or(config::read(file)?),
-                None => self.up,
-            }),
+            "up" => Action::Up(self.into_up_options()?),
             "down" => Action::Down { wipe: self.wipe },
             "status" => Action::Status { is_json: self.is_json, is_check: self.is_check },
             "net" => Action::Net { is_json: self.is_json },
@@ -386,24 +402,27 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "wipe" => &["down"],
         "json" => &[
             "status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images",
-            "snapshot", "migrate", "drain",
+            "snapshot", "migrate", "drain", "backup", "restore", "recover",
         ],
         _ if containers::is_run_option(option) => &["run"],
-        "append" => &["up", "add"],
+        "append" => &["up", "add", "restore", "recover"],
         "wait" => &["drain", "remove"],
         "undo" => &["drain"],
         "to" => &["migrate"],
-        "memory" => &["up", "run"],
+        "memory" => &["up", "run", "restore", "recover"],
+        "from" | "into" => &["recover"],
+        "verify" => &["backup", "restore"],
         "format" => &["trace"],
         "output" => &["trace", "get", "snapshot"],
-        "dry-run" => &["apply", "run", "migrate", "drain"],
+        "dry-run" => &["apply", "run", "migrate", "drain", "recover"],
         "prune" | "timeout" => &["apply"],
         "check" => &["status"],
-        "keep-disk" | "force" | "abandon-ledger" => &["remove"],
+        "keep-disk" | "abandon-ledger" => &["remove"],
+        "force" => &["remove", "backup"],
         "follow" => &["logs"],
         "stop" => &["capture"],
         "one-way" | "drop" | "duplicate" | "delay" | "jitter" => &["link"],
-        _ => &["up"],
+        _ => &["up", "restore", "recover"],
     }
 }
 
@@ -476,7 +495,7 @@ mod tests {
         assert_eq!((options.port_base, options.nodes), (Some(7_300), Some(2)));
         assert!(matches!(action("-f logs 2").unwrap(), Action::Logs { follow: true, .. }));
         let error = action("--port-base 7300 down").unwrap_err().to_string();
-        assert_eq!(error, "--port-base is an option of 'up'");
+        assert_eq!(error, "--port-base is an option of 'up', 'restore', 'recover'");
         let error = action("--wipe").unwrap_err().to_string();
         assert_eq!(error, "missing command for --wipe");
     }

@@ -130,6 +130,11 @@ impl TryFrom<String> for Key {
 }
 
 impl Public {
+    /// The same for backups.
+    pub fn to_keys(&self) -> backup::Keys {
+        backup::Keys { cluster: self.cluster, keyring: self.keyring.clone() }
+    }
+
     /// Reads the file with all public keys.
     ///
     /// # Errors

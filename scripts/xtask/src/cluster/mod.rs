@@ -4,6 +4,7 @@ pub mod accel;
 mod allowed;
 mod api;
 mod append;
+pub mod backup;
 mod boot;
 pub mod client;
 mod command_line;
@@ -105,6 +106,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Trace(query) => traces::show(&enter(&folder)?, &query)?,
         Action::Mesh(command) => mesh::run(folder, &command)?,
         Action::Containers(command) => containers::run(&folder, &command)?,
+        Action::Backup { command, is_json } => backup::run(folder, command, is_json)?,
         Action::Net { is_json } => net(&enter(&folder)?, is_json)?,
     }
     Ok(ExitCode::SUCCESS)

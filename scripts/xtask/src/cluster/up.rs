@@ -408,7 +408,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
 }
 
 /// Whether the nodes that found the cluster have a ledger.
-fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool> {
+pub(super) fn has_ledger(services: Services, nodes: u16) -> anyhow::Result<bool> {
     let may_have = usize::from(nodes) <= limits::BFT_REPLICAS_MAX;
     anyhow::ensure!(
         may_have || services != Services::Bft,

@@ -1,0 +1,149 @@
+//! Compares a new cluster with its backup, by asking it as a client would.
+//!
+//! The cluster already serves: keys expire, and clients and containers write. So a difference only counts if
+//! the log of the new cluster does not explain it.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use backup::State;
+use base::LogIndex;
+use serde_json::Value;
+
+use super::collecting;
+use super::files::{self, Opened};
+use crate::clock;
+use crate::cluster::api::{Answer, Nodes};
+use crate::cluster::client;
+use crate::cluster::state::Description;
+
+/// A request has at most so many keys, and ends after so many bytes.
+const BATCH: (usize, usize) = (500, 1 << 20);
+/// How long a node may fail to answer, for example during an election.
+const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// A key is gone for clients a moment before an entry of the log says so.
+const EXPLANATIONS_MAX: usize = 3;
+
+/// Something that the cluster does not have as the backup has it.
+enum Difference {
+    Key(Vec<u8>),
+    Mesh,
+    Container(String),
+    Image(crypto::Digest),
+}
+
+impl Difference {
+    /// Whether the entries after `index` have changed it.
+    fn is_explained(&self, backup: &State, now: &State, index: LogIndex) -> bool {
+        match self {
+            Difference::Key(key) => !(1..=index.0).contains(&now.store().version(key).0),
+            Difference::Mesh => backup.registry().to_manifest() != now.registry().to_manifest(),
+            Difference::Container(name) => {
+                now.schedule().containers().get(name.as_str()).is_none_or(|it| it.is_deleted)
+            }
+            Difference::Image(digest) => !now.images().contains_key(digest),
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Difference::Key(key) => format!("the key '{}'", key.escape_ascii()),
+            Difference::Mesh => "the configuration of the mesh".into(),
+            Difference::Container(name) => format!("the container '{name}'"),
+            Difference::Image(digest) => format!("the image sha256:{digest}"),
+        }
+    }
+}
+
+/// Compares every key, the mesh, containers, images, and the first entry of the ledger. The log of the cluster
+/// begins after `index`.
+pub(super) fn compare(
+    description: &Description,
+    backup: &Opened,
+    index: LogIndex,
+) -> anyhow::Result<()> {
+    files::announce("comparing the cluster with the backup");
+    let mut differences = compare_keys(description, backup.state())?;
+    differences.extend(compare_services(description, backup.state())?);
+    if let Some(last) = backup.manifest().ledgers.last().filter(|_| description.has_keys) {
+        for node in description.node_numbers() {
+            let first = retry(|| client::page(description.http_port(node), "/v1/ledger/1"))?;
+            ensure!(first["entry"] == last.end.to_entry(), "node {node} has another first entry");
+        }
+    }
+    for _ in 0..EXPLANATIONS_MAX {
+        if !differences.is_empty() {
+            let (_, _, now) = collecting::committed_state(description)?;
+            differences.retain(|it| !it.is_explained(backup.state(), &now.state, index));
+        }
+    }
+    let Some(first) = differences.first() else { return Ok(()) };
+    anyhow::bail!(
+        "it differs from the backup in {} places, first in {}",
+        differences.len(),
+        first.describe()
+    )
+}
+
+/// The nodes take turns.
+fn compare_keys(description: &Description, state: &State) -> anyhow::Result<Vec<Difference>> {
+    let (mut items, mut differences) = (state.store().items().peekable(), Vec::new());
+    let nodes: Vec<_> = description.node_numbers().collect();
+    for node in nodes.iter().cycle() {
+        let (mut batch, mut bytes, mut gets) = (Vec::new(), 0, redis::pipe());
+        while let Some((key, value)) = items.next_if(|_| batch.len() < BATCH.0 && bytes < BATCH.1) {
+            bytes += key.len() + value.len();
+            gets.get(&key);
+            batch.push((key, value));
+        }
+        if batch.is_empty() {
+            break;
+        }
+        let found: Vec<Option<Vec<u8>>> =
+            retry(|| Ok(gets.query(&mut client::redis(description.resp_port(*node), PATIENCE)?)?))
+                .with_context(|| format!("node {node}"))?;
+        let differing =
+            batch.into_iter().zip(found).filter(|((_, it), found)| found.as_ref() != Some(it));
+        differences.extend(differing.map(|((key, _), _)| Difference::Key(key)));
+        files::advance(bytes)?;
+    }
+    Ok(differences)
+}
+
+fn compare_services(description: &Description, state: &State) -> anyhow::Result<Vec<Difference>> {
+    let (mut nodes, mut differences) = (Nodes::find(description)?, Vec::new());
+    let mut get = |path: &str| match retry(|| nodes.ask(path, None))? {
+        Answer::Document(document) => anyhow::Ok(document),
+        Answer::NotFound(_) | Answer::Refused(_) => Ok(Value::Null),
+    };
+    // The data of the first release has neither, and the cluster may not have enabled them yet.
+    if state.store().settings().version == 0 {
+        return Ok(differences);
+    }
+    let mesh: Value = serde_json::from_str(&state.registry().to_manifest().to_json())?;
+    if state.registry().version() > 0 && get("/v1/mesh/config")? != mesh {
+        differences.push(Difference::Mesh);
+    }
+    for (name, _) in state.schedule().containers().iter().filter(|(_, it)| !it.is_deleted) {
+        if get(&format!("/v1/containers/{name}"))?.is_null() {
+            differences.push(Difference::Container(name.as_str().into()));
+        }
+    }
+    let wanted = state.images();
+    let listed = if wanted.is_empty() { String::new() } else { get("/v1/images")?.to_string() };
+    let absent = wanted.into_keys().filter(|digest| !listed.contains(&digest.to_string()));
+    differences.extend(absent.map(Difference::Image));
+    Ok(differences)
+}
+
+fn retry<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let deadline = clock::now() + PATIENCE;
+    loop {
+        files::advance(0)?;
+        match ask() {
+            Err(_) if clock::now() < deadline => std::thread::sleep(RETRY_AFTER),
+            result => return result,
+        }
+    }
+}

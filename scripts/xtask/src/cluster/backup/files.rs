@@ -1,0 +1,212 @@
+//! Files for work that may take minutes: every access reports progress, and notices Ctrl-C.
+
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use anyhow::Context;
+use backup::{Backup, Device};
+use block::SECTOR_BYTES;
+
+use crate::cluster::launch::Progress;
+use crate::interrupt;
+
+/// A backup in a file.
+pub(super) type Opened = Backup<BufReader<Watched>>;
+
+/// Progress is reported whenever so many more bytes were read or written.
+const STEP_BYTES: u64 = 256 << 20;
+
+thread_local! {
+    /// What the command is doing, and how many bytes that has moved.
+    static ACTIVITY: RefCell<(Progress, String, u64)> = RefCell::new((Progress::new(), String::new(), 0));
+}
+
+/// Names the step that begins now.
+pub(super) fn announce(step: &str) {
+    ACTIVITY.with_borrow_mut(|(_, text, bytes)| (*text, *bytes) = (step.into(), 0));
+}
+
+/// The step has moved so many more bytes.
+///
+/// # Errors
+/// After Ctrl-C.
+pub(super) fn advance(more: usize) -> io::Result<()> {
+    ACTIVITY.with_borrow_mut(|(progress, text, bytes)| {
+        *bytes += more as u64;
+        match (*bytes / STEP_BYTES * STEP_BYTES) >> 20 {
+            0 => progress.show(text),
+            mib => progress.show(&format!("{text} ({mib} MiB)")),
+        }
+    });
+    interrupt::check().map_err(io::Error::other)
+}
+
+/// A file whose accesses count as progress.
+#[derive(Debug)]
+pub(super) struct Watched(pub(super) File);
+
+impl Read for Watched {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(bytes)?;
+        advance(count).map(|()| count)
+    }
+}
+
+impl Write for Watched {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        advance(bytes.len())?;
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl Seek for Watched {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.0.seek(to)
+    }
+}
+
+/// A disk in a file.
+#[derive(Debug)]
+pub(super) struct DiskFile {
+    pub(super) file: File,
+    sectors: u64,
+}
+
+impl DiskFile {
+    pub(super) fn new(mut file: File) -> io::Result<DiskFile> {
+        Ok(DiskFile { sectors: file.seek(SeekFrom::End(0))? / SECTOR_BYTES as u64, file })
+    }
+}
+
+impl Device for DiskFile {
+    fn sectors(&self) -> u64 {
+        self.sectors
+    }
+
+    fn read(&self, sector: u64, bytes: &mut [u8]) -> io::Result<()> {
+        advance(bytes.len())?;
+        self.file.read_exact_at(bytes, sector * SECTOR_BYTES as u64)
+    }
+
+    fn write(&mut self, sector: u64, bytes: &[u8]) -> io::Result<()> {
+        advance(bytes.len())?;
+        self.file.write_all_at(bytes, sector * SECTOR_BYTES as u64)
+    }
+}
+
+/// A temporary file for its owner alone. It is deleted unless it is published.
+#[derive(Debug)]
+pub(super) struct Draft {
+    file: File,
+    path: PathBuf,
+    destination: PathBuf,
+}
+
+impl Draft {
+    /// A file that will replace `destination`, unless that is something else than a backup.
+    pub(super) fn create(destination: &Path) -> anyhow::Result<Draft> {
+        let name = || format!("{}", destination.display());
+        let destination = match fs::canonicalize(destination) {
+            Ok(existing) => check_replaceable(&existing).map(|()| existing).with_context(name)?,
+            Err(error) if error.kind() == ErrorKind::NotFound => destination.to_owned(),
+            Err(error) => return Err(error).with_context(name),
+        };
+        Draft::beside(&destination).with_context(name)
+    }
+
+    /// A file in the same folder as `destination`.
+    pub(super) fn beside(destination: &Path) -> io::Result<Draft> {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let (process, number) = (std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let path = destination.with_file_name(format!("coterie-{process}-{number}.partial"));
+        let file =
+            File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        Ok(Draft { file, path, destination: destination.to_owned() })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Another handle, which outlives the name.
+    pub(super) fn file(&self) -> io::Result<File> {
+        self.file.try_clone()
+    }
+
+    /// Gives it its name, durably.
+    pub(super) fn publish(self) -> anyhow::Result<()> {
+        rename(&self.path, &self.destination)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // It is gone if it was published.
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+fn check_replaceable(path: &Path) -> anyhow::Result<()> {
+    anyhow::ensure!(path.is_file(), "not a file; name the file that is to be written");
+    let mut start = Vec::new();
+    File::open(path)?.take(backup::FILE_MAGIC.len() as u64).read_to_end(&mut start)?;
+    anyhow::ensure!(
+        start.is_empty() || start == backup::FILE_MAGIC,
+        "the file exists, and is not a backup; delete it, or choose another name"
+    );
+    Ok(())
+}
+
+/// A file without a name, in the working directory: `/tmp` may be too small.
+pub(super) fn scratch() -> anyhow::Result<File> {
+    let file = Draft::beside(Path::new("scratch")).and_then(|draft| draft.file());
+    file.context("cannot create a temporary file in the cluster's folder")
+}
+
+/// Renames a file or a folder, durably.
+pub(super) fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+    fs::rename(from, to).with_context(|| format!("{}", to.display()))?;
+    to.parent().map_or(Ok(()), sync)
+}
+
+/// Makes a file or the entries of a folder durable.
+pub(super) fn sync(path: &Path) -> anyhow::Result<()> {
+    File::open(path).and_then(|it| it.sync_all()).with_context(|| format!("{}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::cluster::state::Folder;
+
+    #[test]
+    fn a_draft_replaces_only_a_backup_and_only_when_it_is_published() {
+        let folder = Folder::example("draft");
+        let path = folder.path().join("file");
+        let count = || fs::read_dir(folder.path()).unwrap().count();
+        drop(Draft::create(&path).unwrap());
+        assert_eq!(count(), 0);
+        fs::write(&path, "something else").unwrap();
+        let error = format!("{:#}", Draft::create(&path).unwrap_err());
+        assert!(error.contains("is not a backup"), "{error}");
+        assert!(Draft::create(folder.path()).is_err() && Draft::create(&path.join("x")).is_err());
+        fs::write(&path, backup::FILE_MAGIC).unwrap();
+        let draft = Draft::create(&path).unwrap();
+        draft.file().unwrap().write_all(b"new").unwrap();
+        assert_eq!(fs::read(&path).unwrap(), backup::FILE_MAGIC);
+        draft.publish().unwrap();
+        assert_eq!((fs::read(&path).unwrap(), count()), (b"new".to_vec(), 1));
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        folder.remove().unwrap();
+    }
+}

@@ -1,0 +1,121 @@
+//! `backup`, `restore` and `recover`. The crate `backup` knows the formats; this module finds the disks and
+//! runs the machines.
+
+mod collecting;
+mod comparing;
+mod copying;
+mod files;
+pub mod ledgers;
+mod recovering;
+mod report;
+mod restoring;
+mod settings;
+
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use backup::Backup;
+use nix::fcntl::{Flock, FlockArg};
+use serde_json::json;
+
+use super::state::Folder;
+use super::up::Options;
+use crate::{interrupt, script};
+use files::{Draft, Opened, Watched};
+pub(super) use recovering::Recover;
+
+/// A command with its arguments.
+#[derive(Debug)]
+pub(super) enum Command {
+    Backup { file: PathBuf, is_forced: bool },
+    Verify { file: PathBuf },
+    Restore { file: PathBuf, options: Options },
+    Recover(Recover),
+}
+
+/// Runs a command.
+///
+/// # Errors
+/// If it fails.
+pub(super) fn run(folder: Folder, command: Command, is_json: bool) -> anyhow::Result<()> {
+    match command {
+        Command::Backup { file, is_forced } => back_up(&folder, &file, is_forced, is_json),
+        Command::Verify { file } => verify(&file, is_json),
+        Command::Restore { file, options } => restore(&folder, &file, options, is_json),
+        Command::Recover(recover) => recovering::recover(folder, recover, is_json),
+    }
+}
+
+fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> anyhow::Result<()> {
+    let description = super::enter(folder)?;
+    // Not the cluster's lock: a long backup must not keep anybody from starting a node.
+    let _lock = Flock::lock(File::create("backup.lock")?, FlockArg::LockExclusiveNonblock)
+        .ok()
+        .context("another backup of this cluster is being made; retry when it has finished")?;
+    interrupt::watch()?;
+    let draft = Draft::create(path)?;
+    let (collector, warnings) = collecting::from_running(&description)?;
+    files::announce("writing the backup");
+    let written = collector.write(BufWriter::new(Watched(draft.file()?)));
+    let missing = written.with_context(|| format!("{}", path.display()))?.missing;
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    anyhow::ensure!(
+        missing.is_empty() || is_forced,
+        "no backup was written, because it would lack:\n{}Start the nodes whose disks could not be read, if \
+         there are any. To back up all the rest, run '{}'",
+        report::list(&missing),
+        script::on_this_cluster(&format!("backup {} --force", report::word(path)))
+    );
+    draft.file()?.sync_all().with_context(|| format!("{}", path.display()))?;
+    let backup = open(draft.file()?).context("the backup does not verify, and was deleted")?;
+    draft.publish()?;
+    let mut json = report::to_json(backup.manifest());
+    (json["file"], json["warnings"]) = (json!(path.to_string_lossy()), json!(warnings));
+    let text = report::to_text(backup.manifest());
+    print(is_json, &json, &format!("wrote and verified {}\n{text}", path.display()))
+}
+
+fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
+    let backup = open_path(path)?;
+    let mut json = report::to_json(backup.manifest());
+    json["file"] = json!(path.to_string_lossy());
+    let text = report::to_text(backup.manifest());
+    print(is_json, &json, &format!("{} is intact\n{text}", path.display()))
+}
+
+fn restore(folder: &Folder, path: &Path, options: Options, is_json: bool) -> anyhow::Result<()> {
+    super::up::check(&options).map_err(anyhow::Error::msg)?;
+    restoring::check_vacant(folder, |name| {
+        script::on_cluster(name, &format!("restore {}", report::word(path)))
+    })?;
+    let mut backup = open_path(path)?;
+    let plan = restoring::Plan::new(&backup, options)?;
+    super::build_image(&plan.options)?;
+    interrupt::watch()?;
+    let restored = restoring::create(folder, &mut backup, &plan)?;
+    let (json, text) = restored.report(backup.manifest());
+    let contents = report::to_text(backup.manifest());
+    print(is_json, &json, &format!("restored and verified {}\n{contents}\n{text}", path.display()))
+}
+
+fn open_path(path: &Path) -> anyhow::Result<Opened> {
+    let name = || format!("{}", path.display());
+    // A pipe would block here, and cannot be read twice.
+    anyhow::ensure!(path.metadata().with_context(name)?.is_file(), "{}: not a file", name());
+    open(File::open(path).with_context(name)?).with_context(name)
+}
+
+fn open(file: File) -> anyhow::Result<Opened> {
+    files::announce("verifying the backup");
+    Backup::open(std::io::BufReader::with_capacity(1 << 16, Watched(file)))
+}
+
+fn print(is_json: bool, json: &serde_json::Value, text: &str) -> anyhow::Result<()> {
+    match is_json {
+        true => writeln!(std::io::stdout(), "{json}")?,
+        false => write!(std::io::stdout(), "{text}")?,
+    }
+    Ok(())
+}
