@@ -194,6 +194,11 @@ fn sched() {
 }
 
 #[test]
+fn backup() {
+    run("backup");
+}
+
+#[test]
 fn settings() {
     run("settings");
 }

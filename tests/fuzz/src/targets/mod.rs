@@ -1,5 +1,6 @@
 //! The targets, by the layer of what they run.
 
+mod backup;
 mod bft;
 mod blobs;
 mod card;
@@ -181,6 +182,8 @@ pub(crate) const ALL: &[Target] = &[
         settings::run,
     ),
     target("node", "a whole node: frames, keys and pages", 300, node::run),
+    // scripts
+    target("backup", "the file of a backup: refused, or restored", 1_000, backup::run),
 ];
 
 const fn target(name: &'static str, summary: &'static str, rounds: u32, run: fn(&[u8])) -> Target {

@@ -3,6 +3,7 @@
 mod absence;
 mod alone;
 mod audit;
+mod backups;
 mod captures;
 mod clock;
 mod containers;
@@ -172,6 +173,14 @@ pub const ALL: &[Story] = &[
         "all nodes die under load: no acknowledged write is lost",
     ),
     story("snapshots", 90, snapshots::in_place_of_the_log, "a node far behind is sent a snapshot"),
+    story("backup", 180, backups::restored, "a backup under load is restored with everything"),
+    story("recover", 120, backups::recovered, "two of three disks are lost for good"),
+    story(
+        "recover-old",
+        90,
+        backups::from_first_release,
+        "a disk of an earlier release is recovered",
+    ),
     story("upgrade", 90, upgrade::from_first_release, "data of an earlier release can be read"),
     story("grows", 120, members::grows, "a fourth node joins under load"),
     story(

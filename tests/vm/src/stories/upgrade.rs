@@ -53,7 +53,7 @@ pub fn from_first_release(world: &mut World) -> anyhow::Result<Ending> {
 }
 
 /// Unpacks the archive as the files of this cluster.
-fn unpack(cluster: &Cluster) -> anyhow::Result<()> {
+pub(super) fn unpack(cluster: &Cluster) -> anyhow::Result<()> {
     let folder = cluster.folder();
     fs::create_dir_all(&folder)?;
     let tar = Command::new("tar").arg("-xzf").arg(ARCHIVE).arg("-C").arg(&folder).status()?;
@@ -68,7 +68,7 @@ fn unpack(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn keys(cluster: &Cluster, node: u16) -> anyhow::Result<()> {
+pub(super) fn keys(cluster: &Cluster, node: u16) -> anyhow::Result<()> {
     let mut connection = cluster.redis(node)?;
     let count: usize = redis::cmd("DBSIZE").query(&mut connection)?;
     ensure!(count == KEYS_STORED, "{count} keys instead of {KEYS_STORED}");
