@@ -294,7 +294,8 @@ impl<'a> Replay<'a> {
     }
 
     fn take(&mut self, record: &Record, stored: &mut Vec<Range<u64>>) -> Result<(), Flaw> {
-        let (first, absent) = (self.chain.verifier().ledger().length() + 1, self.chain.verifier().absent());
+        let (first, absent) =
+            (self.chain.verifier().ledger().length() + 1, self.chain.verifier().absent());
         let taken = self.chain.take(record.kind, &record.payload);
         let new = first..self.chain.verifier().ledger().length() + 1;
         // A state stands for entries that it does not contain.
