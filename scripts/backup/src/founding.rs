@@ -1,5 +1,5 @@
-//! Writes the disks of a new cluster from a backup. Each gets the state as a snapshot, its share of the images,
-//! and the first entry of the new ledger.
+//! Writes the disks of a new cluster from a backup. Each gets the state as a snapshot, its share of the
+//! images, and the first entry of the new ledger.
 
 use std::io::{Read, Seek};
 

@@ -4,8 +4,8 @@ use sim::counts::{Counts, Kind};
 use sim::plan::Profile;
 use sim::runner::{self, Options};
 
-/// The checkers demand everything that was acknowledged before a backup began. Some runs restore a cluster that
-/// was restored itself.
+/// The checkers demand everything that was acknowledged before a backup began. Some runs restore a cluster
+/// that was restored itself.
 #[test]
 fn a_restored_cluster_has_all_that_was_acknowledged() {
     let options = Options { profile: Some(Profile::Backups), ..Options::default() };

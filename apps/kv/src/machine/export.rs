@@ -15,8 +15,8 @@ impl KvMachine {
         })
     }
 
-    /// Forgets which writes were executed, for a new cluster. Its nodes count their starts from the beginning,
-    /// so their writes would be taken for repetitions.
+    /// Forgets which writes were executed, for a new cluster. Its nodes count their starts from the
+    /// beginning, so their writes would be taken for repetitions.
     pub fn forget_sessions(&mut self) {
         self.sessions.clear();
     }

@@ -104,10 +104,11 @@ impl History {
         self.command(SCHEDULE, &command.encode())
     }
 
-    /// Node 7 joins the scheduler, and gets these images, which are called `image0` and so on. Returns its session.
+    /// Node 7 joins the scheduler, and gets these images, which are called `image0` and so on. Returns its
+    /// session.
     fn upload(&mut self, images: &[Vec<u8>]) -> LogIndex {
-        let mut capacity = ResourceRequirement::default();
-        capacity.amounts.iter_mut().take(4).for_each(|amount| *amount = 1 << 30);
+        let capacity = ResourceRequirement::new(1_000, 1 << 30, 1 << 30);
+        let capacity = ResourceRequirement { storage_bytes: 1 << 30, ..capacity };
         let (node, profile) = (NodeKey(7), Profile::of(capacity).into());
         let session =
             self.schedule(&Scheduling::Join { node, boot: 1, previous: LogIndex(0), profile });

@@ -67,8 +67,8 @@ pub enum Trouble {
     Restore,
     /// Damages data on a disk that is still available elsewhere.
     Rot,
-    /// Backs up the cluster, and a little later continues the run on a new one that is restored from the file.
-    /// Not for runs with containers.
+    /// Backs up the cluster, and a little later continues the run on a new one that is restored from the
+    /// file. Not for runs with containers.
     Backup,
 }
 

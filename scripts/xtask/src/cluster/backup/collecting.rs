@@ -153,7 +153,8 @@ fn followers_first(description: &Description) -> Vec<u16> {
     nodes
 }
 
-/// The state with all writes that were acknowledged before this call, and the node and the copy that it is from.
+/// The state with all writes that were acknowledged before this call, and the node and the copy that it is
+/// from.
 pub(super) fn committed_state(
     description: &Description,
 ) -> anyhow::Result<(u16, DiskFile, Replayed)> {

@@ -56,8 +56,8 @@ impl Difference {
     }
 }
 
-/// Compares every key, the mesh, containers, images, and the first entry of the ledger. The log of the cluster
-/// begins after `index`.
+/// Compares every key, the mesh, containers, images, and the first entry of the ledger. The log of the
+/// cluster begins after `index`.
 pub(super) fn compare(
     description: &Description,
     backup: &Opened,

@@ -97,8 +97,8 @@ pub(super) fn recover(folder: Folder, recover: Recover, is_json: bool) -> anyhow
     let (name, wipe) =
         (into.as_ref().unwrap_or(&folder).name(), script::on_cluster(&kept, "down --wipe"));
     let text = format!(
-        "\nrecovered and verified cluster '{name}'\n{table}\nThe old cluster is kept as '{kept}', with its disks \
-         unchanged. Do not let it serve again; delete it with '{wipe}'.\n"
+        "\nrecovered and verified cluster '{name}'\n{table}\nThe old cluster is kept as '{kept}', with \
+         its disks unchanged. Do not let it serve again; delete it with '{wipe}'.\n"
     );
     super::print(is_json, &json, &text)
 }
@@ -203,8 +203,8 @@ fn judge_log(old: &Description, node: u16, replayed: &Replayed) -> (Vec<String>,
         let written =
             written.map_or("an unknown time".into(), |it| report::date(it.max(0).cast_unsigned()));
         missing.push(format!(
-            "writes that the other nodes have acknowledged without node {node}: its log ends at entry {} of term \
-             {}, and its disk was last written at {written}",
+            "writes that the other nodes have acknowledged without node {node}: its log ends at entry {} of \
+             term {}, and its disk was last written at {written}",
             end.index, end.term
         ));
     }
@@ -268,8 +268,8 @@ fn replace(
     }
 }
 
-/// Renames a stopped cluster. In a `--disk-dir`, the names of its disks contain that of the cluster; they have
-/// both names meanwhile, so that it finds them wherever this is interrupted.
+/// Renames a stopped cluster. In a `--disk-dir`, the names of its disks contain that of the cluster; they
+/// have both names meanwhile, so that it finds them wherever this is interrupted.
 fn rename(from: (&Folder, &Description), to: (&Folder, &Description)) -> anyhow::Result<()> {
     let paths = |node| [from.1, to.1].map(|description| disks::path(description, node));
     let nodes = from.1.node_numbers().filter(|_| from.1.disk_dir.is_some());

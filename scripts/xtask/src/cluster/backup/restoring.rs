@@ -1,7 +1,8 @@
 //! Creates a cluster from a backup.
 //!
-//! It is put together in a folder that no command looks at, and gets its name only when all disks are written.
-//! So nobody can start a cluster that lacks data or the first entry of its ledger, however this is interrupted.
+//! It is put together in a folder that no command looks at, and gets its name only when all disks are
+//! written. So nobody can start a cluster that lacks data or the first entry of its ledger, however this is
+//! interrupted.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -109,8 +110,8 @@ pub(super) fn check_vacant(
         folder.path().display()
     );
     anyhow::bail!(
-        "cluster '{name}' already exists, and is never overwritten. Choose another name: '{other}'; or delete \
-         it with all its data: '{}'",
+        "cluster '{name}' already exists, and is never overwritten. Choose another name: '{other}'; or \
+         delete it with all its data: '{}'",
         script::on_cluster(name, "down --wipe")
     )
 }
@@ -187,8 +188,8 @@ fn give_up(
         return error.context("no cluster was created");
     }
     anyhow::anyhow!(
-        "{error:#}\ncluster '{}' is complete and may have served clients, so it is kept; start it with '{}', or \
-         delete it with '{}'",
+        "{error:#}\ncluster '{}' is complete and may have served clients, so it is kept; start it with \
+         '{}', or delete it with '{}'",
         folder.name(),
         script::on_this_cluster("up"),
         script::on_this_cluster("down --wipe")
@@ -296,10 +297,14 @@ impl Restored {
             let (entries, public) = (report::word(&last.entries), report::word(&last.public));
             let audit = script::call("audit");
             text += &format!(
-                "\nVerify the old ledger, or read it with --entry POSITION:\n  {audit} {entries} --keys {public}\n"
+                "\nVerify the old ledger, or read it with --entry POSITION:\n  \
+                 {audit} {entries} --keys {public}\n"
             );
         }
-        let paths = |it: &ledgers::Files| json!({ "entries": it.entries.to_string_lossy(), "keys": it.public.to_string_lossy() });
+        let paths = |it: &ledgers::Files| {
+            let [entries, keys] = [&it.entries, &it.public].map(|path| path.to_string_lossy());
+            json!({ "entries": entries, "keys": keys })
+        };
         let json = json!({
             "backup": report::to_json(manifest),
             "cluster": status::to_json(&self.description, &nodes),

@@ -91,7 +91,8 @@ impl Settings {
             }
             let service = &exposure.service;
             warnings.push(format!(
-                "service '{service}' is not exposed, because port {port} is in use; when it is free, run '{}'",
+                "service '{service}' is not exposed, because port {port} is in use; when it is free, run \
+                 '{}'",
                 script::on_cluster(&new.name, &format!("expose {service} {port}"))
             ));
         }
