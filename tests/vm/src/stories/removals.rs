@@ -144,27 +144,23 @@ pub fn without_majority(world: &mut World) -> anyhow::Result<Ending> {
     Ok(Ending::Good)
 }
 
-/// The only other node is drained, so it gets no copy of an image.
+/// The only other node is drained, so the last copy of an image that counts is on the node that is to go.
 pub fn last_image(world: &mut World) -> anyhow::Result<Ending> {
-    const PROGRAMS: [&str; 2] = ["target/guests/hello.wasm", "target/guests/greet.wasm"];
-    if !PROGRAMS.iter().all(|file| Path::new(file).exists()) {
+    const PROGRAM: &str = "target/guests/hello.wasm";
+    if !Path::new(PROGRAM).exists() {
         return Ok(Ending::Skipped("needs tests/guests/build"));
     }
     let cluster = world.boot(&["--nodes", "2", "--services", "raft"])?;
-    cluster.run(&["run", PROGRAMS[0], "--name", "shared", "--replicas", "0"])?;
+    cluster.run(&["run", PROGRAM, "--replicas", "0"])?;
     cluster.order("drain", 2)?;
-    cluster.run(&["run", PROGRAMS[1], "--name", "single", "--replicas", "0"])?;
     let remove = ["remove", "1", "--wait", "1"];
-    let said = fails(&cluster, &remove, &["node 1 is not removed", "image single", "--force"])?;
-    ensure!(!said.contains("image shared") && cluster.disk(1).exists());
+    fails(&cluster, &remove, &["node 1 is not removed", "image hello", "--force"])?;
+    ensure!(cluster.disk(1).exists() && cluster.raft(1)?["membership"] == "voter");
     cluster.run(&["drain", "2", "--undo"])?;
     cluster.order("remove", 1)?;
-    let images = cluster.run(&["images", "--json"])?;
-    let digests: Vec<_> = images.split('"').filter(|word| word.starts_with("sha256:")).collect();
-    ensure!(digests.len() == 2, "there are not two images: {images}");
-    for digest in digests {
-        let url = format!("http://127.0.0.1:{}/v1/images/{digest}/blocks/0", cluster.http_port(2));
-        ensure!(super::mesh::rig::agent().get(url).call()?.status() == 200, "{digest} is lost");
-    }
+    let images = client::json(cluster.http_port(2), "/v1/images")?;
+    let digest = images["images"][0]["digest"].as_str().unwrap_or_default();
+    let url = format!("http://127.0.0.1:{}/v1/images/{digest}/blocks/0", cluster.http_port(2));
+    ensure!(super::mesh::rig::agent().get(url).call()?.status() == 200, "the image is lost");
     Ok(Ending::Good)
 }

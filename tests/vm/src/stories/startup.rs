@@ -20,7 +20,8 @@ fn running(cluster: &Cluster) -> anyhow::Result<Vec<u16>> {
 
 /// Checks that `up` and `status` say why node 3 cannot start, and that the others serve.
 fn only_two_start(cluster: &Cluster, options: &[&str], why: &str) -> anyhow::Result<()> {
-    warns(cluster, &[&["up"], options].concat(), &[why])?;
+    // With its path, `up` does not spend a second on checking that the image is current.
+    warns(cluster, &[&["up", "--image", "target/coterie-node"], options].concat(), &[why])?;
     ensure!(running(cluster)? == [1, 2], "the healthy nodes do not run");
     cluster.expect(&[1, 2], "x", "1")?;
     let node = &cluster.status()?["nodes"][2];
