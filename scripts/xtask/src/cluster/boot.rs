@@ -21,7 +21,7 @@ const EXAMINE_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct Outcome {
     /// The first node that serves, or why none does.
     pub(super) first_serving: anyhow::Result<u16>,
-    /// False if machines were started, and all of them have stopped: their options may be the reason.
+    /// False if machines have stopped while booting, and their options may be the reason.
     pub(super) have_options_worked: bool,
 }
 
@@ -40,11 +40,15 @@ pub(super) fn check_volume(description: &Description, running: &[u16]) -> anyhow
 }
 
 /// Starts the nodes that are not `running`, and waits for all. Healthy nodes keep running even if the cluster
-/// does not serve.
+/// does not serve, unless they were started with new options that have stopped others.
 ///
 /// # Errors
 /// On an interrupt, or a failure that concerns all nodes. The machines that were started are then stopped.
-pub(super) fn boot(description: &Description, running: &[u16]) -> anyhow::Result<Outcome> {
+pub(super) fn boot(
+    description: &Description,
+    running: &[u16],
+    has_new_options: bool,
+) -> anyhow::Result<Outcome> {
     let mut boot = Boot {
         description,
         children: BTreeMap::new(),
@@ -55,7 +59,14 @@ pub(super) fn boot(description: &Description, running: &[u16]) -> anyhow::Result
         progress: Progress::new(),
     };
     let result = boot.start().and_then(|()| boot.wait());
-    if result.is_err() {
+    let survivors = boot.children.keys().filter(|node| is_running(**node)).count();
+    let have_options_worked =
+        survivors == boot.children.len() || (survivors > 0 && !boot.serving.is_empty());
+    let is_undone = has_new_options && !have_options_worked;
+    if is_undone {
+        eprintln!("the new options are not kept, and no node keeps running with them");
+    }
+    if result.is_err() || is_undone {
         launch::kill_nodes(boot.children.keys().copied())?;
     }
     let is_any_running = description.node_numbers().any(is_running);
@@ -64,10 +75,9 @@ pub(super) fn boot(description: &Description, running: &[u16]) -> anyhow::Result
     }
     result?;
     disks::note_formatted(description)?;
-    let has_survivor = boot.children.keys().copied().any(is_running);
     Ok(Outcome {
         first_serving: boot.serving.first().copied().ok_or_else(|| boot.failure()),
-        have_options_worked: has_survivor || (boot.children.is_empty() && is_any_running),
+        have_options_worked,
     })
 }
 

@@ -71,8 +71,8 @@ pub(super) fn check_removal(
     );
     anyhow::ensure!(
         is_majority(&rest, is_present),
-        "the remaining nodes would have no majority without {}; first start them with '{up}', or remove those \
-         that are lost ('{status}' shows which)",
+        "the remaining nodes would have no majority without {}; first start them with '{up}', or remove \
+         those that are lost ('{status}' shows which)",
         absent(&rest)
     );
     Ok(())

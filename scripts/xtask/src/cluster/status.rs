@@ -216,7 +216,7 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
             format!("127.0.0.1:{}", description.resp_port(status.node)),
             format!("127.0.0.1:{}", description.http_port(status.node)),
             mesh_address(description, status.node).unwrap_or_else(|| "-".into()),
-            status.health.name.clone(),
+            if status.health.name == "stopped" { "-".into() } else { status.health.name.clone() },
         ]);
     }
     let unwell = nodes.iter().filter(|status| status.health.reason.is_some());

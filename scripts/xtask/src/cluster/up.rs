@@ -195,7 +195,8 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
         change_stopped(&folder, known, &description, running.is_empty())?;
     }
     mesh::warn_of_busy_ports(&description);
-    let outcome = boot::boot(&description, &running)?;
+    let has_new_options = folder.load()?.as_ref() != Some(&description);
+    let outcome = boot::boot(&description, &running, has_new_options)?;
     if outcome.have_options_worked {
         // They also apply to nodes that are started or added later.
         folder.save(&description)?;

@@ -161,7 +161,7 @@ pub(super) fn create(
 }
 
 fn start(description: &Description) -> anyhow::Result<()> {
-    boot::boot(description, &[])?.first_serving?;
+    boot::boot(description, &[], false)?.first_serving?;
     let stopped = description.node_numbers().find(|node| !crate::cluster::is_running(*node));
     stopped.map_or(Ok(()), |node| Err(anyhow::anyhow!("node {node} does not run")))
 }
