@@ -57,8 +57,8 @@ pub fn restored(world: &mut World) -> anyhow::Result<Ending> {
 
 fn fill(rig: &Rig) -> anyhow::Result<()> {
     rig.cluster.run(&["run", SERVER, "--name", "web"])?;
-    rig.change(1, "PUT", "/routes/shop", r#"{"rules":[{"backends":[{"service":"web"}]}]}"#)?;
-    rig.change(1, "PUT", "/services/cache", r#"{"protocol":"tcp","port":7000}"#)?;
+    rig.change(1, "PUT", "routes/shop", r#"{"rules":[{"backends":[{"service":"web"}]}]}"#)?;
+    rig.change(1, "PUT", "services/cache", r#"{"protocol":"tcp","port":7000}"#)?;
     rig.allow(1)?;
     rig.cluster.run(&["expose", "cache", &rig.spare_port(2).to_string()])?;
     ensure!(rig.proxy(1, "shop", "/count")?.text == "1\n", "the program does not count");

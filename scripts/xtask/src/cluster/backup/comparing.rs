@@ -147,3 +147,30 @@ fn retry<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A backup that an earlier version has written, with the keys `key` and `lock` and the container `t`.
+    const FILE: &[u8] = include_bytes!("../../../../../tests/fuzz/seeds/backup/everything");
+
+    #[test]
+    fn only_what_the_new_log_has_changed_is_explained() {
+        let backup = backup::Backup::open(std::io::Cursor::new(FILE)).unwrap();
+        let state = backup.state();
+        let (version, image) = (state.store().version(b"key"), state.images().into_keys().next());
+        let key = |key: &str| Difference::Key(key.into());
+        let container = Difference::Container("t".into());
+        for unchanged in
+            [key("key"), Difference::Mesh, container, Difference::Image(image.unwrap())]
+        {
+            assert!(!unchanged.is_explained(state, state, version), "{}", unchanged.describe());
+        }
+        assert!(
+            key("key").is_explained(state, state, LogIndex(version.0 - 1)),
+            "it is written later"
+        );
+        assert!(key("deleted").is_explained(state, state, version));
+    }
+}

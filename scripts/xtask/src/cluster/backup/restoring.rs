@@ -150,6 +150,7 @@ pub(super) fn create(
     if let Err(error) = start(&description) {
         return Err(give_up(folder, &description, (backup.manifest(), index), error));
     }
+    fs::remove_file(OWNS_DISKS)?;
     comparing::compare(&description, backup, index).with_context(|| {
         format!(
             "cluster '{}' runs, but is not verified; delete it with '{}'",
@@ -205,8 +206,8 @@ fn delete(folder: &Folder, description: &Description) {
     let _ = folder.remove();
 }
 
-/// This file exists in the folder once it is certain that no disks of these names were there before.
-const OWNS_DISKS: &str = "restored";
+/// Until the cluster serves, this file in its folder says that no disks of these names were there before.
+const OWNS_DISKS: &str = "restoring";
 
 /// The folder in which a cluster is put together. It is deleted unless it is published. Its lock becomes that
 /// of the cluster.
