@@ -36,8 +36,6 @@ pub struct Replayed {
     pub end: LogEnd,
     /// The latest term that the node has seen.
     pub latest_term: Term,
-    /// How often the node has started with this disk.
-    pub starts: u64,
 }
 
 /// The disk of a node that is off, or a copy of one moment.
@@ -137,9 +135,9 @@ impl<'a> NodeDisk<'a> {
             }
         }
         ensure!(reached.index > LogIndex(0), "the disk has no intact entry of the log");
-        let (latest_term, starts) = (log.found.hard_state.term, log.found.epoch - 1);
+        let latest_term = log.found.hard_state.term;
         let state = State::of(replay)?;
-        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term, starts })
+        Ok(Replayed { state, term: reached.term, snapshot, end, latest_term })
     }
 
     /// Visits the intact records of the ledger's entry log.

@@ -29,7 +29,6 @@ pub(super) fn disk_of(description: &Description, node: u16) -> anyhow::Result<Di
 }
 
 fn copy(node: u16, path: &Path, disk: &File) -> anyhow::Result<File> {
-    files::announce(&format!("copying the disk of node {node}"));
     let (size, space) = (disk.metadata()?, nix::sys::statvfs::fstatvfs(disk)?);
     let needed = size.blocks() * 512 + SPARE_BYTES;
     anyhow::ensure!(
@@ -82,6 +81,9 @@ impl Job {
                 anyhow::ensure!(status["error"].is_null(), "cannot copy it: {}", status["error"]);
                 return Ok(());
             }
+            let [done, all] = ["current-progress", "total-progress"].map(|it| status[it].as_u64());
+            let tenths = done.unwrap_or(0) * 10 / all.unwrap_or(0).max(1);
+            files::announce(&format!("copying the disk of node {} ({} %)", self.node, tenths * 10));
             files::advance(0)?;
             std::thread::sleep(POLL_EVERY);
         }
