@@ -36,6 +36,9 @@ pub fn restored(world: &mut World) -> anyhow::Result<Ending> {
     let base = new.cluster.port_base.to_string();
     old.cluster.run(&["down"])?;
     ensure!(old.cluster.run_in_vain(&["backup", file])?.contains("the cluster is stopped"));
+    let no_image = ["--image", "Cargo.toml", "--accel", "tcg", "--port-base", &base];
+    let refusal = new.cluster.run_in_vain(&[&["restore", file], &no_image[..]].concat())?;
+    ensure!(refusal.contains("no cluster was created") && !new.cluster.folder().exists());
     let report =
         new.cluster.run(&["restore", file, "--nodes", "2", "--port-base", &base, "--json"])?;
     let report: Value = serde_json::from_str(&report)?;
@@ -181,16 +184,13 @@ fn check_ledgers(cluster: &Cluster, old: &Value) -> anyhow::Result<()> {
 pub fn recovered(world: &mut World) -> anyhow::Result<Ending> {
     let cluster = world.boot(&[])?;
     let position = append(&mut cluster.redis(3)?, "paid")?;
-    cluster.write(3, "key", "value")?;
     ensure!(cluster.run_in_vain(&["recover", "--from", "3"])?.contains("still serves"));
-    clock::wait("node 3 has it on its disk", RUNS_WITHIN, || {
-        let status = cluster.raft(3)?;
-        Ok(status["persisted_index"] == status["last_index"])
-    })?;
-    for node in [1, 2] {
-        cluster.order("kill", node)?;
-        fs::remove_file(cluster.disk(node))?;
-    }
+    cluster.order("kill", 1)?;
+    cluster.write(3, "key", "value")?;
+    cluster.order("kill", 2)?;
+    let listed = cluster.run(&["recover", "--from", "1", "--dry-run"])?;
+    ensure!(listed.contains("writes that node 3 has: its disk is newer"), "{listed}");
+    [1, 2].iter().try_for_each(|node| fs::remove_file(cluster.disk(*node)))?;
     ensure!(cluster.run_in_vain(&["recover", "--from", "2"])?.contains("No such file"));
     let listed = cluster.run(&["recover", "--from", "3", "--dry-run"])?;
     ensure!(listed.contains("What may be missing") && listed.contains("1 key"), "{listed}");

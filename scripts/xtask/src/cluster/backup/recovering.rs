@@ -166,13 +166,12 @@ fn survey(old: &Description, node: u16) -> anyhow::Result<Survey> {
     gathering.add(node, Ok(file))?;
     let mut readable = 1;
     for other in old.node_numbers().filter(|other| *other != node) {
-        let file = copying::disk_of(old, other).and_then(|file| {
-            let end = collecting::open(old, other, &file).and_then(|disk| disk.log_end());
-            readable += usize::from(end.is_ok());
-            may_be_missing
-                .extend(end.ok().filter(|end| *end > reached).map(|end| newer(other, end)));
-            Ok(file)
-        });
+        let file = copying::disk_of(old, other);
+        let disk = file.as_ref().ok().and_then(|file| collecting::open(old, other, file).ok());
+        if let Some(end) = disk.and_then(|disk| disk.log_end().ok()) {
+            readable += 1;
+            may_be_missing.extend((end > reached).then(|| newer(other, end)));
+        }
         gathering.add(other, file)?;
     }
     if 2 * readable > old.nodes.len() {
