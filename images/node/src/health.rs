@@ -173,7 +173,7 @@ pub(crate) struct Monitor {
     is_behind: bool,
     /// When it last made progress, or could not be expected to.
     progressed: Instant,
-    /// Snapshots that have failed since an entry was applied: here, and by being replaced during the transfer.
+    /// Snapshots that have failed since an entry was applied: here, and by being replaced on their way.
     snapshots_failed: u64,
     snapshots_replaced: u64,
     /// Whether the next observation needs a timer.

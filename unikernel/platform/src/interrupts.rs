@@ -86,6 +86,7 @@ impl Interrupts {
         table.load();
         ioapic::mask_all();
         ioapic::route(LINE_COM1, VECTOR_SERIAL, apic::id());
+        crate::serial::initialize();
         Interrupts { next_vector: VECTOR_DEVICE_FIRST }
     }
 

@@ -1,12 +1,54 @@
 //! The serial port COM1 (a 16550 UART), which is the console of the node. Only final messages wait for it.
 
 use core::fmt;
+use core::sync::atomic::{AtomicU16, Ordering};
 
 use uart_16550::SerialPort;
+use x86_64::instructions::port::Port;
 
 const COM1: u16 = 0x3f8;
 
-/// Access to COM1. The kernel has initialized the port.
+/// Offsets of registers. With `DIVISOR_ACCESS`, the first two are the divisor of the baud rate.
+const DATA: u16 = 0;
+const INTERRUPT_ENABLE: u16 = 1;
+const FIFO_CONTROL: u16 = 2;
+const LINE_CONTROL: u16 = 3;
+const MODEM_CONTROL: u16 = 4;
+
+const DIVISOR_ACCESS: u8 = 0x80;
+const DIVISOR_38400_BAUD: u8 = 3;
+const EIGHT_BITS: u8 = 0x03;
+const LOOPBACK: u8 = 0x10;
+/// DTR, RTS, and the output that connects the interrupt line.
+const READY: u8 = 0x0b;
+/// Enables the FIFOs, with an interrupt at 14 bytes.
+const FIFOS_ON: u8 = 0xc1;
+const ON_INPUT: u8 = 0x01;
+
+/// The byte that arrived before the port was initialized, or `NO_BYTE`.
+static EARLY: AtomicU16 = AtomicU16::new(NO_BYTE);
+const NO_BYTE: u16 = u16::MAX;
+
+/// Initializes the port without losing input that arrived during the boot, as the kernel's driver would.
+///
+/// Until now the port has held one byte, and the hypervisor the rest. Enabling the FIFOs discards that byte,
+/// so it is read first; in loopback mode, because otherwise QEMU delivers the next one at once.
+pub(crate) fn initialize() {
+    // SAFETY: these are the registers of COM1, which nothing else uses at this time.
+    let set = |register, value: u8| unsafe { Port::new(COM1 + register).write(value) };
+    set(LINE_CONTROL, DIVISOR_ACCESS);
+    set(DATA, DIVISOR_38400_BAUD);
+    set(INTERRUPT_ENABLE, 0);
+    set(LINE_CONTROL, EIGHT_BITS);
+    set(MODEM_CONTROL, LOOPBACK);
+    let early = Serial::new().port.try_receive();
+    set(FIFO_CONTROL, FIFOS_ON);
+    set(MODEM_CONTROL, READY);
+    set(INTERRUPT_ENABLE, ON_INPUT);
+    EARLY.store(early.map_or(NO_BYTE, u16::from), Ordering::Relaxed);
+}
+
+/// Access to COM1.
 #[derive(Debug)]
 pub struct Serial {
     port: SerialPort,
@@ -23,11 +65,14 @@ impl Serial {
         Serial { port: unsafe { SerialPort::new(COM1) } }
     }
 
-    /// Reads received bytes into `room`; returns their number.
+    /// Reads received bytes into `room`; returns their number. If that fills `room`, call it again before
+    /// halting: the port only interrupts again after it was empty.
     pub fn read(&mut self, room: &mut [u8]) -> usize {
         let mut count = 0;
         for place in room {
-            let Ok(byte) = self.port.try_receive() else { break };
+            let early = u8::try_from(EARLY.load(Ordering::Relaxed)).ok();
+            let Some(byte) = early.or_else(|| self.port.try_receive().ok()) else { break };
+            EARLY.store(NO_BYTE, Ordering::Relaxed);
             *place = byte;
             count += 1;
         }

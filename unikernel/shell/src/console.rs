@@ -4,12 +4,15 @@
 //! The console shows no prompt until somebody types, so that a serial log consists of plain lines. From then
 //! on it shows a prompt and an input line; any other output clears that line first, and redraws it below.
 //! While a command of the person is running there is no prompt, and keys are buffered.
+//!
+//! No input is dropped. When the console cannot take more, because its buffer for keys is full, too many
+//! requests are pending or its output does not leave, [`Console::room`] is 0, and the sender has to wait.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::editor::{Edit, Editor};
+use crate::editor::{Edit, Editor, LINE_MAX, Loss};
 use crate::keys::{Key, KeyDecoder};
 
 /// Assumed width of the terminal, which cannot be queried over a serial line.
@@ -22,6 +25,16 @@ const REQUESTS_MAX: usize = 16;
 const REQUEST_MAX_BYTES: usize = 4096;
 /// Maximum length of a request's tag.
 const TAG_MAX: usize = 16;
+
+/// Number of bytes that the console asks for at a time.
+pub const READ_BYTES: usize = 64;
+/// With more unsent output than this, log lines are left out: a console that nobody reads must not stop the
+/// machine.
+const LOG_BACKLOG_MAX_BYTES: usize = 48 * 1024;
+/// With more than this, input waits. It is higher, so that a flood of log lines can be turned off.
+const BACKLOG_MAX_BYTES: usize = 64 * 1024;
+/// The request that is answered when everything that was typed before it has been answered.
+pub const SYNC: &str = "!sync";
 
 const RECORD_SEPARATOR: u8 = 0x1e;
 const START_OF_TEXT: u8 = 0x02;
@@ -69,6 +82,22 @@ pub struct Console {
     waiting: VecDeque<u8>,
     /// Whether the last key was a tab without effect: the next one lists the completions.
     was_tab: bool,
+    /// Received bytes that have not been looked at.
+    unread: VecDeque<u8>,
+    /// Whether the input line has changed since it was drawn.
+    is_stale: bool,
+    /// The tag of a pending [`SYNC`].
+    sync: Option<String>,
+    /// Number of lines that a person has entered.
+    entered: u64,
+    /// The highest status of a person's commands since the last [`SYNC`].
+    worst: u8,
+    /// Whether commands are refused.
+    is_closed: bool,
+    /// Output that the caller has taken, but not sent yet.
+    backlog_bytes: usize,
+    /// Log lines that were left out since the last one that was printed.
+    omitted: u64,
     output: Vec<u8>,
 }
 
@@ -87,60 +116,65 @@ impl Console {
             is_busy: false,
             waiting: VecDeque::new(),
             was_tab: false,
+            unread: VecDeque::new(),
+            is_stale: false,
+            sync: None,
+            entered: 0,
+            worst: 0,
+            is_closed: false,
+            backlog_bytes: 0,
+            omitted: 0,
             output: Vec::new(),
         }
     }
 
-    /// Handles received bytes.
+    /// How many bytes to read from the line now. If it is 0, leave them there.
+    pub fn room(&self) -> usize {
+        if self.unread.is_empty() && !self.is_congested() { READ_BYTES } else { 0 }
+    }
+
+    /// Handles received bytes. All are kept, so only [`Console::room`] limits the memory for them.
     pub fn handle_bytes(&mut self, bytes: &[u8]) {
-        for &byte in bytes {
-            match &mut self.request {
-                Some(_) => self.take_of_request(byte),
-                None if byte == RECORD_SEPARATOR => self.request = Some(Vec::new()),
-                None if self.is_busy => self.keep(byte),
-                None => self.take_of_person(byte),
-            }
-        }
+        self.unread.extend(bytes);
+        self.advance();
+    }
+
+    /// The caller has yet to send this much of the output that it has taken. There may be new command lines
+    /// afterwards.
+    pub fn handle_backlog(&mut self, bytes: usize) {
+        self.backlog_bytes = bytes;
+        self.advance();
+    }
+
+    /// The machine shuts down: all further commands are answered with an error.
+    pub fn close(&mut self) {
+        self.is_closed = true;
     }
 
     /// The next command line to execute.
     pub fn poll_line(&mut self) -> Option<Line> {
+        while self.is_closed {
+            let line = self.lines.pop_front()?;
+            let refusal = "error: the command was not run, because the machine is shutting down\n";
+            self.answer(&line.source, if line.text.is_empty() { "" } else { refusal }, 1);
+        }
         self.lines.pop_front()
     }
 
     /// Answers a command line. `status` is 0, or 1 if the command failed, or 2 if it was invalid.
     pub fn answer(&mut self, source: &Source, output: &str, status: u8) {
-        match source {
-            Source::Person => {
-                self.write_text(output);
-                self.is_busy = false;
-                self.draw();
-                while !self.is_busy
-                    && let Some(byte) = self.waiting.pop_front()
-                {
-                    self.take_of_person(byte);
-                }
-            }
-            Source::Program(tag) => {
-                self.requests = self.requests.saturating_sub(1);
-                self.wipe();
-                self.output.push(START_OF_TEXT);
-                self.write_text(tag);
-                self.output.extend(b"\r\n");
-                self.write_text(output);
-                self.output.push(END_OF_TEXT);
-                self.write_text(&alloc::format!("{status}\n"));
-                self.draw();
-            }
-        }
+        self.write_answer(source, output, status);
+        self.advance();
     }
 
-    /// Prints a log line.
+    /// Prints a log line, unless too much output is waiting.
     pub fn print_log(&mut self, line: &str) {
-        self.wipe();
-        self.write_text(line);
-        self.output.extend(b"\r\n");
-        self.draw();
+        if self.backlog_bytes + self.output.len() > LOG_BACKLOG_MAX_BYTES {
+            self.omitted += 1;
+        } else {
+            self.report_omitted();
+            self.print(line);
+        }
     }
 
     /// The output to send, if there is any.
@@ -148,27 +182,114 @@ impl Console {
         (!self.output.is_empty()).then(|| core::mem::take(&mut self.output))
     }
 
-    fn keep(&mut self, byte: u8) {
-        if self.waiting.len() < KEYS_WAITING_MAX {
-            self.waiting.push_back(byte);
-        } else {
-            self.output.push(BELL);
+    fn is_congested(&self) -> bool {
+        self.backlog_bytes + self.output.len() > BACKLOG_MAX_BYTES
+    }
+
+    /// Works through the input as far as possible. Requests overtake keys that wait for a command.
+    fn advance(&mut self) {
+        while !self.is_congested() {
+            if !self.is_busy
+                && let Some(byte) = self.waiting.pop_front()
+            {
+                self.take_of_person(byte);
+                continue;
+            }
+            self.answer_sync();
+            let Some(&byte) = self.unread.front() else { break };
+            match self.request {
+                Some(_) if self.requests >= REQUESTS_MAX => break,
+                Some(_) => self.take_of_request(byte),
+                None if byte == RECORD_SEPARATOR => self.request = Some(Vec::new()),
+                None if self.waiting.len() >= KEYS_WAITING_MAX => break,
+                None => self.waiting.push_back(byte),
+            }
+            self.unread.pop_front();
+        }
+        self.refresh();
+        if self.backlog_bytes == 0 {
+            self.report_omitted();
         }
     }
 
+    /// Answers a pending [`SYNC`] if no command of the person is running. A machine that shuts down does
+    /// not, so that the sender keeps its next line for the next start.
+    fn answer_sync(&mut self) {
+        if let Some(tag) = self.sync.take_if(|_| !self.is_busy && !self.is_closed) {
+            self.refresh();
+            let status = core::mem::take(&mut self.worst);
+            self.write_frame(&tag, &alloc::format!("{}\n", self.entered), status);
+        }
+    }
+
+    fn report_omitted(&mut self) {
+        let count = core::mem::take(&mut self.omitted);
+        if count > 0 {
+            self.print(&alloc::format!("({count} log lines did not fit on the serial line)"));
+        }
+    }
+
+    /// Prints a line above the input line.
+    fn print(&mut self, line: &str) {
+        self.wipe();
+        self.write_text(line);
+        self.output.extend(b"\r\n");
+        self.draw();
+    }
+
+    fn write_answer(&mut self, source: &Source, output: &str, status: u8) {
+        match source {
+            Source::Person => {
+                self.write_text(output);
+                (self.is_busy, self.worst) = (false, self.worst.max(status));
+            }
+            Source::Program(tag) => {
+                self.requests = self.requests.saturating_sub(1);
+                self.wipe();
+                self.write_frame(tag, output, status);
+            }
+        }
+        self.draw();
+    }
+
+    fn write_frame(&mut self, tag: &str, output: &str, status: u8) {
+        self.output.push(START_OF_TEXT);
+        self.write_text(tag);
+        self.output.extend(b"\r\n");
+        self.write_text(output);
+        self.output.push(END_OF_TEXT);
+        self.write_text(&alloc::format!("{status}\n"));
+    }
+
     fn take_of_person(&mut self, byte: u8) {
+        if !byte.is_ascii() {
+            self.editor.note_loss(Loss::Unsupported);
+        }
         let Some(key) = self.keys.take(byte) else { return };
         let was_tab = core::mem::replace(&mut self.was_tab, key == Key::Tab);
         self.is_awake = true;
+        // A run of characters, as in pasted text, is drawn only once.
+        if !matches!(key, Key::Print(_)) {
+            self.refresh();
+        }
         match self.editor.take(key) {
-            Edit::Changed => self.draw(),
+            Edit::Changed => self.is_stale = true,
             Edit::Refused => self.output.push(BELL),
             Edit::Complete => self.complete_word(was_tab),
             Edit::Entered(text) => {
-                // Only a part of a long line was shown, so that part stays on the screen.
-                self.output.extend(b"\r\n");
-                self.is_busy = true;
+                self.end_line();
                 self.lines.push_back(Line { source: Source::Person, text });
+            }
+            Edit::Incomplete(loss) => {
+                self.end_line();
+                let reason = match loss {
+                    Loss::TooLong => alloc::format!("is longer than {LINE_MAX} characters"),
+                    Loss::Unsupported => {
+                        "is not printable ASCII; write other bytes as \"\\xHH\" in quotes".into()
+                    }
+                };
+                let text = alloc::format!("error: the line was not run, because it {reason}\n");
+                self.write_answer(&Source::Person, &text, 2);
             }
             Edit::Cancelled => {
                 self.output.extend(b"^C\r\n");
@@ -185,11 +306,29 @@ impl Console {
         }
     }
 
+    fn end_line(&mut self) {
+        // Only a part of a long line was shown, so that part stays on the screen.
+        self.output.extend(b"\r\n");
+        self.is_busy = true;
+        self.entered += 1;
+    }
+
+    /// A tab that completes nothing may be part of pasted text, and must not join two words.
+    fn take_plain_tab(&mut self) {
+        self.output.push(BELL);
+        let left = &self.editor.line()[..self.editor.cursor()];
+        if left.contains(['"', '\'']) && crate::words::split(left).is_err() {
+            self.editor.note_loss(Loss::Unsupported);
+        } else if !left.ends_with(' ') {
+            self.is_stale |= self.editor.insert(b" ") == Edit::Changed;
+        }
+    }
+
     fn complete_word(&mut self, was_tab: bool) {
         let left = &self.editor.line()[..self.editor.cursor()];
         let typed = left.rsplit(' ').next().unwrap_or_default().len();
         let words = (self.complete)(left);
-        let Some(first) = words.first() else { return self.output.push(BELL) };
+        let Some(first) = words.first() else { return self.take_plain_tab() };
         let shared = words.iter().fold(first.len(), |shared, word| {
             let same = first.bytes().zip(word.bytes()).take_while(|(left, right)| left == right);
             shared.min(same.count())
@@ -206,7 +345,7 @@ impl Console {
             self.draw();
         } else if was_tab {
             let words = words.join("  ");
-            self.print_log(&words);
+            self.print(&words);
         } else {
             self.output.push(BELL);
         }
@@ -241,12 +380,15 @@ impl Console {
         } else if !is_tag || !command.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
             "malformed request: expected a tag (1 to 16 characters, 0-9 a-z), a space, and a \
              command in ASCII"
-        } else if self.requests > REQUESTS_MAX {
-            "too many pending requests; wait for an answer"
+        } else if command == SYNC {
+            // It replaces an earlier one, whose sender has repeated it or is gone.
+            self.requests -= 1;
+            self.sync = Some(tag.into());
+            return;
         } else {
             return self.lines.push_back(Line { source, text: String::from(command) });
         };
-        self.answer(&source, &alloc::format!("{refusal}\n"), 2);
+        self.write_answer(&source, &alloc::format!("{refusal}\n"), 2);
     }
 
     /// Writes text for a terminal: line feeds with carriage returns, and no other control characters.
@@ -277,8 +419,15 @@ impl Console {
         }
     }
 
+    fn refresh(&mut self) {
+        if self.is_stale {
+            self.draw();
+        }
+    }
+
     /// Draws the prompt and the input line; of a long line, only the part around the cursor.
     fn draw(&mut self) {
+        self.is_stale = false;
         if !self.is_drawn() {
             return;
         }

@@ -9,6 +9,15 @@ use crate::keys::Key;
 /// Maximum length of a line, in characters.
 pub const LINE_MAX: usize = 1024;
 
+/// Why a line lacks characters that were typed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Loss {
+    /// They did not fit.
+    TooLong,
+    /// They are not printable ASCII.
+    Unsupported,
+}
+
 /// The effect of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Edit {
@@ -18,6 +27,8 @@ pub enum Edit {
     Refused,
     /// The line was entered; the editor is empty again.
     Entered(String),
+    /// The line was entered, but must not be run; the editor is empty again.
+    Incomplete(Loss),
     /// The line was cancelled.
     Cancelled,
     /// End of input on an empty line.
@@ -35,6 +46,8 @@ pub struct Editor {
     /// Invariant: at most the length of the line.
     cursor: usize,
     history: History,
+    /// Set until the line is discarded. A bell is not enough: pasted text goes on regardless.
+    loss: Option<Loss>,
 }
 
 impl Editor {
@@ -48,11 +61,16 @@ impl Editor {
         self.cursor
     }
 
+    /// Records that a typed character is missing from the line.
+    pub fn note_loss(&mut self, loss: Loss) {
+        self.loss = Some(loss);
+    }
+
     /// Handles a key.
     pub fn take(&mut self, key: Key) -> Edit {
         match key {
             Key::Print(character) => self.insert(&[character]),
-            Key::Enter => Edit::Entered(self.enter()),
+            Key::Enter => self.enter(),
             Key::Tab => Edit::Complete,
             Key::Cancel => {
                 self.replace("");
@@ -81,7 +99,10 @@ impl Editor {
                 self.recall(newer)
             }
             Key::Redraw => Edit::Redraw,
-            Key::Refused => Edit::Refused,
+            Key::Refused => {
+                self.note_loss(Loss::Unsupported);
+                Edit::Refused
+            }
         }
     }
 
@@ -89,6 +110,7 @@ impl Editor {
     pub fn insert(&mut self, text: &[u8]) -> Edit {
         let is_plain = text.iter().all(|byte| (b' '..=b'~').contains(byte));
         if !is_plain || self.line.len() + text.len() > LINE_MAX {
+            self.note_loss(if is_plain { Loss::TooLong } else { Loss::Unsupported });
             return Edit::Refused;
         }
         self.line.splice(self.cursor..self.cursor, text.iter().copied());
@@ -96,11 +118,11 @@ impl Editor {
         Edit::Changed
     }
 
-    fn enter(&mut self) -> String {
-        let line = String::from(self.line());
+    fn enter(&mut self) -> Edit {
+        let (line, loss) = (String::from(self.line()), self.loss);
         self.history.remember(&line);
         self.replace("");
-        line
+        loss.map_or(Edit::Entered(line), Edit::Incomplete)
     }
 
     fn recall(&mut self, line: Option<String>) -> Edit {
@@ -112,9 +134,13 @@ impl Editor {
     fn replace(&mut self, line: &str) {
         self.line = line.as_bytes().to_vec();
         self.cursor = self.line.len();
+        self.loss = None;
     }
 
     fn delete(&mut self, from: usize, to: usize) -> Edit {
+        if (from, to) == (0, self.line.len()) {
+            self.loss = None;
+        }
         if from >= to || to > self.line.len() {
             return Edit::Refused;
         }

@@ -17,6 +17,9 @@
 //!
 //! RS, STX and ETX are the bytes 30, 2 and 3; they do not occur anywhere else. Log lines are printed between
 //! answers, never within one.
+//!
+//! The command `!sync` is answered when all lines that were typed before it have been. Its output is the
+//! number of lines typed so far, and its status the highest of theirs since the previous `!sync`.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 

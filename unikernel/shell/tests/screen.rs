@@ -165,6 +165,7 @@ fn requests_that_are_none() {
     assert_eq!(terminal.keys(b"\x1eab raf\x1ecd net\n")[0].text, "net");
     let many = b"\x1e1 net\n".repeat(40);
     assert!(terminal.keys(&many).len() < 20);
+    assert_eq!(terminal.console.room(), 0, "the others wait");
 }
 
 #[test]

@@ -8,6 +8,7 @@ extern crate alloc;
 
 mod devices;
 mod run;
+mod terminal;
 
 use alloc::vec::Vec;
 use core::fmt::{Display, Write};
@@ -39,8 +40,10 @@ const LEDGER_BUFFERS: usize = 4;
 /// The firmware configuration file in which the hypervisor provides the node's keys.
 const KEYS_FILE: &str = "opt/coterie/keys";
 
-const INSTRUMENTS: Instruments =
-    Instruments { clock: || Clock::new().now(), backtrace: |addresses| backtrace::capture(addresses) };
+const INSTRUMENTS: Instruments = Instruments {
+    clock: || Clock::new().now(),
+    backtrace: |addresses| backtrace::capture(addresses),
+};
 
 /// The entry point, which the kernel calls in its first task.
 #[unsafe(no_mangle)]

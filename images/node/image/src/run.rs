@@ -2,7 +2,6 @@
 //! output; when there is nothing to do, it halts the processor.
 
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::mem::ManuallyDrop;
 
 use base::limits::{CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANSMIT_FRAMES_MAX};
@@ -12,13 +11,13 @@ use node::{Card, CardReport, MachineReport, Node, Output, Stop};
 use platform::clock::Clock;
 use platform::idle::Idle;
 use platform::interrupts;
-use platform::serial::Serial;
 use platform::{heap, memory};
 use pool::Frame;
 use virtio::VirtioNet;
 use virtio::transport::Transport;
 
 use crate::devices::Devices;
+use crate::terminal::Terminal;
 
 /// Maximum number of frames received from a card per turn.
 const BURST: usize = 32;
@@ -27,9 +26,6 @@ const BURST: usize = 32;
 const TURN_MAX: Duration = Duration::from_millis(10);
 /// The time is checked after this many outputs.
 const OUTPUTS_PER_CHECK: usize = 32;
-/// Maximum size of pending console output. Beyond that, the oldest is dropped: a console that nobody reads
-/// must not block the node.
-const CONSOLE_MAX_BYTES: usize = 64 * 1024;
 /// Interval at which devices are checked for faults, and cards for the state of their link, if they do not
 /// signal changes themselves.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -42,7 +38,6 @@ struct Waiting {
     cluster: VecDeque<Frame>,
     outside: VecDeque<Frame>,
     disk: VecDeque<BlockRequest>,
-    console: VecDeque<u8>,
 }
 
 /// Runs the node until it stops.
@@ -53,7 +48,7 @@ pub fn run<T: Transport>(
     clock: Clock,
 ) -> Stop {
     let mut idle = Idle::new(clock);
-    let mut serial = Serial::new();
+    let mut terminal = Terminal::default();
     let mut waiting = Waiting::default();
     let mut check_at = clock.now() + CHECK_EVERY;
     let mut changes = interrupts::changes();
@@ -61,7 +56,7 @@ pub fn run<T: Transport>(
     loop {
         turns = turns.saturating_add(1);
         let now = clock.now();
-        let received = take_input(&mut node, &mut devices, &mut serial, burst, now);
+        let received = take_input(&mut node, &mut devices, &mut terminal, burst, now);
         tell_room(&mut node, &mut devices, &waiting);
         let mut outputs = 0;
         while let Some(output) = node.poll_output(now) {
@@ -69,11 +64,11 @@ pub fn run<T: Transport>(
                 Output::Transmit(Card::Cluster, frame) => waiting.cluster.push_back(frame),
                 Output::Transmit(Card::Outside, frame) => waiting.outside.push_back(frame),
                 Output::Disk(request) => waiting.disk.push_back(request),
-                Output::Console(bytes) => waiting.console.extend(bytes),
+                Output::Console(bytes) => terminal.queue(&bytes),
                 // Only the simulator makes such requests.
                 Output::Answer(..) => {}
                 Output::Stop(stop) => {
-                    serial.write_all(waiting.console.make_contiguous());
+                    terminal.finish();
                     return stop;
                 }
             }
@@ -82,7 +77,8 @@ pub fn run<T: Transport>(
                 break;
             }
         }
-        let sent = give_output(&node, &mut devices, &mut serial, &mut waiting);
+        let sent = give_output(&node, &mut devices, &mut waiting);
+        let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(now);
         burst = if took > TURN_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
         node.handle_turn((received + sent) as u64, took);
@@ -99,10 +95,10 @@ pub fn run<T: Transport>(
             }
             turns = 0;
         }
-        if took > TURN_MAX || has_input(&devices) {
+        if took > TURN_MAX || has_console_work || has_input(&devices) {
             continue;
         }
-        let console_at = (!waiting.console.is_empty()).then(|| now + Duration::from_millis(1));
+        let console_at = terminal.poll_timeout(now);
         let next = Instant::earliest([node.poll_timeout(now), console_at, Some(check_at)]);
         if next.is_some_and(|next| next > now) {
             rest(&mut devices, &mut idle, next);
@@ -124,7 +120,7 @@ fn rest<T: Transport>(devices: &mut Devices<T>, idle: &mut Idle, deadline: Optio
 fn take_input<T: Transport>(
     node: &mut Node,
     devices: &mut Devices<T>,
-    serial: &mut Serial,
+    terminal: &mut Terminal,
     burst: usize,
     now: Instant,
 ) -> usize {
@@ -137,13 +133,12 @@ fn take_input<T: Transport>(
     while let Some(completion) = devices.disk.poll() {
         node.handle_completion(completion, now);
     }
-    let mut bytes = [0; 64];
-    let count = serial.read(&mut bytes);
-    if count > 0 {
+    let typed = terminal.receive(node);
+    if !typed.is_empty() {
         // The input may be a command that shows these statistics.
         tell_of_machine(node);
         tell_of_cards(node, devices, now);
-        node.handle_console(&bytes[..count], now);
+        node.handle_console(typed, now);
     }
     if node.poll_timeout(now).is_some_and(|at| at <= now) {
         node.handle_timeout(now);
@@ -194,7 +189,6 @@ fn tell_of_cards<T: Transport>(node: &mut Node, devices: &Devices<T>, now: Insta
 fn give_output<T: Transport>(
     node: &Node,
     devices: &mut Devices<T>,
-    serial: &mut Serial,
     waiting: &mut Waiting,
 ) -> usize {
     devices.disk.submit_burst(&mut waiting.disk);
@@ -203,11 +197,6 @@ fn give_output<T: Transport>(
     if let Some(outside) = &mut devices.outside {
         sent += send(outside, &mut waiting.outside, node.is_congested(Card::Outside));
     }
-    let excess = waiting.console.len().saturating_sub(CONSOLE_MAX_BYTES);
-    waiting.console.drain(..excess);
-    let bytes: Vec<u8> = waiting.console.iter().copied().take(256).collect();
-    let written = serial.write(&bytes);
-    waiting.console.drain(..written);
     sent
 }
 

@@ -10,10 +10,22 @@ use crate::service::Response;
 use crate::{telemetry, traffic};
 
 impl Node {
-    /// Handles input from the serial line.
+    /// How many bytes to read from the serial line now. If it is 0, the sender has to wait.
+    pub fn console_room(&self) -> usize {
+        self.console.room()
+    }
+
+    /// The serial line has yet to send this much of the console's output.
+    pub fn handle_console_backlog(&mut self, bytes: usize) {
+        self.is_settled = false;
+        self.console.handle_backlog(bytes);
+    }
+
+    /// Handles input from the serial line: at most [`Node::console_room`] bytes.
     pub fn handle_console(&mut self, bytes: &[u8], now: Instant) {
         self.note_time(now);
         self.is_settled = false;
+        self.put_off_restart(now);
         self.console.handle_bytes(bytes);
         while let Some(line) = self.console.poll_line() {
             self.execute_line(line, now);

@@ -13,22 +13,31 @@ use crate::output::{Output, Stop};
 /// acknowledged write is lost.
 const LEAVE_WITHIN: Duration = Duration::from_millis(500);
 
+/// A restart waits until no input has arrived on the console for this long. The reset would cut a line in
+/// two, and its end would be run as a command.
+const QUIET_FOR: Duration = Duration::from_millis(50);
+/// It waits at most this much longer than another shutdown.
+const QUIET_WITHIN: Duration = Duration::from_secs(10);
+
 /// A shutdown in progress.
 #[derive(Debug)]
 pub(super) struct Leaving {
     stop: Stop,
     until: Instant,
+    /// When the console will have been quiet for long enough.
+    quiet_at: Option<Instant>,
 }
 
 impl Leaving {
     pub(super) fn until(&self) -> Instant {
-        self.until
+        self.quiet_at.unwrap_or(self.until)
     }
 }
 
 impl Node {
     /// Replies to the shutdown command, and starts to shut down.
     pub(super) fn leave(&mut self, source: &Source, farewell: &str, stop: Stop, now: Instant) {
+        self.console.close();
         self.console.answer(source, farewell, 0);
         if self.leaving.is_some() {
             return;
@@ -42,7 +51,15 @@ impl Node {
             Err(_) if self.leads() => Duration::ZERO,
             Err(_) => LEAVE_WITHIN,
         };
-        self.leaving = Some(Leaving { stop, until: now + patience });
+        self.leaving = Some(Leaving { stop, until: now + patience, quiet_at: None });
+        self.put_off_restart(now);
+    }
+
+    /// Lets a restart wait for the end of the console's input.
+    pub(super) fn put_off_restart(&mut self, now: Instant) {
+        if let Some(leaving) = self.leaving.as_mut().filter(|it| it.stop == Stop::Restart) {
+            leaving.quiet_at = (now < leaving.until + QUIET_WITHIN).then(|| now + QUIET_FOR);
+        }
     }
 
     /// Transfers leadership if the node was elected during the shutdown.
@@ -55,10 +72,14 @@ impl Node {
 
     /// Stops the node once there is nothing left to wait for.
     pub(super) fn stop_if_left(&mut self, now: Instant) {
+        let Some(leaving) = &mut self.leaving else { return };
+        leaving.quiet_at.take_if(|at| now >= *at);
+        if self.console.room() == 0 {
+            self.put_off_restart(now);
+        }
         let is_busy = self.leads() || self.state.serving().is_some_and(KvService::has_writes);
-        let Some(leaving) = self.leaving.take_if(|leaving| !is_busy || now >= leaving.until) else {
-            return;
-        };
+        let is_over = |it: &mut Leaving| it.quiet_at.is_none() && (!is_busy || now >= it.until);
+        let Some(leaving) = self.leaving.take_if(is_over) else { return };
         self.is_stopped = true;
         self.outputs.push_back(Output::Stop(leaving.stop));
     }

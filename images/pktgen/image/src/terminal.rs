@@ -43,8 +43,9 @@ impl Terminal {
         if !self.unsent.is_empty() {
             return true;
         }
-        let mut bytes = [0; 64];
-        let count = self.serial.read(&mut bytes);
+        let mut bytes = [0; shell::console::READ_BYTES];
+        let room = self.console.room();
+        let count = self.serial.read(&mut bytes[..room]);
         self.console.handle_bytes(&bytes[..count]);
         while let Some(line) = self.console.poll_line() {
             let is_over = commands::execute(&line, &mut self.console, station, move || clock.now());
@@ -55,7 +56,8 @@ impl Terminal {
             }
         }
         self.send();
-        count == 0
+        // The port does not interrupt again until it was empty.
+        count == 0 && room > 0
     }
 
     /// When to call `serve` again, if there is unsent output.

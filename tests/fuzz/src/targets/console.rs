@@ -36,7 +36,8 @@ pub(super) fn run(bytes: &[u8]) {
                 };
                 console.answer(&line.source, &text, 0);
             }
-            count => console.handle_bytes(input.take(usize::from(count % 32))),
+            2 => console.handle_backlog(usize::from(input.u8()) * 512),
+            count => console.handle_bytes(input.take(usize::from(count % 32).min(console.room()))),
         }
         while let Some(line) = console.poll_line() {
             check_source(&line.source);
