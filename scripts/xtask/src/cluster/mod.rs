@@ -75,7 +75,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         }
         Action::Shell { node } => {
             let node = enter(&folder)?.parse_node(&node)?;
-            console::attach(&machine::serial_socket(node), node)?;
+            return console::attach(&machine::serial_socket(node), node);
         }
         Action::Run { node, command } => return run(&enter(&folder)?, &node, &command),
         Action::Logs { node, follow } => logs::show(enter(&folder)?.parse_node(&node)?, follow)?,

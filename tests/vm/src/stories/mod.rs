@@ -14,6 +14,7 @@ mod failures;
 mod floods;
 mod gateway;
 mod habits;
+mod health;
 mod leases;
 mod ledger;
 mod liars;
@@ -27,6 +28,7 @@ mod networks;
 mod nonsense;
 mod others;
 mod packets;
+mod pasting;
 mod power;
 mod removals;
 mod same_number;
@@ -228,6 +230,9 @@ pub const ALL: &[Story] = &[
     story("liars", 240, liars::outvoted, "one Byzantine node of four is outvoted and identified"),
     story("flood", 120, floods::bounded, "a flooding node slows the others only within the bound"),
     story("shell", 60, shell::session, "the shell on the serial port, interactive and scripted"),
+    story("paste", 180, pasting::loses_nothing, "1,000 pasted commands run once and in order"),
+    story("console", 90, pasting::is_shared, "several users of one serial port"),
+    story("health", 90, health::states, "the health pages of isolated and removed nodes"),
     story("curl", 60, curl::values, "values, compare-and-swap and long polls over HTTP"),
     story("mesh", 180, mesh::serves, "HTTP and TCP services through every node, and their files"),
     story(
