@@ -151,7 +151,11 @@ fn leave(asked: u16, node: u16, guard: Guard, keeps_disk: bool) -> anyhow::Resul
     fs::write(mark(node), if keeps_disk { "" } else { DELETE_DISK })?;
     let run =
         |words| console::run(&machine::serial_socket(asked), &format!("raft remove {node}{words}"));
-    let mut answer = run(if guard == Guard::Off { " abandon-ledger" } else { "" })?;
+    let answer = run(if guard == Guard::Off { " abandon-ledger" } else { "" });
+    if !was_marked && answer.as_ref().is_err_and(|error| error.is::<console::NotRun>()) {
+        fs::remove_file(mark(node))?;
+    }
+    let mut answer = answer?;
     if answer.status == 2 {
         // Earlier versions have no guard to turn off.
         answer = run("")?;

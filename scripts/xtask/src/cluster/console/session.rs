@@ -273,7 +273,10 @@ impl Session {
                 "{error:#}; the outcome of {} is unknown, and no later line was run",
                 self.place()
             ),
-            Err(error) => anyhow::bail!("{error:#}; no input after line {} was run", self.lines),
+            Err(error) if self.input.has_commands() => {
+                anyhow::bail!("{error:#}; the input from line {} on was not run", self.lines + 1)
+            }
+            Err(error) => return Err(error),
         };
         if self.is_terminal || !has_ended {
             return Ok(ExitCode::SUCCESS);
