@@ -89,6 +89,7 @@ impl Plan {
         let mut prng = Prng::new(seed);
         let (drawn, is_given) = (Profile::draw(&mut prng), profile.is_some());
         let drawn = if containers::is_drawn(seed) { Profile::Containers } else { drawn };
+        let drawn = if backups::is_drawn(seed) { Profile::Backups } else { drawn };
         let profile = profile.unwrap_or(drawn);
         let mut plan = Plan::moderate(profile, &mut prng);
         profile.shape(&mut plan, &mut prng);
