@@ -7,9 +7,18 @@ pub enum Mutant {
     ExecutesRepeats,
     /// A read is executed as soon as its read index is known, without waiting until this node has applied it.
     ReadsDoNotWait,
+    /// A pause or a jump of a node's monotonic clock counts as elapsed time.
+    ClockCountsPauses,
+    /// The cluster's clock catches up with the leader's wall clock.
+    ClockFollowsWall,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Mutant; 2] = [Mutant::ExecutesRepeats, Mutant::ReadsDoNotWait];
+    pub const ALL: [Mutant; 4] = [
+        Mutant::ExecutesRepeats,
+        Mutant::ReadsDoNotWait,
+        Mutant::ClockCountsPauses,
+        Mutant::ClockFollowsWall,
+    ];
 }

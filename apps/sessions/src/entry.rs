@@ -82,8 +82,8 @@ pub struct Request {
 pub struct Stamp {
     /// The time of the cluster's clock.
     pub time_ms: u64,
-    /// Added to `time_ms`, this gives the time since 1970 on the leader's wall clock. `None` in the format of
-    /// the first release, which means 0.
+    /// Added to `time_ms`, this gives the time since 1970. `None` in the format of the first release, which
+    /// means 0.
     pub offset_ms: Option<i64>,
 }
 

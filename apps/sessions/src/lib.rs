@@ -14,6 +14,7 @@
 //! - [`Coordinator`] is the state of one node. It sends writes to the leader, retries them with the same
 //!   sequence number, proposes the writes of other nodes if this node is the leader, and requests read
 //!   indexes.
+//! - [`Clock`] is the time that entries carry, and a [`Timekeeper`] keeps it safe from faulty clocks.
 //! - [`Entry`] and [`Message`] define the formats of the log and of the network. A [`Draft`] is a command
 //!   that is encoded once for both.
 //!
@@ -37,6 +38,7 @@ mod sorted;
 mod table;
 mod writes;
 
+pub use clock::{Clock, ClockMessage, ClockOutput, Situation, Skew, Timekeeper};
 pub use coordinator::{Config, Coordinator, Counters, Output, Proposal, Ticket, WriteError};
 pub use draft::Draft;
 pub use entry::{Entry, Order, PREFIX_BYTES, Request, RequestId, Stamp, StateMachine};

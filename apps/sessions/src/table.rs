@@ -28,8 +28,7 @@ use crate::sorted::SortedQueue;
 pub struct Sessions {
     /// The highest timestamp of an entry so far, in milliseconds.
     clock_ms: u64,
-    /// Added to `clock_ms`, this gives the time since 1970 on the wall clock of the leader that proposed the
-    /// entry.
+    /// Added to `clock_ms`, this gives the time since 1970. Only an entry changes it.
     clock_offset_ms: i64,
     sessions: SortedQueue<NodeId, Session>,
 }

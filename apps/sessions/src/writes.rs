@@ -183,6 +183,15 @@ impl<S: Copy + Ord> Writes<S> {
         }
     }
 
+    /// Makes the writes due that wait to be sent.
+    pub fn resend_waiting(&mut self, now: Instant) {
+        for sequence in self.sequences() {
+            if self.get(sequence).is_some_and(|pending| pending.stage == Stage::Waiting) {
+                self.postpone(sequence, now);
+            }
+        }
+    }
+
     /// Removes a write that was executed or abandoned. Returns its ticket.
     pub fn settle(&mut self, sequence: u64) -> Option<Ticket<S>> {
         let pending = self.pending.remove(&sequence)?;

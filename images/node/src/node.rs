@@ -7,6 +7,7 @@ use block::BlockCompletion;
 use kv::service::ClientId;
 use kv::{KvMachine, KvService};
 use pool::{Frame, Pool};
+use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
 
@@ -101,6 +102,7 @@ pub struct Node {
     about: About,
     replica: Replica,
     state: State,
+    timekeeper: Timekeeper,
     incoming: Incoming,
     lending: lending::Lending,
     faults: Faults,
@@ -205,6 +207,7 @@ impl Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
             replica: Replica::new(config, store, hardware.packets.clone(), now),
             state: State::new(machine),
+            timekeeper: Timekeeper::new(settings.id, settings.wall_ms, now),
             incoming: Incoming::default(),
             lending: lending::Lending::default(),
             faults,
@@ -322,6 +325,7 @@ impl Node {
             self.waiting.poll_timeout(),
             self.held.poll_timeout(),
             self.monitor.poll_timeout(),
+            self.timekeeper.poll_timeout(),
             self.probe.get().poll_timeout(),
         ]);
         let traffic = self.traffic.poll_timeout();
@@ -360,6 +364,7 @@ impl Node {
     /// Processes all pending inputs: passes the outputs of each service to the next, until none has any left.
     fn work(&mut self, now: Instant) {
         self.probe.get().begin_turn(now);
+        self.keep_time(now);
         self.serve_clients(now);
         self.advance_snapshot(now);
         self.advance_state(now);

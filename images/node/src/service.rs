@@ -58,6 +58,9 @@ pub(crate) trait Service {
     /// This node knows another leader, or none.
     fn handle_leader(&mut self, _leader: Option<NodeId>, _now: Instant) {}
 
+    /// The date is this many milliseconds since 1970. It may have changed in either direction.
+    fn handle_date(&mut self, _unix_ms: u64, _now: Instant) {}
+
     /// The network reports that this node is gone. The report may be wrong.
     fn handle_peer_unreachable(&mut self, _peer: NodeId, _now: Instant) {}
 

@@ -50,6 +50,14 @@ pub enum Kind {
     Silences,
     /// Nodes that started with a wrong wall clock.
     CalendarsSet,
+    /// Wall clocks that were set while their node ran.
+    CalendarsStepped,
+    /// Clock jumps that are too short to be detected.
+    ClockTwitches,
+    /// Suspensions of all machines.
+    Suspensions,
+    /// Locks that expired on time.
+    LocksExpired,
     /// Machines that lost power.
     Crashes,
     /// Power failures that lost unflushed sectors.
@@ -197,7 +205,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds with their names, in the order of declaration.
-    pub const ALL: [(Kind, &'static str); 93] = [
+    pub const ALL: [(Kind, &'static str); 97] = [
         (Kind::FramesSent, "frames sent"),
         (Kind::FramesLost, "frames lost"),
         (Kind::FramesDelayed, "frames delayed"),
@@ -220,6 +228,10 @@ impl Kind {
         (Kind::TimeJumps, "time jumps noticed"),
         (Kind::Silences, "silences suspected"),
         (Kind::CalendarsSet, "calendars set"),
+        (Kind::CalendarsStepped, "calendars stepped"),
+        (Kind::ClockTwitches, "short clock leaps"),
+        (Kind::Suspensions, "suspensions of all"),
+        (Kind::LocksExpired, "locks expired"),
         (Kind::Crashes, "crashes"),
         (Kind::CrashesLosing, "crashes losing writes"),
         (Kind::CrashesTearing, "crashes tearing writes"),

@@ -62,6 +62,8 @@ pub struct Machine {
     pub leaps: u64,
     /// How far the wall clock is ahead of simulated time, in milliseconds.
     pub calendar_ahead_ms: i64,
+    /// When the node reads the wall clock next, by its own clock.
+    pub wall_due: Instant,
     /// Whether the node has finished a startup, which formats the disk. It must not be formatted again.
     is_formatted: bool,
     /// Whether the node founds the cluster or joins it.
@@ -109,6 +111,7 @@ impl Machine {
             clock: LocalClock::draw(errors, &mut Prng::new(!seed)),
             leaps: 0,
             calendar_ahead_ms: 0,
+            wall_due: Instant::ORIGIN,
             is_formatted: false,
             beginning,
             ledger: plan.has_ledger.then_some(plan.nodes),

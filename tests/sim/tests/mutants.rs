@@ -144,6 +144,18 @@ fn a_read_that_does_not_wait_for_what_it_must_see() {
     must_be_found(Bug::Kv(kv::Mutant::ReadsDoNotWait), "linearizability");
 }
 
+#[test]
+fn a_pause_that_counts_as_elapsed_time() {
+    let bug = Bug::Kv(kv::Mutant::ClockCountsPauses);
+    must_be_found_in(Some(Profile::Clocks), bug, "expires early");
+}
+
+#[test]
+fn a_clock_that_catches_up_with_the_wall_clock() {
+    let bug = Bug::Kv(kv::Mutant::ClockFollowsWall);
+    must_be_found_in(Some(Profile::Clocks), bug, "expires early");
+}
+
 /// A successor must have written before the old owner wakes up, which the profile's other faults mostly
 /// prevent. So these runs have only long pauses.
 #[test]

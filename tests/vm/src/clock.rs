@@ -1,11 +1,16 @@
 //! The only place that reads the clock, and waiting for a condition.
 #![allow(clippy::disallowed_methods, reason = "a host program has to ask somewhere")]
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The current time.
 pub fn now() -> Instant {
     Instant::now()
+}
+
+/// The seconds since 1970.
+pub fn unix_s() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
 /// How often a condition is checked. More frequent checks would take processor time from the machines.

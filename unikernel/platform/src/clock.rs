@@ -72,22 +72,7 @@ impl Clock {
         let cycles = (u128::from(instant.as_nanos()) << Clock::SHIFT) / u128::from(self.scale);
         self.origin.saturating_add(u64::try_from(cycles).unwrap_or(u64::MAX))
     }
-
-    /// Milliseconds since 1970, from the real-time clock of the machine; 0 if it has none.
-    pub fn wall_ms(&self) -> u64 {
-        let mut time = hermit::time::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: the kernel writes one `timespec` through the pointer.
-        let result = unsafe { hermit::syscalls::sys_clock_gettime(CLOCK_REALTIME, &raw mut time) };
-        if result != 0 {
-            return 0;
-        }
-        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-        seconds.saturating_mul(1_000).saturating_add(u64::try_from(time.tv_nsec).unwrap_or(0) / 1_000_000)
-    }
 }
-
-/// The kernel's ID of the real-time clock.
-const CLOCK_REALTIME: hermit::syscalls::clockid_t = 1;
 
 impl Default for Clock {
     fn default() -> Clock {

@@ -32,4 +32,5 @@ pub mod pci;
 pub mod power;
 #[cfg(feature = "smp")]
 pub mod processors;
+pub mod rtc;
 pub mod serial;

@@ -84,7 +84,10 @@ impl KvMachine {
                 self.expire_time(key, |unix_ms| unix_ms.saturating_add(500) / 1000).into()
             }
             Read::PExpireTime(key) => self.expire_time(key, |unix_ms| unix_ms).into(),
-            Read::Time => self.time(now_ms).into(),
+            // Outside a transaction, the service answers with a date that need not be in the log yet.
+            Read::Time => {
+                KvMachine::time(self.unix_ms_of(now_ms.max(self.clock_ms())).unsigned_abs()).into()
+            }
             Read::Object(field, key) => self.object(*field, key).into(),
             Read::GetRange(key, range) => self.get_range(key, *range),
             Read::GetBit(key, offset) => {
@@ -135,8 +138,7 @@ impl KvMachine {
     }
 
     /// The time since 1970, in seconds and microseconds.
-    fn time(&self, now_ms: u64) -> Reply {
-        let unix_ms = self.unix_ms_of(now_ms.max(self.clock_ms()));
+    pub(crate) fn time(unix_ms: u64) -> Reply {
         let (seconds, micros) = (unix_ms / 1000, unix_ms % 1000 * 1000);
         Reply::Array(Vec::from([seconds, micros].map(|number| Reply::from(number.to_string()))))
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::client::{Answerable, Origin, Phase, Slot, State};
 use super::{ClientId, KvService, Output, Question, SubmitError, Token};
+use crate::KvMachine;
 use crate::Mutant;
 use crate::command::{Command, CommandError, Local, Read, ServiceCommand, Write};
 use crate::machine::{Answer, Draft, OUT_OF_MEMORY};
@@ -218,6 +219,11 @@ impl KvService {
                     reply.into()
                 }
                 Answerable::Read(Read::Watch(keys)) => known.watch(&self.machine, &keys).into(),
+                Answerable::Read(Read::Time) => {
+                    let answer = KvMachine::time(self.coordinator.clock().unix_ms(self.now)).into();
+                    self.counters.count_read(&Read::Time, &answer);
+                    answer
+                }
                 Answerable::Read(read) => {
                     *budget = budget.saturating_sub(read.cost());
                     let answer = self.machine.read(&read, self.coordinator.now_ms(self.now));

@@ -122,7 +122,7 @@ fn server(service: &KvService) -> String {
         service.coordinator.config().epoch,
         usize::BITS,
         service.facts.port,
-        service.coordinator.now_ms(service.now).saturating_mul(1000),
+        service.clock().unix_ms(service.now).saturating_mul(1000),
         uptime_secs / 86_400,
     )
 }

@@ -221,7 +221,7 @@ impl KvService {
         now: Instant,
     ) -> KvService {
         let mut coordinator = Coordinator::new(config, wall_ms, now);
-        coordinator.observe_clock(machine.clock_ms(), now);
+        coordinator.observe_clock(machine.sessions(), now);
         coordinator.set_first_release(machine.settings().version == 0);
         KvService {
             machine,
@@ -392,10 +392,10 @@ impl KvService {
         self.machine.applied()
     }
 
-    /// When this node should propose a clock tick, because a key expires.
+    /// When this node should propose a clock tick, because a key has a deadline.
     fn tick_at(&self) -> Option<Instant> {
         let deadline_ms = self.machine.next_deadline_ms()?;
-        self.coordinator.tick_at(deadline_ms, self.machine.clock_ms())
+        self.coordinator.tick_at(deadline_ms, self.machine.sessions())
     }
 
     /// Does all work that is possible now, up to a limit. Called at the end of every other call.

@@ -2,7 +2,7 @@
 
 use base::{Instant, LogIndex, NodeId, Term};
 use bytes::Bytes;
-use sessions::{Message, StateMachine};
+use sessions::{Clock, Message, StateMachine};
 
 use super::client_queue::{NOT_EXECUTED, UNKNOWN_OUTCOME};
 use super::index::Cursor;
@@ -71,6 +71,23 @@ impl KvService {
     pub fn handle_leader(&mut self, leader: Option<NodeId>, term: Term, now: Instant) {
         self.coordinator.handle_leader(leader, term, now);
         self.settle_down(now);
+    }
+
+    /// This node's copy of the cluster's clock.
+    pub fn clock(&self) -> &Clock {
+        self.coordinator.clock()
+    }
+
+    /// The same, for calls of a [`sessions::Timekeeper`] that do not let writes proceed.
+    pub fn clock_mut(&mut self) -> &mut Clock {
+        self.coordinator.clock_mut()
+    }
+
+    /// Lets a [`sessions::Timekeeper`] work on the clock, and proposes the writes that have waited for it.
+    pub fn steer_clock(&mut self, now: Instant, steer: impl FnOnce(&mut Clock)) {
+        if self.coordinator.steer_clock(self.machine.sessions(), now, steer) {
+            self.settle_down(now);
+        }
     }
 
     /// Handles a message from the service of another node. Invalid messages are counted and ignored.
@@ -160,7 +177,10 @@ impl KvService {
                 is_first_release,
             } => {
                 let frees_memory = match (proposal, machine) {
-                    (Proposal::Tick, _) => true,
+                    (Proposal::Tick, _) => {
+                        let now_ms = self.coordinator.now_ms(self.now);
+                        self.machine.next_deadline_ms().is_some_and(|at_ms| at_ms <= now_ms)
+                    }
                     (_, StateMachine::Default) => Write::frees_memory(&payload[command_at..]),
                     (_, StateMachine::Named(_)) => false,
                 };
@@ -196,7 +216,7 @@ impl KvService {
 
     /// Answers the client that waits for an applied entry.
     pub(super) fn take_applied(&mut self, Applied { request, mut outcome }: Applied) {
-        self.coordinator.observe_clock(self.machine.clock_ms(), self.now);
+        self.coordinator.observe_clock(self.machine.sessions(), self.now);
         if let Some(events) = self.machine.take_events() {
             self.notify(&events, &mut outcome);
         }

@@ -63,7 +63,7 @@ impl KvService {
         let to = restored.applied;
         assert!(to >= from, "a snapshot of {to} does not take the place of {from}");
         self.now = self.now.max(now);
-        self.coordinator.observe_clock(self.machine.clock_ms(), now);
+        self.coordinator.observe_clock(self.machine.sessions(), now);
         self.coordinator.set_first_release(self.machine.settings().version == 0);
         self.coordinator.handle_snapshot(self.machine.sessions(), self.now);
         // Reads have waited for the data, and any key may have changed.

@@ -1,17 +1,32 @@
 //! Handles messages of other coordinators: forwarded writes, and rejections of this node's writes.
 
+use alloc::vec::Vec;
+
 use base::Instant;
 
 use super::{Coordinator, Output, Proposal};
+use crate::clock::Clock;
 use crate::entry::{Entry, Request, RequestId, StateMachine};
 use crate::message::{Message, ProposalError};
 use crate::relay::Advice;
 use crate::table::Sessions;
 
+/// Limits of the forwarded writes that a new leader holds. Further ones are refused, and sent again.
+const HELD_MAX: usize = 256;
+const HELD_MAX_BYTES: usize = 64 * 1024;
+
 impl<S: Copy + Ord> Coordinator<S> {
     /// Handles a message from another coordinator. `sessions` are those of this node.
     pub fn handle_message(&mut self, message: Message, sessions: &Sessions, now: Instant) {
         match message {
+            Message::Request { ref request, .. } if !self.clock.is_open() && self.is_leader() => {
+                let bytes = self.held_bytes + request.command.len();
+                if self.held.len() == HELD_MAX || bytes > HELD_MAX_BYTES {
+                    return self.refuse(request.id, ProposalError::Busy);
+                }
+                self.held_bytes = bytes;
+                self.held.push(message);
+            }
             Message::Request { machine, request, encoded } => {
                 self.relay(machine, &request, &encoded, sessions, now);
             }
@@ -21,6 +36,40 @@ impl<S: Copy + Ord> Coordinator<S> {
             // The clients of earlier epochs are gone.
             Message::Refused { .. } => {}
         }
+    }
+
+    /// Lets a [`Timekeeper`](crate::Timekeeper) work on the clock. Returns true if writes have waited for
+    /// that, and there may be outputs.
+    pub fn steer_clock(
+        &mut self,
+        sessions: &Sessions,
+        now: Instant,
+        steer: impl FnOnce(&mut Clock),
+    ) -> bool {
+        let was_open = self.clock.is_open();
+        steer(&mut self.clock);
+        let has_opened = !was_open && self.clock.is_open();
+        if has_opened {
+            self.writes.resend_waiting(now);
+            for message in self.take_held() {
+                self.handle_message(message, sessions, now);
+            }
+        }
+        has_opened
+    }
+
+    /// The term is over before this leader knew the time.
+    pub(super) fn refuse_held(&mut self) {
+        for message in self.take_held() {
+            if let Message::Request { request, .. } = message {
+                self.refuse(request.id, ProposalError::NotLeader);
+            }
+        }
+    }
+
+    fn take_held(&mut self) -> Vec<Message> {
+        self.held_bytes = 0;
+        core::mem::take(&mut self.held)
     }
 
     /// Proposes a write of another node, if this node is the leader. Otherwise, rejects it.

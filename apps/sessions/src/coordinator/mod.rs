@@ -26,6 +26,7 @@ use bytes::Bytes;
 use crate::clock::Clock;
 use crate::draft::Draft;
 use crate::entry::{PREFIX_BYTES, RequestId, StateMachine};
+use crate::message::Message;
 use crate::reads::Reads;
 use crate::relay::Relay;
 use crate::reply::Reply;
@@ -141,6 +142,10 @@ pub struct Coordinator<S> {
     writes: Writes<S>,
     reads: Reads<S>,
     relay: Relay,
+    /// Forwarded writes that wait until this leader knows the time.
+    held: Vec<Message>,
+    /// Invariant: the length of their commands.
+    held_bytes: usize,
     outputs: VecDeque<Output<S>>,
     counters: Counters,
 }
@@ -160,6 +165,8 @@ impl<S: Copy + Ord> Coordinator<S> {
             writes: Writes::new(),
             reads: Reads::new(config.epoch),
             relay: Relay::default(),
+            held: Vec::new(),
+            held_bytes: 0,
             outputs: VecDeque::new(),
             counters: Counters::default(),
         }
@@ -181,7 +188,8 @@ impl<S: Copy + Ord> Coordinator<S> {
         if (self.leader, self.term) != (leader, term) {
             (self.leader, self.term) = (leader, term);
             self.relay.clear();
-            self.clock.forget_stamps();
+            self.refuse_held();
+            self.clock.handle_leader(self.is_leader());
             self.writes.resend_all(now);
             self.reads.restart(now);
         }

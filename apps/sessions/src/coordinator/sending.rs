@@ -1,12 +1,21 @@
 //! Sends this node's own writes to the leader and handles the results. Also proposes clock ticks.
 
-use base::{Duration, Instant, limits};
+use base::{Duration, Instant, NodeId, limits};
 use bytes::Bytes;
 
 use super::{Coordinator, Output, Proposal, REFUSED_RETRY_AFTER, RETRY_AFTER, Ticket, WriteError};
+use crate::clock::Clock;
 use crate::entry::{Entry, Order, PREFIX_BYTES, RequestId, Stamp, StateMachine};
 use crate::message::{Message, ProposalError};
+use crate::table::Sessions;
 use crate::writes::Stage;
+
+/// While there is a deadline, the log gets the time regularly, because a restart of all nodes loses the time
+/// since its last entry. The interval is this part of the time that is left …
+const CHECKPOINT_PARTS: u64 = 16;
+/// … within these limits.
+const CHECKPOINT_MIN_MS: u64 = 1_000;
+const CHECKPOINT_MAX_MS: u64 = 10_000;
 
 impl<S: Copy + Ord> Coordinator<S> {
     /// Performs the due action for a write: abandons, sends or postpones it.
@@ -24,12 +33,13 @@ impl<S: Copy + Ord> Coordinator<S> {
         Some(Output::Done { ticket, result: Err(error) })
     }
 
-    /// Sends a write to the leader. Postpones it if there is no leader, or if the previous write was not
-    /// sent.
+    /// Sends a write to the leader. Postpones it if there is no leader, if this leader does not know the time
+    /// yet, or if the previous write was not sent.
     fn send(&mut self, sequence: u64, now: Instant) -> Option<Output<S>> {
         let pending = self.writes.get(sequence).expect("the caller names a write under way");
         let (machine, deadline) = (pending.machine, pending.deadline);
-        let Some(leader) = self.leader else {
+        let is_ready = |leader: &NodeId| *leader != self.config.id || self.clock.is_open();
+        let Some(leader) = self.leader.filter(is_ready) else {
             self.writes.postpone(sequence, deadline);
             return None;
         };
@@ -138,8 +148,17 @@ impl<S: Copy + Ord> Coordinator<S> {
     /// The timestamp for the next entry.
     pub(super) fn stamp(&mut self, now: Instant) -> Stamp {
         let time_ms = self.clock.stamp(now);
-        let offset_ms = self.clock.wall_ms(now).cast_signed().wrapping_sub(time_ms.cast_signed());
-        Stamp { time_ms, offset_ms: (!self.is_first_release).then_some(offset_ms) }
+        Stamp { time_ms, offset_ms: (!self.is_first_release).then_some(self.clock.offset_ms()) }
+    }
+
+    /// This node's copy of the cluster's clock.
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    /// The same, for calls of a [`Timekeeper`](crate::Timekeeper) that do not let writes proceed.
+    pub fn clock_mut(&mut self) -> &mut Clock {
+        &mut self.clock
     }
 
     /// This node's estimate of the cluster's time, in milliseconds.
@@ -149,23 +168,28 @@ impl<S: Copy + Ord> Coordinator<S> {
 
     /// Updates the estimate with the state machine's clock. Call this after applying an entry or restoring a
     /// snapshot.
-    pub fn observe_clock(&mut self, clock_ms: u64, now: Instant) {
-        self.clock.observe(clock_ms, now);
+    pub fn observe_clock(&mut self, sessions: &Sessions, now: Instant) {
+        self.clock.observe(sessions.clock_ms(), sessions.clock_offset_ms(), now);
     }
 
     /// When this node should [propose a clock tick](Self::propose_tick), because something expires at
-    /// `deadline_ms` by the state machine's clock, which shows `clock_ms`. `None` if this node is not the
-    /// leader.
-    pub fn tick_at(&self, deadline_ms: u64, clock_ms: u64) -> Option<Instant> {
-        if !self.is_leader() {
+    /// `deadline_ms` by the clock of `sessions`. `None` if this node is not the leader.
+    pub fn tick_at(&self, deadline_ms: u64, sessions: &Sessions) -> Option<Instant> {
+        if !self.is_leader() || !self.clock.is_open() {
             return None;
         }
         let pause = Duration::from_millis(limits::KV_TICK_EVERY_MS);
+        let left_ms = deadline_ms.saturating_sub(sessions.clock_ms());
         // If the clock has passed the deadline, more has expired than one entry removes. Further entries
         // remove the rest.
-        let has_passed = deadline_ms <= clock_ms;
-        let patience = if has_passed { pause } else { RETRY_AFTER };
-        Some(self.clock.tick_at(deadline_ms, pause, patience))
+        let patience = if left_ms == 0 { pause } else { RETRY_AFTER };
+        // Deadlines are shown as dates, so a new offset is logged at once.
+        let is_logged =
+            self.is_first_release || sessions.clock_offset_ms() == self.clock.offset_ms();
+        let checkpoint_ms =
+            (left_ms / CHECKPOINT_PARTS).clamp(CHECKPOINT_MIN_MS, CHECKPOINT_MAX_MS);
+        let after_ms = if is_logged { checkpoint_ms.min(left_ms) } else { 0 };
+        self.clock.tick_at(sessions.clock_ms() + after_ms, pause, patience)
     }
 
     /// Proposes a clock tick.

@@ -22,7 +22,7 @@ use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
 use platform::power::{self, Exit};
 use platform::serial::Serial;
-use platform::{backtrace, boot, entropy, firmware, memory};
+use platform::{backtrace, boot, entropy, firmware, memory, rtc};
 use pool::{PAGE_BYTES, Pool};
 use virtio::transport::Transport;
 
@@ -121,7 +121,7 @@ fn start<T: Transport>(
     clock: Clock,
 ) -> ! {
     let mut devices = found.unwrap_or_else(|error| refuse(Exit::Device, &error));
-    settings.wall_ms = settings.wall_ms.max(clock.wall_ms());
+    settings.wall_ms = settings.wall_ms.max(rtc::unix_seconds().unwrap_or(0) * 1_000);
     let raft = settings.consensus();
     let all_sectors = devices.disk.capacity_sectors();
     let front = read_front(&mut devices.disk, &blocks);

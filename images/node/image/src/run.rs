@@ -11,7 +11,7 @@ use node::{Card, CardReport, MachineReport, Node, Output, Stop};
 use platform::clock::Clock;
 use platform::idle::Idle;
 use platform::interrupts;
-use platform::{heap, memory};
+use platform::{heap, memory, rtc};
 use pool::Frame;
 use virtio::VirtioNet;
 use virtio::transport::Transport;
@@ -51,11 +51,16 @@ pub fn run<T: Transport>(
     let mut terminal = Terminal::default();
     let mut waiting = Waiting::default();
     let mut check_at = clock.now() + CHECK_EVERY;
+    let mut wall_at = clock.now();
     let mut changes = interrupts::changes();
     let (mut turns, mut burst) = (0_u32, BURST);
     loop {
         turns = turns.saturating_add(1);
-        let now = clock.now();
+        let mut now = clock.now();
+        if now >= wall_at {
+            now = read_wall_clock(&mut node, clock);
+            wall_at = now + Node::WALL_CLOCK_EVERY;
+        }
         let received = take_input(&mut node, &mut devices, &mut terminal, burst, now);
         tell_room(&mut node, &mut devices, &waiting);
         let mut outputs = 0;
@@ -104,6 +109,18 @@ pub fn run<T: Transport>(
             rest(&mut devices, &mut idle, next);
         }
     }
+}
+
+/// Tells the node what the real-time clock shows. Returns the time after the reading, so that the date is
+/// never ahead.
+#[optimize(size)]
+#[inline(never)]
+fn read_wall_clock(node: &mut Node, clock: Clock) -> Instant {
+    let (reading, now) = (rtc::unix_seconds(), clock.now());
+    if let Some(unix_seconds) = reading {
+        node.handle_wall_clock(unix_seconds, now);
+    }
+    now
 }
 
 /// Halts until a device has input, but no longer than until `deadline`. Interrupts are only enabled here:

@@ -37,6 +37,7 @@ impl Node {
     /// Queues committed entries.
     pub(super) fn take_committed(&mut self, entries: Vec<LogEntry>, now: Instant) {
         self.probe.get().committed(&entries);
+        self.keep_time(now);
         self.incoming.entries.extend(entries);
         self.apply(now);
     }
@@ -150,6 +151,7 @@ impl Node {
         }
         if let Some(first) = first.filter(|_| left < APPLIED_AT_ONCE_MAX) {
             self.probe.get().applied(first, APPLIED_AT_ONCE_MAX - left);
+            self.resume_time(now);
         }
         self.check_memory();
     }
@@ -218,6 +220,7 @@ impl Node {
                 kv.handle_settings(index, settings, now);
                 let settings = kv.machine().settings();
                 self.replica.set_agreed(settings);
+                self.advance_time(None, now);
             }
             Err(_) => self.refuse_to_run(format!("entry {index} has malformed settings")),
         }

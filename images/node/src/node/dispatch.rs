@@ -5,9 +5,10 @@ use kv::KvService;
 use kv::command::ServiceCommand;
 use kv::service::{self, ClientMemory, Proposal, ProposalError};
 use raft::{NamedCommand, ProposeError};
+use sessions::ClockMessage;
 
 use super::executing::EVICTED;
-use super::{Asker, Node};
+use super::{Asker, Node, time};
 use crate::journal::Level;
 use crate::machines::STORE;
 use crate::memory::MemoryPlan;
@@ -109,6 +110,7 @@ impl Node {
                 }
             }
             ReplicaOutput::LeaderChanged => {
+                self.keep_time(now);
                 if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())
                 {
                     kv.handle_leader(member.raft.leader(), member.raft.term(), now);
@@ -123,6 +125,11 @@ impl Node {
             ReplicaOutput::Message { from, content } => {
                 if let Some(kv) = self.state.serving_mut() {
                     kv.handle_forward(from, &content, now);
+                }
+            }
+            ReplicaOutput::ServiceMessage { to: time::MESSAGES, from, content } => {
+                if let Ok(message) = ClockMessage::decode(&content) {
+                    self.advance_time(Some((from, message)), now);
                 }
             }
             ReplicaOutput::ServiceMessage { to, from, content } => {
@@ -161,17 +168,18 @@ impl Node {
     fn begin_service(&mut self, epoch: u64, now: Instant) {
         let config = service::Config { id: self.about.settings.id, epoch };
         self.probe.get().set_epoch(epoch);
-        let wall_ms = self.about.settings.wall_ms;
+        let wall_ms = self.timekeeper.wall_ms(now);
         let MemoryPlan { clients, replies: values, .. } = self.about.memory;
         let buffers = clients - limits::KV_WRITES_IN_FLIGHT_MAX_BYTES;
         let memory = ClientMemory { buffers, values };
         let last = self.replica.member().map(|member| member.raft.status(now).last_index);
         self.state.begin_serving(|machine| {
-            let kv = KvService::with_machine(config, machine, memory, wall_ms, now)
+            let mut kv = KvService::with_machine(config, machine, memory, wall_ms, now)
                 .with_replayed(last.unwrap_or_default())
                 .with_prefix(NamedCommand::header(STORE))
                 .with_observer(alloc::boxed::Box::new(self.probe.clone()))
                 .with_commands(&services::REDIS);
+            self.timekeeper.adopt(kv.clock_mut(), epoch, now);
             #[cfg(feature = "mutants")]
             let kv = kv.with(self.kv_mutant);
             let machines = SERVICES.iter().filter_map(|service| service.machine);

@@ -44,7 +44,7 @@ impl Node {
             }
             #[cfg(feature = "adversary")]
             Effect::SendUnbidden { to, content } => {
-                self.replica.send_unbidden(service.messages, to, content);
+                self.replica.send_datagram(service.messages, to, content);
             }
             Effect::Respond(id, response) => self.respond(id, response, now),
             Effect::Inspect(id, request, inspect) => {

@@ -1,17 +1,45 @@
-//! Detects that the machine was paused, or that its clock jumped.
+//! Connects the node to its timekeeper, and detects that the machine was paused or that its clock jumped.
 
-use base::{Duration, Instant, limits};
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, NodeId, limits};
+use kv::Mutant;
+use sessions::{ClockMessage, ClockOutput, Situation, Skew};
+use wire::ServiceId;
 
 use super::Node;
 use crate::journal::Level;
+use crate::views::clock_difference;
+
+/// Identifies the messages of timekeepers.
+pub(super) const MESSAGES: ServiceId = ServiceId::new(8);
+/// The version of the cluster that introduced them.
+const VERSION: u32 = 5;
+const _: () = assert!(VERSION <= crate::services::VERSION);
 
 const JUMP_MIN: Duration = Duration::from_millis(limits::TIME_JUMP_MIN_MS);
 
 impl Node {
+    /// How often to call [`Node::handle_wall_clock`]. It is no whole second, so that the readings find the
+    /// instant at which the clock's second changes.
+    pub const WALL_CLOCK_EVERY: Duration = Duration::from_millis(730);
+
+    /// Handles a reading of the machine's real-time clock, in seconds since 1970. If one is due, it must
+    /// precede all other input: the monotonic clock may have jumped.
+    pub fn handle_wall_clock(&mut self, unix_seconds: u64, now: Instant) {
+        self.timekeeper.handle_wall_clock(unix_seconds.saturating_mul(1_000), 999, now);
+    }
+
+    /// Whether this node knows that all members count elapsed time.
+    pub fn keeps_elapsed_time(&self) -> bool {
+        self.kv().is_some_and(|kv| kv.machine().settings().version >= VERSION)
+    }
+
     /// Records the time of a call. If it is much later than the node's next deadline, the state of the
     /// cluster may have changed without this node.
     pub(super) fn note_time(&mut self, now: Instant) {
         self.probe.get().begin_turn(now);
+        self.count_time(now);
         let before = core::mem::replace(&mut self.called, now);
         if now.since(before) <= JUMP_MIN {
             return;
@@ -24,6 +52,100 @@ impl Node {
                 late.as_millis()
             );
             self.journal.note(now, Level::Warn, "node", text);
+        }
+    }
+
+    #[cfg(feature = "mutants")]
+    fn has_bug(&self, mutant: Mutant) -> bool {
+        self.kv_mutant == Some(mutant)
+    }
+
+    #[cfg(not(feature = "mutants"))]
+    fn has_bug(&self, _mutant: Mutant) -> bool {
+        false
+    }
+
+    fn count_time(&mut self, now: Instant) {
+        if self.has_bug(Mutant::ClockCountsPauses) {
+            return;
+        }
+        if let Some(kv) = self.state.serving_mut() {
+            self.timekeeper.handle_time(kv.clock_mut(), now);
+        }
+    }
+
+    /// Lets the timekeeper work if its turn has come, or if the leader has changed.
+    pub(super) fn keep_time(&mut self, now: Instant) {
+        self.count_time(now);
+        if self.raft().is_some_and(|raft| self.timekeeper.is_due(raft.leader(), raft.term(), now)) {
+            self.advance_time(None, now);
+        }
+    }
+
+    /// Entries or a snapshot were applied, which a new leader may have waited for.
+    pub(super) fn resume_time(&mut self, now: Instant) {
+        if self.kv().is_some_and(|kv| self.timekeeper.is_waiting(kv.clock())) {
+            self.advance_time(None, now);
+        }
+    }
+
+    /// Lets the timekeeper work, after it has handled a message if there is one.
+    #[inline(never)]
+    pub(super) fn advance_time(&mut self, message: Option<(NodeId, ClockMessage)>, now: Instant) {
+        let is_upgraded = self.keeps_elapsed_time() && !self.has_bug(Mutant::ClockFollowsWall);
+        let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member()) else {
+            return;
+        };
+        let (raft, machine) = (&member.raft, kv.machine());
+        let members: Vec<NodeId> = raft.configuration().members().collect();
+        let situation = Situation {
+            leader: raft.leader(),
+            term: raft.term(),
+            voters: &raft.configuration().voters,
+            members: &members,
+            last_index: raft.last_index(),
+            applied: if machine.is_restoring() { Default::default() } else { machine.applied() },
+            is_upgraded,
+            offset_ms: machine.sessions().clock_offset_ms(),
+            deadline_ms: machine.next_deadline_ms(),
+        };
+        kv.steer_clock(now, |clock| match message {
+            Some((from, message)) => {
+                self.timekeeper.handle_message(from, message, clock, &situation, now);
+            }
+            None => self.timekeeper.advance(clock, &situation, now),
+        });
+        self.services.handle_date(kv.clock().unix_ms(now), now);
+        while let Some(output) = self.timekeeper.poll_output() {
+            self.take_from_timekeeper(output, now);
+        }
+    }
+
+    fn take_from_timekeeper(&mut self, output: ClockOutput, now: Instant) {
+        let mut note = |level, text: core::fmt::Arguments<'_>| {
+            self.journal.note(now, level, "clock", text);
+        };
+        match output {
+            ClockOutput::Send(to, message) => {
+                self.replica.send_datagram(MESSAGES, to, message.encode().into());
+            }
+            ClockOutput::Disagrees(Skew { node, ahead_ms }) => note(
+                Level::Warn,
+                format_args!(
+                    "the wall clock of node {node} is {}: set the clock of its host",
+                    clock_difference(ahead_ms)
+                ),
+            ),
+            ClockOutput::Agrees(node) => {
+                note(Level::Info, format_args!("the wall clock of node {node} is right again"));
+            }
+            ClockOutput::Corrected(moved_ms) => note(
+                Level::Info,
+                format_args!(
+                    "the cluster's date was {} and is corrected; times to live are not affected",
+                    clock_difference(moved_ms.saturating_neg())
+                ),
+            ),
         }
     }
 }

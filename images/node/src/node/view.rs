@@ -54,6 +54,8 @@ pub(crate) struct View<'a> {
     pub(crate) kv: Option<service::Status>,
     /// The keys and values, as far as this node has applied the log.
     pub(crate) data: &'a KvMachine,
+    /// The members whose wall clocks disagree with the majority.
+    pub(crate) skews: &'a [sessions::Skew],
     pub(crate) services: &'a Services,
     pub(crate) store: &'a Store,
     pub(crate) clients: &'a ClientCounts,
@@ -91,6 +93,7 @@ impl Node {
             members: member.map(|member| &member.members),
             kv: state.serving().map(|kv| kv.status()),
             data: state.machine(),
+            skews: self.timekeeper.skews(),
             services,
             store: replica.store(),
             clients,

@@ -87,8 +87,7 @@ impl Replica {
     }
 
     /// Sends a message without acknowledgement or flow control, as fast as the card accepts it.
-    #[cfg(feature = "adversary")]
-    pub(crate) fn send_unbidden(&mut self, service: ServiceId, to: NodeId, content: Bytes) {
+    pub(crate) fn send_datagram(&mut self, service: ServiceId, to: NodeId, content: Bytes) {
         let Some(member) = &mut self.member else { return };
         // The excess is dropped.
         let _ = member.links.send_datagram(to, service, TraceContext::default(), content);

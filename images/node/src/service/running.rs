@@ -211,6 +211,10 @@ impl Services {
         self.running_mut().for_each(|service| service.handle_leader(leader, now));
     }
 
+    pub(crate) fn handle_date(&mut self, unix_ms: u64, now: Instant) {
+        self.running_mut().for_each(|service| service.handle_date(unix_ms, now));
+    }
+
     pub(crate) fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
         self.running_mut().for_each(|service| service.handle_peer_unreachable(peer, now));
     }

@@ -221,7 +221,14 @@ pub fn to_table(description: &Description, nodes: &[NodeStatus]) -> String {
     }
     let unwell = nodes.iter().filter(|status| status.health.reason.is_some());
     let reasons = unwell.map(|status| status.health.sentence(status.node) + "\n");
-    align(&rows) + &reasons.collect::<String>()
+    align(&rows) + &reasons.collect::<String>() + &clock_warning(nodes).unwrap_or_default()
+}
+
+/// What the leader says about wall clocks that disagree, as a line.
+fn clock_warning(nodes: &[NodeStatus]) -> Option<String> {
+    let leader = leader(nodes)?;
+    let raft = nodes.iter().find(|status| status.node == leader)?.raft.as_ref()?;
+    Some(format!("warning: {}: set the clock of its host\n", raft["clock_skew"].as_str()?))
 }
 
 /// Rows of equal length as lines, in columns.

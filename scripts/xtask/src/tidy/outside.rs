@@ -31,6 +31,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("smoltcp", "net netio pktgen gateway"),
     ("spin", "pool platform pktgen"),
     ("talc", "heap"),
+    ("time", "platform"),
     ("uart_16550", "platform"),
     ("virtio-drivers", "virtio platform"),
     ("x86_64", "platform"),

@@ -16,6 +16,7 @@
 //! the last step.
 
 mod commits;
+pub mod locks;
 mod logs;
 mod spans;
 

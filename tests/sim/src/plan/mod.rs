@@ -52,6 +52,8 @@ pub struct Plan {
     pub reactions: Vec<Reaction>,
     /// Whether the nodes run the ledger, and clients append to it.
     pub has_ledger: bool,
+    /// Whether a client takes locks, whose expiry is checked.
+    pub has_locks: bool,
     /// If users run containers: after one in how many of its turns a program is replaced by its snapshot.
     pub restores_every: Option<u64>,
 }
@@ -105,7 +107,7 @@ impl Plan {
     /// require.
     fn draw_clocks(&mut self, prng: &mut Prng) {
         let tuning = &mut self.tuning;
-        let has_leaps = matches!(self.profile, Profile::Clocks);
+        let has_leaps = self.has_locks;
         tuning.lease_reads |= !has_leaps && prng.chance(1, LEASES_EVERY);
         if tuning.lease_reads {
             self.troubles.retain(|(_, trouble)| !matches!(trouble, Trouble::Leap(_)));
@@ -144,8 +146,23 @@ impl Plan {
             troubles: Vec::new(),
             reactions: Vec::new(),
             has_ledger: false,
+            has_locks: false,
             restores_every: None,
         }
+    }
+
+    /// Adds locks, and all faults of clocks with a total weight of 16. Reads by lease would not survive them.
+    pub fn add_clock_faults(&mut self) {
+        (self.has_locks, self.tuning.lease_reads) = (true, false);
+        self.troubles.extend([
+            (3, Trouble::Leap(Who::Leader)),
+            (2, Trouble::Leap(Who::Follower)),
+            (1, Trouble::Twitch(Who::Anyone)),
+            (2, Trouble::SetCalendar(Who::Leader)),
+            (2, Trouble::SetCalendar(Who::Anyone)),
+            (2, Trouble::Pause(Who::Anyone)),
+            (4, Trouble::Suspend),
+        ]);
     }
 
     /// Draws the next random fault.

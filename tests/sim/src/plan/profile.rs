@@ -35,7 +35,7 @@ pub enum Profile {
     Partial,
     /// Disks that hang for a while, or until their machine loses power.
     HungDisks,
-    /// Clocks that jump, and wall clocks that are set.
+    /// Locks, with clocks that stop or jump, wrong wall clocks, and suspensions of all machines.
     Clocks,
     /// Reads by lease, with the maximum clock drift, and leaders that are partitioned or paused.
     Leases,
@@ -138,7 +138,7 @@ impl Profile {
             Profile::SlowDisks => shape_slow_disks(plan, prng),
             Profile::Partial => shape_partial(plan, prng),
             Profile::HungDisks => shape_hung_disks(plan, prng),
-            Profile::Clocks => shape_clocks(plan),
+            Profile::Clocks => shape_clocks(plan, prng),
             Profile::Leases => shape_leases(plan, prng),
             Profile::PausedLeases => shape_paused_leases(plan, prng),
             Profile::Orders => shape_orders(plan, prng),
@@ -322,16 +322,18 @@ fn shape_hung_disks(plan: &mut Plan, prng: &mut Prng) {
     ];
 }
 
-fn shape_clocks(plan: &mut Plan) {
+fn shape_clocks(plan: &mut Plan, prng: &mut Prng) {
+    plan.nodes = if prng.chance(1, 6) { 1 } else { plan.nodes };
+    plan.trouble = Duration::from_millis(prng.between(2_000, 5_000));
     plan.troubles = vec![
-        (4, Trouble::Leap(Who::Leader)),
-        (3, Trouble::Leap(Who::Follower)),
-        (4, Trouble::SetCalendar(Who::Anyone)),
         (3, Trouble::Power(Who::Leader)),
-        (3, Trouble::Power(Who::Anyone)),
+        (2, Trouble::Power(Who::Anyone)),
+        (1, Trouble::Blackout),
+        (2, Trouble::HandOver),
         (1, Trouble::CutOff(Who::Leader)),
-        (2, Trouble::Restore),
+        (5, Trouble::Restore),
     ];
+    plan.add_clock_faults();
 }
 
 /// A leader that was partitioned or paused must receive reads before it notices. Meanwhile, the others must

@@ -49,8 +49,12 @@ pub enum Trouble {
     LoseDisk(Who),
     /// Makes a node's clock jump forward.
     Leap(Who),
-    /// Sets a machine's wall clock forward or back. The node only reads it when it starts.
+    /// Sets a machine's wall clock forward or back.
     SetCalendar(Who),
+    /// Makes a node's clock jump forward by too little for the node to notice.
+    Twitch(Who),
+    /// Suspends all machines together, for up to a night. Their monotonic clocks stop or jump.
+    Suspend,
     /// Orders the leader to transfer its leadership.
     HandOver,
     /// Orders a node to power off or to reboot.

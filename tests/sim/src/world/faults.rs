@@ -92,7 +92,9 @@ impl World {
             }
             Trouble::LoseDisk(who) => self.lose_disk(who),
             Trouble::Leap(who) => self.leap(who),
-            Trouble::SetCalendar(who) => self.set_calendar(who),
+            Trouble::SetCalendar(who) => self.disturb_calendar(who),
+            Trouble::Twitch(who) => self.twitch(who),
+            Trouble::Suspend => self.suspend_for_a_while(),
             Trouble::HandOver => self.hand_over(),
             Trouble::Stop(who) => self.order_stop(who),
             Trouble::Join => self.join_somebody(),

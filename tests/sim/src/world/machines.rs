@@ -17,8 +17,6 @@ const HANG_MAX: Duration = Duration::from_millis(limits::PERSIST_STALL_MAX_MS + 
 const LEAP_MIN: Duration = Duration::from_millis(20);
 /// … and the maximum, as after a pause of the whole machine. It is longer than any timeout.
 const LEAP_MAX: Duration = Duration::from_secs(10);
-/// The maximum error of a wall clock.
-const CALENDAR_MAX_MS: u64 = 600_000;
 /// The maximum time that a machine needs to reboot.
 const REBOOT_MAX: Duration = Duration::from_millis(60);
 
@@ -84,24 +82,7 @@ impl World {
         let id = self.choose(who);
         let most = if self.prng.chance(1, 4) { LEAP_MAX } else { LEAP_MIN.times(30) };
         let span = self.prng.duration_between(LEAP_MIN, most);
-        let now = self.now;
-        self.trace.tell(now, || format!("node {id}'s clock leaps by {} ms", span.as_millis()));
-        let machine = self.machine_mut(id);
-        machine.clock.leap(span);
-        machine.leaps += 1;
-        if machine.is_on() {
-            machine.wake = Some(now);
-            self.counts.note(Kind::ClockLeaps);
-            self.queue.push(now, Event::Wake { id, at: now });
-        }
-    }
-
-    /// Sets a machine's wall clock to a wrong time.
-    pub(super) fn set_calendar(&mut self, who: Who) {
-        let id = self.choose(who);
-        let ahead_ms = self.prng.between(0, CALENDAR_MAX_MS) as i64;
-        let is_behind = self.prng.chance(1, 2);
-        self.machine_mut(id).calendar_ahead_ms = if is_behind { -ahead_ms } else { ahead_ms };
+        self.leap_by(id, span);
     }
 
     /// Orders the leader to transfer its leadership.

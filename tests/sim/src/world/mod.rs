@@ -11,6 +11,7 @@ mod recovery;
 mod rot;
 mod steps;
 mod talks;
+mod time;
 
 use std::collections::BTreeSet;
 
@@ -84,6 +85,7 @@ pub struct World {
     backup: Option<backups::Job>,
     /// The files of the ledgers of earlier clusters, with their keys.
     earlier_ledgers: Vec<(backup::Keys, Vec<u8>)>,
+    time: time::Time,
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
@@ -133,6 +135,7 @@ impl World {
             talks: talks::Talks::default(),
             backup: None,
             earlier_ledgers: Vec::new(),
+            time: time::Time::new(&plan),
             checkers: Checkers::default(),
             spans: Spans::default(),
             machines,

@@ -19,6 +19,8 @@ pub(super) enum Event {
     Client { client: usize },
     /// The users of containers continue their requests.
     Users,
+    /// The locks are checked, and another one may be taken.
+    Locks,
     /// A random fault is injected.
     Trouble,
     /// A backup takes its next step.

@@ -93,6 +93,9 @@ impl World {
         self.run_while(RECOVERY, |world| !world.are_all_up());
         self.catch_up();
         self.ids().for_each(|id| self.ask(id));
+        let asked = self.now;
+        self.outlast_locks();
+        let start = start + self.now.since(asked);
         self.run_while(AGREEMENT, |world| !world.is_agreed());
         assert!(self.is_agreed(), "liveness: no agreement: {:?}", self.states());
         self.recovery = self.now.since(start);
@@ -233,6 +236,9 @@ impl World {
     pub fn start_clients(&mut self) {
         for client in 0..self.clients.len() {
             self.queue.push(self.now, Event::Client { client });
+        }
+        if self.plan.has_locks {
+            self.queue.push(self.now, Event::Locks);
         }
         if self.users.is_some() {
             self.queue.push(self.now, Event::Users);

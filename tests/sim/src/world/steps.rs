@@ -9,8 +9,8 @@ use net::addresses::node_of_mac;
 use node::{Card, Node, Output};
 use raft::{Configuration, RaftNode};
 
+use super::World;
 use super::queue::Event;
-use super::{WALL_MS, World};
 use crate::checkers::{Checkers, Look, News, Terms};
 use crate::counts::Kind;
 use crate::machine::Hang;
@@ -52,6 +52,7 @@ impl World {
             }
             Event::Client { .. }
             | Event::Users
+            | Event::Locks
             | Event::Trouble
             | Event::Backup
             | Event::Act(_)
@@ -74,6 +75,7 @@ impl World {
             Event::Client { client } => self.call(client),
             Event::Users => self.serve_users(),
             Event::Backup => self.advance_backup(),
+            Event::Locks => self.tend_locks(),
             Event::Trouble if self.is_troubled => self.make_next_trouble(),
             Event::Act(deed) if self.is_troubled => self.act(deed),
             Event::Trouble | Event::Act(_) => {}
@@ -185,7 +187,8 @@ impl World {
             return;
         }
         let (now, seed) = (self.now, self.prng.next_u64());
-        self.machine_mut(id).start(seed, WALL_MS + now.as_millis(), now);
+        let unix_ms = self.unix_ms();
+        self.machine_mut(id).start(seed, unix_ms, now);
         self.trace.mix(now, START, id, &[]);
         self.trace.tell(now, || format!("node {id} starts"));
         if self.trace.keeps_transitions()
@@ -217,6 +220,7 @@ impl World {
     pub(super) fn drain(&mut self, id: NodeId) {
         let now = self.now;
         self.steps += 1;
+        self.read_wall_clock(id);
         let local = self.machine(id).local(now);
         let (mut has_answered, mut stopped, mut outputs) = (false, None, 0);
         while let Some(output) = self.node_mut(id).and_then(|node| node.poll_output(local)) {
@@ -261,6 +265,9 @@ impl World {
         self.collect_spans(id);
         if self.users.is_some() {
             self.look_at_programs(id);
+        }
+        if self.plan.has_locks {
+            self.look_at_locks(id);
         }
         self.look(id);
         self.schedule_wake(id);

@@ -10,6 +10,7 @@ mod containers;
 mod curl;
 mod damage;
 mod disk;
+mod expiry;
 mod failures;
 mod floods;
 mod gateway;
@@ -129,6 +130,8 @@ pub const ALL: &[Story] = &[
     story("rss", 60, others::rss, "QEMU's card distributes flows among two queue pairs"),
     story("linux", 90, others::linux, "TCP offloads between a machine and a Linux guest"),
     story("clock", 60, clock::rate, "the nodes' clocks run at the right speed"),
+    story("wrong-date", 90, expiry::wrong_date, "a leader 400 days ahead expires no key"),
+    story("suspended", 120, expiry::suspended, "locks outlast a suspension of all machines"),
     story("serves", 40, serves::every_node, "every node accepts writes, and all nodes read them"),
     story("redis-py", 120, libraries::redis_py, "this client in a failover and a restart"),
     story("node-redis", 120, libraries::node_redis, "this client in a failover and a restart"),

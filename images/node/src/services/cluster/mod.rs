@@ -1,5 +1,6 @@
 //! Shows and changes the members and the leader of the cluster.
 
+mod clocks;
 mod metrics;
 mod views;
 
@@ -94,6 +95,7 @@ impl Service for Cluster {
 
     fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
         metrics::write(page, view);
+        clocks::write_metrics(page, view.skews);
     }
 }
 
@@ -102,7 +104,10 @@ fn report(request: &Request, view: &View<'_>) -> Response {
         return Response::Declined("this node is still reading its disk".into());
     };
     Response::Report(match request.command {
-        "status" => Report::Record(views::status(raft, members, links, view)),
+        "status" => {
+            let status = views::status(raft, members, links, view);
+            Report::Record(status.with("clock_skew", clocks::describe(view.skews)))
+        }
         "nodes" => Report::Listing(views::nodes(raft, links, view.now)),
         "elections" => Report::Listing(views::elections(raft)),
         "replication" if raft.leader() != Some(view.settings.id) => {

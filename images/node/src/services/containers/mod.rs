@@ -63,6 +63,9 @@ use spans::Spans;
 use tunnels::Tunnels;
 use uploads::Uploads;
 
+/// The calendars of programs are set when they are further than this from the date.
+const DATE_ERROR_MAX_NANOS: u64 = 1_000_000_000;
+
 /// The tag of its requests to the disk. The ledger's have the highest bit, and the log's are small.
 const DISK_TAG: u64 = 1 << 61;
 
@@ -273,6 +276,15 @@ impl Service for Containers {
     fn handle_leader(&mut self, leader: Option<NodeId>, _: Instant) {
         self.leader = leader;
         self.tell_leader();
+    }
+
+    fn handle_date(&mut self, unix_ms: u64, now: Instant) {
+        let unix_nanos = unix_ms.saturating_mul(1_000_000);
+        let origin_unix_nanos = unix_nanos.saturating_sub(now.as_nanos());
+        if origin_unix_nanos.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS {
+            self.origin_unix_nanos = origin_unix_nanos;
+            self.runs.handle_calendar(unix_nanos, now);
+        }
     }
 
     fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {

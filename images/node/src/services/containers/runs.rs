@@ -221,6 +221,16 @@ impl Runs {
         self.runs.values()
     }
 
+    /// Sets the calendars of all programs.
+    pub(super) fn handle_calendar(&mut self, unix_nanos: u64, now: Instant) {
+        let ids: Vec<RunId> = self.runs.keys().copied().collect();
+        for id in ids {
+            if let Some(run) = self.touch(id) {
+                run.process.handle_calendar(unix_nanos, now);
+            }
+        }
+    }
+
     /// A run whose outputs are being taken.
     pub(super) fn get_mut(&mut self, id: RunId) -> Option<&mut Run> {
         self.runs.get_mut(&id)
