@@ -105,6 +105,12 @@ impl Scheduler {
         self.has_input = true;
     }
 
+    /// The time from `since` to `now` does not count against the leases of others, because this node's clock
+    /// may have jumped. It does count against this node's own.
+    pub fn handle_pause(&mut self, since: Instant, now: Instant) {
+        self.controller.handle_pause(since, now);
+    }
+
     /// These are all members of the cluster from now on. Others are forgotten when their lease has expired.
     pub fn handle_members(&mut self, members: Vec<NodeKey>) {
         self.controller.handle_members(members);

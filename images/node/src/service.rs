@@ -58,6 +58,10 @@ pub(crate) trait Service {
     /// This node knows another leader, or none.
     fn handle_leader(&mut self, _leader: Option<NodeId>, _now: Instant) {}
 
+    /// The time from `since` to `now` must not count against others: the node may have been paused, or its
+    /// clock may have jumped. This precedes all other calls at `now`.
+    fn handle_pause(&mut self, _since: Instant, _now: Instant) {}
+
     /// The date is this many milliseconds since 1970. It may have changed in either direction.
     fn handle_date(&mut self, _unix_ms: u64, _now: Instant) {}
 

@@ -219,6 +219,11 @@ fn member() {
 }
 
 #[test]
+fn clock() {
+    run("clock");
+}
+
+#[test]
 fn members() {
     run("members");
 }

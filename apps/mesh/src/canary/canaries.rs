@@ -103,6 +103,7 @@ impl Canaries {
             step,
             config: release.canary.clone(),
             began: now,
+            paused: Duration::ZERO,
             own: Tally::default(),
             reports: Vec::new(),
             latest: None,
@@ -137,6 +138,11 @@ impl Canaries {
             self.outputs.clear();
             self.runs.iter_mut().for_each(|run| run.reports = Vec::new());
         }
+    }
+
+    /// Learns of a pause of this node, or a jump of its clock, which must not shorten a step.
+    pub fn handle_pause(&mut self, span: Duration) {
+        self.runs.iter_mut().for_each(|run| run.paused = run.paused + span);
     }
 
     /// Takes a message of another node. One about another step, or for another role, is ignored.

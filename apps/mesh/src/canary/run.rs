@@ -30,6 +30,8 @@ pub(super) struct Run {
     pub(super) config: Canary,
     /// When this node learned of the step. A leader that has restarted waits longer, never less.
     pub(super) began: Instant,
+    /// How much of the time since then does not count.
+    pub(super) paused: Duration,
     pub(super) own: Tally,
     /// Only the leader has any.
     pub(super) reports: Vec<Report>,
@@ -75,7 +77,7 @@ impl Run {
     pub(super) fn judge(&mut self, now: Instant) -> Option<Output> {
         let mut total = self.own.clone();
         self.reports.iter().for_each(|report| total.merge(&report.tally));
-        let evidence = judge(&self.config, self.step, now.since(self.began), &total);
+        let evidence = judge(&self.config, self.step, now.since(self.began) - self.paused, &total);
         self.latest = Some((evidence, now));
         let next = self.step.checked_add(1).filter(|it| usize::from(*it) < self.config.steps.len());
         let to = match evidence.verdict {
@@ -90,7 +92,7 @@ impl Run {
     pub(super) fn evidence(&self, now: Instant) -> Evidence {
         let unknown = Verdict::Wait(Need::Leader);
         let Some((latest, at)) = self.latest else {
-            let (elapsed, none) = (now.since(self.began), Figures::default());
+            let (elapsed, none) = (now.since(self.began) - self.paused, Figures::default());
             return Evidence {
                 step: self.step,
                 elapsed,

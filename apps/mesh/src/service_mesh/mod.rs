@@ -135,6 +135,11 @@ impl ServiceMesh {
         self.federation.set_leading(leader == Some(self.locality.node));
     }
 
+    /// Learns that this much of the last time does not count. Leases detect pauses themselves.
+    pub fn handle_pause(&mut self, span: base::Duration) {
+        self.canaries.handle_pause(span);
+    }
+
     /// Takes a hint that a node is gone.
     pub fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
         self.detector.handle_peer_unreachable(peer, now);

@@ -73,6 +73,15 @@ impl Leases {
         }
     }
 
+    /// Extends the leases that had not run out before a pause.
+    pub(super) fn handle_pause(&mut self, since: Instant, now: Instant) {
+        for (_, lease) in &mut self.leases {
+            if lease.deadline > since {
+                lease.deadline += now.since(since);
+            }
+        }
+    }
+
     /// Called only while the state shows this reign.
     pub(super) fn advance(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
         if self.needs_read && self.reads.len() < SCHED_RENEWALS_PER_NODE_MAX * state.nodes().len() {

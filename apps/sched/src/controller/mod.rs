@@ -64,6 +64,12 @@ impl Controller {
         }
     }
 
+    pub(crate) fn handle_pause(&mut self, since: Instant, now: Instant) {
+        if let Some((leases, _)) = &mut self.office {
+            leases.handle_pause(since, now);
+        }
+    }
+
     pub(crate) fn handle_members(&mut self, members: Vec<NodeKey>) {
         self.members = Some(members);
         self.look_again();

@@ -104,6 +104,18 @@ fn a_renewal_waits_for_a_read_that_began_after_it() {
 }
 
 #[test]
+fn a_jump_of_the_leaders_clock_ends_no_lease() {
+    let leader = &mut scheduler(&pair(), 1, 1);
+    outputs(leader, 0);
+    leader.handle_pause(Instant::from_millis(1_000), Instant::from_millis(61_000));
+    let expiries = [SCHED_LEASE_MS - 1, SCHED_LEASE_MS].map(|at| {
+        outputs(leader, 60_000 + at);
+        leader.status(Instant::ORIGIN).counters.expiries
+    });
+    assert_eq!(expiries, [0, 2]);
+}
+
+#[test]
 fn a_flood_of_renewals_leads_to_a_bounded_number_of_reads() {
     let bench = pair();
     let leader = &mut scheduler(&bench, 1, 1);

@@ -149,14 +149,17 @@ impl Timekeeper {
     }
 
     /// Records that the node runs. Call this whenever the time has changed, before the clock is used.
+    /// Returns the time of the previous call if the time since then does not count.
     #[inline]
-    pub fn handle_time(&mut self, clock: &mut Clock, now: Instant) {
+    pub fn handle_time(&mut self, clock: &mut Clock, now: Instant) -> Option<Instant> {
         let before = core::mem::replace(&mut self.called, now);
-        if now.since(before) > GAP_MAX {
-            self.skipped = self.skipped + now.since(before);
-            clock.skip(before, now);
-            self.leadership.iter_mut().for_each(|it| it.witnesses.forget_walls());
+        if now.since(before) <= GAP_MAX {
+            return None;
         }
+        self.skipped = self.skipped + now.since(before);
+        clock.skip(before, now);
+        self.leadership.iter_mut().for_each(|it| it.witnesses.forget_walls());
+        Some(before)
     }
 
     /// Whether [`advance`](Self::advance) has work to do. Ask in every turn, and before entries are applied.

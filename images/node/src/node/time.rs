@@ -69,8 +69,10 @@ impl Node {
         if self.has_bug(Mutant::ClockCountsPauses) {
             return;
         }
-        if let Some(kv) = self.state.serving_mut() {
-            self.timekeeper.handle_time(kv.clock_mut(), now);
+        if let Some(kv) = self.state.serving_mut()
+            && let Some(since) = self.timekeeper.handle_time(kv.clock_mut(), now)
+        {
+            self.services.handle_pause(since, now);
         }
     }
 

@@ -211,6 +211,11 @@ impl Services {
         self.running_mut().for_each(|service| service.handle_leader(leader, now));
     }
 
+    #[cold]
+    pub(crate) fn handle_pause(&mut self, since: Instant, now: Instant) {
+        self.running_mut().for_each(|service| service.handle_pause(since, now));
+    }
+
     pub(crate) fn handle_date(&mut self, unix_ms: u64, now: Instant) {
         self.running_mut().for_each(|service| service.handle_date(unix_ms, now));
     }

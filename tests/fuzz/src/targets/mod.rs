@@ -4,6 +4,7 @@ mod backup;
 mod bft;
 mod blobs;
 mod card;
+mod clock;
 mod connection;
 mod console;
 mod control;
@@ -132,6 +133,7 @@ pub(crate) const ALL: &[Target] = &[
         10_000,
         forward::run,
     ),
+    target("clock", "polls of clocks: what is read is written back", 20_000, clock::run),
     target(
         "members",
         "questions about members: what is read is written back",

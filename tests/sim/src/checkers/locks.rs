@@ -96,6 +96,11 @@ impl Locks {
         }
     }
 
+    /// A new cluster continues from a backup, which may lack some locks. The others must still not be early.
+    pub fn note_restored(&mut self) {
+        self.locks.values_mut().for_each(|lock| (lock.taken, lock.holders) = (None, Vec::new()));
+    }
+
     /// Whether a lock with a time to live is held.
     pub fn are_held(&self) -> bool {
         self.locks.values().any(|lock| lock.taken.is_some() && !lock.is_dated)

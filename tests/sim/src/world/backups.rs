@@ -190,6 +190,7 @@ impl World {
         let index = backup.restore(&new, &mut disks).unwrap_or_else(|it| panic!("restore: {it:#}"));
         self.checkers = Checkers::after(index, Term(backup.manifest().term));
         self.spans.begin_anew(index);
+        self.time.locks.note_restored();
         let link = backup.manifest().ledgers.last().map(|ledger| ledger.end.to_entry());
         self.clients.note_restored(job.began, job.copied, link);
         self.counts.note(Kind::BackupsRestored);

@@ -30,7 +30,7 @@ const EXPIRY: Duration = Duration::from_millis(TTL_MAX_MS + 1_000);
 /// What the simulator knows about time.
 #[derive(Debug)]
 pub(super) struct Time {
-    locks: Locks,
+    pub(super) locks: Locks,
     /// The number of locks so far.
     count: u64,
     /// See [`Reading`].

@@ -135,6 +135,18 @@ fn every_node_sees_the_totals_through_new_leaders_and_restarts() {
 }
 
 #[test]
+fn a_pause_does_not_shorten_a_step() {
+    let (mut cluster, pause) = (Cluster::new(1), Duration::from_secs(3_600));
+    cluster.record(0, 100, 0);
+    cluster.now += pause;
+    cluster.nodes[0].handle_pause(pause);
+    cluster.run(10);
+    assert_eq!(cluster.evidence(0).verdict, Verdict::Wait(Need::Time));
+    cluster.run(60);
+    assert_eq!(cluster.phase, Phase::Step(1));
+}
+
+#[test]
 fn evidence_without_a_leader_has_no_verdict() {
     let mut cluster = Cluster::new(1);
     cluster.record(0, 100, 0);

@@ -278,12 +278,17 @@ impl Service for Containers {
         self.tell_leader();
     }
 
+    fn handle_pause(&mut self, since: Instant, now: Instant) {
+        self.scheduler.handle_pause(since, now);
+    }
+
     fn handle_date(&mut self, unix_ms: u64, now: Instant) {
         let unix_nanos = unix_ms.saturating_mul(1_000_000);
         let origin_unix_nanos = unix_nanos.saturating_sub(now.as_nanos());
-        if origin_unix_nanos.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS {
+        if origin_unix_nanos.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS
+            && self.runs.set_calendars(unix_nanos, now)
+        {
             self.origin_unix_nanos = origin_unix_nanos;
-            self.runs.handle_calendar(unix_nanos, now);
         }
     }
 

@@ -221,14 +221,18 @@ impl Runs {
         self.runs.values()
     }
 
-    /// Sets the calendars of all programs.
-    pub(super) fn handle_calendar(&mut self, unix_nanos: u64, now: Instant) {
+    /// Sets the calendars of all programs. Returns false, and sets none, while one is being copied.
+    pub(super) fn set_calendars(&mut self, unix_nanos: u64, now: Instant) -> bool {
+        if self.all().any(|run| run.is_frozen || run.paused_at.is_some()) {
+            return false;
+        }
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         for id in ids {
             if let Some(run) = self.touch(id) {
                 run.process.handle_calendar(unix_nanos, now);
             }
         }
+        true
     }
 
     /// A run whose outputs are being taken.

@@ -1,5 +1,6 @@
 //! A whole node with containers, and clients over TCP.
 
+mod calendar;
 mod health;
 mod migration;
 mod scheduling;

@@ -278,6 +278,10 @@ impl Service for MeshService {
         self.mesh_mut().handle_leader(leader, now);
     }
 
+    fn handle_pause(&mut self, since: Instant, now: Instant) {
+        self.mesh_mut().handle_pause(now.since(since));
+    }
+
     fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
         self.mesh_mut().handle_peer_unreachable(peer, now);
     }
