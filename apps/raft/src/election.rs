@@ -144,7 +144,7 @@ impl RaftNode {
             }
             Role::Follower { leader: None } | Role::PreCandidate(_) | Role::Leader(_) => {}
         }
-        if !self.may_stand() || self.unsent_vote.is_some() {
+        if !self.may_stand() || self.unsent_vote.is_some() || self.is_suspended {
             self.role = Role::Follower { leader: None };
             self.draw_election_deadline(now);
             return;

@@ -5,6 +5,7 @@ use base::{LogIndex, NodeId, Term};
 use crate::config::Mutant;
 use crate::message::{LogEntry, Message, Payload};
 use crate::node::RaftNode;
+use crate::output::Event;
 
 impl RaftNode {
     /// Handles an append message of the leader.
@@ -34,7 +35,7 @@ impl RaftNode {
             return;
         }
         let match_index = entries.last().map_or(prev_index, |entry| entry.index);
-        if !self.take_entries(entries) {
+        if !self.take_entries(prev_index, entries) {
             // The entries before the message match the leader's log all the same. A member that starts with
             // the maximum number of configurations can only accept another one after it has learned that
             // earlier ones are committed.
@@ -71,13 +72,20 @@ impl RaftNode {
     /// Appends the entries that are new. Conflicting entries are truncated first; matching ones stay, and so
     /// does what follows them, because the message may be an old one (pitfall 26). Returns false if the
     /// entries cannot be accepted.
-    fn take_entries(&mut self, entries: &[LogEntry]) -> bool {
+    fn take_entries(&mut self, prev_index: LogIndex, entries: &[LogEntry]) -> bool {
         let is_known = |entry: &LogEntry| self.log.term_at(entry.index) == Some(entry.term);
         let cuts_always = self.config.has_bug(Mutant::TruncateAlways);
         let is_kept =
             |entry: &&LogEntry| is_known(entry) && !(cuts_always && entry.index > self.commit);
         let known = entries.iter().take_while(is_kept).count();
         let (known, new) = entries.split_at(known);
+        if self.finds_divergence(known) {
+            return false;
+        }
+        let shared = known.last().map_or(prev_index, |entry| entry.index);
+        if shared > self.matched {
+            self.assumed = shared;
+        }
         // The leader may be sending exactly the entries that are damaged here.
         known.iter().for_each(|entry| self.mend(entry));
         let Some(first_new) = new.first().map(|entry| entry.index) else { return true };
@@ -97,6 +105,7 @@ impl RaftNode {
             if first_new <= self.commit {
                 // No leader's log conflicts with committed entries.
                 self.counters.malformed += 1;
+                self.note(Event::Diverged { index: first_new });
                 return false;
             }
             if self.config.has_bug(Mutant::NoTruncateOnConflict) {

@@ -30,6 +30,7 @@
 //! | `damage`, `repair` | repairing damaged entries on the disk |
 //! | `discard_damaged` | discarding damaged entries that were never committed |
 //! | `recall` | recovering the state after the loss of a snapshot |
+//! | `promises` | what a caller needs to detect a member that has lost state |
 //! | `reads`, `questions`, `lease` | linearizable reads (ReadIndex, thesis section 6.4) |
 //! | `pace` | whether a member is heard, and how far it is behind |
 //! | `status` | status and counters for operators |
@@ -64,6 +65,7 @@ mod output;
 mod pace;
 mod persist;
 mod progress;
+mod promises;
 mod proposals;
 mod questions;
 mod quorum;
@@ -93,6 +95,7 @@ pub use node::RaftNode;
 pub use output::{Event, FetchId, FetchRequest, Output, Persist, StepDown, Ticket};
 pub use pace::{Download, PROBE, Pace, Probes};
 pub use progress::ProgressState;
+pub use promises::Promise;
 pub use start::Restored;
 pub use status::{
     CommitIndex, Counters, DamageStatus, ElectionOutcome, ElectionRecord, LastAppliedIndex,

@@ -58,6 +58,10 @@ pub struct RaftNode {
     pub(crate) matched: LogIndex,
     /// The last entry that was acknowledged to that leader, as far as the log is still intact.
     pub(crate) acknowledged: LogIndex,
+    /// See [`RaftNode::assumed`].
+    pub(crate) assumed: LogIndex,
+    /// See [`RaftNode::set_suspended`].
+    pub(crate) is_suspended: bool,
     /// The snapshot that is being received.
     pub(crate) receiving: Option<Receiving>,
     /// When this member may next start an election to decide about a damaged entry.

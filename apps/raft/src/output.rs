@@ -195,6 +195,12 @@ pub enum Event {
         /// The last entry of the lost snapshot.
         index: LogIndex,
     },
+    /// The leader has another entry with the same index and term, or another one in place of a committed one.
+    /// Some member has lost state, and the two logs cannot both be right: the caller must stop this member.
+    Diverged {
+        /// The index of the entry.
+        index: LogIndex,
+    },
     /// The heartbeats of the leader have stopped.
     LeaderLost {
         /// The term of the leader.
@@ -219,6 +225,8 @@ pub enum StepDown {
     Removed,
     /// An entry is damaged on its disk, and no other member has supplied an intact copy.
     Damaged,
+    /// The caller has suspended it.
+    Suspended,
 }
 
 impl fmt::Display for Event {
@@ -235,12 +243,16 @@ impl fmt::Display for Event {
                     StepDown::NoQuorum => "lost contact with the majority",
                     StepDown::NotElected => "the election timed out",
                     StepDown::DiskStalled => "the disk does not respond",
+                    StepDown::Suspended => "this node may not take part",
                     StepDown::Removed => "no longer a voter",
                     StepDown::Damaged => {
                         "a log entry is damaged, and no other node has supplied a copy"
                     }
                 };
                 write!(f, "stepped down in term {term}: {reason}")
+            }
+            Event::Diverged { index } => {
+                write!(f, "entry {index} differs from the leader's, although it must not")
             }
             Event::MembershipChanged { index, voters, learners, is_joint } => {
                 let also = if *is_joint { " (joint with the previous ones)" } else { "" };

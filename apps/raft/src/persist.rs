@@ -19,6 +19,7 @@ struct Pending {
     issued: Instant,
     /// The last entry that is durable after this write, as far as the log still contains it.
     last: LogIndex,
+    hard_state: HardState,
 }
 
 /// See the module.
@@ -29,6 +30,7 @@ pub(crate) struct Persistence {
     /// The ticket of the latest durable write.
     durable: Ticket,
     durable_index: LogIndex,
+    durable_state: HardState,
     pending: VecDeque<Pending>,
     hard_state_changed: bool,
     /// The first entry that is not part of any write yet.
@@ -38,12 +40,13 @@ pub(crate) struct Persistence {
 }
 
 impl Persistence {
-    /// All entries up to `last` are durable.
-    pub(crate) fn new(last: LogIndex) -> Persistence {
+    /// The hard state and all entries up to `last` are durable.
+    pub(crate) fn new(hard_state: HardState, last: LogIndex) -> Persistence {
         Persistence {
             issued: Ticket(0),
             durable: Ticket(0),
             durable_index: last,
+            durable_state: hard_state,
             pending: VecDeque::new(),
             hard_state_changed: false,
             unwritten: last.next(),
@@ -82,6 +85,11 @@ impl Persistence {
     /// The last durable entry.
     pub(crate) fn durable_index(&self) -> LogIndex {
         self.durable_index
+    }
+
+    /// The hard state on the disk.
+    pub(crate) fn durable_state(&self) -> HardState {
+        self.durable_state
     }
 
     /// When the oldest write that is not durable yet was issued.
@@ -125,7 +133,7 @@ impl Persistence {
         self.issued = Ticket(self.issued.0 + 1);
         let entries = log.tail(self.unwritten).expect("entries that are not durable are cached");
         let (ticket, last) = (self.issued, log.last_index());
-        self.pending.push_back(Pending { ticket, issued: now, last });
+        self.pending.push_back(Pending { ticket, issued: now, last, hard_state });
         self.unwritten = log.last_index().next();
         let changed = core::mem::take(&mut self.hard_state_changed);
         Persist { ticket, hard_state: changed.then_some(hard_state), entries }
@@ -138,7 +146,7 @@ impl Persistence {
         }
         self.durable = ticket;
         while let Some(pending) = self.pending.pop_front_if(|pending| pending.ticket <= ticket) {
-            self.durable_index = pending.last;
+            (self.durable_index, self.durable_state) = (pending.last, pending.hard_state);
         }
         true
     }

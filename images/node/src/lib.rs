@@ -16,6 +16,7 @@
 
 extern crate alloc;
 
+pub mod admission;
 mod budget;
 mod clients;
 mod commands;

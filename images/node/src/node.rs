@@ -11,6 +11,7 @@ use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
 
+use crate::admission::Permit;
 use crate::budget::Budget;
 use crate::clients::Clients;
 use crate::commands::COMMANDS;
@@ -18,7 +19,7 @@ use crate::health::Monitor;
 use crate::journal::Journal;
 use crate::memory::MemoryPlan;
 use crate::output::{Card, Output, Stop};
-use crate::replica::{self, Replica, SnapshotCounts};
+use crate::replica::{self, Replica, Signed, SnapshotCounts};
 use crate::service::{RequestId, Services};
 use crate::services::containers::ImageHardware;
 use crate::services::ledger::{LedgerHardware, Region};
@@ -191,6 +192,8 @@ impl Node {
             cluster: settings.cluster,
             seed: prng.next_u64(),
             nonce: u32::try_from(prng.between(1, u64::from(u32::MAX))).expect("it is below that"),
+            patience: settings.patience,
+            signed: if hardware.ledger.is_some() { Signed::Unknown } else { Signed::Known(None) },
             snapshot_entries,
             data_bytes: memory.data_bytes() as u64,
             links_bytes: memory.links,
@@ -413,6 +416,11 @@ impl Node {
     /// The Raft node, once the disk has been read.
     pub fn raft(&self) -> Option<&raft::RaftNode> {
         self.replica.member().map(|member| &member.raft)
+    }
+
+    /// Whether this start may take part in consensus.
+    pub fn permit(&self) -> Permit {
+        self.replica.member().map_or(Permit::Pending, |member| member.admission.permit())
     }
 
     /// The key-value service, once the disk has been read.

@@ -1,6 +1,8 @@
 //! This node's replica of the log: Raft, its store on the disk, and the links to other nodes.
 
+mod admitting;
 mod compaction;
+mod comparing;
 mod loading;
 mod logging;
 mod members;
@@ -8,6 +10,7 @@ mod neighbours;
 mod receiving;
 mod repairing;
 mod restoring;
+mod routing;
 mod same_number;
 mod snapshots;
 mod tracing;
@@ -19,17 +22,20 @@ use alloc::vec::Vec;
 use base::{ClusterId, Faults, Instant, LogIndex, NodeId};
 use block::{BlockCompletion, BlockRequest};
 use bytes::Bytes;
-use net::links::{self, Disposition, Links, Urgency};
+use net::links::{Disposition, Links, Urgency};
 use pool::{Frame, Pool};
 use raft::{Encoder, FetchId, LogEntry, Payload, RaftNode, ReadError, Ticket, TransferError};
 use store::{Record, Store};
-use wire::{FrameError, Lane, ServiceId};
+use wire::{FrameError, ServiceId};
 
+use crate::admission::{Admission, Permit};
 use crate::budget::Budget;
 use crate::journal::Level;
 use crate::members::{Founders, Members, RemovalError};
 use crate::settings::Beginning;
-use crate::telemetry::{Activity, Probe, Step};
+use crate::telemetry::{Probe, Step};
+pub(crate) use admitting::Signed;
+use comparing::Comparing;
 use loading::Loading;
 use repairing::Scrubber;
 pub(crate) use restoring::{Progress, Restoring, Then};
@@ -52,6 +58,10 @@ pub(crate) struct Config {
     pub(crate) seed: u64,
     /// Distinguishes this start of the node from others for its peers; not 0.
     pub(crate) nonce: u32,
+    /// How long a start waits for members that do not answer.
+    pub(crate) patience: base::Duration,
+    /// What the ledger has found on the disk.
+    pub(crate) signed: Signed,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub(crate) snapshot_entries: u64,
     /// Maximum size of the data in memory.
@@ -80,6 +90,8 @@ pub(crate) enum ReplicaOutput {
     ReadReady { context: u64, index: LogIndex },
     /// A read has failed and must be retried.
     ReadFailed { context: u64 },
+    /// Whether this node may take part in consensus from now on.
+    Permit(Permit),
     /// There is a new leader, or none.
     LeaderChanged,
     /// All nodes that this one communicates with from now on.
@@ -125,6 +137,7 @@ pub(crate) struct Replica {
     messages_refused: u64,
     tracing: Tracing,
     same_number: SameNumber,
+    comparing: Comparing,
 }
 
 /// The parts that exist only after the disk has been read.
@@ -133,6 +146,7 @@ pub(crate) struct Member {
     pub(crate) raft: RaftNode,
     pub(crate) links: Links,
     pub(crate) members: Members,
+    pub(crate) admission: Admission,
     /// The versions of the contacts, from Raft and from the membership service, for which links were set up.
     linked: Option<((u64, LogIndex, usize), u64)>,
     encoder: Encoder,
@@ -157,6 +171,7 @@ impl Replica {
             messages_refused: 0,
             tracing: Tracing::default(),
             same_number: SameNumber::default(),
+            comparing: Comparing::default(),
         }
     }
 
@@ -176,7 +191,13 @@ impl Replica {
     /// Handles a received frame; returns it if it does not belong to a link.
     pub(crate) fn handle_frame(&mut self, frame: Frame, now: Instant) -> Option<Frame> {
         let Some(member) = &mut self.member else { return Some(frame) };
-        match member.links.handle_frame(frame, now) {
+        let disposition = member.links.handle_frame(frame, now);
+        if let Disposition::Refused(_) = disposition
+            && let Some(peer) = member.links.take_unexpected()
+        {
+            member.admission.handle_unexpected(peer, now);
+        }
+        match disposition {
             Disposition::Foreign(frame) => Some(frame),
             Disposition::Refused(FrameError::Superseded) => {
                 self.note_superseded();
@@ -211,6 +232,10 @@ impl Replica {
             if member.members.poll_timeout(&member.raft).is_some_and(|at| at <= now) {
                 member.members.handle_timeout(&mut member.raft, now);
             }
+            if member.admission.poll_timeout().is_some_and(|at| at <= now) {
+                let has_heard = member.links.counters().received > 0;
+                member.admission.handle_timeout(member.raft.promise(), has_heard, now);
+            }
         }
     }
 
@@ -229,7 +254,8 @@ impl Replica {
         let links = member.and_then(|member| member.links.poll_timeout());
         let members = member.and_then(|member| member.members.poll_timeout(&member.raft));
         let scrub = member.and_then(|_| self.scrubber.poll_timeout());
-        Instant::earliest([raft, links, members, self.store.poll_timeout(), scrub])
+        let admission = member.and_then(|member| member.admission.poll_timeout());
+        Instant::earliest([raft, links, members, admission, self.store.poll_timeout(), scrub])
     }
 
     pub(crate) fn read_index(&mut self, context: u64, now: Instant) -> Result<(), ReadError> {
@@ -299,7 +325,12 @@ impl Replica {
                 continue;
             }
             let member = self.member.as_mut()?;
-            if let Some(message) = member.links.poll_message() {
+            // It comes first: a node that is rejected must not handle another message.
+            if let Some(output) = member.admission.poll_output() {
+                self.take_from_admission(output, now);
+            } else if member.admission.awaits_disk() && self.store.are_notes_durable() {
+                member.admission.handle_durable(now);
+            } else if let Some(message) = member.links.poll_message() {
                 self.take_message(message, now);
             } else if let Some(output) = member.raft.poll_output() {
                 self.take_from_raft(output, now);
@@ -332,11 +363,12 @@ impl Replica {
                 self.config.probe.get().durable(ticket);
                 if let Some(member) = &mut self.member {
                     member.raft.handle_persisted(Ticket(ticket), now);
+                    member.admission.note_progress(now);
                 }
                 self.go_on_installing(now);
             }
             store::Output::Read(id, records) => {
-                if !self.load_record(id, &records, now) {
+                if !self.load_record(id, &records, now) && !self.take_compared(id, records.first(), now) {
                     self.take_records(id, records);
                 }
             }
@@ -374,118 +406,6 @@ impl Replica {
             (Some(_), None) => {}
             (None, _) => self.fail("an entry on the disk has an unknown type".into()),
         }
-    }
-
-    fn take_message(&mut self, message: links::Message, now: Instant) {
-        let links::Message { from, service, trace, mut content } = message;
-        let span = self.config.probe.get().open_envelope(from, trace, &mut content);
-        match service {
-            ServiceId::KV => {
-                if let Some(span) = span {
-                    self.config.probe.get().forwarded(from, span, &content);
-                }
-                self.outputs.push_back(ReplicaOutput::Message { from, content });
-            }
-            ServiceId::MEMBERS => self.take_word_of_members(from, &content, now),
-            ServiceId::RAFT => match (raft::Message::decode(&content), &mut self.member) {
-                (Ok(_), Some(member)) if member.raft.is_stranger(from) => {
-                    member.raft.note_stranger();
-                    member.members.tell_removed(from);
-                }
-                (Ok(message), Some(member)) => {
-                    if let Tracing::On(transitions) = &mut self.tracing {
-                        transitions.received(from, &message, now);
-                    }
-                    self.config.probe.get().receiving(from, &message, span, &member.raft);
-                    member.raft.handle_message(from, message, now);
-                }
-                (Ok(_), None) => {}
-                (Err(_), _) => self.messages_refused += 1,
-            },
-            to => self.outputs.push_back(ReplicaOutput::ServiceMessage { to, from, content }),
-        }
-    }
-
-    fn take_from_raft(&mut self, output: raft::Output, now: Instant) {
-        // New members need a link before messages can be sent to them.
-        self.follow_configuration(now);
-        match output {
-            raft::Output::Send { to, message } => self.send(to, &message, now),
-            raft::Output::Persist(persist) => self.persist(persist),
-            raft::Output::Apply(entries) => {
-                // They have come instead of the snapshot that was being received.
-                self.end_live_restore();
-                self.outputs.push_back(ReplicaOutput::Apply(entries));
-            }
-            raft::Output::Fetch(request) => {
-                let (from, to) = (request.from, request.to);
-                let asked = self.store.read(request.id.0, from, to, request.max_bytes);
-                if let (Err(_), Some(member)) = (asked, &mut self.member) {
-                    member.raft.handle_fetched(request.id, Vec::new());
-                }
-            }
-            raft::Output::Repair(entry) => self.repair(entry, now),
-            raft::Output::FetchSnapshot { id, peer: _, offset, max_bytes } => {
-                self.fetch_snapshot(id, offset, max_bytes);
-            }
-            raft::Output::StoreSnapshot { meta, total_bytes, offset, bytes } => {
-                self.take_part(*meta, total_bytes, offset, bytes, now);
-            }
-            // Ignored: a snapshot is reported as installed only when the services have restored it.
-            raft::Output::RestoreState { .. } => {}
-            raft::Output::ReadReady { context, index } => {
-                self.config.probe.get().read_step(Step::ReadAnswered, self.config.raft.id, context);
-                self.outputs.push_back(ReplicaOutput::ReadReady { context, index });
-            }
-            raft::Output::ReadFailed { context } => {
-                self.outputs.push_back(ReplicaOutput::ReadFailed { context });
-            }
-            raft::Output::Event(event) => {
-                if let (raft::Event::Standing { .. }, Some(Member { leader: None, .. })) =
-                    (event, &self.member)
-                {
-                    self.config.probe.get().begin(Activity::Election);
-                }
-                let text = alloc::format!("{event}");
-                self.outputs.push_back(ReplicaOutput::Note(Level::Info, "raft", text));
-            }
-        }
-        self.watch_leader();
-    }
-
-    fn watch_leader(&mut self) {
-        if let Some(member) = &mut self.member
-            && member.leader != member.raft.leader()
-        {
-            member.leader = member.raft.leader();
-            if let Some(leader) = member.leader {
-                self.config.probe.get().leader_elected(leader, member.raft.term());
-            }
-            self.outputs.push_back(ReplicaOutput::LeaderChanged);
-        }
-    }
-
-    fn send(&mut self, to: NodeId, message: &raft::Message, now: Instant) {
-        let Some(member) = &mut self.member else { return };
-        if let Tracing::On(transitions) = &mut self.tracing {
-            transitions.sent(to, message, now);
-        }
-        let (trace, bytes) =
-            (self.config.probe.get().sending(to, message), member.encoder.encode(message));
-        // Raft tolerates lost messages.
-        let _ = match message {
-            // A lost heartbeat or probe is replaced by the next one, which contains the same information.
-            raft::Message::Heartbeat { .. }
-            | raft::Message::HeartbeatReply { .. }
-            | raft::Message::ReadIndex { context: raft::PROBE, .. }
-            | raft::Message::ReadIndexReply { context: raft::PROBE, .. } => {
-                member.links.send_datagram(to, ServiceId::RAFT, trace, bytes)
-            }
-            message => {
-                let lane = if message.is_urgent() { Lane::Urgent } else { Lane::Bulk };
-                member.links.send(to, ServiceId::RAFT, lane, trace, bytes, now)
-            }
-        };
     }
 
     pub(crate) fn check_invariants(&self) {

@@ -65,6 +65,9 @@ pub(crate) trait Service {
     /// The date is this many milliseconds since 1970. It may have changed in either direction.
     fn handle_date(&mut self, _unix_ms: u64, _now: Instant) {}
 
+    /// Whether this node may take part in consensus from now on. Unless it may, no message leaves or arrives.
+    fn handle_permit(&mut self, _permit: crate::admission::Permit) {}
+
     /// The network reports that this node is gone. The report may be wrong.
     fn handle_peer_unreachable(&mut self, _peer: NodeId, _now: Instant) {}
 
@@ -169,6 +172,9 @@ pub(crate) enum Effect {
     Inspect(RequestId, Request, fn(&Request, &View<'_>) -> Response),
     /// Change the cluster, and respond to the request with the result.
     Administer(RequestId, Operation),
+    /// The ledger has this many durable records of what it has signed; `None` if it cannot run. The node does
+    /// not ask for admission before it knows.
+    Signed(Option<u64>),
     /// Lift the timeout of a request from HTTP or the shell. The service must still respond eventually.
     Defer(RequestId),
     /// Execute a command of the key-value store for a request, whose number is the ticket of the outcome. It

@@ -15,6 +15,7 @@
 //! | `coterie.ring=N` | size of the cluster card's rings, a power of two up to 1024 | 256 |
 //! | `coterie.path=kernel`, `userspace` or `dpdk` | how frames travel between the nodes | unknown |
 //! | `coterie.snapshot=N` | entries between snapshots, unless space is short | 100000 |
+//! | `coterie.admission_ms=N` | how long a start waits for members that do not answer | 1000 |
 //! | `coterie.wall_ms=N` | the time at launch in ms since 1970, for machines without a real-time clock | 0 |
 //! | `coterie.trace=N/s`, `P%` or `off` | how many requests of each operation are sampled | `5/s` |
 //! | `coterie.otlp=URL` | the collector of spans, metrics and log lines | none |
@@ -37,6 +38,7 @@ use mesh::config::Name;
 use netio::ZeroCopyPath;
 use trace::otlp::Encoding;
 
+use crate::admission::PATIENCE;
 pub use offer::Offer;
 pub(crate) use tracing::decimal;
 pub use tracing::{Collector, Sampling, Tracing};
@@ -69,6 +71,8 @@ pub struct Settings {
     pub ring_size: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub snapshot_entries: u64,
+    /// How long a start waits for members that do not answer, before it takes part without their check.
+    pub patience: base::Duration,
     /// The time at launch in milliseconds since 1970; 0 if unknown.
     pub wall_ms: u64,
     /// Sampling and export.
@@ -198,6 +202,7 @@ struct Found {
     path: Option<ZeroCopyPath>,
     ring_size: Option<u16>,
     snapshot_entries: Option<u64>,
+    admission_ms: Option<u32>,
     wall_ms: Option<u64>,
     sampling: Option<Sampling>,
     collector: Option<Collector>,
@@ -301,6 +306,11 @@ impl Found {
                     bad("a number of entries, at least 1")
                 })
             }
+            "coterie.admission_ms" => {
+                set(&mut self.admission_ms, "coterie.admission_ms", value.parse().ok(), || {
+                    bad("a number of milliseconds")
+                })
+            }
             "coterie.wall_ms" => {
                 set(&mut self.wall_ms, "coterie.wall_ms", value.parse().ok(), || {
                     bad("a number of milliseconds since 1970")
@@ -369,6 +379,7 @@ impl Found {
             path: self.path,
             ring_size: self.ring_size.unwrap_or(limits::RING_SIZE),
             snapshot_entries: self.snapshot_entries.unwrap_or(limits::SNAPSHOT_ENTRIES),
+            patience: self.admission_ms.map_or(PATIENCE, |ms| base::Duration::from_millis(ms.into())),
             wall_ms: self.wall_ms.unwrap_or(0),
             region: self.region,
             zone: self.zone,

@@ -38,7 +38,8 @@ fn id(number: u16) -> NodeId {
     NodeId::new(number).expect("it is a node's number")
 }
 
-fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> Node {
+/// Boots a node with these settings, by default node 1 of a cluster of one.
+pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> Node {
     let alone = if settings.contains("coterie.id=") { "" } else { "coterie.id=1 coterie.peers=1" };
     let line = format!("{alone} coterie.cluster=1 coterie.format=yes");
     let settings = Settings::parse(&format!("{line} {settings}")).expect("the settings are good");

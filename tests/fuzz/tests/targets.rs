@@ -224,6 +224,11 @@ fn clock() {
 }
 
 #[test]
+fn admission() {
+    run("admission");
+}
+
+#[test]
 fn members() {
     run("members");
 }

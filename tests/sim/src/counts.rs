@@ -66,6 +66,12 @@ pub enum Kind {
     CrashesTearing,
     /// Machines that were restarted.
     Restarts,
+    /// Nodes that were started on an old copy of their disk …
+    DisksRolledBack,
+    /// … while the member that knew better was restarted as well.
+    WitnessesRestarted,
+    /// Members that were removed, and had a node added in their place.
+    MembersReplaced,
     /// Completed flushes.
     Flushes,
     /// Flushes that took very long.
@@ -205,7 +211,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds with their names, in the order of declaration.
-    pub const ALL: [(Kind, &'static str); 97] = [
+    pub const ALL: [(Kind, &'static str); 100] = [
         (Kind::FramesSent, "frames sent"),
         (Kind::FramesLost, "frames lost"),
         (Kind::FramesDelayed, "frames delayed"),
@@ -236,6 +242,9 @@ impl Kind {
         (Kind::CrashesLosing, "crashes losing writes"),
         (Kind::CrashesTearing, "crashes tearing writes"),
         (Kind::Restarts, "restarts"),
+        (Kind::DisksRolledBack, "disks rolled back"),
+        (Kind::WitnessesRestarted, "witnesses restarted"),
+        (Kind::MembersReplaced, "members replaced"),
         (Kind::Flushes, "flushes"),
         (Kind::SlowFlushes, "slow flushes"),
         (Kind::DiskHangs, "disk hangs"),

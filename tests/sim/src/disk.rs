@@ -58,6 +58,10 @@ struct Pending {
     write: u64,
 }
 
+/// What a disk had made durable at one moment.
+#[derive(Debug)]
+pub struct DiskCopy(BTreeMap<u64, Sector>);
+
 /// The disk of one node. It outlives power failures.
 #[derive(Debug)]
 pub struct SimDisk {
@@ -271,6 +275,17 @@ impl SimDisk {
         }
         self.counts.add(Kind::CrashesLosing, u64::from(has_lost));
         self.counts.add(Kind::CrashesTearing, u64::from(has_torn));
+    }
+
+    /// Copies the disk, as a snapshot of its volume does.
+    pub fn copy(&self) -> DiskCopy {
+        DiskCopy(self.durable.clone())
+    }
+
+    /// Replaces the content of the disk, whose machine is off.
+    pub fn roll_back(&mut self, copy: DiskCopy) {
+        self.durable = copy.0;
+        self.previous.clear();
     }
 
     /// Changes the behavior.

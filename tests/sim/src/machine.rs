@@ -113,8 +113,11 @@ impl Machine {
             calendar_ahead_ms: 0,
             wall_due: Instant::ORIGIN,
             is_formatted: false,
+            ledger: match &beginning {
+                Beginning::Founds(founders) if plan.has_ledger => Some(founders.len() as u16),
+                Beginning::Founds(_) | Beginning::Joins(_) => None,
+            },
             beginning,
-            ledger: plan.has_ledger.then_some(plan.nodes),
             cluster: plan.cluster,
             image_blocks: Pool::on_heap(1, ImageHardware::BLOCK_BYTES),
             restores_every: plan.restores_every,
@@ -177,6 +180,7 @@ impl Machine {
             ledger: Some(self.ledger.is_some()),
             path: None,
             ring_size: base::limits::RING_SIZE,
+            patience: self.tuning.patience,
             snapshot_entries: self.tuning.snapshot_entries,
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
         };

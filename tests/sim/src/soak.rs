@@ -66,6 +66,7 @@ impl Soak {
             nodes: NODES,
             temper: DiskTemper::calm(),
             tuning: Tuning {
+                patience: node::admission::PATIENCE,
                 append_entries_max: 512,
                 append_in_flight_max: 16,
                 entry_cache_max_bytes: 1 << 20,

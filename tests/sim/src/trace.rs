@@ -102,7 +102,11 @@ pub fn describe(frame: &[u8]) -> String {
         return format!("{} bytes that are no frame of the cluster", frame.len());
     };
     match Repr::parse(&packet) {
-        Ok(repr) => describe_content(&repr, packet.content()),
+        Ok(repr) => {
+            let Repr { source, epoch, stream, .. } = repr;
+            let content = describe_content(&repr, packet.content());
+            format!("{content} (node {source}, start {epoch}, stream {stream})")
+        }
         Err(refusal) => format!("a frame that is refused: {refusal:?}"),
     }
 }
@@ -126,6 +130,10 @@ fn describe_message(service: ServiceId, content: &[u8]) -> String {
         ServiceId::MEMBERS => match node::members::Message::decode(content) {
             Ok(message) => format!("{message:?}"),
             Err(error) => format!("members, unreadable: {error:?}"),
+        },
+        ServiceId::ADMISSION => match node::admission::Message::decode(content) {
+            Ok(message) => format!("{message:?}"),
+            Err(error) => format!("admission, unreadable: {error:?}"),
         },
         ServiceId::RAFT => match raft::Message::decode(&bytes::Bytes::copy_from_slice(content)) {
             Ok(raft::Message::Append { term, prev_index, prev_term, commit, entries }) => {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ClusterId, Duration, Instant, NodeId, Prng, limits};
-use net::links::{Config, Disposition, Links, SendError};
+use net::links::{Config, Disposition, Life, Links, SendError};
 use pool::{PAGE_BYTES, Pool};
 use wire::{FrameError, Lane, ServiceId, TraceContext};
 
@@ -246,5 +246,48 @@ fn peers_that_come_and_go_find_each_other_again() {
             assert_eq!(heard, from != to, "seed {seed}: {from} to {to}");
         }
         assert_eq!(wire.pool.free(), 64);
+    }
+}
+
+impl Wire {
+    fn greet(&mut self, from: u16, to: u16, number: u32) {
+        let (content, trace) = (number.to_le_bytes().to_vec().into(), TraceContext::default());
+        self.of(from).send_datagram(node(to), ServiceId::ADMISSION, trace, content).unwrap();
+        self.settle();
+    }
+
+    fn take_numbers(&mut self) -> Vec<u32> {
+        self.received.drain(..).map(|(_, _, number)| number).collect()
+    }
+}
+
+#[test]
+fn muted_links_carry_only_greetings_and_lose_no_reliable_message() {
+    let mut wire = Wire::new(&[(1, &[2]), (2, &[1])]);
+    wire.of(1).set_muted(true);
+    wire.say(1, 2, 10).unwrap();
+    wire.say(2, 1, 20).unwrap();
+    wire.greet(1, 2, 11);
+    wire.greet(2, 1, 21);
+    wire.run(Duration::from_millis(100));
+    assert_eq!(wire.take_numbers(), [11, 21]);
+    wire.of(1).set_muted(false);
+    wire.settle();
+    wire.run(Duration::from_secs(1));
+    assert_eq!(wire.take_numbers(), [10, 20]);
+}
+
+#[test]
+fn an_unexpected_start_is_only_heard_greeting() {
+    for other in [Life { epoch: 1, nonce: 2 }, Life { epoch: 2, nonce: 1 }] {
+        let mut wire = Wire::new(&[(1, &[2]), (2, &[1])]);
+        wire.of(1).expect(node(2), Some(other));
+        wire.greet(2, 1, 21);
+        assert_eq!(wire.of(1).take_unexpected(), None);
+        wire.say(2, 1, 20).unwrap();
+        assert_eq!((wire.take_numbers(), wire.of(1).take_unexpected()), (vec![21], Some(node(2))));
+        wire.of(1).expect(node(2), Some(Life { epoch: 1, nonce: 1 }));
+        wire.run(Duration::from_secs(1));
+        assert_eq!(wire.take_numbers(), [20]);
     }
 }

@@ -15,6 +15,7 @@ use crate::layout::{
     Area, ConfigError, HARD_STATE_SECTORS, HEADERS_START, Layout, UNIT_SECTORS, check_size,
     header_offset,
 };
+use crate::notes;
 use crate::snapshot::{Head, SNAPSHOT_BLOCK_BYTES};
 use crate::superblock::Superblock;
 use crate::table::{Kind, Table};
@@ -109,6 +110,15 @@ pub struct DiskImage {
     pub snapshots: Vec<SnapshotImage>,
 }
 
+/// How far a disk has come. Both numbers only ever grow, so an older copy has a lower one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Age {
+    /// Number of starts.
+    pub starts: u64,
+    /// Sequence number of the newest marker, which grows with every write to the log.
+    pub writes: u64,
+}
+
 /// Inspects disks or partitions.
 #[derive(Clone, Copy, Debug)]
 pub struct Anatomy {
@@ -176,6 +186,13 @@ impl Anatomy {
         }
         image.records.reverse();
         Some(image)
+    }
+
+    /// The age of a disk that is read with `read`, and its notes. `None` if it has no readable hard state.
+    pub fn age(&self, read: &impl Fn(u64) -> [u8; SECTOR_BYTES]) -> Option<(Age, Vec<u8>)> {
+        let front = read_front(self.find(read)?.layout().partition().start, read);
+        let mark = Mark::newest(&front)?;
+        Some((Age { starts: mark.epoch, writes: mark.sequence }, notes::newest(&front)))
     }
 
     /// Locates the store. One readable copy of each descriptor is enough.

@@ -3,7 +3,7 @@
 //! There are two slots, used alternately, so that the previous state is intact while the new one is written.
 //! Each slot has two sectors with the same content, far apart and written one after the other, so that a
 //! damaged or lost sector does no harm. A node that has lost its hard state nevertheless does not start;
-//! ARCHITECTURE.md explains why it cannot simply rejoin.
+//! docs/internals/consensus.md explains why it cannot simply rejoin.
 //!
 //! ```text
 //! 0 magic "HS" (u16)  2 vote (u16)  4 zero (u32)  8 sequence  16 term  24 boot epoch
@@ -12,15 +12,7 @@
 //! 72 term of the record before it  80 end of the bodies  88 checksum of the 88 above (u32)
 //! ```
 //!
-//! The seven sectors after each of the four copies are reserved for the latest acknowledgements of all peers,
-//! which would reveal that a disk was restored from an old copy. They are not written yet, and only read when
-//! a disk is about to be formatted, where they must be empty. A version that writes them must also copy them
-//! when a store moves. The format of each sector, for up to 20 peers:
-//!
-//! ```text
-//!  0 magic "AK" (u16)   2 number of peers (u16)   4 zero (u32)   8 sequence of the hard state before it
-//! 16 peers: node (u16), zero (6 bytes), index, term              508 checksum of the 508 above (u32)
-//! ```
+//! The seven sectors after each of the four copies contain the caller's notes (see the module `notes`).
 //!
 //! The header before the first record in the log is the *front*: the chain starts with its checksum. Before
 //! index 1 it is 0; after a reset, where no such header ever existed, it is computed from index and term.
@@ -33,6 +25,7 @@ use base::{LogIndex, NodeId, Term};
 use block::SECTOR_BYTES;
 
 use crate::layout::{HARD_STATE_SECTORS, Layout};
+use crate::notes;
 use crate::transfer::Transfer;
 
 const MAGIC: u16 = u16::from_le_bytes(*b"HS");
@@ -101,9 +94,15 @@ impl Mark {
         HARD_STATE_SECTORS[(self.sequence % 2) as usize]
     }
 
-    /// Writes for both copies.
-    pub(crate) fn write(&self, layout: Layout) -> [Transfer; 2] {
-        self.sectors().map(|sector| Transfer::write(layout.partition(), sector, self.encode()))
+    /// Writes for both copies, each followed by the notes if there are any.
+    pub(crate) fn write(&self, layout: Layout, notes: Option<&[u8]>) -> [Transfer; 2] {
+        let mut bytes = self.encode();
+        if let Some(notes) = notes {
+            notes::encode(notes, self.sequence, &mut bytes);
+        }
+        let [first, second] = self.sectors();
+        let write = |sector, bytes| Transfer::write(layout.partition(), sector, bytes);
+        [write(first, bytes.clone()), write(second, bytes)]
     }
 
     /// Encodes one copy.

@@ -51,6 +51,8 @@
 //! previous durable batch, the end of the log at that point, and the first record. Sectors with live bodies
 //! or headers are never overwritten, except for the last sector of headers.
 //!
+//! [`Store::keep_notes`] adds a few kilobytes of the caller to the next hard state.
+//!
 //! # Compaction
 //!
 //! [`Store::compact`] removes the beginning of the log, but no more than a durable snapshot covers. The hard
@@ -123,6 +125,7 @@ mod hard_state;
 mod header;
 mod layout;
 mod moving;
+mod notes;
 mod output;
 mod reading;
 mod ready;
@@ -144,6 +147,7 @@ pub use error::{
 };
 pub use hard_state::HardState;
 pub use layout::{Config, ConfigError};
+pub use notes::NOTES_MAX_BYTES;
 pub use output::{Output, Record, Recovered, Status};
 pub use snapshot::{SNAPSHOT_BLOCK_BYTES, SnapshotMeta, StoredSnapshot};
 pub use store::Store;

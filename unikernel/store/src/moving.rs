@@ -19,6 +19,7 @@ use bytes::Bytes;
 
 use crate::error::Failure;
 use crate::hard_state::Mark;
+use crate::notes::Notes;
 use crate::output::{Output, Record, Recovered};
 use crate::ready::Ready;
 use crate::scan::Ends;
@@ -95,7 +96,11 @@ impl Moving {
             };
             mark.reset(before, front_term);
         }
-        let writer = Writer::new(layout, mark, Ends::default());
+        let mut notes = Notes::default();
+        if !recovered.notes.is_empty() {
+            notes.replace(recovered.notes.clone());
+        }
+        let writer = Writer::new(layout, mark, notes, Ends::default());
         let mut snapshot_writer = SnapshotWriter::new(layout, None, None);
         snapshot_writer.set_alone();
         let snapshots = from.snapshot_writer.all().cloned().collect();

@@ -30,6 +30,8 @@ pub struct Recovered {
     pub epoch: u64,
     /// The hard state.
     pub hard_state: HardState,
+    /// The notes that were last passed to [`crate::Store::keep_notes`]; empty if there are none.
+    pub notes: Vec<u8>,
     /// The current snapshot.
     pub snapshot: Option<StoredSnapshot>,
     /// The first record in the log; the next index if it is empty.

@@ -83,6 +83,22 @@ impl Store {
         Ok(())
     }
 
+    /// Replaces the notes, which the next start finds in [`crate::Recovered::notes`]. They are written with
+    /// the next batch, or at `due` if there is none until then. Does nothing unless the store is ready.
+    ///
+    /// # Panics
+    /// If they are longer than [`crate::NOTES_MAX_BYTES`].
+    pub fn keep_notes(&mut self, notes: Vec<u8>, due: Instant) {
+        if let State::Ready(ready) = &mut self.state {
+            ready.writer.keep_notes(notes, due);
+        }
+    }
+
+    /// Whether the latest notes are durable.
+    pub fn are_notes_durable(&self) -> bool {
+        matches!(&self.state, State::Ready(ready) if ready.writer.are_notes_durable())
+    }
+
     /// Reads records from `from` on: about `max_bytes`, at least one record. The result is an output with
     /// this `id`.
     ///

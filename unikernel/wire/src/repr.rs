@@ -20,6 +20,8 @@ impl ServiceId {
     pub const MEMBERS: ServiceId = ServiceId(3);
     /// Byzantine consensus on the ledger.
     pub const BFT: ServiceId = ServiceId(4);
+    /// The check whether a node has lost state. Links deliver its datagrams from and to any start of a node.
+    pub const ADMISSION: ServiceId = ServiceId(9);
 
     /// The service with this number.
     ///

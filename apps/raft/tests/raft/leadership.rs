@@ -139,6 +139,7 @@ fn stepped_down(event: &Event) -> Option<StepDown> {
         | Event::Nowhere { .. }
         | Event::Discarded { .. }
         | Event::StateRecalled { .. }
+        | Event::Diverged { .. }
         | Event::LeaderLost { .. } => None,
     }
 }

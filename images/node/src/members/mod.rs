@@ -90,6 +90,8 @@ pub(crate) struct Members {
     is_told_removed: bool,
     /// Whether the removal of this node has been logged.
     is_removal_noted: bool,
+    /// Whether this node has lost state, and is rejected for it.
+    is_rejected: bool,
     storage: Storage,
     decisions: Decisions,
     founders: Founders,
@@ -118,6 +120,7 @@ impl Members {
             removal: None,
             is_told_removed: false,
             is_removal_noted: false,
+            is_rejected: false,
             storage: Storage::new(id, storage, now),
             decisions: Decisions::default(),
             founders: Founders::default(),
@@ -139,6 +142,8 @@ impl Members {
         let is_final = raft.final_configuration().retired.contains(&self.id);
         if is_final || (seems_removed && raft.leader().is_none()) {
             Standing::Removed
+        } else if self.is_rejected {
+            Standing::Rejected
         } else if current.is_voter(self.id) {
             Standing::Voter
         } else if current.learners.contains(&self.id) {
@@ -444,6 +449,11 @@ impl Members {
     /// Sets the storage settings that the cluster has agreed on, as far as this node has applied the log.
     pub(crate) fn set_agreed(&mut self, settings: Settings) {
         self.storage.set_agreed(settings);
+    }
+
+    /// Sets whether this node is rejected.
+    pub(crate) fn set_rejected(&mut self, is_rejected: bool) {
+        self.is_rejected = is_rejected;
     }
 
     /// The next output.

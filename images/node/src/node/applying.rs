@@ -120,7 +120,7 @@ impl Node {
     pub(super) fn tell_agreed(&mut self) {
         let machine = self.state.machine();
         if !machine.is_restoring() {
-            self.replica.set_agreed(machine.settings());
+            self.replica.set_agreed(machine.settings(), self.called);
         }
     }
 
@@ -219,7 +219,7 @@ impl Node {
             Ok(settings) => {
                 kv.handle_settings(index, settings, now);
                 let settings = kv.machine().settings();
-                self.replica.set_agreed(settings);
+                self.replica.set_agreed(settings, now);
                 self.advance_time(None, now);
             }
             Err(_) => self.refuse_to_run(format!("entry {index} has malformed settings")),

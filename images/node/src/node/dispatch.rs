@@ -109,6 +109,7 @@ impl Node {
                     kv.handle_read_failed(context, now);
                 }
             }
+            ReplicaOutput::Permit(permit) => self.services.handle_permit(permit),
             ReplicaOutput::LeaderChanged => {
                 self.keep_time(now);
                 if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())

@@ -52,6 +52,7 @@ impl Node {
                 self.respond(id, response, now);
             }
             Effect::Administer(id, operation) => self.administer(id, operation, now),
+            Effect::Signed(signed) => self.replica.handle_signed(signed, now),
             Effect::Defer(id) => self.defer(id),
             Effect::Execute(id, command) => self.execute_for(id, *command, now),
             Effect::ExecuteAlone(ticket, command) => {

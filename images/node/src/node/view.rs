@@ -9,6 +9,7 @@ use raft::{RaftNode, RaftState};
 use store::Store;
 
 use super::Node;
+use crate::admission::Admission;
 use crate::clients::{ClientCounts, RESP_PORT};
 use crate::health::Health;
 use crate::members::Members;
@@ -51,6 +52,7 @@ pub(crate) struct View<'a> {
     pub(crate) raft: Option<&'a RaftNode>,
     pub(crate) links: Option<&'a Links>,
     pub(crate) members: Option<&'a Members>,
+    pub(crate) admission: Option<&'a Admission>,
     pub(crate) kv: Option<service::Status>,
     /// The keys and values, as far as this node has applied the log.
     pub(crate) data: &'a KvMachine,
@@ -91,6 +93,7 @@ impl Node {
             raft: member.map(|member| &member.raft),
             links: member.map(|member| &member.links),
             members: member.map(|member| &member.members),
+            admission: member.map(|member| &member.admission),
             kv: state.serving().map(|kv| kv.status()),
             data: state.machine(),
             skews: self.timekeeper.skews(),

@@ -13,7 +13,8 @@ use raft::{Configuration, Encoder, Payload, RaftNode, Restored, SnapshotMeta, Te
 use store::{Damage, Record, Recovered};
 
 use super::restoring::{QUESTION, Restoring};
-use super::{MTU, Member, Replica, ReplicaOutput};
+use super::{MTU, Member, Replica, ReplicaOutput, Signed};
+use crate::admission::{Admission, Notes};
 use crate::journal::Level;
 use crate::members::Members;
 use crate::services::VERSION;
@@ -159,11 +160,20 @@ impl Replica {
         let took = now.since(self.started);
         self.snapshots.restored(newest, recovered.first_index, bytes_since, took);
         let config = self.config.raft.clone();
+        let Ok(notes) = Notes::decode(&recovered.notes) else {
+            return self.fail("the disk has notes of a later version: boot a newer image".into());
+        };
+        let epoch = u32::try_from(recovered.epoch).unwrap_or(u32::MAX);
+        let life = links::Life { epoch, nonce: self.config.nonce };
+        let mut admission = Admission::new(notes, life, promise_of(recovered), self.config.patience);
+        if let Signed::Known(signed) = self.config.signed {
+            admission.handle_signed(signed, now);
+        }
         let links = links::Config {
             id: config.id,
             cluster: self.config.cluster,
             peers: Vec::new(),
-            epoch: u32::try_from(recovered.epoch).unwrap_or(u32::MAX),
+            epoch,
             nonce: self.config.nonce,
             mtu: MTU,
             memory_bytes: self.config.links_bytes,
@@ -180,10 +190,11 @@ impl Replica {
                     Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
                         .with_founders(self.config.founders.clone());
                 let (linked, encoder, leader) = (None, Encoder::default(), None);
-                self.member = Some(Member { raft, links, members, linked, encoder, leader });
+                self.member = Some(Member { raft, links, members, admission, linked, encoder, leader });
                 self.note_room();
                 let epoch = recovered.epoch;
                 self.outputs.push_back(ReplicaOutput::Ready { epoch });
+                self.follow_configuration(now);
             }
             Err(error) => self.fail(format!("{error}")),
         }
@@ -206,6 +217,13 @@ impl Replica {
             self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
         }
     }
+}
+
+/// The term, the vote and the end of the log that a start has found.
+fn promise_of(recovered: &Recovered) -> raft::Promise {
+    let store::HardState { term, vote } = recovered.hard_state;
+    let last_term = recovered.terms.last().map_or(recovered.front_term, |(_, term)| *term);
+    raft::Promise::new(raft::HardState { term, vote }, recovered.last_index, last_term)
 }
 
 /// The records with configurations after the end of a snapshot.

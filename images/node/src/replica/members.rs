@@ -70,10 +70,11 @@ impl Replica {
 
     /// Applies the cluster-wide limits and format versions. Once they are agreed on, the disk no longer has
     /// to be readable by the first release.
-    pub(crate) fn set_agreed(&mut self, settings: Settings) {
+    pub(crate) fn set_agreed(&mut self, settings: Settings, now: Instant) {
         let Some(member) = &mut self.member else { return };
         member.members.set_agreed(settings);
         if settings.version > 0 {
+            member.admission.set_strict(now);
             self.store.convert();
         }
     }
@@ -89,6 +90,7 @@ impl Replica {
         let mut contacts = member.raft.contacts();
         contacts.extend(member.members.contacts(&member.raft));
         member.links.set_peers(&contacts, now);
+        member.admission.set_contacts(&contacts, member.raft.configuration(), now);
         self.outputs.push_back(ReplicaOutput::Contacts(contacts));
     }
 }

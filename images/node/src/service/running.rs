@@ -220,6 +220,10 @@ impl Services {
         self.running_mut().for_each(|service| service.handle_date(unix_ms, now));
     }
 
+    pub(crate) fn handle_permit(&mut self, permit: crate::admission::Permit) {
+        self.running_mut().for_each(|service| service.handle_permit(permit));
+    }
+
     pub(crate) fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {
         self.running_mut().for_each(|service| service.handle_peer_unreachable(peer, now));
     }

@@ -22,6 +22,7 @@ use block::SECTOR_BYTES;
 use serde::{Deserialize, Serialize};
 use store::Table;
 
+use super::starts;
 use super::state::{self, Description};
 
 mod problem;
@@ -60,7 +61,8 @@ pub fn path(description: &Description, node: u16) -> PathBuf {
 /// # Errors
 /// If the recorded states cannot be read.
 pub fn problem(description: &Description, node: u16) -> anyhow::Result<Option<Problem>> {
-    Ok(problem_by(&load(Path::new(FILE))?, description, node))
+    let old_copy = || starts::setback(description, node).map(|(found, last)| Problem::OldCopy { found, last });
+    Ok(problem_by(&load(Path::new(FILE))?, description, node).or_else(old_copy))
 }
 
 fn problem_by(
@@ -145,6 +147,7 @@ pub fn prepare(description: &Description, node: u16) -> anyhow::Result<Format> {
     if let Some(problem) = problem(description, node)? {
         anyhow::bail!(problem.explain(description, node));
     }
+    starts::record(description, node);
     prepare_by(Path::new(FILE), description, node)
 }
 
@@ -212,11 +215,12 @@ fn make(path: &Path, description: &Description) -> anyhow::Result<()> {
     }
 }
 
-/// Records which disks have been formatted.
+/// Records which disks have been formatted, and how far they have come.
 ///
 /// # Errors
 /// If the record cannot be written.
 pub fn note_formatted(description: &Description) -> anyhow::Result<()> {
+    description.node_numbers().for_each(|node| starts::record(description, node));
     note_formatted_by(Path::new(FILE), description)
 }
 
@@ -240,6 +244,7 @@ pub fn forget(node: u16) -> anyhow::Result<()> {
     let file = Path::new(FILE);
     let mut known = load(file)?;
     known.remove(&node);
+    starts::forget(node);
     save(file, &known)
 }
 

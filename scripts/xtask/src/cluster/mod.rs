@@ -30,7 +30,8 @@ pub mod qmp;
 mod removal;
 mod roster;
 mod serial_log;
-pub mod state;
+pub mod starts;
+mod state;
 pub mod status;
 mod strays;
 pub mod supervisor;
@@ -84,12 +85,14 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             let node = description.parse_node(&node)?;
             anyhow::ensure!(is_running(node), "node {node} is not running");
             launch::kill_nodes([node].into_iter())?;
+            starts::record(&description, node);
             writeln!(std::io::stdout(), "killed node {node}")?;
         }
         Action::Stop { node } => {
             let (_folder, description) = change(folder)?;
             let node = description.parse_node(&node)?;
             launch::stop_node(node)?;
+            starts::record(&description, node);
             writeln!(std::io::stdout(), "stopped node {node}")?;
         }
         Action::Start { node } => start(folder, &node)?,

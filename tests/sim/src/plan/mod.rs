@@ -2,6 +2,7 @@
 
 mod backups;
 mod containers;
+mod operators;
 mod profile;
 mod topology;
 mod trouble;
@@ -20,6 +21,9 @@ const LEASES_EVERY: u64 = 4;
 
 /// One run in this many has the ledger, if its profile allows that. Each entry costs many signatures.
 const LEDGER_EVERY: u64 = 6;
+
+/// In one run in this many, starts wait for silent members as long as usual.
+const PATIENCE_EVERY: u64 = 5;
 
 /// The options of a run, derived from its seed.
 #[derive(Clone, Debug)]
@@ -74,6 +78,9 @@ pub struct Tuning {
     pub lease_reads: bool,
     /// Whether followers suspect a leader that is silent for longer than usual.
     pub suspects_silence: bool,
+    /// How long a start waits for members that do not answer. Without waiting, nodes are back soon enough for
+    /// many faults to matter.
+    pub patience: Duration,
     /// The minimum clock drift, too fast or too slow, in parts per million …
     pub clock_error_min_ppm: u64,
     /// … and the maximum.
@@ -90,6 +97,7 @@ impl Plan {
     pub fn with_profile(seed: u64, profile: Option<Profile>) -> Plan {
         let mut prng = Prng::new(seed);
         let (drawn, is_given) = (Profile::draw(&mut prng), profile.is_some());
+        let drawn = if operators::is_drawn(seed) { Profile::Operators } else { drawn };
         let drawn = if containers::is_drawn(seed) { Profile::Containers } else { drawn };
         let drawn = if backups::is_drawn(seed) { Profile::Backups } else { drawn };
         let profile = profile.unwrap_or(drawn);
@@ -100,6 +108,9 @@ impl Plan {
         // from a given profile change the plan, and expect the store alone.
         plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
+        if !is_given && seed.is_multiple_of(PATIENCE_EVERY) {
+            plan.tuning.patience = node::admission::PATIENCE;
+        }
         plan
     }
 
@@ -140,6 +151,7 @@ impl Plan {
                 snapshot_entries: [10, 50, 300, 100_000][prng.below(4) as usize],
                 lease_reads: false,
                 suspects_silence: true,
+                patience: Duration::ZERO,
                 clock_error_min_ppm: 0,
                 clock_error_max_ppm: 0,
             },

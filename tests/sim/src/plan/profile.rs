@@ -57,6 +57,8 @@ pub enum Profile {
     Containers,
     /// Backups that are taken and restored, while machines and the network fail.
     Backups,
+    /// Operators who restore old disks and backups, and replace members, while clocks are wrong.
+    Operators,
 }
 
 impl Profile {
@@ -78,7 +80,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 23] = [
+    pub const ALL: [Profile; 24] = [
         Profile::Calm,
         Profile::Lossy,
         Profile::Partitions,
@@ -102,6 +104,7 @@ impl Profile {
         Profile::Large,
         Profile::Containers,
         Profile::Backups,
+        Profile::Operators,
     ];
 
     /// The profile with this name, as `Debug` prints it, ignoring case.
@@ -109,14 +112,14 @@ impl Profile {
         Profile::ALL.into_iter().find(|profile| format!("{profile:?}").eq_ignore_ascii_case(name))
     }
 
-    /// Draws a profile without containers. Large clusters take long to simulate, so they are rare.
+    /// Draws one of the common profiles. Large clusters take long to simulate, so they are rare.
     pub(super) fn draw(prng: &mut Prng) -> Profile {
         const LARGE_EVERY: u64 = 128;
         if prng.chance(1, LARGE_EVERY) {
             return Profile::Large;
         }
         // Half of the calm runs are replaced by runs with membership changes.
-        let others = Profile::ALL.len() as u64 - 4;
+        let others = Profile::ALL.len() as u64 - 5;
         match Profile::ALL[prng.below(others) as usize] {
             Profile::Calm if prng.chance(1, 2) => Profile::Members,
             other => other,
@@ -149,6 +152,7 @@ impl Profile {
             Profile::Large => shape_large(plan),
             Profile::Containers => super::containers::shape(plan, prng),
             Profile::Backups => super::backups::shape(plan, prng),
+            Profile::Operators => super::operators::shape(plan, prng),
         }
     }
 }

@@ -65,6 +65,12 @@ pub enum Trouble {
     Remove(Who),
     /// Demotes two voters at once through the leader, or removes them if enough are left.
     Exchange,
+    /// Copies the disk of a running machine.
+    CopyDisk(Who),
+    /// Starts a node on such a copy, if another member has recorded something later.
+    RollBack,
+    /// Removes a member, and then adds a node.
+    Replace(Who),
     /// Restores all links.
     Mend,
     /// Restores all links, and starts all machines.

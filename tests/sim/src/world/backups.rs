@@ -221,7 +221,9 @@ impl World {
             self.counts += machine.take_counts();
         }
         self.counts.add(Kind::Elections, self.checkers.leaders().len() as u64);
-        self.queue.retain(|event| matches!(event, Event::Client { .. } | Event::Trouble));
+        self.queue.retain(|event| matches!(event, Event::Client { .. } | Event::Trouble | Event::Locks));
+        self.operators = Default::default();
+        self.removals_open.clear();
         self.gone.clear();
         self.held.clear();
         self.about_to_pause = None;

@@ -34,8 +34,10 @@ impl World {
     /// Injects the next fault of the plan, and schedules another.
     pub(super) fn make_next_trouble(&mut self) {
         let trouble = self.plan.next_trouble(&mut self.prng);
-        self.trace.tell(self.now, || format!("trouble: {trouble:?}"));
-        self.suffer(trouble);
+        if !self.awaits_rejection() {
+            self.trace.tell(self.now, || format!("trouble: {trouble:?}"));
+            self.suffer(trouble);
+        }
         let pause = self.plan.pause.as_nanos();
         let pause = Duration::from_nanos(self.prng.between(pause / 4, pause * 2));
         self.queue.push(self.now + pause, Event::Trouble);
@@ -100,6 +102,9 @@ impl World {
             Trouble::Join => self.join_somebody(),
             Trouble::Remove(who) => self.remove_somebody(who),
             Trouble::Exchange => self.exchange_some(),
+            Trouble::CopyDisk(who) => self.copy_disk(who),
+            Trouble::RollBack => self.roll_back(),
+            Trouble::Replace(who) => self.replace_somebody(who),
             Trouble::Mend => self.network.heal(),
             Trouble::Restore => self.restore(),
             Trouble::Rot => self.rot(),
@@ -264,6 +269,9 @@ impl World {
     }
 
     pub(super) fn act(&mut self, Deed { act, id }: Deed) {
+        if self.awaits_rejection() {
+            return;
+        }
         self.trace.tell(self.now, || format!("reaction at node {id}: {act:?}"));
         match act {
             Act::Crash => self.interrupt(id, OFF_MAX),

@@ -29,16 +29,24 @@ impl World {
     /// See [`crate::plan::Trouble::Remove`].
     pub(super) fn remove_somebody(&mut self, who: Who) {
         let (leaving, asked) = (self.choose(who), self.anyone());
-        let now = self.now;
         let Some(node) = self.node_mut(asked) else { return };
         let voters = node.raft().map_or(0, |raft| raft.configuration().voters.len());
         if voters > LEFT_MIN {
-            self.orders_end = now + ANSWERED_WITHIN;
-            self.note_removal(leaving);
-            let node = self.node_mut(asked).expect("it was on just now");
-            node.handle_console(format!("\u{1e}sim raft remove {leaving}\n").as_bytes(), now);
-            self.drain(asked);
+            self.order_removal(asked, leaving);
         }
+    }
+
+    /// Types the command that removes a member, if the machine is on.
+    pub(super) fn order_removal(&mut self, asked: NodeId, leaving: NodeId) {
+        if !self.machine(asked).is_on() {
+            return;
+        }
+        self.orders_end = self.now + ANSWERED_WITHIN;
+        self.note_removal(leaving);
+        let local = self.machine(asked).local(self.now);
+        let node = self.node_mut(asked).expect("the machine is on");
+        node.handle_console(format!("\u{1e}sim raft remove {leaving}\n").as_bytes(), local);
+        self.drain(asked);
     }
 
     /// Counts a request to remove a node.

@@ -6,6 +6,7 @@ mod faults;
 mod harm;
 mod machines;
 mod members;
+mod operators;
 mod queue;
 mod recovery;
 mod rot;
@@ -86,6 +87,7 @@ pub struct World {
     /// The files of the ledgers of earlier clusters, with their keys.
     earlier_ledgers: Vec<(backup::Keys, Vec<u8>)>,
     time: time::Time,
+    operators: operators::Operators,
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
@@ -136,6 +138,7 @@ impl World {
             backup: None,
             earlier_ledgers: Vec::new(),
             time: time::Time::new(&plan),
+            operators: operators::Operators::default(),
             checkers: Checkers::default(),
             spans: Spans::default(),
             machines,

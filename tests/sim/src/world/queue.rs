@@ -21,6 +21,8 @@ pub(super) enum Event {
     Users,
     /// The locks are checked, and another one may be taken.
     Locks,
+    /// The operators go on with the replacement of a member.
+    Operators,
     /// A random fault is injected.
     Trouble,
     /// A backup takes its next step.

@@ -31,7 +31,11 @@ impl World {
     pub(super) fn recover(&mut self) {
         self.trace.tell(self.now, || "everything is mended".into());
         self.end_trouble();
+        self.finish_operations();
         self.check_liveness();
+        if self.plan.profile == crate::plan::Profile::Operators {
+            self.check_records();
+        }
         if self.users.is_some() {
             self.check_containers();
         }
@@ -64,7 +68,8 @@ impl World {
     /// Checks that every acknowledged entry of the ledger is at its position on every node.
     fn check_ledger(&mut self) {
         let reads: Vec<_> = self.clients.entries().into_iter().flat_map(Entries::reads).collect();
-        for (id, (words, expected)) in self.ids().collect::<Vec<_>>().iter().cycle().zip(reads) {
+        let founders: Vec<NodeId> = self.ids().filter(|id| self.is_in_ledger(*id)).collect();
+        for (id, (words, expected)) in founders.iter().cycle().zip(reads) {
             let end = self.now + RECOVERY;
             let mut found = kv::Reply::Nil;
             // The node may still be fetching the entry from others.
@@ -151,7 +156,7 @@ impl World {
     }
 
     /// Runs until `is_wrong` returns false, or until the bound.
-    fn run_while(&mut self, bound: Duration, is_wrong: impl Fn(&World) -> bool) {
+    pub(super) fn run_while(&mut self, bound: Duration, is_wrong: impl Fn(&World) -> bool) {
         let end = self.now + bound;
         while self.now < end && is_wrong(self) {
             self.run_until((self.now + LOOK_EVERY).min(end));

@@ -53,6 +53,7 @@ impl World {
             Event::Client { .. }
             | Event::Users
             | Event::Locks
+            | Event::Operators
             | Event::Trouble
             | Event::Backup
             | Event::Act(_)
@@ -76,6 +77,7 @@ impl World {
             Event::Users => self.serve_users(),
             Event::Backup => self.advance_backup(),
             Event::Locks => self.tend_locks(),
+            Event::Operators => self.go_on_replacing(),
             Event::Trouble if self.is_troubled => self.make_next_trouble(),
             Event::Act(deed) if self.is_troubled => self.act(deed),
             Event::Trouble | Event::Act(_) => {}
@@ -320,6 +322,10 @@ impl World {
         let Some(node) = &machine.node else { return };
         if self.steps.is_multiple_of(INVARIANTS_EVERY) {
             node.check_invariants();
+        }
+        if self.operators.lost == Some(id) {
+            let is_granted = node.permit() == node::admission::Permit::Granted;
+            return assert!(!is_granted, "lost state: node {id} takes part with an old disk");
         }
         let (Some(raft), Some(kv)) = (node.raft(), node.kv()) else { return };
         let terms = terms_of(raft, &self.checkers, &mut self.terms);

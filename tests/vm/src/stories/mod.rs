@@ -27,6 +27,7 @@ mod migration;
 mod netio;
 mod networks;
 mod nonsense;
+mod old_disks;
 mod others;
 mod packets;
 mod pasting;
@@ -260,6 +261,8 @@ pub const ALL: &[Story] = &[
     story("captures", 60, captures::well_formed, "all captured frames are well-formed"),
     story("nonsense", 40, nonsense::from_clients, "invalid requests are rejected and harm nobody"),
     story("metrics", 60, metrics::promtool, "promtool accepts the metrics"),
+    story("old-disk", 120, old_disks::yesterday, "a disk is restored from an old copy"),
+    story("running-copy", 60, old_disks::ledger_only, "the copy lacks only a ledger entry"),
     story("same-number", 60, same_number::impostor, "two machines with the same node number"),
     story("twins", 60, same_number::twin, "the same, when both have started equally often"),
     story("gateway", 60, gateway::connections, "connections survive all but the end of their node"),

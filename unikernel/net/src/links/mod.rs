@@ -13,6 +13,7 @@
 //! been a peer until recently. A guest has a link until it is silent for a while. The number of guests is
 //! limited: further ones are rejected, and so are unknown nodes that do not send a message.
 
+mod admission;
 mod assembly;
 mod frame;
 mod guests;
@@ -32,10 +33,11 @@ use pool::{Frame, Pool};
 use wire::{FrameError, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
 
 use crate::addresses::node_of_mac;
+use admission::Admission;
 use guests::Guests;
 use memory::Memory;
-pub use peer::PeerStatus;
-use peer::{Life, Peer};
+use peer::Peer;
+pub use peer::{Life, PeerStatus};
 
 /// Configuration of a node's links.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -87,6 +89,8 @@ impl core::error::Error for SendError {}
 pub struct Message {
     /// The sender.
     pub from: NodeId,
+    /// The start of the sender.
+    pub life: Life,
     /// The service that it is for.
     pub service: ServiceId,
     /// Its trace context.
@@ -147,6 +151,7 @@ pub struct Links {
     peers: SortedMap<NodeId, Peer>,
     /// The nodes in `peers` that are guests.
     guests: Guests,
+    admission: Admission,
     /// The first stream number of a new link. It follows those of all removed links, so that a peer that
     /// remembers one of them can tell the difference.
     first_stream: u32,
@@ -194,6 +199,7 @@ impl Links {
             memory,
             peers,
             guests: Guests::default(),
+            admission: Admission::default(),
             first_stream,
             messages: VecDeque::new(),
             last_served: None,
@@ -227,8 +233,9 @@ impl Links {
     fn ensure_link(&mut self, id: NodeId) {
         let content_max = frame::content_max(self.config.mtu, &self.pool);
         let own_life = Life { epoch: self.config.epoch, nonce: self.config.nonce };
-        let first_stream = self.first_stream;
-        self.peers.entry(id).or_insert_with(|| Peer::new(own_life, first_stream, content_max));
+        let (first_stream, admission) = (self.first_stream, &self.admission);
+        let link = || admission.restrict(id, Peer::new(own_life, first_stream, content_max));
+        self.peers.entry(id).or_insert_with(link);
     }
 
     fn forget(&mut self, id: NodeId) {
@@ -326,7 +333,10 @@ impl Links {
         }
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
         let refused = self.memory.receiving.status().refused;
-        peer.handle(&repr, packet.content(), &self.memory.receiving, now)?;
+        if let Err(refusal) = peer.handle(&repr, packet.content(), &self.memory.receiving, now) {
+            self.salvage(&repr, packet.content());
+            return Err(refusal);
+        }
         // Counts the copy from the frame, and into a message if that has several fragments.
         self.pool.count_copied(packet.content().len());
         // Only after the frame was accepted: a second machine with a guest's ID must not keep the link to the
@@ -334,12 +344,13 @@ impl Links {
         if self.guests.contains(source) {
             self.guests.note_heard(source, now);
         }
+        let life = Life { epoch: repr.epoch, nonce: repr.nonce };
         while let Some(incoming) = peer.poll_incoming() {
             if incoming.is_assembled {
                 self.pool.count_copied(incoming.content.len());
             }
             let (service, trace, content) = (incoming.service, incoming.trace, incoming.content);
-            self.messages.push_back(Message { from: source, service, trace, content });
+            self.messages.push_back(Message { from: source, life, service, trace, content });
         }
         if self.memory.receiving.status().refused > refused {
             self.peers.values_mut().for_each(|peer| peer.forget_begun(now));

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 
 use base::{Budget, Duration, Instant, NodeId};
 use bytes::Bytes;
-use wire::{FrameError, Kind, Lane, Repr};
+use wire::{FrameError, Kind, Lane, Repr, ServiceId};
 
 use super::assembly::{Incoming, Part};
 use super::lane::{LaneState, Outgoing, Turn};
@@ -22,11 +22,16 @@ const BEGUN_SILENT_MAX: Duration = Duration::from_secs(1);
 
 /// Identifies one start of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Life {
+pub struct Life {
     /// Number of starts of the node.
-    pub(super) epoch: u32,
+    pub epoch: u32,
     /// The random number of this start.
-    pub(super) nonce: u32,
+    pub nonce: u32,
+}
+
+/// Whether the frame is a datagram of the admission service.
+pub(super) fn is_about_admission(repr: &Repr) -> bool {
+    matches!(repr.kind, Kind::Datagram { service: ServiceId::ADMISSION, .. })
 }
 
 /// Status of a link.
@@ -62,6 +67,10 @@ pub(super) struct Peer {
     stream: u32,
     /// The start and the stream of the peer that were seen last.
     identity: Option<(Life, u32)>,
+    /// If this is set, frames from other starts of the peer are refused.
+    expected: Option<Life>,
+    /// Whether only datagrams of the admission service pass.
+    is_muted: bool,
     /// Queued messages that are not retransmitted.
     datagrams: VecDeque<Outgoing>,
     urgent: LaneState,
@@ -79,6 +88,8 @@ impl Peer {
             own_life,
             stream,
             identity: None,
+            expected: None,
+            is_muted: false,
             datagrams: VecDeque::new(),
             urgent: LaneState::new(content_max),
             bulk: LaneState::new(content_max),
@@ -106,7 +117,33 @@ impl Peer {
         self.urgent.queued_bytes() + self.bulk.queued_bytes()
     }
 
+    /// Accepts this start of the peer from now on, and no other; `None` ends that.
+    pub(super) fn expect(&mut self, life: Option<Life>) {
+        self.expected = life;
+        // An earlier start may be expected by mistake, so the known one keeps its streams until that is heard.
+        if let (Some(life), Some((known, _))) = (life, self.identity)
+            && life.epoch > known.epoch
+        {
+            self.turn_to(life);
+        }
+    }
+
+    /// Continues with another start of the peer, which knows nothing of the outgoing stream.
+    fn turn_to(&mut self, life: Life) {
+        self.identity = Some((life, 0));
+        self.start_over();
+    }
+
+    /// Stops all traffic except datagrams of the admission service, or resumes it.
+    pub(super) fn set_muted(&mut self, is_muted: bool) {
+        self.is_muted = is_muted;
+        self.datagrams.retain(|message| !is_muted || message.service == ServiceId::ADMISSION);
+    }
+
     pub(super) fn send_datagram(&mut self, message: Outgoing) {
+        if self.is_muted && message.service != ServiceId::ADMISSION {
+            return;
+        }
         if self.datagrams.len() == DATAGRAMS_MAX {
             self.datagrams.pop_front();
             self.dropped += 1;
@@ -130,6 +167,9 @@ impl Peer {
         let is_for_twin = repr.peer_epoch == own.epoch && repr.peer_nonce != own.nonce;
         if repr.peer_epoch > own.epoch || is_for_twin {
             return Err(FrameError::Superseded);
+        }
+        if self.is_muted && !is_about_admission(repr) {
+            return Ok(());
         }
         if repr.peer_epoch != 0 && repr.peer_epoch < own.epoch {
             // The peer does not know yet that this node has restarted.
@@ -162,18 +202,27 @@ impl Peer {
         }
     }
 
-    /// Accepts the known start and stream, and later ones. If two machines have the same ID and number of
-    /// starts, only the one that was heard first is accepted.
+    /// Accepts the known start and stream, and later ones, unless a certain start is expected. If two
+    /// machines have the same ID and number of starts, only the one that was heard first is accepted.
     fn recognise(&mut self, repr: &Repr) -> Result<(), FrameError> {
         let life = Life { epoch: repr.epoch, nonce: repr.nonce };
+        let other = self.expected.or(self.identity.map(|(known, _)| known));
+        if let Some(other) = other.filter(|other| *other != life) {
+            if life.epoch == other.epoch {
+                self.twins += 1;
+                return Err(FrameError::Twin);
+            }
+            if self.expected.is_some() {
+                return Err(FrameError::Stale);
+            }
+        }
+        if self.expected.is_some() && self.identity.is_some_and(|(known, _)| known != life) {
+            self.turn_to(life);
+        }
         let Some((known, known_stream)) = self.identity else {
             self.identity = Some((life, repr.stream));
             return Ok(());
         };
-        if life.epoch == known.epoch && life.nonce != known.nonce {
-            self.twins += 1;
-            return Err(FrameError::Twin);
-        }
         let (heard, last) = ((life.epoch, repr.stream), (known.epoch, known_stream));
         if heard < last {
             return Err(FrameError::Stale);
@@ -209,12 +258,12 @@ impl Peer {
     }
 
     pub(super) fn has_frame(&self, now: Instant) -> bool {
-        self.has_urgent_frame(now) || self.bulk.has_frame(now)
+        self.has_urgent_frame(now) || (self.bulk.has_frame(now) && !self.is_muted)
     }
 
     /// Whether [`Peer::next_frame`] would return a frame that is not bulk traffic.
     pub(super) fn has_urgent_frame(&self, now: Instant) -> bool {
-        !self.datagrams.is_empty() || self.urgent.has_frame(now)
+        !self.datagrams.is_empty() || (self.urgent.has_frame(now) && !self.is_muted)
     }
 
     /// The next frame, as header and content; urgent frames come first.
@@ -284,7 +333,8 @@ impl Peer {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        Instant::earliest([self.urgent.poll_timeout(), self.bulk.poll_timeout()])
+        let due = Instant::earliest([self.urgent.poll_timeout(), self.bulk.poll_timeout()]);
+        due.filter(|_| !self.is_muted)
     }
 
     pub(super) fn status(&self, now: Instant) -> PeerStatus {

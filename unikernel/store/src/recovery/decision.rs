@@ -9,6 +9,7 @@ use super::{Outcome, Phase, Recovery};
 use crate::error::{Damage, Failure, Where};
 use crate::header::HEADER_BYTES;
 use crate::layout::{Config, header_offset};
+use crate::notes::Notes;
 use crate::scan::Scan;
 use crate::snapshot::{Installed, SnapshotWriter};
 use crate::steps::Steps;
@@ -143,7 +144,8 @@ impl Recovery {
         self.mark.sequence += 1;
         self.mark.epoch += 1;
         let mut transfers = core::mem::take(&mut self.mended);
-        transfers.extend(self.mark.write(self.layout()));
+        let notes = Some(&self.recovered.notes[..]).filter(|notes| !notes.is_empty());
+        transfers.extend(self.mark.write(self.layout(), notes));
         let mut steps = Steps::default();
         steps.push(transfers);
         if self.recovered.is_fresh {
@@ -160,7 +162,8 @@ impl Recovery {
         recovered.first_index = self.mark.first;
         recovered.front_term = self.mark.front_term;
         recovered.last_index = self.mark.durable_last;
-        let writer = Writer::new(self.layout(), self.mark, self.scan.ends());
+        let notes = Notes::recovered(recovered.notes.clone());
+        let writer = Writer::new(self.layout(), self.mark, notes, self.scan.ends());
         let (installed, older) = (self.installed.take(), self.older.take());
         let snapshots = SnapshotWriter::new(self.layout(), installed, older);
         let volume = self.volume.clone();

@@ -10,6 +10,7 @@ use super::{Phase, Recovery};
 use crate::error::Failure;
 use crate::hard_state::Mark;
 use crate::layout::{Config, HEADERS_START, Layout};
+use crate::notes;
 use crate::snapshot::{Heads, erase};
 use crate::superblock::{Superblock, foreign_version, sector_of};
 use crate::table::{Kind, TABLE_SECTORS, Table};
@@ -78,6 +79,7 @@ impl Recovery {
     fn read_marks(&mut self, bytes: &[u8], config: &Config) -> Result<(), Failure> {
         let layout = self.layout();
         self.mark = Mark::newest(bytes).ok_or(Failure::HardStateLost)?;
+        self.recovered.notes = notes::newest(bytes);
         self.vouched_batch = self.mark.durable_batch;
         let has_slots = self.mark.durable_last <= layout.last_with_slot(self.mark.first);
         let is_sector = self.mark.body_end.is_multiple_of(SECTOR_BYTES as u64);

@@ -111,6 +111,7 @@ impl Recovery {
             recovered: Recovered {
                 epoch: 0,
                 hard_state: Default::default(),
+                notes: Vec::new(),
                 first_index: LogIndex(1),
                 front_term: Default::default(),
                 last_index: LogIndex(0),

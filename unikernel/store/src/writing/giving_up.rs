@@ -93,7 +93,7 @@ impl Writer {
             is_marked: true,
         };
         self.counts.batches += 1;
-        let transfers = self.mark.write(self.layout).into();
+        let transfers = self.mark.write(self.layout, self.notes.take_due()).into();
         self.activity = Activity::Writing { batch, transfers };
     }
 }

@@ -16,6 +16,7 @@ use crate::finding::{Finding, Name, Span};
 use crate::hard_state::{HardState, Mark};
 use crate::header::Header;
 use crate::layout::Layout;
+use crate::notes::Notes;
 use crate::output::{Record, Status};
 use crate::reading::header_damage;
 use crate::scan::Ends;
@@ -76,6 +77,7 @@ pub(crate) struct Writer {
     layout: Layout,
     /// The last written marker: hard state, number of starts, and what was durable before.
     mark: Mark,
+    notes: Notes,
     /// The end of the log on the disk.
     durable: End,
     /// Used space, including the batch that is being written.
@@ -108,7 +110,7 @@ struct Counts {
 
 impl Writer {
     /// Creates the writer of a log with these ends.
-    pub(crate) fn new(layout: Layout, mark: Mark, ends: Ends) -> Writer {
+    pub(crate) fn new(layout: Layout, mark: Mark, notes: Notes, ends: Ends) -> Writer {
         let usage = Usage::new(layout, &mark, ends.first);
         let anchor = Anchor {
             checksum: mark.last_checksum,
@@ -118,6 +120,7 @@ impl Writer {
         Writer {
             layout,
             mark,
+            notes,
             durable: End { last: mark.durable_last, anchor },
             usage,
             planned: usage,
@@ -218,6 +221,16 @@ impl Writer {
         Ok(())
     }
 
+    /// Replaces the notes. If nothing else is written until `due`, a marker is written for them.
+    pub(crate) fn keep_notes(&mut self, content: Vec<u8>, due: Instant) {
+        self.notes.replace(content);
+        self.marker_due = Instant::earliest([self.marker_due, Some(due)]);
+    }
+
+    pub(crate) fn are_notes_durable(&self) -> bool {
+        self.notes.are_durable()
+    }
+
     /// Does everything that is possible now. Nothing is removed or replaced during a read.
     pub(crate) fn pump(&mut self, io: &mut Io, is_read: bool) {
         if matches!(self.activity, Activity::Idle) {
@@ -298,7 +311,7 @@ impl Writer {
             (self.mark.front_checksum, self.mark.front_term) = (front.checksum, front.term);
             given_up = GivenUp::Before(front);
         }
-        let mut transfers = Vec::from(self.mark.write(self.layout));
+        let mut transfers = Vec::from(self.mark.write(self.layout, self.notes.take_due()));
         let from = records.first().map_or(self.durable.last.next(), |record| record.index);
         let mut end = self.durable;
         if let Some(last) = records.last() {
@@ -394,7 +407,12 @@ impl Writer {
             }
         }
         self.persisted.extend(batch.ticket);
-        self.marker_due = (!batch.is_marked).then(|| now + MARKER_DELAY);
+        self.notes.note_durable();
+        self.marker_due = match self.notes.are_unwritten() {
+            // Without a deadline, theirs has passed during this batch.
+            true => self.marker_due.or(Some(now)),
+            false => (!batch.is_marked).then(|| now + MARKER_DELAY),
+        };
     }
 
     pub(crate) fn take_persisted(&mut self) -> Option<u64> {

@@ -8,6 +8,7 @@ mod growth;
 mod headers;
 mod install;
 mod model;
+mod notes;
 mod ring;
 mod snapshot;
 mod streaming;

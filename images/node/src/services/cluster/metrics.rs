@@ -2,6 +2,7 @@
 
 use raft::{RaftState, Status};
 
+use crate::admission::Admission;
 use crate::metrics::Page;
 use crate::node::View;
 
@@ -10,6 +11,9 @@ pub(super) fn write(page: &mut Page, view: &View<'_>) {
     let status = raft.status(view.now);
     gauges(page, &status);
     counters(page, &status, view);
+    let help = "Starts of other nodes that were rejected because they had lost state.";
+    let rejections = view.admission.map_or(0, Admission::rejections);
+    page.counter("coterie_raft_peers_rejected_total", help, rejections);
 }
 
 fn gauges(page: &mut Page, status: &Status) {

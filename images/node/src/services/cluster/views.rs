@@ -1,5 +1,8 @@
 //! Reports about consensus and membership.
 
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
 use base::{Duration, Instant, NodeId};
 use net::addresses::cluster_ip;
 use net::links::Links;
@@ -9,6 +12,7 @@ use raft::{
 use shell::{Listing, Record, Value};
 use wire::FrameError;
 
+use crate::admission::{Admission, Permit};
 use crate::members::Members;
 use crate::node::View;
 
@@ -27,6 +31,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("membership", members.standing(raft).name())
         .with("health", health.state.name())
         .with("health_reason", health.reason.map(Value::text))
+        .with("admission", view.admission.and_then(admission))
         .with("joining", members.trouble(raft).map(Value::text))
         .with("leader", status.leader.map(NodeId::get))
         .with("term", status.term.0)
@@ -40,6 +45,17 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("same_number", same_number(links, now))
         .with("snapshot", snapshots.activity().map(Value::text))
         .with("peers", Value::Listing(peers))
+}
+
+/// Why this start does not take part in consensus; null if it does.
+fn admission(admission: &Admission) -> Option<Value> {
+    if let Some(verdict) = admission.verdict() {
+        return Some(Value::text(verdict));
+    }
+    let silent: Vec<String> = admission.silent().map(|id| id.to_string()).collect();
+    (admission.permit() == Permit::Pending).then(|| {
+        Value::text(format_args!("waiting for these members to check its disk: {}", silent.join(", ")))
+    })
 }
 
 /// A description of damage to the log on this node; null if there is none.

@@ -204,7 +204,7 @@ impl LedgerService {
         if self.lacks_room() {
             return self.refuse_waiting();
         }
-        let Some(replica) = &mut self.replica else { return false };
+        let Some(replica) = self.replica.as_mut().filter(|_| !self.is_held) else { return false };
         let Some(request) = replica.gateway.poll_request(&replica.key, &self.keyring) else {
             return false;
         };

@@ -99,6 +99,7 @@ fn start(start: Start<'_>) -> Started {
     let disk = (region, blocks, settings.may_format);
     let service = LedgerService::new((settings.id, settings.cluster), identity, disk, seed);
     let mut service = Box::new(service.map_err(Stop::Settings)?);
+    service.is_held = true;
     service.observation.0 = Some(probe.clone());
     Ok(Some(service))
 }

@@ -47,6 +47,9 @@ impl LedgerService {
         let [Some(signed), Some(entries)] = [&self.signed.found, &self.entries.found] else {
             return;
         };
+        if self.reason.is_some() {
+            return;
+        }
         let is_fresh = signed.is_fresh && entries.is_fresh;
         self.loading = Some(Loading {
             is_at_entries: false,

@@ -52,6 +52,7 @@ use crypto::{Digest, Keyring, SigningKey};
 use ledger::{Author, Gateway, Ledger};
 use pool::Pool;
 
+use crate::admission::Permit;
 use crate::journal::Level;
 use crate::metrics::Page;
 use crate::service::{Effect, Request, RequestId, Response, Service};
@@ -104,6 +105,8 @@ pub(crate) struct LedgerService {
     replica: Option<Participant>,
     /// Why the ledger is disabled on this node.
     reason: Option<String>,
+    /// Whether the node waits for admission. A ledger of one would not need the others to sign something.
+    is_held: bool,
     messages_refused: u64,
     inbox: Inbox,
     remote_entries: RemoteEntries,
@@ -223,6 +226,7 @@ impl LedgerService {
             loading: None,
             replica: None,
             reason: None,
+            is_held: false,
             messages_refused: 0,
             inbox: Inbox::default(),
             remote_entries: RemoteEntries::default(),
@@ -294,6 +298,7 @@ impl LedgerService {
                 self.outputs.push_back(Effect::Disk(self.signed.outward(request)));
             }
             store::Output::Recovered(found) => {
+                self.outputs.push_back(Effect::Signed(Some(found.last_index.0)));
                 self.signed.note_found(found);
                 self.load(now);
             }
@@ -343,6 +348,7 @@ impl LedgerService {
 
     fn note_signed_durable(&mut self, ticket: u64, now: Instant) {
         self.signed.note_durable(ticket);
+        self.outputs.push_back(Effect::Signed(Some(self.signed.store.status().durable_last.0)));
         let Some(replica) = &mut self.replica else { return };
         while let Some((_, ticket)) = replica.tickets.pop_front_if(|(at, _)| *at <= ticket) {
             replica.bft.handle_persisted(ticket, now);
@@ -372,6 +378,7 @@ impl LedgerService {
         self.note(Level::Error, format!("{reason}: the ledger is disabled on this node"));
         (self.replica, self.loading, self.keys) = (None, None, None);
         self.reason = Some(reason);
+        self.outputs.push_back(Effect::Signed(None));
     }
 
     fn note(&mut self, level: Level, text: String) {
@@ -397,6 +404,13 @@ impl Service for LedgerService {
         #[cfg(feature = "adversary")]
         self.lying.hear(&content);
         self.inbox.push(from, content);
+    }
+
+    fn handle_permit(&mut self, permit: Permit) {
+        self.is_held = permit != Permit::Granted;
+        if permit == Permit::Denied {
+            self.stop("this node has lost state".into());
+        }
     }
 
     fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {

@@ -29,6 +29,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// A copy of what is durable.
+    pub(crate) fn copy(&self) -> Disk {
+        Disk { durable: self.durable.clone(), ..Disk::default() }
+    }
+
     pub(crate) fn crash(&mut self) {
         self.written.clear();
         self.requests.clear();
@@ -219,6 +224,7 @@ impl World {
                         panic!("it has no connections")
                     }
                     Effect::Describe(..) => {}
+                    Effect::Signed(_) => {}
                     Effect::Log(_, text) => self.notes.push(format!("{from}: {text}")),
                 }
             }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use base::ClusterId;
 
 use super::path;
+use crate::cluster::starts::Age;
 use crate::cluster::state::Description;
 use crate::script;
 
@@ -32,6 +33,13 @@ pub enum Problem {
         /// Where the disk of this node is, if it is in the place of another one.
         own: Option<PathBuf>,
     },
+    /// It is an earlier state of the node's disk.
+    OldCopy {
+        /// How far it has come.
+        found: Age,
+        /// How far the node had come.
+        last: Age,
+    },
     /// It cannot be opened for writing, with this error.
     ReadOnly(String),
     /// It cannot be read, with this error.
@@ -46,6 +54,7 @@ impl Problem {
             | Problem::Empty
             | Problem::Truncated(_)
             | Problem::OtherData
+            | Problem::OldCopy { .. }
             | Problem::Foreign(_) => true,
             Problem::Swapped { own, .. } => own.is_none(),
             Problem::Unmounted
@@ -75,6 +84,11 @@ impl Problem {
             Problem::OtherData => "is overwritten with other data".into(),
             Problem::Foreign(cluster) => format!("belongs to another cluster, {cluster}"),
             Problem::Swapped { owner, .. } => format!("belongs to node {owner}"),
+            Problem::OldCopy { found, last } if found.starts < last.starts => format!(
+                "is an old copy: it is of start {}, but the node has started {} times",
+                found.starts, last.starts
+            ),
+            Problem::OldCopy { .. } => "is an old copy: the node has written more since".into(),
             Problem::ReadOnly(error) => format!("is read-only: {error}"),
             Problem::Unreadable(error) => format!("cannot be read: {error}"),
         };
@@ -106,6 +120,10 @@ impl Problem {
             Problem::Foreign(_) | Problem::Swapped { own: None, .. } => {
                 format!("Put the node's own disk back and run '{up}', or {replace}")
             }
+            Problem::OldCopy { .. } => format!(
+                "With it the node could make the cluster lose acknowledged writes. Put its latest disk back \
+                 and run '{up}', or {replace}"
+            ),
             Problem::ReadOnly(_) | Problem::Unreadable(_) => {
                 format!("Make it readable and writable, then run '{up}'")
             }

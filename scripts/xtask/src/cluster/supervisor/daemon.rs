@@ -190,10 +190,13 @@ impl Supervisor {
             self.unplugged.insert(node);
             self.attach(node);
             let (events, disk) = (self.sender.clone(), disks::path(&self.description, node));
+            let description = self.description.clone();
             thread::spawn(move || {
                 let on_reset = || drop(events.send(Event::Rebooted(node)));
                 let _ = monitor::follow(&socket, on_reset, || paused::may_resume(node, &disk));
-                events.send(Event::Ended(node))
+                // Clients learn of the end first.
+                let _ = events.send(Event::Ended(node));
+                crate::cluster::starts::record(&description, node);
             });
         }
     }

@@ -1,0 +1,132 @@
+//! Greetings: this start asks the others for admission, and checks theirs.
+
+use base::{Duration, Instant, NodeId};
+use net::links::Life;
+
+use super::{Admission, Greeting, Message, Output, Permit, Record, Stage, Verdict};
+
+/// Interval of greetings to nodes that have not answered. Once the permit is decided it doubles each time, …
+pub(super) const GREET_EVERY: Duration = Duration::from_millis(100);
+/// … up to this.
+const GREET_EVERY_MAX: Duration = Duration::from_secs(2);
+
+impl Admission {
+    /// A round of greetings to all that have not answered.
+    pub(super) fn greet(&mut self, has_heard: bool, now: Instant) {
+        let greeting = self.greeting(None);
+        self.greet_at = None;
+        for (id, _) in self.contacts.iter().filter(|(_, contact)| !contact.has_answered) {
+            self.outputs.push_back(Output::Send(*id, greeting.clone()));
+            self.greet_at = Some(now + self.greet_every);
+        }
+        if self.permit != Permit::Pending {
+            self.greet_every = self.greet_every.times(2).min(GREET_EVERY_MAX);
+        }
+        // A node that is alone cannot achieve anything, and would not give the others a chance when they come.
+        let first = (has_heard || self.patience == 0).then_some(self.patience);
+        self.rounds_left = self.rounds_left.map(|left| left.saturating_sub(1)).or(first);
+        self.decide(now);
+    }
+
+    /// Makes sure that the next round is soon.
+    pub(super) fn greet_soon(&mut self, now: Instant) {
+        if self.stage == Stage::Known {
+            self.greet_every = GREET_EVERY;
+            self.greet_at = Instant::earliest([self.greet_at, Some(now + GREET_EVERY)]);
+        }
+    }
+
+    /// A start of this peer that has not greeted this node is sending to it. It may not know this member yet.
+    pub(crate) fn handle_unexpected(&mut self, peer: NodeId, now: Instant) {
+        if let Some(contact) = self.contacts.get_mut(&peer) {
+            contact.has_answered = false;
+            self.greet_soon(now);
+        }
+    }
+
+    fn greeting(&self, answers: Option<Life>) -> Message {
+        let lacks = match self.notes.verdict {
+            Some(Verdict::Lost(_, record)) => Some(record),
+            Some(Verdict::Diverged(_)) | None => None,
+        };
+        Message::Greeting(Greeting { history: self.notes.history.clone(), answers, lacks })
+    }
+
+    /// Grants the permit if nobody is left to wait for.
+    fn decide(&mut self, now: Instant) {
+        let is_over = self.silent().next().is_none() || self.rounds_left == Some(0);
+        if self.permit == Permit::Pending && is_over {
+            self.permit = Permit::Granted;
+            self.outputs.push_back(Output::Permit(Permit::Granted));
+            self.note_progress(now);
+        }
+    }
+
+    pub(super) fn take_greeting(&mut self, from: NodeId, greeting: &Greeting, now: Instant) {
+        let Some(start) = greeting.history.latest() else { return };
+        let refutes = |record: &Record| !greeting.history.contains(*record);
+        let known = self.notes.records.get(&from).copied();
+        let objection = known.filter(refutes);
+        match (objection, greeting.lacks.filter(refutes)) {
+            (Some(record), None) => self.outputs.push_back(Output::Send(
+                from,
+                Message::Rejection { to: start.life, record },
+            )),
+            (Some(_), Some(_)) => self.note_rejected(from, start),
+            (None, Some(evidence)) => {
+                self.set_record(from, evidence, now);
+                self.note_rejected(from, start);
+            }
+            (None, None) => {
+                let record = Record::of_start(start);
+                self.set_record(from, known.map_or(record, |known| record.join(known)), now);
+            }
+        }
+        let is_settled = objection.is_none() || greeting.lacks.is_some();
+        match greeting.answers {
+            Some(life) if life == self.own.life => self.note_answer(from, now),
+            None if is_settled => self.answer(from, start),
+            Some(_) | None => {}
+        }
+    }
+
+    fn answer(&mut self, to: NodeId, start: Record) {
+        self.outputs.push_back(Output::Send(to, self.greeting(Some(start.life))));
+        // It has evidently just come, so there is no need to wait for the next round. This is done once
+        // for each start, or two nodes would take turns without a pause.
+        if let Some(contact) = self.contacts.get_mut(&to).filter(|contact| !contact.has_answered)
+            && contact.greeted_back.replace(start.life) != Some(start.life)
+        {
+            self.outputs.push_back(Output::Send(to, self.greeting(None)));
+        }
+    }
+
+    fn note_answer(&mut self, from: NodeId, now: Instant) {
+        let Some(contact) = self.contacts.get_mut(&from) else { return };
+        if !core::mem::replace(&mut contact.has_answered, true) {
+            // Machines that were started together come one after the other.
+            self.rounds_left = Some(self.patience);
+            self.decide(now);
+        }
+    }
+
+    /// A peer confirms that it is rejected. An objection alone proves nothing: the greeting may have been a
+    /// late one of an earlier start.
+    fn note_rejected(&mut self, peer: NodeId, start: Record) {
+        let Some(contact) = self.contacts.get_mut(&peer) else { return };
+        if contact.rejected.replace(start.life) != Some(start.life) {
+            self.rejections += 1;
+            self.outputs.push_back(Output::Error(alloc::format!(
+                "start {} of node {peer} is rejected: its disk is an old copy, or it is a second machine \
+                 with that number",
+                start.life.epoch
+            )));
+        }
+    }
+
+    pub(super) fn take_rejection(&mut self, from: NodeId, record: Record, now: Instant) {
+        if !self.notes.history.contains(record) {
+            self.condemn(Verdict::Lost(from, record), now);
+        }
+    }
+}

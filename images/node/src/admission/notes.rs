@@ -1,0 +1,111 @@
+//! What the admission service keeps on the disk, in the notes of the store.
+//!
+//! ```text
+//! version:1  is strict:1  history  verdict  number of records:1, then node:2 and record for each
+//! history    number of starts:1, then a record for each
+//! verdict    0; or 1, node:2 and record; or 2 and index:8
+//! record     starts:4  nonce:4  term:8  index:8  has voted:1  signed:8
+//! ```
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use base::codec::{DecodeError, Reader, Writer};
+use base::{LogIndex, NodeId, SortedMap, limits};
+
+use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
+
+const VERSION: u8 = 1;
+
+/// Maximum number of peers with a record: all members, and a few that are being removed.
+pub(super) const RECORDS_MAX: usize = limits::CLUSTER_NODES_MAX + 16;
+
+const _: () = assert!(
+    7 + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES) <= store::NOTES_MAX_BYTES
+);
+
+/// Why a disk must never take part again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// It lacks what this member has a record of.
+    Lost(NodeId, Record),
+    /// This entry of its log differs from a leader's.
+    Diverged(LogIndex),
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::Lost(witness, Record { life, raft, .. }) => write!(
+                f,
+                "this node has lost state, and will never vote again: node {witness} knows of its start {} \
+                 and term {}, but the disk is an older copy, or another machine has its number. Remove this \
+                 node from the cluster, and add a new one",
+                life.epoch, raft.term
+            ),
+            Verdict::Diverged(index) => write!(
+                f,
+                "entry {index} of the log differs from the leader's: a member has voted after its disk was \
+                 replaced by an old copy. This disk may have acknowledged writes that the others lack: keep \
+                 it, remove this node from the cluster, and add a new one"
+            ),
+        }
+    }
+}
+
+/// See the module documentation.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Notes {
+    /// Whether no member can return to the first release, which does not ask for admission.
+    pub is_strict: bool,
+    /// The starts of this disk.
+    pub history: History,
+    /// Set if this disk is rejected.
+    pub verdict: Option<Verdict>,
+    /// How far the peers have come.
+    pub records: SortedMap<NodeId, Record>,
+}
+
+impl Notes {
+    /// Encodes the notes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut writer = Writer::new(&mut bytes);
+        self.history.encode(writer.u8(VERSION).u8(self.is_strict.into()));
+        match self.verdict {
+            None => _ = writer.u8(0),
+            Some(Verdict::Lost(witness, record)) => record.encode(writer.u8(1).node_id(witness)),
+            Some(Verdict::Diverged(index)) => _ = writer.u8(2).log_index(index),
+        }
+        writer.u8(self.records.len() as u8);
+        self.records.iter().for_each(|(id, record)| record.encode(writer.node_id(*id)));
+        bytes
+    }
+
+    /// Decodes notes. No bytes are those of a new disk, or of the first release.
+    ///
+    /// # Errors
+    /// If they are of another version, or malformed.
+    pub fn decode(bytes: &[u8]) -> Result<Notes, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        match reader.u8() {
+            Err(DecodeError) => return Ok(Notes::default()),
+            Ok(VERSION) => {}
+            Ok(_) => return Err(DecodeError),
+        }
+        let (is_strict, history) = (reader.bool()?, History::decode(&mut reader)?);
+        let verdict = match reader.u8()? {
+            0 => None,
+            1 => Some(Verdict::Lost(reader.node_id()?, Record::decode(&mut reader)?)),
+            2 => Some(Verdict::Diverged(reader.log_index()?)),
+            _ => return Err(DecodeError),
+        };
+        let mut records = SortedMap::new();
+        for _ in 0..reader.u8()? {
+            records.insert(reader.node_id()?, Record::decode(&mut reader)?);
+        }
+        reader.finish()?;
+        let notes = Notes { is_strict, history, verdict, records };
+        if notes.records.len() <= RECORDS_MAX { Ok(notes) } else { Err(DecodeError) }
+    }
+}

@@ -1,0 +1,90 @@
+//! How far each disk has come, recorded outside the disk, so that an old copy is refused even if no member
+//! that could tell is running.
+//!
+//! The record is renewed whenever a machine starts or ends. It is not in the node's folder, which is likely
+//! to be restored as a whole.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use block::SECTOR_BYTES;
+use serde::{Deserialize, Serialize};
+use store::anatomy::Anatomy;
+
+use super::disks;
+use super::state::Description;
+
+/// See [`store::anatomy::Age`]; an older copy compares as less.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Age {
+    /// Number of starts.
+    pub starts: u64,
+    /// Grows with every write to the log.
+    pub writes: u64,
+}
+
+/// Within the cluster's folder. Each node has a file of its own, which the supervisor writes as well.
+fn file(node: u16) -> PathBuf {
+    PathBuf::from(format!("starts-{node}.json"))
+}
+
+/// Records the age of a node's disk, whose machine may be running. Failures are ignored: the members check
+/// each start as well, and nothing else depends on the record.
+pub fn record(description: &Description, node: u16) {
+    if matches!(disks::problem(description, node), Ok(None)) {
+        let _ = record_in(&file(node), &disks::path(description, node));
+    }
+}
+
+fn record_in(file: &Path, disk: &Path) -> anyhow::Result<()> {
+    let disk = File::open(disk)?;
+    let Some(age) = age_of(&disk).filter(|age| Some(*age) > load(file)) else { return Ok(()) };
+    // The record must not be ahead of the disk after a power failure of the host.
+    disk.sync_data()?;
+    let new = file.with_extension(format!("{}.new", std::process::id()));
+    fs::write(&new, serde_json::to_vec(&age)?)?;
+    Ok(fs::rename(new, file)?)
+}
+
+/// The age of a node's disk and the recorded one, if the disk is older.
+pub fn setback(description: &Description, node: u16) -> Option<(Age, Age)> {
+    setback_by(&file(node), &disks::path(description, node))
+}
+
+fn setback_by(file: &Path, disk: &Path) -> Option<(Age, Age)> {
+    // In this order, because the disk may be in use.
+    let recorded = load(file)?;
+    let found = age_of(&File::open(disk).ok()?)?;
+    (found < recorded).then_some((found, recorded))
+}
+
+/// Why the node on a disk has found that it must not vote again, if it has.
+pub fn verdict(description: &Description, node: u16) -> Option<node::admission::Verdict> {
+    let (_, notes) = read(&File::open(disks::path(description, node)).ok()?)?;
+    node::admission::Notes::decode(&notes).ok()?.verdict
+}
+
+/// Removes the record of a removed node.
+pub fn forget(node: u16) {
+    let _ = fs::remove_file(file(node));
+}
+
+fn load(file: &Path) -> Option<Age> {
+    serde_json::from_slice(&fs::read(file).ok()?).ok()
+}
+
+fn age_of(disk: &File) -> Option<Age> {
+    read(disk).map(|(store::anatomy::Age { starts, writes }, _)| Age { starts, writes })
+}
+
+/// `None` if the disk has no readable hard state, which its node explains.
+fn read(disk: &File) -> Option<(store::anatomy::Age, Vec<u8>)> {
+    let sector = |number: u64| {
+        let mut bytes = [0; SECTOR_BYTES];
+        // What cannot be read fails its checksum.
+        let _ = disk.read_exact_at(&mut bytes, number.saturating_mul(SECTOR_BYTES as u64));
+        bytes
+    };
+    Anatomy::new(disk.metadata().ok()?.len() / SECTOR_BYTES as u64).ok()?.age(&sector)
+}

@@ -1,0 +1,47 @@
+//! The profile with operators, who restore old copies of disks and backups, replace members, and get clocks wrong.
+
+use base::{Duration, Prng};
+
+use super::{Act, Moment, Plan, Reaction, Trouble, Who};
+
+/// One run in this many has the profile.
+const OPERATORS_EVERY: u64 = 25;
+/// One of them in this many has the ledger, whose signatures take long to simulate.
+const LEDGER_EVERY: u64 = 5;
+
+/// Whether this seed draws the profile. It has random numbers of its own, so other seeds keep their plans.
+pub(super) fn is_drawn(seed: u64) -> bool {
+    Prng::new(seed.rotate_left(32)).fork().chance(1, OPERATORS_EVERY)
+}
+
+/// Adapts a moderate plan.
+pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
+    plan.has_ledger = prng.chance(1, LEDGER_EVERY);
+    // A ledger of four survives the loss of a founder.
+    plan.nodes = if plan.has_ledger { 4 } else { [3, 3, 3, 4, 5][prng.below(5) as usize] };
+    plan.trouble = Duration::from_millis(prng.between(4_000, 8_000));
+    plan.pause = Duration::from_millis(prng.between(60, 200));
+    plan.think_max = Duration::from_millis(prng.between(10, 60));
+    plan.tuning.patience = node::admission::PATIENCE;
+    plan.troubles = vec![
+        (3, Trouble::CopyDisk(Who::Anyone)),
+        (1, Trouble::CopyDisk(Who::Leader)),
+        (4, Trouble::RollBack),
+        (1 + prng.below(2), Trouble::Replace(Who::Anyone)),
+        (prng.below(2), Trouble::Replace(Who::Leader)),
+        (1 + prng.below(2), Trouble::Power(Who::Anyone)),
+        (prng.below(2), Trouble::Blackout),
+        (1 + prng.below(2), Trouble::CutOff(Who::Anyone)),
+        (prng.below(2), Trouble::Split),
+        (prng.below(3), Trouble::Backup),
+        (1, Trouble::HandOver),
+        (5, Trouble::Restore),
+    ];
+    // Half of the faults would be those of clocks otherwise.
+    plan.troubles.iter_mut().for_each(|(weight, _)| *weight *= 2);
+    plan.add_clock_faults();
+    if prng.chance(1, 2) {
+        let delay_max = Duration::from_millis(1);
+        plan.reactions.push(Reaction { moment: Moment::Voted, chance_per_mille: 100, delay_max, act: Act::Crash });
+    }
+}
