@@ -64,6 +64,9 @@ impl Health {
 
     /// Of a node whose machine is off.
     fn of_stopped(description: &Description, node: u16) -> Health {
+        if let Some(verdict) = super::starts::verdict(description, node) {
+            return Health::new("rejected", verdict.to_string());
+        }
         match disks::problem(description, node) {
             Ok(Some(problem)) => Health::new("cannot_start", problem.explain(description, node)),
             Err(error) => Health::new("cannot_start", format!("{error:#}")),

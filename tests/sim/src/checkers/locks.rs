@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant, LogIndex};
 
 /// Timestamps are whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -40,8 +40,8 @@ struct Lock {
     asked: Reading,
     /// When a node first had it.
     taken: Option<Reading>,
-    /// The nodes that have had it, with the number of their start.
-    holders: Vec<(NodeId, u64)>,
+    /// The entry that this node had applied. Whoever has applied as much must have the lock until it expires.
+    index: LogIndex,
 }
 
 /// The locks that have not expired yet.
@@ -59,20 +59,19 @@ impl Locks {
 
     /// A client asks for a lock.
     pub fn note_asked(&mut self, key: String, ttl: Duration, is_dated: bool, asked: Reading) {
-        self.locks.insert(key, Lock { ttl, is_dated, asked, taken: None, holders: Vec::new() });
+        self.locks.insert(key, Lock { ttl, is_dated, asked, taken: None, index: LogIndex(0) });
     }
 
-    /// Looks at the keys of a node in one of its starts. Returns the number of locks that have expired.
+    /// Looks at the keys of a node that has applied this entry. Returns the number of locks that have expired.
     ///
     /// # Panics
     /// If one has expired early.
-    pub fn look(&mut self, node: (NodeId, u64), has: impl Fn(&str) -> bool, at: Reading) -> u64 {
+    pub fn look(&mut self, applied: LogIndex, has: impl Fn(&str) -> bool, at: Reading) -> u64 {
         let (before, drift_ppm) = (self.locks.len(), self.drift_ppm);
         self.locks.retain(|key, lock| {
-            let (has_it, had_it) = (has(key), lock.holders.contains(&node));
-            if has_it && !had_it {
-                lock.holders.push(node);
-                lock.taken.get_or_insert(at);
+            let (has_it, had_it) = (has(key), lock.taken.is_some() && applied >= lock.index);
+            if has_it && lock.taken.is_none() {
+                (lock.taken, lock.index) = (Some(at), applied);
             } else if had_it && !has_it {
                 let (lived, ttl) = (lock.age_max(at, drift_ppm), lock.ttl);
                 assert!(lived >= ttl, "locks: {key} of {ttl} expires early, after {lived} at most");
@@ -98,7 +97,7 @@ impl Locks {
 
     /// A new cluster continues from a backup, which may lack some locks. The others must still not be early.
     pub fn note_restored(&mut self) {
-        self.locks.values_mut().for_each(|lock| (lock.taken, lock.holders) = (None, Vec::new()));
+        self.locks.values_mut().for_each(|lock| lock.taken = None);
     }
 
     /// Whether a lock with a time to live is held.
@@ -128,7 +127,6 @@ fn scaled(span: Duration, ppm: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::node;
     use crate::swarm::caught;
 
     fn at(millis: u64) -> Reading {
@@ -139,17 +137,17 @@ mod tests {
     fn taken() -> Locks {
         let mut locks = Locks::new(0);
         locks.note_asked("lock".into(), Duration::from_secs(1), false, at(0));
-        assert_eq!(locks.look((node(1), 1), |_| true, at(0)), 0);
+        assert_eq!(locks.look(LogIndex(7), |_| true, at(0)), 0);
         locks
     }
 
     #[test]
     fn a_lock_must_last_for_its_time_however_long_the_machines_slept() {
-        let expires = |at| caught(|| taken().look((node(1), 1), |_| false, at));
+        let expires = |at| caught(|| taken().look(LogIndex(7), |_| false, at));
         assert_eq!(expires(at(999)), Ok(1));
         assert!(expires(at(998)).is_err());
         assert!(expires(Reading { slept: Duration::from_secs(25), ..at(500) }).is_err());
-        assert_eq!(taken().look((node(1), 2), |_| false, at(5)), 0, "it has not replayed its log");
+        assert_eq!(taken().look(LogIndex(6), |_| false, at(5)), 0, "it has not replayed its log");
     }
 
     #[test]

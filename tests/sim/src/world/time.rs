@@ -184,10 +184,10 @@ impl World {
     /// Checks which locks a node has.
     pub(super) fn look_at_locks(&mut self, id: NodeId) {
         let (at, machine) = (self.reading(), &self.machines[usize::from(id.get()) - 1]);
-        let data = machine.node.as_ref().and_then(Node::kv).map(kv::KvService::machine);
-        if let Some(data) = data.filter(|data| !data.is_restoring()) {
-            let has = |key: &str| data.value_length(key.as_bytes()).is_some();
-            let expired = self.time.locks.look((id, machine.life), has, at);
+        let kv = machine.node.as_ref().and_then(Node::kv);
+        if let Some(kv) = kv.filter(|kv| !kv.machine().is_restoring()) {
+            let has = |key: &str| kv.machine().value_length(key.as_bytes()).is_some();
+            let expired = self.time.locks.look(kv.applied(), has, at);
             self.counts.add(Kind::LocksExpired, expired);
         }
     }

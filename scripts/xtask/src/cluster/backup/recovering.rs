@@ -14,6 +14,7 @@ use super::collecting::{self, Gathering};
 use super::files::{self, DiskFile, Opened, Watched};
 use super::restoring::{self, Plan, Restored};
 use super::{copying, report};
+use crate::cluster::starts;
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::{self, Options};
 use crate::cluster::{build_image, change, disks, launch, places, status};
@@ -196,6 +197,11 @@ fn judge_log(old: &Description, node: u16, replayed: &Replayed) -> (Vec<String>,
     if last < end.index {
         let (next, end) = (last.next(), end.index);
         missing.push(format!("entries {next} to {end} of the log: the first of them is damaged"));
+    }
+    if starts::setback(old, node).is_some() || starts::verdict(old, node).is_some() {
+        missing.push(format!(
+            "writes that node {node} itself has acknowledged: its disk is an old copy, or was rejected"
+        ));
     }
     if old.nodes.len() > 1 {
         let written = disks::path(old, node).metadata().map(|it| it.mtime());
