@@ -132,19 +132,28 @@ mod tests {
             let (term, payload) = (Term(1), Payload::Command(content.into()));
             let entries = vec![LogEntry { index: LogIndex(1), term, payload }].into();
             let (prev_index, prev_term, commit) = Default::default();
-            raft.handle_message(leader, Message::Append { term, prev_index, prev_term, commit, entries }, now);
+            raft.handle_message(
+                leader,
+                Message::Append { term, prev_index, prev_term, commit, entries },
+                now,
+            );
             let (mut is_accepted, mut has_diverged) = (false, false);
             while let Some(output) = raft.poll_output() {
                 match output {
                     Output::Persist(persist) => raft.handle_persisted(persist.ticket, now),
-                    Output::Send { message: Message::AppendAccepted { .. }, .. } => is_accepted = true,
+                    Output::Send { message: Message::AppendAccepted { .. }, .. } => {
+                        is_accepted = true
+                    }
                     Output::Event(Event::Diverged { index: LogIndex(1) }) => has_diverged = true,
                     _ => {}
                 }
             }
             (is_accepted, has_diverged)
         };
-        assert_eq!(["one", "one", "two"].map(&mut append), [(true, false), (true, false), (false, true)]);
+        assert_eq!(
+            ["one", "one", "two"].map(&mut append),
+            [(true, false), (true, false), (false, true)]
+        );
     }
 
     #[test]

@@ -368,7 +368,9 @@ impl Replica {
                 self.go_on_installing(now);
             }
             store::Output::Read(id, records) => {
-                if !self.load_record(id, &records, now) && !self.take_compared(id, records.first(), now) {
+                if !self.load_record(id, &records, now)
+                    && !self.take_compared(id, records.first(), now)
+                {
                     self.take_records(id, records);
                 }
             }

@@ -379,7 +379,9 @@ impl Found {
             path: self.path,
             ring_size: self.ring_size.unwrap_or(limits::RING_SIZE),
             snapshot_entries: self.snapshot_entries.unwrap_or(limits::SNAPSHOT_ENTRIES),
-            patience: self.admission_ms.map_or(PATIENCE, |ms| base::Duration::from_millis(ms.into())),
+            patience: self
+                .admission_ms
+                .map_or(PATIENCE, |ms| base::Duration::from_millis(ms.into())),
             wall_ms: self.wall_ms.unwrap_or(0),
             region: self.region,
             zone: self.zone,

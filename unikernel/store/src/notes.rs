@@ -1,11 +1,11 @@
 //! Notes: a few kilobytes of the caller, which are replaced as a whole and cost no request of their own.
 //!
 //! They follow the hard state, in the rest of its 4 KiB, and are written together with it. After a change
-//! they are written with two markers in a row. So the slot that is not being written always has the last notes
-//! that were reported as durable, and a torn write loses only newer ones.
+//! they are written with two markers in a row. So the slot that is not being written always has the last
+//! notes that were reported as durable, and a torn write loses only newer ones.
 //!
 //! ```text
-//! 0 magic "NT" (u16)  2 length (u16)  4 sequence of the marker  12 content   then the checksum of all that (u32)
+//! 0 magic "NT" (u16)  2 length (u16)  4 sequence of the marker  12 content, then a checksum (u32)
 //! ```
 
 use alloc::vec::Vec;

@@ -22,7 +22,8 @@ impl Admission {
         if self.permit != Permit::Pending {
             self.greet_every = self.greet_every.times(2).min(GREET_EVERY_MAX);
         }
-        // A node that is alone cannot achieve anything, and would not give the others a chance when they come.
+        // A node that is alone cannot achieve anything, and would not give the others a chance when they
+        // come.
         let first = (has_heard || self.patience == 0).then_some(self.patience);
         self.rounds_left = self.rounds_left.map(|left| left.saturating_sub(1)).or(first);
         self.decide(now);
@@ -68,10 +69,9 @@ impl Admission {
         let known = self.notes.records.get(&from).copied();
         let objection = known.filter(refutes);
         match (objection, greeting.lacks.filter(refutes)) {
-            (Some(record), None) => self.outputs.push_back(Output::Send(
-                from,
-                Message::Rejection { to: start.life, record },
-            )),
+            (Some(record), None) => self
+                .outputs
+                .push_back(Output::Send(from, Message::Rejection { to: start.life, record })),
             (Some(_), Some(_)) => self.note_rejected(from, start),
             (None, Some(evidence)) => {
                 self.set_record(from, evidence, now);

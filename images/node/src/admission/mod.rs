@@ -223,8 +223,8 @@ impl Admission {
         }
     }
 
-    /// Handles deadlines. `promise` is what Raft has made durable; `has_heard` is whether any frame of another
-    /// node has arrived in this start.
+    /// Handles deadlines. `promise` is what Raft has made durable; `has_heard` is whether any frame of
+    /// another node has arrived in this start.
     pub(crate) fn handle_timeout(&mut self, promise: Promise, has_heard: bool, now: Instant) {
         if self.greet_at.is_some_and(|at| at <= now) {
             self.greet(has_heard, now);

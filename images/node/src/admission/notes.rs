@@ -21,7 +21,8 @@ const VERSION: u8 = 1;
 pub(super) const RECORDS_MAX: usize = limits::CLUSTER_NODES_MAX + 16;
 
 const _: () = assert!(
-    7 + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES) <= store::NOTES_MAX_BYTES
+    7 + (STARTS_MAX + 1) * RECORD_BYTES + RECORDS_MAX * (2 + RECORD_BYTES)
+        <= store::NOTES_MAX_BYTES
 );
 
 /// Why a disk must never take part again.

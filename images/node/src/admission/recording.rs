@@ -50,7 +50,8 @@ impl Admission {
             if let Some(contact) = self.contacts.get_mut(&peer) {
                 contact.told = None;
             }
-            self.outputs.extend(self.notes.is_strict.then_some(Output::Expect(peer, Some(record.life))));
+            self.outputs
+                .extend(self.notes.is_strict.then_some(Output::Expect(peer, Some(record.life))));
             self.keep_now(now);
         }
     }
@@ -82,7 +83,10 @@ impl Admission {
     fn next_to_tell(&self) -> Option<NodeId> {
         let is_behind = |id: &NodeId| {
             self.is_understood_by(*id)
-                && self.contacts.get(id).is_some_and(|it| it.has_answered && it.told != Some(self.own))
+                && self
+                    .contacts
+                    .get(id)
+                    .is_some_and(|it| it.has_answered && it.told != Some(self.own))
         };
         let mut behind = self.contacts.keys().copied().filter(is_behind);
         let next = behind.clone().find(|id| Some(*id) > self.last_told).or_else(|| behind.next());

@@ -21,7 +21,9 @@ impl Replica {
     pub(crate) fn handle_signed(&mut self, signed: Option<u64>, now: Instant) {
         match &mut self.member {
             Some(member) => member.admission.handle_signed(signed, now),
-            None if self.config.signed == Signed::Unknown => self.config.signed = Signed::Known(signed),
+            None if self.config.signed == Signed::Unknown => {
+                self.config.signed = Signed::Known(signed)
+            }
             None => {}
         }
     }

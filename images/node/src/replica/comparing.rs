@@ -73,7 +73,9 @@ impl Replica {
             self.compare_assumed(now);
             return true;
         };
-        let (Some(own), Some(other)) = (own, self.comparing.asked.remove(&peer)) else { return true };
+        let (Some(own), Some(other)) = (own, self.comparing.asked.remove(&peer)) else {
+            return true;
+        };
         if own.index != other.index {
             // It has asked about another entry meanwhile.
             self.compare_for(peer, other, now);

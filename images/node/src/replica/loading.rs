@@ -165,7 +165,8 @@ impl Replica {
         };
         let epoch = u32::try_from(recovered.epoch).unwrap_or(u32::MAX);
         let life = links::Life { epoch, nonce: self.config.nonce };
-        let mut admission = Admission::new(notes, life, promise_of(recovered), self.config.patience);
+        let mut admission =
+            Admission::new(notes, life, promise_of(recovered), self.config.patience);
         if let Signed::Known(signed) = self.config.signed {
             admission.handle_signed(signed, now);
         }
@@ -190,7 +191,8 @@ impl Replica {
                     Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
                         .with_founders(self.config.founders.clone());
                 let (linked, encoder, leader) = (None, Encoder::default(), None);
-                self.member = Some(Member { raft, links, members, admission, linked, encoder, leader });
+                self.member =
+                    Some(Member { raft, links, members, admission, linked, encoder, leader });
                 self.note_room();
                 let epoch = recovered.epoch;
                 self.outputs.push_back(ReplicaOutput::Ready { epoch });

@@ -84,7 +84,9 @@ impl Replica {
             raft::Output::ReadFailed { context } => {
                 self.outputs.push_back(ReplicaOutput::ReadFailed { context });
             }
-            raft::Output::Event(raft::Event::Diverged { index }) => self.note_divergence(index, now),
+            raft::Output::Event(raft::Event::Diverged { index }) => {
+                self.note_divergence(index, now)
+            }
             raft::Output::Event(event) => {
                 if let (raft::Event::Standing { .. }, Some(Member { leader: None, .. })) =
                     (event, &self.member)

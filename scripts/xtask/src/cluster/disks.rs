@@ -61,7 +61,8 @@ pub fn path(description: &Description, node: u16) -> PathBuf {
 /// # Errors
 /// If the recorded states cannot be read.
 pub fn problem(description: &Description, node: u16) -> anyhow::Result<Option<Problem>> {
-    let old_copy = || starts::setback(description, node).map(|(found, last)| Problem::OldCopy { found, last });
+    let old_copy =
+        || starts::setback(description, node).map(|(found, last)| Problem::OldCopy { found, last });
     Ok(problem_by(&load(Path::new(FILE))?, description, node).or_else(old_copy))
 }
 

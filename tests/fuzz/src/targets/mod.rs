@@ -141,7 +141,12 @@ pub(crate) const ALL: &[Target] = &[
         100_000,
         members::run,
     ),
-    target("admission", "greetings and notes: what is read is written back", 50_000, admission::run),
+    target(
+        "admission",
+        "greetings and notes: what is read is written back",
+        50_000,
+        admission::run,
+    ),
     target("member", "a member whose peers say anything: it stays sound", 10_000, member::run),
     target("traceparent", "tracing headers: what is passed on is valid", 50_000, traceparent::run),
     target("histogram", "another node's latencies: they can be merged", 10_000, histogram::run),

@@ -62,7 +62,8 @@ impl Locks {
         self.locks.insert(key, Lock { ttl, is_dated, asked, taken: None, index: LogIndex(0) });
     }
 
-    /// Looks at the keys of a node that has applied this entry. Returns the number of locks that have expired.
+    /// Looks at the keys of a node that has applied this entry. Returns the number of locks that have
+    /// expired.
     ///
     /// # Panics
     /// If one has expired early.

@@ -1,4 +1,4 @@
-//! The profile with operators, who restore old copies of disks and backups, replace members, and get clocks wrong.
+//! The profile with operators, who restore old disks and backups, replace members, and get clocks wrong.
 
 use base::{Duration, Prng};
 
@@ -42,6 +42,11 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.add_clock_faults();
     if prng.chance(1, 2) {
         let delay_max = Duration::from_millis(1);
-        plan.reactions.push(Reaction { moment: Moment::Voted, chance_per_mille: 100, delay_max, act: Act::Crash });
+        plan.reactions.push(Reaction {
+            moment: Moment::Voted,
+            chance_per_mille: 100,
+            delay_max,
+            act: Act::Crash,
+        });
     }
 }

@@ -221,7 +221,8 @@ impl World {
             self.counts += machine.take_counts();
         }
         self.counts.add(Kind::Elections, self.checkers.leaders().len() as u64);
-        self.queue.retain(|event| matches!(event, Event::Client { .. } | Event::Trouble | Event::Locks));
+        self.queue
+            .retain(|event| matches!(event, Event::Client { .. } | Event::Trouble | Event::Locks));
         self.operators = Default::default();
         self.removals_open.clear();
         self.gone.clear();

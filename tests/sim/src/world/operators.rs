@@ -226,7 +226,8 @@ impl World {
         for (id, epoch, promise) in promises {
             for witness in self.ids().filter(|witness| *witness != id) {
                 let record = self.record_of(id, witness);
-                let covers = |it: Record| u64::from(it.life.epoch) == epoch && it.raft.keeps(promise);
+                let covers =
+                    |it: Record| u64::from(it.life.epoch) == epoch && it.raft.keeps(promise);
                 assert!(
                     record.is_some_and(covers),
                     "lost state: node {witness} has {record:?} of node {id}, which has {promise:?}"

@@ -104,7 +104,9 @@ fn restore_secretly(cluster: &Cluster, old: &Path) -> anyhow::Result<()> {
 
 /// Waits until node 3 is rejected, and checks that every view says so.
 fn is_rejected(cluster: &Cluster) -> anyhow::Result<()> {
-    clock::wait("node 3 is rejected", ELECTION_WITHIN, || Ok(cluster.raft(3)?["membership"] == "rejected"))?;
+    clock::wait("node 3 is rejected", ELECTION_WITHIN, || {
+        Ok(cluster.raft(3)?["membership"] == "rejected")
+    })?;
     for page in ["/healthz", "/livez", "/readyz"] {
         let (status, text) = client::page(cluster.http_port(3), page)?;
         anyhow::ensure!(status == 503 && text.contains("reject"), "{page}: {status} {text}");

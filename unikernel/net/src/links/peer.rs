@@ -120,7 +120,8 @@ impl Peer {
     /// Accepts this start of the peer from now on, and no other; `None` ends that.
     pub(super) fn expect(&mut self, life: Option<Life>) {
         self.expected = life;
-        // An earlier start may be expected by mistake, so the known one keeps its streams until that is heard.
+        // An earlier start may be expected by mistake, so the known one keeps its streams until that is
+        // heard.
         if let (Some(life), Some((known, _))) = (life, self.identity)
             && life.epoch > known.epoch
         {

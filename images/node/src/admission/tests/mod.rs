@@ -206,7 +206,9 @@ fn a_log_with_another_entry_at_the_same_index_and_term_stops_its_node_for_good()
     for starts in 1..=2 {
         second.pass_ms(500);
         assert_eq!(second.stops.len(), starts);
-        let (id, Stop::Disk(reason)) = &second.stops[starts - 1] else { panic!("{:?}", second.stops) };
+        let (id, Stop::Disk(reason)) = &second.stops[starts - 1] else {
+            panic!("{:?}", second.stops)
+        };
         assert!(*id == victim && reason.contains("differs from the leader's"), "{reason}");
         second.start(victim);
     }

@@ -54,7 +54,10 @@ fn admission(admission: &Admission) -> Option<Value> {
     }
     let silent: Vec<String> = admission.silent().map(|id| id.to_string()).collect();
     (admission.permit() == Permit::Pending).then(|| {
-        Value::text(format_args!("waiting for these members to check its disk: {}", silent.join(", ")))
+        Value::text(format_args!(
+            "waiting for these members to check its disk: {}",
+            silent.join(", ")
+        ))
     })
 }
 

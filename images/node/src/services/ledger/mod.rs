@@ -67,9 +67,9 @@ use loading::Loading;
 use log::Log;
 pub use proof::entry_proof;
 pub use region::{Part, Region};
-pub use signing::encode as signed_record;
 use remote_entries::{EntryMessage, RemoteEntries};
 use signing::Signing;
+pub use signing::encode as signed_record;
 use verifying::Verification;
 
 /// Record kinds in the signature log.

@@ -247,9 +247,10 @@ impl MeshService {
                 self.mesh().registry().version()
             )),
             Renewal::Lapsed => return self.propose(id, command, Change::Command),
-            Renewal::Failed => {
-                Response::error(ErrorCode::Unknown, "no leader has answered: it may or may not be renewed")
-            }
+            Renewal::Failed => Response::error(
+                ErrorCode::Unknown,
+                "no leader has answered: it may or may not be renewed",
+            ),
         };
         self.effects.push_back(Effect::Respond(id, response));
     }
