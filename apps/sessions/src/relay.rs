@@ -25,6 +25,8 @@ pub(crate) enum Advice {
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
     origins: SortedQueue<NodeId, Origin>,
+    /// Whether writes that are already applied are proposed again, for tests.
+    pub passes_repeats: bool,
 }
 
 #[derive(Debug, Default)]
@@ -42,7 +44,7 @@ impl Relay {
         if id.epoch > origin.epoch {
             *origin = Origin { epoch: id.epoch, proposed: SortedQueue::default() };
         }
-        if id.epoch < origin.epoch || sessions.is_settled(id) {
+        if id.epoch < origin.epoch || (sessions.is_settled(id) && !self.passes_repeats) {
             return Advice::Ignore;
         }
         while origin.proposed.pop_below(request.low_water).is_some() {}

@@ -249,6 +249,12 @@ impl Node {
         self.kv_mutant = mutant;
     }
 
+    /// Lets tests put repeated writes into the log; see [`KvService::pass_repeats`]. Has no effect before the
+    /// disk has been read.
+    pub fn pass_repeats(&mut self) {
+        self.state.serving_mut().into_iter().for_each(KvService::pass_repeats);
+    }
+
     /// Lets tests inject allocation failures.
     pub fn faults(&self) -> &Faults {
         &self.faults

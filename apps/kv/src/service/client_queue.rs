@@ -21,6 +21,9 @@ pub(super) const NOT_EXECUTED: Reply =
 pub(super) const UNKNOWN_OUTCOME: Reply = Reply::error(
     "TIMEOUT no majority answered in time: the command may or may not have been executed",
 );
+/// The reply to a write that the cluster may or may not support.
+const REPLAYING: Reply =
+    Reply::error("CLUSTERDOWN this node is still applying its log: the command was not executed");
 /// The reply to a read.
 pub(super) const NOT_READ: Reply =
     Reply::error("CLUSTERDOWN no majority answered in time: nothing was read");
@@ -140,7 +143,9 @@ impl KvService {
     /// may free memory.
     pub(super) fn admit_write(&self, client: ClientId, write: &Write) -> State {
         if let Some(refusal) = self.machine.refusal_of(write) {
-            return State::Answered(refusal.into());
+            // The entry that enables it may be among those that a restart has yet to apply.
+            let is_replaying = self.machine.applied() < self.replayed;
+            return State::Answered(if is_replaying { REPLAYING } else { refusal }.into());
         }
         let alone = self.clients.get(&client).is_some_and(|client| client.slots.is_empty());
         if alone && self.machine.lacks_room_for(write) {

@@ -73,6 +73,11 @@ impl KvService {
         self.settle_down(now);
     }
 
+    /// See [`sessions::Coordinator::pass_repeats`].
+    pub fn pass_repeats(&mut self) {
+        self.coordinator.pass_repeats();
+    }
+
     /// This node's copy of the cluster's clock.
     pub fn clock(&self) -> &Clock {
         self.coordinator.clock()

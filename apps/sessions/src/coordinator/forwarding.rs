@@ -38,6 +38,12 @@ impl<S: Copy + Ord> Coordinator<S> {
         }
     }
 
+    /// For tests: lets repeated writes reach the log after a change of the leader, as the first release does.
+    /// The sessions must reject them there.
+    pub fn pass_repeats(&mut self) {
+        self.relay.passes_repeats = true;
+    }
+
     /// Lets a [`Timekeeper`](crate::Timekeeper) work on the clock. Returns true if writes have waited for
     /// that, and there may be outputs.
     pub fn steer_clock(

@@ -353,6 +353,10 @@ impl World {
             self.react(Moment::Voted, id);
         }
         if news.was_elected {
+            // Otherwise leaders filter out all repetitions, and the sessions are never tested.
+            if self.term(id).0.is_multiple_of(2) {
+                self.node_mut(id).into_iter().for_each(Node::pass_repeats);
+            }
             self.react(Moment::Elected, id);
         }
         if news.has_committed {
