@@ -5,7 +5,7 @@
 mod event;
 mod specification;
 
-use sim::plan::Profile;
+use sim::plan::{Plan, Profile};
 use sim::runner::{self, Options};
 
 use event::Event;
@@ -32,7 +32,9 @@ fn check(seed: u64, lines: &[String]) -> Totals {
 fn every_step_of_many_runs_is_one_that_the_specification_allows() {
     let mut totals = Totals::default();
     for seed in 0..60 {
-        totals += check(seed, &transitions(seed, None));
+        // The specification knows neither old copies of disks nor restored clusters.
+        let profile = (Plan::new(seed).profile == Profile::Operators).then_some(Profile::Members);
+        totals += check(seed, &transitions(seed, profile));
     }
     // Traces without events would conform, too.
     let Totals { lives, leaders, commits, votes, appends, snapshots } = totals;
