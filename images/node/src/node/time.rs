@@ -39,11 +39,16 @@ impl Node {
     /// cluster may have changed without this node.
     pub(super) fn note_time(&mut self, now: Instant) {
         self.probe.get().begin_turn(now);
-        self.count_time(now);
         let before = core::mem::replace(&mut self.called, now);
-        if now.since(before) <= JUMP_MIN {
-            return;
+        if now.since(before) > JUMP_MIN {
+            self.check_lateness(before, now);
         }
+        // Not earlier: services that are told of a gap have work, which looks like a missed deadline.
+        self.count_time(now);
+    }
+
+    #[cold]
+    fn check_lateness(&mut self, before: Instant, now: Instant) {
         let Some(wanted) = self.poll_timeout(before) else { return };
         let late = now.since(wanted.max(before));
         if late > JUMP_MIN && self.replica.handle_time_jump(now) {

@@ -111,7 +111,10 @@ pub fn without_majority(world: &mut World) -> anyhow::Result<Ending> {
     }
     writeln!(serial, "\u{1e}test raft remove {victim}")?;
     let refusal = format!("node {victim} is not removed");
+    serial.set_nonblocking(true)?;
     clock::wait("the shell refuses", ELECTION_WITHIN, || {
+        // The node's output waits while the socket is full.
+        let _ = std::io::copy(&mut serial, &mut std::io::sink());
         Ok(crate::machine::said(&cluster.folder(), leader)?.contains(&refusal))
     })?;
     drop(serial);

@@ -146,6 +146,14 @@ fn an_empty_disk_that_may_be_formatted_is_rejected_by_running_members() {
 }
 
 #[test]
+fn a_node_that_waits_for_the_others_does_not_take_that_for_a_pause() {
+    let mut group = Group::new();
+    [2, 3].into_iter().for_each(|id| group.kill(id));
+    group.pass_ms(5_000);
+    assert_eq!(group.nodes[&1].raft().unwrap().counters().time_jumps, 0);
+}
+
+#[test]
 fn followers_know_of_each_other() {
     let mut group = Group::new();
     let [leader, victim, _] = group.roles();
