@@ -32,8 +32,8 @@ fn check(seed: u64, lines: &[String]) -> Totals {
 fn every_step_of_many_runs_is_one_that_the_specification_allows() {
     let mut totals = Totals::default();
     for seed in 0..60 {
-        // The specification knows neither old copies of disks nor restored clusters.
-        let profile = (Plan::new(seed).profile == Profile::Operators).then_some(Profile::Members);
+        // The specification knows no old copies of disks, no restored clusters and no learners.
+        let profile = (Plan::new(seed).profile == Profile::Operators).then_some(Profile::PowerCuts);
         totals += check(seed, &transitions(seed, profile));
     }
     // Traces without events would conform, too.

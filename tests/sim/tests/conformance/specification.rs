@@ -163,7 +163,11 @@ impl Specification {
         // A request does not bind its sender: a candidate may crash before its own vote is on its disk, and
         // only counts that vote afterwards.
         let is_question = ["MsgVote", "MsgReadIndex"].contains(&message.kind.as_str());
-        if !is_about_other && !is_question {
+        // Nor does a sign of life: it confirms no round, and only tells a leader its own term.
+        let is_sign_of_life = message.kind == "MsgHeartbeatResp"
+            && message.index == 0
+            && self.leaders.get(&message.term) == Some(&message.to);
+        if !is_about_other && !is_question && !is_sign_of_life {
             known.revealed = known.revealed.max(message.term);
         }
         match message.kind.as_str() {
