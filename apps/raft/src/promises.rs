@@ -81,15 +81,11 @@ impl RaftNode {
         self.assumed
     }
 
-    /// An entry of the log, if it is in memory.
-    pub fn cached(&self, index: LogIndex) -> Option<&LogEntry> {
-        self.log.entry_in_memory(index)
-    }
-
     /// Whether one of the leader's entries differs from the one with the same index and term in memory, which
     /// is then reported.
     pub(crate) fn finds_divergence(&mut self, known: &[LogEntry]) -> bool {
-        let differs = |entry: &&LogEntry| self.cached(entry.index).is_some_and(|own| own != *entry);
+        let differs =
+            |entry: &&LogEntry| self.entry_in_memory(entry.index).is_some_and(|own| own != *entry);
         let Some(entry) = known.iter().find(differs) else { return false };
         self.note(Event::Diverged { index: entry.index });
         true

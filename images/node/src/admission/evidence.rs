@@ -44,7 +44,7 @@ impl Record {
     pub(super) fn encode(&self, writer: &mut Writer<'_>) {
         let Record { life, raft, signed } = *self;
         writer.u32(life.epoch).u32(life.nonce).term(raft.term).log_index(raft.index);
-        writer.u8(raft.has_voted.into()).u64(signed);
+        writer.bool(raft.has_voted).u64(signed);
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {

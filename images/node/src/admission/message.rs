@@ -69,9 +69,9 @@ impl Message {
         match self {
             Message::Greeting(Greeting { history, answers, lacks }) => {
                 history.encode(writer.u8(GREETING));
-                writer.u8(answers.is_some().into());
+                writer.bool(answers.is_some());
                 answers.iter().for_each(|life| _ = writer.u32(life.epoch).u32(life.nonce));
-                writer.u8(lacks.is_some().into());
+                writer.bool(lacks.is_some());
                 lacks.iter().for_each(|record| record.encode(&mut writer));
             }
             Message::Rejection { to, record } => {

@@ -72,7 +72,7 @@ impl Notes {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes);
-        self.history.encode(writer.u8(VERSION).u8(self.is_strict.into()));
+        self.history.encode(writer.u8(VERSION).bool(self.is_strict));
         match self.verdict {
             None => _ = writer.u8(0),
             Some(Verdict::Lost(witness, record)) => record.encode(writer.u8(1).node_id(witness)),

@@ -52,7 +52,7 @@ impl Replica {
     }
 
     fn read_to_compare(&mut self, id: u64, index: LogIndex, now: Instant) {
-        let cached = self.member.as_ref().and_then(|member| member.raft.cached(index));
+        let cached = self.member.as_ref().and_then(|member| member.raft.entry_in_memory(index));
         let cached = cached.cloned().map(record_of);
         if cached.is_some() || self.store.read(id, index, index, 1).is_err() {
             self.take_compared(id, cached.as_ref(), now);
