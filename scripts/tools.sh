@@ -2,7 +2,7 @@
 # Shared by the scripts that run a tool of scripts/xtask. They set COTERIE_ROOT.
 
 print_text() { # print_text TOOL TEXT: prints a help text of a tool without building it, and exits
-    exec cat "$COTERIE_ROOT/scripts/xtask/src/$1/$2.txt"
+    exec cat "$COTERIE_ROOT"/scripts/*/src/"$1/$2.txt"
 }
 
 # Cargo takes half a second to find out that nothing has changed. Comparing times takes some milliseconds.

@@ -1,16 +1,11 @@
 //! The tools behind `scripts/`: `cluster`, `audit`, `bench`, `tidy`.
 
-mod audit;
 mod bench;
-mod clock;
-mod cluster;
-mod image;
-mod interrupt;
-mod script;
 mod tidy;
-mod toml_file;
 
 use std::process::ExitCode;
+
+use launcher::{audit, cluster, script};
 
 const HELP: &str = "\
 The tools behind scripts/.

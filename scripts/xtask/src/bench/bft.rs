@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::figures::{Figures, Target, percentile};
 use super::machines;
-use crate::cluster::state::Description;
-use crate::cluster::{client, console, launch, machine};
-use crate::{clock, interrupt};
+use launcher::cluster::state::Description;
+use launcher::cluster::{client, console, launch, machine};
+use launcher::{clock, interrupt};
 
 /// The number of repetitions.
 struct Plan {

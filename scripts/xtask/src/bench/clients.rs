@@ -11,10 +11,10 @@ use super::figures::{Figures, Target, percentile};
 use super::machines::{self, boot, leader_port};
 use super::turns::Rates;
 use super::{load, meter};
-use crate::clock;
-use crate::cluster::state::{Clients, Description};
-use crate::cluster::up::Options;
-use crate::cluster::{launch, process};
+use launcher::clock;
+use launcher::cluster::state::{Clients, Description};
+use launcher::cluster::up::Options;
+use launcher::cluster::{launch, process};
 
 /// Bursts: the figure, the number of connections, and the target in milliseconds.
 const BURSTS: [(&str, usize, f64); 2] =

@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use super::figures::{Figures, Target, percentile};
 use super::{load, machines, meter};
-use crate::cluster::state::Description;
+use launcher::cluster::state::Description;
 
 const CONNECTIONS: usize = 64;
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::conditions;
 use super::figures::{Figures, Target};
-use crate::image;
+use launcher::image;
 
 /// The figures taken from the program's output.
 const FIGURES: [(&str, &str, Option<Target>); 22] = [

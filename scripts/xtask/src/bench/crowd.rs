@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use crate::{clock, interrupt};
+use launcher::{clock, interrupt};
 
 /// How long replies may take.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);

@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
 use super::http::Connection;
-use crate::{clock, interrupt};
+use launcher::{clock, interrupt};
 
 /// A run fails if requests are in progress and nothing arrives for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(15);

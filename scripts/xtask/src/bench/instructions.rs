@@ -7,9 +7,9 @@ use anyhow::Context;
 
 use super::figures::{Figures, Target};
 use super::{load, machines, tracing};
-use crate::cluster::client;
-use crate::cluster::state::{Description, Services};
-use crate::cluster::up::{AccelOption, Options};
+use launcher::cluster::client;
+use launcher::cluster::state::{Description, Services};
+use launcher::cluster::up::{AccelOption, Options};
 
 /// Connections, and commands in flight on each, so that the node is always busy.
 const CONNECTIONS: usize = 8;

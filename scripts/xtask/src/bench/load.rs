@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use redis::Connection;
 
-use crate::cluster::client;
-use crate::{clock, interrupt};
+use launcher::cluster::client;
+use launcher::{clock, interrupt};
 
 /// The timeout of a write.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,10 +7,10 @@ use anyhow::{Context, ensure};
 
 use super::figures::Figures;
 use super::{conditions, load};
-use crate::cluster::state::{Description, Folder};
-use crate::cluster::up::{Options, create};
-use crate::cluster::{client, launch, status};
-use crate::{clock, interrupt};
+use launcher::cluster::state::{Description, Folder};
+use launcher::cluster::up::{Options, create};
+use launcher::cluster::{client, launch, status};
+use launcher::{clock, interrupt};
 
 /// The name of the cluster, which is reserved for benchmarks.
 pub(super) const NAME: &str = "bench";

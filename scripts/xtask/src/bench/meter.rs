@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use nix::unistd::{Pid, SysconfVar, sysconf};
 
-use crate::cluster::process;
+use launcher::cluster::process;
 
 /// The resident memory of a process, in MiB.
 ///

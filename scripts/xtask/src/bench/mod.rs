@@ -36,8 +36,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use lexopt::prelude::*;
 
-use crate::image::{self, Image};
-use crate::script;
+use launcher::image::{self, Image};
+use launcher::script;
 
 /// scripts/bench prints the same files, so that its help needs no build.
 const HELP: &str = include_str!("help.txt");

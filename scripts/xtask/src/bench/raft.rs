@@ -2,9 +2,9 @@
 
 use super::figures::{Figures, Target, percentile};
 use super::{load, machines};
-use crate::cluster::launch;
-use crate::cluster::state::Description;
-use crate::interrupt;
+use launcher::cluster::launch;
+use launcher::cluster::state::Description;
+use launcher::interrupt;
 
 /// The number of repetitions.
 struct Plan {

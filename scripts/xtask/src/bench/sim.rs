@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::conditions;
 use super::figures::{Figures, Target};
-use crate::image;
+use launcher::image;
 
 const SEEDS: &str = "0..2000";
 const SEEDS_QUICK: &str = "0..100";

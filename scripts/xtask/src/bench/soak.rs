@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::conditions;
 use super::figures::{Figures, Target};
-use crate::image;
+use launcher::image;
 
 const FULL: u64 = 10_000_000;
 const QUICK: u64 = 1_000_000;

@@ -8,7 +8,7 @@ use redis::Connection;
 use super::figures::{Figures, Target};
 use super::turns::Rates;
 use super::{load, machines};
-use crate::cluster::up::Options;
+use launcher::cluster::up::Options;
 
 /// Connections, and commands in flight on each.
 const CONNECTIONS: usize = 8;

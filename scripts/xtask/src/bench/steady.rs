@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use redis::Connection;
 
 use super::figures::percentile;
-use crate::clock;
-use crate::cluster::client;
+use launcher::clock;
+use launcher::cluster::client;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two steady writes.

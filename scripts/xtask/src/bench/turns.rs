@@ -4,7 +4,7 @@
 use redis::Connection;
 
 use super::figures::percentile;
-use crate::{clock, interrupt};
+use launcher::{clock, interrupt};
 
 /// The commands per second of each cluster in each of its turns.
 pub(super) struct Rates(Vec<Vec<f64>>);

@@ -5,7 +5,7 @@ use super::Finding;
 use super::tree::{File, Tree};
 
 /// The parser of `scripts/cluster`, which must know what its help lists.
-const CLUSTER_SOURCES: &str = "scripts/xtask/src/cluster/";
+const CLUSTER_SOURCES: &str = "scripts/launcher/src/cluster/";
 /// Examples in here are not meant for users.
 const OWN_SOURCES: &str = "scripts/xtask/src/tidy/";
 
@@ -214,7 +214,7 @@ mod tests {
                         \x20 stop I, start I [-f]  one\n\n\
                         More about --packed.\n\";\n\
                         match c { \"up\" => 1, \"stop\" => 2, \"start\" => 3 }\n";
-    const SOURCE: &str = "scripts/xtask/src/cluster/command_line.rs";
+    const SOURCE: &str = "scripts/launcher/src/cluster/command_line.rs";
 
     fn check(document: &str, help: &str) -> Vec<String> {
         let files = [

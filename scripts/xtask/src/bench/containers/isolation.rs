@@ -9,7 +9,7 @@ use super::Setup;
 use super::rig::Rig;
 use crate::bench::figures::{Figures, Target};
 use crate::bench::{machines, steady};
-use crate::interrupt;
+use launcher::interrupt;
 
 const NODES: u16 = 3;
 /// Together they ask for the whole processor of their node.

@@ -11,7 +11,7 @@ use super::Setup;
 use super::rig::Rig;
 use crate::bench::figures::{Figures, Target};
 use crate::bench::machines::wait_until;
-use crate::clock;
+use launcher::clock;
 
 const REPLICAS: usize = 512;
 /// Each container is a service.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use super::figures::{Figures, Target};
 use super::wasm::builds::{Build, Variant};
 use super::{machines, wasm};
-use crate::{clock, image, interrupt};
+use launcher::{clock, image, interrupt};
 
 /// The size of the last image without containers.
 const IMAGE_BEFORE_BYTES: f64 = 2_967_568.0;

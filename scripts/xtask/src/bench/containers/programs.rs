@@ -10,7 +10,7 @@ use super::Setup;
 use super::rig::Rig;
 use crate::bench::figures::Figures;
 use crate::bench::machines::{POLL_EVERY, wait_until};
-use crate::clock;
+use launcher::clock;
 
 const INTEGER: &str = "zlib";
 /// With 64 and 32 bits.

@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use super::Setup;
 use crate::bench::{machines, wasm};
-use crate::cluster::client;
-use crate::cluster::state::Description;
-use crate::cluster::up::Options;
-use crate::image;
+use launcher::cluster::client;
+use launcher::cluster::state::Description;
+use launcher::cluster::up::Options;
+use launcher::image;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// A request to a machine that was killed must not hide an instance that is ready.

@@ -7,8 +7,8 @@ use super::rig::Rig;
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::generator::{Generator, Pace};
 use crate::bench::machines::{self, POLL_EVERY, wait_until};
-use crate::clock;
-use crate::cluster::launch;
+use launcher::clock;
+use launcher::cluster::launch;
 
 const CONNECTIONS: usize = 16;
 /// Containers that are started from a known image in each cluster.

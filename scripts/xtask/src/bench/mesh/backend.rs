@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
 use crate::bench::http::Connection;
-use crate::clock;
+use launcher::clock;
 
 const BODY_BYTES: usize = 1_024;
 /// The token of the listener. Connections are numbered from 1.

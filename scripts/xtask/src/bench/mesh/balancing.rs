@@ -12,8 +12,8 @@ use crate::bench::figures::Figures;
 use crate::bench::figures::Target::AtLeast;
 use crate::bench::generator::{Generator, Pace};
 use crate::bench::machines;
-use crate::clock;
-use crate::cluster::up::Options;
+use launcher::clock;
+use launcher::cluster::up::Options;
 
 const INSTANCES: u64 = 11;
 const RATE: f64 = 1_000.0;

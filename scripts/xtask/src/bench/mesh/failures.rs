@@ -12,8 +12,8 @@ use crate::bench::figures::Target::AtMost;
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::generator::{Generator, Pace};
 use crate::bench::machines;
-use crate::clock;
-use crate::cluster::state::Description;
+use launcher::clock;
+use launcher::cluster::state::Description;
 
 /// Requests per second and instance.
 const RATES: [u32; 4] = [1, 10, 100, 1_000];

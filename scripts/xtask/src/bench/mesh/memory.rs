@@ -12,8 +12,8 @@ use crate::bench::figures::Figures;
 use crate::bench::figures::Target::AtMost;
 use crate::bench::generator::Pace;
 use crate::bench::{machines, meter};
-use crate::cluster::up::Options;
-use crate::interrupt;
+use launcher::cluster::up::Options;
+use launcher::interrupt;
 
 const CONNECTIONS: usize = 1_000;
 const REQUESTS: usize = 2 * CONNECTIONS;

@@ -13,8 +13,8 @@ mod throughput;
 
 use super::figures::Figures;
 use super::machines;
-use crate::cluster::process;
-use crate::{clock, interrupt};
+use launcher::cluster::process;
+use launcher::{clock, interrupt};
 
 /// Measurements that can run alone.
 #[derive(Clone, Copy)]

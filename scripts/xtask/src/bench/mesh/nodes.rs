@@ -6,10 +6,10 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use crate::bench::machines;
-use crate::cluster::client;
-use crate::cluster::state::{Description, Folder};
-use crate::cluster::up::Options;
-use crate::{clock, interrupt};
+use launcher::cluster::client;
+use launcher::cluster::state::{Description, Folder};
+use launcher::cluster::up::Options;
+use launcher::{clock, interrupt};
 
 /// The longest time for a request.
 const TIMEOUT: Duration = Duration::from_secs(30);

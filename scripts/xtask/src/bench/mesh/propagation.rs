@@ -14,9 +14,9 @@ use super::nodes::Api;
 use crate::bench::figures::Target::AtMost;
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::machines::{self, wait_until};
-use crate::cluster::state::Services;
-use crate::cluster::up::Options;
-use crate::{clock, interrupt};
+use launcher::cluster::state::Services;
+use launcher::cluster::up::Options;
+use launcher::{clock, interrupt};
 
 /// The time for each watch to be set up before the change, and some for all of them.
 const SET_UP_EACH: Duration = Duration::from_millis(3);

@@ -12,11 +12,11 @@ use super::nodes::{self, Api};
 use crate::bench::figures::Figures;
 use crate::bench::generator::{Generator, Pace};
 use crate::bench::machines;
-use crate::cluster::process::{self, Role};
-use crate::cluster::state::Description;
-use crate::cluster::up::Options;
-use crate::cluster::{disks, launch, machine, network, supervisor};
-use crate::image;
+use launcher::cluster::process::{self, Role};
+use launcher::cluster::state::Description;
+use launcher::cluster::up::Options;
+use launcher::cluster::{disks, launch, machine, network, supervisor};
+use launcher::image;
 
 const SERVICE: &str = "orders";
 /// Linux without the protections that a node lacks too, and with the cheapest clock and page tables. A panic

@@ -11,7 +11,7 @@ use crate::bench::figures::Figures;
 use crate::bench::figures::Target::AtMost;
 use crate::bench::generator::{Generator, Pace, Tally};
 use crate::bench::machines;
-use crate::cluster::state::Description;
+use launcher::cluster::state::Description;
 
 const INSTANCES: u16 = 3;
 /// To each node.

@@ -13,8 +13,8 @@ use crate::bench::figures::Target::{AtLeast, AtMost};
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::generator::{Generator, Pace, Tally};
 use crate::bench::{instructions, meter};
-use crate::cluster::state::Description;
-use crate::cluster::up::{AccelOption, Options};
+use launcher::cluster::state::Description;
+use launcher::cluster::up::{AccelOption, Options};
 
 const CONNECTIONS: usize = 64;
 /// Plenty. A node has its default.

@@ -11,7 +11,7 @@ use super::{Setup, add_spread};
 use crate::bench::containers::rig::Rig;
 use crate::bench::figures::Figures;
 use crate::bench::machines::wait_until;
-use crate::clock;
+use launcher::clock;
 
 const DRAINED: u16 = 1;
 const NODE_MIB: u32 = 256;

@@ -13,9 +13,9 @@ use super::{NONE, Setup, add_spread, show_progress};
 use crate::bench::containers::rig::Rig;
 use crate::bench::figures::Figures;
 use crate::bench::machines::{self, wait_until};
-use crate::clock;
-use crate::cluster::launch;
-use crate::cluster::process::{self, Role};
+use launcher::clock;
+use launcher::cluster::launch;
+use launcher::cluster::process::{self, Role};
 
 const NAME: &str = "small";
 const SIZE: Size = Size { filled_kib: 256, memory_kib: 2 << 10, cpu_millis: 500 };

@@ -13,7 +13,7 @@ use super::{NONE, Setup, add_spread, show_progress};
 use crate::bench::containers::rig::Rig;
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::machines;
-use crate::clock;
+use launcher::clock;
 
 const NAME: &str = "large";
 const SIZE: Size = Size { filled_kib: 16 << 10, memory_kib: 20 << 10, cpu_millis: 500 };

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use super::figures::{Figures, Target, percentile};
 use super::{machines, wasm};
-use crate::{clock, image, interrupt};
+use launcher::{clock, image, interrupt};
 
 /// The target of what must not happen.
 const NONE: Option<Target> = Some(Target::AtMost(0.0));

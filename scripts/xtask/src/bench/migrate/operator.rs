@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::bench::containers::rig::Rig;
 use crate::bench::machines::wait_until;
-use crate::cluster::client;
+use launcher::cluster::client;
 
 pub(super) const NODES: [u16; 3] = [1, 2, 3];
 /// The share of its memory that a program rewrites each second.

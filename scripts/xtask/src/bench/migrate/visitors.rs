@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 
 use crate::bench::http::Connection;
-use crate::clock;
-use crate::cluster::state::Description;
+use launcher::clock;
+use launcher::cluster::state::Description;
 
 /// A request has failed after this time, which is longer than a failover.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -122,7 +122,7 @@ impl Crowd<'_> {
                 }
                 let Visitor { node, way, .. } = visitor;
                 ensure!(since.elapsed() < ANSWERED_WITHIN, "{way:?} at node {node}: {last:?}");
-                crate::interrupt::check()?;
+                launcher::interrupt::check()?;
                 std::thread::sleep(LOOK_EVERY);
             }
         }

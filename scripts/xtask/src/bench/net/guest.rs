@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use crate::image;
+use launcher::image;
 
 /// The packet generator for machines with several processors; `scripts/image --smp` builds it.
 pub(super) const SMP_IMAGE: &str = "coterie-pktgen-smp";

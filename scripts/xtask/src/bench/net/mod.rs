@@ -20,7 +20,7 @@ use serde_json::Value;
 use super::conditions;
 use super::figures::{Figures, Target, percentile};
 use super::meter::processor_time;
-use crate::{clock, interrupt};
+use launcher::{clock, interrupt};
 use rig::{Backend, Pace, Rig, mac};
 
 /// An unused address: the switch drops frames to it.

@@ -4,7 +4,7 @@
 use super::rig::{Backend, Pace, Rig, mac};
 use super::{Plan, number};
 use crate::bench::figures::{Figures, percentile};
-use crate::cluster::network::Bridge;
+use launcher::cluster::network::Bridge;
 
 /// The names of a backend's figures.
 type Names = [&'static str; 2];

@@ -11,8 +11,8 @@ use super::{FULL, NOBODY, Plan, QUICK, number, rate_into_switch, testpmd};
 use crate::bench::conditions;
 use crate::bench::figures::{Figures, Target, percentile};
 use crate::bench::meter::processor_time;
-use crate::cluster::network::Bridge;
-use crate::{clock, image, interrupt};
+use launcher::cluster::network::Bridge;
+use launcher::{clock, image, interrupt};
 
 /// How long machines need to set up their rings before testpmd forwards frames.
 const SETTLES: Duration = Duration::from_secs(2);

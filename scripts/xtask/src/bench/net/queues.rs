@@ -10,7 +10,7 @@ use super::{FULL, Plan, QUICK, median, number, sent_into_switch};
 use crate::bench::conditions;
 use crate::bench::figures::{Figures, Target};
 use crate::bench::meter::processor_time;
-use crate::{image, interrupt, script};
+use launcher::{image, interrupt, script};
 
 const PAIRS: usize = 2;
 /// The number of flows, which are distributed among the queue pairs.

@@ -15,9 +15,9 @@ use vswitch::control::Request;
 
 use super::guest::kernel;
 pub(super) use super::guest::{Backend, Guest, Pace, SMP_IMAGE, mac};
-use crate::cluster::network::Bridge;
-use crate::cluster::{console, process, qmp};
-use crate::{clock, image, interrupt};
+use launcher::cluster::network::Bridge;
+use launcher::cluster::{console, process, qmp};
+use launcher::{clock, image, interrupt};
 
 /// Timeouts of a boot and of a measurement.
 const BOOTS_WITHIN: Duration = Duration::from_secs(30);
@@ -260,7 +260,7 @@ impl Rig {
             let chardev = format!("socket,id=port,path={}", port.display());
             words.splice(0..0, ["-chardev".into(), chardev]);
         }
-        // Without vectors: see `scripts/xtask/src/cluster/machine.rs`.
+        // Without vectors: see `scripts/launcher/src/cluster/machine.rs`.
         let mut card =
             format!("virtio-net-pci,id=card,netdev=net,mac={},disable-legacy=on", mac(number));
         if let Guest::Ringed(size) = guest {

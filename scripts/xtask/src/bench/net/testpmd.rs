@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use super::rig::Rig;
-use crate::script;
+use launcher::script;
 
 /// DPDK without huge pages and physical devices.
 const DPDK: [&str; 7] = ["--no-huge", "-m", "512", "--no-pci", "--no-telemetry", "-l", "0,1"];

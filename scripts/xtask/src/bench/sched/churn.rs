@@ -12,7 +12,7 @@ use sched::state::Command;
 use super::super::figures::Figures;
 use super::data::{Data, node, profiles};
 use super::{gpus, mean, name};
-use crate::interrupt;
+use launcher::interrupt;
 
 const NODES: usize = 64;
 

@@ -76,7 +76,7 @@ pub(super) fn scale(figures: &mut Figures, data: &Data) -> anyhow::Result<()> {
     }
     let (began, mut slices) = (thread_time(), 0);
     while slices < rig.slices() {
-        crate::interrupt::check()?;
+        launcher::interrupt::check()?;
         slices = rig.slices();
         rig.run(Duration::from_millis(1_000));
     }

@@ -15,8 +15,8 @@ use nix::sys::time::TimeValLike;
 use super::figures::Figures;
 use super::figures::Target::AtMost;
 use super::{conditions, net};
-use crate::image::{self, Image};
-use crate::{clock, interrupt};
+use launcher::image::{self, Image};
+use launcher::{clock, interrupt};
 
 const PARTS: [&str; 6] = ["native", "guest", "packing", "gpus", "scale", "churn"];
 

@@ -6,9 +6,9 @@ use anyhow::Context;
 use redis::{Connection, RedisError};
 
 use crate::bench::machines;
-use crate::cluster::client;
-use crate::cluster::state::Description;
-use crate::{clock, interrupt};
+use launcher::cluster::client;
+use launcher::cluster::state::Description;
+use launcher::{clock, interrupt};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECTIONS: usize = 6;

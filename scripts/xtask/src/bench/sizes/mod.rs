@@ -12,9 +12,9 @@ use anyhow::Context;
 
 use super::figures::{Figures, Target};
 use super::machines;
-use crate::cluster::state::Description;
-use crate::cluster::up::Options;
-use crate::image;
+use launcher::cluster::state::Description;
+use launcher::cluster::up::Options;
+use launcher::image;
 
 /// A machine size and its target capacity.
 struct Size {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::boot;
 use crate::bench::figures::{Figures, Target};
 use crate::bench::machines;
-use crate::cluster::client;
+use launcher::cluster::client;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Commands sent before the first reply is read.

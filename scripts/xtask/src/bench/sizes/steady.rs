@@ -9,9 +9,9 @@ use super::{Size, boot};
 use crate::bench::figures::{Figures, Target};
 use crate::bench::machines;
 use crate::bench::steady::{self, during};
-use crate::cluster::state::Folder;
-use crate::cluster::{client, members};
-use crate::{clock, interrupt};
+use launcher::cluster::state::Folder;
+use launcher::cluster::{client, members};
+use launcher::{clock, interrupt};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const VALUE_BYTES: usize = 1024;

@@ -9,9 +9,9 @@ use redis::Connection;
 use super::boot;
 use crate::bench::figures::{Figures, Target};
 use crate::bench::machines;
-use crate::clock;
-use crate::cluster::state::Description;
-use crate::cluster::{client, launch};
+use launcher::clock;
+use launcher::cluster::state::Description;
+use launcher::cluster::{client, launch};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CLIENTS: usize = 4;

@@ -6,9 +6,9 @@ use trace::{Span, otlp};
 use crate::bench::figures::Target::AtMost;
 use crate::bench::figures::{Figures, percentile};
 use crate::bench::{load, machines};
-use crate::cluster::client;
-use crate::cluster::state::Description;
-use crate::interrupt;
+use launcher::cluster::client;
+use launcher::cluster::state::Description;
+use launcher::interrupt;
 
 pub(super) fn measure(
     figures: &mut Figures,

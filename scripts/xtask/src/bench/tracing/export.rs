@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::bench::figures::{Figures, Target};
 use crate::bench::machines;
-use crate::image;
+use launcher::image;
 
 const FIGURES: [(&str, &str, Option<Target>); 6] = [
     ("export_requests_per_second", "/s", Some(Target::AtLeast(990.0))),

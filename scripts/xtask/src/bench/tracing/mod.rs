@@ -10,10 +10,10 @@ use anyhow::Context;
 use super::figures::Target::AtMost;
 use super::figures::{Figures, Target, percentile};
 use super::{core, instructions, load, machines, net};
-use crate::cluster::client;
-use crate::cluster::state::Description;
-use crate::cluster::up::Options;
-use crate::{clock, interrupt};
+use launcher::cluster::client;
+use launcher::cluster::state::Description;
+use launcher::cluster::up::Options;
+use launcher::{clock, interrupt};
 
 /// The figures of `tests/bench/examples/spans.rs`.
 const NATIVE: [(&str, &str, Option<Target>); 15] = [

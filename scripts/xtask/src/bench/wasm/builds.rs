@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use serde::Deserialize;
 
 use super::{FOLDER, guest};
-use crate::image;
+use launcher::image;
 
 const SOURCES: &str = "unikernel/wasm/src";
 const STAGED: &str = "target/staged/interpreters";

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::FOLDER;
 use crate::bench::conditions;
 use crate::bench::figures::{Figures, Target};
-use crate::image;
+use launcher::image;
 
 const MODULES: u32 = 1_000_000;
 const QUICK_MODULES: u32 = 300;

@@ -13,7 +13,7 @@ use anyhow::ensure;
 use super::figures::Target::{AtLeast, AtMost};
 use super::figures::{Figures, Target};
 use super::{conditions, core};
-use crate::image;
+use launcher::image;
 
 const FOLDER: &str = "tests/bench/interpreters";
 

@@ -8,7 +8,7 @@ use crate::bench::figures::Figures;
 use crate::bench::net::number;
 use crate::bench::net::peers::make_linux;
 use crate::bench::net::rig::{Backend, Guest, Rig};
-use crate::interrupt;
+use launcher::interrupt;
 
 /// The Linux guest's address, as in `scripts/peers/linux.init`.
 const LINUX: &str = "198.18.0.2";

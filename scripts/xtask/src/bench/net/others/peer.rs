@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use base::Prng;
 
-use crate::{clock, interrupt};
+use launcher::{clock, interrupt};
 
 /// The length of the pattern that a source repeats.
 const PERIOD_BYTES: usize = 4096;

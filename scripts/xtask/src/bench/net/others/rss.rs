@@ -6,8 +6,8 @@ use anyhow::{Context, ensure};
 use crate::bench::figures::Figures;
 use crate::bench::net::number;
 use crate::bench::net::rig::{Backend, Guest, Rig, mac};
-use crate::cluster::network::Bridge;
-use crate::interrupt;
+use launcher::cluster::network::Bridge;
+use launcher::interrupt;
 
 const PAIRS: usize = 2;
 const FLOWS: u64 = 64;

@@ -9,8 +9,8 @@ use super::peer;
 use crate::bench::figures::Figures;
 use crate::bench::net::number;
 use crate::bench::net::rig::{Backend, Guest, Rig};
-use crate::cluster::network::Bridge;
-use crate::interrupt;
+use launcher::cluster::network::Bridge;
+use launcher::interrupt;
 
 /// The host's address on the bridge, in the guests' network.
 const HOST: &str = "198.18.255.254";

@@ -8,7 +8,7 @@ use anyhow::ensure;
 use crate::bench::figures::Figures;
 use crate::bench::net::rig::{Backend, Guest, Pace, Rig, mac};
 use crate::bench::net::{NOBODY, number, testpmd};
-use crate::interrupt;
+use launcher::interrupt;
 
 /// `VIRTIO_F_RING_PACKED`.
 const RING_PACKED: u64 = 1 << 34;

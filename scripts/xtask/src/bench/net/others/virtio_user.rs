@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::bench::figures::Figures;
 use crate::bench::net::rig::{Backend, Rig, mac};
 use crate::bench::net::testpmd;
-use crate::{clock, interrupt};
+use launcher::{clock, interrupt};
 
 /// The drivers' settings and the names of the figures.
 const CARDS: [(&str, [&str; 2]); 3] = [

@@ -1,0 +1,9 @@
+//! The host's side of a cluster: creates, controls and inspects its virtual machines and their disks.
+
+pub mod audit;
+pub mod clock;
+pub mod cluster;
+pub mod image;
+pub mod interrupt;
+pub mod script;
+mod toml_file;
