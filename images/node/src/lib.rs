@@ -56,6 +56,7 @@ pub use services::containers::slicing::{
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
 pub use settings::{
     Beginning, Collector, Offer, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
+    image_has_setting,
 };
 pub use telemetry::Instruments;
 pub use traffic::CardReport;

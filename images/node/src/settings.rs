@@ -26,6 +26,7 @@
 //!
 //! Unknown words are errors: silently ignoring a misspelt setting would be worse than refusing to start.
 
+mod names;
 mod offer;
 mod tracing;
 
@@ -39,6 +40,7 @@ use netio::ZeroCopyPath;
 use trace::otlp::Encoding;
 
 use crate::admission::PATIENCE;
+pub use names::image_has_setting;
 pub use offer::Offer;
 pub(crate) use tracing::decimal;
 pub use tracing::{Collector, Sampling, Tracing};
@@ -246,7 +248,8 @@ impl Settings {
 impl Found {
     fn take(&mut self, word: &str) -> Result<(), SettingsError> {
         let unknown = || SettingsError::Unknown(word.to_string());
-        let (key, value) = word.split_once('=').ok_or_else(unknown)?;
+        let setting = word.split_once('=').filter(|(key, _)| names::is_known(key));
+        let (key, value) = setting.ok_or_else(unknown)?;
         let bad = |expected| SettingsError::Bad(word.to_string(), expected);
         match key {
             "coterie.id" => set(&mut self.id, "coterie.id", value.parse().ok(), || {

@@ -2,7 +2,7 @@
 
 use std::io::stderr;
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
@@ -49,4 +49,10 @@ pub fn build(image: Image) -> anyhow::Result<()> {
     let status = status.context("cannot run scripts/image")?;
     anyhow::ensure!(status.success(), "cannot build the image: scripts/image failed ({status})");
     Ok(())
+}
+
+/// Whether the image in this file accepts a setting, such as `coterie.http`. It refuses to boot with any
+/// other. False if the file cannot be read, or the image is too old to list its settings.
+pub fn knows_setting(image: &Path, name: &str) -> bool {
+    std::fs::read(image).is_ok_and(|file| node::image_has_setting(&file, name))
 }
