@@ -32,8 +32,6 @@ pub const RESP_PORT: u16 = 6379;
 /// The TCP port for HTTP clients.
 pub const HTTP_PORT: u16 = 80;
 
-const MTU: usize = 1500;
-
 /// The client connections of a node.
 #[derive(Debug)]
 pub(crate) struct Clients {
@@ -110,7 +108,7 @@ impl Clients {
             prefix: CLUSTER_PREFIX,
             gateway: None,
             ports: ports(),
-            mtu: MTU,
+            mtu: settings.mtu.into(),
         };
         stacks.push((Card::Cluster, HostStack::new(cluster, packets.clone(), seed, now)));
         if let Some(Outside { address, prefix, gateway }) = settings.outside {
@@ -120,7 +118,7 @@ impl Clients {
                 prefix,
                 gateway: gateway.map(Into::into),
                 ports: ports(),
-                mtu: MTU,
+                mtu: Settings::MTU_MAX.into(),
             };
             stacks.push((Card::Outside, HostStack::new(outside, packets.clone(), !seed, now)));
         }

@@ -196,6 +196,7 @@ impl Node {
             signed: if hardware.ledger.is_some() { Signed::Unknown } else { Signed::Known(None) },
             snapshot_entries,
             data_bytes: memory.data_bytes() as u64,
+            mtu: settings.mtu.into(),
             links_bytes: memory.links,
             faults: faults.clone(),
             probe: probe.clone(),

@@ -44,9 +44,6 @@ pub use snapshots::SnapshotCounts;
 pub(crate) use snapshots::Snapshots;
 use tracing::Tracing;
 
-/// Maximum packet size on the cluster network.
-const MTU: usize = 1500;
-
 /// Configuration of a replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
@@ -66,6 +63,8 @@ pub(crate) struct Config {
     pub(crate) snapshot_entries: u64,
     /// Maximum size of the data in memory.
     pub(crate) data_bytes: u64,
+    /// Maximum packet size on the cluster network.
+    pub(crate) mtu: usize,
     /// Memory for messages between nodes.
     pub(crate) links_bytes: usize,
     /// Injects allocation failures in tests.

@@ -13,6 +13,7 @@
 //! | `coterie.clock=continuous` or `unknown` | whether the hypervisor never stops the clock | `unknown` |
 //! | `coterie.services=raft` or `raft,bft` | whether it takes part in the ledger | if it has keys |
 //! | `coterie.ring=N` | size of the cluster card's rings, a power of two up to 1024 | 256 |
+//! | `coterie.mtu=N` | the largest packet on the cluster network, 1280 to 1500 bytes | 1500 |
 //! | `coterie.path=kernel`, `userspace` or `dpdk` | how frames travel between the nodes | unknown |
 //! | `coterie.snapshot=N` | entries between snapshots, unless space is short | 100000 |
 //! | `coterie.admission_ms=N` | how long a start waits for members that do not answer | 1000 |
@@ -71,6 +72,8 @@ pub struct Settings {
     pub path: Option<ZeroCopyPath>,
     /// Number of descriptors in each ring of the cluster card, if the card supports that.
     pub ring_size: u16,
+    /// The size of the largest packet on the cluster network.
+    pub mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub snapshot_entries: u64,
     /// How long a start waits for members that do not answer, before it takes part without their check.
@@ -203,6 +206,7 @@ struct Found {
     ledger: Option<bool>,
     path: Option<ZeroCopyPath>,
     ring_size: Option<u16>,
+    mtu: Option<u16>,
     snapshot_entries: Option<u64>,
     admission_ms: Option<u32>,
     wall_ms: Option<u64>,
@@ -216,6 +220,11 @@ struct Found {
 }
 
 impl Settings {
+    /// The MTU of Ethernet, which is the default.
+    pub const MTU_MAX: u16 = 1500;
+    /// The least that IPv6 allows.
+    pub const MTU_MIN: u16 = 1280;
+
     /// The initial voters of the cluster; empty if this node joins later.
     pub fn founders(&self) -> Vec<NodeId> {
         match &self.beginning {
@@ -303,6 +312,11 @@ impl Found {
                 let size = value.parse().ok().filter(|size| limits::is_ring_size(*size));
                 set(&mut self.ring_size, "coterie.ring", size, || bad("a power of two up to 1024"))
             }
+            "coterie.mtu" => {
+                let sizes = Settings::MTU_MIN..=Settings::MTU_MAX;
+                let mtu = value.parse().ok().filter(|mtu| sizes.contains(mtu));
+                set(&mut self.mtu, "coterie.mtu", mtu, || bad("1280 to 1500 bytes"))
+            }
             "coterie.snapshot" => {
                 let entries = value.parse().ok().filter(|entries| *entries > 0);
                 set(&mut self.snapshot_entries, "coterie.snapshot", entries, || {
@@ -381,6 +395,7 @@ impl Found {
             ledger: self.ledger,
             path: self.path,
             ring_size: self.ring_size.unwrap_or(limits::RING_SIZE),
+            mtu: self.mtu.unwrap_or(Settings::MTU_MAX),
             snapshot_entries: self.snapshot_entries.unwrap_or(limits::SNAPSHOT_ENTRIES),
             patience: self
                 .admission_ms

@@ -180,6 +180,7 @@ impl Machine {
             ledger: Some(self.ledger.is_some()),
             path: None,
             ring_size: base::limits::RING_SIZE,
+            mtu: Settings::MTU_MAX,
             patience: self.tuning.patience,
             snapshot_entries: self.tuning.snapshot_entries,
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),

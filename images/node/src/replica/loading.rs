@@ -13,7 +13,7 @@ use raft::{Configuration, Encoder, Payload, RaftNode, Restored, SnapshotMeta, Te
 use store::{Damage, Record, Recovered};
 
 use super::restoring::{QUESTION, Restoring};
-use super::{MTU, Member, Replica, ReplicaOutput, Signed};
+use super::{Member, Replica, ReplicaOutput, Signed};
 use crate::admission::{Admission, Notes};
 use crate::journal::Level;
 use crate::members::Members;
@@ -176,7 +176,7 @@ impl Replica {
             peers: Vec::new(),
             epoch,
             nonce: self.config.nonce,
-            mtu: MTU,
+            mtu: self.config.mtu,
             memory_bytes: self.config.links_bytes,
         };
         match RaftNode::new(config, self.config.seed, restored, now) {

@@ -22,6 +22,10 @@ fn the_least_that_a_node_must_be_told() {
     assert!(!settings.consensus().lease_reads);
     assert_eq!(settings.ledger, None);
     assert_eq!(settings.ring_size, 256);
+    assert_eq!(settings.mtu, 1500);
+    for mtu in [1280, 1500] {
+        assert_eq!(Settings::parse(&format!("{GOOD} coterie.mtu={mtu}")).unwrap().mtu, mtu);
+    }
 }
 
 #[test]
@@ -67,6 +71,9 @@ fn every_mistake_is_named() {
     assert!(error_of("coterie.path=fast").contains("kernel, userspace or dpdk"));
     for size in ["0", "3", "1000", "2048", "65536", "many"] {
         assert!(error_of(&format!("coterie.ring={size}")).contains("a power of two up to 1024"));
+    }
+    for mtu in ["0", "1279", "1501", "9000", "65536"] {
+        assert!(error_of(&format!("coterie.mtu={mtu}")).contains("1280 to 1500"));
     }
     assert!(error_of("coterie.disk=maybe").contains("flush or noflush"));
     assert!(error_of("coterie.format=maybe").contains("yes or no"));
