@@ -79,10 +79,32 @@ pub fn command(
     contact: Option<u16>,
 ) -> Command {
     let mut command = Command::new("qemu-system-x86_64");
-    let mut add = |words: &[&str]| {
+    command.args(["-name", &process::qemu_name(node)]);
+    let launched_ms = clock::since_1970().as_millis();
+    let settings = settings(description, node, format, contact);
+    for words in [
+        board(description),
+        serial_port(node, &serial_log(node)),
+        boot(description, node, &format!("coterie.wall_ms={launched_ms} {settings}")),
+        cluster_card(description, node, tap),
+        client_card(description, node),
+        drive(description, node),
+    ] {
         command.args(words);
-    };
-    add(&["-name", &process::qemu_name(node)]);
+    }
+    for socket in [qmp_socket(node), events_socket(node)] {
+        command.arg("-qmp").arg(format!("unix:{},server=on,wait=off", socket.display()));
+    }
+    command
+}
+
+/// The device through which a node sets QEMU's exit status.
+pub(super) const EXIT_DEVICE: &str = "isa-debug-exit,iobase=0xf4,iosize=0x04";
+
+/// The options for the processor, the memory and the machine type.
+pub(super) fn board(description: &Description) -> Vec<String> {
+    let mut options = Vec::new();
+    let mut add = |words: &[&str]| options.extend(words.iter().copied().map(String::from));
     add(&["-nodefaults", "-no-user-config", "-display", "none"]);
     match description.accel {
         // By default QEMU hides whether the time-stamp counter is invariant.
@@ -114,38 +136,46 @@ pub fn command(
     if description.machine == Machine::Microvm {
         add(&["-global", "virtio-mmio.force-legacy=off"]);
     }
-    add(&["-device", "isa-debug-exit,iobase=0xf4,iosize=0x04"]);
+    add(&["-device", EXIT_DEVICE]);
+    options
+}
+
+pub(super) fn serial_port(node: u16, log: &Path) -> Vec<String> {
     let serial = format!(
         "socket,id=serial,path={},server=on,wait=off,logfile={},logappend=on",
         serial_socket(node).display(),
-        serial_log(node).display()
+        log.display()
     );
-    add(&["-chardev", &serial, "-serial", "chardev:serial"]);
-    let qmp = format!("unix:{},server=on,wait=off", qmp_socket(node).display());
-    add(&["-qmp", &qmp]);
-    add(&[
-        "-kernel",
-        &description.image.to_string_lossy(),
-        "-append",
-        &settings(description, node, format, contact),
-    ]);
-    if description.has_keys && node <= description.founders {
-        // Only the path is visible on the command line, not the keys.
-        let path = keys::path(Path::new("."), node);
-        add(&["-fw_cfg", &format!("name=opt/coterie/keys,file={}", quoted(&path))]);
-    }
-    for words in [
-        cluster_card(description, node, tap),
-        client_card(description, node),
-        drive(description, node),
-    ] {
-        command.args(words);
-    }
-    command.arg("-qmp").arg(format!("unix:{},server=on,wait=off", events_socket(node).display()));
-    command
+    ["-chardev", &serial, "-serial", "chardev:serial"].map(String::from).into()
 }
 
-fn settings(description: &Description, node: u16, format: Format, contact: Option<u16>) -> String {
+/// The options for the image, its settings and its secrets.
+pub(super) fn boot(description: &Description, node: u16, settings: &str) -> Vec<String> {
+    let image = description.image.to_string_lossy();
+    let mut words = ["-kernel", &image, "-append", settings].map(String::from).to_vec();
+    for (name, path) in secrets(description, node) {
+        // Only the path is visible on the command line, not the secret.
+        words.extend(["-fw_cfg".into(), format!("name={name},file={}", quoted(&path))]);
+    }
+    words
+}
+
+/// The files that a node gets through fw_cfg: their names there, and their paths in the cluster's folder.
+pub(super) fn secrets(description: &Description, node: u16) -> Vec<(&'static str, PathBuf)> {
+    let mut files = Vec::new();
+    if description.has_keys && node <= description.founders {
+        files.push(("opt/coterie/keys", keys::path(Path::new("."), node)));
+    }
+    files
+}
+
+/// The kernel command line, without the time of the launch.
+pub(super) fn settings(
+    description: &Description,
+    node: u16,
+    format: Format,
+    contact: Option<u16>,
+) -> String {
     let beginning = match contact {
         Some(contact) if node > description.founders => format!("coterie.join={contact}"),
         // All founding nodes, including removed ones: the log starts with this configuration.
@@ -179,9 +209,8 @@ fn settings(description: &Description, node: u16, format: Format, contact: Optio
     };
     format!(
         "coterie.id={node} coterie.cluster={} {beginning} {format}{reads}{services}{ring}coterie.path={path} \
-         coterie.wall_ms={} {}{}",
+         {}{}",
         description.id,
-        clock::since_1970().as_millis(),
         super::tracing::settings(description),
         super::append::of_node(&description.append, node)
     )
@@ -200,7 +229,7 @@ fn device(description: &Description, name: &str, options: &str, pci_options: &st
 /// No boot ROM for network cards: it costs time and memory.
 const NO_ROM: &str = ",romfile=";
 
-fn card(description: &Description, netdev: &str, network: u8, node: u16) -> [String; 2] {
+pub(super) fn card(description: &Description, netdev: &str, network: u8, node: u16) -> [String; 2] {
     let options = format!("netdev={netdev},mac={}", network::mac(network, node));
     device(description, "virtio-net", &options, NO_ROM)
 }
@@ -257,7 +286,7 @@ fn client_card(description: &Description, node: u16) -> Vec<String> {
     words
 }
 
-fn drive(description: &Description, node: u16) -> Vec<String> {
+pub(super) fn drive(description: &Description, node: u16) -> Vec<String> {
     let path = disks::path(description, node);
     // The host caches writes until the node flushes them.
     let drive =
