@@ -1,11 +1,38 @@
-//! Builds the image that a command boots, by `scripts/image`.
+//! The image that a command boots: built by `scripts/image` in a checkout, and otherwise embedded.
+
+pub(crate) mod embedded;
 
 use std::io::stderr;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::Context;
+
+use crate::cluster::{moved, places};
+use embedded::Embedded;
+
+/// Where a program gets its image from.
+#[derive(Clone, Copy)]
+pub enum Source {
+    /// From the checkout at this path, in which it was built.
+    Checkout(&'static str),
+    /// It contains the image.
+    Embedded {
+        /// The file that machines boot.
+        image: &'static [u8],
+        /// An ELF file with the names of its functions, or nothing.
+        symbols: &'static [u8],
+    },
+}
+
+static SOURCE: OnceLock<Source> = OnceLock::new();
+
+/// Sets the source of this program's image.
+pub(crate) fn provide(source: Source) {
+    SOURCE.get_or_init(|| source);
+}
 
 /// Which image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,18 +45,53 @@ pub enum Image {
     Smp,
 }
 
-/// The root of the repository, as the scripts pass it on.
+/// The root of the checkout: that of the script which has started the program, or the one it was built in.
 ///
 /// # Errors
-/// If the program was not started by a script.
+/// If the program has no checkout, like an installed one.
 pub fn root() -> anyhow::Result<PathBuf> {
-    let root = std::env::var_os("COTERIE_ROOT").context(
-        "COTERIE_ROOT is not set; run scripts/cluster, scripts/bench or scripts/audit instead",
-    )?;
-    Ok(root.into())
+    match (std::env::var_os("COTERIE_ROOT"), SOURCE.get()) {
+        (Some(root), _) => Ok(root.into()),
+        (None, Some(Source::Checkout(root))) => Ok(root.into()),
+        (None, _) => anyhow::bail!("this needs a checkout; run it through a script in scripts/"),
+    }
 }
 
-/// Builds an image unless it is up to date.
+/// The image inside the program, unless that of a checkout applies.
+pub(crate) fn embedded() -> Option<Embedded> {
+    match *SOURCE.get().filter(|_| root().is_err())? {
+        Source::Embedded { image, symbols } => Some(Embedded { image, symbols }),
+        Source::Checkout(_) => None,
+    }
+}
+
+/// Where the image of this command is, or will be once [`prepare`] has run.
+///
+/// # Errors
+/// If there is no state directory, or this image is only available in a checkout.
+pub fn path(is_adversary: bool) -> anyhow::Result<PathBuf> {
+    let Some(embedded) = embedded() else { return Ok(moved::image_path(&root()?, is_adversary)) };
+    anyhow::ensure!(
+        !is_adversary,
+        "the test image is not installed; run 'scripts/cluster up --adversary' in a checkout"
+    );
+    Ok(places::state_home()?.join(embedded::FOLDER).join(embedded.file_name()))
+}
+
+/// Builds or unpacks the image of this command, unless it is up to date, and returns its absolute path.
+///
+/// # Errors
+/// If that fails.
+pub fn prepare(is_adversary: bool) -> anyhow::Result<PathBuf> {
+    let path = path(is_adversary)?;
+    match embedded() {
+        Some(embedded) => embedded.unpack(&path)?,
+        None => build(if is_adversary { Image::Adversary } else { Image::Release })?,
+    }
+    Ok(path)
+}
+
+/// Builds an image of the checkout unless it is up to date.
 ///
 /// # Errors
 /// If the build fails. The script has printed why.

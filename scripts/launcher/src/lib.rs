@@ -5,5 +5,6 @@ pub mod clock;
 pub mod cluster;
 pub mod image;
 pub mod interrupt;
+pub mod program;
 pub mod script;
 mod toml_file;

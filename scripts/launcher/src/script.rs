@@ -1,31 +1,54 @@
-//! Command lines in messages. They work as printed, in the shell from which the script was called.
+//! Command lines in messages. They work as printed, in the shell from which the program was called.
 
-use std::path::PathBuf;
+use std::env;
+use std::path::{Path, PathBuf};
 
-use crate::image;
+use crate::cluster::places;
+use crate::{image, program};
 
 /// The cluster that commands use without the option `--name`.
 pub const DEFAULT_CLUSTER: &str = "default";
 
-/// How to call a script: as the user has done, or by its path if it is another one.
-pub fn call(script: &str) -> String {
-    let is_running = std::env::args_os().nth(1).is_some_and(|tool| tool == script);
-    let called = std::env::var_os("COTERIE_SCRIPT").filter(|_| is_running).map(PathBuf::from);
-    let root = || image::root().unwrap_or_default();
-    let path = called.unwrap_or_else(|| root().join("scripts").join(script));
-    escaped(&path.to_string_lossy())
+/// How to call a tool of `scripts/`: as the user has done, or by its path if it is another one. Without a
+/// script, `cluster` is the program itself and `audit` is its command.
+pub fn call(tool: &str) -> String {
+    let word = |path: PathBuf| escaped(&path.to_string_lossy());
+    let program = || word(env::args_os().next().unwrap_or(program::NAME.into()).into());
+    let is_running = env::var_os("COTERIE_TOOL").is_some_and(|running| running == tool);
+    match (env::var_os("COTERIE_SCRIPT"), tool) {
+        (Some(script), _) if is_running => word(script.into()),
+        (None, "cluster") => program(),
+        (None, "audit") => format!("{} audit", program()),
+        _ => word(image::root().unwrap_or_default().join("scripts").join(tool)),
+    }
 }
 
-/// A command of `scripts/cluster` for the cluster with this name.
+/// The help of a tool, which names it as the user has called it.
+pub fn help(tool: &str, text: &str) -> String {
+    text.replace(&format!(" scripts/{tool} "), &format!(" {} ", call(tool)))
+}
+
+/// A message of a node, which can only name the installed command, with the command for this cluster.
+pub fn from_node(message: &str) -> String {
+    message.replace(&format!("'{} ", program::NAME), &format!("'{}", on_this_cluster("")))
+}
+
+/// A command for the cluster with this name.
 pub fn on_cluster(name: &str, words: &str) -> String {
-    let is_default = name == DEFAULT_CLUSTER && std::env::var_os("COTERIE_CLUSTER").is_none();
-    let option = if is_default { String::new() } else { format!("--name {name} ") };
-    format!("{} {option}{words}", call("cluster"))
+    on_cluster_in(places::chosen(), name, words)
+}
+
+/// The same with this directory for `--state`, if any.
+pub(crate) fn on_cluster_in(state: Option<&Path>, name: &str, words: &str) -> String {
+    let state = state.map(|state| format!("--state {} ", escaped(&state.to_string_lossy())));
+    let is_default = name == DEFAULT_CLUSTER && env::var_os("COTERIE_CLUSTER").is_none();
+    let name = if is_default { String::new() } else { format!("--name {name} ") };
+    format!("{} {}{name}{words}", call("cluster"), state.unwrap_or_default())
 }
 
 /// The same for the cluster whose folder is the working directory.
 pub fn on_this_cluster(words: &str) -> String {
-    let folder = std::env::current_dir().unwrap_or_default();
+    let folder = env::current_dir().unwrap_or_default();
     on_cluster(&folder.file_name().unwrap_or_default().to_string_lossy(), words)
 }
 

@@ -47,7 +47,7 @@ struct Options {
 /// If the command line is wrong, or the result cannot be written.
 pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let Some(options) = parse(arguments)? else {
-        write!(std::io::stdout(), "{HELP}")?;
+        write!(std::io::stdout(), "{}", crate::script::help("audit", HELP))?;
         return Ok(ExitCode::SUCCESS);
     };
     let audit = match prove(&options) {

@@ -1,4 +1,4 @@
-//! The command line of `scripts/cluster`.
+//! The command line of `coterie`.
 
 mod backup;
 mod containers;
@@ -20,7 +20,7 @@ use super::up::Options;
 use super::{absolute, config, tracing};
 use values::{
     parse_accel, parse_clients, parse_format, parse_groups, parse_machine, parse_net,
-    parse_probability, parse_reads, parse_services, parse_timeout,
+    parse_probability, parse_reads, parse_services, parse_state, parse_timeout,
 };
 
 /// scripts/cluster prints the same file, so that its help needs no build.
@@ -74,6 +74,8 @@ const USAGE: &str = "\
 #[derive(Debug)]
 pub(super) struct Invocation {
     pub(super) name: String,
+    /// The directory of the clusters, if it is not the default.
+    pub(super) state: Option<PathBuf>,
     pub(super) action: Action,
 }
 
@@ -81,6 +83,7 @@ pub(super) struct Invocation {
 #[derive(Debug)]
 pub(super) enum Action {
     Help,
+    Version,
     List,
     Up(Options),
     Down { wipe: bool },
@@ -142,7 +145,7 @@ struct Arguments {
 pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
     let mut parser = lexopt::Parser::from_args(arguments);
     let mut name = std::env::var("COTERIE_CLUSTER").unwrap_or_else(|_| "default".into());
-    let mut command = None;
+    let (mut command, mut state) = (None, None);
     let mut rest = Arguments::default();
     while let Some(argument) = parser.next()? {
         match argument {
@@ -150,7 +153,13 @@ pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
                 rest.run.name = Some(parser.value()?.string()?);
             }
             Long("name") => name = parser.value()?.string()?,
-            Long("help") | Short('h') => return Ok(Invocation { name, action: Action::Help }),
+            Long("state") => state = Some(parse_state(parser.value()?)?),
+            Long("help") | Short('h') => {
+                return Ok(Invocation { name, state, action: Action::Help });
+            }
+            Long("version") | Short('V') if command.is_none() => {
+                return Ok(Invocation { name, state, action: Action::Version });
+            }
             Value(word) if command.is_none() => command = Some(word.string()?),
             Value(value) => rest.values.push(value.string()?),
             Long(option) => {
@@ -165,10 +174,10 @@ pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
     let Some(command) = command else {
         return match rest.options.first() {
             Some(option) => Err(usage_error(format!("missing command for --{option}"))),
-            None => Ok(Invocation { name, action: Action::Help }),
+            None => Ok(Invocation { name, state, action: Action::Help }),
         };
     };
-    Ok(Invocation { name, action: rest.into_action(&command)? })
+    Ok(Invocation { name, state, action: rest.into_action(&command)? })
 }
 
 impl Arguments {
@@ -430,7 +439,8 @@ fn commands_with(option: &str) -> &'static [&'static str] {
 fn usage(command: &str) -> String {
     let lines = USAGE.lines().map(str::trim_start);
     let lines = lines.filter(|line| line.split(' ').next() == Some(command));
-    lines.map(|line| format!("usage: scripts/cluster {line}")).collect::<Vec<_>>().join("\n")
+    let program = crate::script::call("cluster");
+    lines.map(|line| format!("usage: {program} {line}")).collect::<Vec<_>>().join("\n")
 }
 
 /// An error that ends the program with the exit status of a wrong command line.
@@ -503,7 +513,11 @@ mod tests {
     #[test]
     fn errors_show_how_a_command_is_called() {
         let error = action("sh 1").unwrap_err().to_string();
-        assert_eq!(error, "missing arguments for 'sh'\nusage: scripts/cluster sh NODE 'COMMAND'");
+        let program = crate::script::call("cluster");
+        assert_eq!(
+            error,
+            format!("missing arguments for 'sh'\nusage: {program} sh NODE 'COMMAND'")
+        );
         let error = action("capture 1 a b").unwrap_err().to_string();
         assert!(
             error.starts_with("too many arguments") && error.contains("NODE --stop"),

@@ -1,4 +1,4 @@
-//! Configuration files of `up`: its options as TOML. `images/` has examples.
+//! Configuration files of `up`: its options as TOML. Those in `images/` are built in.
 //!
 //! ```toml
 //! nodes = 4
@@ -15,11 +15,27 @@ use super::up::{self, Options};
 use super::{absolute, tracing};
 use crate::toml_file;
 
-/// Reads a file. Paths in it are relative to the file.
+/// The configurations that need no file.
+pub(super) const BUILT_IN: [(&str, &str); 3] = [
+    ("raft", include_str!("../../../../images/raft.toml")),
+    ("bft", include_str!("../../../../images/bft.toml")),
+    ("both", include_str!("../../../../images/both.toml")),
+];
+
+/// Reads a file, or else the built-in configuration of this name. Paths in a file are relative to it.
 ///
 /// # Errors
 /// If it cannot be read, or an option is invalid. The error names the line.
 pub(super) fn read(file: &Path) -> anyhow::Result<Options> {
+    match BUILT_IN.iter().find(|(name, _)| file.as_os_str() == *name) {
+        Some((name, text)) if !file.is_file() => return toml_file::parse(name, text),
+        _ => anyhow::ensure!(
+            file.try_exists().unwrap_or(true),
+            "{}: no such file; the built-in configurations are {}",
+            file.display(),
+            BUILT_IN.map(|(name, _)| name).join(", ")
+        ),
+    }
     let options: Options = toml_file::read(file)?;
     let folder = absolute(file)?;
     let folder = folder.parent().unwrap_or(Path::new("/"));
@@ -156,6 +172,7 @@ mod tests {
         {
             let options = read(&images.join(format!("{name}.toml"))).unwrap();
             assert_eq!(options.services, Some(services), "{name}");
+            assert_eq!(read(Path::new(name)).unwrap(), options, "it is built in");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `scripts/cluster`: creates and controls clusters of virtual machines.
+//! `coterie`, or `scripts/cluster` in a checkout: creates and controls clusters of virtual machines.
 
 pub mod accel;
 mod allowed;
@@ -20,10 +20,10 @@ mod logs;
 pub mod machine;
 pub mod members;
 mod mesh;
-mod moved;
+pub(crate) mod moved;
 pub mod network;
 mod paused;
-mod places;
+pub(crate) mod places;
 mod ports;
 pub mod process;
 pub mod qmp;
@@ -49,8 +49,7 @@ use anyhow::Context;
 use serde_json::Value;
 use vswitch::control::Request;
 
-use crate::image::{self, Image};
-use crate::{interrupt, script};
+use crate::{image, interrupt, program, script};
 use command_line::{Action, HELP, Invocation};
 use process::Role;
 use state::{Accel, Description, Folder, Reads};
@@ -60,10 +59,14 @@ use state::{Accel, Description, Folder, Reads};
 /// # Errors
 /// If the command line is wrong, or the command fails.
 pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
-    let Invocation { name, action } = command_line::parse(arguments)?;
+    let Invocation { name, state, action } = command_line::parse(arguments)?;
+    if let Some(state) = state {
+        places::choose(state);
+    }
     let folder = places::find(&name)?;
     match action {
-        Action::Help => write!(std::io::stdout(), "{HELP}")?,
+        Action::Help => write!(std::io::stdout(), "{}", script::help("cluster", HELP))?,
+        Action::Version => print_version()?,
         Action::List => list()?,
         Action::Up(options) => {
             up::check(&options).map_err(anyhow::Error::msg)?;
@@ -115,13 +118,18 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Builds the image that `up` boots, unless the user provides one.
+fn print_version() -> std::io::Result<()> {
+    let image = image::embedded().map(|image| format!(" (image {})", image.id()));
+    let (name, version) = (program::NAME, program::version());
+    writeln!(std::io::stdout(), "{name} {version}{}", image.unwrap_or_default())
+}
+
+/// Builds or unpacks the image that `up` boots, unless the user provides one.
 fn build_image(options: &up::Options) -> anyhow::Result<()> {
-    match (&options.image, options.is_adversary) {
-        (Some(_), _) => Ok(()),
-        (None, true) => image::build(Image::Adversary),
-        (None, false) => image::build(Image::Release),
+    if options.image.is_none() {
+        image::prepare(options.is_adversary)?;
     }
+    Ok(())
 }
 
 /// Loads the cluster's description and changes to its folder.

@@ -1,11 +1,9 @@
-//! Paths in a checkout, which may be moved while its clusters are stopped.
+//! Paths in a checkout or a state directory, which may be moved while its clusters are stopped.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
-
 use super::state::Description;
-use crate::image::{self, Image};
+use crate::image::{self, Image, embedded};
 use crate::script;
 
 /// The images of the checkout that nodes boot.
@@ -13,7 +11,7 @@ const IMAGES: [(Image, &str); 2] =
     [(Image::Release, "target/coterie-node"), (Image::Adversary, "target/coterie-adversary")];
 
 /// The path of an image in the checkout.
-pub(super) fn image_path(root: &Path, is_adversary: bool) -> PathBuf {
+pub(crate) fn image_path(root: &Path, is_adversary: bool) -> PathBuf {
     root.join(IMAGES[usize::from(is_adversary)].1)
 }
 
@@ -22,24 +20,65 @@ pub(super) fn own_image(root: &Path, path: &Path) -> Option<Image> {
     IMAGES.iter().find(|(_, own)| root.join(own) == path).map(|(image, _)| *image)
 }
 
-/// Builds the image of a cluster if it is missing, for example after `cargo clean`.
+/// Builds or unpacks the image of a cluster if it is missing, for example after `cargo clean`. An unpacked
+/// image is repaired, too.
 ///
 /// # Errors
-/// If that fails, or the image is not one of the checkout's.
+/// If that fails, or the missing image is not one of this command's.
 pub(super) fn ensure_image(description: &Description) -> anyhow::Result<()> {
-    let (root, image) = (image::root()?, &description.image);
+    let image = &description.image;
+    if let Some(embedded) = image::embedded().filter(|it| image.ends_with(it.file_name())) {
+        return embedded.unpack(image);
+    }
     if image.exists() {
         return Ok(());
     }
-    let own = own_image(&root, image).with_context(|| {
-        let own = script::escaped(&image_path(&root, false).to_string_lossy());
-        let up = script::on_this_cluster(&format!("up --image {own}"));
-        format!(
-            "there is no image at {}; to boot that of this checkout, run '{up}'",
-            image.display()
-        )
-    })?;
-    image::build(own)
+    if let Some(own) = image::root().ok().and_then(|root| own_image(&root, image)) {
+        return image::build(own);
+    }
+    let own = script::escaped(&image::prepare(false)?.to_string_lossy());
+    let up = script::on_this_cluster(&format!("up --image {own}"));
+    anyhow::bail!(
+        "there is no image at {}; to boot that of this version, run '{up}'",
+        image.display()
+    )
+}
+
+/// Whether an image was unpacked by an installed command.
+pub(super) fn is_unpacked(image: &Path) -> bool {
+    image.parent().is_some_and(|folder| folder.ends_with(embedded::FOLDER))
+}
+
+/// Finds an unpacked image again after the state directory, which contains the cluster's `folder`, was moved
+/// or copied.
+pub(super) fn with_state(folder: &Path, mut description: Description) -> Description {
+    let name = description.image.file_name().filter(|_| is_unpacked(&description.image));
+    if let Some((state, name)) = folder.parent().zip(name) {
+        let beside = state.join(embedded::FOLDER).join(name);
+        if beside.is_absolute() && (beside.exists() || !description.image.exists()) {
+            description.image = beside;
+        }
+    }
+    description
+}
+
+/// A description as an installed command sees it: its own image takes the place of "that of the checkout".
+/// Once this is saved, the cluster keeps that image.
+pub(super) fn adopt(mut description: Description) -> Description {
+    let saved = &description.image;
+    let is_of_checkout = saved.is_relative() || is_of_earlier_version(saved);
+    if is_of_checkout
+        && saved.file_name() == Path::new(IMAGES[0].1).file_name()
+        && let Ok(own) = image::path(false)
+    {
+        description.image = own;
+    }
+    description
+}
+
+/// Earlier versions saved `CHECKOUT/target/cluster/NAME/../../coterie-node`.
+fn is_of_earlier_version(image: &Path) -> bool {
+    image.ancestors().nth(4).is_some_and(|clusters| clusters.ends_with("target/cluster"))
 }
 
 /// The description to save. The path of the checkout's own image becomes relative, so that a cluster always
@@ -57,9 +96,7 @@ pub(super) fn to_saved(root: &Path, mut description: Description) -> Description
 pub(super) fn from_saved(root: &Path, mut description: Description) -> Description {
     let saved = description.image.as_path();
     let own = root.join("target").join(saved.file_name().unwrap_or_default());
-    // Earlier versions saved CHECKOUT/target/cluster/NAME/../../coterie-node.
-    let is_earlier = own_image(root, &own).is_some()
-        && saved.ancestors().nth(4).is_some_and(|clusters| clusters.ends_with("target/cluster"));
+    let is_earlier = own_image(root, &own).is_some() && is_of_earlier_version(saved);
     if saved.is_relative() || is_earlier {
         description.image = own;
     } else if !saved.exists()
@@ -104,6 +141,19 @@ mod tests {
         }
         assert_eq!(own_image(here, &image_path(here, true)), Some(Image::Adversary));
         assert_eq!(own_image(here, &image_path(there, true)), None);
+    }
+
+    #[test]
+    fn an_unpacked_image_moves_with_the_state_directory() {
+        let found = |image: &str| {
+            let saved = Description { image: image.into(), ..Description::example("a") };
+            with_state(Path::new("/after/a"), saved).image
+        };
+        assert_eq!(
+            found("/before/.images/coterie-node-1"),
+            Path::new("/after/.images/coterie-node-1")
+        );
+        assert_eq!(found("/before/coterie-node"), Path::new("/before/coterie-node"));
     }
 
     #[test]

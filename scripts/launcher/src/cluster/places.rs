@@ -3,21 +3,38 @@
 
 use std::env;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::Context;
 use nix::unistd::{Uid, User};
 
 use super::state::{self, Folder};
 
+/// The directory of the option `--state`.
+static CHOSEN: OnceLock<PathBuf> = OnceLock::new();
+
+/// Makes this absolute path the only place of clusters, for the rest of the process.
+pub(super) fn choose(state: PathBuf) {
+    CHOSEN.get_or_init(|| state);
+}
+
+/// The directory of the option `--state`, if it was given.
+pub(crate) fn chosen() -> Option<&'static Path> {
+    CHOSEN.get().map(PathBuf::as_path)
+}
+
 /// The folder for new clusters.
 ///
 /// # Errors
 /// If the user has no home directory.
-fn state_home() -> anyhow::Result<PathBuf> {
+pub(crate) fn state_home() -> anyhow::Result<PathBuf> {
+    if let Some(chosen) = chosen() {
+        return Ok(chosen.into());
+    }
     let user = || User::from_uid(Uid::effective()).ok().flatten().map(|user| user.dir);
     let folder = state_directory(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"), user);
-    let folder = folder.context("no home directory; set XDG_STATE_HOME to an absolute path")?;
+    let folder = folder.context("no home directory; choose a directory with --state DIR")?;
     Ok(folder.join("coterie"))
 }
 
@@ -32,23 +49,39 @@ fn state_directory(
     state_home.or_else(|| Some(home()?.join(".local/state")))
 }
 
+/// The clusters of the checkout, if there is one and no other place was chosen.
+fn earlier() -> Option<PathBuf> {
+    state::checkout_clusters().ok().filter(|_| chosen().is_none())
+}
+
+/// The file that remembers a failure of KVM.
+///
+/// # Errors
+/// If the user has no home directory.
+pub(super) fn kvm_failure() -> anyhow::Result<PathBuf> {
+    let in_checkout = crate::image::root().map(|root| root.join("target/kvm-failure"));
+    in_checkout.or_else(|_| Ok(state_home()?.join(".kvm-failure")))
+}
+
 /// The folder of the cluster with this name, which need not exist.
 ///
 /// # Errors
 /// If the name is invalid, or the user has no home directory.
 pub(super) fn find(name: &str) -> anyhow::Result<Folder> {
-    let earlier = Folder::of(name)?;
-    Ok(if earlier.exists() { earlier } else { Folder::within(&state_home()?, name)? })
+    match earlier().map(|parent| Folder::within(&parent, name)).transpose()? {
+        Some(earlier) if earlier.exists() => Ok(earlier),
+        _ => Folder::within(&state_home()?, name),
+    }
 }
 
-/// The folders of all clusters that this checkout can control, sorted by name. One in the checkout comes
+/// The folders of all clusters that this command can control, sorted by name. One in the checkout comes
 /// before one of the same name in the state directory, and hides it.
 ///
 /// # Errors
 /// If the user has no home directory.
 pub(super) fn all() -> anyhow::Result<Vec<Folder>> {
     let mut found = Vec::new();
-    for parent in [state::checkout_clusters()?, state_home()?] {
+    for parent in earlier().into_iter().chain([state_home()?]) {
         let entries = fs::read_dir(&parent).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let folders = names.filter_map(|name| Folder::within(&parent, &name).ok());

@@ -17,6 +17,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid};
 
 use crate::clock;
+use crate::program::{self, Daemon};
 
 /// The role of a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -109,9 +110,15 @@ fn role_in(words: &[String], cluster_id: &str) -> Option<Role> {
 fn role(words: &[String]) -> Option<Role> {
     let program = Path::new(words.first()?).file_name()?.to_str()?;
     match program {
+        // Earlier versions had no program `coterie`.
         "vswitch" => return Some(Role::Switch),
+        program::NAME | "xtask" => {
+            return Daemon::of(words.get(1)?).map(|daemon| match daemon {
+                Daemon::Switch => Role::Switch,
+                Daemon::Supervisor => Role::Supervisor,
+            });
+        }
         "ovs-vswitchd-dpdk" => return Some(Role::OvsSwitch),
-        "xtask" if words.get(1)? == super::supervisor::TASK => return Some(Role::Supervisor),
         "ovsdb-server" => return Some(Role::OvsDatabase),
         _ => {}
     }
@@ -253,6 +260,20 @@ mod tests {
         assert_eq!(role_in(&words, "5"), None);
         let words: Vec<_> = line.replace("qemu", "less").split('|').map(String::from).collect();
         assert_eq!(role_in(&words, "5a"), None);
+    }
+
+    #[test]
+    fn the_daemons_of_all_versions_are_known() {
+        let role = |line: &str| role(&line.split(' ').map(String::from).collect::<Vec<_>>());
+        for line in ["/a/vswitch --control switch.sock", "coterie run-switch --control a"] {
+            assert_eq!(role(line), Some(Role::Switch), "{line}");
+        }
+        for line in ["/a/xtask supervise-cluster", "coterie supervise-cluster"] {
+            assert_eq!(role(line), Some(Role::Supervisor), "{line}");
+        }
+        for line in ["coterie", "/usr/bin/coterie logs 1 -f", "less run-switch"] {
+            assert_eq!(role(line), None, "{line}");
+        }
     }
 
     #[test]

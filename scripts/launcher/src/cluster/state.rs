@@ -244,7 +244,7 @@ impl Description {
 /// Where the checkout keeps the clusters of benchmarks, and earlier versions kept all.
 ///
 /// # Errors
-/// If the program was not started by a script.
+/// If the program has no checkout.
 pub(super) fn checkout_clusters() -> anyhow::Result<PathBuf> {
     Ok(image::root()?.join("target/cluster"))
 }
@@ -351,7 +351,10 @@ impl Folder {
         let description: Result<Description, _> = serde_json::from_slice(&text);
         let advice = "is damaged or from another version; delete its folder to remove this cluster";
         let description = description.with_context(|| format!("{} {advice}", path.display()))?;
-        Ok(Some(moved::from_saved(&image::root().unwrap_or_default(), description)))
+        Ok(Some(match image::root() {
+            Ok(root) => moved::from_saved(&root, moved::with_state(&self.path, description)),
+            Err(_) => moved::adopt(moved::with_state(&self.path, description)),
+        }))
     }
 
     /// Writes the description atomically.
@@ -359,7 +362,10 @@ impl Folder {
     /// # Errors
     /// If it cannot be written.
     pub fn save(&self, description: &Description) -> anyhow::Result<()> {
-        let description = moved::to_saved(&image::root().unwrap_or_default(), description.clone());
+        let description = match image::root() {
+            Ok(root) => moved::to_saved(&root, description.clone()),
+            Err(_) => description.clone(),
+        };
         write(&self.path.join(DESCRIPTION), &description)
     }
 

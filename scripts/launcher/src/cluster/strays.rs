@@ -68,16 +68,13 @@ impl Stray {
         if self.is_deleted || !exists {
             return None;
         }
-        if parent.ends_with("target/cluster") {
-            let script = parent.ancestors().nth(2)?.join("scripts/cluster");
-            let is_there = script.exists();
-            return is_there.then(|| {
+        let checkout = parent.ancestors().nth(2).filter(|_| parent.ends_with("target/cluster"));
+        Some(match checkout.map(|root| root.join("scripts/cluster")).filter(|it| it.exists()) {
+            Some(script) => {
                 format!("{} --name {name} down", script::escaped(&script.to_string_lossy()))
-            });
-        }
-        let home = parent.parent().filter(|_| parent.ends_with("coterie"))?;
-        let command = script::on_cluster(&name, "down");
-        Some(format!("XDG_STATE_HOME={} {command}", script::escaped(&home.to_string_lossy())))
+            }
+            None => script::on_cluster_in(Some(parent), &name, "down"),
+        })
     }
 
     /// Whether only `down` with its name can stop it, from any checkout.
@@ -131,8 +128,9 @@ mod tests {
         assert!(deleted.is_lost() && deleted.was_in(&root.join("target/cluster/a")));
         assert_eq!(deleted.name(), "a");
         let other = stray("state/coterie/a");
-        assert!(other.describe().contains(&format!("'XDG_STATE_HOME={}/state ", root.display())));
-        assert!(stray("moved/a").is_lost());
+        let command = format!(" --state {}/state/coterie --name a down'", root.display());
+        assert!(other.describe().ends_with(&command), "{}", other.describe());
+        assert!(!stray("moved/a").is_lost(), "any directory may be given with --state");
         std::fs::remove_file(root.join("state/coterie/a/cluster.json")).unwrap();
         assert!(other.is_lost(), "'down' would not find it there");
         std::fs::remove_dir_all(root).unwrap();

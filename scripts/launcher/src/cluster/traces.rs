@@ -152,7 +152,11 @@ fn symbolize(tree: &str, image: &Path) -> String {
     let mut places = places.lines();
     let replace =
         |line: &str| match (line.split_once("0x"), address_in(line).and_then(|_| places.next())) {
-            (Some((front, _)), Some(place)) => format!("{front}{}\n", place.replace(" at ", ", ")),
+            (Some((front, _)), Some(place)) => {
+                // The symbols of an installed image have no lines.
+                let place = place.strip_suffix(" at ??:?").unwrap_or(place);
+                format!("{front}{}\n", place.replace(" at ", ", "))
+            }
             _ => format!("{line}\n"),
         };
     tree.lines().map(replace).collect()

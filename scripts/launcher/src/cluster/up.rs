@@ -12,8 +12,8 @@ use serde::Deserialize;
 use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use super::{
-    accel, boot, config, disks, keys, mesh, moved, paused, ports, removal, status, supervisor,
-    tracing,
+    accel, boot, config, disks, keys, mesh, moved, paused, places, ports, removal, status,
+    supervisor, tracing,
 };
 use crate::{image, interrupt, script};
 
@@ -195,6 +195,7 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
         change_stopped(&folder, known, &description, running.is_empty())?;
     }
     mesh::warn_of_busy_ports(&description);
+    note_other_image(&description);
     let has_new_options = folder.load()?.as_ref() != Some(&description);
     let outcome = boot::boot(&description, &running, has_new_options)?;
     if outcome.have_options_worked {
@@ -210,6 +211,16 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     let shell = script::on_this_cluster(&format!("shell {first}"));
     writeln!(std::io::stdout(), "     {shell}")?;
     Ok(())
+}
+
+/// Installing another version does not change a cluster, which may come as a surprise.
+fn note_other_image(description: &Description) {
+    let image = &description.image;
+    let is_other = |own: image::embedded::Embedded| !image.ends_with(own.file_name());
+    if moved::is_unpacked(image) && image.exists() && image::embedded().is_some_and(is_other) {
+        let upgrade = script::on_this_cluster("upgrade");
+        eprintln!("note: the cluster keeps the image of another version; '{upgrade}' replaces it");
+    }
 }
 
 /// Changes what cannot change while nodes are running.
@@ -349,16 +360,11 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     let has_keys = has_ledger(services, nodes)?;
     let image = match &options.image {
         Some(image) => image.clone(),
-        None => moved::image_path(&image::root()?, options.is_adversary),
+        None => image::path(options.is_adversary)?,
     };
-    anyhow::ensure!(
-        image.exists(),
-        "no image at {}; build it with '{}'",
-        image.display(),
-        script::call("image")
-    );
+    anyhow::ensure!(image.exists(), "no image at {}", image.display());
     let (accel, reason) = match options.accel.unwrap_or_default() {
-        AccelOption::Auto => accel::choose(&image, &image::root()?.join("target/kvm-failure")),
+        AccelOption::Auto => accel::choose(&image, &places::kvm_failure()?),
         AccelOption::Kvm => (Accel::Kvm, "by option".into()),
         AccelOption::Tcg => (Accel::Tcg, "by option".into()),
     };

@@ -79,7 +79,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
                 return Ok(ExitCode::SUCCESS);
             }
             Long("help") | Short('h') => {
-                write!(std::io::stdout(), "{HELP}")?;
+                write!(std::io::stdout(), "{}", script::help("bench", HELP))?;
                 return Ok(ExitCode::SUCCESS);
             }
             Value(word) if name.is_none() => name = Some(word.string()?),

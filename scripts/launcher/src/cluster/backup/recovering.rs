@@ -133,7 +133,7 @@ fn unusable(node: u16) -> String {
 
 /// The new cluster runs on the same host. If it takes the place of the old one, it gets its ports, too.
 fn options_of_host(old: &Description, takes_place: bool) -> Options {
-    let default = crate::image::root().map(|root| crate::cluster::moved::image_path(&root, false));
+    let default = crate::image::path(false);
     Options {
         net: Some(old.net),
         ovs_db: old.ovs_db.clone(),

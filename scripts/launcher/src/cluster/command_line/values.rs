@@ -1,10 +1,18 @@
 //! The values of options.
 
+use std::ffi::OsString;
+use std::path::PathBuf;
+
 use base::limits::MESH_REMOVAL_TIMEOUT_MAX_MS;
 
 use crate::cluster::state::{Clients, Machine, Net, Reads, Services};
 use crate::cluster::traces::Format;
 use crate::cluster::up::AccelOption;
+
+/// The directory of `--state`. An empty one is probably a variable that was not set.
+pub(super) fn parse_state(text: OsString) -> Result<PathBuf, lexopt::Error> {
+    std::path::absolute(text).map_err(|error| format!("invalid --state: {error}").into())
+}
 
 pub(super) fn parse_groups(text: &str) -> Vec<Vec<String>> {
     let group = |group: &str| {

@@ -17,7 +17,7 @@ use crate::cluster::machine::port_socket;
 use crate::cluster::process::{self, Role};
 use crate::cluster::state::Description;
 use crate::cluster::supervisor;
-use crate::{clock, interrupt, script};
+use crate::{clock, interrupt};
 
 /// The DPDK build of the switch and the database schema, as installed by Debian.
 const SWITCH: &str = "/usr/lib/openvswitch-switch-dpdk/ovs-vswitchd-dpdk";
@@ -141,8 +141,7 @@ fn run_own(description: &Description) -> anyhow::Result<()> {
     for file in [SWITCH, SCHEMA] {
         anyhow::ensure!(
             Path::new(file).exists(),
-            "{file} not found; install Open vSwitch with DPDK: '{} --ovs'",
-            script::call("setup")
+            "{file} not found; install Open vSwitch with DPDK: 'apt-get install openvswitch-switch-dpdk'"
         );
     }
     namespace::make(&namespace::name(description))?;

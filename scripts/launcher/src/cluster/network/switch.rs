@@ -6,7 +6,6 @@
 use std::fs::File;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use nix::fcntl::{Flock, FlockArg};
 use serde_json::Value;
@@ -18,6 +17,7 @@ use super::{CLUSTER, GATEWAY, mac};
 use crate::cluster::machine::{card_socket, port_socket};
 use crate::cluster::process::{self, Role};
 use crate::cluster::state::{Description, Net};
+use crate::program::Daemon;
 
 /// Its log.
 pub const LOG: &str = "switch.log";
@@ -41,7 +41,7 @@ pub fn start(description: &Description) -> anyhow::Result<UnixStream> {
     if let Ok(connection) = UnixStream::connect(CONTROL_SOCKET) {
         return Ok(connection);
     }
-    let mut command = Command::new(std::env::current_exe()?.with_file_name("vswitch"));
+    let mut command = Daemon::Switch.command();
     command.args(["--control", CONTROL_SOCKET]);
     for node in description.node_numbers() {
         let (kind, socket) = (port_kind(description.net), port_socket(node));

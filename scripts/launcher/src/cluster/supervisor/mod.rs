@@ -10,7 +10,6 @@ mod monitor;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -18,10 +17,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::process::{self, Role};
+use crate::program::Daemon;
 pub use daemon::main;
 
-/// The argument with which `xtask` becomes the supervisor of the cluster in its working directory.
-pub const TASK: &str = "supervise-cluster";
 const SOCKET: &str = "supervisor.sock";
 const LOG: &str = "supervisor.log";
 /// It may have to wait for Open vSwitch.
@@ -45,8 +43,7 @@ pub fn reload(starting: Option<u16>) -> anyhow::Result<()> {
     let socket = match UnixStream::connect(SOCKET) {
         Ok(socket) => socket,
         Err(_) => {
-            let mut command = Command::new(std::env::current_exe()?.with_file_name("xtask"));
-            process::start_server("supervisor", command.arg(TASK), LOG, SOCKET)?
+            process::start_server("supervisor", &mut Daemon::Supervisor.command(), LOG, SOCKET)?
         }
     };
     let reply: Reply =

@@ -1,90 +1,16 @@
 //! The scripts answer quickly: their help without a build, also in a fresh clone, and usage errors once the
 //! tools are built.
-#![allow(clippy::disallowed_methods, reason = "the test measures time")]
+
+mod checkout;
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::os::unix::fs::symlink;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 
-const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
-/// The fastest attempt counts, because other processes may slow down the others.
-const ATTEMPTS: usize = 20;
+use checkout::{Checkout, write_script};
 
-/// A copy of the scripts and of the folders that they look at, deleted on drop.
-struct Checkout(PathBuf);
-
-impl Checkout {
-    fn new(name: &str) -> Checkout {
-        let folder = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
-        let checkout = Checkout(folder);
-        for folder in ["apps", "drivers", "images", "unikernel"] {
-            fs::create_dir_all(checkout.0.join(folder)).unwrap();
-        }
-        for file in ["Cargo.toml", "Cargo.lock"] {
-            fs::write(checkout.0.join(file), "").unwrap();
-        }
-        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let copied =
-            Command::new("cp").arg("-r").args([&scripts, &checkout.0.join("scripts")]).status();
-        assert!(copied.unwrap().success());
-        checkout
-    }
-
-    /// Pretends that the tools were built.
-    fn with_tools(self) -> Checkout {
-        let release = self.0.join("target/release");
-        fs::create_dir_all(&release).unwrap();
-        symlink(env!("CARGO_BIN_EXE_xtask"), release.join("xtask")).unwrap();
-        fs::write(release.join("tools.stamp"), "").unwrap();
-        self
-    }
-
-    /// A call of a script through a symbolic link, from another folder.
-    fn command(&self, script: &str, arguments: &[&str]) -> Command {
-        let link = self.0.join(format!("link-to-{script}"));
-        let _ = fs::remove_file(&link);
-        symlink(self.0.join("scripts").join(script), &link).unwrap();
-        let mut command = Command::new(&link);
-        command.args(arguments).current_dir("/").env("XDG_STATE_HOME", self.0.join("state"));
-        command
-    }
-
-    /// Writes a program that replaces one of the host's, and returns its folder.
-    fn replace(&self, program: &str, script: &str) -> PathBuf {
-        let folder = self.0.join("programs");
-        fs::create_dir_all(&folder).unwrap();
-        write_script(&folder.join(program), script);
-        folder
-    }
-
-    /// Runs a script. Fails if no attempt is fast enough.
-    fn run(&self, script: &str, arguments: &[&str]) -> Output {
-        let mut fastest = Duration::MAX;
-        for _ in 0..ATTEMPTS {
-            let mut command = self.command(script, arguments);
-            let started = Instant::now();
-            let output = command.output().unwrap();
-            fastest = fastest.min(started.elapsed());
-            if fastest <= ANSWERS_WITHIN {
-                return output;
-            }
-        }
-        panic!("{script} {arguments:?} takes {} ms", fastest.as_millis());
-    }
-}
-
-impl Drop for Checkout {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn write_script(path: &Path, script: &str) {
-    fs::write(path, format!("#!/bin/sh\n{script}\n")).unwrap();
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
-}
+const PROGRAM: &str = env!("CARGO_BIN_EXE_coterie");
 
 /// With `CDPATH`, `cd images` may change to the images of another checkout.
 #[test]
@@ -138,13 +64,12 @@ fn help_needs_no_build() {
 
 #[test]
 fn usage_errors_need_no_build() {
-    let checkout = Checkout::new("usage").with_tools();
+    let checkout = Checkout::new("usage").with_tool(PROGRAM);
     for (script, arguments, message) in [
         ("cluster", &["dance"] as &[&str], "unknown command 'dance'"),
-        ("cluster", &["sh", "1"], "usage: scripts/cluster sh NODE 'COMMAND'"),
+        ("cluster", &["sh", "1"], "link-to-cluster sh NODE 'COMMAND'"),
         ("cluster", &["up", "--nodes", "many"], "many"),
         ("audit", &[], "missing argument: DISK-IMAGE"),
-        ("bench", &["nothing"], "unknown benchmark 'nothing'"),
     ] {
         let output = checkout.run(script, arguments);
         let error = String::from_utf8(output.stderr).unwrap();
@@ -158,7 +83,7 @@ fn usage_errors_need_no_build() {
 /// A suggested command can be typed as it is printed: it names the script as it was called, and the cluster.
 #[test]
 fn suggested_commands_are_complete() {
-    let checkout = Checkout::new("two words suggested").with_tools();
+    let checkout = Checkout::new("two words suggested").with_tool(PROGRAM);
     let script = checkout.0.join("link-to-cluster").display().to_string().replace(' ', "\\ ");
     for (option, variable, suggested) in [
         (None, None, format!("'{script} up'")),
@@ -177,7 +102,7 @@ fn suggested_commands_are_complete() {
 /// Deletes a running cluster's folder, as `cargo clean` did. A shell takes the place of QEMU.
 #[test]
 fn machines_of_a_deleted_cluster_can_be_stopped() {
-    let checkout = Checkout::new("deleted").with_tools();
+    let checkout = Checkout::new("deleted").with_tool(PROGRAM);
     let name = format!("deleted-{}", std::process::id());
     let folder = checkout.0.join("state/coterie").join(&name);
     fs::create_dir_all(&folder).unwrap();
@@ -205,15 +130,17 @@ fn machines_of_a_deleted_cluster_can_be_stopped() {
     assert!(!machine.wait().unwrap().success());
 }
 
-/// The tools print the same help as the scripts.
+/// The program prints the same help as the scripts, except for its own name.
 #[test]
-fn tools_and_scripts_have_the_same_help() {
+fn the_program_and_the_scripts_have_the_same_help() {
     let checkout = Checkout::new("same");
-    for tool in ["cluster", "audit", "bench"] {
-        let direct = Command::new(env!("CARGO_BIN_EXE_xtask"))
-            .args([tool, "--help"])
-            .env("COTERIE_ROOT", &checkout.0)
-            .output();
-        assert_eq!(direct.unwrap().stdout, checkout.run(tool, &["--help"]).stdout, "{tool}");
+    for (script, command) in [("cluster", None), ("audit", Some("audit"))] {
+        let direct = Command::new(PROGRAM).arg0("coterie").args(command).arg("--help").output();
+        let direct = String::from_utf8(direct.unwrap().stdout).unwrap();
+        let name = command.map_or("coterie".into(), |command| format!("coterie {command}"));
+        assert!(direct.contains(&format!("Usage: {name} ")), "{direct}");
+        let link = checkout.0.join(format!("link-to-{script}"));
+        let printed = String::from_utf8(checkout.run(script, &["--help"]).stdout).unwrap();
+        assert_eq!(printed.replace(link.to_str().unwrap(), &name), direct, "{script}");
     }
 }

@@ -1,0 +1,87 @@
+//! A checkout in which nothing is built, for the tests of the scripts.
+#![allow(clippy::disallowed_methods, reason = "it measures time")]
+#![allow(dead_code, reason = "each test program uses a part")]
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
+/// The fastest attempt counts, because other processes may slow down the others.
+const ATTEMPTS: usize = 20;
+
+/// A copy of the scripts and of the folders that they look at, deleted on drop.
+pub struct Checkout(pub PathBuf);
+
+impl Checkout {
+    pub fn new(name: &str) -> Checkout {
+        let folder = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
+        let checkout = Checkout(folder);
+        for folder in ["apps", "drivers", "images", "unikernel"] {
+            fs::create_dir_all(checkout.0.join(folder)).unwrap();
+        }
+        for file in ["Cargo.toml", "Cargo.lock"] {
+            fs::write(checkout.0.join(file), "").unwrap();
+        }
+        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let copied =
+            Command::new("cp").arg("-r").args([&scripts, &checkout.0.join("scripts")]).status();
+        assert!(copied.unwrap().success());
+        checkout
+    }
+
+    /// Pretends that the tools were built, of which only this program is used.
+    pub fn with_tool(self, program: &str) -> Checkout {
+        let release = self.0.join("target/release");
+        fs::create_dir_all(&release).unwrap();
+        symlink(program, release.join(Path::new(program).file_name().unwrap())).unwrap();
+        fs::write(release.join("tools.stamp"), "").unwrap();
+        self
+    }
+
+    /// A call of a script through a symbolic link, from another folder.
+    pub fn command(&self, script: &str, arguments: &[&str]) -> Command {
+        let link = self.0.join(format!("link-to-{script}"));
+        let _ = fs::remove_file(&link);
+        symlink(self.0.join("scripts").join(script), &link).unwrap();
+        let mut command = Command::new(&link);
+        command.args(arguments).current_dir("/").env("XDG_STATE_HOME", self.0.join("state"));
+        command
+    }
+
+    /// Writes a program that replaces one of the host's, and returns its folder.
+    pub fn replace(&self, program: &str, script: &str) -> PathBuf {
+        let folder = self.0.join("programs");
+        fs::create_dir_all(&folder).unwrap();
+        write_script(&folder.join(program), script);
+        folder
+    }
+
+    /// Runs a script. Fails if no attempt is fast enough.
+    pub fn run(&self, script: &str, arguments: &[&str]) -> Output {
+        let mut fastest = Duration::MAX;
+        for _ in 0..ATTEMPTS {
+            let mut command = self.command(script, arguments);
+            let started = Instant::now();
+            let output = command.output().unwrap();
+            fastest = fastest.min(started.elapsed());
+            if fastest <= ANSWERS_WITHIN {
+                return output;
+            }
+        }
+        panic!("{script} {arguments:?} takes {} ms", fastest.as_millis());
+    }
+}
+
+impl Drop for Checkout {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+pub fn write_script(path: &Path, script: &str) {
+    fs::write(path, format!("#!/bin/sh\n{script}\n")).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+}

@@ -1,0 +1,80 @@
+//! The image inside the program. QEMU needs it as a file, which is named after its content: so the images of
+//! several versions lie side by side, and a cluster keeps its own when the program is replaced.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::Path;
+
+use anyhow::Context;
+use crypto::Digest;
+
+/// The folder of these files in the state directory. No cluster can have this name.
+pub(crate) const FOLDER: &str = ".images";
+
+/// An image and the names of its functions.
+#[derive(Clone, Copy)]
+pub(crate) struct Embedded {
+    pub(super) image: &'static [u8],
+    pub(super) symbols: &'static [u8],
+}
+
+impl Embedded {
+    /// The beginning of the image's SHA-256 digest.
+    pub(crate) fn id(self) -> String {
+        format!("{:.16}", Digest::of(self.image).to_string())
+    }
+
+    /// The name of its file.
+    pub(crate) fn file_name(self) -> String {
+        format!("coterie-node-{}", self.id())
+    }
+
+    /// Writes the image and its symbols, unless they are there and intact.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub(crate) fn unpack(self, path: &Path) -> anyhow::Result<()> {
+        let result = write(path, self.image)
+            .and_then(|()| write(&path.with_added_extension("debug"), self.symbols));
+        result.with_context(|| format!("cannot unpack the image to {}", path.display()))
+    }
+}
+
+/// Replaces a file atomically, because other commands may boot or unpack it at the same time.
+fn write(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    if content.is_empty() || fs::read(path).is_ok_and(|found| found == content) {
+        return Ok(());
+    }
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    let new = path.with_added_extension(format!("{}.new", std::process::id()));
+    let written = File::create(&new).and_then(|mut file| {
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    });
+    written.inspect_err(|_| drop(fs::remove_file(&new)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_file_is_replaced() {
+        let embedded = Embedded { image: b"abc", symbols: b"names" };
+        // FIPS 180-2, appendix B.1.
+        assert_eq!(embedded.file_name(), "coterie-node-ba7816bf8f01cfea");
+        let folder = std::env::temp_dir().join(format!("coterie-unpack-{}", std::process::id()));
+        let path = folder.join(embedded.file_name());
+        for damage in ["", "ab", "abd"] {
+            embedded.unpack(&path).unwrap();
+            assert_eq!(fs::read(&path).unwrap(), b"abc");
+            fs::write(&path, damage).unwrap();
+        }
+        assert_eq!(fs::read(path.with_added_extension("debug")).unwrap(), b"names");
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "nothing else is left");
+        let error = embedded.unpack(&path.join("below-a-file")).unwrap_err().to_string();
+        assert!(error.starts_with("cannot unpack the image to "), "{error}");
+        fs::remove_dir_all(folder).unwrap();
+    }
+}
