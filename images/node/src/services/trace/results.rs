@@ -9,7 +9,7 @@ use base::limits::TRACE_MESSAGE_MAX_BYTES;
 use base::{Duration, NodeId};
 use shell::{Listing, Record, Report, Value};
 use trace::otlp::{self, Signal};
-use trace::{Histogram, Span, Trace, TraceId, printable};
+use trace::{Histogram, LatencyBucket, Span, Trace, TraceId, printable};
 
 use super::queries::{Format, Topic};
 use crate::service::{ErrorCode, Response, ServiceError};
@@ -212,6 +212,7 @@ impl Results {
             "p99_ns",
             "p999_ns",
             "exemplar",
+            "buckets",
         ]);
         for (name, errors, histogram) in &self.operations {
             let quantiles =
@@ -231,8 +232,41 @@ impl Results {
                 p99,
                 p999,
                 slowest.into(),
+                Value::Listing(buckets(histogram)),
             ]);
         }
         [short, full]
+    }
+}
+
+/// A histogram by powers of two, without the empty ones: `n` latencies are from half of `below_ns` up to it.
+fn buckets(histogram: &Histogram) -> Listing {
+    let bound = |bucket: &LatencyBucket| (bucket.high.as_nanos() + 1).next_power_of_two();
+    let (mut listing, mut fine) =
+        (Listing::new(&["below_ns", "n"]), histogram.buckets().peekable());
+    while let Some(first) = fine.next() {
+        let mut count = first.count;
+        while let Some(next) = fine.next_if(|next| bound(next) == bound(&first)) {
+            count = count.saturating_add(next.count);
+        }
+        listing.push([bound(&first).into(), count.into()]);
+    }
+    listing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buckets_end_below_powers_of_two() {
+        let mut histogram = Histogram::default();
+        for nanos in [1_023, 1_024, 1_500, 2_047, 1_000_000] {
+            histogram.record(Duration::from_nanos(nanos), None);
+        }
+        assert_eq!(
+            Report::Listing(buckets(&histogram)).to_json(),
+            r#"[{"below_ns":1024,"n":1},{"below_ns":2048,"n":3},{"below_ns":1048576,"n":1}]"#
+        );
     }
 }
