@@ -85,7 +85,9 @@ export async function offerToken(text) {
     if (!isValid) return askForToken(WRONG);
     closeQuestion();
   } catch (error) {
-    askForToken(/** @type {Error} */ (error).message);
+    // The token has left the address, so it must not be lost because the node is still starting.
+    if (!session.home && !session.token) keep(token);
+    else askForToken(/** @type {Error} */ (error).message);
   }
 }
 
@@ -121,7 +123,7 @@ export function tokenPanel() {
     form(
       ({ token }) => offerToken(token),
       field("Token or link", { name: "token", type: "password", required: true }),
-      h("button.primary", {}, "Unlock"),
+      h("button.primary", {}, "Use token"),
       close,
     ),
     h("p.problem", { role: "alert" }, question.problem),

@@ -1,7 +1,7 @@
 // The cluster as a whole: its members, its leader, and the node that the page reads from.
 
 import { parameter } from "./route.js";
-import { session } from "./session.js";
+import { session, urlOf } from "./session.js";
 import { streamOf, watch } from "./store.js";
 
 /** A follower that the leader has not heard for so long counts as gone. */
@@ -63,6 +63,12 @@ export function read(route, query) {
 // Before the page is drawn for another address.
 addEventListener("hashchange", () => lastRead.clear());
 
+/** A command that writes a key to this cluster, whatever its name is. */
+export function writeCommand() {
+  if (session.info?.http === "token") return `coterie sh ${source()} 'kv set greeting hello'`;
+  return `curl -X PUT -d hello ${urlOf(source())}/v1/kv/greeting`;
+}
+
 /** The numbers of all members. */
 export function members() {
   const listed = watch(automatic(), "/v1/raft/nodes").body?.filter((it) => it.membership !== "retired");
@@ -87,12 +93,13 @@ export function describeNode(id) {
   const isLeader = id === leader();
   if (status) return { ...node, isLeader, state: status.health, note: status.health_reason ?? "" };
   if (!isOffline(id)) return node;
+  const { refusal } = streamOf(id);
   const silentMs = leader() ? statusOf(leader())?.peers.find((it) => it.id === id)?.silent_ms : undefined;
   const heardMs = watch(automatic(), "/v1/raft/nodes").body?.find((it) => it.id === id)?.heard_ms_ago;
   if (isOnline(automatic()) && (silentMs ?? heardMs ?? SILENT_MS) < SILENT_MS) {
-    return { ...node, isLeader, state: "running", note: "this browser cannot reach it" };
+    return { ...node, isLeader, state: "running", note: refusal ?? "this browser cannot reach it" };
   }
-  return { ...node, state: "unreachable", note: "does not answer" };
+  return { ...node, state: "unreachable", note: refusal ?? "does not answer" };
 }
 
 /** @typedef {ReturnType<typeof describeNode>} Member */

@@ -79,7 +79,7 @@ function updateText(node, text) {
   if (node.data !== text && !isSelected(node)) node.data = text;
 }
 
-/** @type {(element: HTMLSelectElement, spec: Spec) => void} */
+/** @type {(element: HTMLElement, spec: Spec) => void} */
 function updateElement(element, { attributes, children }) {
   const old = made.get(element)?.attributes ?? {};
   for (const name in { ...old, ...attributes }) {
@@ -91,7 +91,10 @@ function updateElement(element, { attributes, children }) {
     if (element.toggleAttribute("data-held", isHeld)) return;
   }
   patch(element, children);
-  if (element.tagName === "SELECT" && attributes.value !== old.value) element.value = attributes.value;
+  // Once the user has changed a field, it no longer follows its attributes.
+  for (const name of element.matches("input, select") ? ["value", "checked"] : []) {
+    if (attributes[name] !== old[name]) Object.assign(element, { [name]: attributes[name] });
+  }
 }
 
 /** @type {(element: HTMLElement, name: string, value: any) => void} */

@@ -2,7 +2,7 @@
 
 import { current, leader, members } from "./cluster.js";
 import { h } from "./dom.js";
-import { age, clock, count, millis, nodeName, percent } from "./format.js";
+import { age, clock, count, millis, nodeName, percent, period } from "./format.js";
 import { isPaused, streamOf } from "./store.js";
 import { badge, card, empty, note, scroller, table } from "./widgets.js";
 
@@ -122,6 +122,6 @@ function mark({ outcome, candidate }, { lengthMs }, y, isLeading) {
     "g.term",
     { key: candidate, class: isLeading && "leading" },
     h("rect", { y: y - 11, width: "100%", height: 22, rx: 6 }),
-    h("text", { x: 8, y, dy: "0.35em" }, lengthMs > 0 && millis(Math.round(lengthMs))),
+    h("text", { x: 8, y, dy: "0.35em" }, lengthMs > 0 && period(lengthMs)),
   );
 }

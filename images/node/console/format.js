@@ -37,8 +37,18 @@ export const traffic = (value) => (typeof value === "number" ? `${bytes(Math.rou
 /** @type {Format} */
 export const clock = (unixMs) => (typeof unixMs === "number" ? timeOfDay.format(unixMs) : DASH);
 
-/** @type {Format} */
-export const age = (ms) => (ms && ms >= 1000 ? `${millis(Math.round(ms / 1000) * 1000)} ago` : "just now");
+/** @param {number} ms a time that may be long: "3 min 20 s" */
+export function period(ms) {
+  const s = Math.floor(ms / 1000);
+  const parts = { d: s / 86400, h: (s / 3600) % 24, min: (s / 60) % 60, s: s % 60 };
+  const all = Object.entries(parts);
+  const first = all.findIndex(([, value]) => value >= 1);
+  const shown = all.slice(first, first + 2).map(([unit, value]) => `${Math.floor(value)}\u00a0${unit}`);
+  return first < 0 ? millis(Math.round(ms)) : shown.join(" ");
+}
+
+/** @param {number} ms */
+export const age = (ms) => (ms >= 1000 ? `${period(ms)} ago` : "just now");
 
 /** @type {Format} */
 export const nodeName = (id) => (id ? `node\u00a0${id}` : DASH);

@@ -59,14 +59,14 @@ export class Hub {
     return follow(
       source,
       (update) => this.#tell({ ...update, node, at: Date.now() }),
-      (state, uptimeMs) => {
+      (state, { uptimeMs, refusal }) => {
         const old = this.#latest.get(keyOf({ node, path: "" }))?.body;
         const known = state === "online" ? old?.startedAt : undefined;
         const measured = uptimeMs === undefined ? known : Date.now() - uptimeMs;
         // Pings arrive with varying delays, which must not make the times on the page jitter.
         const startedAt = Math.abs(measured - known) < 1000 ? known : measured;
-        if (state === old?.state && startedAt === old.startedAt) return;
-        this.#tell({ node, path: "", status: 200, body: { state, startedAt }, at: Date.now() });
+        if (state === old?.state && startedAt === old.startedAt && refusal === old.refusal) return;
+        this.#tell({ node, path: "", status: 200, body: { state, startedAt, refusal }, at: Date.now() });
       },
     );
   }

@@ -1,7 +1,7 @@
 // The keys of the store, and their values.
 
 import { act, action, isRunning } from "./actions.js";
-import { source, statusOf } from "./cluster.js";
+import { source, statusOf, writeCommand } from "./cluster.js";
 import { h } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { go, linkWith, parameter, queryString } from "./route.js";
@@ -41,8 +41,10 @@ export function keys() {
 function list({ keys, cursor }) {
   const rows = keys.toSorted((a, b) => (a.key < b.key ? -1 : 1));
   const isSearch = cursor || parameter("cursor") || parameter("prefix");
-  const command = `coterie sh ${source()} 'kv set greeting hello'`;
-  const none = isSearch ? empty("No keys on this page.") : empty("The store is empty. Write a key:", command);
+
+  const none = isSearch
+    ? empty("No keys on this page.")
+    : empty("The store is empty. Write a key:", writeCommand());
   return [
     table(
       { label: "Keys", rows, key: (it) => it.key, none },

@@ -91,8 +91,11 @@ function state() {
   const toggleToken = () => (mayWrite ? forgetToken() : askForToken());
   return [
     h("span", { role: "status" }, status && h("span.badge", { class: tone }, text)),
-    h("button", { type: "button", onclick: () => pause(!isPaused()) }, isPaused() ? "Resume" : "Pause"),
-    h("button", { type: "button", onclick: toggleToken }, mayWrite ? "Lock" : "Unlock changes"),
+    h("button", { type: "button", onclick: () => pause(!isPaused()) }, [
+      isPaused() ? "Resume" : "Pause",
+      h("span.wide", {}, " updates"),
+    ]),
+    h("button", { type: "button", onclick: toggleToken }, mayWrite ? "Lock" : "Unlock"),
   ];
 }
 
@@ -111,6 +114,8 @@ function picker(isShell) {
 function notice() {
   const [node, { home }] = [source(), session];
   if (isPaused()) return h("p.notice", {}, "Updates are paused.");
+  const { refusal } = streamOf(node);
+  if (refusal) return h("p.notice.bad", {}, `Node ${node} sends no updates: ${refusal}`);
   if (chosen() && !statusOf(node) && isOffline(node)) {
     const back = h("a", { href: linkTo(route().view, { node: "" }) }, "Read from another node");
     return h("p.notice.bad", {}, `Node ${node} does not answer. `, back);

@@ -32,7 +32,7 @@ export function overview() {
       card(
         "Latest writes",
         writeForm(),
-        when(read("/v1/raft/log"), (entries) => entriesTable(entries.slice(-12), true)),
+        when(read("/v1/raft/log"), (entries) => entriesTable(entries.slice(-11), true)),
       ),
     ]),
     card(isFew ? "Links" : `Links of node ${source()}`, linksTable(isFew ? links : linksOf(source()))),
@@ -90,12 +90,18 @@ function nodeRow({ id, state, note, status, links, isLeader }) {
     await request(id, "/v1/links/disconnected", { method: isCut ? "DELETE" : "PUT" });
     return isCut ? `Node ${id} is connected again.` : `Node ${id} now drops its traffic with the others.`;
   };
-  const progress = status && `${status.role}, term ${status.term}, commit ${count(status.commit_index)}`;
+  const progress = status && `term ${status.term}, commit ${count(status.commit_index)}`;
   return h(
     "li",
     { key: id, class: isCut && "cut" },
     h("strong", {}, `Node ${id}`),
-    h("span", {}, badge(state), " ", isLeader && badge("leader")),
+    h(
+      "span",
+      {},
+      badge(state),
+      " ",
+      isLeader ? badge("leader") : state === "healthy" && badge(status?.role ?? ""),
+    ),
     h("span.note", {}, note || progress),
     links && action(verb, `${verb} node ${id}`, toggle),
   );

@@ -1,6 +1,6 @@
 // The replicated log: how far each node is, its snapshot, and the latest entries.
 
-import { current, leader, members, read, source, statusOf } from "./cluster.js";
+import { current, leader, members, read, source, statusOf, writeCommand } from "./cluster.js";
 import { h } from "./dom.js";
 import { bytes, count, millis, nodeName, percent, plural } from "./format.js";
 import { badge, card, data, empty, facts, meter, note, table, when } from "./widgets.js";
@@ -77,10 +77,7 @@ function disk(it) {
  * @param {boolean} isBrief
  */
 export function entriesTable(entries, isBrief = false) {
-  const none = empty(
-    "No entries are in memory. Write a key:",
-    `coterie sh ${source()} 'kv set greeting hello'`,
-  );
+  const none = empty("No entries are in memory. Write a key:", writeCommand());
   return table(
     { label: "Log entries", rows: entries.toReversed(), key: (it) => it.index, none, isFeed: true },
     {

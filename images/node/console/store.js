@@ -98,7 +98,7 @@ export function watch(node, route, query = {}) {
 /**
  * The stream of a node whose reports are watched.
  * @param {number} node
- * @returns {{state?: import("./stream.js").State, startedAt?: number}}
+ * @returns {{state?: import("./stream.js").State, startedAt?: number, refusal?: string}}
  */
 export function streamOf(node) {
   return urlOf(node) ? (watched.get(keyOf({ node, path: "" }))?.body ?? {}) : { state: "offline" };

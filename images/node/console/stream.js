@@ -1,6 +1,6 @@
 // One stream of server-sent events. It is read with fetch, because EventSource cannot send a token.
 
-import { headersFor } from "./session.js";
+import { Failure, headersFor } from "./session.js";
 
 /** @typedef {"online" | "offline" | "locked"} State */
 /** @typedef {{path: string, status: number, body: any}} Update */
@@ -13,7 +13,7 @@ const RETRY_MS = [200, 500, 1000, 2000];
  * Follows reports of a node, and reconnects until the returned function is called.
  * @param {{url: string, paths: string[], token: string}} source
  * @param {(update: Update) => void} onReport
- * @param {(state: State, uptimeMs?: number) => void} onState
+ * @param {(state: State, details: {uptimeMs?: number, refusal?: string}) => void} onState
  */
 export function follow({ url, paths, token }, onReport, onState) {
   const query = paths.map((path) => `watch=${encodeURIComponent(path)}`).join("&");
@@ -30,28 +30,27 @@ export function follow({ url, paths, token }, onReport, onState) {
   async function read() {
     const options = { headers: headersFor(token), signal: attempt.signal };
     const response = await fetch(`${url}/v1/events?${query}`, { ...options, cache: "no-store" });
-    if (!response.ok || !response.body) return response.status;
+    if (!response.ok || !response.body) throw new Failure(response.status, await response.text());
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     const parse = parser((name, data) => {
       failures = 0;
       if (name === "report") onReport(data);
-      onState("online", name === "ping" ? data.uptime_ms : undefined);
+      onState("online", name === "ping" ? { uptimeMs: data.uptime_ms } : {});
     });
     for (let part = await reader.read(); !part.done && !isStopped; part = await reader.read()) {
       expectMore();
       parse(part.value);
     }
-    return response.status;
   }
 
   async function connect() {
     attempt = new AbortController();
     expectMore();
-    const status = await read().catch(() => 0);
+    const refusal = await read().catch((error) => (error instanceof Failure ? error : undefined));
     attempt.abort();
     clearTimeout(timer);
     if (isStopped) return;
-    onState(status === 401 ? "locked" : "offline");
+    onState(refusal?.status === 401 ? "locked" : "offline", { refusal: refusal?.message });
     timer = setTimeout(connect, RETRY_MS[Math.min(failures++, RETRY_MS.length - 1)]);
   }
 

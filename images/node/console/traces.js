@@ -1,6 +1,6 @@
 // The latest traces of all nodes.
 
-import { read, source } from "./cluster.js";
+import { read, writeCommand } from "./cluster.js";
 import { h } from "./dom.js";
 import { age, nanos, nodeName } from "./format.js";
 import { go, linkWith, parameter } from "./route.js";
@@ -30,8 +30,10 @@ export function traces() {
 function list(report, isFiltered) {
   const rows = report.traces;
   const longest = Math.max(...rows.map((it) => it.duration_ns));
-  const command = `coterie sh ${source()} 'kv set greeting hello'`;
-  const none = isFiltered ? empty("No trace matches.") : empty("No traces yet. Send a request:", command);
+
+  const none = isFiltered
+    ? empty("No trace matches.")
+    : empty("No traces yet. Send a request:", writeCommand());
   return [
     table(
       { label: "Traces", rows, key: (it) => it.trace_id, none, isFeed: true },

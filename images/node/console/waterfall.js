@@ -9,15 +9,26 @@ import { badge, card, data, facts, gaps, note, when } from "./widgets.js";
 
 const COLOURS = 5;
 const INDENT_MAX = 12;
+const TIMES = ["start_ns", "duration_ns", "time_ns"];
 
 /** @param {string} id */
 export function waterfall(id) {
   /** @type {import("./store.js").Answer<Trace>} */
-  const answer = load(source(), `/v1/traces/${encodeURIComponent(id)}`);
+  const answer = load(source(), `/v1/traces/${encodeURIComponent(id)}`, 0, parseExactly);
   return [
     h("p", {}, h("a", { href: linkWith({ trace: "" }) }, "← All traces")),
     card(["Trace ", data(id)], when(answer, draw)),
   ];
+}
+
+/** @param {string} json in which attributes may be integers of 64 bits, which a number would round */
+function parseExactly(json) {
+  /** @type {(key: string, value: any, context?: {source?: string}) => any} */
+  const revive = (key, value, context) => {
+    const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
+    return isRounded && !TIMES.includes(key) ? (context?.source ?? value) : value;
+  };
+  return JSON.parse(json, revive);
 }
 
 /** @param {Trace} trace */
