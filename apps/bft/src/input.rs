@@ -144,6 +144,7 @@ impl BftNode {
             Message::NewView(new_view) => self.handle_new_view(from, new_view),
             Message::Status { view, is_active, executed } => {
                 self.handle_status(from, view, is_active, executed);
+                self.watch_stall(from, executed);
             }
             Message::Fetch { from: first } => self.handle_fetch(from, first),
             Message::Committed { batch, certificate } => {

@@ -156,6 +156,7 @@ mod record;
 mod requests;
 mod resending;
 mod restore;
+mod stall;
 mod state;
 mod status;
 mod timing;

@@ -27,6 +27,7 @@ use crate::persist::{Persistence, Recipient};
 use crate::recipients::Recipients;
 use crate::record::Record;
 use crate::requests::Requests;
+use crate::stall::Stall;
 use crate::status::Counters;
 use crate::transfer::Transfer;
 use crate::votes::Votes;
@@ -96,6 +97,8 @@ pub struct BftNode {
     pub(crate) progress: Instant,
     /// When unanswered messages are sent again.
     pub(crate) resend_at: Instant,
+    /// Set while a proposal stays undecided.
+    pub(crate) stall: Option<Stall>,
     pub(crate) status_at: Instant,
     /// The peer that receives the next status message.
     pub(crate) status_next: usize,
@@ -177,6 +180,7 @@ impl BftNode {
             now,
             progress: now,
             resend_at: now + config.resend_every,
+            stall: None,
             status_at,
             status_next: slot,
             helped: vec![None; replicas],

@@ -232,3 +232,36 @@ fn an_idle_group_says_little_and_wakes_with_the_first_request() {
     cluster.submit(2);
     cluster.expect_everything(SECOND);
 }
+
+/// The primary executes a request of its own client, and fails for good while the others restart. No request
+/// is pending anywhere, and nobody reports the machine as gone.
+#[test]
+fn a_decision_that_only_the_lost_primary_knew_is_executed() {
+    for replicas in [3, 4, 7] {
+        let mut cluster = Cluster::new(replicas, 1, Network::calm());
+        cluster.submit(0);
+        let has_executed = |cluster: &Cluster, place| cluster.node(place).executed() > Sequence(0);
+        assert!(cluster.run_until(Instant::from_millis(100), |cluster| has_executed(cluster, 0)));
+        (0..replicas).for_each(|place| cluster.crash(place));
+        cluster.run(Duration::from_millis(20));
+        (1..replicas).for_each(|place| cluster.restart(place, None));
+        assert!((1..replicas).all(|place| !has_executed(&cluster, place)));
+        let is_known = |cluster: &Cluster| (1..replicas).all(|place| has_executed(cluster, place));
+        assert!(cluster.run_until(cluster.now + SECOND.times(10), is_known), "of {replicas}");
+    }
+}
+
+/// A backup that is cut off after its vote cannot tell that from a failed primary, and must stay in the view.
+#[test]
+fn a_backup_that_is_cut_off_after_its_vote_stays() {
+    let network = Network { stable_from: Instant::from_millis(20_000), ..Network::calm() };
+    let mut cluster = Cluster::new(4, 1, network);
+    cluster.submit(0);
+    let has_voted = |cluster: &Cluster| !cluster.copies[3].disk.is_empty();
+    assert!(cluster.run_until(Instant::from_millis(100), has_voted));
+    cluster.part(vec![0, 0, 0, 1]);
+    cluster.run(SECOND.times(10));
+    assert_eq!(cluster.node(3).executed(), Sequence(0));
+    cluster.expect_everything(SECOND.times(3));
+    assert!((0..4).all(|place| cluster.node(place).status().view.0 == 0));
+}
