@@ -193,6 +193,7 @@ impl Node {
             seed: prng.next_u64(),
             nonce: u32::try_from(prng.between(1, u64::from(u32::MAX))).expect("it is below that"),
             patience: settings.patience,
+            holds_formats: settings.holds_formats,
             signed: if hardware.ledger.is_some() { Signed::Unknown } else { Signed::Known(None) },
             snapshot_entries,
             data_bytes: memory.data_bytes() as u64,

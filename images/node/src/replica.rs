@@ -57,6 +57,8 @@ pub(crate) struct Config {
     pub(crate) nonce: u32,
     /// How long a start waits for members that do not answer.
     pub(crate) patience: base::Duration,
+    /// Whether it starts by holding back new formats.
+    pub(crate) holds_formats: bool,
     /// What the ledger has found on the disk.
     pub(crate) signed: Signed,
     /// Number of entries between snapshots. If space is short, they are taken earlier.

@@ -232,6 +232,8 @@ pub(crate) enum Operation {
     Remove { node: NodeId, abandons_ledger: bool },
     /// Start or stop the trace on this node's console.
     Trace(bool),
+    /// Stop holding back new formats.
+    AllowFormats,
 }
 
 /// Static description of a service.

@@ -78,6 +78,8 @@ pub struct Settings {
     pub snapshot_entries: u64,
     /// How long a start waits for members that do not answer, before it takes part without their check.
     pub patience: base::Duration,
+    /// Whether the cluster must not enable new formats before an operator allows it.
+    pub holds_formats: bool,
     /// The time at launch in milliseconds since 1970; 0 if unknown.
     pub wall_ms: u64,
     /// Sampling and export.
@@ -209,6 +211,7 @@ struct Found {
     mtu: Option<u16>,
     snapshot_entries: Option<u64>,
     admission_ms: Option<u32>,
+    holds_formats: Option<bool>,
     wall_ms: Option<u64>,
     sampling: Option<Sampling>,
     collector: Option<Collector>,
@@ -328,6 +331,11 @@ impl Found {
                     bad("a number of milliseconds")
                 })
             }
+            "coterie.upgrade" => {
+                set(&mut self.holds_formats, "coterie.upgrade", parse_upgrade(value), || {
+                    bad("hold or auto")
+                })
+            }
             "coterie.wall_ms" => {
                 set(&mut self.wall_ms, "coterie.wall_ms", value.parse().ok(), || {
                     bad("a number of milliseconds since 1970")
@@ -400,6 +408,7 @@ impl Found {
             patience: self
                 .admission_ms
                 .map_or(PATIENCE, |ms| base::Duration::from_millis(ms.into())),
+            holds_formats: self.holds_formats.unwrap_or(false),
             wall_ms: self.wall_ms.unwrap_or(0),
             region: self.region,
             zone: self.zone,
@@ -422,6 +431,10 @@ fn set<T>(
         None => Ok(()),
         Some(_) => Err(SettingsError::Twice(key)),
     }
+}
+
+fn parse_upgrade(value: &str) -> Option<bool> {
+    ["auto", "hold"].contains(&value).then_some(value == "hold")
 }
 
 fn parse_cluster(value: &str) -> Option<ClusterId> {

@@ -30,7 +30,7 @@ use kv::machine::Settings;
 pub use message::{Delay, Message, Reason, Request, Terms, Verdict, Wish};
 use removal::Removal;
 pub use removal::RemovalError;
-use storage::{Step, Storage};
+use storage::{Formats, Step, Storage};
 
 /// The version of the cluster that introduced dry runs of removals, and the protection of the ledger.
 pub(crate) const VERSION: u32 = 5;
@@ -447,8 +447,18 @@ impl Members {
     }
 
     /// Sets the storage settings that the cluster has agreed on, as far as this node has applied the log.
-    pub(crate) fn set_agreed(&mut self, settings: Settings) {
-        self.storage.set_agreed(settings);
+    pub(crate) fn set_agreed(&mut self, settings: Settings, now: Instant) {
+        self.storage.set_agreed(settings, now);
+    }
+
+    /// Starts or stops holding back formats that the cluster has not enabled yet.
+    pub(crate) fn hold_formats(&mut self, is_holding: bool, now: Instant) {
+        self.storage.set_holding(is_holding, now);
+    }
+
+    /// Which formats are in use.
+    pub(crate) fn formats(&self) -> Formats {
+        self.storage.formats()
     }
 
     /// Sets whether this node is rejected.

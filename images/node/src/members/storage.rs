@@ -4,6 +4,9 @@
 //! Every member reports its limits to the leader. When the leader knows those of all members, it proposes the
 //! common settings as an entry of the log. Members running the first release report nothing, so nothing
 //! changes while there is one.
+//!
+//! During an upgrade a member holds new formats back: it reports the agreed version instead of its own, until
+//! the operator has seen that the new image works. Until then the old image can read all disks.
 
 use base::{Duration, Instant, NodeId, SortedMap, Term};
 use kv::machine::Settings;
@@ -26,12 +29,25 @@ pub(super) struct Storage {
     own: Settings,
     /// What the cluster has agreed on, as far as this node has applied the log.
     agreed: Settings,
+    /// Whether this node holds back the formats that the cluster has not enabled yet.
+    is_holding: bool,
     leader: Option<(NodeId, Term)>,
     /// Reports of other members, since this node became leader.
     told: SortedMap<NodeId, Settings>,
     /// Number of reports to the current leader.
     times_told: u8,
     due: Instant,
+}
+
+/// Which formats of disks, entries and messages are in use. Version 0 is that of the first release.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Formats {
+    /// The version of the cluster.
+    pub(crate) enabled: u32,
+    /// The version of this image.
+    pub(crate) supported: u32,
+    /// Whether this node keeps the cluster from enabling a later version.
+    pub(crate) is_holding: bool,
 }
 
 /// The next step towards agreement.
@@ -46,11 +62,33 @@ pub(super) enum Step {
 impl Storage {
     pub(super) fn new(id: NodeId, own: Settings, now: Instant) -> Storage {
         let (agreed, told) = (Settings::default(), SortedMap::new());
-        Storage { id, own, agreed, leader: None, told, times_told: 0, due: now }
+        Storage { id, own, agreed, is_holding: false, leader: None, told, times_told: 0, due: now }
+    }
+
+    /// Starts or stops holding back new formats.
+    pub(super) fn set_holding(&mut self, is_holding: bool, now: Instant) {
+        if core::mem::replace(&mut self.is_holding, is_holding) != is_holding {
+            (self.times_told, self.due) = (0, now);
+        }
+    }
+
+    /// The versions of the formats.
+    pub(super) fn formats(&self) -> Formats {
+        let (enabled, supported) = (self.agreed.version, self.own.version);
+        Formats { enabled, supported, is_holding: self.is_holding }
+    }
+
+    /// What this node reports; nothing while it acts as the first release does.
+    fn offer(&self) -> Option<Settings> {
+        let version = if self.is_holding { self.agreed.version } else { self.own.version };
+        (version > 0).then_some(Settings { version, ..self.own })
     }
 
     /// The cluster has agreed on these settings.
-    pub(super) fn set_agreed(&mut self, agreed: Settings) {
+    pub(super) fn set_agreed(&mut self, agreed: Settings, now: Instant) {
+        if self.is_holding && agreed.version != self.agreed.version {
+            (self.times_told, self.due) = (0, now);
+        }
         self.agreed = agreed;
     }
 
@@ -85,21 +123,24 @@ impl Storage {
         if now < self.due {
             return None;
         }
+        let Some(offer) = self.offer() else {
+            self.due = now + LATER;
+            return None;
+        };
         if leader != self.id {
             self.times_told = self.times_told.saturating_add(1);
             self.due = now + if self.times_told < TOLD_SOON { SOON } else { LATER };
-            return Some(Step::Tell(leader, self.own));
+            return Some(Step::Tell(leader, offer));
         }
-        self.told.insert(self.id, self.own);
-        let wanted = self.common(raft);
+        self.told.insert(self.id, offer);
+        let wanted = self.common(offer, raft);
         let is_settled = wanted == Some(self.agreed);
         self.due = now + if is_settled { LATER } else { AGAIN };
         wanted.filter(|_| !is_settled).map(Step::Agree)
     }
 
     /// The settings that all members support; `None` if a report is missing.
-    fn common(&self, raft: &RaftNode) -> Option<Settings> {
-        let mut common = self.own;
+    fn common(&self, mut common: Settings, raft: &RaftNode) -> Option<Settings> {
         for member in raft.configuration().members() {
             let Settings { version, store_bytes } = *self.told.get(&member)?;
             common.version = common.version.min(version);
@@ -155,7 +196,7 @@ mod tests {
         let mut storage = Storage::new(node(1), able(1, 100), now);
         assert_eq!(storage.step(&raft, now), Some(Step::Agree(able(1, 100))));
         assert_eq!(storage.step(&raft, now), None, "it is on its way");
-        storage.set_agreed(able(1, 100));
+        storage.set_agreed(able(1, 100), now);
         now += AGAIN;
         assert_eq!(storage.step(&raft, now), None);
 
@@ -165,12 +206,42 @@ mod tests {
         assert_eq!(storage.step(&raft, now), None, "the other one has not said anything");
         storage.take(node(2), able(1, 60), now);
         assert_eq!(storage.step(&raft, now), Some(Step::Agree(able(1, 60))));
-        storage.set_agreed(able(1, 60));
+        storage.set_agreed(able(1, 60), now);
 
         storage.take(node(2), able(1, 200), now);
         assert_eq!(storage.step(&raft, now), Some(Step::Agree(able(1, 100))), "it has grown");
         storage.take(node(2), able(0, 200), now);
         assert_eq!(storage.step(&raft, now), Some(Step::Agree(able(0, 100))));
+    }
+
+    #[test]
+    fn a_leader_that_holds_formats_back_enables_none() {
+        for agreed in [Settings::default(), able(1, 100)] {
+            let now = Instant::from_millis(1);
+            let raft = leader(now);
+            let mut storage = Storage::new(node(1), able(2, 100), now);
+            storage.set_holding(true, now);
+            storage.set_agreed(agreed, now);
+            assert_eq!((storage.step(&raft, now), storage.step(&raft, now + LATER)), (None, None));
+            storage.set_holding(false, now + LATER);
+            assert_eq!(storage.step(&raft, now + LATER), Some(Step::Agree(able(2, 100))));
+        }
+    }
+
+    #[test]
+    fn a_follower_that_holds_formats_back_reports_those_of_the_cluster() {
+        let now = Instant::from_millis(1);
+        let config = Config::new(node(1), [1, 2].map(node).to_vec());
+        let mut raft = RaftNode::new(config, 7, Restored::default(), now).unwrap();
+        let heartbeat = Message::Heartbeat { term: Term(1), commit: Default::default(), round: 1 };
+        raft.handle_message(node(2), heartbeat, now);
+        let mut storage = Storage::new(node(1), able(3, 100), now);
+        storage.set_holding(true, now);
+        assert_eq!(storage.step(&raft, now), None, "like the first release");
+        storage.set_agreed(able(2, 60), now);
+        assert_eq!(storage.step(&raft, now), Some(Step::Tell(node(2), able(2, 100))));
+        storage.set_holding(false, now);
+        assert_eq!(storage.step(&raft, now), Some(Step::Tell(node(2), able(3, 100))));
     }
 
     #[test]

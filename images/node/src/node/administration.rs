@@ -1,4 +1,4 @@
-//! Changes to the leader and the members that an operator asks for.
+//! Changes to the leader, the members and the formats that an operator asks for.
 
 use alloc::format;
 
@@ -17,6 +17,10 @@ impl Node {
                 self.set_trace(is_on, now);
                 Response::Done(if is_on { "trace started" } else { "trace stopped" }.into())
             }
+            Operation::AllowFormats => match self.replica.allow_formats(now) {
+                true => Response::Done("this node no longer holds back new formats".into()),
+                false => Response::Declined("this node is still reading its disk".into()),
+            },
             Operation::Transfer(to) => match self.replica.hand_over(to, now) {
                 Ok(to) => Response::Done(format!("transferring leadership to node {to}").into()),
                 Err(error) => Response::Declined(format!("{error}").into()),

@@ -187,9 +187,10 @@ impl Replica {
                 let beginning = &self.config.beginning;
                 let snapshot_bytes = self.store.status().snapshot_max_bytes;
                 let storage = Settings::possible(VERSION, self.config.data_bytes, snapshot_bytes);
-                let members =
+                let mut members =
                     Members::new(self.config.raft.id, beginning, storage, recovered.epoch, now)
                         .with_founders(self.config.founders.clone());
+                members.hold_formats(self.config.holds_formats, now);
                 let (linked, encoder, leader) = (None, Encoder::default(), None);
                 self.member =
                     Some(Member { raft, links, members, admission, linked, encoder, leader });

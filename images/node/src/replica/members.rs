@@ -72,11 +72,16 @@ impl Replica {
     /// to be readable by the first release.
     pub(crate) fn set_agreed(&mut self, settings: Settings, now: Instant) {
         let Some(member) = &mut self.member else { return };
-        member.members.set_agreed(settings);
+        member.members.set_agreed(settings, now);
         if settings.version > 0 {
             member.admission.set_strict(now);
             self.store.convert();
         }
+    }
+
+    /// Stops holding back new formats. Returns false if the node is still reading its disk.
+    pub(crate) fn allow_formats(&mut self, now: Instant) -> bool {
+        self.member.as_mut().map(|member| member.members.hold_formats(false, now)).is_some()
     }
 
     /// Maintains a link to every node that this one communicates with.

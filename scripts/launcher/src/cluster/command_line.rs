@@ -3,6 +3,7 @@
 mod backup;
 mod containers;
 mod mesh;
+mod upgrade;
 mod values;
 
 use std::ffi::OsString;
@@ -34,6 +35,7 @@ const USAGE: &str = "\
   list
   add [--append 'WORD...'] [--json]
   remove NODE [--keep-disk] [--wait SECONDS] [--force] [--abandon-ledger]
+  upgrade [--image FILE] [--hold] [--rollback] [--timeout SECONDS] [--wait SECONDS] [--force] [--json]
   backup FILE [--force] [--verify] [--json]
   restore FILE [OPTION]... [--verify] [--json]
   recover --from NODE [--into NAME] [OPTION]... [--dry-run] [--json]
@@ -96,6 +98,7 @@ pub(super) enum Action {
     Start { node: String },
     Add { is_json: bool, settings: String },
     Remove { node: String, options: removal::Options },
+    Upgrade(super::upgrade::Options),
     Pause { node: String },
     Resume { node: String },
     Fault(Request),
@@ -122,6 +125,8 @@ struct Arguments {
     patience: Patience,
     to: Option<String>,
     undo: bool,
+    holds: bool,
+    is_rollback: bool,
     from: Option<String>,
     into: Option<String>,
     verifies: bool,
@@ -238,6 +243,8 @@ impl Arguments {
             "into" => self.into = Some(parser.value()?.string()?),
             "verify" => self.verifies = true,
             "undo" => self.undo = true,
+            "hold" => self.holds = true,
+            "rollback" => self.is_rollback = true,
             "wipe" => self.wipe = true,
             "check" => self.is_check = true,
             "abandon-ledger" => self.abandons_ledger = true,
@@ -299,6 +306,7 @@ impl Arguments {
                 Action::Fault(Request::Capture { port, file: absolute(&PathBuf::from(file))? })
             }
             "backup" | "restore" | "recover" => self.into_backup_action(command)?,
+            "upgrade" => self.into_upgrade_action()?,
             "trace" => Action::Trace(self.trace_query()?),
             "apply" | "get" | "expose" | "unexpose" | "exposed" => {
                 Action::Mesh(self.into_mesh_command(command)?)
@@ -411,11 +419,13 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "wipe" => &["down"],
         "json" => &[
             "status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images",
-            "snapshot", "migrate", "drain", "backup", "restore", "recover",
+            "snapshot", "migrate", "drain", "upgrade", "backup", "restore", "recover",
         ],
         _ if containers::is_run_option(option) => &["run"],
         "append" => &["up", "add", "restore", "recover"],
-        "wait" => &["drain", "remove"],
+        "wait" => &["drain", "remove", "upgrade"],
+        "hold" | "rollback" => &["upgrade"],
+        "image" => &["up", "upgrade", "restore", "recover"],
         "undo" => &["drain"],
         "to" => &["migrate"],
         "memory" => &["up", "run", "restore", "recover"],
@@ -424,10 +434,11 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "format" => &["trace"],
         "output" => &["trace", "get", "snapshot"],
         "dry-run" => &["apply", "run", "migrate", "drain", "recover"],
-        "prune" | "timeout" => &["apply"],
+        "prune" => &["apply"],
+        "timeout" => &["apply", "upgrade"],
         "check" => &["status"],
         "keep-disk" | "abandon-ledger" => &["remove"],
-        "force" => &["remove", "backup"],
+        "force" => &["remove", "backup", "upgrade"],
         "follow" => &["logs"],
         "stop" => &["capture"],
         "one-way" | "drop" | "duplicate" | "delay" | "jitter" => &["link"],

@@ -11,7 +11,8 @@ use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use super::process::{self, Role};
 use super::state::Description;
 use super::{
-    client, console, disks, machine, mesh, moved, network, paused, ports, serial_log, supervisor,
+    booted, client, console, disks, machine, mesh, moved, network, paused, ports, serial_log,
+    supervisor, upgrade,
 };
 use crate::{clock, interrupt, script};
 
@@ -30,6 +31,8 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     let running = process::running(Path::new("."));
     anyhow::ensure!(!running.contains_key(&Role::Node(node)), "node {node} is already running");
     fs::create_dir_all(machine::node_folder(node))?;
+    let configured = description;
+    let description = &upgrade::for_node(configured, node)?;
     moved::ensure_image(description)?;
     let format = disks::prepare(description, node)?;
     // It may not exist.
@@ -49,6 +52,8 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     let tap_number = tap.as_ref().map(AsRawFd::as_raw_fd);
     let mut command = machine::command(description, node, tap_number, format, contact);
     serial_log::note_start(node)?;
+    booted::record(node, &description.image);
+    upgrade::tidy_images(configured);
     process::start(&mut command, &machine::node_folder(node).join("qemu.log"))
 }
 

@@ -6,6 +6,7 @@ mod api;
 mod append;
 pub mod backup;
 mod boot;
+mod booted;
 pub mod client;
 mod command_line;
 mod config;
@@ -38,6 +39,7 @@ pub mod supervisor;
 mod traces;
 mod tracing;
 pub mod up;
+pub mod upgrade;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -101,6 +103,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Start { node } => start(folder, &node)?,
         Action::Add { is_json, settings } => members::add(folder, &settings, is_json)?,
         Action::Remove { node, options } => removal::remove(folder, &node, options)?,
+        Action::Upgrade(options) => upgrade::run(folder, &options)?,
         Action::Pause { node } => pause(&enter(&folder)?, &node)?,
         Action::Resume { node } => control(&enter(&folder)?, &node, "cont", "resumed")?,
         Action::Fault(request) => {
@@ -213,6 +216,9 @@ fn show_status(
         {
             writeln!(std::io::stdout(), "{problem}")?;
         }
+    }
+    if let Some(notice) = upgrade::notice() {
+        eprintln!("{notice}");
     }
     if supervisor::is_missed() {
         let up = script::on_this_cluster("up");

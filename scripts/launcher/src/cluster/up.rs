@@ -173,6 +173,9 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
         None => create(&folder, options)?,
     };
     folder.enter()?;
+    if options.image.is_some() {
+        super::upgrade::check_finished()?;
+    }
     interrupt::watch()?;
     let before = process::running(Path::new("."));
     let mut running: Vec<_> =

@@ -26,6 +26,7 @@ mod speed;
 mod steady;
 mod tracing;
 mod turns;
+mod upgrade;
 mod wasm;
 
 use std::ffi::OsString;
@@ -124,6 +125,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("migrate") => migrate::measure(&moves, is_quick, booted)?,
         Some("sched") => sched::measure(&sched_parts, data.as_deref(), is_quick)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
+        Some("upgrade") => upgrade::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
         Some("sim") => sim::measure(is_quick)?,
@@ -153,6 +155,7 @@ fn image_path(option: &str, path: OsString) -> anyhow::Result<PathBuf> {
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" | "migrate" => Some(Image::Release),
+        "upgrade" => Some(Image::Release),
         "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),

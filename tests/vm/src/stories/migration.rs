@@ -42,6 +42,11 @@ impl Stream {
         opened.context("no connection")
     }
 
+    /// The random number that the program has chosen at its start.
+    pub(super) fn instance(&self) -> Option<u64> {
+        self.instance
+    }
+
     /// Sends half of a request, and the rest after `meanwhile`. The program checks all of its memory for it.
     pub(super) fn ask_around<T>(
         &mut self,

@@ -33,6 +33,7 @@ mod packets;
 mod pasting;
 mod power;
 mod removals;
+mod rolling;
 mod same_number;
 mod scheduling;
 mod scripts;
@@ -188,6 +189,18 @@ pub const ALL: &[Story] = &[
         "a disk of an earlier release is recovered",
     ),
     story("upgrade", 90, upgrade::from_first_release, "data of an earlier release can be read"),
+    story(
+        "rolling",
+        240,
+        rolling::from_release,
+        "a released cluster is upgraded under load, and rolled back",
+    ),
+    story(
+        "bad-upgrade",
+        180,
+        rolling::failures,
+        "an upgrade stops at a node that does not come back",
+    ),
     story("grows", 120, members::grows, "a fourth node joins under load"),
     story(
         "leader-removed",
@@ -262,6 +275,7 @@ pub const ALL: &[Story] = &[
     story("nonsense", 40, nonsense::from_clients, "invalid requests are rejected and harm nobody"),
     story("metrics", 60, metrics::promtool, "promtool accepts the metrics"),
     story("old-disk", 120, old_disks::yesterday, "a disk is restored from an old copy"),
+    story("old-services", 120, old_disks::services, "the copy has a deleted container and service"),
     story("running-copy", 60, old_disks::ledger_only, "the copy lacks only a ledger entry"),
     story("same-number", 60, same_number::impostor, "two machines with the same node number"),
     story("twins", 60, same_number::twin, "the same, when both have started equally often"),

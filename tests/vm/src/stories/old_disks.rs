@@ -6,6 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::cluster::{Cluster, ELECTION_WITHIN};
+use crate::stories::mesh::rig::Rig;
+use crate::stories::migration::{CHURN, nodes_of};
 use crate::stories::{Ending, World};
 use crate::{client, clock};
 
@@ -78,6 +80,49 @@ pub fn ledger_only(world: &mut World) -> anyhow::Result<Ending> {
     is_rejected(&cluster)?;
     let ledger = cluster.attempt(&["sh", "3", "ledger append forked"])?;
     anyhow::ensure!(!ledger.status.success(), "a rejected node appends to the ledger");
+    Ok(Ending::Good)
+}
+
+/// The copy still has a container that runs on its node, and a service. Both were deleted since.
+pub fn services(world: &mut World) -> anyhow::Result<Ending> {
+    if !Path::new(CHURN).exists() {
+        return Ok(Ending::Skipped("needs tests/guests/build"));
+    }
+    let rig =
+        Rig { cluster: world.boot(&["--append", "coterie.admission_ms=4000", "--trace", "100%"])? };
+    let cluster = &rig.cluster;
+    cluster.run(&["run", CHURN, "--name", "web"])?;
+    if nodes_of(&rig, 1, "web")? != [3] {
+        cluster.run(&["migrate", "web", "--to", "3"])?;
+    }
+    rig.change(3, "PUT", "/v1/mesh/services/deleted", "{}")?;
+    let old = keep(cluster, 3, "old")?;
+    cluster.run(&["rm", "web"])?;
+    rig.change(3, "DELETE", "/v1/mesh/services/deleted", "")?;
+    rig.change(3, "PUT", "/v1/mesh/services/later", "{}")?;
+    std::thread::sleep(RECORDED_WITHIN);
+    cluster.order("kill", 3)?;
+    restore_secretly(cluster, &old)?;
+    cluster.attempt(&["start", "3"])?;
+    is_rejected(cluster)?;
+
+    let (web, deleted) =
+        (rig.proxy(3, "web", "/")?, rig.api(3, "GET", "/v1/mesh/services/deleted", "")?);
+    anyhow::ensure!(web.status >= 400, "the deleted container answers: {}", web.text);
+    anyhow::ensure!(deleted.status == 503, "the old registry is served: {}", deleted.text);
+    cluster.leader(Some(3))?;
+    cluster.run(&["trace"])?;
+    cluster.order("remove", 3)?;
+    cluster.run(&["add"])?;
+    for node in [1, 2, 4] {
+        rig.get(node, "/v1/mesh/services/later")?;
+        for path in ["/v1/mesh/services/deleted", "/v1/containers/web"] {
+            anyhow::ensure!(
+                rig.api(node, "GET", path, "")?.status == 404,
+                "node {node} has {path}"
+            );
+        }
+    }
     Ok(Ending::Good)
 }
 

@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::stories::{Ending, World, containers};
 
 const ARCHIVE: &str = "tests/vm/data/7b64c7b.tar.gz";
-const NODES: [u16; 3] = [1, 3, 4];
+pub(super) const NODES: [u16; 3] = [1, 3, 4];
 /// Key `key:N` has the value `value N`; every seventh was deleted.
 const KEYS: usize = 300;
 /// All keys, including those that [`other_values`] checks.
@@ -32,15 +32,7 @@ pub fn from_first_release(world: &mut World) -> anyhow::Result<Ending> {
     let cluster = world.cluster()?;
     unpack(&cluster)?;
     cluster.run(&["up"])?;
-    for node in NODES {
-        keys(&cluster, node).with_context(|| format!("node {node}"))?;
-    }
-    members(&cluster)?;
-    for position in 1..=ENTRIES {
-        let proof = client::json(cluster.http_port(1), &format!("/v1/ledger/{position}"))?;
-        let signers = proof["certificate"]["signers"].as_array().map_or(0, Vec::len);
-        ensure!(proof["entry"] == format!("entry {position}") && signers >= 2, "{proof}");
-    }
+    everything(&cluster)?;
     // The cluster also continues to work.
     cluster.write(4, "after", "the upgrade")?;
     cluster.expect(&NODES, "after", "the upgrade")?;
@@ -50,6 +42,20 @@ pub fn from_first_release(world: &mut World) -> anyhow::Result<Ending> {
     containers::on_old_disks(&cluster).context("containers")?;
     cluster.expect(&NODES, "key:1", "value 1")?;
     Ok(Ending::Good)
+}
+
+/// Checks that the cluster has all that the archive contains.
+pub(super) fn everything(cluster: &Cluster) -> anyhow::Result<()> {
+    for node in NODES {
+        keys(cluster, node).with_context(|| format!("node {node}"))?;
+    }
+    members(cluster)?;
+    for position in 1..=ENTRIES {
+        let proof = client::json(cluster.http_port(1), &format!("/v1/ledger/{position}"))?;
+        let signers = proof["certificate"]["signers"].as_array().map_or(0, Vec::len);
+        ensure!(proof["entry"] == format!("entry {position}") && signers >= 2, "{proof}");
+    }
+    Ok(())
 }
 
 /// Unpacks the archive as the files of this cluster.

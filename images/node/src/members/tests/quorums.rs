@@ -17,7 +17,7 @@ impl Group {
         let voters: Vec<u16> = (1..=size).collect();
         let at = |id: &u16| {
             let mut at = At::founding(*id, &voters);
-            at.members.set_agreed(Settings { version, ..STORAGE });
+            at.members.set_agreed(Settings { version, ..STORAGE }, at.now);
             if founders.contains(id) {
                 at.members.founders = Founders(founders.iter().copied().map(node).collect());
             }

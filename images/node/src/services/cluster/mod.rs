@@ -47,6 +47,13 @@ const SHELL: &[ShellCommand] = &[
     ),
     ShellCommand::new("raft snapshots", "", "snapshots", "latest snapshot and remaining log"),
     ShellCommand::new("raft transfer", "[NODE]", "transfer", "transfer leadership (on the leader)"),
+    ShellCommand::new("raft formats", "", "formats", "versions of the cluster and of this image"),
+    ShellCommand::new(
+        "raft enable",
+        "",
+        "enable",
+        "stop holding back new formats after an upgrade",
+    ),
     ShellCommand::new(
         "raft trace",
         "on|off",
@@ -70,6 +77,7 @@ impl Service for Cluster {
     fn handle_request(&mut self, id: RequestId, request: Request, _: Instant) {
         let node = |word| parse(word).and_then(NodeId::new);
         let operation = match (request.command, request.arguments.first().map(|word| &word[..])) {
+            ("enable", None) => Some(Operation::AllowFormats),
             ("transfer", None) => Some(Operation::Transfer(None)),
             ("transfer", Some(word)) => node(word).map(|to| Operation::Transfer(Some(to))),
             ("remove", Some(word)) => {
@@ -115,6 +123,7 @@ fn report(request: &Request, view: &View<'_>) -> Response {
             return Response::Declined(text.into());
         }
         "replication" => Report::Listing(views::replication(raft, view.now)),
+        "formats" => Report::Record(views::formats(members)),
         "snapshots" => Report::Record(views::snapshots(view)),
         _ => return Response::Usage,
     })

@@ -47,6 +47,15 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("peers", Value::Listing(peers))
 }
 
+/// `raft formats`.
+pub(super) fn formats(members: &Members) -> Record {
+    let formats = members.formats();
+    Record::default()
+        .with("enabled", formats.enabled)
+        .with("supported", formats.supported)
+        .with("is_holding", formats.is_holding)
+}
+
 /// Why this start does not take part in consensus; null if it does.
 fn admission(admission: &Admission) -> Option<Value> {
     if let Some(verdict) = admission.verdict() {

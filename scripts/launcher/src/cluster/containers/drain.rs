@@ -63,14 +63,14 @@ impl Target {
         }
     }
 
-    /// Waits until nothing is left on the node or the time is up, and returns what is left then.
-    fn wait(&mut self, wait_s: u32) -> anyhow::Result<Value> {
+    /// Waits until enough has left the node or the time is up, and returns what is left then.
+    fn wait(&mut self, wait_s: u32, is_done: fn(&Value) -> bool) -> anyhow::Result<Value> {
         let (mut progress, mut shown_s) = (Progress::new(), 0);
         loop {
             interrupt::check()?;
             let status = document(self.ask("GET", "")?)?;
             anyhow::ensure!(status["draining"] == true, "someone else has ended the draining");
-            if status["done"] == true || progress.elapsed().as_secs() >= wait_s.into() {
+            if is_done(&status) || progress.elapsed().as_secs() >= wait_s.into() {
                 return Ok(status);
             }
             // The counts change all the time.
@@ -128,7 +128,7 @@ pub(super) fn run(description: &Description, command: &Drain) -> anyhow::Result<
     interrupt::watch()?;
     let undo = target.command("drain", " --undo");
     let mut status = target
-        .wait(command.wait_s)
+        .wait(command.wait_s, is_empty)
         .with_context(|| format!("node {node} may still be draining ('{undo}' ends that)"))?;
     let closed = status["connections"].as_u64().unwrap_or(0);
     if closed > 0 {
@@ -177,7 +177,7 @@ pub(in crate::cluster) fn and_then(
         return remove();
     }
     document(target.ask("PUT", "")?)?;
-    let result = target.wait(patience.wait_s).and_then(|status| {
+    let result = target.wait(patience.wait_s, is_empty).and_then(|status| {
         target.check_removal(&status, patience.is_forced)?;
         if let Some(open @ 1..) = status["connections"].as_u64() {
             eprintln!("closing {}", count(open as usize, "connection"));
@@ -192,6 +192,53 @@ pub(in crate::cluster) fn and_then(
         );
     }
     result
+}
+
+/// Moves the replicas and connections off a node while `restart` runs. Images stay, as its disk does.
+///
+/// # Errors
+/// If replicas cannot be moved in time, unless the user accepts that they start anew.
+pub(in crate::cluster) fn during<T>(
+    description: &Description,
+    node: u16,
+    patience: Patience,
+    restart: &mut dyn FnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    // Also a node of the first release, which has no such page.
+    let schedule = client::page(description.http_port(node), "/v1/schedule");
+    if !schedule.is_ok_and(|status| status["joined"] == true) {
+        return restart();
+    }
+    let mut target = Target::find(description, node)?;
+    let before = document(target.ask("GET", "")?)?;
+    document(target.ask("PUT", "")?)?;
+    let is_idle =
+        |status: &Value| rows(status, "replicas").is_empty() && status["connections"] == 0;
+    let result = target.wait(patience.wait_s, is_idle).and_then(|status| {
+        if let Some(left) = leftovers(&json!({ "replicas": status["replicas"] }), false) {
+            anyhow::ensure!(
+                patience.is_forced,
+                "node {node} is not restarted, because these would lose their memory:{left}\nEither make \
+                 room for them, or add --force"
+            );
+            eprintln!("these start anew with node {node}:{left}");
+        }
+        restart()
+    });
+    // The node itself may be gone.
+    let undo = |mut target: Target| target.ask("DELETE", "");
+    if before["draining"] != true && Target::find(description, node).and_then(undo).is_err() {
+        eprintln!(
+            "node {node} is still draining; '{}' ends that",
+            target.command("drain", " --undo")
+        );
+    }
+    result
+}
+
+/// Whether nothing is left on a node.
+fn is_empty(status: &Value) -> bool {
+    status["done"] == true
 }
 
 fn count(number: usize, noun: &str) -> String {

@@ -3,7 +3,6 @@
 mod fill;
 mod pipelines;
 mod steady;
-mod upgrade;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +13,6 @@ use super::figures::{Figures, Target};
 use super::machines;
 use launcher::cluster::state::Description;
 use launcher::cluster::up::Options;
-use launcher::image;
 
 /// A machine size and its target capacity.
 struct Size {
@@ -84,7 +82,7 @@ pub fn measure(is_quick: bool, against: Option<PathBuf>) -> anyhow::Result<Figur
     machines::measured(|figures| {
         figures.condition("nodes", 3);
         if let Some(image) = &against {
-            upgrade::measure(image, figures)?;
+            super::upgrade::add_figures(image, 1, figures)?;
         }
         pipelines::measure(plan.commands, figures)?;
         for size in plan.sizes {
@@ -118,11 +116,6 @@ fn boot(memory_mib: u32, disk_mib: u32, image: Option<PathBuf>) -> anyhow::Resul
         ..Options::default()
     };
     machines::boot(machines::NAME, &options)
-}
-
-/// The image that is measured.
-fn own_image() -> anyhow::Result<PathBuf> {
-    Ok(image::root()?.join("target/coterie-node"))
 }
 
 /// Fills a cluster until it is full, and continues writing.

@@ -1,0 +1,175 @@
+//! `upgrade`, while clients write.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use super::mesh::rig::Rig;
+use super::migration::{CHURN, Stream};
+use super::upgrade::{self, NODES};
+use super::{Ending, World};
+use crate::client;
+use crate::cluster::Cluster;
+
+const RELEASED: &str = "target/peers/coterie-7b64c7b";
+const CURRENT: &str = "target/coterie-node";
+const COUNTER: &str = "upgrade:counter";
+
+/// The released image on the released disks: forward, back, and forward for good.
+pub fn from_release(world: &mut World) -> anyhow::Result<Ending> {
+    if !Path::new(RELEASED).exists() {
+        return Ok(Ending::Skipped("needs the released image: scripts/peers/release"));
+    }
+    let cluster = world.cluster()?;
+    upgrade::unpack(&cluster)?;
+    cluster.run(&["up", "--image", RELEASED])?;
+    under_load(&cluster, &NODES, || {
+        let held = run(&cluster, &["--hold"])?;
+        ensure!(held["result"] == "held", "{held}");
+        for node in NODES {
+            let formats = formats(&cluster, node)?;
+            ensure!(formats["enabled"] == 0 && formats["is_holding"] == true, "{formats}");
+        }
+        Ok(())
+    })?;
+    // A power failure does not end the hold.
+    cluster.run(&["down"])?;
+    let said = cluster.run_in_vain(&["up", "--image", CURRENT])?;
+    ensure!(said.contains("upgrade --rollback"), "{said}");
+    cluster.run(&["up"])?;
+    under_load(&cluster, &NODES, || run(&cluster, &["--rollback"]).map(drop))?;
+    for node in NODES {
+        ensure!(formats(&cluster, node).is_err(), "node {node} does not run the released image");
+    }
+    upgrade::everything(&cluster).context("after the rollback")?;
+
+    under_load(&cluster, &NODES, || {
+        let done = run(&cluster, &[])?;
+        ensure!(done["result"] == "upgraded" && done["has_new_formats"] == true, "{done}");
+        Ok(())
+    })?;
+    for node in NODES {
+        let formats = formats(&cluster, node)?;
+        ensure!(formats["enabled"] == formats["supported"], "{formats}");
+    }
+    upgrade::everything(&cluster).context("after the upgrade")?;
+    let said = cluster.run_in_vain(&["upgrade", "--rollback"])?;
+    ensure!(said.contains("old image cannot read"), "{said}");
+    let said = cluster.run_in_vain(&["upgrade", "--image", RELEASED])?;
+    ensure!(said.contains("It runs the old image again"), "{said}");
+    ensure!(run(&cluster, &[])?["result"] == "unchanged", "a second upgrade restarts nodes");
+    Ok(Ending::Good)
+}
+
+/// Bad images, a missing node and an interrupt, in a cluster with a container.
+pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
+    if !Path::new(CHURN).exists() {
+        return Ok(Ending::Skipped("needs the guests: tests/guests/build"));
+    }
+    let rig = Rig { cluster: world.boot(&[])? };
+    let cluster = &rig.cluster;
+    let [other, broken] = ["other", "broken"].map(|name| cluster.folder().join(name));
+    fs::copy(CURRENT, &other)?;
+    fs::OpenOptions::new().append(true).open(&other)?.write_all(b"another build")?;
+    fs::write(&broken, &fs::read(CURRENT)?[..4096])?;
+    let [other, broken] = [&other, &broken].map(|path| path.to_string_lossy());
+
+    let machines = cluster.machines()?;
+    for (words, wanted) in [
+        (&["upgrade", "--image", "README.md"][..], "is not an image"),
+        (&["upgrade", "--image", "nowhere"], "there is no image"),
+        (&["upgrade", "--rollback"], "no upgrade to roll back"),
+    ] {
+        let said = cluster.run_in_vain(words)?;
+        ensure!(said.contains(wanted) && cluster.machines()? == machines, "{said}");
+    }
+    cluster.order("kill", 3)?;
+    let said = cluster.run_in_vain(&["upgrade", "--image", &other])?;
+    ensure!(said.contains("node 3 is stopped") && cluster.machines()? == machines[..2], "{said}");
+    cluster.order("start", 3)?;
+
+    cluster.run(&["run", CHURN, "--name", "churn", "--memory", "2"])?;
+    under_load(cluster, &[1, 2, 3], || {
+        let said = cluster.run_in_vain(&["upgrade", "--image", &broken, "--timeout", "20"])?;
+        ensure!(said.contains("It runs the old image again"), "{said}");
+        ensure!(!said.contains("not finished"), "{said}");
+        let instance = Stream::open(&rig, 1, "churn")?.instance();
+        interrupt_after_one_node(cluster, &other)?;
+        let leader = cluster.leader(None)?;
+        let done = run(cluster, &[])?;
+        let restarted = done["restarted"].as_array().context("no nodes")?;
+        ensure!(restarted.len() < 3 && restarted.last() == Some(&json!(leader)), "{done}");
+        ensure!(done["has_new_formats"] == false, "{done}");
+        let is_same = Stream::open(&rig, 1, "churn")?.instance() == instance;
+        ensure!(is_same, "the container has started anew");
+        Ok(())
+    })?;
+    Ok(Ending::Good)
+}
+
+fn interrupt_after_one_node(cluster: &Cluster, image: &str) -> anyhow::Result<()> {
+    let mut child =
+        cluster.command(&["upgrade", "--image", image]).stderr(Stdio::piped()).spawn()?;
+    let (pid, mut said) = (Pid::from_raw(child.id().try_into()?), String::new());
+    for line in BufReader::new(child.stderr.take().context("no pipe")?).lines() {
+        said = line?;
+        println!("{said}");
+        if said.contains("is healthy with the new image") {
+            kill(pid, Signal::SIGINT)?;
+        }
+    }
+    ensure!(!child.wait()?.success() && said.contains("Finish it with"), "{said}");
+    Ok(())
+}
+
+fn run(cluster: &Cluster, options: &[&str]) -> anyhow::Result<Value> {
+    Ok(serde_json::from_str(&cluster.run(&[&["upgrade", "--json"], options].concat())?)?)
+}
+
+fn formats(cluster: &Cluster, node: u16) -> anyhow::Result<Value> {
+    Ok(serde_json::from_str(&cluster.run(&["sh", &node.to_string(), "raft formats --json"])?)?)
+}
+
+/// Runs `work` while a client increments a counter, and checks that all nodes have every increment.
+fn under_load(
+    cluster: &Cluster,
+    nodes: &[u16],
+    work: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let is_over = AtomicBool::new(false);
+    let value = std::thread::scope(|scope| {
+        let client = scope.spawn(|| count(cluster, nodes, &is_over));
+        let result = work();
+        is_over.store(true, Ordering::Relaxed);
+        result.and(client.join().expect("counting does not panic"))
+    })?;
+    ensure!(value >= 100, "only {value} writes were acknowledged");
+    cluster.expect(nodes, COUNTER, &value.to_string())?;
+    Ok(redis::cmd("DEL").arg(COUNTER).query(&mut cluster.redis(nodes[0])?)?)
+}
+
+/// Returns the last value. It may skip one for each attempt without a reply, and never goes back.
+fn count(cluster: &Cluster, nodes: &[u16], is_over: &AtomicBool) -> anyhow::Result<u64> {
+    let (mut value, mut unknown) = (0, 0);
+    for node in nodes.iter().cycle() {
+        if let Ok(mut connection) = client::redis(cluster.resp_port(*node)) {
+            while let Ok(next) = redis::cmd("INCR").arg(COUNTER).query::<u64>(&mut connection) {
+                ensure!(next > value && next - value <= 1 + unknown, "{next} follows {value}");
+                (value, unknown) = (next, unknown + 1 - (next - value));
+                if is_over.load(Ordering::Relaxed) {
+                    return Ok(value);
+                }
+            }
+            unknown += 1;
+        }
+        ensure!(!is_over.load(Ordering::Relaxed), "node {node} takes no writes after the upgrade");
+    }
+    Ok(value)
+}
