@@ -1,6 +1,7 @@
 //! Clients over TCP, on both cards: Redis clients on one TCP port, HTTP clients on another.
 
 mod admission;
+mod events;
 mod http;
 mod pages;
 mod redis;
@@ -23,6 +24,7 @@ use crate::service::{Definition, LocalStreams, StreamNews, Ticket};
 use crate::services::SERVICES;
 use crate::settings::{Outside, Settings};
 use crate::traffic::Origin;
+use crate::web::Gate;
 pub(crate) use admission::ConnectionBudget;
 use http::HttpClient;
 use pages::Pages;
@@ -70,6 +72,8 @@ pub(crate) struct ClientCounts {
     pub(crate) rejected: u64,
     /// Size of unsent responses to HTTP clients.
     pub(crate) http_bytes: usize,
+    /// Streams of events.
+    pub(crate) http_streams: usize,
     pub(crate) http_answered: u64,
     pub(crate) http_refused: u64,
     /// The counters of the network stack on each card, if the node has that card.
@@ -132,13 +136,18 @@ impl Clients {
             places: BTreeMap::new(),
             touched: BTreeSet::new(),
             stream_news: Vec::new(),
-            pages: Pages::new(memory.services),
+            pages: Pages::new(memory.services, Gate::new(settings.id, settings.access.clone())),
             budget: memory.connections,
             rejected: 0,
             last_id: ClientId(0),
         };
         SERVICES.iter().for_each(|service| clients.listen(service, &[]));
         clients
+    }
+
+    /// The rules of access for HTTP clients.
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.pages.gate
     }
 
     /// An unused ID for a client of the store.
@@ -162,7 +171,7 @@ impl Clients {
     pub(crate) fn are_at_rest(&self, now: Instant) -> bool {
         self.stacks.iter().all(|(_, stack)| stack.is_at_rest(now))
             && !self.local.has_news()
-            && self.pages.evict_at.is_none_or(|at| now < at)
+            && self.pages.poll_timeout().is_none_or(|at| now < at)
     }
 
     /// When [`Clients::work`] is due next, considering only cards for which `is_open` holds.
@@ -172,13 +181,14 @@ impl Clients {
         now: Instant,
     ) -> Option<Instant> {
         let open = self.stacks.iter().filter(|(card, _)| is_open(card));
-        open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.pages.evict_at).min()
+        open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.pages.poll_timeout()).min()
     }
 
     /// Sets the other nodes of the cluster, so that their MAC addresses need not be resolved.
-    pub(crate) fn set_peers(&mut self, peers: impl Iterator<Item = NodeId>) {
+    pub(crate) fn set_peers(&mut self, peers: &[NodeId]) {
+        self.pages.gate.set_peers(peers);
         if let Some(stack) = stack_mut(&mut self.stacks, Card::Cluster) {
-            stack.set_neighbours(peers.map(|peer| (cluster_ip(peer), cluster_mac(peer))));
+            stack.set_neighbours(peers.iter().map(|peer| (cluster_ip(*peer), cluster_mac(*peer))));
         }
     }
 
@@ -206,7 +216,8 @@ impl Clients {
             outgoing: self.outgoing + self.local.len(),
             connection_bytes: self.connection_bytes(),
             rejected: self.rejected,
-            http_bytes: self.pages.bytes,
+            http_bytes: self.pages.bytes + self.pages.watchers.bytes(),
+            http_streams: self.pages.watchers.len(),
             http_answered: self.pages.answered,
             http_refused: self.pages.refused,
             stacks: [Card::Cluster, Card::Outside].map(|card| (card, counters(card))),

@@ -101,6 +101,13 @@ impl Health {
         Health::waiting(State::Starting, "this node is reading its disk")
     }
 
+    /// The health of a node that drops its traffic with the others.
+    pub(crate) fn disconnected() -> Health {
+        let reason =
+            "this node was disconnected on purpose; 'links connect' in its shell ends that";
+        Health::waiting(State::Isolated, reason)
+    }
+
     /// Trouble that passes, or whose cause is elsewhere.
     fn waiting(state: State, reason: impl Into<String>) -> Health {
         Health { state, reason: Some(reason.into()), is_live: true }

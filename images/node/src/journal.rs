@@ -58,6 +58,8 @@ pub struct Journal {
     lines: VecDeque<Line>,
     /// Number of lines that the console has not printed yet. Invariant: at most `lines.len()`.
     unprinted: usize,
+    /// Number of lines that are no longer kept.
+    forgotten: u64,
 }
 
 impl Journal {
@@ -74,6 +76,7 @@ impl Journal {
         let _ = fmt::write(&mut text, what);
         if self.lines.len() == LINES_MAX {
             self.lines.pop_front();
+            self.forgotten += 1;
             self.unprinted = self.unprinted.min(self.lines.len());
         }
         self.lines.push_back(Line { at, level, service, text: text.0 });
@@ -83,6 +86,11 @@ impl Journal {
     /// The lines in memory, oldest first.
     pub fn lines(&self) -> impl Iterator<Item = &Line> {
         self.lines.iter()
+    }
+
+    /// The same with their numbers. The first line since the start has number 1.
+    pub fn numbered_lines(&self) -> impl Iterator<Item = (u64, &Line)> {
+        (self.forgotten + 1..).zip(&self.lines)
     }
 
     /// The next line that the console has not printed yet.

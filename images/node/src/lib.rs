@@ -55,8 +55,9 @@ pub use services::containers::slicing::{
 };
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
 pub use settings::{
-    Beginning, Collector, Offer, Outside, Reads, Sampling, Settings, SettingsError, Tracing,
-    image_has_setting,
+    Access, Beginning, Collector, Offer, Outside, Reads, Sampling, Settings, SettingsError,
+    Tracing, Urls, image_has_setting,
 };
 pub use telemetry::Instruments;
 pub use traffic::CardReport;
+pub use web::routes as http_routes;

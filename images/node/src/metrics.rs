@@ -111,6 +111,8 @@ fn network(page: &mut Page, view: &View<'_>) {
     let help = "Bytes copied between frames and messages of other nodes; TCP is not included.";
     page.counter("coterie_copied_bytes_total", help, pool.copied_bytes);
     let Some(links) = view.links else { return };
+    let help = "1 while this node drops its traffic with other nodes on purpose.";
+    page.gauge("coterie_link_disconnected", help, u8::from(links.is_disconnected()));
     let counters = links.counters();
     page.counter(
         "coterie_link_frames_received_total",
@@ -207,6 +209,7 @@ fn clients(page: &mut Page, view: &View<'_>) {
     page.counter("coterie_connections_rejected_total", help, counts.rejected);
     let help = "Connections that the node has opened. Their limit is half of that of clients.";
     page.gauge("coterie_connections_outgoing", help, counts.outgoing);
+    page.gauge("coterie_http_streams", "Open streams of server-sent events.", counts.http_streams);
     page.counter("coterie_http_requests_total", "HTTP requests answered.", counts.http_answered);
     let help = "HTTP requests rejected.";
     page.counter("coterie_http_requests_refused_total", help, counts.http_refused);

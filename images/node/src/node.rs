@@ -50,6 +50,7 @@ mod waiting;
 mod watching;
 
 use applying::Incoming;
+use console::Terminal;
 use executing::Issuer;
 use held::Held;
 use leaving::Leaving;
@@ -408,7 +409,7 @@ impl Node {
             && !self.has_state_to_advance();
         // Replies may have unblocked console input.
         while let Some(line) = self.console.poll_line() {
-            self.execute_line(line, now);
+            self.execute_line(Terminal::Serial(line.source), &line.text, now);
             self.is_settled = false;
         }
         self.show_console();

@@ -224,7 +224,7 @@ pub(crate) struct Loan {
 }
 
 /// A change to the consensus of the cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
     /// Transfer leadership to this node, or to the best follower.
     Transfer(Option<NodeId>),
@@ -234,6 +234,8 @@ pub(crate) enum Operation {
     Trace(bool),
     /// Stop holding back new formats.
     AllowFormats,
+    /// Begin or end dropping the traffic with other nodes, and respond with what the function reports.
+    Disconnect(bool, fn(&View<'_>) -> Response),
 }
 
 /// Static description of a service.

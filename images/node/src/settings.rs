@@ -24,12 +24,17 @@
 //! | `coterie.region=NAME`, `coterie.zone=NAME` | the mesh prefers instances in this place | none |
 //! | `coterie.resources=KEY:VALUE,…` | `cpu`, `bandwidth`, `gpu` and `gpu-model` for containers | no GPU |
 //! | `coterie.labels=KEY:VALUE,…` | labels for the placement of containers | its region and zone |
+//! | `coterie.http=open` or `token` | whether all HTTP requests need the token | `open` |
+//! | `coterie.token_sha256=HEX` | the hash of the token | none |
+//! | `coterie.urls=URL` | where browsers find the nodes | `http://10.77.0.{id}` |
 //!
 //! Unknown words are errors: silently ignoring a misspelt setting would be worse than refusing to start.
 
+mod access;
 mod names;
 mod offer;
 mod tracing;
+mod values;
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -41,10 +46,15 @@ use netio::ZeroCopyPath;
 use trace::otlp::Encoding;
 
 use crate::admission::PATIENCE;
+pub use access::{Access, Urls};
 pub use names::image_has_setting;
 pub use offer::Offer;
 pub(crate) use tracing::decimal;
 pub use tracing::{Collector, Sampling, Tracing};
+use values::{
+    parse_clock, parse_cluster, parse_disk, parse_encoding, parse_format, parse_http,
+    parse_outside, parse_peers, parse_reads, parse_services, parse_upgrade,
+};
 
 /// The settings of one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -90,6 +100,8 @@ pub struct Settings {
     pub zone: Option<Name>,
     /// What it offers to containers.
     pub offer: Offer,
+    /// Who may use its HTTP interface.
+    pub access: Access,
 }
 
 /// How a node becomes a member. This only matters until its disk contains a configuration.
@@ -220,6 +232,9 @@ struct Found {
     zone: Option<Name>,
     resources: Option<Offer>,
     labels: Option<offer::Labels>,
+    is_closed: Option<bool>,
+    token: Option<crypto::Digest>,
+    urls: Option<Urls>,
 }
 
 impl Settings {
@@ -370,6 +385,17 @@ impl Found {
                     bad(offer::LABELS)
                 })
             }
+            "coterie.http" => {
+                set(&mut self.is_closed, "coterie.http", parse_http(value), || bad("open or token"))
+            }
+            "coterie.token_sha256" => {
+                set(&mut self.token, "coterie.token_sha256", access::parse_digest(value), || {
+                    bad("64 hexadecimal digits")
+                })
+            }
+            "coterie.urls" => {
+                set(&mut self.urls, "coterie.urls", Urls::parse(value), || bad(Urls::SYNTAX))
+            }
             _ => Err(unknown()),
         }
     }
@@ -390,7 +416,12 @@ impl Found {
         let places = [("region", &self.region), ("zone", &self.zone)];
         let offer =
             self.resources.unwrap_or_default().labelled(self.labels.unwrap_or_default(), places);
+        let is_closed = self.is_closed.unwrap_or(false);
+        if is_closed && self.token.is_none() {
+            return Err(SettingsError::Missing("coterie.token_sha256"));
+        }
         Ok(Settings {
+            access: Access { is_closed, token: self.token, urls: self.urls.unwrap_or_default() },
             offer: offer.map_err(SettingsError::Labels)?,
             id,
             cluster,
@@ -430,90 +461,6 @@ fn set<T>(
     match place.replace(value.ok_or_else(bad)?) {
         None => Ok(()),
         Some(_) => Err(SettingsError::Twice(key)),
-    }
-}
-
-fn parse_upgrade(value: &str) -> Option<bool> {
-    ["auto", "hold"].contains(&value).then_some(value == "hold")
-}
-
-fn parse_cluster(value: &str) -> Option<ClusterId> {
-    let is_hex = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_hex.then(|| u64::from_str_radix(value, 16).ok().map(ClusterId)).flatten()
-}
-
-fn parse_peers(value: &str) -> Option<Vec<NodeId>> {
-    let mut peers =
-        value.split(',').map(|number| number.parse().ok()).collect::<Option<Vec<NodeId>>>()?;
-    let count = peers.len();
-    peers.sort_unstable();
-    peers.dedup();
-    (peers.len() == count).then_some(peers)
-}
-
-fn parse_outside(value: &str) -> Option<Option<Outside>> {
-    if value == "none" {
-        return Some(None);
-    }
-    let (network, gateway) = match value.split_once(',') {
-        Some((network, gateway)) => (network, Some(parse_address(gateway)?)),
-        None => (value, None),
-    };
-    let (address, prefix) = network.split_once('/')?;
-    let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32)?;
-    Some(Some(Outside { address: parse_address(address)?, prefix, gateway }))
-}
-
-fn parse_address(value: &str) -> Option<[u8; 4]> {
-    value.parse::<core::net::Ipv4Addr>().ok().map(|address| address.octets())
-}
-
-fn parse_format(value: &str) -> Option<bool> {
-    match value {
-        "yes" => Some(true),
-        "no" => Some(false),
-        _ => None,
-    }
-}
-
-fn parse_disk(value: &str) -> Option<bool> {
-    match value {
-        "flush" => Some(false),
-        "noflush" => Some(true),
-        _ => None,
-    }
-}
-
-fn parse_reads(value: &str) -> Option<Reads> {
-    match value {
-        "index" => Some(Reads::Index),
-        "lease" => Some(Reads::Lease),
-        _ => None,
-    }
-}
-
-/// Raft always runs, because its log contains the cluster's membership.
-fn parse_services(value: &str) -> Option<bool> {
-    match value {
-        "raft" => Some(false),
-        "raft,bft" | "bft,raft" => Some(true),
-        _ => None,
-    }
-}
-
-fn parse_encoding(value: &str) -> Option<Encoding> {
-    match value {
-        "protobuf" => Some(Encoding::Protobuf),
-        "json" => Some(Encoding::Json),
-        _ => None,
-    }
-}
-
-fn parse_clock(value: &str) -> Option<bool> {
-    match value {
-        "continuous" => Some(true),
-        "unknown" => Some(false),
-        _ => None,
     }
 }
 

@@ -93,6 +93,19 @@ pub(crate) fn log(journal: &Journal, count: usize) -> Listing {
     lines
 }
 
+/// `/v1/log`: the last `count` of the lines with a number above `after`.
+pub(crate) fn numbered_log(journal: &Journal, after: u64, count: usize) -> Listing {
+    let mut lines = Listing::new(&["number", "at_ms", "level", "service", "text"]);
+    let skipped = journal.lines().count().saturating_sub(count);
+    for (number, line) in
+        journal.numbered_lines().skip(skipped).filter(|(number, _)| *number > after)
+    {
+        let (level, text) = (Value::text(line.level), Value::text(&line.text));
+        lines.push([number.into(), line.at.as_millis().into(), level, line.service.into(), text]);
+    }
+    lines
+}
+
 /// How far a clock is from another, such as `400 days ahead` or `25 s behind`.
 pub(crate) fn clock_difference(ahead_ms: i64) -> alloc::string::String {
     let seconds = ahead_ms.unsigned_abs().saturating_add(500) / 1_000;

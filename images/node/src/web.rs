@@ -1,6 +1,12 @@
-//! Routes HTTP requests: the health pages, `/metrics`, and the routes of services.
+//! Routes HTTP requests: the health pages, `/metrics`, the web console, and the routes of services.
+
+mod files;
+mod gate;
+mod own;
+mod watchers;
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use net::http::{BodyRule, Request, Response};
 
@@ -10,6 +16,8 @@ use crate::node::View;
 use crate::service::{self, Definition, Route};
 use crate::services::SERVICES;
 use crate::telemetry::{HTTP, ROUTINE_HTTP};
+pub(crate) use gate::Gate;
+pub(crate) use watchers::{ReportId, Subject, Task, Watchers};
 
 /// The status by which a service asks for the next part of a body. It is not sent.
 pub(crate) const NEXT_PART: u16 = 100;
@@ -24,10 +32,26 @@ pub(crate) enum Answer {
     Page(Response),
     /// A request to a service, whose response is sent to the client.
     Request(ServiceRequest),
+    /// A stream of events about these reports.
+    Events(Vec<Subject>),
+    /// A command line for the shell, whose output is sent to the client.
+    Shell(String),
 }
 
-/// Handles an HTTP request.
+/// Handles the request of an HTTP client.
 pub(crate) fn answer(request: &Request, view: &View<'_>) -> Answer {
+    match view.gate().refusal(request) {
+        Some(response) => Answer::Page(response),
+        None => route(request, &|| view.gate().has_token(request), view),
+    }
+}
+
+/// Handles a watched report like a request. Its watchers were let in when their streams began.
+pub(crate) fn answer_watchers(subject: &Subject, view: &View<'_>) -> Answer {
+    route(&Request::get(&subject.target).unwrap_or_default(), &|| subject.has_token, view)
+}
+
+fn route(request: &Request, has_token: &dyn Fn() -> bool, view: &View<'_>) -> Answer {
     match find(request) {
         Ok(Handler::Service(service, route, segment)) => {
             match (route.arguments)(request, segment) {
@@ -38,14 +62,40 @@ pub(crate) fn answer(request: &Request, view: &View<'_>) -> Answer {
                 Err(error) => Answer::Page(error.to_http()),
             }
         }
-        Ok(Handler::Page(page)) => Answer::Page(page(request, view)),
+        Ok(Handler::Own(_, Own::Page(page))) => Answer::Page(page(request, view)),
+        Ok(Handler::Own(_, Own::Console)) => Answer::Page(own::console(has_token(), view)),
+        Ok(Handler::Own(_, Own::Events)) => own::events(request, has_token()),
+        Ok(Handler::Own(_, Own::Shell)) => own::shell(request),
+        Ok(Handler::File(file)) => Answer::Page(file.response(request, view)),
         Err(response) => Answer::Page(response),
     }
 }
 
 /// The response to a request that is refused whatever its body is.
-pub(crate) fn refusal(request: &Request) -> Option<Response> {
-    find(request).err()
+pub(crate) fn refusal(request: &Request, gate: &Gate) -> Option<Response> {
+    gate.refusal(request).or_else(|| find(request).err())
+}
+
+/// Who may make a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Audience {
+    /// It needs no token, whatever the settings are.
+    Everybody,
+    /// The settings decide.
+    Clients,
+    /// It always needs the token.
+    Operators,
+}
+
+/// Load balancers cannot send a token, nor can a browser before it has the page, or with a preflight request.
+fn audience(request: &Request) -> Audience {
+    match request.path.as_str() {
+        _ if request.method == "OPTIONS" => Audience::Everybody,
+        "/" | "/healthz" | "/livez" | "/readyz" => Audience::Everybody,
+        path if path.starts_with(files::FOLDER) => Audience::Everybody,
+        SHELL => Audience::Operators,
+        _ => Audience::Clients,
+    }
 }
 
 /// How the route of a request takes its body, if it says so.
@@ -66,7 +116,10 @@ pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> 
         Ok(Handler::Service(_, route, _)) => {
             (route.method, route.path, route.method == "GET" && route.first_argument().is_none())
         }
-        Ok(Handler::Page(_)) => ("GET", request.path.as_str(), true),
+        Ok(Handler::Own(path, Own::Page(_))) => ("GET", path, true),
+        // The console does not displace the traces that it shows. A shell command has a span of its own.
+        Ok(Handler::Own(..) | Handler::File(_)) => return None,
+        Err(_) if request.method == "OPTIONS" => return None,
         Err(_) => return Some(("HTTP".into(), ROUTINE_HTTP)),
     };
     Some((alloc::format!("{method} {path}"), if is_routine { ROUTINE_HTTP } else { HTTP }))
@@ -76,7 +129,9 @@ pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> 
 enum Handler<'a> {
     /// A route of a service, and the segment of the path that is an argument.
     Service(&'static Definition, &'static Route, &'a str),
-    Page(Page),
+    /// A route of the node itself, and its path.
+    Own(&'static str, Own),
+    File(&'static files::File),
 }
 
 /// Finds the handler of a request.
@@ -85,22 +140,30 @@ enum Handler<'a> {
 /// The response, if there is no such path, or the method is `OPTIONS` or not supported.
 fn find(request: &Request) -> Result<Handler<'_>, Response> {
     let mut methods = String::new();
+    let mut allow = |method: &str| {
+        if !methods.contains(method) {
+            methods += if method == "GET" { "GET, HEAD" } else { method };
+            methods += ", ";
+        }
+    };
     for service in SERVICES {
         for route in service.routes {
             let Some(segment) = route.segment(&request.path) else { continue };
             if route.is_for(&request.method) {
                 return Ok(Handler::Service(service, route, segment));
             }
-            methods += if route.method == "GET" { "GET, HEAD" } else { route.method };
-            methods += ", ";
+            allow(route.method);
         }
     }
-    let mut pages = [("/", index as Page)].into_iter().chain(PAGES);
-    if let Some((_, page)) = pages.find(|(path, _)| *path == request.path) {
-        if matches!(request.method.as_str(), "GET" | "HEAD") {
-            return Ok(Handler::Page(page));
+    let file = files::find(request).map(|file| ("GET", Handler::File(file)));
+    let own = OWN.iter().find(|(_, path, _)| *path == request.path);
+    if let Some((method, handler)) =
+        file.or(own.map(|(method, path, own)| (*method, Handler::Own(path, *own))))
+    {
+        if request.method == method || (request.method == "HEAD" && method == "GET") {
+            return Ok(handler);
         }
-        methods += "GET, HEAD, ";
+        allow(method);
     }
     if request.path == "*" {
         methods += "GET, HEAD, POST, PUT, DELETE, ";
@@ -110,7 +173,7 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
     }
     methods += "OPTIONS";
     let response = if request.method == "OPTIONS" {
-        Response { content: alloc::vec::Vec::new(), ..Response::text(200, "") }
+        Response { content: Vec::new(), ..Response::text(200, "") }
     } else {
         let text = alloc::format!("method not allowed; this path supports {methods}");
         Response::text(405, &text)
@@ -118,23 +181,41 @@ fn find(request: &Request) -> Result<Handler<'_>, Response> {
     Err(Response { fields: alloc::format!("Allow: {methods}\r\n").into(), ..response })
 }
 
-/// A page of the node itself.
-type Page = fn(&Request, &View<'_>) -> Response;
+/// What answers a route of the node itself.
+#[derive(Clone, Copy)]
+enum Own {
+    Page(fn(&Request, &View<'_>) -> Response),
+    Console,
+    Events,
+    Shell,
+}
 
-/// The node's own pages, beside the list of all of them.
-const PAGES: [(&str, Page); 4] = [
-    ("/healthz", health_page),
-    ("/livez", liveness_page),
-    ("/readyz", readiness_page),
-    ("/metrics", metrics_page),
+const SHELL: &str = "/v1/shell";
+
+/// The routes of the node itself.
+const OWN: [(&str, &str, Own); 9] = [
+    ("GET", "/", Own::Page(index)),
+    ("GET", "/healthz", Own::Page(health_page)),
+    ("GET", "/livez", Own::Page(liveness_page)),
+    ("GET", "/readyz", Own::Page(readiness_page)),
+    ("GET", "/metrics", Own::Page(metrics_page)),
+    ("GET", "/v1/console", Own::Console),
+    ("GET", "/v1/events", Own::Events),
+    ("GET", "/v1/log", Own::Page(own::log)),
+    ("POST", SHELL, Own::Shell),
 ];
+
+/// The methods and paths of all routes. Segments in capitals are arguments.
+pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let of_services = SERVICES.iter().flat_map(|service| service.routes);
+    let own = OWN.iter().map(|(method, path, _)| (*method, *path));
+    own.chain(of_services.map(|route| (route.method, route.path)))
+}
 
 /// All paths that can be read.
 fn index(_: &Request, view: &View<'_>) -> Response {
     let mut text = alloc::format!("Coterie node {}:", view.settings.id);
-    let routes = SERVICES.iter().flat_map(|service| service.routes);
-    let paths = routes.filter(|route| route.method == "GET").map(|route| route.path);
-    for path in PAGES.into_iter().map(|(path, _)| path).chain(paths) {
+    for (_, path) in routes().filter(|(method, path)| *method == "GET" && *path != "/") {
         text = text + "\n" + path;
     }
     Response::text(200, &text)

@@ -5,6 +5,7 @@
 //! the memory and the back pressure of Redis clients.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::Instant;
@@ -16,7 +17,7 @@ use net::http::{self, Parser, Request, Response, Selection};
 use super::Place;
 use super::pages::Pages;
 use crate::service::RequestId;
-use crate::web;
+use crate::web::{self, Gate};
 
 /// Approximate memory that the node, a service and the store need to track a request in progress.
 const PENDING_BYTES: usize = 1024;
@@ -29,6 +30,8 @@ pub(super) struct HttpClient {
     suspended: Option<Box<Parser>>,
     /// Bytes that the socket has not taken yet.
     output: Vec<u8>,
+    /// The header fields that the gate adds to the next response.
+    fields: String,
 }
 
 #[derive(Debug)]
@@ -43,13 +46,15 @@ enum Phase {
         lent: usize,
         keep_alive: bool,
     },
+    /// The response is a stream of events, which ends with the connection.
+    Events,
 }
 
 impl HttpClient {
     pub(super) fn open(account: ClientId, kv: &mut KvService, now: Instant) -> HttpClient {
         kv.open_internal(account, now);
         let phase = Phase::Receiving(Parser::new(web::body_rule));
-        HttpClient { account, phase, suspended: None, output: Vec::new() }
+        HttpClient { account, phase, suspended: None, output: Vec::new(), fields: String::new() }
     }
 
     pub(super) fn account(&self) -> ClientId {
@@ -65,10 +70,15 @@ impl HttpClient {
         matches!(self.phase, Phase::Queued(_))
     }
 
+    pub(super) fn has_events(&self) -> bool {
+        matches!(self.phase, Phase::Events)
+    }
+
     /// Hands out the queued request.
-    pub(super) fn take_request(&mut self) -> Option<Request> {
+    pub(super) fn take_request(&mut self, gate: &Gate) -> Option<Request> {
         let Phase::Queued(request) = &mut self.phase else { return None };
         let request = core::mem::take(request);
+        self.fields = gate.fields(&request);
         let (method, fields) = (request.method.clone(), request.fields.clone());
         let rest = Request { method, fields, keep_alive: request.keep_alive, ..Request::default() };
         self.phase = Phase::Waiting(rest, None);
@@ -86,13 +96,14 @@ impl HttpClient {
     }
 
     /// Responds to the waiting request. For a part of a body, [`web::NEXT_PART`] asks for the next one.
-    pub(super) fn answer(&mut self, response: &Response) {
+    pub(super) fn answer(&mut self, response: &mut Response) {
         let Phase::Waiting(request, _) = &self.phase else { return };
         if let Some(parser) = self.suspended.take().filter(|_| response.status == web::NEXT_PART) {
             self.phase = Phase::Receiving(*parser);
             return;
         }
         let keep_alive = request.keep_alive;
+        add_fields(response, &mut self.fields);
         self.respond(&response.encode(keep_alive, request.method == "HEAD"), 0, keep_alive);
     }
 
@@ -100,14 +111,15 @@ impl HttpClient {
     pub(super) fn answer_stored(&mut self, key: &[u8], kv: &mut KvService) -> Option<u16> {
         let Phase::Waiting(request, _) = &self.phase else { return None };
         let Some(length) = kv.machine().value_length(key) else {
-            self.answer(&Response::text(404, "no such key"));
+            self.answer(&mut Response::text(404, "no such key"));
             return Some(404);
         };
-        let Selection { response, part } = request.select(kv.machine().version(key).0, length);
+        let Selection { mut response, part } = request.select(kv.machine().version(key).0, length);
         let Some(part) = part else {
-            self.answer(&response);
+            self.answer(&mut response);
             return Some(response.status);
         };
+        add_fields(&mut response, &mut self.fields);
         let header = response.encode_header(part.len(), request.keep_alive);
         let lent = if request.method == "HEAD" { 0 } else { part.len() };
         if lent > 0 {
@@ -115,6 +127,16 @@ impl HttpClient {
         }
         self.respond(&header, lent, request.keep_alive);
         Some(response.status)
+    }
+
+    /// Responds to the waiting request with the header of a stream of events.
+    pub(super) fn begin_events(&mut self) {
+        let is_head = matches!(&self.phase, Phase::Waiting(request, _) if request.method == "HEAD");
+        let header = http::events_header(&core::mem::take(&mut self.fields));
+        self.respond(&header, 0, false);
+        if !is_head {
+            self.phase = Phase::Events;
+        }
     }
 
     fn respond(&mut self, bytes: &[u8], lent: usize, keep_alive: bool) {
@@ -148,6 +170,18 @@ impl HttpClient {
                 }
                 if lent + self.output.len() == 0 {
                     stack.close(id);
+                }
+            }
+            Phase::Events => {
+                while stack.readable(id) > 0 {
+                    stack.receive(id, <[u8]>::len);
+                }
+                if stack.is_finished(id) {
+                    pages.watchers.close(place);
+                    stack.close(id);
+                } else if self.output.is_empty() {
+                    kv.handle_input_buffered(self.account, 0, now);
+                    pages.watchers.write(place, now, &mut |bytes| stack.send(id, bytes));
                 }
             }
             // A client that gives up a long poll looks like one that has only closed its own side.
@@ -228,14 +262,24 @@ impl HttpClient {
     fn answer_expectation(&mut self, pages: &mut Pages) {
         let Phase::Receiving(parser) = &mut self.phase else { return };
         let Some(request) = parser.take_expectation() else { return };
-        match web::refusal(request) {
+        match web::refusal(request, &pages.gate) {
             None => self.output.extend_from_slice(http::CONTINUE),
-            Some(response) => {
+            Some(mut response) => {
+                add_fields(&mut response, &mut pages.gate.fields(request));
                 // The client may send the body nevertheless, which would look like the next request.
                 let bytes = response.encode(false, request.method == "HEAD");
                 self.respond(&bytes, 0, false);
                 pages.answered += 1;
             }
+        }
+    }
+}
+
+/// Moves header fields into a response, except those that it has already.
+fn add_fields(response: &mut Response, fields: &mut String) {
+    for field in core::mem::take(fields).split_inclusive('\n') {
+        if !response.fields.contains(field) {
+            *response.fields.to_mut() += field;
         }
     }
 }

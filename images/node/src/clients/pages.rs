@@ -14,6 +14,7 @@ use net::http::{Request, Response};
 use super::http::HttpClient;
 use super::{Client, Clients, Place, stack_mut};
 use crate::service::RequestId;
+use crate::web::{Gate, Watchers};
 
 /// How long requests wait for other clients to read their responses.
 const STALL_MAX: Duration = Duration::from_secs(1);
@@ -23,8 +24,10 @@ const SHORT_BYTES: usize = 1024;
 const CLIENT_GONE: u16 = 499;
 
 /// The state that all HTTP clients share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Pages {
+    pub(super) gate: Gate,
+    pub(super) watchers: Watchers<Place>,
     /// Clients with a complete request.
     pub(super) queue: VecDeque<Place>,
     /// Deferred requests whose client is gone.
@@ -33,20 +36,38 @@ pub(super) struct Pages {
     pub(super) bytes: usize,
     bytes_max: usize,
     /// When to disconnect clients, if the queue has not moved until then.
-    pub(super) evict_at: Option<Instant>,
+    evict_at: Option<Instant>,
     pub(super) answered: u64,
     pub(super) refused: u64,
 }
 
 impl Pages {
-    pub(super) fn new(bytes_max: usize) -> Pages {
-        Pages { bytes_max, ..Pages::default() }
+    pub(super) fn new(bytes_max: usize, gate: Gate) -> Pages {
+        Pages {
+            gate,
+            watchers: Watchers::new(bytes_max / 2),
+            queue: VecDeque::new(),
+            abandoned: Vec::new(),
+            bytes: 0,
+            bytes_max,
+            evict_at: None,
+            answered: 0,
+            refused: 0,
+        }
+    }
+
+    /// When there is something to do without any input.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        Instant::earliest([self.evict_at, self.watchers.poll_timeout()])
     }
 
     /// A client is gone.
     pub(super) fn forget(&mut self, place: Place, client: &HttpClient) {
         self.bytes -= client.output_bytes();
         self.abandoned.extend(client.deferred());
+        if client.has_events() {
+            self.watchers.close(place);
+        }
         if client.is_queued() {
             self.queue.retain(|other| *other != place);
         }
@@ -69,7 +90,8 @@ impl Clients {
         // Once the time is over, those in the queue do not wait again.
         self.pages.evict_at.take_if(|at| now < *at || self.pages.queue.is_empty());
         let place = self.pages.queue.pop_front()?;
-        Some((place, self.http_mut(place)?.take_request()?))
+        let Client::Http(client) = self.connections.get_mut(&place)? else { return None };
+        Some((place, client.take_request(&self.pages.gate)?))
     }
 
     fn evict_largest(&mut self, kv: &mut KvService, now: Instant) -> Option<()> {
@@ -86,12 +108,13 @@ impl Clients {
     /// Sends the response to an HTTP client, if it is still connected.
     pub(crate) fn answer(&mut self, place: Place, mut response: Response) {
         // Services answer some requests later, many at once.
-        let room = self.pages.bytes_max.saturating_sub(self.pages.bytes);
+        let room =
+            self.pages.bytes_max.saturating_sub(self.pages.bytes + self.pages.watchers.bytes());
         if response.content.len() > room.max(SHORT_BYTES) {
             response =
                 Response::text(503, "too many responses are waiting to be read: try again later");
         }
-        self.answer_with(place, &mut |client| client.answer(&response));
+        self.answer_with(place, &mut |client| client.answer(&mut response));
     }
 
     /// Sends the value of a key to an HTTP client, directly from the store. Returns the status code.
@@ -103,7 +126,7 @@ impl Clients {
         status
     }
 
-    fn answer_with(&mut self, place: Place, answer: &mut dyn FnMut(&mut HttpClient)) {
+    pub(super) fn answer_with(&mut self, place: Place, answer: &mut dyn FnMut(&mut HttpClient)) {
         let Some(client) = self.http_mut(place) else { return };
         let before = client.output_bytes();
         answer(client);
@@ -130,7 +153,7 @@ impl Clients {
         self.http_mut(place).map(|client| client.account())
     }
 
-    fn http_mut(&mut self, place: Place) -> Option<&mut HttpClient> {
+    pub(super) fn http_mut(&mut self, place: Place) -> Option<&mut HttpClient> {
         match self.connections.get_mut(&place)? {
             Client::Http(client) => Some(client),
             Client::Resp(..) | Client::Service { .. } => None,

@@ -6,6 +6,7 @@ use base::{Instant, LogIndex, NodeId};
 use raft::{Change, ChangeError};
 
 use super::Node;
+use crate::journal::Level;
 use crate::members::RemovalError;
 use crate::service::{ErrorCode, Operation, RequestId, Response, ServiceError};
 
@@ -21,6 +22,10 @@ impl Node {
                 true => Response::Done("this node no longer holds back new formats".into()),
                 false => Response::Declined("this node is still reading its disk".into()),
             },
+            Operation::Disconnect(is_disconnected, report) => {
+                self.disconnect(is_disconnected, now);
+                report(&self.view(&self.clients.counts(), now))
+            }
             Operation::Transfer(to) => match self.replica.hand_over(to, now) {
                 Ok(to) => Response::Done(format!("transferring leadership to node {to}").into()),
                 Err(error) => Response::Declined(format!("{error}").into()),
@@ -37,6 +42,17 @@ impl Node {
             }
         };
         self.respond(id, response, now);
+    }
+
+    fn disconnect(&mut self, is_disconnected: bool, now: Instant) {
+        if self.replica.set_disconnected(is_disconnected) {
+            let (level, text) = match is_disconnected {
+                true => (Level::Warn, "disconnected: dropping all traffic with other nodes"),
+                false => (Level::Info, "connected to the other nodes again"),
+            };
+            self.journal.note(now, level, "links", format_args!("{text}"));
+            self.clients.watchers().hurry(now);
+        }
     }
 
     pub(super) fn answer_removal(

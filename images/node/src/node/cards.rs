@@ -42,7 +42,9 @@ impl Node {
     /// Fetches all frames from the network stacks, which respect the limits that they were told.
     pub(super) fn fetch_from_stacks(&mut self, now: Instant) {
         while let Some((card, frame)) = self.clients.poll_transmit() {
-            self.traffic.send_of_stack(card, frame, now);
+            if !self.replica.member().is_some_and(|member| member.links.blocks(&frame)) {
+                self.traffic.send_of_stack(card, frame, now);
+            }
         }
     }
 }

@@ -1,13 +1,22 @@
-//! The shell on the serial line.
+//! The shell on the serial line, and over HTTP.
 
 use base::Instant;
-use shell::{Match, Report};
+use net::http;
+use shell::{Match, Report, Source};
 
 use super::{Asker, Node};
+use crate::clients::Place;
 use crate::commands::{self, COMMANDS, Outcome};
 use crate::output::{Output, Stop};
 use crate::service::Response;
 use crate::{telemetry, traffic};
+
+/// Where a command line comes from, and its output goes.
+#[derive(Debug)]
+pub(super) enum Terminal {
+    Serial(Source),
+    Http(Place),
+}
 
 impl Node {
     /// How many bytes to read from the serial line now. If it is 0, the sender has to wait.
@@ -28,17 +37,16 @@ impl Node {
         self.put_off_restart(now);
         self.console.handle_bytes(bytes);
         while let Some(line) = self.console.poll_line() {
-            self.execute_line(line, now);
+            self.execute_line(Terminal::Serial(line.source), &line.text, now);
         }
     }
 
-    pub(super) fn execute_line(&mut self, line: shell::Line, now: Instant) {
-        let shell::Line { source, text } = line;
-        let (id, arguments, is_json) = match COMMANDS.find(&text) {
-            Match::Blank => return self.console.answer(&source, "", 0),
-            Match::Help(text) => return self.console.answer(&source, &text, 0),
+    pub(super) fn execute_line(&mut self, terminal: Terminal, text: &str, now: Instant) {
+        let (id, arguments, is_json) = match COMMANDS.find(text) {
+            Match::Blank => return self.print(&terminal, "", 0),
+            Match::Help(text) => return self.print(&terminal, &text, 0),
             Match::Unknown(text) => {
-                return self.console.answer(&source, &alloc::format!("error: {text}\n"), 2);
+                return self.print(&terminal, &alloc::format!("error: {text}\n"), 2);
             }
             Match::Command { id, arguments, is_json } => (id, arguments, is_json),
         };
@@ -51,21 +59,36 @@ impl Node {
                 Outcome::Report(report) => Response::Report(report),
                 Outcome::Usage => Response::Usage,
                 Outcome::Request(service, request) => {
-                    let asker = Asker::Console { command: id, source, is_json };
+                    let asker = Asker::Console { command: id, terminal, is_json };
                     return self.request(service, asker, span, request, now);
                 }
                 Outcome::Shape(class, mbit) => match self.traffic.shape(class, mbit, now) {
                     Ok(class) if is_json => Response::Report(Report::Record(
                         traffic::views::shape(&self.traffic, class),
                     )),
-                    Ok(_) => return self.answer_console(&source, span, "", 0),
+                    Ok(_) => return self.answer_console(&terminal, span, "", 0),
                     Err(error) => Response::Declined(error.into()),
                 },
-                Outcome::Reboot => return self.leave(&source, "restarting\n", Stop::Restart, now),
-                Outcome::PowerOff => return self.leave(&source, "stopping\n", Stop::PowerOff, now),
+                Outcome::Reboot => {
+                    return self.leave(&terminal, "restarting\n", Stop::Restart, now);
+                }
+                Outcome::PowerOff => {
+                    return self.leave(&terminal, "stopping\n", Stop::PowerOff, now);
+                }
             };
         let (text, status) = commands::show(id, response, is_json);
-        self.answer_console(&source, span, &text, status);
+        self.answer_console(&terminal, span, &text, status);
+    }
+
+    /// Ends a command with this output and exit status.
+    pub(super) fn print(&mut self, terminal: &Terminal, text: &str, status: u8) {
+        match terminal {
+            Terminal::Serial(source) => self.console.answer(source, text, status),
+            Terminal::Http(place) => {
+                let empty = http::Response::text(if status == 0 { 200 } else { 400 }, "");
+                self.clients.answer(*place, http::Response { content: text.into(), ..empty });
+            }
+        }
     }
 
     pub(super) fn show_console(&mut self) {

@@ -1,5 +1,7 @@
 //! Routes the outputs of the replicated log and of the state.
 
+use alloc::vec::Vec;
+
 use base::{Instant, limits};
 use kv::KvService;
 use kv::command::ServiceCommand;
@@ -111,6 +113,7 @@ impl Node {
             }
             ReplicaOutput::Permit(permit) => self.services.handle_permit(permit),
             ReplicaOutput::LeaderChanged => {
+                self.clients.watchers().hurry(now);
                 self.keep_time(now);
                 if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())
                 {
@@ -121,7 +124,7 @@ impl Node {
             ReplicaOutput::Contacts(nodes) => {
                 self.probe.get().set_peers(&nodes);
                 self.services.handle_peers(&nodes, now);
-                self.clients.set_peers(nodes.into_iter());
+                self.clients.set_peers(&Vec::from_iter(nodes));
             }
             ReplicaOutput::Message { from, content } => {
                 if let Some(kv) = self.state.serving_mut() {

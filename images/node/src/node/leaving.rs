@@ -3,9 +3,9 @@
 
 use base::{Duration, Instant};
 use kv::KvService;
-use shell::Source;
 
 use super::Node;
+use super::console::Terminal;
 use crate::journal::Level;
 use crate::output::{Output, Stop};
 
@@ -36,9 +36,9 @@ impl Leaving {
 
 impl Node {
     /// Replies to the shutdown command, and starts to shut down.
-    pub(super) fn leave(&mut self, source: &Source, farewell: &str, stop: Stop, now: Instant) {
+    pub(super) fn leave(&mut self, terminal: &Terminal, farewell: &str, stop: Stop, now: Instant) {
         self.console.close();
-        self.console.answer(source, farewell, 0);
+        self.print(terminal, farewell, 0);
         if self.leaving.is_some() {
             return;
         }
@@ -51,7 +51,9 @@ impl Node {
             Err(_) if self.leads() => Duration::ZERO,
             Err(_) => LEAVE_WITHIN,
         };
-        self.leaving = Some(Leaving { stop, until: now + patience, quiet_at: None });
+        // A response over HTTP needs a moment to leave.
+        let quiet_at = matches!(terminal, Terminal::Http(_)).then(|| now + QUIET_FOR);
+        self.leaving = Some(Leaving { stop, until: now + patience, quiet_at });
         self.put_off_restart(now);
     }
 

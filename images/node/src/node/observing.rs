@@ -5,6 +5,7 @@ use bytes::Bytes;
 use trace::SpanHandle;
 
 use super::Node;
+use super::console::Terminal;
 use crate::clients::Place;
 use crate::output::Card;
 use crate::{telemetry, web};
@@ -86,7 +87,7 @@ impl Node {
     /// Responds to a shell command, and ends its span.
     pub(super) fn answer_console(
         &mut self,
-        source: &shell::Source,
+        terminal: &Terminal,
         span: SpanHandle,
         text: &str,
         status: u8,
@@ -94,6 +95,6 @@ impl Node {
         self.probe
             .get()
             .end_request(span, (status != 0).then(|| ("failed", text.trim_ascii_end())));
-        self.console.answer(source, text, status);
+        self.print(terminal, text, status);
     }
 }

@@ -4,6 +4,7 @@ use base::Instant;
 use trace::SpanHandle;
 use wire::Lane;
 
+use super::console::Terminal;
 use super::{Asker, Node};
 use crate::output::Output;
 use crate::replica::Replica;
@@ -101,11 +102,16 @@ impl Node {
     }
 
     fn defer(&mut self, id: RequestId) {
-        self.waiting.defer(id);
-        if let Some(Asker::Page(place)) = self.waiting.get_mut(id).map(|pending| &pending.asker) {
-            self.clients.defer(*place, id);
-            self.has_moved = true;
+        match self.waiting.get_mut(id).map(|pending| &pending.asker) {
+            // Nobody would cancel it.
+            Some(Asker::Watchers(_)) => return,
+            Some(Asker::Page(place) | Asker::Console { terminal: Terminal::Http(place), .. }) => {
+                self.clients.defer(*place, id);
+                self.has_moved = true;
+            }
+            _ => {}
         }
+        self.waiting.defer(id);
     }
 
     /// Ends the requests that have timed out.
@@ -147,9 +153,17 @@ impl Node {
             (Asker::Page(place), response, _) => {
                 self.answer_page(place, pending.span, response.to_http())
             }
-            (Asker::Console { command, source, is_json }, response, _) => {
+            (Asker::Watchers(report), response, _) => {
+                let response = match response {
+                    // Only its type matters: values are not JSON.
+                    Response::Stored(_) => net::http::Response::text(200, ""),
+                    response => response.to_http(),
+                };
+                self.clients.watchers().handle_report(report, &response, now);
+            }
+            (Asker::Console { command, terminal, is_json }, response, _) => {
                 let (text, status) = commands::show(command, response, is_json);
-                self.answer_console(&source, pending.span, &text, status);
+                self.answer_console(&terminal, pending.span, &text, status);
             }
         }
     }

@@ -1,7 +1,9 @@
 //! Serves the TCP connections of clients.
 
 use base::Instant;
+use trace::SpanHandle;
 
+use super::console::Terminal;
 use super::{Asker, Node};
 use crate::web::{self, Answer};
 
@@ -27,6 +29,24 @@ impl Node {
             self.cancel(id, now);
         }
         self.start_http_requests(now);
+        if self.clients.are_events_due(now) {
+            self.serve_watchers(now);
+        }
+    }
+
+    /// Starts to render one watched report, so that other work gets its turn before the next.
+    #[cold]
+    fn serve_watchers(&mut self, now: Instant) {
+        let Some(kv) = self.state.serving_mut() else { return };
+        self.has_moved = true;
+        let Some((id, subject)) = self.clients.poll_report(kv, now) else { return };
+        match web::answer_watchers(&subject, &self.view(&self.clients.counts(), now)) {
+            Answer::Request((service, request)) => {
+                self.request(service, Asker::Watchers(id), SpanHandle::NONE, request, now)
+            }
+            Answer::Page(response) => self.clients.watchers().handle_report(id, &response, now),
+            Answer::Events(_) | Answer::Shell(_) => unreachable!("only reports are watched"),
+        }
     }
 
     fn start_http_requests(&mut self, now: Instant) {
@@ -43,6 +63,8 @@ impl Node {
                 Answer::Request((service, request)) => {
                     self.request(service, Asker::Page(place), span, request, now)
                 }
+                Answer::Events(subjects) => self.clients.answer_with_events(place, subjects, now),
+                Answer::Shell(line) => return self.execute_line(Terminal::Http(place), &line, now),
             }
         }
     }

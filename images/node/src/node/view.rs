@@ -12,12 +12,14 @@ use super::Node;
 use crate::admission::Admission;
 use crate::clients::{ClientCounts, RESP_PORT};
 use crate::health::Health;
+use crate::journal::Journal;
 use crate::members::Members;
 use crate::memory::MemoryPlan;
 use crate::replica::{SnapshotCounts, Snapshots};
 use crate::service::Services;
 use crate::settings::Settings;
 use crate::traffic::Traffic;
+use crate::web::Gate;
 
 /// Maximum age of the data in `INFO` replies.
 const FACTS_EVERY: Duration = Duration::from_millis(100);
@@ -76,6 +78,14 @@ pub(crate) struct View<'a> {
 impl View<'_> {
     pub(crate) fn health(&self) -> Health {
         self.node.health(self.now)
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        self.node.clients.gate()
+    }
+
+    pub(crate) fn journal(&self) -> &Journal {
+        &self.node.journal
     }
 
     /// Whether the node is shutting down.

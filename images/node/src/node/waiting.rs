@@ -4,12 +4,13 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use base::{Duration, Instant, limits};
 use kv::service::{ClientId, Question};
-use shell::Source;
 use trace::SpanHandle;
 
+use super::console::Terminal;
 use crate::clients::Place;
 use crate::commands::CommandId;
 use crate::service::{Definition, RequestId, Ticket};
+use crate::web::ReportId;
 
 /// Maximum response time. The log gives up a little earlier, because it can say more about the outcome.
 const ANSWER_WITHIN: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_MS + 100);
@@ -19,8 +20,10 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_M
 pub(super) enum Asker {
     /// An HTTP client.
     Page(Place),
-    /// The console: the command, its source, and whether to reply in JSON.
-    Console { command: CommandId, source: Source, is_json: bool },
+    /// The streams of events that watch this report.
+    Watchers(ReportId),
+    /// The shell: the command, where it was entered, and whether to reply in JSON.
+    Console { command: CommandId, terminal: Terminal, is_json: bool },
     /// A Redis client. The store keeps its replies in order.
     Client(Question),
     /// Another service, and its ticket.

@@ -4,6 +4,7 @@ use base::Instant;
 
 use super::Node;
 use crate::health::{Facts, Health};
+use crate::replica::Member;
 
 impl Node {
     /// Lets the monitor observe the node. Returns whether that has caused an output.
@@ -19,7 +20,13 @@ impl Node {
     }
 
     pub(crate) fn health(&self, now: Instant) -> Health {
-        self.health_facts(now).map_or_else(Health::reading_disk, |it| self.monitor.health(&it))
+        let facts = self.health_facts(now);
+        let health = facts.map_or_else(Health::reading_disk, |it| self.monitor.health(&it));
+        let is_cut_off = |it: &Member| it.links.is_disconnected() && !it.raft.contacts().is_empty();
+        match self.replica.member() {
+            Some(member) if health.is_live && is_cut_off(member) => Health::disconnected(),
+            _ => health,
+        }
     }
 
     #[inline(never)]

@@ -16,6 +16,14 @@ const URGENT_MAX_BYTES: usize = 4 * 1024;
 const SERVICE_QUEUE_MAX_BYTES: usize = 256 * 1024;
 
 impl Replica {
+    /// Begins or ends dropping all traffic with other nodes. Returns whether that is a change.
+    pub(crate) fn set_disconnected(&mut self, is_disconnected: bool) -> bool {
+        let Some(member) = &mut self.member else { return false };
+        let is_change = member.links.is_disconnected() != is_disconnected;
+        member.links.set_disconnected(is_disconnected);
+        is_change
+    }
+
     /// Sends a message to a peer's key-value service. It may be lost.
     pub(crate) fn send_kv(
         &mut self,

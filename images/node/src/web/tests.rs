@@ -21,9 +21,9 @@ fn pipelined_requests_are_answered_in_order() {
 #[test]
 fn head_has_the_header_of_get() {
     let mut world = World::start();
-    let routes = SERVICES.iter().flat_map(|service| service.routes);
-    let routes = routes.filter(|route| route.method == "GET").map(|route| route.path);
-    for path in PAGES.into_iter().map(|(path, _)| path).chain(["/", "/nowhere"]).chain(routes) {
+    let paths = routes().filter(|(method, _)| *method == "GET").map(|(_, path)| path);
+    // A stream has no end; see the tests of events.
+    for path in paths.filter(|path| *path != "/v1/events").chain(["/nowhere"]) {
         let ((get, body), head) = (world.request("GET", path), world.request("HEAD", path));
         assert!(!body.is_empty() && head.1.is_empty(), "{path}");
         if path != "/metrics" {

@@ -1,11 +1,18 @@
 //! Clients of the nodes: Redis and HTTP.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
 use redis::{Client, Connection, ConnectionAddr, ConnectionInfo, IntoConnectionInfo};
 use serde_json::Value;
 use ureq::http::{Request, Response};
+use ureq::middleware::MiddlewareNext;
+
+use super::token;
+
+/// How long a node may take for a report.
+pub(super) const PAGE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Connects to the Redis port of a node.
 ///
@@ -41,7 +48,7 @@ pub fn page(port: u16, path: &str) -> anyhow::Result<Value> {
 /// # Errors
 /// If the request fails or takes more than two seconds.
 pub fn text(port: u16, path: &str) -> anyhow::Result<String> {
-    let (status, text) = request(port, path, None, Duration::from_secs(2))?;
+    let (status, text) = request(port, path, None, PAGE_WITHIN)?;
     anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
     Ok(text)
 }
@@ -98,11 +105,19 @@ pub fn call(
     Ok((response.status().as_u16(), String::from_utf8(response.into_body())?))
 }
 
-/// An HTTP client for nodes, to which no status is an error.
+/// An HTTP client for nodes, to which no status is an error. It sends the token of the cluster whose folder
+/// is the working directory.
 pub fn agent(timeout: Duration) -> ureq::Agent {
     // The user's `http_proxy` may well name the mesh.
     let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
-    ureq::Agent::new_with_config(config.timeout_global(Some(timeout)).build())
+    let field = token::read(Path::new(".")).and_then(|it| format!("Bearer {it}").parse().ok());
+    let authorize = move |mut request: Request<ureq::SendBody<'_>>, next: MiddlewareNext<'_>| {
+        request
+            .headers_mut()
+            .extend(field.clone().map(|field| (ureq::http::header::AUTHORIZATION, field)));
+        next.handle(request)
+    };
+    ureq::Agent::new_with_config(config.middleware(authorize).timeout_global(Some(timeout)).build())
 }
 
 /// Reads a response.
@@ -121,8 +136,9 @@ pub fn status_and_text(
 /// # Errors
 /// If the request fails or takes more than two seconds.
 pub fn put(port: u16, path: &str, body: &str) -> anyhow::Result<()> {
-    let request = ureq::put(format!("http://127.0.0.1:{port}{path}")).config();
-    Ok(request.timeout_global(Some(Duration::from_secs(2))).build().send(body).map(drop)?)
+    let (status, text) = request(port, path, Some(body), PAGE_WITHIN)?;
+    anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
+    Ok(())
 }
 
 /// The Raft status of a node.

@@ -32,6 +32,7 @@ const USAGE: &str = "\
   up [OPTION]...
   down [--wipe]
   status [--json] [--check]
+  console [--json]
   list
   add [--append 'WORD...'] [--json]
   remove NODE [--keep-disk] [--wait SECONDS] [--force] [--abandon-ledger]
@@ -90,6 +91,7 @@ pub(super) enum Action {
     Up(Options),
     Down { wipe: bool },
     Status { is_json: bool, is_check: bool },
+    Console { is_json: bool },
     Shell { node: String },
     Run { node: String, command: String },
     Logs { node: String, follow: bool },
@@ -212,6 +214,7 @@ impl Arguments {
             "reads" => {
                 self.up.reads = Some(parser.value()?.parse_with(parse_reads)?);
             }
+            "http" => self.up.http = Some(parser.value()?.parse_with(super::token::Http::parse)?),
             "ring-size" => self.up.ring_size = Some(parser.value()?.parse()?),
             "packed" => self.up.is_packed = Some(true),
             "adversary" => self.up.is_adversary = true,
@@ -320,7 +323,8 @@ impl Arguments {
                 let [node] = self.exactly(command)?;
                 self.of_node(command, node)
             }
-            "up" | "down" | "status" | "net" | "heal" | "add" | "allowed" | "list" | "help" => {
+            "up" | "down" | "status" | "console" | "net" | "heal" | "add" | "allowed" | "list"
+            | "help" => {
                 let [] = self.exactly(command)?;
                 self.of_cluster(command)?
             }
@@ -384,6 +388,7 @@ impl Arguments {
             "up" => Action::Up(self.into_up_options()?),
             "down" => Action::Down { wipe: self.wipe },
             "status" => Action::Status { is_json: self.is_json, is_check: self.is_check },
+            "console" => Action::Console { is_json: self.is_json },
             "net" => Action::Net { is_json: self.is_json },
             "heal" => Action::Fault(Request::Heal),
             "add" => {
@@ -418,8 +423,8 @@ fn commands_with(option: &str) -> &'static [&'static str] {
     match option {
         "wipe" => &["down"],
         "json" => &[
-            "status", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps", "images",
-            "snapshot", "migrate", "drain", "upgrade", "backup", "restore", "recover",
+            "status", "console", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps",
+            "images", "snapshot", "migrate", "drain", "upgrade", "backup", "restore", "recover",
         ],
         _ if containers::is_run_option(option) => &["run"],
         "append" => &["up", "add", "restore", "recover"],

@@ -82,6 +82,7 @@ pub fn command(
     command.args(["-name", &process::qemu_name(node)]);
     let launched_ms = clock::since_1970().as_millis();
     let settings = settings(description, node, format, contact);
+    let settings = super::token::urls(description, &settings) + &settings;
     for words in [
         board(description),
         serial_port(node, &serial_log(node)),
@@ -211,7 +212,8 @@ pub(super) fn settings(
         "coterie.id={node} coterie.cluster={} {beginning} {format}{reads}{services}{ring}coterie.path={path} \
          {}{}",
         description.id,
-        super::tracing::settings(description),
+        super::tracing::settings(description)
+            + &super::token::settings(description, Path::new(".")),
         super::append::of_node(&description.append, node)
     )
 }

@@ -36,6 +36,7 @@ pub mod state;
 pub mod status;
 mod strays;
 pub mod supervisor;
+pub mod token;
 mod traces;
 mod tracing;
 pub mod up;
@@ -79,6 +80,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Status { is_json, is_check } => {
             return show_status(&enter(&folder)?, is_json, is_check);
         }
+        Action::Console { is_json } => token::show(&enter(&folder)?, is_json)?,
         Action::Shell { node } => {
             let node = enter(&folder)?.parse_node(&node)?;
             return console::attach(&machine::serial_socket(node), node);

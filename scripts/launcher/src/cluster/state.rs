@@ -168,6 +168,9 @@ pub struct Description {
     /// Additional kernel parameters.
     #[serde(default)]
     pub append: String,
+    /// Which HTTP requests need the token.
+    #[serde(default)]
+    pub http: super::token::Http,
     /// The folder of their disks, if it is not the cluster's.
     pub disk_dir: Option<PathBuf>,
 }
@@ -424,6 +427,7 @@ impl Description {
             trace: None,
             otlp: None,
             append: String::new(),
+            http: Default::default(),
             disk_dir: None,
         }
     }

@@ -13,7 +13,7 @@ use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use super::{
     accel, boot, config, disks, keys, mesh, moved, paused, places, ports, removal, status,
-    supervisor, tracing,
+    supervisor, token, tracing,
 };
 use crate::{image, interrupt, script};
 
@@ -69,6 +69,8 @@ pub struct Options {
     /// The URL of a collector as the nodes see it, or `off`.
     #[serde(deserialize_with = "config::collector")]
     pub otlp: Option<String>,
+    /// Which HTTP requests need the token.
+    pub http: Option<token::Http>,
     /// Additional kernel parameters.
     pub append: Option<String>,
 }
@@ -108,6 +110,7 @@ impl Options {
             is_packed: self.is_packed.or(others.is_packed),
             trace: self.trace.or(others.trace),
             otlp: self.otlp.or(others.otlp),
+            http: self.http.or(others.http),
             append: self.append.or(others.append),
         }
     }
@@ -213,6 +216,10 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     writeln!(std::io::stdout(), "\nTry: redis-cli -p {port} set greeting hello")?;
     let shell = script::on_this_cluster(&format!("shell {first}"));
     writeln!(std::io::stdout(), "     {shell}")?;
+    match token::link(&description, first) {
+        Ok(link) => writeln!(std::io::stdout(), "\nWeb console: {link}")?,
+        Err(reason) => eprintln!("note: {reason}"),
+    }
     Ok(())
 }
 
@@ -235,6 +242,11 @@ fn change_stopped(
 ) -> anyhow::Result<()> {
     let (moves, grows) = (known.port_base != new.port_base, known.disk_mib != new.disk_mib);
     let retraces = (&known.trace, &known.otlp) != (&new.trace, &new.otlp);
+    anyhow::ensure!(
+        is_stopped || known.http == new.http,
+        "stop the cluster with '{}' before changing --http",
+        script::on_this_cluster("down")
+    );
     let reroutes = known.clients != new.clients || retraces;
     anyhow::ensure!(
         is_stopped || !(moves || grows || reroutes),
@@ -331,6 +343,7 @@ fn reconfigure(
     let is_packed = check_packed(is_packed, known.net).map_err(anyhow::Error::msg)?;
     let append = options.append.clone().unwrap_or_else(|| known.append.clone());
     Ok(Description {
+        http: options.http.unwrap_or(known.http).check(&image)?,
         clients: options.clients.unwrap_or(known.clients),
         image,
         machine,
@@ -382,6 +395,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     };
     let name = folder.name().to_owned();
     let description = Description {
+        http: options.http.unwrap_or_default().check(&image)?,
         name,
         id: random_id()?,
         founders: nodes,
@@ -413,6 +427,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     if description.has_keys {
         keys::make(folder.path(), &description.id, nodes)?;
     }
+    token::ensure(folder.path())?;
     folder.save(&description)?;
     Ok(description)
 }

@@ -9,7 +9,7 @@ use super::parser::Rules;
 use super::{BodyRule, FIELDS_MAX, Request, RequestError};
 
 /// Fields whose names start like this are passed on.
-const KEPT: [&str; 9] = [
+const KEPT: [&str; 14] = [
     "coterie-",
     "if-",
     "range",
@@ -19,6 +19,11 @@ const KEPT: [&str; 9] = [
     "accept",
     "trace",
     "baggage",
+    "authorization",
+    "host",
+    "origin",
+    "sec-fetch-",
+    "user-agent",
 ];
 
 /// The header of a request.
@@ -132,7 +137,7 @@ impl<'a> Fields<'a> {
 }
 
 /// Splits a request target into its decoded path and its query; `None` if it is invalid.
-fn split_target(method: &str, target: &str) -> Option<(String, Option<String>)> {
+pub(super) fn split_target(method: &str, target: &str) -> Option<(String, Option<String>)> {
     let (path, query) = match target.split_once('?') {
         Some((path, query)) => (path, Some(query.to_string())),
         None => (target, None),

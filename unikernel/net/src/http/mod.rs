@@ -20,7 +20,7 @@ pub use conditions::{Selection, version_of};
 pub use gzip::{GzipError, gunzip};
 pub use parser::Parser;
 pub use reply::{REPLY_MAX_BYTES, Reply};
-pub use response::{CONTINUE, Response};
+pub use response::{CONTINUE, Response, events_header};
 
 /// Maximum size of the request line and the header fields, and of the trailer fields of a chunked body. W3C
 /// Baggage alone may have 8 KiB.
@@ -66,7 +66,7 @@ pub struct Request {
     pub query: Option<String>,
     /// The body, without transfer coding.
     pub content: Bytes,
-    /// The header fields that services and tracing use, with their names in lower case.
+    /// The header fields that services, tracing and access control use, with their names in lower case.
     pub fields: Vec<(String, String)>,
     /// Whether the connection stays open after the response.
     pub keep_alive: bool,
@@ -75,6 +75,13 @@ pub struct Request {
 }
 
 impl Request {
+    /// A `GET` of a path with its query, as in a request line; `None` if that is invalid.
+    pub fn get(target: &str) -> Option<Request> {
+        let (path, query) =
+            head::split_target("GET", target).filter(|_| target.starts_with('/'))?;
+        Some(Request { method: "GET".into(), path, query, ..Request::default() })
+    }
+
     /// The value of one of the [fields](Request::fields). Several with the same name form a list.
     pub fn field(&self, name: &str) -> Option<String> {
         let values = self.fields.iter().filter(|(other, _)| other == name);

@@ -8,6 +8,13 @@ use core::fmt::Write;
 /// The interim response that asks a client for the body of its request.
 pub const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
+/// The header of a stream of server-sent events, with further `fields`. The stream ends with the connection.
+pub fn events_header(fields: &str) -> Vec<u8> {
+    // Without the last field, nginx would hold the events back.
+    let own = "Content-Type: text/event-stream\r\nConnection: close\r\nX-Accel-Buffering: no";
+    alloc::format!("HTTP/1.1 200 OK\r\n{own}\r\n{fields}\r\n").into_bytes()
+}
+
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Response {
@@ -63,6 +70,8 @@ fn reason(status: u16) -> &'static str {
         206 => "Partial Content",
         304 => "Not Modified",
         400 => "Bad Request",
+        401 => "Unauthorized",
+        403 => "Forbidden",
         404 => "Not Found",
         405 => "Method Not Allowed",
         409 => "Conflict",

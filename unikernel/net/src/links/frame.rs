@@ -13,6 +13,8 @@ const ETHERNET_BYTES: usize = 14;
 const IPV4_BYTES: usize = 20;
 const UDP_BYTES: usize = 8;
 const HOP_LIMIT: u8 = 1;
+/// Size of a frame without content.
+pub(super) const OVERHEAD_BYTES: usize = ETHERNET_BYTES + IPV4_BYTES + UDP_BYTES + HEADER_BYTES;
 
 /// Maximum size of the message content in a frame.
 pub(super) fn content_max(mtu: usize, pool: &Pool) -> usize {

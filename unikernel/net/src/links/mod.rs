@@ -15,6 +15,7 @@
 
 mod admission;
 mod assembly;
+mod disconnecting;
 mod frame;
 mod guests;
 mod lane;
@@ -37,7 +38,7 @@ use admission::Admission;
 use guests::Guests;
 use memory::Memory;
 use peer::Peer;
-pub use peer::{Life, PeerStatus};
+pub use peer::{Life, PeerStatus, Volume};
 
 /// Configuration of a node's links.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -162,6 +163,7 @@ pub struct Links {
     /// If there is no frame to send: until when, unless something is received. Most calls of a node with many
     /// peers concern none of them, and do not have to visit all.
     rest: Option<Rest>,
+    is_disconnected: bool,
     counters: Counters,
 }
 
@@ -204,6 +206,7 @@ impl Links {
             messages: VecDeque::new(),
             last_served: None,
             rest: None,
+            is_disconnected: false,
             counters: Counters::default(),
         }
     }
@@ -294,6 +297,9 @@ impl Links {
 
     /// Handles a received frame.
     pub fn handle_frame(&mut self, frame: Frame, now: Instant) -> Disposition {
+        if self.is_disconnected && self.is_from_node(&frame) {
+            return Disposition::Taken;
+        }
         let Some(content) = frame::content_of(&frame) else {
             return match notice::parse(&frame) {
                 Some(station) => self.take_notice(station),
@@ -337,6 +343,7 @@ impl Links {
             self.salvage(&repr, packet.content());
             return Err(refusal);
         }
+        peer.received.count(packet.content().len());
         // Counts the copy from the frame, and into a message if that has several fragments.
         self.pool.count_copied(packet.content().len());
         // Only after the frame was accepted: a second machine with a guest's ID must not keep the link to the
@@ -368,6 +375,9 @@ impl Links {
         if self.rest.is_some_and(|rest| rest.lasts(now)) {
             return None;
         }
+        if self.is_disconnected {
+            self.lose_frames(now);
+        }
         let next = self.next_to_serve(now, Peer::has_frame);
         if next.is_none() {
             self.rest = Some(Rest { until: self.next_deadline() });
@@ -377,8 +387,8 @@ impl Links {
 
     /// Like [`Links::poll_transmit`], but without bulk traffic, for when its queue is full.
     pub fn poll_urgent(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
-        if self.rest.is_some_and(|rest| rest.lasts(now)) {
-            return None;
+        if self.is_disconnected || self.rest.is_some_and(|rest| rest.lasts(now)) {
+            return self.poll_transmit(now);
         }
         let next = self.next_to_serve(now, Peer::has_urgent_frame);
         self.serve(next?, now)
@@ -400,6 +410,7 @@ impl Links {
             (Kind::Data { .. }, Lane::Urgent) => Urgency::Urgent,
             (Kind::Data { .. }, Lane::Bulk) => Urgency::Bulk,
         };
+        peer.sent.count(content.len());
         self.pool.count_copied(content.len());
         Some((urgency, frame::build(frame, &repr, &content)))
     }

@@ -34,6 +34,22 @@ pub(super) fn is_about_admission(repr: &Repr) -> bool {
     matches!(repr.kind, Kind::Datagram { service: ServiceId::ADMISSION, .. })
 }
 
+/// The traffic of a link in one direction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Volume {
+    /// The number of frames.
+    pub frames: u64,
+    /// Their size, with all headers.
+    pub bytes: u64,
+}
+
+impl Volume {
+    pub(super) fn count(&mut self, content_bytes: usize) {
+        self.frames += 1;
+        self.bytes += (super::frame::OVERHEAD_BYTES + content_bytes) as u64;
+    }
+}
+
 /// Status of a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeerStatus {
@@ -57,6 +73,10 @@ pub struct PeerStatus {
     pub twins: u64,
     /// Frames and messages that were dropped because the link was reset or the peer was silent.
     pub dropped: u64,
+    /// Transmitted frames.
+    pub sent: Volume,
+    /// Accepted frames.
+    pub received: Volume,
 }
 
 /// The link to one peer.
@@ -80,6 +100,8 @@ pub(super) struct Peer {
     heard: Option<Instant>,
     dropped: u64,
     twins: u64,
+    pub(super) sent: Volume,
+    pub(super) received: Volume,
 }
 
 impl Peer {
@@ -98,6 +120,8 @@ impl Peer {
             heard: None,
             dropped: 0,
             twins: 0,
+            sent: Volume::default(),
+            received: Volume::default(),
         }
     }
 
@@ -350,6 +374,8 @@ impl Peer {
             duplicates: self.urgent.duplicates + self.bulk.duplicates,
             dropped: self.dropped,
             twins: self.twins,
+            sent: self.sent,
+            received: self.received,
         }
     }
 

@@ -1,13 +1,18 @@
 //! Shows and changes the members and the leader of the cluster.
 
 mod clocks;
+mod entries;
+mod links;
 mod metrics;
 mod views;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use base::{Instant, NodeId};
+use bytes::Bytes;
+use net::http;
 use shell::Report;
 use wire::ServiceId;
 
@@ -15,7 +20,8 @@ use crate::commands::parse;
 use crate::metrics::Page;
 use crate::node::View;
 use crate::service::{
-    Definition, Effect, Operation, Request, RequestId, Response, Route, Service, ShellCommand,
+    Definition, Effect, ErrorCode, Operation, Request, RequestId, Response, Route, Service,
+    ServiceError, ShellCommand,
 };
 
 /// Everything that leads to the service.
@@ -30,6 +36,12 @@ pub(crate) const DEFINITION: Definition = Definition {
         Route::page("/v1/raft/status", "status"),
         Route::page("/v1/raft/nodes", "nodes"),
         Route::page("/v1/raft/elections", "elections"),
+        Route::page("/v1/raft/replication", "replication"),
+        Route::page("/v1/raft/snapshots", "snapshots"),
+        Route::new("GET", "/v1/raft/log", "log", limit),
+        Route::page("/v1/links", "links"),
+        Route::new("PUT", "/v1/links/disconnected", "disconnect", |_, _| Ok(Vec::new())),
+        Route::new("DELETE", "/v1/links/disconnected", "connect", |_, _| Ok(Vec::new())),
     ],
     absence: "",
     start: |_| Ok(Some(Box::new(Cluster::default()))),
@@ -46,6 +58,7 @@ const SHELL: &[ShellCommand] = &[
         "replication progress of each follower (on the leader)",
     ),
     ShellCommand::new("raft snapshots", "", "snapshots", "latest snapshot and remaining log"),
+    ShellCommand::new("raft log", "[COUNT]", "log", "latest entries of the log (default 20)"),
     ShellCommand::new("raft transfer", "[NODE]", "transfer", "transfer leadership (on the leader)"),
     ShellCommand::new("raft formats", "", "formats", "versions of the cluster and of this image"),
     ShellCommand::new(
@@ -66,7 +79,22 @@ const SHELL: &[ShellCommand] = &[
         "remove",
         "remove a member; its number cannot be reused",
     ),
+    ShellCommand::new("links status", "", "links", "traffic with each other node"),
+    ShellCommand::new("links disconnect", "", "disconnect", "drop all traffic with other nodes"),
+    ShellCommand::new("links connect", "", "connect", "end 'links disconnect'"),
 ];
+
+const BAD_COUNT: ServiceError =
+    ServiceError::new(ErrorCode::Invalid, "the number of entries must be 1 to 100");
+
+/// The argument of `/v1/raft/log`.
+fn limit(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
+    let argument = |parameter| match parameter {
+        ("limit", Some(count)) => Ok(Bytes::from(count)),
+        _ => Err(ServiceError::new(ErrorCode::Invalid, "the only parameter is limit=1..100")),
+    };
+    request.parameters().map(argument).collect()
+}
 
 #[derive(Default)]
 struct Cluster {
@@ -88,8 +116,12 @@ impl Service for Cluster {
                     .map(|node| Operation::Remove { node, abandons_ledger })
             }
             ("trace", Some(word @ (b"on" | b"off"))) => Some(Operation::Trace(word == b"on")),
+            ("disconnect", _) => Some(Operation::Disconnect(true, report_links)),
+            ("connect", _) => Some(Operation::Disconnect(false, report_links)),
+            ("log", _) | (_, None) => {
+                return self.effects.push_back(Effect::Inspect(id, request, report));
+            }
             (_, Some(_)) => None,
-            (_, None) => return self.effects.push_back(Effect::Inspect(id, request, report)),
         };
         self.effects.push_back(match operation {
             Some(operation) => Effect::Administer(id, operation),
@@ -105,6 +137,10 @@ impl Service for Cluster {
         metrics::write(page, view);
         clocks::write_metrics(page, view.skews);
     }
+}
+
+fn report_links(view: &View<'_>) -> Response {
+    report(&Request { command: "links", arguments: Vec::new() }, view)
 }
 
 fn report(request: &Request, view: &View<'_>) -> Response {
@@ -125,6 +161,11 @@ fn report(request: &Request, view: &View<'_>) -> Response {
         "replication" => Report::Listing(views::replication(raft, view.now)),
         "formats" => Report::Record(views::formats(members)),
         "snapshots" => Report::Record(views::snapshots(view)),
+        "links" => Report::Record(links::status(links, raft.leader(), view)),
+        "log" => match request.arguments.last().map_or(Some(entries::LISTED), |word| parse(word)) {
+            Some(count @ 1..=entries::LISTED_MAX) => Report::Listing(entries::latest(raft, count)),
+            _ => return Response::Error(BAD_COUNT),
+        },
         _ => return Response::Usage,
     })
 }

@@ -29,6 +29,10 @@ pub(crate) const DEFINITION: Definition = Definition {
     routes: &[
         Route::page("/v1/ledger", "bft.status"),
         Route::new("POST", "/v1/ledger", "ledger.append", entry),
+        Route::page("/v1/ledger/verify", "bft.verify"),
+        Route::new("POST", "/v1/ledger/verify", "bft.verify", |_, _| {
+            Ok(Vec::from(["again".into()]))
+        }),
         Route::new("GET", "/v1/ledger/POSITION", "ledger.proof", |_, position| {
             Ok(Vec::from([Bytes::copy_from_slice(position.as_bytes())]))
         }),

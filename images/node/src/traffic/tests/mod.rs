@@ -25,6 +25,7 @@ const NOBODY: ClientCounts = ClientCounts {
     connection_bytes: 0,
     rejected: 0,
     http_bytes: 0,
+    http_streams: 0,
     connections: 0,
     http_answered: 0,
     http_refused: 0,

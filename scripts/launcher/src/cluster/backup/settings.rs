@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::state::{Description, Exposure, Reads, Services};
+use crate::cluster::token::Http;
 use crate::cluster::up::Options;
 use crate::cluster::{append, ports, tracing};
 use crate::script;
@@ -24,6 +25,8 @@ pub(super) struct Settings {
     trace: Option<String>,
     otlp: Option<String>,
     append: String,
+    #[serde(default)]
+    http: Http,
     allowed_ports: BTreeSet<u16>,
     exposed: BTreeMap<u16, Exposure>,
 }
@@ -39,6 +42,7 @@ impl Settings {
             trace,
             otlp,
             append,
+            http,
             allowed_ports,
             exposed,
             ..
@@ -52,6 +56,7 @@ impl Settings {
             trace,
             otlp,
             append,
+            http,
             allowed_ports,
             exposed,
         }
@@ -65,6 +70,7 @@ impl Settings {
             memory_mib: Some(self.memory_mib),
             disk_mib: Some(self.disk_mib),
             reads: Some(self.reads),
+            http: Some(self.http),
             trace: self.trace.clone().map(tracing::check_sampling).transpose()?,
             otlp: self.otlp.clone().map(tracing::check_collector).transpose()?,
             append: Some(append::renumber(&self.append, &self.nodes)),

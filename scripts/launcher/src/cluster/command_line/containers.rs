@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn the_place_of_a_name_decides_what_it_names() {
-        let Invocation { name: cluster, action } =
+        let Invocation { name: cluster, action, .. } =
             invoke("--name east run a.wasm --name web --env A=b=c -- -x y").unwrap();
         let Action::Containers(Command::Run { name, run, .. }) = action else {
             panic!("{action:?}")

@@ -1,0 +1,58 @@
+//! HTTP connections that have become streams of server-sent events.
+
+use alloc::vec::Vec;
+
+use base::Instant;
+use kv::KvService;
+use net::http::Response;
+
+use super::{Clients, Place, stack_mut};
+use crate::web::{ReportId, Subject, Task, Watchers};
+
+impl Clients {
+    /// The streams, and the reports that they watch.
+    pub(crate) fn watchers(&mut self) -> &mut Watchers<Place> {
+        &mut self.pages.watchers
+    }
+
+    /// Responds to a request with a stream that lasts until the client leaves.
+    pub(crate) fn answer_with_events(
+        &mut self,
+        place: Place,
+        subjects: Vec<Subject>,
+        now: Instant,
+    ) {
+        match self.pages.watchers.open(place, subjects, now) {
+            Ok(()) => self.answer_with(place, &mut |client| client.begin_events()),
+            Err(text) => return self.answer(place, Response::text(503, &text)),
+        }
+        // The response to `HEAD` ends with its header.
+        if !self.http_mut(place).is_some_and(|client| client.has_events()) {
+            self.pages.watchers.close(place);
+        }
+    }
+
+    /// Whether [`Clients::poll_report`] has work to do.
+    pub(crate) fn are_events_due(&self, now: Instant) -> bool {
+        self.pages.watchers.poll_timeout().is_some_and(|due| due <= now)
+    }
+
+    /// Looks after the streams. Returns a report if one is due; it must be passed to the watchers.
+    pub(crate) fn poll_report(
+        &mut self,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> Option<(ReportId, Subject)> {
+        loop {
+            match self.pages.watchers.poll_task(now)? {
+                Task::Render(id, subject) => return Some((id, subject)),
+                Task::Write(places) => self.touched.extend(places),
+                Task::Drop(place) => {
+                    self.pages.refused += 1;
+                    self.forget(place, kv, now);
+                    stack_mut(&mut self.stacks, place.0)?.abort(place.1);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Decides which HTTP requests are let in, and protects the users of browsers from other sites.
+//!
+//! Any page that a user visits can make the browser send requests to a node. So requests from foreign pages
+//! are refused, and changes by a browser need the token. The token is not a cookie: browsers would attach it
+//! to the requests of other pages, and send it to other ports of the host, such as that of the mesh.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::Ipv4Addr;
+
+use base::NodeId;
+use crypto::Digest;
+use net::http::{Request, Response};
+
+use super::{Audience, audience};
+use crate::settings::Access;
+
+/// Keeps a browser from running a response, or including it in another page.
+const INERT: &str = "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n\
+    Content-Security-Policy: default-src 'none'; frame-ancestors 'none'; sandbox\r\n\
+    Vary: Origin\r\n";
+/// What the page of one node may send to another.
+const PREFLIGHT: &str = "Access-Control-Allow-Methods: GET, HEAD, POST, PUT, DELETE\r\n\
+    Access-Control-Allow-Headers: authorization, *\r\nAccess-Control-Max-Age: 600\r\n";
+
+const FOREIGN: &str = "this request comes from a page that is not one of this cluster; \
+    coterie.urls says where the nodes are";
+const UNKNOWN_HOST: &str = "a browser needs the token to reach this node by this name; \
+    use its address, or add the name to coterie.urls";
+const NO_TOKEN: &str =
+    "this request needs a token, and this node has none; set coterie.token_sha256";
+const WRONG_TOKEN: &str =
+    "this is not the cluster's token; 'coterie console' prints a link with it";
+const MISSING_TOKEN: &str = "this request needs the cluster's token, as 'Authorization: Bearer TOKEN'; \
+    'coterie console' prints a link with it";
+
+/// The rules of access of one node.
+#[derive(Debug)]
+pub(crate) struct Gate {
+    access: Access,
+    own: NodeId,
+    /// The nodes of the cluster and their URLs, in ascending order.
+    nodes: Vec<(NodeId, String)>,
+}
+
+impl Gate {
+    pub(crate) fn new(own: NodeId, access: Access) -> Gate {
+        let mut gate = Gate { access, own, nodes: Vec::new() };
+        gate.set_peers(&[]);
+        gate
+    }
+
+    /// Sets the other nodes, in ascending order. Only their pages are trusted: the URL of a number that is
+    /// not in use may belong to another program.
+    pub(crate) fn set_peers(&mut self, peers: &[NodeId]) {
+        let (lower, higher) = peers.split_at(peers.partition_point(|peer| *peer < self.own));
+        let all =
+            lower.iter().chain([&self.own]).chain(higher.iter().filter(|it| **it != self.own));
+        self.nodes = all.map(|node| (*node, self.access.urls.of(*node))).collect();
+    }
+
+    pub(crate) fn nodes(&self) -> &[(NodeId, String)] {
+        &self.nodes
+    }
+
+    /// Whether a request carries the cluster's token. The time of a comparison of hashes reveals nothing.
+    pub(crate) fn has_token(&self, request: &Request) -> bool {
+        let (Some(hash), Some(field)) = (self.access.token, request.field("authorization")) else {
+            return false;
+        };
+        field.split_once(' ').is_some_and(|(scheme, token)| {
+            scheme.eq_ignore_ascii_case("bearer") && Digest::of(token.trim().as_bytes()) == hash
+        })
+    }
+
+    /// The response to a request that is not let in.
+    pub(crate) fn refusal(&self, request: &Request) -> Option<Response> {
+        if self.is_foreign(request) {
+            return Some(Response::text(403, FOREIGN));
+        }
+        let audience = audience(request);
+        if audience == Audience::Everybody || self.has_token(request) {
+            return None;
+        }
+        let is_change = !matches!(request.method.as_str(), "GET" | "HEAD");
+        if self.access.is_closed
+            || audience == Audience::Operators
+            || is_change && is_from_browser(request)
+        {
+            let text = match (self.access.token, request.field("authorization")) {
+                (None, _) => NO_TOKEN,
+                (Some(_), Some(_)) => WRONG_TOKEN,
+                (Some(_), None) => MISSING_TOKEN,
+            };
+            let fields = "WWW-Authenticate: Bearer\r\n".into();
+            return Some(Response { fields, ..Response::text(401, text) });
+        }
+        let may_be_rebound = resembles_browser(request) && !self.knows_host(request);
+        may_be_rebound.then(|| Response::text(403, UNKNOWN_HOST))
+    }
+
+    /// The header fields that a browser gets with the response to this request.
+    pub(crate) fn fields(&self, request: &Request) -> String {
+        let mut fields = String::new();
+        // The files of the console have a policy of their own.
+        if resembles_browser(request) && super::files::find(request).is_none() {
+            fields += INERT;
+        }
+        if let Some(origin) = request.field("origin").filter(|origin| self.is_of_node(origin)) {
+            fields += &format!("Access-Control-Allow-Origin: {origin}\r\n");
+            let is_preflight = request.method == "OPTIONS";
+            fields += if is_preflight { PREFLIGHT } else { "Access-Control-Expose-Headers: *\r\n" };
+        }
+        fields
+    }
+
+    /// Whether another site has caused the request, other than by a link.
+    fn is_foreign(&self, request: &Request) -> bool {
+        let Some(origin) = request.field("origin") else {
+            // Images and scripts are requested without `Origin`.
+            return request.field("sec-fetch-site").is_some_and(|site| site.ends_with("-site"))
+                && request.field("sec-fetch-dest").is_none_or(|purpose| purpose != "document");
+        };
+        let is_own = request.field("host").is_some_and(|host| authority(&origin) == Some(&host));
+        !is_own && !self.is_of_node(&origin)
+    }
+
+    fn is_of_node(&self, origin: &str) -> bool {
+        let by_address = origin.replacen("://localhost:", "://127.0.0.1:", 1);
+        self.nodes.iter().any(|(_, url)| url == origin || *url == by_address)
+    }
+
+    /// Whether no stranger controls the name in `Host`. The owner of another name can point it at this node
+    /// (DNS rebinding), and the browser then lets the owner's page read the responses.
+    fn knows_host(&self, request: &Request) -> bool {
+        let Some(host) = request.field("host") else { return true };
+        let name = host.split(':').next().unwrap_or_default();
+        name == "localhost"
+            || name.starts_with('[')
+            || name.parse::<Ipv4Addr>().is_ok()
+            || self.nodes.iter().any(|(_, url)| authority(url) == Some(&host))
+    }
+}
+
+fn authority(url: &str) -> Option<&str> {
+    url.strip_prefix("http://").or(url.strip_prefix("https://"))
+}
+
+/// Pages can neither set nor remove these fields, and every change has `Origin`. `Sec-Fetch-Mode` alone does
+/// not count, because the `fetch` of Node.js sends it.
+fn is_from_browser(request: &Request) -> bool {
+    let names = ["origin", "sec-fetch-site", "sec-fetch-dest", "sec-fetch-user"];
+    request.fields.iter().any(|(name, _)| names.contains(&name.as_str()))
+}
+
+/// A browser's `GET` over plain HTTP has none of those fields, except on loopback.
+fn resembles_browser(request: &Request) -> bool {
+    is_from_browser(request)
+        || request.field("accept-language").is_some()
+            && request.field("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"))
+}

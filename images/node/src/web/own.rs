@@ -1,0 +1,94 @@
+//! The routes below `/v1/` that belong to no service: they are about the node as a whole.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use net::http::{Request, Response};
+use shell::{Listing, Record, Report, Value};
+
+use super::watchers::Subject;
+use super::{Answer, Handler, Own, find};
+use crate::node::View;
+use crate::views;
+
+/// Maximum number of reports that a stream watches …
+pub(super) const WATCHED_MAX: usize = 16;
+/// … and the maximum length of each path, with its query.
+pub(super) const TARGET_MAX_BYTES: usize = 512;
+/// Default number of lines of `/v1/log`.
+const LOG_LINES: usize = 100;
+
+/// `GET /v1/console`: the nodes, and what the client may do.
+pub(super) fn console(has_token: bool, view: &View<'_>) -> Response {
+    let mut nodes = Listing::new(&["id", "url"]);
+    for (id, url) in view.gate().nodes() {
+        nodes.push([id.get().into(), Value::text(url)]);
+    }
+    let access = &view.settings.access;
+    let record = Record::default()
+        .with("node", view.settings.id.get())
+        .with("cluster", Value::text(view.settings.cluster))
+        .with("http", if access.is_closed { "token" } else { "open" })
+        .with("may_write", has_token)
+        .with("has_token", access.token.is_some())
+        .with("nodes", Value::Listing(nodes));
+    Response::json(Report::Record(record).to_json())
+}
+
+/// `GET /v1/log`.
+pub(super) fn log(request: &Request, view: &View<'_>) -> Response {
+    let (mut after, mut limit) = (0, LOG_LINES);
+    for (name, value) in request.parameters() {
+        match (name, value.and_then(|value| value.parse().ok())) {
+            ("after", Some(number)) => after = number as u64,
+            ("limit", Some(number)) => limit = number,
+            _ => return Response::text(400, "the parameters are after=NUMBER and limit=NUMBER"),
+        }
+    }
+    Response::json(Report::Listing(views::numbered_log(view.journal(), after, limit)).to_json())
+}
+
+/// `GET /v1/events`: what the client wants to watch.
+pub(super) fn events(request: &Request, has_token: bool) -> Answer {
+    let refuse = |text: &str| Answer::Page(Response::text(400, text));
+    let mut subjects = Vec::new();
+    for (count, parameter) in request.parameters().enumerate() {
+        let ("watch", Some(target)) = parameter else {
+            return refuse("the only parameter is watch=PATH, with the path percent-encoded");
+        };
+        if count == WATCHED_MAX || target.len() > TARGET_MAX_BYTES {
+            return refuse(&format!(
+                "a stream watches at most {WATCHED_MAX} paths of at most {TARGET_MAX_BYTES} bytes"
+            ));
+        }
+        let watched = Request::get(&target).filter(|it| it.path.starts_with("/v1/"));
+        let has_token = match watched.as_ref().map(find) {
+            Some(Ok(Handler::Own(_, Own::Console))) => has_token,
+            Some(Ok(Handler::Service(..) | Handler::Own(_, Own::Page(_)))) => false,
+            _ => {
+                let target = target.escape_debug();
+                return refuse(&format!("'{target}' is not a report below /v1/; see / for a list"));
+            }
+        };
+        let subject = Subject { target, has_token };
+        if !subjects.contains(&subject) {
+            subjects.push(subject);
+        }
+    }
+    Answer::Events(subjects)
+}
+
+/// `POST /v1/shell`: the command line.
+pub(super) fn shell(request: &Request) -> Answer {
+    let line = str::from_utf8(&request.content).map(|line| line.trim_end_matches(['\r', '\n']));
+    match line {
+        Ok(line) if line.len() <= shell::LINE_MAX && !line.contains(['\r', '\n']) => {
+            Answer::Shell(String::from(line))
+        }
+        _ => Answer::Page(Response::text(
+            400,
+            &format!("error: send one line of UTF-8, with at most {} bytes", shell::LINE_MAX),
+        )),
+    }
+}

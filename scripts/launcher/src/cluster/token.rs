@@ -1,0 +1,212 @@
+//! The token that lets a browser change the cluster, and the link to the web console that contains it.
+//!
+//! The token is only in a file that its owner can read. Nodes get its hash, because everybody on the host can
+//! see their command lines.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use anyhow::Context;
+use crypto::Digest;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::state::Description;
+use super::{absolute, client, status};
+use crate::{image, script};
+
+/// The file with the token, in the cluster's folder.
+pub const FILE: &str = "http-token";
+const HASH_SETTING: &str = "coterie.token_sha256";
+
+/// The option `--http`: which requests need the token.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Http {
+    /// Changes by browsers, and the shell.
+    #[default]
+    Open,
+    /// All but those for the health pages and the files of the console.
+    Token,
+}
+
+impl Http {
+    pub(super) fn parse(text: &str) -> Result<Http, &'static str> {
+        match text {
+            "open" => Ok(Http::Open),
+            "token" => Ok(Http::Token),
+            _ => Err("expected open or token"),
+        }
+    }
+
+    /// Checks that an image supports this choice.
+    pub(super) fn check(self, image: &Path) -> anyhow::Result<Http> {
+        let is_too_old = || image.exists() && !image::knows_setting(image, HASH_SETTING);
+        anyhow::ensure!(
+            self == Http::Open || !is_too_old(),
+            "the image {} is too old for --http token; use a newer one, or --http open",
+            image.display()
+        );
+        Ok(self)
+    }
+}
+
+/// The token of the cluster in this folder, if it has one that this user can read.
+pub fn read(folder: &Path) -> Option<String> {
+    let text = fs::read_to_string(folder.join(FILE)).ok()?;
+    is_token(text.trim()).then(|| text.trim().into())
+}
+
+/// Owners may put a token of their own into the file. It goes into a header field and a link as it is.
+fn is_token(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    (16..=256).contains(&text.len()) && text.bytes().all(is_plain)
+}
+
+/// Gives the cluster in this folder a token, unless it has one.
+///
+/// # Errors
+/// If the file cannot be written, or contains something else.
+pub(super) fn ensure(folder: &Path) -> anyhow::Result<()> {
+    let path = absolute(&folder.join(FILE))?;
+    match fs::metadata(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            create(&path).with_context(|| format!("cannot create {}", path.display()))
+        }
+        _ => read(folder).map(drop).with_context(|| {
+            format!(
+                "{} is unreadable, or not a token of 16 to 256 letters, digits, '-', '.', '_' or '~'; \
+                 delete it to get a new one",
+                path.display()
+            )
+        }),
+    }
+}
+
+/// The file appears as a whole, so that an interrupted command leaves no empty one.
+fn create(path: &Path) -> std::io::Result<()> {
+    let mut random = [0; 16];
+    File::open("/dev/urandom")?.read_exact(&mut random)?;
+    let draft = path.with_extension("new");
+    // There is none, unless a command was interrupted here.
+    let _ = fs::remove_file(&draft);
+    let mut file = File::options().create_new(true).write(true).mode(0o600).open(&draft)?;
+    writeln!(file, "{:032x}", u128::from_be_bytes(random))?;
+    fs::rename(draft, path)
+}
+
+/// The kernel parameters for the cluster in this folder, each followed by a space. An older image gets none,
+/// unless it would then serve everybody against the owner's wish: it refuses to boot instead.
+pub(super) fn settings(description: &Description, folder: &Path) -> String {
+    let token = read(folder).filter(|_| image::knows_setting(&description.image, HASH_SETTING));
+    let hash = token.map(|token| format!("{HASH_SETTING}={} ", Digest::of(token.as_bytes())));
+    let closed = if description.http == Http::Token { "coterie.http=token " } else { "" };
+    hash.unwrap_or_default() + closed
+}
+
+/// The parameter that names the nodes' ports on this host, to go with these `settings`.
+pub(super) fn urls(description: &Description, settings: &str) -> String {
+    match settings.contains(HASH_SETTING) && !settings.contains("coterie.urls=") {
+        true => format!("coterie.urls=http://127.0.0.1:{{{}+id}} ", description.http_port(0)),
+        false => String::new(),
+    }
+}
+
+/// The link to the console of a running node, in the cluster whose folder is the working directory.
+///
+/// # Errors
+/// If it would not work.
+pub(super) fn link(description: &Description, node: u16) -> anyhow::Result<String> {
+    let port = description.http_port(node);
+    anyhow::ensure!(
+        image::knows_setting(&description.image, HASH_SETTING),
+        "the cluster's image has no web console; '{}' replaces it",
+        script::on_this_cluster("upgrade")
+    );
+    let is_accepted = || match client::request(port, "/v1/console", None, client::PAGE_WITHIN) {
+        Ok((status, text)) => status == 200 && text.contains("\"may_write\":true"),
+        // It may be reading its disk.
+        Err(_) => true,
+    };
+    let token = read(Path::new(".")).filter(|_| is_accepted()).with_context(|| {
+        let [down, up] = ["down", "up"].map(script::on_this_cluster);
+        format!(
+            "the file {FILE} in the cluster's folder does not hold the token of node {node}; \
+             restart the cluster with '{down}' and '{up}'"
+        )
+    })?;
+    Ok(format!("http://127.0.0.1:{port}/#token={token}"))
+}
+
+/// `console`: prints the link.
+pub(super) fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
+    let nodes = status::of(description);
+    let running = nodes.iter().filter(|status| status.state == "running");
+    let node = running.min_by_key(|status| status.raft.is_none()).with_context(|| {
+        format!("no node is running; start the cluster with '{}'", script::on_this_cluster("up"))
+    })?;
+    let url = link(description, node.node)?;
+    let (token, file) = (read(Path::new(".")), absolute(Path::new(FILE))?);
+    let report = json!({ "url": url, "token": token, "token_file": file.to_string_lossy() });
+    Ok(writeln!(std::io::stdout(), "{}", if is_json { report.to_string() } else { url })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+    use crate::cluster::state::Folder;
+
+    #[test]
+    fn a_token_is_made_once_and_only_its_owner_reads_it() {
+        let folders = ["token-a", "token-b"].map(Folder::example);
+        let [one, other] = folders.each_ref().map(Folder::path);
+        fs::write(one.join(FILE).with_extension("new"), "left over").unwrap();
+        [one, other].into_iter().try_for_each(ensure).unwrap();
+        let token = read(one).unwrap();
+        ensure(one).unwrap();
+        assert!(token.len() == 32 && read(one) == Some(token) && read(one) != read(other));
+        assert_eq!(fs::metadata(one.join(FILE)).unwrap().permissions().mode() & 0o777, 0o600);
+        let of_length = |length| "a".repeat(length);
+        for (text, is_good) in [16, 256, 0, 15, 257, 100_000]
+            .map(|length| (of_length(length), matches!(length, 16 | 256)))
+            .into_iter()
+            .chain([(of_length(16) + "\r\nA: b", false), (of_length(16) + "\n", true)])
+        {
+            fs::write(one.join(FILE), &text).unwrap();
+            assert_eq!(ensure(one).is_ok(), is_good, "{text}");
+            assert_eq!(fs::read_to_string(one.join(FILE)).unwrap(), text, "it is never replaced");
+        }
+        folders.into_iter().for_each(|folder| folder.remove().unwrap());
+    }
+
+    #[test]
+    fn nodes_get_only_the_hash_and_only_if_they_know_the_setting() {
+        let folder = Folder::example("token-settings");
+        let image = folder.path().join("image");
+        let mut cluster =
+            Description { image: image.clone(), port_base: 7_300, ..Description::example("a") };
+        ensure(folder.path()).unwrap();
+        let token = read(folder.path()).unwrap();
+        let words = |cluster: &Description| {
+            let settings = settings(cluster, folder.path());
+            urls(cluster, &settings) + &settings
+        };
+        fs::write(&image, "coterie-settings: id ;").unwrap();
+        assert_eq!(words(&cluster), "");
+        assert!(Http::Open.check(&image).is_ok() && Http::Token.check(&image).is_err());
+        cluster.http = Http::Token;
+        assert_eq!(words(&cluster), "coterie.http=token ", "it must not start open");
+
+        fs::write(&image, "coterie-settings: id http token_sha256 urls ;").unwrap();
+        let line = words(&cluster) + "coterie.id=1 coterie.cluster=1 coterie.peers=1";
+        let access = node::Settings::parse(&line).unwrap().access;
+        assert_eq!((access.is_closed, access.token), (true, Some(Digest::of(token.as_bytes()))));
+        assert!(!line.contains(&token) && line.contains("=http://127.0.0.1:{8300+id} "), "{line}");
+        assert_eq!(urls(&cluster, &line), "", "a setting of --append wins");
+        folder.remove().unwrap();
+    }
+}
