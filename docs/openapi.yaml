@@ -1,92 +1,1516 @@
-openapi: 3.1.0
+openapi: 3.0.3
 info:
   title: Coterie
   version: "1"
-  description: The HTTP interface of a node. docs/http.md explains it.
+  description: >-
+    The HTTP interface of a node; docs/http.md explains it. HEAD works wherever GET does, and OPTIONS
+    everywhere. Later versions may add fields to objects. The settings of services, route tables and containers
+    are described in docs/mesh.md, docs/mesh-rules.md and docs/containers.md, and other reports in docs/shell.md.
+servers:
+  - url: http://127.0.0.1:8101
+security:
+  - {}
+  - token: []
+
 paths:
+  /:
+    get:
+      summary: The web console if `Accept` has text/html, or else a list of paths
+      security: []
+      responses:
+        "200":
+          description: OK
+          content:
+            text/html: {schema: {type: string}}
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /healthz:
+    get:
+      summary: Whether the node is healthy
+      security: []
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        "503": {$ref: "#/components/responses/Unhealthy"}
+        default: {$ref: "#/components/responses/Error"}
+  /livez:
+    get:
+      summary: Whether to leave the node running
+      security: []
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        "503": {$ref: "#/components/responses/Unhealthy"}
+        default: {$ref: "#/components/responses/Error"}
+  /readyz:
+    get:
+      summary: Whether to send clients to the node
+      security: []
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        "503": {$ref: "#/components/responses/Unhealthy"}
+        default: {$ref: "#/components/responses/Error"}
+  /metrics:
+    get:
+      summary: Metrics for Prometheus
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+            application/openmetrics-text: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/console:
     get:
-      summary: What the web console needs to know
+      summary: The URLs of the nodes, and what the client may do
       responses:
         "200":
-          description: Needs no token unless `coterie.http=token`.
+          description: OK
           content:
-            application/json:
-              example:
-                node: 1
-                cluster: "00000000c0ffee00"
-                http: open
-                may_write: true
-                has_token: true
-                nodes: [{id: 1, url: "http://127.0.0.1:8101"}]
+            application/json: {schema: {$ref: "#/components/schemas/Console"}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/events:
     get:
-      summary: Watches up to 16 reports, each named by a parameter `watch`
+      summary: Watches reports
+      description: >-
+        Server-sent events: `report` (see the schema ReportEvent) for each path at once and when it changes,
+        and `ping` (PingEvent) every second. Each `watch` is a path below /v1/ with its query; there may be
+        16.
+      parameters:
+        - {name: watch, in: query, schema: {type: array, items: {type: string}}}
       responses:
         "200":
-          description: >-
-            `event: report` has `{"path":…,"status":200,"body":JSON}`; with another status, `body` is the
-            message as a string. `event: ping` has `{"uptime_ms":N}`. 400 if a path is no GET route below /v1/,
-            503 if there are too many streams.
-  /v1/links:
-    get:
-      summary: The links to other nodes; `state` is active, idle, silent or disconnected
-      responses:
-        "200":
-          description: Links between followers are usually idle.
+          description: OK
           content:
-            application/json:
-              example:
-                id: 1
-                is_disconnected: false
-                uptime_ms: 5120
-                peers:
-                  - {id: 2, state: active, is_guest: false, heard_ms_ago: 12, rtt_us: 900, frames_sent: 10,
-                     bytes_sent: 1100, frames_received: 10, bytes_received: 1100, resent: 0}
-  /v1/links/disconnected:
-    put:
-      summary: Drops all traffic with other nodes
-      responses: {"200": {description: The report of /v1/links}}
-    delete:
-      summary: Ends that
-      responses: {"200": {description: The report of /v1/links}}
-  /v1/raft/replication:
-    get:
-      summary: As `raft replication --json`; 409 unless this node leads
-      responses: {"200": {description: The followers}}
-  /v1/raft/snapshots:
-    get:
-      summary: As `raft snapshots --json`
-      responses: {"200": {description: The report}}
-  /v1/raft/log:
-    get:
-      summary: The latest entries that are in memory, oldest first; `?limit=` up to 100, by default 20
-      responses:
-        "200":
-          description: "`kind` is noop, members, store, settings, mesh or schedule."
-          content:
-            application/json:
-              example:
-                - {index: 7, term: 1, kind: store, is_committed: true, bytes: 40, summary: SET greeting}
-  /v1/ledger/verify:
-    get:
-      summary: As `bft verify --json`; the first request starts the verification
-      responses: {"200": {description: The report}}
-    post:
-      summary: As `bft verify again --json`
-      responses: {"200": {description: The report}}
+            text/event-stream: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/log:
     get:
-      summary: The node's log, oldest first; the last `?limit=` lines (default 100) with a number above `?after=`
+      summary: The last lines of the node's log, oldest first
+      parameters:
+        - {name: after, in: query, schema: {type: integer}}
+        - {name: limit, in: query, schema: {type: integer}}
       responses:
         "200":
-          description: Lines are numbered from 1 at every start.
+          description: OK
           content:
-            application/json:
-              example: [{number: 1, at_ms: 217, level: info, service: raft, text: leading in term 1}]
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/LogLine"}}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/shell:
     post:
-      summary: Runs the command line in the content
+      summary: Runs one command line of the shell, and fails with 400 if the command does
+      security: [{token: []}]
+      requestBody:
+        content:
+          text/plain: {schema: {type: string}}
       responses:
-        "200": {description: What it prints}
-        "400": {description: What it prints if it fails}
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/links:
+    get:
+      summary: The traffic with each other node
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Links"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/links/disconnected:
+    put:
+      summary: Drops all traffic with other nodes, until this is deleted or the node restarts
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Links"}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Connects the node again
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Links"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/raft/status:
+    get:
+      summary: The node's part in the cluster
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/RaftStatus"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/raft/nodes:
+    get:
+      summary: The members
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Member"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/raft/elections:
+    get:
+      summary: The last elections
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Election"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/raft/replication:
+    get:
+      summary: The progress of the followers; 409 unless this node leads
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Follower"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/raft/snapshots:
+    get:
+      summary: The latest snapshot, and the size of the log
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Snapshots"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/raft/log:
+    get:
+      summary: The latest entries, oldest first; 20 by default, at most 100
+      parameters:
+        - {name: limit, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: array, items: {$ref: "#/components/schemas/LogEntry"}}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/kv:
+    get:
+      summary: A page of the list of keys
+      parameters:
+        - {name: prefix, in: query, schema: {type: string}}
+        - {name: cursor, in: query, schema: {type: integer}}
+        - {name: limit, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Keys"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/kv/{key}:
+    parameters:
+      - {name: key, in: path, required: true, schema: {type: string}}
+    get:
+      summary: The value of a key, whose version is the ETag
+      parameters:
+        - {name: wait, in: query, schema: {type: integer}}
+        - {name: timeout, in: query, schema: {type: integer}}
+        - {name: If-Match, in: header, schema: {type: string}}
+        - {name: If-None-Match, in: header, schema: {type: string}}
+        - {name: Range, in: header, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/octet-stream: {schema: {type: string, format: binary}}
+        "206": {$ref: "#/components/responses/Part"}
+        "304": {$ref: "#/components/responses/NotModified"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Sets a key
+      parameters:
+        - {name: ttl, in: query, schema: {type: integer}}
+        - {name: If-Match, in: header, schema: {type: string}}
+        - {name: If-None-Match, in: header, schema: {type: string}}
+      requestBody:
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Version"}}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a key
+      parameters:
+        - {name: If-Match, in: header, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger:
+    get:
+      summary: The node's part in the ledger
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Ledger"}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Appends an entry
+      parameters:
+        - {name: Coterie-Client, in: header, schema: {type: string}}
+        - {name: Coterie-Sequence, in: header, schema: {type: string}}
+        - {name: Coterie-Signature, in: header, schema: {type: string}}
+      requestBody:
+        content:
+          application/octet-stream: {schema: {type: string, format: binary}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Receipt"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/verify:
+    get:
+      summary: The verification of the ledger on this disk; the first request starts it
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Verification"}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Starts the verification again, unless it is running
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Verification"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/ledger/{position}:
+    parameters:
+      - {name: position, in: path, required: true, schema: {type: integer}}
+    get:
+      summary: An entry with its certificate
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/LedgerEntry"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/traces:
+    get:
+      summary: The latest traces of all nodes
+      parameters:
+        - {name: service, in: query, schema: {type: string}}
+        - {name: operation, in: query, schema: {type: string}}
+        - {name: min_ms, in: query, schema: {type: number}}
+        - {name: error, in: query, schema: {type: boolean}}
+        - {name: limit, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Traces"}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Accepts spans in OTLP
+      requestBody:
+        content:
+          application/json: {schema: {type: object}}
+          application/x-protobuf: {schema: {type: string, format: binary}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {type: object}}
+            application/x-protobuf: {schema: {type: string, format: binary}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/traces/{id}:
+    parameters:
+      - {name: id, in: path, required: true, schema: {type: string}}
+    get:
+      summary: A trace; the schema is that of the default format
+      parameters:
+        - {name: format, in: query, schema: {type: string, enum: [json, text, otlp]}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Trace"}}
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/tracing:
+    get:
+      summary: As `trace status --json`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/tracing/latency:
+    get:
+      summary: The latencies of all nodes, by operation
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Latencies"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/tracing/export:
+    get:
+      summary: As `trace export --json`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/tracing/sampling:
+    get:
+      summary: This node's sampling
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Sampling"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Sets it to N/s, P% or off
+      requestBody:
+        content:
+          text/plain: {schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Sampling"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh:
+    get:
+      summary: As `mesh status --json`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/services:
+    get:
+      summary: The services in numbers
+      parameters:
+        - {name: watch, in: query, schema: {type: integer}}
+        - {name: timeout, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/MeshServices"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/services/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: A service
+      parameters:
+        - {name: watch, in: query, schema: {type: integer}}
+        - {name: timeout, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Service"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or replaces a service
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a service
+      parameters:
+        - {name: timeout, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        "504": {$ref: "#/components/responses/StillInUse"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/services/{name}/instances/{id}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+      - {name: id, in: path, required: true, schema: {type: string}}
+    get:
+      summary: An instance
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or replaces an instance
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes an instance
+      parameters:
+        - {name: timeout, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        "504": {$ref: "#/components/responses/StillInUse"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/health:
+    get:
+      summary: The instances of all services, those with problems first
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/MeshHealth"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/health/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: The same for one service
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/MeshHealth"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/routes:
+    get:
+      summary: As `mesh routes --json`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/routes/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: A route table
+      parameters:
+        - {name: watch, in: query, schema: {type: integer}}
+        - {name: timeout, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/RouteTable"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or replaces a route table
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a route table
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/routes/{name}/canary:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: A canary release
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Canary"}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      summary: Starts a canary release
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a canary release
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/canaries:
+    get:
+      summary: All canary releases
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Canaries"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/regions:
+    get:
+      summary: As `mesh regions --json`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/regions/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: Another region
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Region"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or replaces another region
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes another region
+      responses:
+        "200": {$ref: "#/components/responses/MeshChange"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/explain:
+    get:
+      summary: Where a request would go, and why
+      parameters:
+        - {name: url, in: query, required: true, schema: {type: string}}
+        - {name: method, in: query, schema: {type: string}}
+        - {name: header, in: query, schema: {type: array, items: {type: string}}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/config:
+    get:
+      summary: The configuration of the mesh as one file
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Applies such a file
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+        - {name: prune, in: query, schema: {type: boolean}}
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/mesh/removals:
+    get:
+      summary: Waits until all removed instances may stop
+      parameters:
+        - {name: timeout, in: query, schema: {type: integer}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        "504": {$ref: "#/components/responses/StillInUse"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/images:
+    get:
+      summary: The images of containers
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Images"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/images/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      summary: Uploads a WebAssembly module
+      requestBody:
+        content:
+          application/wasm: {schema: {type: string, format: binary}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes an image
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/images/{digest}/blocks/{number}:
+    parameters:
+      - {name: digest, in: path, required: true, schema: {type: string}}
+      - {name: number, in: path, required: true, schema: {type: integer}}
+    get:
+      summary: 16 KiB of this node's copy of an image
+      responses:
+        "200":
+          description: OK
+          content:
+            application/octet-stream: {schema: {type: string, format: binary}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers:
+    get:
+      summary: The containers and their replicas
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Containers"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: The settings of a container
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or updates a container
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+        - {name: image_bytes, in: query, schema: {type: integer}}
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Drains and deletes a container
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/status:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: A container and its replicas
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Containers"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/explain:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: Why replicas wait, or are where they are
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/logs:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: The output of a replica
+      parameters:
+        - {name: replica, in: query, schema: {type: integer}}
+        - {name: from, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            text/plain: {schema: {type: string}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/snapshot:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      summary: A part of the state of a replica on this node
+      parameters:
+        - {name: replica, in: query, schema: {type: integer}}
+        - {name: next, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/octet-stream: {schema: {type: string, format: binary}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/containers/{name}/migrate:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    post:
+      summary: Moves a replica to another node
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+        - {name: replica, in: query, schema: {type: integer}}
+        - {name: node, in: query, schema: {type: integer}}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/MigrationResult"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/groups:
+    get:
+      summary: The placement groups and their members
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/groups/{name}:
+    parameters:
+      - {name: name, in: path, required: true, schema: {type: string}}
+    get:
+      summary: A placement group
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Creates or replaces a placement group
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Deletes a placement group
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/schedule:
+    get:
+      summary: As `schedule status --json`
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/schedule/nodes:
+    get:
+      summary: The room on each node
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/ScheduleNodes"}}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/schedule/nodes/{node}/drain:
+    parameters:
+      - {name: node, in: path, required: true, schema: {type: integer}}
+    get:
+      summary: What is left on a node that is drained
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Drain"}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Begins to drain a node
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+        - {name: close, in: query, schema: {type: boolean}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      summary: Ends the draining
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/schedule/settings:
+    get:
+      summary: The scheduler's settings
+      responses:
+        "200": {$ref: "#/components/responses/Object"}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Replaces them
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}}
+      requestBody: {$ref: "#/components/requestBodies/Settings"}
+      responses:
+        "200": {$ref: "#/components/responses/Change"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/schedule/migrations:
+    get:
+      summary: The migrations in progress, and the latest that have ended
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Migrations"}}
+        default: {$ref: "#/components/responses/Error"}
+
+components:
+  securitySchemes:
+    token:
+      type: http
+      scheme: bearer
+      description: >-
+        The cluster's token. Changes by browsers and the shell always need it. With `coterie.http=token`, so
+        does everything but `/` and the health pages.
+
+  requestBodies:
+    Settings:
+      required: true
+      content:
+        application/json: {schema: {type: object}}
+
+  responses:
+    Error:
+      description: >-
+        One sentence. 401 means a missing or wrong token, and 403 a request from a foreign page; docs/http.md
+        lists the other statuses.
+      content:
+        text/plain: {schema: {type: string}}
+    Object:
+      description: OK
+      content:
+        application/json: {schema: {type: object}}
+    MeshChange:
+      description: The change is committed.
+      content:
+        application/json: {schema: {$ref: "#/components/schemas/MeshChange"}}
+    Change:
+      description: The change is committed, unless this is a dry run.
+      content:
+        application/json: {schema: {$ref: "#/components/schemas/Change"}}
+    StillInUse:
+      description: The nodes in `waiting_for` have not confirmed that the instances may stop.
+      content:
+        application/json: {schema: {type: object}}
+    Unhealthy:
+      description: The state and its reason.
+      content:
+        text/plain: {schema: {type: string}}
+    Part:
+      description: The requested range.
+      content:
+        application/octet-stream: {schema: {type: string, format: binary}}
+    NotModified:
+      description: The client has this version.
+
+  schemas:
+    Console:
+      description: >-
+        `may_write` says whether the request had the token, and `has_token` whether the node has one.
+      type: object
+      required: [node, cluster, http, may_write, has_token, nodes]
+      properties:
+        node: {type: integer}
+        cluster: {type: string}
+        http: {type: string, enum: [open, token]}
+        may_write: {type: boolean}
+        has_token: {type: boolean}
+        nodes: {type: array, items: {$ref: "#/components/schemas/NodeUrl"}}
+    NodeUrl:
+      type: object
+      required: [id, url]
+      properties:
+        id: {type: integer}
+        url: {type: string}
+    ReportEvent:
+      description: >-
+        The data of an event `report`. `body` is the JSON of the response, or its message if it has failed.
+      type: object
+      required: [path, status, body]
+      properties:
+        path: {type: string}
+        status: {type: integer}
+        body: {}
+    PingEvent:
+      description: The data of an event `ping`.
+      type: object
+      required: [uptime_ms]
+      properties:
+        uptime_ms: {type: integer}
+    LogLine:
+      description: Lines are numbered from 1 at every start, and `at_ms` is the uptime.
+      type: object
+      required: [number, at_ms, level, service, text]
+      properties:
+        number: {type: integer}
+        at_ms: {type: integer}
+        level: {type: string, enum: [info, warn, error]}
+        service: {type: string}
+        text: {type: string}
+    Links:
+      type: object
+      required: [id, is_disconnected, uptime_ms, peers]
+      properties:
+        id: {type: integer}
+        is_disconnected: {type: boolean}
+        uptime_ms: {type: integer}
+        peers: {type: array, items: {$ref: "#/components/schemas/Link"}}
+    Link:
+      description: >-
+        A link is `active` if the peer was heard in the last second, `silent` if it should have been, and
+        otherwise `idle`, as between followers.
+      type: object
+      required: [id, state, is_guest, heard_ms_ago, rtt_us, frames_sent, bytes_sent, frames_received,
+        bytes_received, resent]
+      properties:
+        id: {type: integer}
+        state: {type: string, enum: [active, idle, silent, disconnected]}
+        is_guest: {type: boolean}
+        heard_ms_ago: {type: integer, nullable: true}
+        rtt_us: {type: integer, nullable: true}
+        frames_sent: {type: integer}
+        bytes_sent: {type: integer}
+        frames_received: {type: integer}
+        bytes_received: {type: integer}
+        resent: {type: integer}
+    RaftStatus:
+      type: object
+      required: [id, role, membership, health, health_reason, admission, joining, leader, term, vote,
+        commit_index, last_applied, last_index, persisted_index, reads, damage, same_number, snapshot,
+        clock_skew, peers]
+      properties:
+        id: {type: integer}
+        role: {type: string, enum: [follower, candidate, leader]}
+        membership: {type: string}
+        health: {type: string, enum: [healthy, starting, joining, isolated, catching_up, stuck, rejected,
+          removed]}
+        health_reason: {type: string, nullable: true}
+        admission: {type: string, nullable: true}
+        joining: {type: string, nullable: true}
+        leader: {type: integer, nullable: true}
+        term: {type: integer}
+        vote: {type: integer, nullable: true}
+        commit_index: {type: integer}
+        last_applied: {type: integer}
+        last_index: {type: integer}
+        persisted_index: {type: integer}
+        reads: {type: string, enum: [index, lease]}
+        damage: {type: string, nullable: true}
+        same_number: {type: string, nullable: true}
+        snapshot: {type: string, nullable: true}
+        clock_skew: {type: string, nullable: true}
+        peers: {type: array, items: {$ref: "#/components/schemas/Peer"}}
+    Peer:
+      description: Only the leader knows more than the `id`.
+      type: object
+      required: [id, match_index, next_index, state, in_flight, silent_ms]
+      properties:
+        id: {type: integer}
+        match_index: {type: integer, nullable: true}
+        next_index: {type: integer, nullable: true}
+        state: {type: string, nullable: true}
+        in_flight: {type: integer, nullable: true}
+        silent_ms: {type: integer, nullable: true}
+    Follower:
+      type: object
+      required: [id, match_index, next_index, state, in_flight, silent_ms, behind]
+      properties:
+        id: {type: integer}
+        match_index: {type: integer}
+        next_index: {type: integer}
+        state: {type: string, enum: [probe, replicate, snapshot]}
+        in_flight: {type: integer}
+        silent_ms: {type: integer, nullable: true}
+        behind: {type: integer}
+    Member:
+      type: object
+      required: [id, address, membership, role, is_self, heard_ms_ago, match_index]
+      properties:
+        id: {type: integer}
+        address: {type: string}
+        membership: {type: string, enum: [voter, incoming, outgoing, learner, leaving, retired]}
+        role: {type: string, nullable: true}
+        is_self: {type: boolean}
+        heard_ms_ago: {type: integer, nullable: true}
+        match_index: {type: integer, nullable: true}
+    Election:
+      description: >-
+        `started_ms` is the uptime of the node that answers.
+      type: object
+      required: [term, candidate, outcome, started_ms, duration_ms, votes]
+      properties:
+        term: {type: integer}
+        candidate: {type: integer}
+        outcome: {type: string, enum: [open, won, lost]}
+        started_ms: {type: integer}
+        duration_ms: {type: integer, nullable: true}
+        votes: {type: integer, nullable: true}
+    Snapshots:
+      type: object
+      required: [snapshot_index, snapshot_bytes, snapshot_bytes_max, under_way, every_entries, taken,
+        abandoned, installed, last_took_ms, recovery_ms, first_index, last_index, log_bytes_used, log_bytes]
+      properties:
+        snapshot_index: {type: integer}
+        snapshot_bytes: {type: integer}
+        snapshot_bytes_max: {type: integer}
+        under_way: {type: string, nullable: true}
+        every_entries: {type: integer}
+        taken: {type: integer}
+        abandoned: {type: integer}
+        installed: {type: integer}
+        last_took_ms: {type: integer, nullable: true}
+        recovery_ms: {type: integer, nullable: true}
+        first_index: {type: integer}
+        last_index: {type: integer}
+        log_bytes_used: {type: integer}
+        log_bytes: {type: integer}
+    LogEntry:
+      description: >-
+        The kind of an entry that is only on the disk is `unknown`. `summary` names keys, but no values.
+      type: object
+      required: [index, term, kind, is_committed, bytes, summary]
+      properties:
+        index: {type: integer}
+        term: {type: integer, nullable: true}
+        kind: {type: string, enum: [noop, members, store, settings, mesh, schedule, unknown]}
+        is_committed: {type: boolean}
+        bytes: {type: integer, nullable: true}
+        summary: {type: string}
+    Keys:
+      type: object
+      required: [keys, cursor]
+      properties:
+        keys: {type: array, items: {$ref: "#/components/schemas/Key"}}
+        cursor: {type: integer, nullable: true}
+    Key:
+      type: object
+      required: [key, version, bytes]
+      properties:
+        key: {type: string}
+        version: {type: integer}
+        bytes: {type: integer}
+    Version:
+      type: object
+      required: [version]
+      properties:
+        version: {type: integer}
+    Ledger:
+      description: Figures are null while the node has no replica of the ledger.
+      type: object
+      required: [id, state, reason, replicas, liars, quorum, fast_quorum, view, primary, number, decided_fast,
+        low_watermark, high_watermark, entries, stored, group, head, waiting, signed, verified,
+        bad_signatures, proven_liars, bad_signatures_from, disk_bytes_used, disk_bytes, signed_bytes_used,
+        signed_bytes]
+      properties:
+        id: {type: integer}
+        state: {type: string}
+        reason: {type: string, nullable: true}
+        replicas: {type: integer}
+        liars: {type: integer}
+        quorum: {type: integer}
+        fast_quorum: {type: integer}
+        view: {type: integer, nullable: true}
+        primary: {type: integer, nullable: true}
+        number: {type: integer, nullable: true}
+        decided_fast: {type: integer, nullable: true}
+        low_watermark: {type: integer, nullable: true}
+        high_watermark: {type: integer, nullable: true}
+        entries: {type: integer, nullable: true}
+        stored: {type: string, nullable: true}
+        group: {type: string}
+        head: {type: string, nullable: true}
+        waiting: {type: integer}
+        signed: {type: integer, nullable: true}
+        verified: {type: integer, nullable: true}
+        bad_signatures: {type: integer, nullable: true}
+        proven_liars: {type: string, nullable: true}
+        bad_signatures_from: {type: string, nullable: true}
+        disk_bytes_used: {type: integer}
+        disk_bytes: {type: integer}
+        signed_bytes_used: {type: integer}
+        signed_bytes: {type: integer}
+    Verification:
+      type: object
+      required: [state, records, of, blocks, entries, checkpoints, absent, head, fault]
+      properties:
+        state: {type: string, enum: [running, verified, failed]}
+        records: {type: integer}
+        of: {type: integer}
+        blocks: {type: integer}
+        entries: {type: integer}
+        checkpoints: {type: integer}
+        absent: {type: integer}
+        head: {type: string}
+        fault: {type: string, nullable: true}
+    Receipt:
+      type: object
+      required: [seq, view, digest]
+      properties:
+        seq: {type: integer}
+        view: {type: integer}
+        digest: {type: string}
+    LedgerEntry:
+      description: >-
+        `entry` is null if it is not UTF-8.
+      type: object
+      required: [seq, digest, view, entry, entry_hex, gateway, client, serial, request, batch, certificate,
+        group]
+      properties:
+        seq: {type: integer}
+        digest: {type: string}
+        view: {type: integer}
+        entry: {type: string, nullable: true}
+        entry_hex: {type: string}
+        gateway: {type: integer, nullable: true}
+        client: {type: string, nullable: true}
+        serial: {type: integer}
+        request: {type: string}
+        batch: {$ref: "#/components/schemas/Batch"}
+        certificate: {$ref: "#/components/schemas/Certificate"}
+        group: {type: string}
+    Batch:
+      type: object
+      required: [number, place, requests, digest]
+      properties:
+        number: {type: integer}
+        place: {type: integer}
+        requests: {type: array, items: {type: string}}
+        digest: {type: string}
+    Certificate:
+      type: object
+      required: [phase, view, number, digest, signers, signatures]
+      properties:
+        phase: {type: string}
+        view: {type: integer}
+        number: {type: integer}
+        digest: {type: string}
+        signers: {type: array, items: {type: integer}}
+        signatures: {type: array, items: {type: string}}
+    Traces:
+      type: object
+      required: [traces, truncated, missing_nodes]
+      properties:
+        traces: {type: array, items: {$ref: "#/components/schemas/TraceSummary"}}
+        truncated: {type: boolean}
+        missing_nodes: {type: array, items: {type: integer}}
+    TraceSummary:
+      type: object
+      required: [trace_id, operation, service, node, duration_ns, age_ms, error]
+      properties:
+        trace_id: {type: string}
+        operation: {type: string}
+        service: {type: string}
+        node: {type: integer, nullable: true}
+        duration_ns: {type: integer}
+        age_ms: {type: integer}
+        error: {type: boolean}
+    Trace:
+      description: >-
+        `start_unix_ns` is a string, because the number is too large for JavaScript.
+      type: object
+      required: [trace_id, start_unix_ns, duration_ns, clock_error_ns, spans, truncated, missing_nodes]
+      properties:
+        trace_id: {type: string}
+        start_unix_ns: {type: string}
+        duration_ns: {type: integer}
+        clock_error_ns: {type: integer, nullable: true}
+        spans: {type: array, items: {$ref: "#/components/schemas/Span"}}
+        truncated: {type: boolean}
+        missing_nodes: {type: array, items: {type: integer}}
+    Span:
+      description: Times count from the start of the trace.
+      type: object
+      required: [span_id, parent_id, name, service, node, depth, start_ns, duration_ns, threshold, error,
+        follows_from, parent_missing, moved_ns, attributes, events]
+      properties:
+        span_id: {type: string}
+        parent_id: {type: string, nullable: true}
+        name: {type: string}
+        service: {type: string}
+        node: {type: integer, nullable: true}
+        depth: {type: integer}
+        start_ns: {type: integer}
+        duration_ns: {type: integer}
+        threshold: {type: string, nullable: true}
+        error: {type: string, nullable: true}
+        follows_from: {type: boolean}
+        parent_missing: {type: boolean}
+        moved_ns: {type: integer}
+        attributes: {type: object}
+        events: {type: array, items: {$ref: "#/components/schemas/SpanEvent"}}
+    SpanEvent:
+      type: object
+      required: [name, time_ns, attributes]
+      properties:
+        name: {type: string}
+        time_ns: {type: integer}
+        attributes: {type: object}
+    Latencies:
+      type: object
+      required: [operations, truncated, missing_nodes]
+      properties:
+        operations: {type: array, items: {$ref: "#/components/schemas/Latency"}}
+        truncated: {type: boolean}
+        missing_nodes: {type: array, items: {type: integer}}
+    Latency:
+      type: object
+      required: [operation, "n", errors, p50_ns, p90_ns, p99_ns, p999_ns, exemplar, buckets]
+      properties:
+        operation: {type: string}
+        "n": {type: integer}
+        errors: {type: integer}
+        p50_ns: {type: integer}
+        p90_ns: {type: integer}
+        p99_ns: {type: integer}
+        p999_ns: {type: integer}
+        exemplar: {type: string, nullable: true}
+        buckets: {type: array, items: {$ref: "#/components/schemas/Bucket"}}
+    Bucket:
+      description: >-
+        `n` requests took at least half of `below_ns`, and less than it.
+      type: object
+      required: [below_ns, "n"]
+      properties:
+        below_ns: {type: integer}
+        "n": {type: integer}
+    Sampling:
+      type: object
+      required: [sampling, operations]
+      properties:
+        sampling: {type: string}
+        operations: {type: array, items: {$ref: "#/components/schemas/SampledOperation"}}
+    SampledOperation:
+      type: object
+      required: [operation, probability, requests, sampled, estimated, triggered]
+      properties:
+        operation: {type: string}
+        probability: {type: number}
+        requests: {type: integer, nullable: true}
+        sampled: {type: integer}
+        estimated: {type: integer}
+        triggered: {type: integer}
+    MeshServices:
+      type: object
+      required: [version, services]
+      properties:
+        version: {type: integer}
+        services: {type: array, items: {$ref: "#/components/schemas/MeshService"}}
+    MeshService:
+      type: object
+      required: [name, protocol, port, balancing, instances, available, requests, failed]
+      properties:
+        name: {type: string}
+        protocol: {type: string}
+        port: {type: integer, nullable: true}
+        balancing: {type: string}
+        instances: {type: integer}
+        available: {type: integer}
+        requests: {type: integer}
+        failed: {type: integer}
+    MeshHealth:
+      type: object
+      required: [not_listed, instances, in_panic]
+      properties:
+        not_listed: {type: integer}
+        instances: {type: array, items: {$ref: "#/components/schemas/InstanceHealth"}}
+        in_panic: {type: array, items: {$ref: "#/components/schemas/ServiceName"}}
+    ServiceName:
+      type: object
+      required: [service]
+      properties:
+        service: {type: string}
+    InstanceHealth:
+      type: object
+      required: [service, id, address, health, breaker, active, requests, errors, checker, note]
+      properties:
+        service: {type: string}
+        id: {type: string}
+        address: {type: string}
+        health: {type: string}
+        breaker: {type: string}
+        active: {type: integer}
+        requests: {type: integer}
+        errors: {type: integer}
+        checker: {type: integer, nullable: true}
+        note: {type: string, nullable: true}
+    Service:
+      type: object
+      required: [name, version, policy, instances]
+      properties:
+        name: {type: string}
+        version: {type: integer}
+        policy: {type: object}
+        instances: {type: object, additionalProperties: {type: object}}
+    RouteTable:
+      type: object
+      required: [name, version, table]
+      properties:
+        name: {type: string}
+        version: {type: integer}
+        table: {type: object}
+    Region:
+      type: object
+      required: [name, addresses, state, available]
+      properties:
+        name: {type: string}
+        addresses: {type: array, items: {type: string}}
+        state: {type: string}
+        available: {type: object, additionalProperties: {type: integer}}
+    Canaries:
+      type: object
+      required: [canaries]
+      properties:
+        canaries: {type: array, items: {$ref: "#/components/schemas/Canary"}}
+    Canary:
+      type: object
+      required: [name, phase, percent, verdict, evidence, canary]
+      properties:
+        name: {type: string}
+        phase: {type: string, enum: [running, promoted, rolled_back]}
+        percent: {type: integer}
+        verdict: {type: string}
+        evidence: {$ref: "#/components/schemas/Evidence"}
+        canary: {$ref: "#/components/schemas/CanarySettings"}
+    Evidence:
+      description: Null unless the release is running.
+      type: object
+      nullable: true
+      required: [step, seconds, baseline, canary]
+      properties:
+        step: {type: integer}
+        seconds: {type: integer}
+        baseline: {$ref: "#/components/schemas/Figures"}
+        canary: {$ref: "#/components/schemas/Figures"}
+    Figures:
+      type: object
+      required: [requests, errors, p99_us]
+      properties:
+        requests: {type: integer}
+        errors: {type: integer}
+        p99_us: {type: integer}
+    CanarySettings:
+      description: docs/mesh-rules.md has all fields.
+      type: object
+      additionalProperties: true
+      required: [to]
+      properties:
+        to: {type: object}
+        steps: {type: array, items: {$ref: "#/components/schemas/CanaryStep"}}
+    CanaryStep:
+      type: object
+      additionalProperties: true
+      required: [percent, seconds]
+      properties:
+        percent: {type: integer}
+        seconds: {type: integer}
+    MeshChange:
+      type: object
+      additionalProperties: true
+      required: [version, result]
+      properties:
+        version: {type: integer}
+        result: {type: string, enum: [created, updated, deleted, renewed, unchanged]}
+        may_stop: {type: boolean}
+    Containers:
+      type: object
+      required: [containers, replicas]
+      properties:
+        containers: {type: array, items: {$ref: "#/components/schemas/Container"}}
+        replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}
+    Container:
+      type: object
+      required: [name, image, revision, condition, ready, wanted, problem]
+      properties:
+        name: {type: string}
+        image: {type: string}
+        revision: {type: integer}
+        condition: {type: string}
+        ready: {type: integer}
+        wanted: {type: integer}
+        problem: {type: string, nullable: true}
+    Replica:
+      type: object
+      required: [replica, node, revision, phase, restarts, last_exit, gpus, moving_to]
+      properties:
+        replica: {type: string}
+        node: {type: integer}
+        revision: {type: integer}
+        phase: {type: string}
+        restarts: {type: integer}
+        last_exit: {type: string, nullable: true}
+        gpus: {type: string, nullable: true}
+        moving_to: {type: integer, nullable: true}
+    ScheduleNodes:
+      type: object
+      required: [nodes]
+      properties:
+        nodes: {type: array, items: {$ref: "#/components/schemas/ScheduleNode"}}
+    ScheduleNode:
+      type: object
+      required: [node, live, replicas, cpu_millis, cpu_free_millis, memory_bytes, memory_free_bytes,
+        storage_free_bytes, bandwidth_free, gpus, gpu_free_millis, gpu_model, draining, labels]
+      properties:
+        node: {type: integer}
+        live: {type: boolean}
+        replicas: {type: integer}
+        cpu_millis: {type: integer}
+        cpu_free_millis: {type: integer}
+        memory_bytes: {type: integer}
+        memory_free_bytes: {type: integer}
+        storage_free_bytes: {type: integer}
+        bandwidth_free: {type: integer}
+        gpus: {type: integer}
+        gpu_free_millis: {type: integer}
+        gpu_model: {type: string, nullable: true}
+        draining: {type: boolean}
+        labels: {type: string, nullable: true}
+    Migrations:
+      type: object
+      required: [in_progress, ended]
+      properties:
+        in_progress: {type: array, items: {$ref: "#/components/schemas/Migration"}}
+        ended: {type: array, items: {$ref: "#/components/schemas/EndedMigration"}}
+    Migration:
+      type: object
+      required: [replica, from, to, reason]
+      properties:
+        replica: {type: string}
+        from: {type: integer}
+        to: {type: integer}
+        reason: {type: string}
+    EndedMigration:
+      type: object
+      required: [replica, from, to, reason, result, rounds, sent_bytes, duration_us, pause_us]
+      properties:
+        replica: {type: string}
+        from: {type: integer}
+        to: {type: integer, nullable: true}
+        reason: {type: string}
+        result: {type: string}
+        rounds: {type: integer, nullable: true}
+        sent_bytes: {type: integer, nullable: true}
+        duration_us: {type: integer, nullable: true}
+        pause_us: {type: integer, nullable: true}
+    MigrationResult:
+      description: A dry run has no figures.
+      type: object
+      required: [replica, from, to, result]
+      properties:
+        replica: {type: string}
+        from: {type: integer}
+        to: {type: integer}
+        result: {type: string}
+        dry_run: {type: boolean}
+        rounds: {type: integer, nullable: true}
+        sent_bytes: {type: integer, nullable: true}
+        duration_us: {type: integer, nullable: true}
+        pause_us: {type: integer, nullable: true}
+    Images:
+      type: object
+      required: [images]
+      properties:
+        images: {type: array, items: {$ref: "#/components/schemas/Image"}}
+    Image:
+      type: object
+      required: [name, digest, size_bytes, nodes]
+      properties:
+        name: {type: string, nullable: true}
+        digest: {type: string}
+        size_bytes: {type: integer}
+        nodes: {type: string}
+    Change:
+      description: A dry run has further fields, which say where replicas would go.
+      type: object
+      additionalProperties: true
+      required: [result]
+      properties:
+        result: {type: string}
+        revision: {type: integer}
+    Drain:
+      type: object
+      required: [node, live, draining, done, connections, replicas, images]
+      properties:
+        node: {type: integer}
+        live: {type: boolean}
+        draining: {type: boolean}
+        done: {type: boolean}
+        connections: {type: integer, nullable: true}
+        replicas: {type: array, items: {type: object}}
+        images: {type: array, items: {type: object}}

@@ -60,4 +60,3 @@ pub use settings::{
 };
 pub use telemetry::Instruments;
 pub use traffic::CardReport;
-pub use web::routes as http_routes;

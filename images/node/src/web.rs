@@ -206,7 +206,7 @@ const OWN: [(&str, &str, Own); 9] = [
 ];
 
 /// The methods and paths of all routes. Segments in capitals are arguments.
-pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
     let of_services = SERVICES.iter().flat_map(|service| service.routes);
     let own = OWN.iter().map(|(method, path, _)| (*method, *path));
     own.chain(of_services.map(|route| (route.method, route.path)))

@@ -1,8 +1,33 @@
 //! Tests of HTTP: a whole node, and a client over TCP.
 
+mod access;
+mod console;
+
+use alloc::collections::BTreeSet;
+
 use super::*;
 use crate::clients::HTTP_PORT;
 use crate::world::{World, statuses};
+
+const TOKEN: &str = "0123456789abcdef";
+/// The header field of somebody who has the token.
+const BEARER: &str = "Authorization: Bearer 0123456789abcdef\r\n";
+
+/// These settings, and the one for the token.
+fn with_token(settings: &str) -> String {
+    format!("{settings} coterie.token_sha256={}", crypto::Digest::of(TOKEN.as_bytes()))
+}
+
+/// Sends a request on a new connection. Returns the status, the header and the body of the response.
+fn ask(world: &mut World, request: &str, fields: &str, body: &str) -> (u16, String, String) {
+    let connection = world.connect();
+    let text =
+        format!("{request} HTTP/1.1\r\n{fields}Content-Length: {}\r\n\r\n{body}", body.len());
+    let response = world.send(connection, &text);
+    world.machine.abort(connection);
+    let (header, body) = response.split_once("\r\n\r\n").expect(request);
+    (header[9..12].parse().unwrap(), header.into(), body.into())
+}
 
 #[test]
 fn pipelined_requests_are_answered_in_order() {
@@ -24,7 +49,13 @@ fn head_has_the_header_of_get() {
     let paths = routes().filter(|(method, _)| *method == "GET").map(|(_, path)| path);
     // A stream has no end; see the tests of events.
     for path in paths.filter(|path| *path != "/v1/events").chain(["/nowhere"]) {
-        let ((get, body), head) = (world.request("GET", path), world.request("HEAD", path));
+        // Both are sent at the same moment, because some reports contain the time.
+        let connections = world.connect_many(HTTP_PORT, 2);
+        for (connection, method) in connections.iter().zip(["GET", "HEAD"]) {
+            world.machine.send(*connection, format!("{method} {path} HTTP/1.1\r\n\r\n").as_bytes());
+        }
+        let responses = world.send_all(&connections, "");
+        let [(get, body), head] = [0, 1].map(|it| responses[it].split_once("\r\n\r\n").unwrap());
         assert!(!body.is_empty() && head.1.is_empty(), "{path}");
         if path != "/metrics" {
             assert_eq!(get, head.0, "{path}");
@@ -114,4 +145,26 @@ fn clients_that_do_not_read_do_not_block_others() {
     world.pass_ms(3_000);
     response += &world.send(connection, "");
     assert_eq!(statuses(&response), ["200"]);
+}
+
+#[test]
+fn the_openapi_file_has_exactly_the_routes_of_the_node() {
+    let paths =
+        include_str!("../../../../docs/openapi.yaml").split("\ncomponents:").next().unwrap();
+    let (mut path, mut described) = (String::new(), BTreeSet::new());
+    for key in paths.lines().filter_map(|line| line.strip_suffix(':')) {
+        if let Some(template) = key.strip_prefix("  /") {
+            let in_capitals = |it: &str| {
+                it.strip_prefix('{').map_or(it.into(), |it| it.replace('}', "").to_uppercase())
+            };
+            path =
+                template.split('/').map(|segment| format!("/{}", in_capitals(segment))).collect();
+        } else if ["    get", "    put", "    post", "    delete"].contains(&key) {
+            described.insert(format!("{} {path}", key.trim().to_uppercase()));
+        }
+    }
+    // The example is not part of the image.
+    let served = routes().filter(|(_, path)| *path != "/v1/visits");
+    let served: BTreeSet<_> = served.map(|(method, path)| format!("{method} {path}")).collect();
+    assert_eq!(served.symmetric_difference(&described).collect::<Vec<_>>(), [""; 0]);
 }

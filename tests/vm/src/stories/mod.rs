@@ -16,6 +16,7 @@ mod floods;
 mod gateway;
 mod habits;
 mod health;
+mod http;
 mod leases;
 mod ledger;
 mod liars;
@@ -250,6 +251,8 @@ pub const ALL: &[Story] = &[
     story("paste", 180, pasting::loses_nothing, "1,000 pasted commands run once and in order"),
     story("console", 90, pasting::is_shared, "several users of one serial port"),
     story("health", 90, health::states, "the health pages of isolated and removed nodes"),
+    story("token", 120, http::token, "the token, the link, and a node that is disconnected"),
+    story("openapi", 120, http::openapi, "responses match the OpenAPI file"),
     story("curl", 60, curl::values, "values, compare-and-swap and long polls over HTTP"),
     story("mesh", 180, mesh::serves, "HTTP and TCP services through every node, and their files"),
     story(

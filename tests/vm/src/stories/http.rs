@@ -1,0 +1,116 @@
+//! The token, disconnecting a node, and the description of the HTTP interface.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+
+use super::libraries::LACKING;
+use super::{Ending, World};
+use crate::cluster::{Cluster, ELECTION_WITHIN};
+use crate::{client, clock};
+
+const SERVER: &str = "target/guests/server.wasm";
+const TOKEN_FILE: &str = "http-token";
+
+/// `docs/openapi.yaml` is valid, and the responses of every operation match it.
+pub fn openapi(world: &mut World) -> anyhow::Result<Ending> {
+    if !Path::new(SERVER).exists() {
+        return Ok(Ending::Skipped("needs tests/guests/build"));
+    }
+    let cluster = world.boot(&["--http", "token"])?;
+    // Debian's Python has Debian's modules.
+    let output = Command::new("/usr/bin/python3")
+        .args(["tests/vm/clients/openapi.py", &cluster.http_port(1).to_string()])
+        .args([&cluster.folder().join(TOKEN_FILE), Path::new(SERVER)])
+        .output()?;
+    if output.status.code() == Some(LACKING) {
+        return Ok(Ending::Skipped("needs scripts/setup --openapi"));
+    }
+    print!("{}", String::from_utf8_lossy(&output.stdout));
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    for command in
+        [&["ps"][..], &["images"], &["get"], &["trace"], &["run", SERVER], &["logs", "server"]]
+    {
+        cluster.run(command).context("commands send the token")?;
+    }
+    Ok(Ending::Good)
+}
+
+/// The status of a request without content.
+fn status(cluster: &Cluster, node: u16, request: &str, fields: &str) -> anyhow::Result<u16> {
+    let request = format!("{request} HTTP/1.1\r\n{fields}\r\n");
+    let response = client::exchange(cluster.http_port(node), request.as_bytes(), "\r\n\r\n")?;
+    response.get(9..12).and_then(|code| code.parse().ok()).context("no response")
+}
+
+/// The token in the link that a command has printed.
+fn token_in(output: &str) -> anyhow::Result<&str> {
+    Ok(output.split_once("/#token=").context("no link")?.1.trim_end())
+}
+
+/// The printed link lets a page disconnect the leader. The token stays secret, and can close the cluster.
+pub fn token(world: &mut World) -> anyhow::Result<Ending> {
+    let cluster = world.boot(&[])?;
+    let link = cluster.run(&["console"])?;
+    let token = token_in(&link)?;
+    ensure!(cluster.up(&[])?.contains(token), "'up' prints another link");
+    let page = format!("Origin: http://127.0.0.1:{}\r\n", cluster.http_port(1));
+    let owner = format!("{page}Authorization: Bearer {token}\r\n");
+
+    let leader = cluster.leader(None)?;
+    ensure!(status(&cluster, leader, "PUT /v1/links/disconnected", &page)? == 401);
+    ensure!(status(&cluster, leader, "PUT /v1/links/disconnected", &owner)? == 200);
+    let successor = cluster.leader(Some(leader))?;
+    cluster.write(successor, "a", "b")?;
+    ensure!(cluster.run(&["status"])?.contains("disconnected on purpose"));
+    cluster.run(&["sh", &leader.to_string(), "links connect"])?;
+    cluster.wait_until_follows(leader, cluster.leader(None)?)?;
+    is_secret(&cluster, token)?;
+
+    ensure!(cluster.run_in_vain(&["up", "--http", "token"])?.contains("before changing --http"));
+    cluster.run(&["down"])?;
+    // Clusters of earlier versions have no token either.
+    fs::remove_file(cluster.folder().join(TOKEN_FILE))?;
+    let printed = cluster.up(&["--http", "token"])?;
+    let new = format!("Authorization: Bearer {}\r\n", token_in(&printed)?);
+    cluster.run(&["add"])?;
+    for node in [1, 4] {
+        let statuses = ["", &owner, &new].map(|it| status(&cluster, node, "GET /metrics", it).ok());
+        ensure!(statuses == [401, 401, 200].map(Some), "node {node}: {statuses:?}");
+        ensure!(status(&cluster, node, "GET /livez", "")? == 200);
+    }
+    let newcomer = format!("Origin: http://127.0.0.1:{}\r\n{new}", cluster.http_port(4));
+    clock::wait("the page of the new node may ask node 1", ELECTION_WITHIN, || {
+        Ok(status(&cluster, 1, "GET /v1/console", &newcomer)? == 200)
+    })?;
+    let report: Value = serde_json::from_str(&cluster.run(&["console", "--json"])?)?;
+    ensure!(report["token"] == token_in(&printed)? && cluster.status()?["leader"].is_u64());
+    Ok(Ending::Good)
+}
+
+/// The token is in no command line, log or backup.
+fn is_secret(cluster: &Cluster, token: &str) -> anyhow::Result<()> {
+    let folder = cluster.folder();
+    ensure!(fs::metadata(folder.join(TOKEN_FILE))?.permissions().mode() & 0o777 == 0o600);
+    let backup = folder.join("backup");
+    cluster.run(&["backup", &backup.to_string_lossy()])?;
+    let mut files = vec![backup, folder.join("cluster.json")];
+    for (node, pid) in cluster.machines()? {
+        files.extend([
+            format!("/proc/{pid}/cmdline").into(),
+            folder.join(format!("node-{node}/serial.log")),
+        ]);
+    }
+    for file in files {
+        ensure!(
+            !String::from_utf8_lossy(&fs::read(&file)?).contains(token),
+            "{} has it",
+            file.display()
+        );
+    }
+    Ok(())
+}
