@@ -91,7 +91,7 @@ pub fn services(world: &mut World) -> anyhow::Result<Ending> {
     let rig =
         Rig { cluster: world.boot(&["--append", "coterie.admission_ms=4000", "--trace", "100%"])? };
     let cluster = &rig.cluster;
-    cluster.run(&["run", CHURN, "--name", "web"])?;
+    cluster.run(&["run", CHURN, "--name", "web", "--memory", "2", "--", "64", "20"])?;
     if nodes_of(&rig, 1, "web")? != [3] {
         cluster.run(&["migrate", "web", "--to", "3"])?;
     }

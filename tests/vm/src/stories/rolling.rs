@@ -95,7 +95,7 @@ pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
     ensure!(said.contains("node 3 is stopped") && cluster.machines()? == machines[..2], "{said}");
     cluster.order("start", 3)?;
 
-    cluster.run(&["run", CHURN, "--name", "churn", "--memory", "2"])?;
+    cluster.run(&["run", CHURN, "--name", "churn", "--memory", "2", "--", "64", "20"])?;
     under_load(cluster, &[1, 2, 3], || {
         let said = cluster.run_in_vain(&["upgrade", "--image", &broken, "--timeout", "20"])?;
         ensure!(said.contains("It runs the old image again"), "{said}");
