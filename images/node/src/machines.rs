@@ -1,6 +1,7 @@
 //! IDs of the replicated state machines, which identify their entries in the log. An ID is never reused.
 
-use raft::StateMachineId;
+use bytes::Bytes;
+use raft::{Assembler, LogEntry, Payload, StateMachineId};
 
 /// The key-value store. Entries in the format of the first release have no ID, and belong to it, too.
 pub(crate) const STORE: StateMachineId = StateMachineId(1);
@@ -17,3 +18,30 @@ pub(crate) const SCHEDULE: StateMachineId = StateMachineId(4);
 /// The example in `services/visits`, which is not part of the image.
 #[cfg(any(test, feature = "example"))]
 pub(crate) const VISITS: StateMachineId = StateMachineId(0x7fff);
+
+/// The state machine that an applied entry is for, with the command that the entry completes.
+#[derive(Debug)]
+pub(crate) enum Addressee {
+    Store(Bytes),
+    Settings(Bytes),
+    Service(StateMachineId, Bytes),
+    /// The entry is for consensus, or a part of a command.
+    Nobody,
+}
+
+impl Addressee {
+    /// Takes the next entry of the log.
+    #[inline]
+    pub(crate) fn of(entry: LogEntry, assembler: &mut Assembler) -> Addressee {
+        match (assembler.take(&entry), entry.payload) {
+            (_, Payload::Command(command)) | (Some((STORE, command)), _) => {
+                Addressee::Store(command)
+            }
+            (Some((SETTINGS, command)), _) => Addressee::Settings(command),
+            (Some((machine, command)), _) => Addressee::Service(machine, command),
+            (None, Payload::Noop | Payload::Configuration(_) | Payload::Named(_)) => {
+                Addressee::Nobody
+            }
+        }
+    }
+}

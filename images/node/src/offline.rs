@@ -9,9 +9,9 @@ use bytes::Bytes;
 use kv::KvMachine;
 use kv::machine::{Outcome, RestoreError, Settings as Agreed, States};
 use pool::{PAGE_BYTES, Pool};
-use raft::{Assembler, LogEntry, Payload, StateMachineId};
+use raft::{Assembler, LogEntry, StateMachineId};
 
-use crate::machines::{self, SETTINGS, STORE};
+use crate::machines::{self, Addressee};
 use crate::memory::MemoryPlan;
 use crate::node::Hardware;
 use crate::service::{Position, Services};
@@ -116,15 +116,13 @@ impl Replay {
         if !self.machine.can_apply() {
             return Err(format!("not enough memory for entry {}", entry.index));
         }
-        let command = self.assembler.take(&entry);
-        let outcome = match (entry.payload, command) {
-            (Payload::Command(command), _) | (_, Some((STORE, command))) => {
-                self.machine.apply(entry.index, &command).outcome
-            }
-            (_, Some((SETTINGS, command))) => return self.apply_settings(entry.index, &command),
-            (_, Some((id, command))) => self.apply_named(entry.index, id, &command)?,
-            (Payload::Noop | Payload::Configuration(_) | Payload::Named(_), None) => {
-                self.machine.skip(entry.index);
+        let index = entry.index;
+        let outcome = match Addressee::of(entry, &mut self.assembler) {
+            Addressee::Store(command) => self.machine.apply(index, &command).outcome,
+            Addressee::Settings(command) => return self.apply_settings(index, &command),
+            Addressee::Service(id, command) => self.apply_named(index, id, &command)?,
+            Addressee::Nobody => {
+                self.machine.skip(index);
                 return Ok(());
             }
         };

@@ -10,10 +10,10 @@ use base::{Instant, LogIndex};
 use bytes::Bytes;
 use kv::machine::{RestoreError, Restored, Settings, States};
 use kv::{KvMachine, KvService, Reply};
-use raft::{Assembler, LogEntry, Payload, StateMachineId};
+use raft::{Assembler, LogEntry, StateMachineId};
 
 use super::Node;
-use crate::machines::{SETTINGS, STORE};
+use crate::machines::Addressee;
 use crate::output::{Output, Stop};
 use crate::replica::{Progress, Restoring, Then};
 use crate::service::Position;
@@ -170,15 +170,12 @@ impl Node {
 
     fn apply_entry(&mut self, entry: LogEntry, now: Instant) {
         let Some(kv) = self.state.serving_mut() else { return };
-        let command = self.incoming.assembler.take(&entry);
-        match (entry.payload, command) {
-            (Payload::Command(command), _) | (_, Some((STORE, command))) => {
-                kv.handle_applied(entry.index, &command, now);
-            }
-            (_, Some((machine, command))) => self.apply_named(entry.index, machine, &command, now),
-            (Payload::Noop | Payload::Configuration(_) | Payload::Named(_), None) => {
-                kv.handle_skipped(entry.index, now);
-            }
+        let index = entry.index;
+        match Addressee::of(entry, &mut self.incoming.assembler) {
+            Addressee::Store(command) => kv.handle_applied(index, &command, now),
+            Addressee::Settings(command) => self.apply_settings(index, &command, now),
+            Addressee::Service(machine, command) => self.apply_named(index, machine, &command, now),
+            Addressee::Nobody => kv.handle_skipped(index, now),
         }
     }
 
@@ -190,9 +187,6 @@ impl Node {
         now: Instant,
     ) {
         let Some(kv) = self.state.serving_mut() else { return };
-        if machine == SETTINGS {
-            return self.apply_settings(index, command, now);
-        }
         let services = &mut self.services;
         let (mut is_known, store_bytes) = (true, kv.machine().memory_bytes() as u64);
         kv.handle_applied_named(index, command, now, |clock_ms, index, command| {
