@@ -58,6 +58,8 @@ pub(crate) struct Clients {
     /// Connections that exceeded the budget.
     rejected: u64,
     last_id: ClientId,
+    /// The node is shutting down.
+    is_draining: bool,
 }
 
 /// Statistics of client connections.
@@ -140,6 +142,7 @@ impl Clients {
             budget: memory.connections,
             rejected: 0,
             last_id: ClientId(0),
+            is_draining: false,
         };
         SERVICES.iter().for_each(|service| clients.listen(service, &[]));
         clients
@@ -244,6 +247,9 @@ impl Clients {
         for place in core::mem::take(&mut self.touched) {
             let Some(stack) = stack_mut(&mut self.stacks, place.0) else { continue };
             match self.connections.get_mut(&place) {
+                Some(Client::Resp(_, connection)) if self.is_draining => {
+                    redis::drain(stack, place.1, connection, kv, now);
+                }
                 Some(Client::Resp(_, connection)) => {
                     has_commands |= redis::serve(stack, place.1, connection, kv, now);
                 }
@@ -257,6 +263,20 @@ impl Clients {
         }
         self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
         has_commands
+    }
+
+    /// Takes no further Redis commands, and closes each connection after its last reply. So a command that
+    /// gets no reply was not executed, and its client can repeat it elsewhere.
+    pub(crate) fn drain(&mut self) {
+        self.is_draining = true;
+        self.touched.extend(self.places.values());
+    }
+
+    /// Whether a Redis or HTTP client has not acknowledged all that was sent to it.
+    pub(crate) fn have_replies_in_flight(&self) -> bool {
+        let is_in_flight =
+            |(card, id): &Place| self.stack(*card).is_some_and(|it| it.unacknowledged(*id) > 0);
+        self.places.values().any(is_in_flight)
     }
 
     /// There are new replies for a client.

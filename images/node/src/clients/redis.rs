@@ -49,3 +49,18 @@ pub(super) fn serve(
     }
     taken > 0
 }
+
+/// Sends the remaining replies and closes the connection, as if the client had closed its side.
+pub(super) fn drain(
+    stack: &mut HostStack,
+    id: ConnectionId,
+    connection: &mut Connection,
+    kv: &mut KvService,
+    now: Instant,
+) {
+    while stack.readable(id) > 0 {
+        stack.receive(id, <[u8]>::len);
+    }
+    connection.receive_end(kv, now);
+    serve(stack, id, connection, kv, now);
+}

@@ -1,5 +1,5 @@
-//! Graceful shutdown: transfers leadership, so that no election timeout has to pass, and completes pending
-//! writes.
+//! Graceful shutdown: transfers leadership, so that no election timeout has to pass, and answers the writes that
+//! it has accepted.
 
 use base::{Duration, Instant};
 use kv::KvService;
@@ -24,6 +24,8 @@ const QUIET_WITHIN: Duration = Duration::from_secs(10);
 pub(super) struct Leaving {
     stop: Stop,
     until: Instant,
+    /// The node leads, and has nobody to hand over to.
+    keeps_leading: bool,
     /// When the console will have been quiet for long enough.
     quiet_at: Option<Instant>,
 }
@@ -42,18 +44,16 @@ impl Node {
         if self.leaving.is_some() {
             return;
         }
-        let patience = match self.replica.hand_over(None, now) {
-            Ok(to) => {
-                let text = format_args!("transferring leadership to node {to}");
-                self.journal.note(now, Level::Info, "node", text);
-                LEAVE_WITHIN
-            }
-            Err(_) if self.leads() => Duration::ZERO,
-            Err(_) => LEAVE_WITHIN,
-        };
+        self.clients.drain();
+        let successor = self.replica.hand_over(None, now);
+        if let Ok(to) = successor {
+            let text = format_args!("transferring leadership to node {to}");
+            self.journal.note(now, Level::Info, "node", text);
+        }
+        let keeps_leading = successor.is_err() && self.leads();
         // A response over HTTP needs a moment to leave.
         let quiet_at = matches!(terminal, Terminal::Http(_)).then(|| now + QUIET_FOR);
-        self.leaving = Some(Leaving { stop, until: now + patience, quiet_at });
+        self.leaving = Some(Leaving { stop, until: now + LEAVE_WITHIN, keeps_leading, quiet_at });
         self.put_off_restart(now);
     }
 
@@ -76,10 +76,13 @@ impl Node {
     pub(super) fn stop_if_left(&mut self, now: Instant) {
         let Some(leaving) = &mut self.leaving else { return };
         leaving.quiet_at.take_if(|at| now >= *at);
+        let keeps_leading = leaving.keeps_leading;
         if self.console.room() == 0 {
             self.put_off_restart(now);
         }
-        let is_busy = self.leads() || self.state.serving().is_some_and(KvService::has_writes);
+        let is_busy = (self.leads() && !keeps_leading)
+            || self.state.serving().is_some_and(KvService::has_writes)
+            || self.clients.have_replies_in_flight();
         let is_over = |it: &mut Leaving| it.quiet_at.is_none() && (!is_busy || now >= it.until);
         let Some(leaving) = self.leaving.take_if(is_over) else { return };
         self.is_stopped = true;

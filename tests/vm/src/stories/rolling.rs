@@ -96,7 +96,7 @@ pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
     cluster.order("start", 3)?;
 
     cluster.run(&["run", CHURN, "--name", "churn", "--memory", "2", "--", "64", "20"])?;
-    under_load(cluster, &[1, 2, 3], || {
+    let unanswered = under_load(cluster, &[1, 2, 3], || {
         let said = cluster.run_in_vain(&["upgrade", "--image", &broken, "--timeout", "20"])?;
         ensure!(said.contains("It runs the old image again"), "{said}");
         ensure!(!said.contains("not finished"), "{said}");
@@ -111,6 +111,7 @@ pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
         ensure!(is_same, "the container has started anew");
         Ok(())
     })?;
+    ensure!(unanswered == 0, "{unanswered} writes were executed without a reply");
     Ok(Ending::Good)
 }
 
@@ -138,38 +139,41 @@ fn formats(cluster: &Cluster, node: u16) -> anyhow::Result<Value> {
 }
 
 /// Runs `work` while a client increments a counter, and checks that all nodes have every increment.
+/// Returns how many were executed without a reply.
 fn under_load(
     cluster: &Cluster,
     nodes: &[u16],
     work: impl FnOnce() -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u64> {
     let is_over = AtomicBool::new(false);
-    let value = std::thread::scope(|scope| {
+    let (value, replies) = std::thread::scope(|scope| {
         let client = scope.spawn(|| count(cluster, nodes, &is_over));
         let result = work();
         is_over.store(true, Ordering::Relaxed);
         result.and(client.join().expect("counting does not panic"))
     })?;
-    ensure!(value >= 100, "only {value} writes were acknowledged");
+    ensure!(replies >= 100, "only {replies} writes were acknowledged");
     cluster.expect(nodes, COUNTER, &value.to_string())?;
-    Ok(redis::cmd("DEL").arg(COUNTER).query(&mut cluster.redis(nodes[0])?)?)
+    redis::cmd("DEL").arg(COUNTER).query::<()>(&mut cluster.redis(nodes[0])?)?;
+    Ok(value - replies)
 }
 
-/// Returns the last value. It may skip one for each attempt without a reply, and never goes back.
-fn count(cluster: &Cluster, nodes: &[u16], is_over: &AtomicBool) -> anyhow::Result<u64> {
-    let (mut value, mut unknown) = (0, 0);
+/// Returns the last value and the number of replies. The value may skip one for each attempt without a reply,
+/// and never goes back.
+fn count(cluster: &Cluster, nodes: &[u16], is_over: &AtomicBool) -> anyhow::Result<(u64, u64)> {
+    let (mut value, mut replies, mut unknown) = (0, 0, 0);
     for node in nodes.iter().cycle() {
         if let Ok(mut connection) = client::redis(cluster.resp_port(*node)) {
             while let Ok(next) = redis::cmd("INCR").arg(COUNTER).query::<u64>(&mut connection) {
                 ensure!(next > value && next - value <= 1 + unknown, "{next} follows {value}");
-                (value, unknown) = (next, unknown + 1 - (next - value));
+                (value, replies, unknown) = (next, replies + 1, unknown + 1 - (next - value));
                 if is_over.load(Ordering::Relaxed) {
-                    return Ok(value);
+                    return Ok((value, replies));
                 }
             }
             unknown += 1;
         }
         ensure!(!is_over.load(Ordering::Relaxed), "node {node} takes no writes after the upgrade");
     }
-    Ok(value)
+    Ok((value, replies))
 }

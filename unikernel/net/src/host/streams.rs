@@ -80,6 +80,11 @@ impl HostStack {
         count
     }
 
+    /// How many of the bytes that were queued the peer has not acknowledged yet.
+    pub fn unacknowledged(&self, connection: ConnectionId) -> usize {
+        self.socket(connection).map_or(0, Socket::send_queue)
+    }
+
     /// Whether the peer has closed its side of the connection, and all of its data was read.
     pub fn is_finished(&self, connection: ConnectionId) -> bool {
         self.socket(connection).is_none_or(|socket| !socket.may_recv() && !socket.can_recv())
