@@ -235,7 +235,10 @@ impl Boot<'_> {
             );
         }
         let usable: Vec<_> = nodes.difference(&self.bad_disks).collect();
-        let way_out = match usable.first() {
+        let is_old = |node: &&u16| {
+            matches!(disks::problem(self.description, **node), Ok(Some(Problem::OldCopy { .. })))
+        };
+        let way_out = match usable.first().copied().or_else(|| nodes.iter().find(is_old)) {
             Some(node) => format!(
                 "create a new cluster from a remaining disk with '{}', or restore a backup",
                 script::on_this_cluster(&format!("recover --from {node}"))

@@ -31,6 +31,7 @@ pub mod qmp;
 mod removal;
 mod roster;
 mod serial_log;
+mod socket;
 mod starts;
 pub mod state;
 pub mod status;
@@ -308,6 +309,7 @@ fn pause(description: &Description, node: &str) -> anyhow::Result<()> {
 fn control(description: &Description, node: &str, command: &str, done: &str) -> anyhow::Result<()> {
     let node = description.parse_node(node)?;
     anyhow::ensure!(is_running(node), "node {node} is not running");
+    paused::thaw(node)?;
     qmp::execute(&machine::qmp_socket(node), command)?;
     writeln!(std::io::stdout(), "{done} node {node}")?;
     Ok(())

@@ -3,7 +3,9 @@
 use std::io::Write;
 use std::path::Path;
 
+use nix::sys::signal::Signal;
 use nix::sys::statvfs::statvfs;
+use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::process::{self, Role};
@@ -21,6 +23,8 @@ pub(super) enum Cause {
     Command,
     /// A write to its disk failed because the host's disk is full. QEMU repeats the write when it continues.
     DiskFull,
+    /// Its process is stopped by a signal.
+    Signal,
     /// Something else, as QEMU names it.
     Other(String),
 }
@@ -46,6 +50,10 @@ impl Cause {
                 let resume = script::on_this_cluster(&format!("resume {node}"));
                 format!("paused by a command; to continue, run '{resume}'")
             }
+            Cause::Signal => {
+                let resume = script::on_this_cluster(&format!("resume {node}"));
+                format!("paused by a signal; to continue, run '{resume}'")
+            }
             Cause::DiskFull if machine::events_socket(node).exists() && !must_boot(node) => {
                 "paused because the host's disk is full; free some space, and it resumes".into()
             }
@@ -63,7 +71,24 @@ impl Cause {
 
 /// Why the machine of a running node is paused, if it is.
 pub(super) fn cause(node: u16) -> Option<Cause> {
+    if frozen(node).is_some() {
+        return Some(Cause::Signal);
+    }
     Cause::of(&qmp::execute(&machine::qmp_socket(node), "query-status").ok()?)
+}
+
+fn frozen(node: u16) -> Option<Pid> {
+    process::running(Path::new("."))
+        .remove(&Role::Node(node))
+        .filter(|pid| process::is_frozen(*pid))
+}
+
+/// Continues the process of a machine, if a signal has stopped it. Its clock has kept running.
+///
+/// # Errors
+/// If it belongs to another user.
+pub(super) fn thaw(node: u16) -> anyhow::Result<()> {
+    process::signal(frozen(node).as_slice(), Signal::SIGCONT)
 }
 
 /// Checks that the machine of a node is not paused.
@@ -109,6 +134,7 @@ pub(super) fn recover(description: &Description, running: &mut Vec<u16>) -> anyh
             launch::kill_nodes([node].into_iter())?;
             running.retain(|other| *other != node);
         } else {
+            thaw(node)?;
             qmp::execute(&machine::qmp_socket(node), "cont")?;
             writeln!(std::io::stdout(), "resumed node {node}")?;
         }

@@ -206,7 +206,8 @@ pub fn end(pids: &[Pid], is_graceful: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn signal(pids: &[Pid], signal: Signal) -> anyhow::Result<()> {
+/// Sends a signal to those of these processes that still exist.
+pub(super) fn signal(pids: &[Pid], signal: Signal) -> anyhow::Result<()> {
     for pid in pids {
         match kill(*pid, signal) {
             Ok(()) | Err(nix::errno::Errno::ESRCH) => {}
@@ -234,12 +235,19 @@ pub fn wait_until_gone(pids: &[Pid], within: Duration) -> bool {
 /// count as gone; but the first thread of a killed machine may be one while others still hold its disk.
 fn is_gone(pid: Pid) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return true };
-    threads.flatten().all(|thread| {
-        let text = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-        // The program's name is in parentheses, and may contain anything.
-        let state = text.rsplit(')').next().and_then(|rest| rest.trim_start().chars().next());
-        matches!(state, Some('Z' | 'X') | None)
-    })
+    threads.flatten().all(|thread| matches!(state(&thread.path()), Some('Z' | 'X') | None))
+}
+
+/// Whether a process is stopped by a signal, such as `SIGSTOP`.
+pub(super) fn is_frozen(pid: Pid) -> bool {
+    state(Path::new(&format!("/proc/{pid}"))) == Some('T')
+}
+
+/// The state of the process or thread with this folder in `/proc`.
+fn state(folder: &Path) -> Option<char> {
+    let text = fs::read_to_string(folder.join("stat")).ok()?;
+    // The program's name is in parentheses, and may contain anything.
+    text.rsplit(')').next()?.trim_start().chars().next()
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! The QEMU Machine Protocol (QMP): one JSON object per line.
 
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,7 +22,8 @@ pub fn execute(socket: &Path, command: &str) -> anyhow::Result<Value> {
 /// # Errors
 /// If it fails, or QEMU does not answer within five seconds.
 pub fn execute_with(socket: &Path, command: &str, arguments: &Value) -> anyhow::Result<Value> {
-    let socket = UnixStream::connect(socket).context("cannot connect to QEMU's control socket")?;
+    let socket = super::socket::connect(socket, ANSWER_WITHIN)
+        .context("cannot connect to QEMU's control socket")?;
     socket.set_read_timeout(Some(ANSWER_WITHIN))?;
     let mut socket = BufReader::new(socket);
     let mut send = |command: &Value| {

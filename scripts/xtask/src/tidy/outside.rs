@@ -55,7 +55,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("rustc-demangle", "launcher xtask"),
     ("safe_arch", "bench"),
     ("slog", "bench"),
-    ("socket2", "gateway vswitch"),
+    ("socket2", "gateway vswitch launcher"),
     ("stats_alloc", "bench interpreters"),
     ("tar", "backup"),
     ("tinywasm", "interpreters"),

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::ensure;
+use nix::sys::signal::{Signal, kill};
 
 use super::removals::{fails, warns};
 use crate::clock;
@@ -87,5 +88,24 @@ pub fn unmounted(world: &mut World) -> anyhow::Result<Ending> {
     fs::rename(away, volume)?;
     cluster.up(&[])?;
     cluster.expect(&[1], "x", "1")?;
+    Ok(Ending::Good)
+}
+
+/// The process of a machine is stopped by a signal, and accepts no connections.
+pub fn frozen(world: &mut World) -> anyhow::Result<Ending> {
+    let cluster = world.boot(&["--disk-size", "32"])?;
+    let (node, pid) = cluster.machines()?[2];
+    for command in [&["up"][..], &["resume", &node.to_string()]] {
+        kill(pid, Signal::SIGSTOP)?;
+        let started = clock::now();
+        // More often than connections can wait at its sockets.
+        for _ in 0..4 {
+            let said = cluster.run(&["status"])?;
+            ensure!(said.contains("paused by a signal"), "{said}");
+        }
+        ensure!(started.elapsed() < AT_ONCE, "'status' waits for the machine");
+        cluster.run(command)?;
+        cluster.write(node, "key", "value")?;
+    }
     Ok(Ending::Good)
 }

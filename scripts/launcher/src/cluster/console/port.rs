@@ -5,7 +5,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -70,12 +69,12 @@ impl Turn {
     }
 }
 
-/// Connects to a socket. That blocks while too many others are waiting there, so a thread does it.
-pub(super) fn connect(socket: &Path) -> anyhow::Result<UnixStream> {
-    let (socket, (sender, receiver)) = (socket.to_owned(), mpsc::channel());
-    std::thread::spawn(move || sender.send(UnixStream::connect(socket)));
-    let stream = receiver.recv_timeout(2 * PATIENCE).ok().context(SILENT)?.context(NOT_RUNNING)?;
-    Ok(stream)
+/// Connects to the socket of a serial port.
+pub(super) fn connect(path: &Path) -> anyhow::Result<UnixStream> {
+    crate::cluster::socket::connect(path, 2 * PATIENCE).map_err(|error| {
+        let reason = if error.kind() == ErrorKind::WouldBlock { SILENT } else { NOT_RUNNING };
+        anyhow::Error::new(error).context(reason)
+    })
 }
 
 /// Waits until one of the descriptors is ready, a signal arrives, or the time is over.

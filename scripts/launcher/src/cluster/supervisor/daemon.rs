@@ -16,7 +16,10 @@ use super::{LOG, Reload, Reply, SOCKET, log, monitor, receive, send};
 use crate::clock;
 use crate::cluster::network::{self, switch};
 use crate::cluster::state::{Description, Folder};
-use crate::cluster::{disks, machine, mesh, paused, process, serial_log};
+use crate::cluster::{disks, machine, mesh, paused, process, serial_log, socket};
+
+/// A frozen machine must not hold up the supervisor. It is tried again at the next check.
+const CONNECT_WITHIN: Duration = Duration::from_millis(100);
 
 /// How often it limits the logs, looks for machines that were started by hand, and repeats what has failed.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -185,7 +188,9 @@ impl Supervisor {
             if self.machines.contains(&node) {
                 continue;
             }
-            let Ok(socket) = UnixStream::connect(machine::events_socket(node)) else { continue };
+            let Ok(socket) = socket::connect(&machine::events_socket(node), CONNECT_WITHIN) else {
+                continue;
+            };
             self.machines.insert(node);
             self.unplugged.insert(node);
             self.attach(node);
