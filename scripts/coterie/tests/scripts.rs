@@ -52,6 +52,7 @@ fn help_needs_no_build() {
         ("bench", &["--list"]),
         ("fuzz", &["--help"]),
         ("image", &["--help"]),
+        ("package", &["--help"]),
         ("setup", &["--help"]),
         ("test", &["--help"]),
     ] {

@@ -5,6 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::sync::OnceLock;
 
+use crate::cluster::reference::completion;
 use crate::image::{self, Source};
 use crate::{audit, cluster, script};
 
@@ -73,6 +74,7 @@ pub fn main(version: &'static str, source: Source) -> ExitCode {
     match (Daemon::of(first), first) {
         (Some(daemon), _) => daemon.run(rest()),
         (None, "audit") => conclude("audit", audit::main(rest())),
+        (None, completion::COMMAND) => conclude("cluster", completion::main(&rest())),
         (None, _) => conclude("cluster", cluster::main(arguments)),
     }
 }

@@ -9,6 +9,11 @@ use crate::{image, program};
 /// The cluster that commands use without the option `--name`.
 pub const DEFAULT_CLUSTER: &str = "default";
 
+/// The cluster that this command uses without the option `--name`.
+pub(crate) fn default_cluster() -> String {
+    env::var("COTERIE_CLUSTER").unwrap_or_else(|_| DEFAULT_CLUSTER.into())
+}
+
 /// How to call a tool of `scripts/`: as the user has done, or by its path if it is another one. Without a
 /// script, `cluster` is the program itself and `audit` is its command.
 pub fn call(tool: &str) -> String {

@@ -28,7 +28,7 @@ Runs tests on virtual machines.
 
 Usage: cargo run --release -p vm -- [STORY...] [--list] [--keep]
 
-  STORY    run only these tests (default: all)
+  STORY    run only these tests (default: all but those that --list marks)
   --list   list the tests
   --keep   also keep the logs of tests that pass
   --help   print this help
@@ -58,7 +58,9 @@ fn run() -> anyhow::Result<ExitCode> {
             lexopt::Arg::Long("keep") => keep = true,
             lexopt::Arg::Long("list") => {
                 for story in stories::ALL {
-                    println!("{:16} {}", story.name, story.about);
+                    let is_long = stories::ON_REQUEST.contains(&story.name);
+                    let note = if is_long { " (only when named)" } else { "" };
+                    println!("{:16} {}{note}", story.name, story.about);
                 }
                 return Ok(ExitCode::SUCCESS);
             }

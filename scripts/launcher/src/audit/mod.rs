@@ -1,4 +1,4 @@
-//! `scripts/audit`: verifies the ledger on a node's disk with the members' public keys. It needs no running
+//! `coterie audit`: verifies the ledger on a node's disk with the members' public keys. It needs no running
 //! node and does not change the disk.
 
 mod chain;
@@ -24,7 +24,7 @@ use crate::cluster::launch::Progress;
 use disk::Disk;
 
 /// scripts/audit prints the same file, so that its help needs no build.
-const HELP: &str = include_str!("help.txt");
+pub(crate) const HELP: &str = include_str!("help.txt");
 
 /// Exit status if the command line is wrong or a file cannot be read.
 const NOT_STARTED: u8 = 2;

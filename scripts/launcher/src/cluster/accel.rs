@@ -1,22 +1,37 @@
 //! Chooses the accelerator. KVM is tested by a boot, because it may not work even if /dev/kvm opens. A
-//! failure, which takes seconds to find out, is remembered until the host restarts.
+//! failure, which takes a second to find out, is remembered until the host restarts.
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use super::state::Accel;
 use crate::clock;
 
+/// The program that runs the machines.
+pub(super) const QEMU: &str = "qemu-system-x86_64";
+/// The device of KVM.
+pub(super) const KVM_DEVICE: &str = "/dev/kvm";
+
 /// Exit status of the image when a setting is invalid (see `Exit` in `unikernel/platform`).
 const BAD_SETTING: i32 = 33;
 const BOOTS_WITHIN: Duration = Duration::from_secs(5);
+/// KVM has at least this long, and three times as long as emulation takes at the same time.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
+
+/// Checks that this user may use KVM.
+///
+/// # Errors
+/// If its device cannot be opened.
+pub(super) fn open_kvm() -> std::io::Result<()> {
+    fs::File::options().read(true).write(true).open(KVM_DEVICE).map(drop)
+}
 
 /// The fastest accelerator that works, and the reason for the choice. The file `failure` remembers the ID of
 /// the host's last restart, and why KVM has failed since.
 pub fn choose(image: &Path, failure: &Path) -> (Accel, String) {
-    if fs::File::options().read(true).write(true).open("/dev/kvm").is_err() {
+    if open_kvm().is_err() {
         return (
             Accel::Tcg,
             "KVM is not available: cannot open /dev/kvm; emulation is slower".into(),
@@ -46,26 +61,48 @@ fn failure_since_restart(failure: &Path) -> Option<String> {
     (boot == boot_id()).then(|| reason.into())
 }
 
-/// Boots the image without settings, which it must reject.
+/// A machine that boots the image without settings, which it must reject. It is ended on drop.
+struct TestBoot(Child);
+
+impl TestBoot {
+    fn start(image: &Path, accel: &str, cpu: &str) -> Result<TestBoot, String> {
+        let mut command = Command::new(QEMU);
+        command.args(["-accel", accel, "-cpu", cpu, "-M", "q35", "-m", "64"]);
+        command.args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"]);
+        command.args(["-device", "isa-debug-exit,iobase=0xf4,iosize=0x04", "-kernel"]).arg(image);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.spawn().map(TestBoot).map_err(|error| error.to_string())
+    }
+
+    fn status(&mut self) -> Option<ExitStatus> {
+        self.0.try_wait().ok().flatten()
+    }
+}
+
+impl Drop for TestBoot {
+    fn drop(&mut self) {
+        // Neither has an effect on a child that was waited for.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// An emulated machine boots at the same time. It shows how long to wait on this host, so that a KVM that
+/// hangs does not delay the first start by seconds.
 fn boots_with_kvm(image: &Path) -> Result<(), String> {
-    let mut command = Command::new("qemu-system-x86_64");
-    command.args(["-accel", "kvm", "-cpu", "host", "-M", "q35", "-m", "64"]);
-    command.args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"]);
-    command.args(["-device", "isa-debug-exit,iobase=0xf4,iosize=0x04", "-kernel"]).arg(image);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|error| error.to_string())?;
-    let deadline = clock::now() + BOOTS_WITHIN;
+    let mut kvm = TestBoot::start(image, "kvm", "host")?;
+    let mut emulated = TestBoot::start(image, "tcg", "max")?;
+    let (start, mut patience) = (clock::now(), BOOTS_WITHIN);
     loop {
-        match child.try_wait() {
-            Ok(Some(status)) if status.code() == Some(BAD_SETTING) => return Ok(()),
-            Ok(Some(status)) => return Err(format!("test boot failed with {status}")),
-            Ok(None) if clock::now() < deadline => std::thread::sleep(Duration::from_millis(10)),
-            Ok(None) | Err(_) => {
-                // The child has not been waited for, so its process ID is still valid.
-                let _ = child.kill();
-                let _ = child.wait();
-                return Err("test boot timed out".into());
-            }
+        let elapsed = clock::now() - start;
+        if emulated.status().is_some_and(|status| status.code() == Some(BAD_SETTING)) {
+            patience = patience.min(PATIENCE_MIN.max(3 * elapsed));
+        }
+        match kvm.status() {
+            Some(status) if status.code() == Some(BAD_SETTING) => return Ok(()),
+            Some(status) => return Err(format!("test boot failed with {status}")),
+            None if elapsed < patience => std::thread::sleep(Duration::from_millis(10)),
+            None => return Err("test boot timed out".into()),
         }
     }
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod containers;
 mod mesh;
+mod program;
 mod upgrade;
 mod values;
 
@@ -19,6 +20,7 @@ use super::removal;
 use super::traces::{Format, Query};
 use super::up::Options;
 use super::{absolute, config, tracing};
+pub(super) use program::accepts;
 use values::{
     parse_accel, parse_clients, parse_format, parse_groups, parse_machine, parse_net,
     parse_probability, parse_reads, parse_services, parse_state, parse_timeout,
@@ -71,6 +73,9 @@ const USAGE: &str = "\
   drain NODE [--wait SECONDS] [--undo] [--dry-run] [--json]
   rm NAME
   images [--json]
+  doctor [--json]
+  completion bash|zsh|fish
+  manual
 ";
 
 /// A parsed command line.
@@ -87,6 +92,9 @@ pub(super) struct Invocation {
 pub(super) enum Action {
     Help,
     Version,
+    Doctor { is_json: bool },
+    Completion { script: &'static str },
+    Manual,
     List,
     Up(Options),
     Down { wipe: bool },
@@ -151,7 +159,7 @@ struct Arguments {
 
 pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
     let mut parser = lexopt::Parser::from_args(arguments);
-    let mut name = std::env::var("COTERIE_CLUSTER").unwrap_or_else(|_| "default".into());
+    let mut name = crate::script::default_cluster();
     let (mut command, mut state) = (None, None);
     let mut rest = Arguments::default();
     while let Some(argument) = parser.next()? {
@@ -164,7 +172,7 @@ pub(super) fn parse(arguments: Vec<OsString>) -> anyhow::Result<Invocation> {
             Long("help") | Short('h') => {
                 return Ok(Invocation { name, state, action: Action::Help });
             }
-            Long("version") | Short('V') if command.is_none() => {
+            Long("version") | Short('V') => {
                 return Ok(Invocation { name, state, action: Action::Version });
             }
             Value(word) if command.is_none() => command = Some(word.string()?),
@@ -317,6 +325,7 @@ impl Arguments {
             _ if self.is_for_containers(command) => {
                 Action::Containers(self.into_container_command(command)?)
             }
+            "doctor" | "completion" | "manual" | "audit" => self.into_program_action(command)?,
             "allow" => Action::Allow { port: self.port(command)? },
             "deny" => Action::Deny { port: self.port(command)? },
             "shell" | "logs" | "kill" | "stop" | "start" | "pause" | "resume" | "remove" => {
@@ -425,6 +434,7 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "json" => &[
             "status", "console", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps",
             "images", "snapshot", "migrate", "drain", "upgrade", "backup", "restore", "recover",
+            "doctor",
         ],
         _ if containers::is_run_option(option) => &["run"],
         "append" => &["up", "add", "restore", "recover"],

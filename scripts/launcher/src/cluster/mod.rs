@@ -14,6 +14,7 @@ pub mod console;
 mod containers;
 mod copies;
 pub mod disks;
+mod doctor;
 mod founders;
 pub mod keys;
 pub mod launch;
@@ -28,6 +29,7 @@ pub(crate) mod places;
 mod ports;
 pub mod process;
 pub mod qmp;
+pub(crate) mod reference;
 mod removal;
 mod roster;
 mod serial_log;
@@ -71,6 +73,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     match action {
         Action::Help => write!(std::io::stdout(), "{}", script::help("cluster", HELP))?,
         Action::Version => print_version()?,
+        Action::Doctor { is_json } => return doctor::run(&folder, is_json),
+        Action::Completion { script } => write!(std::io::stdout(), "{script}")?,
+        Action::Manual => write!(std::io::stdout(), "{}", reference::manual::page())?,
         Action::List => list()?,
         Action::Up(options) => {
             up::check(&options).map_err(anyhow::Error::msg)?;
@@ -130,8 +135,9 @@ fn print_version() -> std::io::Result<()> {
     writeln!(std::io::stdout(), "{name} {version}{}", image.unwrap_or_default())
 }
 
-/// Builds or unpacks the image that `up` boots, unless the user provides one.
+/// Checks for QEMU, and builds or unpacks the image that `up` boots, unless the user provides one.
 fn build_image(options: &up::Options) -> anyhow::Result<()> {
+    doctor::require_qemu()?;
     if options.image.is_none() {
         image::prepare(options.is_adversary)?;
     }

@@ -13,6 +13,8 @@ use crate::{clock, script};
 const FIRST: u16 = 7_100;
 const STEP: u16 = 100;
 const BLOCKS: u16 = 9;
+/// Further port bases, above all ports of those.
+const SPARE: std::ops::Range<u16> = 10_100..11_000;
 /// A machine that was just stopped may hold its ports a little longer.
 const FREE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -58,9 +60,27 @@ pub(super) fn is_free(port: u16, within: Duration) -> bool {
 /// # Errors
 /// If there is none.
 pub(super) fn choose(nodes: u16) -> anyhow::Result<u16> {
+    choose_within(nodes, FREE_WITHIN)
+}
+
+/// A port base that is free now, also if none of the usual ones is.
+pub(super) fn suggest(nodes: u16) -> Option<u16> {
+    let is_usable = |base: &u16| are_free(*base, nodes, Duration::ZERO);
+    choose_within(nodes, Duration::ZERO).ok().or_else(|| SPARE.step_by(STEP.into()).find(is_usable))
+}
+
+fn are_free(base: u16, nodes: u16, within: Duration) -> bool {
+    let mut forwards = (1..=nodes).flat_map(|node| required_forwards(base, node));
+    forwards.all(|forward| is_free(forward.host_port, within))
+}
+
+/// Like [`choose`], but waits this long for a port that is in use.
+///
+/// # Errors
+/// If no port base is free.
+pub(super) fn choose_within(nodes: u16, within: Duration) -> anyhow::Result<u16> {
     let reserved: Vec<_> = reserved()?.into_iter().map(|(_, base)| base).collect();
-    let ports = |base| (1..=nodes).flat_map(move |node| required_forwards(base, node));
-    let is_usable = |base: &u16| ports(*base).all(|it| is_free(it.host_port, FREE_WITHIN));
+    let is_usable = |base: &u16| are_free(*base, nodes, within);
     let mut fallback = None;
     for base in free_blocks(&reserved).filter(is_usable) {
         let is_shared = reserved.iter().any(|taken| overlap_in_mesh(base, *taken));

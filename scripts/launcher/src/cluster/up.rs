@@ -19,6 +19,12 @@ use crate::{image, interrupt, script};
 
 /// The maximum number of nodes in a cluster.
 pub(super) const NODES_MAX: u16 = 64;
+/// The number of nodes without `--nodes`.
+pub(super) const NODES_DEFAULT: u16 = 3;
+/// The size of a disk without `--disk-size`.
+pub(super) const DISK_MIB_DEFAULT: u32 = 256;
+/// The size of the smallest disk.
+pub(super) const DISK_MIB_MIN: u32 = 16;
 
 /// The options of `up`, from the command line or a file. Those that are not set have defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
@@ -137,7 +143,7 @@ pub(super) fn check_memory(mib: u32) -> Result<u32, String> {
 
 /// Checks the disk size.
 pub(super) fn check_disk(mib: u32) -> Result<u32, String> {
-    within(mib, 16..=65_536, || "the disk of a node must be 16 to 65536 MiB".into())
+    within(mib, DISK_MIB_MIN..=65_536, || "the disk of a node must be 16 to 65536 MiB".into())
 }
 
 /// Checks the port base: no well-known ports, and room above for the HTTP and mesh ports.
@@ -365,9 +371,9 @@ fn reconfigure(
 /// If an option is invalid, or a file cannot be written.
 pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description> {
     let invalid = anyhow::Error::msg::<String>;
-    let nodes = check_nodes(options.nodes.unwrap_or(3)).map_err(invalid)?;
+    let nodes = check_nodes(options.nodes.unwrap_or(NODES_DEFAULT)).map_err(invalid)?;
     let memory_mib = check_memory(options.memory_mib.unwrap_or(64)).map_err(invalid)?;
-    let disk_mib = check_disk(options.disk_mib.unwrap_or(256)).map_err(invalid)?;
+    let disk_mib = check_disk(options.disk_mib.unwrap_or(DISK_MIB_DEFAULT)).map_err(invalid)?;
     let ring_size =
         check_ring_size(options.ring_size.unwrap_or(limits::RING_SIZE)).map_err(invalid)?;
     let net = options.net.unwrap_or(Net::Switch);

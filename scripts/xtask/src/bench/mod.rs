@@ -17,6 +17,7 @@ mod mesh;
 mod meter;
 mod migrate;
 mod net;
+mod package;
 mod raft;
 mod sched;
 mod sim;
@@ -53,6 +54,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let (mut name, mut is_json, mut is_quick, mut is_smp) = (None, false, false, false);
     let (mut against, mut parts, mut sched_parts) = (None, Vec::new(), Vec::new());
     let (mut booted, mut modules, mut data) = (None, None, None);
+    let mut packed = None;
     let mut moves = migrate::Options::default();
     while let Some(argument) = parser.next()? {
         match argument {
@@ -84,6 +86,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
                 return Ok(ExitCode::SUCCESS);
             }
             Value(word) if name.is_none() => name = Some(word.string()?),
+            Value(file) if name.as_deref() == Some("package") && packed.is_none() => {
+                packed = Some(image_path("package", file)?)
+            }
             Value(word) if name.as_deref() == Some("mesh") => {
                 parts.push(mesh::part(&word.string()?)?)
             }
@@ -127,6 +132,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("upgrade") => upgrade::measure(is_quick, against)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
+        Some("package") => package::measure(packed, is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
         Some("sim") => sim::measure(is_quick)?,
         Some(other) => {

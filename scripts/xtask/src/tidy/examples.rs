@@ -20,22 +20,31 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     }
 }
 
-/// What begins with `scripts/`, behind a prompt in a console block or in quotes.
+/// What begins with `scripts/` or `coterie `, behind a prompt in a console block or in quotes.
 fn command_lines(file: &File) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     for (number, line) in file.lines() {
-        match line.strip_prefix("$ ") {
-            Some(typed) => found.push((number, typed)),
-            None => found.extend(line.split('`').skip(1).step_by(2).map(|text| (number, text))),
-        }
+        // Without a prompt or an option, it may be one of the strings that the ledger signs.
+        let is_call = |text: &&str| {
+            let is_clear = line.starts_with("$ ") || text.contains(" --");
+            text.starts_with("scripts/") || text.starts_with("coterie ") && is_clear
+        };
+        let texts: Vec<_> = match line.strip_prefix("$ ") {
+            Some(typed) => vec![typed],
+            None => line.split('`').skip(1).step_by(2).collect(),
+        };
+        found.extend(texts.into_iter().filter(is_call).map(|text| (number, text)));
     }
-    found.retain(|(_, line)| line.starts_with("scripts/"));
     found
 }
 
 /// What does not exist of a command line, if anything.
 fn trouble(tree: &Tree, line: &str) -> Option<String> {
-    let words = words(line);
+    let mut words = words(line);
+    // The program has the help of the script that calls it.
+    if let Some(program) = words.first_mut().filter(|program| *program == "coterie") {
+        *program = "scripts/cluster".into();
+    }
     let (script, rest) = words.split_first()?;
     let name = script.strip_prefix("scripts/").filter(|name| name.starts_with(is_letter))?;
     let folder = format!("{}/", script.trim_end_matches('/'));
@@ -175,7 +184,8 @@ impl<'a> Help<'a> {
         let text = entry.map_or(self.text, |entry| &entry.text);
         let section = self.section(command);
         let exists = |word: &str| {
-            word == "--help" || [usage, text, section].iter().any(|text| has_word(text, word))
+            ["--help", "--version"].contains(&word)
+                || [usage, text, section].iter().any(|text| has_word(text, word))
         };
         let unknown = words.iter().find(|word| is_option(word) && !exists(word))?;
         Some(format!("'{}' has no option '{unknown}'", format!("{script} {command}").trim_end()))
@@ -246,6 +256,7 @@ mod tests {
     #[test]
     fn what_does_not_exist_is_found() {
         for (line, phrase) in [
+            ("coterie explode --now", "no command 'explode'"),
             ("scripts/cluster explode", "no command 'explode'"),
             ("scripts/cluster up --node 5", "no option '--node'"),
             ("scripts/cluster up --packed", "'scripts/cluster up' has no option '--packed'"),

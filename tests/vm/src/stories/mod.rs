@@ -17,6 +17,7 @@ mod gateway;
 mod habits;
 mod health;
 mod http;
+mod install;
 mod leases;
 mod ledger;
 mod liars;
@@ -115,6 +116,9 @@ const fn story(
 
 /// The stories that boot the adversary's image, which takes minutes to build.
 pub const WITH_ADVERSARY: [&str; 2] = ["liars", "flood"];
+
+/// The stories that take minutes, and only run when they are named.
+pub const ON_REQUEST: &[&str] = &["reproducible", "cargo-install"];
 
 /// All stories, in the order in which they run.
 pub const ALL: &[Story] = &[
@@ -301,15 +305,18 @@ pub const ALL: &[Story] = &[
     story("habits", 120, habits::survived, "a dead switch, other ports, a deleted folder"),
     story("side-by-side", 60, scripts::side_by_side, "two clusters do not affect each other"),
     story("up-interrupted", 60, scripts::interrupted, "Ctrl-C and SIGKILL during 'up'"),
+    story("package", 400, install::package, "the Debian package, without root, Rust or a checkout"),
+    story("reproducible", 3_600, install::reproducible, "two clones give the same packages"),
+    story("cargo-install", 1_800, install::with_cargo, "'cargo install --git' builds the image"),
 ];
 
-/// The stories with these names, or all if there are none.
+/// The stories with these names, or all but those of [`ON_REQUEST`] if there are none.
 ///
 /// # Errors
 /// If a name is unknown.
 pub fn choose(names: &[String]) -> anyhow::Result<Vec<&'static Story>> {
     if names.is_empty() {
-        return Ok(ALL.iter().collect());
+        return Ok(ALL.iter().filter(|story| !ON_REQUEST.contains(&story.name)).collect());
     }
     let find = |name: &String| {
         let found = ALL.iter().find(|story| story.name == name);
@@ -324,7 +331,7 @@ mod tests {
 
     #[test]
     fn stories_are_chosen_by_name() {
-        assert_eq!(choose(&[]).unwrap().len(), ALL.len());
+        assert_eq!(choose(&[]).unwrap().len(), ALL.len() - ON_REQUEST.len());
         assert_eq!(choose(&["serves".into()]).unwrap()[0].name, "serves");
         assert!(choose(&["nothing".into()]).is_err());
     }
