@@ -65,6 +65,15 @@ impl Shape {
         Place::of_log(owner, self.disk_sectors, ledger.chain(self.images()).collect())
     }
 
+    /// Formats an empty disk, as a node does at its first start.
+    ///
+    /// # Errors
+    /// If it is not empty, or fails.
+    pub fn format(self, disk: &mut dyn Device, owner: (ClusterId, NodeId)) -> anyhow::Result<()> {
+        Log::format(disk, self.log_place(owner))?;
+        write_ledger(disk, self, owner, &Logs::default())
+    }
+
     fn ids(self) -> Vec<NodeId> {
         (1..=self.nodes).filter_map(NodeId::new).collect()
     }

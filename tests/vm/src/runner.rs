@@ -81,7 +81,12 @@ fn build(stories: &[&Story]) -> anyhow::Result<()> {
 }
 
 fn folder(story: &Story) -> PathBuf {
-    Path::new(LOGS).join(story.name)
+    folder_of(story.name)
+}
+
+/// The folder for the files of the story with this name. It is kept if the story fails.
+pub fn folder_of(story: &str) -> PathBuf {
+    Path::new(LOGS).join(story)
 }
 
 /// Removes clusters that a killed run has left behind.
@@ -253,7 +258,7 @@ pub fn tell(story: &Story, cluster: &str) -> anyhow::Result<ExitCode> {
     nix::unistd::setsid().context("--inside is an internal option")?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     SigSet::all().thread_unblock()?;
-    let mut world = World::new(cluster);
+    let mut world = World::new(cluster, story.name);
     match (story.tell)(&mut world)? {
         Ending::Good => Ok(ExitCode::SUCCESS),
         Ending::Skipped(reason) => {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod containers;
+mod export;
 mod mesh;
 mod program;
 mod upgrade;
@@ -42,6 +43,7 @@ const USAGE: &str = "\
   backup FILE [--force] [--verify] [--json]
   restore FILE [OPTION]... [--verify] [--json]
   recover --from NODE [--into NAME] [OPTION]... [--dry-run] [--json]
+  export libvirt|systemd|nomad|kubevirt DIR [OPTION]... [--json]
   trace [ID] [--json] [--format NAME] [--output FILE]
   start NODE
   stop NODE
@@ -118,6 +120,7 @@ pub(super) enum Action {
     Allowed { is_json: bool },
     Trace(Query),
     Backup { command: super::backup::Command, is_json: bool },
+    Export(super::export::Request),
     Mesh(Command),
     Containers(super::containers::Command),
 }
@@ -132,6 +135,7 @@ struct Arguments {
     trace: Query,
     apply: Apply,
     run: super::containers::Run,
+    changes: super::export::Changes,
     patience: Patience,
     to: Option<String>,
     undo: bool,
@@ -247,6 +251,7 @@ impl Arguments {
             "prune" => self.apply.prunes = true,
             "timeout" => self.apply.timeout_s = Some(parser.value()?.parse_with(parse_timeout)?),
             _ if containers::is_run_option(option) => self.take_run_option(option, parser)?,
+            _ if export::is_option(option) => self.take_export_option(option, parser)?,
             "wait" => self.patience.wait_s = parser.value()?.parse()?,
             "force" => self.patience.is_forced = true,
             "to" => self.to = Some(parser.value()?.string()?),
@@ -318,6 +323,7 @@ impl Arguments {
             }
             "backup" | "restore" | "recover" => self.into_backup_action(command)?,
             "upgrade" => self.into_upgrade_action()?,
+            "export" => self.into_export_action()?,
             "trace" => Action::Trace(self.trace_query()?),
             "apply" | "get" | "expose" | "unexpose" | "exposed" => {
                 Action::Mesh(self.into_mesh_command(command)?)
@@ -434,16 +440,17 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "json" => &[
             "status", "console", "net", "add", "allowed", "trace", "apply", "get", "exposed", "ps",
             "images", "snapshot", "migrate", "drain", "upgrade", "backup", "restore", "recover",
-            "doctor",
+            "doctor", "export",
         ],
         _ if containers::is_run_option(option) => &["run"],
-        "append" => &["up", "add", "restore", "recover"],
+        _ if export::is_option(option) => &["export"],
+        "append" => &["up", "add", "restore", "recover", "export"],
         "wait" => &["drain", "remove", "upgrade"],
         "hold" | "rollback" => &["upgrade"],
-        "image" => &["up", "upgrade", "restore", "recover"],
+        "image" => &["up", "upgrade", "restore", "recover", "export"],
         "undo" => &["drain"],
         "to" => &["migrate"],
-        "memory" => &["up", "run", "restore", "recover"],
+        "memory" => &["up", "run", "restore", "recover", "export"],
         "from" | "into" => &["recover"],
         "verify" => &["backup", "restore"],
         "format" => &["trace"],
@@ -457,7 +464,7 @@ fn commands_with(option: &str) -> &'static [&'static str] {
         "follow" => &["logs"],
         "stop" => &["capture"],
         "one-way" | "drop" | "duplicate" | "delay" | "jitter" => &["link"],
-        _ => &["up", "restore", "recover"],
+        _ => &["up", "restore", "recover", "export"],
     }
 }
 
@@ -531,7 +538,7 @@ mod tests {
         assert_eq!((options.port_base, options.nodes), (Some(7_300), Some(2)));
         assert!(matches!(action("-f logs 2").unwrap(), Action::Logs { follow: true, .. }));
         let error = action("--port-base 7300 down").unwrap_err().to_string();
-        assert_eq!(error, "--port-base is an option of 'up', 'restore', 'recover'");
+        assert_eq!(error, "--port-base is an option of 'up', 'restore', 'recover', 'export'");
         let error = action("--wipe").unwrap_err().to_string();
         assert_eq!(error, "missing command for --wipe");
     }

@@ -17,7 +17,7 @@ use crate::clock;
 const TRANSLATION_CACHE_MIB: u32 = 32;
 
 /// The smallest ring size that QEMU's network card supports.
-const RING_SIZE_MIN_QEMU: u16 = 256;
+pub(super) const RING_SIZE_MIN_QEMU: u16 = 256;
 
 /// The folder of a node, within the cluster's.
 pub fn node_folder(node: u16) -> PathBuf {

@@ -15,6 +15,7 @@ mod containers;
 mod copies;
 pub mod disks;
 mod doctor;
+mod export;
 mod founders;
 pub mod keys;
 pub mod launch;
@@ -124,6 +125,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Action::Mesh(command) => mesh::run(folder, &command)?,
         Action::Containers(command) => containers::run(&folder, &command)?,
         Action::Backup { command, is_json } => backup::run(folder, command, is_json)?,
+        Action::Export(request) => export::run(folder, &request)?,
         Action::Net { is_json } => net(&enter(&folder)?, is_json)?,
     }
     Ok(ExitCode::SUCCESS)

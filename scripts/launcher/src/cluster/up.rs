@@ -79,6 +79,8 @@ pub struct Options {
     pub http: Option<token::Http>,
     /// Additional kernel parameters.
     pub append: Option<String>,
+    /// The hosts, for `export`; `up` ignores them.
+    pub export: super::export::Options,
 }
 
 /// The option `--accel`.
@@ -118,6 +120,7 @@ impl Options {
             otlp: self.otlp.or(others.otlp),
             http: self.http.or(others.http),
             append: self.append.or(others.append),
+            export: self.export.or(others.export),
         }
     }
 }
@@ -289,7 +292,7 @@ fn enlarge_disks(folder: &Folder, known: Description, disk_mib: u32) -> anyhow::
 }
 
 /// The description of an existing cluster with new options. Only some of them can change.
-fn reconfigure(
+pub(super) fn reconfigure(
     folder: &Folder,
     known: Description,
     options: &Options,

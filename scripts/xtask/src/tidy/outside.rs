@@ -7,7 +7,7 @@ use super::manifest::{Dependency, Manifests, Package};
 /// and to the workspace's manifest the reason.
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
-    ("base64ct", "trace"),
+    ("base64ct", "trace launcher"),
     ("bytes", "bft blobs raft sessions kv ledger net store node backup sim bench fuzz"),
     ("crc", "base"),
     ("ed25519-dalek", "crypto bench"),

@@ -16,6 +16,7 @@ mod floods;
 mod gateway;
 mod habits;
 mod health;
+mod hosts;
 mod http;
 mod install;
 mod leases;
@@ -76,13 +77,14 @@ pub struct Story {
 /// Creates the clusters of a story.
 pub struct World {
     name: String,
+    story: &'static str,
     clusters: u32,
 }
 
 impl World {
     /// Uses this prefix for the names of its clusters.
-    pub fn new(name: &str) -> World {
-        World { name: name.into(), clusters: 0 }
+    pub fn new(name: &str, story: &'static str) -> World {
+        World { name: name.into(), story, clusters: 0 }
     }
 
     /// A cluster that has not been started.
@@ -296,6 +298,11 @@ pub const ALL: &[Story] = &[
     story("packed", 90, networks::packed, "packed virtqueues"),
     story("bridge", 60, networks::bridge, "--net bridge"),
     story("ovs", 90, networks::ovs, "--net ovs"),
+    story("hosts-files", 120, hosts::files::are_stable, "exporting again, and mistakes"),
+    story("hosts-libvirt", 240, hosts::libvirt::host_dies, "libvirt on two hosts; one dies"),
+    story("hosts-systemd", 240, hosts::systemd::moves, "a cluster moves to three hosts"),
+    story("hosts-nomad", 120, hosts::nomad::runs, "Nomad runs an exported node"),
+    story("hosts-kubevirt", 120, hosts::kubevirt::is_valid, "exported objects match their schemas"),
     story(
         "up-twice",
         40,

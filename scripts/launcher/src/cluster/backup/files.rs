@@ -75,13 +75,13 @@ impl Seek for Watched {
 
 /// A disk in a file.
 #[derive(Debug)]
-pub(super) struct DiskFile {
-    pub(super) file: File,
+pub(in crate::cluster) struct DiskFile {
+    pub(in crate::cluster) file: File,
     sectors: u64,
 }
 
 impl DiskFile {
-    pub(super) fn new(mut file: File) -> io::Result<DiskFile> {
+    pub(in crate::cluster) fn new(mut file: File) -> io::Result<DiskFile> {
         Ok(DiskFile { sectors: file.seek(SeekFrom::End(0))? / SECTOR_BYTES as u64, file })
     }
 }
@@ -172,13 +172,13 @@ pub(super) fn scratch() -> anyhow::Result<File> {
 }
 
 /// Renames a file or a folder, durably.
-pub(super) fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(in crate::cluster) fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::rename(from, to).with_context(|| format!("{}", to.display()))?;
     to.parent().map_or(Ok(()), sync)
 }
 
 /// Makes a file or the entries of a folder durable.
-pub(super) fn sync(path: &Path) -> anyhow::Result<()> {
+pub(in crate::cluster) fn sync(path: &Path) -> anyhow::Result<()> {
     File::open(path).and_then(|it| it.sync_all()).with_context(|| format!("{}", path.display()))
 }
 

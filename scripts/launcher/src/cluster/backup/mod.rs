@@ -1,10 +1,10 @@
 //! `backup`, `restore` and `recover`. The crate `backup` knows the formats; this module finds the disks and
 //! runs the machines.
 
-mod collecting;
+pub(super) mod collecting;
 mod comparing;
 mod copying;
-mod files;
+pub(super) mod files;
 pub mod ledgers;
 mod recovering;
 mod report;

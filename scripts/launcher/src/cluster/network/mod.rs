@@ -18,6 +18,7 @@ mod ovs;
 pub(super) mod switch;
 
 pub use bridge::Bridge;
+pub(super) use namespace::run;
 
 /// The addresses of the gateway.
 pub(super) const GATEWAY: Station = Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP };

@@ -63,7 +63,7 @@ pub(super) fn ip(words: &[&str]) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If it cannot be run or fails. The error contains its messages.
-pub(super) fn run(command: &mut Command) -> anyhow::Result<()> {
+pub(in crate::cluster) fn run(command: &mut Command) -> anyhow::Result<()> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.output().with_context(|| format!("cannot run '{program}'"))?;
     let said = String::from_utf8_lossy(&output.stderr);

@@ -1,0 +1,152 @@
+//! `export`: writes the configuration that runs a cluster on several hosts, for tools that manage hosts.
+//!
+//! ```text
+//! options, or a stopped cluster -> origin -> description + layout -> plan -> one renderer -> bundle
+//! ```
+//!
+//! The folder of an export has `state`, with the cluster's identity and secrets, and a folder for each host
+//! in `hosts`. Exporting again writes the same files, but never a second disk for a node.
+
+mod bundle;
+mod kubevirt;
+mod layout;
+mod libvirt;
+mod nomad;
+mod options;
+mod origin;
+mod plan;
+mod report;
+mod systemd;
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use nix::fcntl::{Flock, FlockArg};
+
+use super::state::{Description, Folder, Machine};
+use super::token;
+use super::up::{self, NODES_MAX};
+use crate::{image, interrupt};
+use layout::Layout;
+pub use options::Options;
+pub(super) use options::Tool;
+use origin::Origin;
+use plan::Plan;
+
+/// The arguments of `export`.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) tool: Tool,
+    /// The folder of the export, as the user has named it.
+    pub(super) folder: PathBuf,
+    pub(super) options: up::Options,
+    pub(super) changes: Changes,
+    pub(super) is_json: bool,
+}
+
+/// What an export does once, unlike options, which it remembers.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// Whether it takes over the local cluster.
+    pub(super) moves: bool,
+    /// Whether it replaces its image with that of this command.
+    pub(super) upgrades: bool,
+    /// The hosts that get a new node.
+    pub(super) add: Vec<String>,
+    /// The nodes that are no longer members.
+    pub(super) remove: Vec<String>,
+}
+
+/// Creates or updates an export. `local` is the cluster of `--name`, which need not exist.
+pub(super) fn run(local: Folder, request: &Request) -> anyhow::Result<()> {
+    up::check(&request.options).map_err(anyhow::Error::msg)?;
+    let folder = super::absolute(&request.folder)?;
+    let is_new = !folder.exists();
+    fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
+    let _lock =
+        Flock::lock(File::open(&folder)?, FlockArg::LockExclusiveNonblock).map_err(|_| {
+            anyhow::anyhow!("another command is changing this export; retry when it has finished")
+        })?;
+    interrupt::watch()?;
+    let plan = write(local, &folder, request).inspect_err(|_| {
+        if is_new {
+            // This fails, as it should, if anything is in it.
+            let _ = fs::remove_dir(&folder);
+        }
+    })?;
+    let mut warnings = without_effect(&plan.cluster, &request.options);
+    warnings.extend(plan.layout.risks(&plan.cluster));
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    match request.is_json {
+        true => writeln!(std::io::stdout(), "{}", report::to_json(&plan, &folder, &warnings))?,
+        false => write!(std::io::stdout(), "{}", report::to_text(&plan, &folder, &request.folder))?,
+    }
+    Ok(())
+}
+
+/// Nothing changes until the files for all hosts are known.
+fn write(local: Folder, folder: &Path, request: &Request) -> anyhow::Result<Plan> {
+    let mut origin = Origin::open(local, folder, request)?;
+    let (mut cluster, mut layout) = (origin.cluster.clone(), origin.layout.clone());
+    let image = fs::read(&cluster.image).with_context(|| format!("{}", cluster.image.display()))?;
+    layout.is_upgraded |= origin.last_image.as_ref().is_some_and(|last| *last != image);
+    for node in &request.changes.remove {
+        remove(&mut cluster, &mut layout, node)?;
+    }
+    layout.configure(request.options.export.clone(), &cluster)?;
+    for host in &request.changes.add {
+        add(&mut cluster, &mut layout, host)?;
+    }
+    token::ensure(Path::new("."))?;
+    let mut plan = Plan::new(&cluster, layout, |name| node::image_has_setting(&image, name))?;
+    let files = bundle::files(&plan, &image)?;
+    interrupt::check()?;
+    origin.commit(&cluster, &mut plan.layout, &image)?;
+    bundle::write(folder, &mut plan, files)?;
+    Ok(plan)
+}
+
+fn remove(cluster: &mut Description, layout: &mut Layout, node: &str) -> anyhow::Result<()> {
+    let node = cluster.parse_node(node)?;
+    ensure!(cluster.nodes.len() > 1, "node {node} is the last one");
+    cluster.nodes.remove(&node);
+    layout.seats.remove(&node);
+    Ok(())
+}
+
+fn add(cluster: &mut Description, layout: &mut Layout, host: &str) -> anyhow::Result<()> {
+    layout.host(host)?;
+    ensure!(cluster.nodes.len() < NODES_MAX.into(), "a cluster can have up to {NODES_MAX} nodes");
+    layout.seat(cluster.next_node, host, cluster);
+    cluster.nodes.insert(cluster.next_node);
+    cluster.next_node += 1;
+    Ok(())
+}
+
+/// The image that the options ask for, if any. The one of this command is built or unpacked.
+fn wanted_image(request: &Request) -> anyhow::Result<Option<PathBuf>> {
+    let options = &request.options;
+    match &options.image {
+        None if request.changes.upgrades || options.is_adversary => {
+            image::prepare(options.is_adversary).map(Some)
+        }
+        image => Ok(image.clone()),
+    }
+}
+
+/// Warnings about what only applies to `up`. They are no errors, because one file may configure both.
+fn without_effect(cluster: &Description, options: &up::Options) -> Vec<String> {
+    let given = [
+        ("--net", options.net.is_some()),
+        ("--ovs-db", options.ovs_db.is_some()),
+        ("--clients", options.clients.is_some()),
+        ("--port-base", options.port_base.is_some()),
+        ("--machine microvm", options.machine == Some(Machine::Microvm)),
+        ("'allow'", !cluster.allowed_ports.is_empty()),
+        ("'expose'", !cluster.exposed.is_empty()),
+    ];
+    let given = given.into_iter().filter(|(_, is_given)| *is_given);
+    given.map(|(name, _)| format!("{name} has no effect on exported nodes")).collect()
+}

@@ -1,0 +1,212 @@
+//! What an export needs to know beyond the options of `up`: the hosts, and their networks.
+
+use std::net::Ipv4Addr;
+use std::str::FromStr;
+
+use mesh::config::Name;
+use net::addresses::is_on_cluster;
+use serde::{Deserialize, Serialize};
+
+/// What manages the machines on the hosts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::cluster) enum Tool {
+    Libvirt,
+    Systemd,
+    Nomad,
+    Kubevirt,
+}
+
+impl Tool {
+    pub(super) const ALL: [Tool; 4] = [Tool::Libvirt, Tool::Systemd, Tool::Nomad, Tool::Kubevirt];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Tool::Libvirt => "libvirt",
+            Tool::Systemd => "systemd",
+            Tool::Nomad => "nomad",
+            Tool::Kubevirt => "kubevirt",
+        }
+    }
+}
+
+impl FromStr for Tool {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Tool, String> {
+        let tool = Tool::ALL.into_iter().find(|tool| tool.name() == text);
+        tool.ok_or(format!("unknown tool '{text}': expected libvirt, systemd, nomad or kubevirt"))
+    }
+}
+
+/// The options of `export`, which are the table `[export]` of a configuration file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Options {
+    pub(in crate::cluster) hosts: Vec<Host>,
+    /// The MTU of the network between the hosts.
+    pub(in crate::cluster) mtu: Option<u16>,
+    /// A Linux bridge that every host has on the network of the clients.
+    pub(in crate::cluster) client_bridge: Option<String>,
+    pub(in crate::cluster) client_net: Option<ClientNet>,
+    /// Where KubeVirt pulls the image from.
+    pub(in crate::cluster) container_image: Option<String>,
+}
+
+impl Options {
+    /// These options; those that are not set are taken from `others`.
+    pub fn or(self, others: Options) -> Options {
+        Options {
+            hosts: if self.hosts.is_empty() { others.hosts } else { self.hosts },
+            mtu: self.mtu.or(others.mtu),
+            client_bridge: self.client_bridge.or(others.client_bridge),
+            client_net: self.client_net.or(others.client_net),
+            container_image: self.container_image.or(others.container_image),
+        }
+    }
+}
+
+/// `NAME=ADDRESS[,ZONE]`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(in crate::cluster) struct Host {
+    /// Its name for Nomad and Kubernetes, and that of its folder.
+    pub(super) name: String,
+    /// Where its tunnels end.
+    pub(super) address: Ipv4Addr,
+    pub(super) zone: Option<String>,
+}
+
+impl Host {
+    /// Its name as the value of a label, which has no dots.
+    pub(super) fn label(&self) -> String {
+        self.name.replace('.', "-")
+    }
+}
+
+impl TryFrom<String> for Host {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Host, String> {
+        let (name, rest) = text.split_once('=').ok_or("expected NAME=ADDRESS[,ZONE]")?;
+        let (address, zone) = rest.split_once(',').map_or((rest, None), |it| (it.0, Some(it.1)));
+        let host =
+            Host { name: name.into(), address: unicast(address)?, zone: zone.map(Into::into) };
+        let mut labels =
+            name.split('.').map(String::from).chain([host.label()]).chain(host.zone.clone());
+        match labels.all(|label| label.parse::<Name>().is_ok()) {
+            true => Ok(host),
+            false => {
+                Err("names of hosts and zones have 1 to 63 lower-case letters, digits and hyphens"
+                    .into())
+            }
+        }
+    }
+}
+
+impl From<Host> for String {
+    fn from(host: Host) -> String {
+        let zone = host.zone.map_or_else(String::new, |zone| format!(",{zone}"));
+        format!("{}={}{zone}", host.name, host.address)
+    }
+}
+
+fn unicast(text: &str) -> Result<Ipv4Addr, String> {
+    let address: Ipv4Addr = text.parse().map_err(|_| format!("'{text}' is no IPv4 address"))?;
+    if address.is_multicast()
+        || address.is_broadcast()
+        || address.is_unspecified()
+        || address.is_loopback()
+    {
+        Err(format!("{address} is not the address of one machine on a network"))
+    } else if is_on_cluster(address.into()) {
+        Err(format!("{address} is in 10.77.0.0/24, which the nodes use among themselves"))
+    } else {
+        Ok(address)
+    }
+}
+
+/// `BASE/PREFIX[,GATEWAY]`: node I has the address BASE + I.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(in crate::cluster) struct ClientNet {
+    base: Ipv4Addr,
+    prefix: u8,
+    gateway: Option<Ipv4Addr>,
+}
+
+impl ClientNet {
+    /// The address of a node, unless it would be outside the network, or that of its gateway. Only the last
+    /// byte counts up, as in [`ClientNet::urls`].
+    pub(super) fn address(self, node: u16) -> Option<Ipv4Addr> {
+        let last = self.base.to_bits() | (u32::MAX >> self.prefix.max(24));
+        let bits = self.base.to_bits().checked_add(node.into()).filter(|bits| *bits < last)?;
+        Some(Ipv4Addr::from_bits(bits)).filter(|address| Some(*address) != self.gateway)
+    }
+
+    /// The value of `coterie.urls`.
+    pub(super) fn urls(self) -> String {
+        let [a, b, c, d] = self.base.octets();
+        format!("http://{a}.{b}.{c}.{{{d}+id}}")
+    }
+
+    /// The value of `coterie.outside` for this address.
+    pub(super) fn with(self, address: Ipv4Addr) -> String {
+        let gateway = self.gateway.map_or_else(String::new, |gateway| format!(",{gateway}"));
+        format!("{address}/{}{gateway}", self.prefix)
+    }
+}
+
+impl TryFrom<String> for ClientNet {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<ClientNet, String> {
+        let (base, rest) = text.split_once('/').ok_or("expected BASE/PREFIX[,GATEWAY]")?;
+        let (prefix, gateway) = rest.split_once(',').map_or((rest, None), |it| (it.0, Some(it.1)));
+        let prefix = prefix.parse().ok().filter(|prefix| (1..=30).contains(prefix));
+        Ok(ClientNet {
+            base: unicast(base)?,
+            prefix: prefix.ok_or("the prefix must be 1 to 30")?,
+            gateway: gateway.map(unicast).transpose()?,
+        })
+    }
+}
+
+impl From<ClientNet> for String {
+    fn from(net: ClientNet) -> String {
+        net.with(net.base)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_have_names_that_are_safe_in_every_file_and_unicast_addresses() {
+        let longest = format!("{}=192.0.2.1", "a".repeat(63));
+        for text in ["a=192.0.2.1", "a.example.org=192.0.2.1,eu-1", &longest] {
+            assert_eq!(String::from(Host::try_from(text.to_owned()).unwrap()), text);
+        }
+        let names =
+            ["", "..", "a/b", "a b", "A", "-a", "a'", "ä", &"a".repeat(64), &"a.".repeat(999)];
+        let addresses =
+            ["", "b", "::1", "224.0.0.1", "255.255.255.255", "0.0.0.0", "127.0.0.1", "10.77.0.9"];
+        let mistakes = (names.map(|name| format!("{name}=192.0.2.1")).into_iter())
+            .chain(addresses.map(|address| format!("a={address}")))
+            .chain(["a", "a=192.0.2.1,", "a=192.0.2.1,x,y"].map(String::from));
+        for text in mistakes {
+            assert!(Host::try_from(text.clone()).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn addresses_for_clients_stay_in_their_network() {
+        let net = ClientNet::try_from("192.0.2.250/24,192.0.2.252".to_owned()).unwrap();
+        assert_eq!(net.with(net.address(4).unwrap()), "192.0.2.254/24,192.0.2.252");
+        assert_eq!([2, 5, 190].map(|node| net.address(node)), [None; 3]);
+        for text in ["192.0.2.0", "192.0.2.0/0", "192.0.2.0/31", "192.0.2.0/24,", "10.77.0.0/24"] {
+            assert!(ClientNet::try_from(text.to_owned()).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! `export`: clusters on several hosts, run by other tools.
+
+pub mod files;
+pub mod kubevirt;
+pub mod libvirt;
+pub mod nomad;
+mod rig;
+pub mod systemd;
