@@ -95,19 +95,18 @@ pub fn services(world: &mut World) -> anyhow::Result<Ending> {
     if nodes_of(&rig, 1, "web")? != [3] {
         cluster.run(&["migrate", "web", "--to", "3"])?;
     }
-    rig.change(3, "PUT", "/v1/mesh/services/deleted", "{}")?;
+    rig.change(3, "PUT", "services/deleted", "{}")?;
     let old = keep(cluster, 3, "old")?;
     cluster.run(&["rm", "web"])?;
-    rig.change(3, "DELETE", "/v1/mesh/services/deleted", "")?;
-    rig.change(3, "PUT", "/v1/mesh/services/later", "{}")?;
+    rig.change(3, "DELETE", "services/deleted", "")?;
+    rig.change(3, "PUT", "services/later", "{}")?;
     std::thread::sleep(RECORDED_WITHIN);
     cluster.order("kill", 3)?;
     restore_secretly(cluster, &old)?;
     cluster.attempt(&["start", "3"])?;
     is_rejected(cluster)?;
 
-    let (web, deleted) =
-        (rig.proxy(3, "web", "/")?, rig.api(3, "GET", "/v1/mesh/services/deleted", "")?);
+    let (web, deleted) = (rig.proxy(3, "web", "/")?, rig.api(3, "GET", "services/deleted", "")?);
     anyhow::ensure!(web.status >= 400, "the deleted container answers: {}", web.text);
     anyhow::ensure!(deleted.status == 503, "the old registry is served: {}", deleted.text);
     cluster.leader(Some(3))?;
@@ -115,10 +114,10 @@ pub fn services(world: &mut World) -> anyhow::Result<Ending> {
     cluster.order("remove", 3)?;
     cluster.run(&["add"])?;
     for node in [1, 2, 4] {
-        rig.get(node, "/v1/mesh/services/later")?;
+        rig.get(node, "services/later")?;
         for path in ["/v1/mesh/services/deleted", "/v1/containers/web"] {
             anyhow::ensure!(
-                rig.api(node, "GET", path, "")?.status == 404,
+                client::page(cluster.http_port(node), path)?.0 == 404,
                 "node {node} has {path}"
             );
         }
