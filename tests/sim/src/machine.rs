@@ -182,6 +182,8 @@ impl Machine {
             ring_size: base::limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
             patience: self.tuning.patience,
+            holds_formats: false,
+            access: node::Access::default(),
             snapshot_entries: self.tuning.snapshot_entries,
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
         };
