@@ -51,10 +51,11 @@ pub(super) fn run(bytes: &[u8]) {
 }
 
 impl World {
-    /// A node that has read its empty disk, and leads.
+    /// A node that has read its empty disk, and leads. Its token is `a`.
     fn start() -> World {
         let line = "coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.format=yes \
-                    coterie.wall_ms=1700000000000";
+                    coterie.wall_ms=1700000000000 \
+                    coterie.token_sha256=ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb";
         let settings = Settings::parse(line).expect("the settings are good");
         let raft = settings.consensus();
         let packets = Pool::on_heap(PACKETS, PAGE_BYTES);
