@@ -35,5 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             hasher.finish()
         )?;
     }
-    Ok(fs::write(PathBuf::from(env::var("OUT_DIR")?).join("console.rs"), table + "]\n")?)
+    let file = PathBuf::from(env::var("OUT_DIR")?).join("console.rs");
+    println!("cargo::rustc-env=CONSOLE_FILES={}", file.display());
+    Ok(fs::write(file, table + "]\n")?)
 }

@@ -23,7 +23,7 @@ except (ImportError, FileNotFoundError):
 
 SPEC = yaml.safe_load((Path(__file__).parents[3] / "docs/openapi.yaml").read_text())
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
-PATIENCE = 40
+PATIENCE = 30
 
 
 def resolved(node):
@@ -132,7 +132,7 @@ def mesh(cluster):
         (service, {"check": {"enabled": False}}),
         (f"{service}/instances/a", {"address": "10.77.0.2:80"}),
         (f"{service}/instances/b", {"address": "10.77.0.3:80", "metadata": {"version": "v2"}}),
-        (table, {}),
+        (table, {"rules": [{"backends": [{"service": "orders"}]}]}),
         ("/v1/mesh/regions/west", {"addresses": ["10.77.0.3:8080"]}),
     ]
     for path, settings in changes:

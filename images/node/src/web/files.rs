@@ -24,7 +24,7 @@ pub(super) struct File {
 }
 
 /// All files; `build.rs` finds them.
-pub(super) static FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
+pub(super) static FILES: &[File] = include!(env!("CONSOLE_FILES"));
 
 /// The file that a request asks for.
 pub(super) fn find(request: &Request) -> Option<&'static File> {

@@ -43,7 +43,8 @@ fn a_stream_has_each_report_at_once_and_then_its_changes() {
     let keys =
         json!({"path": "/v1/kv?prefix=a", "status": 200, "body": {"keys": [], "cursor": null}});
     assert!(first.len() == 2 && first.contains(&keys), "{text}");
-    assert!(first.contains(&json!({"path": "/v1/kv/a", "status": 406, "body": "this is not JSON, and cannot be watched"})), "{text}");
+    let message = "this is not JSON, and cannot be watched";
+    assert!(first.contains(&json!({"path": "/v1/kv/a", "status": 406, "body": message})), "{text}");
     assert_eq!(reports_within(&mut world, stream, 2_000), [] as [Value; 0]);
     ask(&mut world, "PUT /v1/kv/a%0A%0Aevent:%20%3Cb%3E", "", "1");
     let changes = reports_within(&mut world, stream, 1_000);
