@@ -68,6 +68,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_advice_of_a_node_names_this_command() {
+        let expected = format!("service 'coterie' needs '{}'", on_this_cluster("allow 80"));
+        assert_eq!(from_node("service 'coterie' needs 'coterie allow 80'"), expected);
+    }
+
+    #[test]
     fn a_path_is_one_word_for_the_shell() {
         for path in ["/some where/it's $HOME/scripts/cluster", "./cluster", "~/ä (1)/cluster"] {
             let line = format!("printf %s {}", escaped(path));

@@ -8,7 +8,7 @@ use block::BlockError;
 
 /// What to do about a disk that cannot be recovered.
 const REPLACE: &str =
-    "replace the node: remove it, then add a new one (scripts/cluster remove, add)";
+    "replace the node: remove it, then add a new one ('coterie remove NODE', 'add')";
 
 /// The damaged part of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -146,7 +146,7 @@ impl fmt::Display for Reason {
             Reason::Unknown => f.write_str("there is no such member; 'raft nodes' lists them"),
             Reason::LastVoter => f.write_str("it is the last voter"),
             Reason::Ledger => f.write_str(
-                "the ledger would lose its quorum for good. Move to a new cluster with 'scripts/cluster \
+                "the ledger would lose its quorum for good. Move to a new cluster with 'coterie \
                  backup' and 'restore', or add the word 'abandon-ledger'",
             ),
         }

@@ -61,6 +61,12 @@ pub(super) fn of(node: u16) -> Option<PathBuf> {
     copy.exists().then_some(copy)
 }
 
+/// The copy in a cluster's folder that had this path before the folder was moved.
+pub(super) fn find(folder: &Path, before: &Path) -> Option<PathBuf> {
+    let copy = Path::new(FOLDER).join(before.file_name()?);
+    Some(folder.join(&copy)).filter(|now| before.ends_with(&copy) && now.exists())
+}
+
 /// Deletes all copies but these.
 pub(super) fn retain(needed: &[PathBuf]) {
     for entry in fs::read_dir(FOLDER).into_iter().flatten().flatten() {

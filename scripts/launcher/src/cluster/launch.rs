@@ -157,7 +157,7 @@ pub fn last_log_line(node: u16) -> String {
     };
     let qemu = fs::read_to_string(machine::node_folder(node).join("qemu.log")).ok();
     let line = last(serial_log::since_start(node)).or_else(|| last(qemu));
-    line.unwrap_or_else(|| "its log is empty".into())
+    line.map_or_else(|| "its log is empty".into(), |line| script::from_node(&line))
 }
 
 /// Kills machines, like a power failure.

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::booted;
 use super::state::Description;
 use crate::image::{self, Image, embedded};
 use crate::script;
@@ -27,7 +28,10 @@ pub(super) fn own_image(root: &Path, path: &Path) -> Option<Image> {
 /// If that fails, or the missing image is not one of this command's.
 pub(super) fn ensure_image(description: &Description) -> anyhow::Result<()> {
     let image = &description.image;
-    if let Some(embedded) = image::embedded().filter(|it| image.ends_with(it.file_name())) {
+    if let Some(embedded) = image::embedded()
+        && is_unpacked(image)
+        && image.ends_with(embedded.file_name())
+    {
         return embedded.unpack(image);
     }
     if image.exists() {
@@ -49,8 +53,8 @@ pub(super) fn is_unpacked(image: &Path) -> bool {
     image.parent().is_some_and(|folder| folder.ends_with(embedded::FOLDER))
 }
 
-/// Finds an unpacked image again after the state directory, which contains the cluster's `folder`, was moved
-/// or copied.
+/// Finds an unpacked image, or the cluster's own copy of one, after the state directory with the cluster's
+/// `folder` was moved or copied.
 pub(super) fn with_state(folder: &Path, mut description: Description) -> Description {
     let name = description.image.file_name().filter(|_| is_unpacked(&description.image));
     if let Some((state, name)) = folder.parent().zip(name) {
@@ -58,6 +62,11 @@ pub(super) fn with_state(folder: &Path, mut description: Description) -> Descrip
         if beside.is_absolute() && (beside.exists() || !description.image.exists()) {
             description.image = beside;
         }
+    } else if folder.is_absolute()
+        && !description.image.exists()
+        && let Some(copy) = booted::find(folder, &description.image)
+    {
+        description.image = copy;
     }
     description
 }
@@ -154,6 +163,15 @@ mod tests {
             Path::new("/after/.images/coterie-node-1")
         );
         assert_eq!(found("/before/coterie-node"), Path::new("/before/coterie-node"));
+
+        let folder = super::super::state::Folder::example("moved-copy");
+        let copy = folder.path().join("images/5a");
+        fs::create_dir_all(folder.path().join("images")).unwrap();
+        fs::write(&copy, "").unwrap();
+        let saved =
+            Description { image: "/before/a/images/5a".into(), ..Description::example("a") };
+        assert_eq!(with_state(folder.path(), saved).image, copy);
+        folder.remove().unwrap();
     }
 
     #[test]

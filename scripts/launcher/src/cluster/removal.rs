@@ -174,7 +174,8 @@ fn leave(asked: u16, node: u16, guard: Guard, keeps_disk: bool) -> anyhow::Resul
             if !was_marked {
                 fs::remove_file(mark(node))?;
             }
-            anyhow::bail!(text.replace("the word 'abandon-ledger'", "--abandon-ledger"))
+            let text = text.replace("the word 'abandon-ledger'", "--abandon-ledger");
+            anyhow::bail!(script::from_node(&text))
         }
         Reply::Unknown => anyhow::bail!("node {asked} has no confirmation from a majority"),
     }

@@ -122,7 +122,7 @@ fn a_header_that_is_lost_with_its_copy_stops_a_store_that_works() {
     let Some(Failure::Damaged(damage)) = &machine.failed else { panic!("{:?}", machine.failed) };
     assert_eq!((damage.index, damage.what), (LogIndex(10), Where::Header));
     let text = machine.failed.unwrap().to_string();
-    assert!(text.contains("then add a new one (scripts/cluster remove, add)"), "{text}");
+    assert!(text.contains("then add a new one ('coterie remove NODE', 'add')"), "{text}");
 }
 
 /// Records covered by the snapshot are not needed in the log.

@@ -40,7 +40,7 @@ impl ServiceMesh {
         if response.failure == Some(Failure::ConnectFailed)
             && service.is_some_and(|service| service.instances.iter().any(is_on_host))
         {
-            response.text += " A port of the host needs 'scripts/cluster allow PORT'.";
+            response.text += " A port of the host needs 'coterie allow PORT'.";
         }
     }
 

@@ -32,11 +32,11 @@ const NO_REPLICA: ServiceError =
     ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
 const TOO_SMALL: ServiceError = ServiceError::new(
     ErrorCode::Full,
-    "this node has too little memory for containers: give it at least 40 MiB ('scripts/cluster up --memory')",
+    "this node has too little memory for containers: give it at least 40 MiB ('coterie up --memory')",
 );
 const NO_PARTITION: ServiceError = ServiceError::new(
     ErrorCode::Full,
-    "this node's disk has no room for images yet: double its size ('scripts/cluster up --disk-size')",
+    "this node's disk has no room for images yet: double its size ('coterie up --disk-size')",
 );
 const NO_BLOCK: ServiceError = ServiceError::new(
     ErrorCode::Absent,

@@ -114,7 +114,7 @@ fn document(answer: Answer) -> anyhow::Result<Value> {
 
 fn refusal(text: &str) -> anyhow::Error {
     if !text.starts_with("no such page") {
-        return anyhow::Error::msg(text.trim_end().to_owned());
+        return anyhow::Error::msg(crate::script::from_node(text.trim_end()));
     }
     anyhow::anyhow!(
         "this cluster's image is too old to run containers; restart its nodes with the current one"

@@ -26,7 +26,7 @@ pub fn package(world: &mut World) -> anyhow::Result<Ending> {
     first_use(&account)?;
     stack_traces(&account)?;
     newer_version(&mut account, &program)?;
-    cluster_of_a_checkout(&account)?;
+    cluster_of_a_checkout(&account, &program)?;
     account.remove()?;
     Ok(Ending::Good)
 }
@@ -174,7 +174,7 @@ fn replace(program: &Path, image: &Path) -> anyhow::Result<()> {
     Ok(fs::rename(new, program)?)
 }
 
-/// Another version is installed. The cluster keeps its image, also when the state directory is moved.
+/// Another version is installed. The cluster keeps its image until it is upgraded, also if it is moved.
 fn newer_version(account: &mut Account, program: &Path) -> anyhow::Result<()> {
     let old = image(account)?;
     replace(program, &old)?;
@@ -189,16 +189,19 @@ fn newer_version(account: &mut Account, program: &Path) -> anyhow::Result<()> {
     let said = account.enter(up.with_context(|| format!("no command in: {refusal}"))?.0)?;
     ensure!(said.contains("keeps the image of another version"), "up says: {said}");
     ensure!(image(account)?.file_name() == old.file_name(), "the image was replaced");
+    account.run(&["upgrade"])?;
+    ensure!(image(account)?.file_name() != old.file_name(), "the upgrade has kept the image");
     account.cluster.expect(&NODES, "greeting", "hello")
 }
 
 /// A cluster that has booted the image of its checkout gets that of the program, and keeps it.
-fn cluster_of_a_checkout(account: &Account) -> anyhow::Result<()> {
+fn cluster_of_a_checkout(account: &Account, program: &Path) -> anyhow::Result<()> {
     account.run(&["down"])?;
     let folder = format!("moved/{}", account.cluster.name);
     account
         .enter(&format!("coterie audit {folder}/node-1/disk.img --keys {folder}/keys/public"))?;
     let (old, (path, mut description)) = (image(account)?, description(account)?);
+    replace(program, &old)?;
     description["image"] = "target/coterie-node".into();
     fs::write(path, description.to_string())?;
     account.up()?;
