@@ -49,6 +49,8 @@ pub struct Refused {
     pub senseless: u64,
     /// The source is pinned to another port, or this port is pinned to another address.
     pub spoofed: u64,
+    /// Its hypervisor has disabled the ring.
+    pub disabled: u64,
 }
 
 /// Dropped frames for a machine, by cause.

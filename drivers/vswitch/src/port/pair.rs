@@ -64,11 +64,11 @@ impl Pair {
     /// Asks the machine to ring. True if there is something already.
     pub(super) fn arm(&mut self) -> Result<bool, Unplug> {
         let is_awaited = !self.waiting.is_empty();
-        let has_room = is_awaited && self.receive.arm()?;
+        let has_room = is_awaited && self.receive.arm_receive()?;
         if !is_awaited {
             self.receive.disarm();
         }
-        Ok(self.transmit.arm()? || has_room)
+        Ok(self.transmit.arm_transmit()? || has_room)
     }
 }
 

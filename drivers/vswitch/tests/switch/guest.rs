@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd, FromRawFd};
 use std::path::Path;
 use std::time::Duration;
 
-use vhost::vhost_user::message::VhostUserProtocolFeatures;
+use vhost::vhost_user::message::{VhostUserProtocolFeatures, VhostUserVirtioFeatures};
 use vhost::vhost_user::{Frontend, VhostUserFrontend};
 use vhost::{VhostBackend, VhostUserMemoryRegionInfo, VringConfigData};
 use vm_memory::{Bytes, FileOffset, GuestAddress, GuestMemoryMmap};
@@ -35,6 +35,16 @@ pub fn available(ring: usize) -> u64 {
     descriptors(ring) + 0x1000
 }
 
+/// What a hypervisor leaves out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Without {
+    Nothing,
+    /// Its machine polls.
+    Calls,
+    /// It cannot enable or disable rings.
+    ProtocolFeatures,
+}
+
 /// See the module.
 pub struct Guest {
     /// How many descriptors each ring has.
@@ -60,6 +70,15 @@ impl Guest {
 
     /// As [`Guest::plug_in_with`], with rings of this size.
     pub fn plug_in_sized(path: &Path, offloads: u64, pairs: usize, size: u16) -> Guest {
+        Guest::connect(path, offloads, pairs, size, Without::Nothing)
+    }
+
+    /// As [`Guest::plug_in`], by a simpler hypervisor.
+    pub fn plug_in_without(path: &Path, without: Without) -> Guest {
+        Guest::connect(path, 0, 1, RING, without)
+    }
+
+    fn connect(path: &Path, offloads: u64, pairs: usize, size: u16, without: Without) -> Guest {
         let rings = 2 * pairs;
         // What all buffers need, if that is more.
         let memory_bytes = MEMORY_BYTES.max(8 * usize::from(size) * BUFFER_BYTES as usize);
@@ -68,7 +87,10 @@ impl Guest {
         let offered = frontend.get_features().unwrap();
         assert_eq!(offered & offloads, offloads, "the switch offers them");
         // Those of network cards are the first 24.
-        let features = offered & (!0xff_ffff | offloads);
+        let mut features = offered & (!0xff_ffff | offloads);
+        if without == Without::ProtocolFeatures {
+            features &= !VhostUserVirtioFeatures::PROTOCOL_FEATURES.bits();
+        }
         let protocol = frontend.get_protocol_features().unwrap();
         frontend.set_features(features).unwrap();
         if pairs > 1 {
@@ -105,9 +127,13 @@ impl Guest {
                 log_addr: None,
             };
             guest.frontend.set_vring_addr(ring, &config).unwrap();
-            guest.frontend.set_vring_call(ring, call).unwrap();
+            if without != Without::Calls {
+                guest.frontend.set_vring_call(ring, call).unwrap();
+            }
             guest.frontend.set_vring_kick(ring, &guest.kicks[ring]).unwrap();
-            guest.frontend.set_vring_enable(ring, true).unwrap();
+            if without != Without::ProtocolFeatures {
+                guest.frontend.set_vring_enable(ring, true).unwrap();
+            }
         }
         // Asks for something, so that everything before it is done.
         guest.frontend.get_features().unwrap();
@@ -125,6 +151,29 @@ impl Guest {
     fn buffer(&self, ring: usize, slot: u16) -> u64 {
         let buffers = (u64::from(self.size) * u64::from(BUFFER_BYTES)).max(0x4_0000);
         0x8_0000 + buffers * ring as u64 + u64::from(slot) * u64::from(BUFFER_BYTES)
+    }
+
+    /// Enables or disables a ring, and waits until the switch has done so.
+    pub fn enable(&mut self, ring: usize, is_enabled: bool) {
+        self.frontend.set_vring_enable(ring, is_enabled).unwrap();
+        assert!(self.is_plugged());
+    }
+
+    /// Sends `RESET_OWNER`, and waits until the switch has handled it.
+    pub fn reset_owner(&mut self) {
+        self.frontend.reset_owner().unwrap();
+        assert!(self.is_plugged());
+    }
+
+    /// Stops a ring, and returns the number of chains that the switch has taken from it.
+    pub fn stop(&mut self, ring: usize) -> u32 {
+        self.frontend.get_vring_base(ring).unwrap()
+    }
+
+    /// Starts a ring again.
+    pub fn start(&mut self, ring: usize) {
+        self.frontend.set_vring_kick(ring, &self.kicks[ring]).unwrap();
+        assert!(self.is_plugged());
     }
 
     /// Says something to the switch, which must still be there to answer.

@@ -3,6 +3,7 @@
 
 mod bells;
 mod captures;
+mod front_ends;
 mod guest;
 mod hostile;
 mod offloads;

@@ -45,7 +45,9 @@ pub(super) struct Queue {
     size: Option<u16>,
     mapped: Option<Mapped>,
     cursor: Cursor,
-    pub(super) is_enabled: bool,
+    is_enabled: bool,
+    /// It was rung or has run since it was set up. Before that, the hypervisor may still be describing it.
+    is_started: bool,
     /// Its buffers are merged for a long frame.
     is_mergeable: bool,
     kick: Option<EventFd>,
@@ -59,6 +61,7 @@ impl Queue {
             mapped: None,
             cursor: Cursor::default(),
             is_enabled: false,
+            is_started: false,
             is_mergeable: false,
             kick: None,
             call: None,
@@ -68,6 +71,13 @@ impl Queue {
     /// Whether frames may go.
     pub(super) fn is_running(&self) -> bool {
         self.is_enabled && self.mapped.is_some() && self.kick.is_some()
+    }
+
+    /// A disabled ring that has started gets no frames, and loses those that the machine sends (vhost-user
+    /// specification, "Ring states").
+    pub(super) fn set_enabled(&mut self, is_enabled: bool) {
+        self.is_started |= self.is_running();
+        self.is_enabled = is_enabled;
     }
 
     /// Sets how many entries it has; false if that is no size. Then it is not used before it has one: who
@@ -84,6 +94,7 @@ impl Queue {
     /// Sets where it is; false if that is not in the machine's memory.
     #[must_use]
     pub(super) fn set_addresses(&mut self, memory: &Memory, to: Addresses) -> bool {
+        self.is_started = false;
         self.mapped = self.size.and_then(|size| Mapped::new(memory, to, size));
         if let Some(mapped) = &self.mapped {
             self.cursor.set_used(mapped.shared().used_index());
@@ -130,6 +141,7 @@ impl Queue {
 
     /// The machine holds the other end: closing ours alone would leave it in `epoll`.
     pub(super) fn drop_kick(&mut self, watch: &Watch) {
+        self.is_started = false;
         if let Some(bell) = self.kick.take() {
             watch.remove(bell.as_raw_fd());
         }
@@ -142,8 +154,9 @@ impl Queue {
     }
 
     /// Silences the bell until it is rung again.
-    pub(super) fn quiet(&self) {
+    pub(super) fn quiet(&mut self) {
         if let Some(bell) = &self.kick {
+            self.is_started = true;
             // It does not block, and what it counts does not matter.
             let _ = bell.read();
         }
@@ -156,13 +169,21 @@ impl Queue {
         Some((mapped, &mut self.cursor))
     }
 
+    /// Like [`Queue::running`], for a transmit ring, which is emptied even if it is disabled.
+    fn transmitting(&mut self) -> Option<(&Mapped, &mut Cursor)> {
+        let is_emptied = self.is_started || self.is_running();
+        let mapped = self.mapped.as_ref().filter(|_| is_emptied)?;
+        Some((mapped, &mut self.cursor))
+    }
+
     /// Gives frames of the transmit ring to `forward`, a burst at most. True if there was one.
     pub(super) fn receive(
         &mut self,
         statistics: &mut Statistics,
         mut forward: impl FnMut(&Packet<'_, '_>, &mut Statistics),
     ) -> Result<bool, Unplug> {
-        let Some((mapped, cursor)) = self.running() else { return Ok(false) };
+        let is_enabled = self.is_enabled;
+        let Some((mapped, cursor)) = self.transmitting() else { return Ok(false) };
         let shared = mapped.shared();
         let offered = cursor.offered(shared)?;
         if offered == 0 {
@@ -174,6 +195,7 @@ impl Queue {
             let head = cursor.take(shared)?;
             scatter.clear();
             match chain::gather(&mapped.memory, shared, head, Access::Read, &mut scatter) {
+                Some(()) if !is_enabled => statistics.refused.disabled += 1,
                 Some(()) => read(&mut scatter, statistics, &mut forward),
                 None => statistics.refused.malformed += 1,
             }
@@ -216,8 +238,13 @@ impl Queue {
         self.mapped.as_ref().is_none_or(|mapped| self.cursor.has_taken(mapped.shared(), position))
     }
 
-    /// Asks to be rung when the machine has something. True if it has something already.
-    pub(super) fn arm(&mut self) -> Result<bool, Unplug> {
+    /// Asks to be rung when the machine sends a frame. True if there is one already.
+    pub(super) fn arm_transmit(&mut self) -> Result<bool, Unplug> {
+        self.transmitting().map_or(Ok(false), |(mapped, cursor)| cursor.arm(mapped.shared()))
+    }
+
+    /// Asks to be rung when the machine offers a buffer. True if there is one already.
+    pub(super) fn arm_receive(&mut self) -> Result<bool, Unplug> {
         let Some((mapped, cursor)) = self.running() else { return Ok(false) };
         cursor.arm(mapped.shared())
     }
@@ -231,10 +258,13 @@ impl Queue {
 
     /// Shows the machine everything that was used, and rings if it wants to hear of it.
     pub(super) fn flush(&mut self, statistics: &mut Statistics) {
-        let Queue { mapped: Some(mapped), cursor, call: Some(bell), .. } = self else { return };
+        let Queue { mapped: Some(mapped), cursor, call, .. } = self else { return };
         let shared = mapped.shared();
         cursor.publish(shared);
-        if cursor.must_call(shared) {
+        // A machine without a bell polls.
+        if let Some(bell) = call
+            && cursor.must_call(shared)
+        {
             statistics.calls += 1;
             // A bell that cannot count further is ringing already.
             let _ = bell.write(1);

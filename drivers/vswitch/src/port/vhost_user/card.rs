@@ -104,6 +104,11 @@ impl Card {
         self.pairs = Card::fresh_pairs();
     }
 
+    /// Whether rings are enabled without a message: a hypervisor without protocol features has none.
+    fn starts_enabled(&self) -> bool {
+        self.features != 0 && self.features & VhostUserVirtioFeatures::PROTOCOL_FEATURES.bits() == 0
+    }
+
     /// Whether the machine takes a frame of which so much is left to do.
     pub(super) fn accepts(&self, header: &Header) -> bool {
         let has = |feature: u64| self.features & feature != 0;
@@ -191,7 +196,8 @@ impl VhostUserBackendReqHandlerMut for Card {
     }
 
     fn reset_owner(&mut self) -> Result<()> {
-        self.reset();
+        // It only disables the rings: a hypervisor need not describe them again (vhost-user specification).
+        self.queues().for_each(|queue| queue.set_enabled(false));
         Ok(())
     }
 
@@ -209,12 +215,12 @@ impl VhostUserBackendReqHandlerMut for Card {
             return Err(Error::InvalidParam);
         }
         self.features = features;
-        let has_protocol_features =
-            features & VhostUserVirtioFeatures::PROTOCOL_FEATURES.bits() != 0;
+        let starts_enabled = self.starts_enabled();
         for queue in self.queues() {
             queue.set_features(features & EVENT_IDX != 0, features & MRG_RXBUF != 0);
-            // Without protocol features a ring starts enabled.
-            queue.is_enabled |= !has_protocol_features;
+            if starts_enabled {
+                queue.set_enabled(true);
+            }
         }
         Ok(())
     }
@@ -280,9 +286,13 @@ impl VhostUserBackendReqHandlerMut for Card {
     }
 
     fn set_vring_kick(&mut self, index: u8, fd: Option<File>) -> Result<()> {
-        let watch = self.watch.clone();
+        let (watch, starts_enabled) = (self.watch.clone(), self.starts_enabled());
+        let queue = self.known_queue(index.into())?;
+        if starts_enabled {
+            queue.set_enabled(true);
+        }
         // A bell starts the ring (vhost-user specification, "Ring states").
-        self.known_queue(index.into())?.set_kick(fd, &watch, index).map_err(Error::ReqHandlerError)
+        queue.set_kick(fd, &watch, index).map_err(Error::ReqHandlerError)
     }
 
     fn set_vring_call(&mut self, index: u8, fd: Option<File>) -> Result<()> {
@@ -310,7 +320,7 @@ impl VhostUserBackendReqHandlerMut for Card {
     }
 
     fn set_vring_enable(&mut self, index: u32, enable: bool) -> Result<()> {
-        self.known_queue(index)?.is_enabled = enable;
+        self.known_queue(index)?.set_enabled(enable);
         Ok(())
     }
 
