@@ -7,14 +7,20 @@
 //! - A write is durable only when a [`Operation::Flush`] that was submitted *after the write completed* has
 //!   completed. Until then a crash may keep it, lose it, or keep some of its sectors.
 //! - The unit is one sector: after a crash any sector may be damaged, and the user must check for it.
+//!
+//! [`LargeSectors`] provides this on a disk whose own sectors are larger.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod large_sectors;
+
 use core::fmt;
 
 use pool::PacketBuffer;
+
+pub use large_sectors::{BLOCK_MAX_BYTES, LargeSectors};
 
 /// Size of a sector, the unit of all addresses and lengths on a disk.
 pub const SECTOR_BYTES: usize = 512;

@@ -15,7 +15,9 @@ pub(crate) const FEATURE_EVENT_INDEX: u64 = 1 << 29;
 pub(crate) const FEATURE_PACKED: u64 = 1 << 34;
 /// Conformance with version 1.0 or later (`VIRTIO_F_VERSION_1`).
 pub(crate) const FEATURE_VERSION_1: u64 = 1 << 32;
-
+/// Addresses pass through the platform's IOMMU, if there is one (`VIRTIO_F_ACCESS_PLATFORM`). None is ever
+/// enabled here, so they stay physical. A device that offers this may refuse a driver without it.
+const FEATURE_ACCESS_PLATFORM: u64 = 1 << 33;
 /// Reset of individual queues (`VIRTIO_F_RING_RESET`).
 pub(crate) const FEATURE_RING_RESET: u64 = 1 << 40;
 
@@ -53,6 +55,8 @@ pub enum InitError {
     NoFlush,
     /// The disk is read-only.
     ReadOnly,
+    /// The sectors of the disk have this unsupported size.
+    SectorSize(u32),
 }
 
 impl fmt::Display for InitError {
@@ -81,6 +85,9 @@ impl fmt::Display for InitError {
                 f.write_str("the disk does not support flush, so writes would not be durable")
             }
             InitError::ReadOnly => f.write_str("the disk is read-only"),
+            InitError::SectorSize(bytes) => {
+                write!(f, "its sectors have {bytes} bytes; 512, 1024, 2048 and 4096 are supported")
+            }
         }
     }
 }
@@ -124,9 +131,9 @@ impl<T: Transport> Device<T> {
         Device { transport, device_type, offered: 0, features: 0, kicks: 0, is_changed: false }
     }
 
-    /// Resets the device, and negotiates the offered features that `select` returns. Version 1, event indices
-    /// and packed rings are always accepted, and features that the transport does not support never (Virtio
-    /// 1.3, section 3.1.1, steps 1 to 6).
+    /// Resets the device, and negotiates the offered features that `select` returns. Version 1, event
+    /// indices, packed rings and platform addresses are always accepted, and features that the transport does
+    /// not support never (Virtio 1.3, section 3.1.1, steps 1 to 6).
     pub(crate) fn negotiate(&mut self, select: impl FnOnce(u64) -> u64) -> Result<(), InitError> {
         if self.transport.device_type() != self.device_type {
             return Err(InitError::WrongDevice);
@@ -140,7 +147,8 @@ impl<T: Transport> Device<T> {
         if !self.transport.resets_queues() {
             self.offered &= !FEATURE_RING_RESET;
         }
-        let always = FEATURE_VERSION_1 | FEATURE_EVENT_INDEX | FEATURE_PACKED;
+        let always =
+            FEATURE_VERSION_1 | FEATURE_EVENT_INDEX | FEATURE_PACKED | FEATURE_ACCESS_PLATFORM;
         self.features = self.offered & (select(self.offered) | always);
         if !self.has(FEATURE_VERSION_1) {
             self.add_status(DeviceStatus::FAILED);

@@ -5,3 +5,5 @@ const RINGS: u64 = virtio::fake::PACKED;
 
 #[path = "blk/cases.rs"]
 mod cases;
+#[path = "blk/large_sectors.rs"]
+mod large_sectors;

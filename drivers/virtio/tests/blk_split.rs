@@ -5,3 +5,5 @@ const RINGS: u64 = 0;
 
 #[path = "blk/cases.rs"]
 mod cases;
+#[path = "blk/large_sectors.rs"]
+mod large_sectors;

@@ -21,6 +21,8 @@ use virtio_drivers::transport::Transport as _;
 struct Space {
     words: [u32; 64],
     bar_masks: [u32; 6],
+    /// Where a 64-bit BAR was last moved to.
+    decodes_at: Option<u64>,
 }
 
 /// The configuration spaces of a machine.
@@ -56,6 +58,12 @@ impl ConfigurationAccess for Spaces {
         space.words[word] = match word {
             1 => space.words[1] & 0xffff_0000 | data & 0xffff,
             4..=9 => {
+                // Cloud Hypervisor moves a BAR when its upper half is written, unless with all ones.
+                let is_upper = word > 4 && space.words[word - 1] & 0b111 == 0b100;
+                if is_upper && data != u32::MAX {
+                    space.decodes_at =
+                        Some(u64::from(data) << 32 | u64::from(space.words[word - 1] & !0xf));
+                }
                 let mask = space.bar_masks[word - 4];
                 space.words[word] & !mask | data & mask
             }
@@ -83,7 +91,7 @@ const CAP_ISR: usize = 0x78;
 const CAP_DEVICE: usize = 0x88;
 
 fn empty(device_id: u16, vendor: u16) -> Space {
-    let mut space = Space { words: [0; 64], bar_masks: [0; 6] };
+    let mut space = Space { words: [0; 64], bar_masks: [0; 6], decodes_at: None };
     space.words[0] = u32::from(device_id) << 16 | u32::from(vendor);
     space
 }
@@ -217,6 +225,21 @@ fn opening_enables_the_device_and_leaves_its_addresses() {
     assert_eq!(after.words[4..10], before.words[4..10]);
     assert_eq!(after.words[1] & 0x406, 0x406, "memory, bus master, no interrupt line");
     assert_eq!(after.words[CAP_MSIX / 4] >> 30, 0b10, "messages on, not masked");
+}
+
+#[test]
+fn a_base_address_above_4_gib_is_mapped_and_stays_where_it_is() {
+    for high in [1_u32, 0x3fff, 0xf_ffff] {
+        let mut space = card();
+        space.words[4 + 5] = high;
+        let (spaces, memory) = (Spaces::default().with(0, 3, space), Memory::new());
+        let above = u64::from(high) << 32;
+        let map = |address: u64, length| memory.map(address.checked_sub(above)?, length);
+        // SAFETY: the memory outlives the device, and a range outside it is not mapped.
+        let device = unsafe { Pci::new(spaces.clone()).open(CARD, map) }.unwrap();
+        assert_eq!(device.read_config_space::<u32>(0), Ok(0x5452));
+        assert_eq!(spaces.space(0, 3).decodes_at, Some(above + BAR));
+    }
 }
 
 #[test]

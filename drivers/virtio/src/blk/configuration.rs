@@ -1,16 +1,21 @@
 //! Feature negotiation and configuration of disks (Virtio 1.3, sections 5.2.3 and 5.2.4).
 
+use block::{BLOCK_MAX_BYTES, SECTOR_BYTES};
+
 use crate::device::{Device, InitError};
 use crate::transport::Transport;
 
 const FEATURE_SIZE_MAX: u64 = 1 << 1;
 pub(super) const FEATURE_READ_ONLY: u64 = 1 << 5;
+const FEATURE_BLOCK_SIZE: u64 = 1 << 6;
 pub(super) const FEATURE_FLUSH: u64 = 1 << 9;
 /// Features of disks that the driver accepts, in addition to the common ones.
-pub(super) const FEATURES: u64 = FEATURE_SIZE_MAX | FEATURE_READ_ONLY | FEATURE_FLUSH;
+pub(super) const FEATURES: u64 =
+    FEATURE_SIZE_MAX | FEATURE_READ_ONLY | FEATURE_BLOCK_SIZE | FEATURE_FLUSH;
 
 const OFFSET_CAPACITY: usize = 0;
 const OFFSET_SIZE_MAX: usize = 8;
+const OFFSET_BLOCK_SIZE: usize = 20;
 
 /// What to do with a disk that does not support flush.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,4 +53,16 @@ pub(super) fn request_bytes_max<T: Transport>(device: &Device<T>) -> Result<usiz
         return Ok(usize::MAX);
     }
     device.configuration::<u32>(OFFSET_SIZE_MAX).map(|bytes| bytes as usize)
+}
+
+/// Size of the disk's own sectors. Requests count in sectors of 512 bytes all the same, but hypervisors fail
+/// those that are not aligned to this.
+pub(super) fn block_bytes<T: Transport>(device: &Device<T>) -> Result<usize, InitError> {
+    if !device.has(FEATURE_BLOCK_SIZE) {
+        return Ok(SECTOR_BYTES);
+    }
+    let bytes: u32 = device.configuration(OFFSET_BLOCK_SIZE)?;
+    let is_supported =
+        bytes.is_power_of_two() && (SECTOR_BYTES..=BLOCK_MAX_BYTES).contains(&(bytes as usize));
+    if is_supported { Ok(bytes as usize) } else { Err(InitError::SectorSize(bytes)) }
 }

@@ -7,14 +7,18 @@
 //! Durability is essential: a disk without flush is rejected, unless the caller accepts the risk. An invalid
 //! request is not sent to the device, and completes with an error, like one that the device rejects. If the
 //! device violates the protocol it is reset, and all requests complete with [`BlockError::Device`].
+//!
+//! If the sectors of the disk are larger than 512 bytes, all requests pass through [`LargeSectors`].
 
 mod area;
 mod configuration;
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
+use block::{BLOCK_MAX_BYTES, LargeSectors};
 use block::{BlockCompletion, BlockDevice, BlockError, BlockRequest, Operation, SECTOR_BYTES};
-use pool::{PacketBuffer, Region};
+use pool::{PacketBuffer, Pool, Region};
 
 use crate::device::{Device, Fault, InitError};
 use crate::queue::{Completion, Direction, Queue, Segment};
@@ -27,6 +31,10 @@ pub const REQUEST_QUEUE: u16 = 0;
 
 /// Maximum length of a chain: header, data, status.
 const SEGMENTS_MAX: u16 = 3;
+
+/// Maximum data size of a request to a disk with large sectors, and how many of them run at once.
+const WIDENED_MAX_BYTES: usize = 64 * 1024;
+const WIDENED_AT_ONCE: usize = 6;
 
 /// Statistics of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -65,6 +73,8 @@ pub struct VirtioBlk<T: Transport> {
     /// Requests that were completed without the device: at most as many as the ring has descriptors, plus
     /// those that were pending when the device was given up.
     ended: VecDeque<BlockCompletion>,
+    /// Only for a disk with large sectors.
+    large: Option<Box<LargeSectors>>,
     capacity_sectors: u64,
     request_bytes_max: usize,
     has_flush: bool,
@@ -74,7 +84,7 @@ pub struct VirtioBlk<T: Transport> {
 
 impl<T: Transport> VirtioBlk<T> {
     /// Starts the disk behind `transport`. `allocate` provides memory of at least the requested size for the
-    /// ring and the headers.
+    /// ring, the headers, and the bounce buffers for large sectors.
     ///
     /// # Errors
     /// If the disk cannot be used; it is reset in that case.
@@ -92,7 +102,14 @@ impl<T: Transport> VirtioBlk<T> {
         if !has_flush && config.without_flush == WithoutFlush::Refuse {
             return Err(InitError::NoFlush);
         }
-        let capacity_sectors = configuration::capacity_sectors(&device)?;
+        let block_bytes = configuration::block_bytes(&device)?;
+        let block_sectors = (block_bytes / SECTOR_BYTES) as u64;
+        let capacity_sectors =
+            configuration::capacity_sectors(&device)? / block_sectors * block_sectors;
+        let large = match block_bytes {
+            SECTOR_BYTES => None,
+            _ => Some(large_sectors(block_bytes, &mut allocate).ok_or(InitError::NoMemory)?),
+        };
         let request_bytes_max = configuration::request_bytes_max(&device)?;
         let queue: Queue<InFlight> =
             device.set_up_queue(REQUEST_QUEUE, config.queue_size_max, &mut allocate)?;
@@ -110,6 +127,7 @@ impl<T: Transport> VirtioBlk<T> {
             queue,
             area: RequestArea::new(region, requests),
             ended: VecDeque::with_capacity(queue_size + usize::from(requests)),
+            large,
             capacity_sectors,
             request_bytes_max,
             has_flush,
@@ -143,7 +161,7 @@ impl<T: Transport> VirtioBlk<T> {
     pub fn submit_burst(&mut self, requests: &mut VecDeque<BlockRequest>) -> usize {
         let mut taken = 0;
         while let Some(request) = requests.pop_front() {
-            if let Err(request) = self.add(request) {
+            if let Err(request) = self.accept(request) {
                 requests.push_front(request);
                 break;
             }
@@ -153,10 +171,12 @@ impl<T: Transport> VirtioBlk<T> {
         taken
     }
 
-    /// Whether [`BlockDevice::poll`] would return a completion. Only accesses memory: as long as this is
+    /// Whether [`BlockDevice::poll`] has a completion to process. Only accesses memory: as long as this is
     /// true, interrupts are not needed.
     pub fn has_completions(&self) -> bool {
-        self.fault.is_none() && self.queue.has_completions() || !self.ended.is_empty()
+        self.fault.is_none() && self.queue.has_completions()
+            || !self.ended.is_empty()
+            || self.large.as_ref().is_some_and(|large| large.has_completions())
     }
 
     /// Enables the interrupt for the next completion. Returns true if there is one already: then poll before
@@ -191,6 +211,18 @@ impl<T: Transport> VirtioBlk<T> {
             self.device.kick(REQUEST_QUEUE);
         }
         self.fault
+    }
+
+    /// Accepts a request of the caller; the device does not see it before `publish`.
+    fn accept(&mut self, request: BlockRequest) -> Result<(), BlockRequest> {
+        let Some(mut large) = self.large.take() else { return self.add(request) };
+        let accepted = match self.check(&request) {
+            Ok(()) => large.submit(request),
+            Err(error) => large.refuse(request, error).map(|()| self.statistics.refused += 1),
+        };
+        large.issue(|request| self.add(request));
+        self.large = Some(large);
+        accepted
     }
 
     /// Adds a request to the ring, or completes it immediately; the device does not see it before `publish`.
@@ -271,6 +303,23 @@ impl<T: Transport> VirtioBlk<T> {
         }
     }
 
+    /// The next completion of a request from `add`.
+    fn next_completion(&mut self) -> Option<BlockCompletion> {
+        if let Some(ended) = self.ended.pop_front() {
+            return Some(ended);
+        }
+        if self.fault.is_some() {
+            return None;
+        }
+        match self.queue.pop() {
+            Ok(completion) => completion.map(|completion| self.complete(completion)),
+            Err(error) => {
+                self.fail(Fault::Queue(error));
+                self.ended.pop_front()
+            }
+        }
+    }
+
     fn complete(&mut self, completion: Completion<InFlight>) -> BlockCompletion {
         let InFlight { tag, operation, buffer, slot } = completion.token;
         let mut result = self.area.status(&slot);
@@ -319,25 +368,19 @@ impl<T: Transport> BlockDevice for VirtioBlk<T> {
     }
 
     fn submit(&mut self, request: BlockRequest) -> Result<(), BlockRequest> {
-        self.add(request)?;
+        self.accept(request)?;
         self.publish();
         Ok(())
     }
 
     fn poll(&mut self) -> Option<BlockCompletion> {
-        if let Some(ended) = self.ended.pop_front() {
-            return Some(ended);
+        let Some(mut large) = self.large.take() else { return self.next_completion() };
+        while let Some(completion) = self.next_completion() {
+            large.handle_completion(completion);
+            large.issue(|request| self.add(request));
         }
-        if self.fault.is_some() {
-            return None;
-        }
-        match self.queue.pop() {
-            Ok(completion) => completion.map(|completion| self.complete(completion)),
-            Err(error) => {
-                self.fail(Fault::Queue(error));
-                self.ended.pop_front()
-            }
-        }
+        self.publish();
+        self.large.insert(large).poll_completion()
     }
 }
 
@@ -349,6 +392,16 @@ impl<T: Transport> Drop for VirtioBlk<T> {
             self.area.release();
         }
     }
+}
+
+fn large_sectors(
+    block_bytes: usize,
+    allocate: impl FnOnce(usize) -> Option<Region>,
+) -> Option<Box<LargeSectors>> {
+    let buffer_bytes = WIDENED_MAX_BYTES + BLOCK_MAX_BYTES;
+    let region = allocate(WIDENED_AT_ONCE * buffer_bytes)?;
+    let bounce = (region.length() >= buffer_bytes).then(|| Pool::new(region, buffer_bytes))?;
+    Some(Box::new(LargeSectors::new(block_bytes, bounce)))
 }
 
 /// Size of this many sectors, if it fits in a segment.

@@ -18,6 +18,7 @@ pub const STATUS_IO_ERROR: u8 = 1;
 /// The request is not supported.
 pub const STATUS_UNSUPPORTED: u8 = 2;
 
+const FEATURE_BLOCK_SIZE: u64 = 1 << 6;
 const FEATURE_FLUSH: u64 = 1 << 9;
 const HEADER_BYTES: usize = 16;
 const TYPE_READ: u32 = 0;
@@ -32,6 +33,8 @@ pub struct FakeDisk {
     /// Requests that were fetched and not completed, in order of arrival.
     pending: Vec<Chain>,
     flushes: u64,
+    /// Size of its sectors, to which all requests must be aligned.
+    block_bytes: usize,
 }
 
 impl FakeDisk {
@@ -51,6 +54,14 @@ impl FakeDisk {
         }
     }
 
+    /// Like [`FakeDisk::options`], with sectors of this size; `sectors` still counts in 512 bytes.
+    pub fn options_with_blocks(sectors: u64, block_bytes: u32) -> FakeOptions {
+        let mut options = FakeDisk::options(sectors);
+        options.features |= FEATURE_BLOCK_SIZE;
+        options.configuration.extend([0; 4].into_iter().chain(block_bytes.to_le_bytes()));
+        options
+    }
+
     /// Creates an empty disk, and the transport for its driver.
     ///
     /// # Panics
@@ -58,8 +69,10 @@ impl FakeDisk {
     pub fn new(options: FakeOptions) -> (FakeTransport, FakeDisk) {
         let capacity = options.configuration.first_chunk::<8>().expect("a disk has a capacity");
         let bytes = std::vec![0; u64::from_le_bytes(*capacity) as usize * SECTOR_BYTES];
+        let block = options.configuration.get(20..).and_then(|rest| rest.first_chunk());
+        let block_bytes = block.map_or(SECTOR_BYTES, |bytes| u32::from_le_bytes(*bytes) as usize);
         let (transport, device) = device(options);
-        (transport, FakeDisk { device, bytes, pending: Vec::new(), flushes: 0 })
+        (transport, FakeDisk { device, bytes, pending: Vec::new(), flushes: 0, block_bytes })
     }
 
     /// The underlying device.
@@ -121,11 +134,11 @@ impl FakeDisk {
         let (header, data) = request.split_at(HEADER_BYTES);
         let word = |at: usize| u32::from_le_bytes(*header[at..].first_chunk().expect("16 bytes"));
         let start = word(8) as usize * SECTOR_BYTES;
+        let length = data.len() + chain.writable_bytes() - 1;
+        let is_aligned = [start, length].iter().all(|it| it.is_multiple_of(self.block_bytes));
+        assert!(is_aligned, "the driver sends a request for a part of a sector");
         match word(0) {
-            TYPE_READ => {
-                let length = chain.writable_bytes() - 1;
-                ring.write(chain, 0, &self.bytes[start..start + length]);
-            }
+            TYPE_READ => ring.write(chain, 0, &self.bytes[start..start + length]),
             TYPE_WRITE => self.bytes[start..start + data.len()].copy_from_slice(data),
             TYPE_FLUSH => {
                 assert_eq!(chain.segments(), (1, 1), "a flush has no data");

@@ -144,7 +144,7 @@ impl Receiver {
     }
 
     /// Adds the remaining buffers of a packet. The card completes all of them together (section 5.1.6.4): if
-    /// one is missing or empty, or there are too many, the packet is dropped.
+    /// one is missing, empty or too long, or there are too many, the packet is dropped.
     fn gather(&mut self, frames: &mut FrameChain, more: u16) -> Option<()> {
         let mut is_sound = true;
         for _ in 0..more {
@@ -153,8 +153,7 @@ impl Receiver {
                 break;
             };
             let frame = Frame::from_received(token, START, written as usize);
-            let frame = frame.expect("the queue has checked the length against the buffer");
-            is_sound &= !frame.is_empty() && frames.push(frame).is_ok();
+            is_sound &= frame.is_some_and(|frame| !frame.is_empty() && frames.push(frame).is_ok());
         }
         self.statistics.receive_bad_chain += u64::from(!is_sound);
         is_sound.then_some(())
@@ -235,15 +234,14 @@ impl Receiver {
     }
 }
 
-/// The frame after the virtio header, if there is one.
+/// The frame after the virtio header, if there is one and it has fitted in the buffer.
 #[inline]
 fn frame_of(completion: Completion<PacketBuffer>) -> Option<Frame> {
     let length = (completion.written as usize).checked_sub(HEADER_BYTES)?;
     if length < ETHERNET_HEADER_BYTES {
         return None;
     }
-    let frame = Frame::from_received(completion.token, HEADROOM_BYTES, length);
-    Some(frame.expect("the queue has checked the length against the buffer"))
+    Frame::from_received(completion.token, HEADROOM_BYTES, length)
 }
 
 /// The part of a buffer that the card may write to.

@@ -96,7 +96,8 @@ pub enum Suppression {
 pub struct Completion<T> {
     /// The owner of the memory.
     pub token: T,
-    /// Number of bytes written according to the device; not more than the size of the writable segments.
+    /// Number of bytes written according to the device; 0 for a chain without writable segments. It may be
+    /// more than they hold: Cloud Hypervisor counts the data of a disk write, for example.
     pub written: u32,
 }
 
@@ -110,8 +111,6 @@ pub enum QueueError {
     /// It completes a descriptor that is not the head of a pending chain: it was never made available, or is
     /// already completed.
     NotOutstanding,
-    /// It reports more written bytes than it was allowed to write.
-    TooLong,
 }
 
 impl fmt::Display for QueueError {
@@ -122,7 +121,6 @@ impl fmt::Display for QueueError {
                 "the device completed a descriptor that does not exist"
             }
             QueueError::NotOutstanding => "the device completed a descriptor that it does not own",
-            QueueError::TooLong => "the device reported a write beyond the end of a buffer",
         })
     }
 }

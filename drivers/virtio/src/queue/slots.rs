@@ -233,13 +233,8 @@ impl FreeList {
         if slot.token.is_none() || descriptors > shown {
             return Err(QueueError::NotOutstanding);
         }
-        let written = match writable_bytes {
-            // Some devices report a length for chains that they only read; it is meaningless (section
-            // 2.7.8.3).
-            0 => 0,
-            _ if written > writable_bytes => return Err(QueueError::TooLong),
-            _ => written,
-        };
+        // Some devices report a length for chains that they only read; it is meaningless (section 2.7.8.3).
+        let written = if writable_bytes == 0 { 0 } else { written };
         let token = slot.token.take().expect("checked above");
         let number = number as u16; // There is a slot of that number.
         let next = core::mem::replace(&mut self.first, number);

@@ -205,8 +205,6 @@ fn every_lie_has_its_name() {
         assert_eq!(after_lie(kind, complete(8, 0)), QueueError::UnknownDescriptor);
         assert_eq!(after_lie(kind, complete(0xffff, 0)), QueueError::UnknownDescriptor);
         assert_eq!(after_lie(kind, complete(4, 0)), QueueError::NotOutstanding);
-        assert_eq!(after_lie(kind, complete(0, 101)), QueueError::TooLong);
-        assert_eq!(after_lie(kind, complete(0, u32::MAX)), QueueError::TooLong);
         let twice = |ring: &mut DeviceRing| {
             ring.raw_complete(2, 100);
             ring.raw_complete(2, 100);

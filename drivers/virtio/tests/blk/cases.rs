@@ -13,7 +13,7 @@ use virtio::{Fault, InitError, VirtioBlk};
 
 use crate::RINGS;
 
-type Disk = VirtioBlk<FakeTransport>;
+pub type Disk = VirtioBlk<FakeTransport>;
 
 const SECTORS: u64 = 64;
 const BUFFERS: usize = 32;
@@ -26,7 +26,7 @@ fn disk_options() -> FakeOptions {
     options
 }
 
-fn start(options: FakeOptions, config: BlkConfig) -> (Disk, FakeDisk, Pool) {
+pub fn start(options: FakeOptions, config: BlkConfig) -> (Disk, FakeDisk, Pool) {
     let (transport, fake) = FakeDisk::new(options);
     let disk = VirtioBlk::new(transport, config, allocate).unwrap();
     (disk, fake, Pool::on_heap(BUFFERS, PAGE_BYTES))
@@ -43,19 +43,19 @@ fn refusal(change: impl FnOnce(&mut FakeOptions)) -> InitError {
     VirtioBlk::new(transport, BlkConfig::default(), allocate).unwrap_err()
 }
 
-fn write(pool: &Pool, tag: u64, sector: u64, sectors: u32) -> BlockRequest {
+pub fn write(pool: &Pool, tag: u64, sector: u64, sectors: u32) -> BlockRequest {
     let mut buffer = pool.allocate().unwrap();
     buffer.fill(tag as u8);
     BlockRequest { tag, operation: Operation::Write { sector, sectors }, buffer: Some(buffer) }
 }
 
-fn read(pool: &Pool, tag: u64, sector: u64, sectors: u32) -> BlockRequest {
+pub fn read(pool: &Pool, tag: u64, sector: u64, sectors: u32) -> BlockRequest {
     let mut buffer = pool.allocate().unwrap();
     buffer.fill(0xee);
     BlockRequest { tag, operation: Operation::Read { sector, sectors }, buffer: Some(buffer) }
 }
 
-fn flush(tag: u64) -> BlockRequest {
+pub fn flush(tag: u64) -> BlockRequest {
     BlockRequest { tag, operation: Operation::Flush, buffer: None }
 }
 
@@ -63,7 +63,7 @@ fn poll_all(disk: &mut Disk) -> Vec<BlockCompletion> {
     core::iter::from_fn(|| disk.poll()).collect()
 }
 
-fn results(disk: &mut Disk) -> Vec<(u64, Result<(), BlockError>)> {
+pub fn results(disk: &mut Disk) -> Vec<(u64, Result<(), BlockError>)> {
     poll_all(disk).iter().map(|completion| (completion.tag, completion.result)).collect()
 }
 
@@ -353,4 +353,35 @@ fn a_dropped_disk_is_reset_and_gives_everything_back() {
     drop(disk);
     assert_eq!(pool.free(), BUFFERS);
     assert_eq!(fake.fetch(), 0, "the device has forgotten the ring");
+}
+
+/// Cloud Hypervisor reports the data of a write as written, although the chain has one writable byte.
+#[test]
+fn used_lengths_beyond_the_buffer_are_harmless() {
+    let (mut disk, fake, pool) = usual();
+    for written in [2, 1024, 1041, u32::MAX] {
+        for request in [write(&pool, 1, 0, 2), flush(2), read(&pool, 3, 0, 2)] {
+            let written = written.max(if request.tag == 3 { 1026 } else { 0 });
+            disk.submit(request).unwrap();
+            fake.device().with_ring(REQUEST_QUEUE, |ring| {
+                let chain = ring.take().unwrap();
+                ring.write(&chain, chain.writable_bytes() - 1, &[STATUS_OK]);
+                ring.complete(chain, written);
+                ring.announce();
+            });
+        }
+        assert_eq!(results(&mut disk), [(1, Ok(())), (2, Ok(())), (3, Ok(()))]);
+    }
+    assert_eq!(disk.fault(), None);
+}
+
+#[test]
+fn platform_addresses_are_accepted_if_they_are_offered() {
+    const ACCESS_PLATFORM: u64 = 1 << 33;
+    for offered in [0, ACCESS_PLATFORM] {
+        let mut options = disk_options();
+        options.features |= offered;
+        let (_disk, fake, _) = start(options, BlkConfig::default());
+        assert_eq!(fake.device().accepted_features() & ACCESS_PLATFORM, offered);
+    }
 }

@@ -68,7 +68,7 @@ fn the_driver_takes_what_it_understands() {
     let mut options = card_options();
     options.features = !(1 << 3);
     let (card, network, _pool) = start(options);
-    let expected = VERSION_1 | EVENT_INDEX | PACKED | RING_RESET | 1 << 5 | 1 << 16;
+    let expected = VERSION_1 | EVENT_INDEX | PACKED | RING_RESET | 1 << 5 | 1 << 16 | 1 << 33;
     assert_eq!(network.device().accepted_features(), expected);
     assert_eq!(card.mac(), MacAddress([0x52, 0x54, 0, 0, 0, 1]));
     assert_eq!(card.mac().to_string(), "52:54:00:00:00:01");
@@ -306,9 +306,24 @@ fn frames_shorter_than_their_headers_are_dropped_and_counted() {
 }
 
 #[test]
+fn frames_longer_than_their_buffers_are_dropped_and_counted() {
+    let (mut card, network, pool) = start(card_options());
+    network.device().with_ring(RECEIVE_QUEUE, |ring| {
+        for excess in [1, 65_536, u32::MAX, 0] {
+            let chain = ring.take().unwrap();
+            let written = (chain.writable_bytes() as u32).saturating_add(excess);
+            ring.raw_complete(chain.head().into(), written);
+        }
+        ring.announce();
+    });
+    assert_eq!(receive_all(&mut card).len(), 1, "a full buffer is a frame");
+    assert_eq!((card.statistics().receive_bad_length, card.fault()), (3, None));
+    assert_eq!(pool.free(), BUFFERS - 16);
+}
+
+#[test]
 fn a_card_that_lies_is_reset_and_gives_everything_back() {
-    let lies: [(u16, u32, u32, QueueError); 5] = [
-        (RECEIVE_QUEUE, 0, PAGE_BYTES as u32, QueueError::TooLong),
+    let lies: [(u16, u32, u32, QueueError); 4] = [
         (RECEIVE_QUEUE, 31, 60, QueueError::NotOutstanding),
         (RECEIVE_QUEUE, 32, 60, QueueError::UnknownDescriptor),
         (TRANSMIT_QUEUE, 7, 0, QueueError::NotOutstanding),

@@ -1,7 +1,7 @@
 //! After any crash, all acknowledged writes are there, and the others are either there completely and in
 //! order, or not at all.
 
-use crate::disk::{Disk, Machine, record};
+use crate::disk::{Disk, Machine, SECTORS, record};
 use base::{Prng, Term};
 use store::{HardState, Record};
 
@@ -44,11 +44,12 @@ fn random_persist(model: &Model, prng: &mut Prng) -> (Option<HardState>, Vec<Rec
 }
 
 /// Runs a store until it crashes, then restarts it, several times.
-fn run(seed: u64) -> (u64, u64) {
+fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
     let mut prng = Prng::new(seed);
-    let mut disk = Disk::default();
     let mut model = Model::default();
     let (mut torn, mut repaired) = (0, 0);
+    // A disk that is formatted already has been started once.
+    let starts = u64::from(!disk.durable.is_empty());
     for life in 1..=6 {
         let mut machine = Machine::start(disk);
         machine.finish();
@@ -56,7 +57,7 @@ fn run(seed: u64) -> (u64, u64) {
         let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
         torn += recovered.torn;
         repaired += recovered.repaired as u64;
-        assert_eq!(recovered.epoch, life, "seed {seed}");
+        assert_eq!(recovered.epoch, starts + life, "seed {seed}");
         assert_eq!(recovered.last_index.0 as usize, model.log.len(), "seed {seed} life {life}");
         assert_eq!(machine.read_all(recovered.last_index), model.log, "seed {seed} life {life}");
         if life > 1 {
@@ -110,12 +111,23 @@ impl MaxTerm for HardState {
 fn crashes_never_lose_what_was_acknowledged() {
     let (mut torn, mut repaired) = (0, 0);
     for seed in 0..1000 {
-        let (t, r) = run(seed);
+        let (t, r) = run(seed, Disk::default());
         torn += t;
         repaired += r;
     }
     assert!(torn > 100, "torn batches did happen: {torn}");
     assert!(repaired > 10, "headers were repaired: {repaired}");
+}
+
+/// A write then rewrites the acknowledged sectors beside it, and a crash may tear these too.
+#[test]
+fn nor_do_they_on_a_disk_with_large_sectors() {
+    for mut disk in [Disk::default(), Disk::of_format_3(SECTORS)] {
+        disk.has_large_sectors = true;
+        let runs = (0..150).map(|seed| run(seed, disk.clone()));
+        let (torn, repaired) = runs.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
+        assert!(torn > 10 && repaired > 0, "torn records: {torn}, repaired headers: {repaired}");
+    }
 }
 
 /// Found by seed 5920 of the simulator: power failed while the disk was formatted, and the torn superblock

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base::checksum::crc32c;
 use base::{ClusterId, Instant, LogIndex, NodeId, Prng, Term};
-use block::{BlockCompletion, BlockError, BlockRequest, Operation, SECTOR_BYTES};
+use block::{BlockCompletion, BlockError, BlockRequest, LargeSectors, Operation, SECTOR_BYTES};
 use bytes::Bytes;
 use pool::{PAGE_BYTES, Pool};
 use store::{Config, Damage, Failure, HardState, Output, Record, Recovered, SnapshotMeta, Store};
@@ -24,6 +24,8 @@ pub struct Disk {
     pub fail_next: Option<BlockError>,
     /// After this many more sector reads, the next one returns the wrong sector, once.
     pub astray_after: Option<u64>,
+    /// It only takes requests for whole blocks of 4 KiB.
+    pub has_large_sectors: bool,
 }
 
 impl Disk {
@@ -126,6 +128,7 @@ pub struct Machine {
     pub store: Store,
     pub disk: Disk,
     pub now: Instant,
+    large: Option<LargeSectors>,
     pending: Vec<Pending>,
     pub persisted: Vec<u64>,
     pub recovered: Option<Recovered>,
@@ -181,7 +184,9 @@ impl Machine {
 
     pub fn start_with(disk: Disk, config: Config) -> Machine {
         let pool = Pool::on_heap(4, 4 * PAGE_BYTES);
+        let large = || LargeSectors::new(PAGE_BYTES, Pool::on_heap(3, 5 * PAGE_BYTES));
         let mut machine = Machine {
+            large: disk.has_large_sectors.then(large),
             store: Store::new(config, pool).unwrap(),
             disk,
             now: Instant::ORIGIN,
@@ -230,6 +235,26 @@ impl Machine {
     }
 
     fn submit(&mut self, request: BlockRequest) {
+        let Some(large) = &mut self.large else { return self.submit_to_disk(request) };
+        large.submit(request).unwrap();
+        self.issue_widened();
+    }
+
+    fn issue_widened(&mut self) {
+        let Some(mut large) = self.large.take() else { return };
+        large.issue(|request| {
+            if let Operation::Read { sector, sectors } | Operation::Write { sector, sectors } =
+                request.operation
+            {
+                assert_eq!((sector % 8, sectors % 8), (0, 0));
+            }
+            self.submit_to_disk(request);
+            Ok(())
+        });
+        self.large = Some(large);
+    }
+
+    fn submit_to_disk(&mut self, request: BlockRequest) {
         let write = match request.operation {
             Operation::Write { sector, sectors } => {
                 let bytes = &request.buffer.as_deref().unwrap()[..sectors as usize * SECTOR_BYTES];
@@ -266,7 +291,16 @@ impl Machine {
             Operation::Flush => self.disk.flush(&covered),
         }
         let completion = BlockCompletion { tag, operation, buffer, result };
-        self.store.handle_completion(completion, self.now);
+        match &mut self.large {
+            Some(large) => {
+                large.handle_completion(completion);
+                while let Some(completion) = large.poll_completion() {
+                    self.store.handle_completion(completion, self.now);
+                }
+                self.issue_widened();
+            }
+            None => self.store.handle_completion(completion, self.now),
+        }
         self.drain();
         operation
     }

@@ -1,8 +1,9 @@
 //! The PCI transport (Virtio 1.3, section 4.1).
 //!
-//! Buses, capabilities and base address registers are read with the types of `virtio-drivers`. A circular
+//! Buses and capabilities are read with the types of `virtio-drivers`. A circular
 //! capability list is cut off at the maximum possible length.
 
+mod bar;
 mod capability;
 mod device;
 mod msix;
@@ -144,22 +145,16 @@ impl<C: ConfigurationAccess> Pci<C> {
         self.read_word(bridge, 0x18).to_le_bytes()[1]
     }
 
-    /// The physical address of a window, if its BAR is assigned and large enough. Decoding is disabled while
-    /// the BAR is measured.
+    /// The physical address of a window, if its BAR is assigned and large enough.
     fn physical_address(
         &self,
         device: DeviceFunction,
         window: &Window,
     ) -> Result<u64, PciDeviceError> {
         let error = PciDeviceError::BaseAddress(window.bar);
-        if window.bar > 5 {
-            return Err(error);
-        }
-        let information = self.root().bar_info(device, window.bar).map_err(|_| error)?;
-        let (address, size) = information.and_then(|bar| bar.memory_address_size()).ok_or(error)?;
+        let bar = bar::memory(self, device, window.bar).ok_or(error)?;
         let end = u64::from(window.offset) + u64::from(window.length);
-        let start = address.checked_add(u64::from(window.offset));
-        start.filter(|_| address > 0 && end <= size).ok_or(error)
+        (end <= bar.end - bar.start).then(|| bar.start + u64::from(window.offset)).ok_or(error)
     }
 }
 
