@@ -1,5 +1,6 @@
-/* One ELF file that a hypervisor loads at 2 MiB and enters at `pvh_start` (unikernel/platform/src/boot). */
-ENTRY(pvh_start)
+/* One ELF file that a hypervisor loads at 2 MiB (unikernel/platform/src/boot). It is entered at the address in
+   the PVH note, or else at the entry point, like a 64-bit Linux kernel. */
+ENTRY(linux_start)
 PHDRS {
   note PT_NOTE FLAGS(4);
   image PT_LOAD FLAGS(7);

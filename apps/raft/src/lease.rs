@@ -110,7 +110,8 @@ impl RaftNode {
         self.now = now;
     }
 
-    pub(crate) fn forget_lease(&mut self) {
+    /// The clock may have missed some time: heartbeats that were sent before now no longer give a lease.
+    pub fn forget_lease(&mut self) {
         if self.config.has_bug(Mutant::LeaseKeptAcrossPause) {
             return;
         }

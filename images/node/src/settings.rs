@@ -138,8 +138,9 @@ pub struct Outside {
 const OUTSIDE_DEFAULT: Outside =
     Outside { address: [10, 0, 2, 15], prefix: 24, gateway: Some([10, 0, 2, 2]) };
 
-/// Prefix of words that describe the machine and are not settings.
-const MACHINE_WORD: &str = "virtio_mmio.device=";
+/// Keys of words that are no settings: Firecracker adds them, or its users do by habit.
+const MACHINE_KEYS: [&str; 8] =
+    ["virtio_mmio.device", "pci", "root", "ro", "rw", "console", "reboot", "panic"];
 
 /// The syntax of regions and zones.
 const NAME: &str = "a name of lower-case letters, digits and hyphens";
@@ -264,7 +265,7 @@ impl Settings {
     pub fn parse(command_line: &str) -> Result<Settings, SettingsError> {
         let mut found = Found::default();
         for word in command_line.split_ascii_whitespace() {
-            if !word.starts_with(MACHINE_WORD) {
+            if !MACHINE_KEYS.contains(&word.split_once('=').map_or(word, |(key, _)| key)) {
                 found.take(word)?;
             }
         }

@@ -4,23 +4,15 @@
 //! The measurements tolerate a host that is busy with other work: between two readings this does not matter,
 //! and a reading that was interrupted is detected by its duration.
 
-use core::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-
 use x86_64::instructions::port::Port;
-use x86_64::registers::model_specific::Msr;
 
 use crate::clock::tsc;
+use crate::kvm;
 
-/// The frequency of the counter in kHz, from the most reliable source of the machine.
-///
-/// # Panics
-/// If there is no source: such a node cannot keep time, and must not run.
-pub(crate) fn tsc_khz() -> u32 {
-    from_processor()
-        .or_else(from_kvm)
-        .or_else(from_pit)
-        .filter(|khz| *khz > 0)
-        .expect("the machine has a clock to calibrate the time-stamp counter with")
+/// The frequency of the counter in kHz, from the most reliable source of the machine, if it has any.
+pub(crate) fn tsc_khz() -> Option<u32> {
+    let sources = [from_processor, kvm::tsc_khz, from_pit];
+    sources.into_iter().find_map(|source| source().filter(|khz| *khz > 0))
 }
 
 /// From CPUID leaf 0x15, or the hypervisor's timing leaf 0x40000010.
@@ -31,57 +23,6 @@ fn from_processor() -> Option<u32> {
     let from_hypervisor =
         || cpuid.get_hypervisor_info().and_then(|info| info.tsc_frequency()).map(u64::from);
     from_crystal.or_else(from_hypervisor).and_then(|khz| u32::try_from(khz).ok())
-}
-
-/// The structure that KVM writes for a guest that enables its clock (Linux,
-/// Documentation/virt/kvm/x86/msr.rst).
-#[repr(C, align(32))]
-struct KvmClock {
-    version: AtomicU32,
-    padding: u32,
-    tsc_timestamp: AtomicU64,
-    system_time: AtomicU64,
-    /// Nanoseconds = (cycles shifted left by `shift_and_flags`' low byte, signed) x this / 2^32.
-    multiplier: AtomicU32,
-    shift_and_flags: AtomicU32,
-}
-
-static KVM_CLOCK: KvmClock = KvmClock {
-    version: AtomicU32::new(0),
-    padding: 0,
-    tsc_timestamp: AtomicU64::new(0),
-    system_time: AtomicU64::new(0),
-    multiplier: AtomicU32::new(0),
-    shift_and_flags: AtomicU32::new(0),
-};
-
-const KVM_FEATURES: u32 = 0x4000_0001;
-const KVM_FEATURE_CLOCKSOURCE2: u32 = 1 << 3;
-const KVM_SYSTEM_TIME_NEW: u32 = 0x4b56_4d01;
-
-fn from_kvm() -> Option<u32> {
-    let hypervisor = raw_cpuid::CpuId::new().get_hypervisor_info()?;
-    let features = core::arch::x86_64::__cpuid(KVM_FEATURES).eax;
-    if hypervisor.identify() != raw_cpuid::Hypervisor::KVM
-        || features & KVM_FEATURE_CLOCKSOURCE2 == 0
-    {
-        return None;
-    }
-    let mut msr = Msr::new(KVM_SYSTEM_TIME_NEW);
-    // SAFETY: KVM said that it has this register; it fills the static, which has room, before the write
-    // returns, and stops with the second write.
-    unsafe {
-        msr.write((&raw const KVM_CLOCK).expose_provenance() as u64 | 1);
-        msr.write(0);
-    }
-    let multiplier = u64::from(KVM_CLOCK.multiplier.load(Ordering::Relaxed));
-    let shift = KVM_CLOCK.shift_and_flags.load(Ordering::Relaxed) as u8 as i8;
-    let unshifted = (1_000_000u64 << 32).checked_div(multiplier)?;
-    let khz = match shift {
-        ..0 => unshifted.checked_shl(u32::from(shift.unsigned_abs()))?,
-        0.. => unshifted.checked_shr(u32::from(shift.unsigned_abs()))?,
-    };
-    u32::try_from(khz).ok()
 }
 
 /// The most precise of this many consecutive readings is used.
@@ -187,7 +128,7 @@ fn start_pit() {
     }
 }
 
-/// Reads the PIT's counter, or `None` if it has finished.
+/// Reads the PIT's counter, or `None` if it has finished, or if there is no PIT.
 fn pit_reading() -> Option<Reading> {
     let (mut command, mut channel0) = (Port::<u8>::new(0x43), Port::<u8>::new(0x40));
     // SAFETY: as above. The read-back command latches status and count of channel 0, which are then read in
@@ -201,5 +142,6 @@ fn pit_reading() -> Option<Reading> {
         (before, after, status, count)
     };
     let ticks = if status & 0b0100_0000 == 0 { u64::from(PIT_COUNT - count) } else { 0 };
-    (status & 0b1000_0000 == 0).then_some(Reading { ticks, before, after })
+    // The other bits repeat the command. A port without a device reads as all ones, or as zero.
+    (status & 0b1011_1111 == 0b0011_0000).then_some(Reading { ticks, before, after })
 }

@@ -5,7 +5,9 @@ use core::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use base::Instant;
 
-use crate::calibration;
+use crate::power::{self, Exit};
+use crate::serial::Serial;
+use crate::{calibration, kvm, rtc};
 
 /// Frequency of the time-stamp counter in kHz, and its value at the clock's origin. Set once by `calibrate`.
 static TSC_KHZ: AtomicU32 = AtomicU32::new(0);
@@ -16,10 +18,15 @@ pub(crate) fn tsc() -> u64 {
     unsafe { _rdtsc() }
 }
 
-/// Determines the frequency of the counter in kHz, and starts the clock. Called once, at boot.
+/// Determines the frequency of the counter in kHz, and starts the clock. Called once, at boot. A machine
+/// that cannot keep time is stopped.
 pub(crate) fn calibrate() -> u32 {
     TSC_ORIGIN.store(tsc(), Ordering::Relaxed);
-    let khz = calibration::tsc_khz();
+    kvm::enable();
+    let Some(khz) = calibration::tsc_khz() else {
+        Serial::new().write_all(b"coterie: the machine has no clock: it needs KVM's, or a PIT\r\n");
+        power::exit(Exit::Device)
+    };
     TSC_KHZ.store(khz, Ordering::Relaxed);
     khz
 }
@@ -27,6 +34,12 @@ pub(crate) fn calibrate() -> u32 {
 /// The frequency determined at boot.
 pub(crate) fn tsc_khz() -> u32 {
     TSC_KHZ.load(Ordering::Relaxed).max(1)
+}
+
+/// The host's date in seconds since 1970, from the real-time clock or else from KVM. `None` if the machine
+/// has neither, and while the second changes.
+pub fn unix_seconds() -> Option<u64> {
+    if rtc::is_present() { rtc::unix_seconds() } else { kvm::unix_seconds() }
 }
 
 /// The monotonic clock of the node. Its origin is the start of the image.
@@ -57,14 +70,11 @@ impl Clock {
     ///
     /// This is the case if the hypervisor is KVM and reports an invariant counter (Intel SDM 17.17.1): a
     /// guest of KVM reads the processor's own counter, and only the paravirtual clock that KVM derives from
-    /// it stops with the machine. QEMU's translator stops the counter, too.
+    /// it stops with the machine. QEMU's translator stops the counter, too. For a machine that is restored or
+    /// migrated, see [`crate::continuity`].
     pub fn is_continuous(&self) -> bool {
-        let cpuid = raw_cpuid::CpuId::new();
-        let is_kvm = cpuid
-            .get_hypervisor_info()
-            .is_some_and(|info| info.identify() == raw_cpuid::Hypervisor::KVM);
-        let power = cpuid.get_advanced_power_mgmt_info();
-        is_kvm && power.is_some_and(|info| info.has_invariant_tsc())
+        let power = raw_cpuid::CpuId::new().get_advanced_power_mgmt_info();
+        kvm::is_hypervisor() && power.is_some_and(|info| info.has_invariant_tsc())
     }
 
     /// The value of the counter at `instant`, for a timer that compares with it.

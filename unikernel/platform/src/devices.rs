@@ -1,7 +1,6 @@
 //! Device discovery: maps the registers, and routes the interrupts.
 
-use core::fmt;
-use core::ptr::NonNull;
+use core::fmt::{self, Write};
 
 use pool::Region;
 use virtio::transport::{
@@ -10,10 +9,9 @@ use virtio::transport::{
 };
 
 use crate::interrupts::Interrupts;
+use crate::paging::map_registers;
+use crate::serial::Serial;
 use crate::{mmio, pci};
-
-/// Size of the memory that `entry.s` maps.
-const MAPPED_BYTES: u64 = 4 << 30;
 
 /// Why a device cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,8 +44,16 @@ pub fn on_pci<E: From<DiscoveryError>>(
 ) -> Result<(), E> {
     let bus = Pci::new(ports);
     for found in bus.discover() {
-        // SAFETY: `identity` gives what `entry.s` maps, and the kernel has no drivers for these devices.
-        let Ok(mut device) = (unsafe { bus.open(found, identity) }) else { continue };
+        // SAFETY: the mappings are permanent, and the kernel has no drivers for these devices.
+        let mut device = match unsafe { bus.open(found, map_registers) } {
+            Ok(device) => device,
+            Err(error) => {
+                // It may not be needed. Errors on the serial port are ignored.
+                let place = found.device_function;
+                let _ = writeln!(Serial::new(), "coterie: the device at {place} is ignored: {error}");
+                continue;
+            }
+        };
         if device.has_line() {
             let line = pci::interrupt_line(found.device_function.device);
             line.and_then(|line| interrupts.line(line)).ok_or(DiscoveryError::NoInterruptLine)?;
@@ -104,21 +110,14 @@ pub fn on_board<E>(
     mut take: impl FnMut(DeviceType, MmioTransport<'static>) -> Result<(), E>,
 ) -> Result<(), E> {
     for place in command_line.split_ascii_whitespace().filter_map(mmio::parse) {
-        let Some(base) = identity(place.base, MMIO_BYTES) else { continue };
-        // SAFETY: the machine says that a device's registers are there; `entry.s` maps them.
+        let Some(base) = map_registers(place.base, MMIO_BYTES) else { continue };
+        // SAFETY: the machine says that a device's registers are there, and they are mapped.
         let Ok((kind, transport)) = (unsafe { open_mmio(base) }) else { continue };
         if interrupts.line(place.line).is_some() {
             take(kind, transport)?;
         }
     }
     Ok(())
-}
-
-/// Physical memory below 4 GiB is identity-mapped.
-fn identity(physical: u64, length: usize) -> Option<NonNull<u8>> {
-    let end = physical.checked_add(length as u64)?;
-    let address = usize::try_from(physical).ok().filter(|_| end <= MAPPED_BYTES)?;
-    NonNull::new(core::ptr::with_exposed_provenance_mut(address))
 }
 
 /// Takes whole pages from the start of the memory that devices can access; `None` if there is not enough.

@@ -17,12 +17,17 @@ const FILES_MAX: u32 = 1024;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooLong;
 
+/// Whether the machine has the device, as all of QEMU's do.
+pub(crate) fn is_present() -> bool {
+    select(SIGNATURE).take::<4>() == *b"QEMU"
+}
+
 /// Reads the file with this name into `room`; returns its length, or `None` if it does not exist.
 ///
 /// # Errors
 /// If it is longer than `room`.
 pub fn read_file(name: &str, room: &mut [u8]) -> Result<Option<usize>, TooLong> {
-    if select(SIGNATURE).take::<4>() != *b"QEMU" {
+    if !is_present() {
         return Ok(None);
     }
     let mut directory = select(DIRECTORY);

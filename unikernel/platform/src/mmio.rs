@@ -1,4 +1,4 @@
-//! Devices without a bus: QEMU's microvm describes them on the kernel command line.
+//! Devices without a bus: QEMU's microvm and Firecracker describe them on the kernel command line.
 
 /// A virtio-mmio device, described as `virtio_mmio.device=SIZE@BASE:LINE` (Linux's format).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,6 +5,8 @@ use core::sync::atomic::{AtomicBool, Ordering};
 use virtio_drivers::transport::pci::bus::{ConfigurationAccess, DeviceFunction};
 use x86_64::instructions::port::Port;
 
+use crate::{boot, mmio};
+
 const ADDRESS: u16 = 0xcf8;
 const DATA: u16 = 0xcfc;
 const ENABLE: u32 = 1 << 31;
@@ -16,8 +18,12 @@ pub struct ConfigurationPorts(());
 static TAKEN: AtomicBool = AtomicBool::new(false);
 
 impl ConfigurationPorts {
-    /// Takes the ports; `None` after the first call, and on a machine without PCI (QEMU's microvm).
+    /// Takes the ports; `None` after the first call, and on a machine without PCI.
     pub fn take() -> Option<ConfigurationPorts> {
+        // In older versions of Firecracker, a missing port returns whatever was last written to any port.
+        if boot::has_word(|word| word.starts_with(mmio::WORD)) {
+            return None;
+        }
         let absent = {
             let mut address = Port::<u32>::new(ADDRESS);
             // SAFETY: on a machine without PCI the write is ignored and the read gives all ones.

@@ -8,6 +8,7 @@ use x86_64::structures::DescriptorTablePointer;
 
 use crate::clock::Clock;
 use crate::serial::Serial;
+use crate::{boot, firmware};
 
 /// Why the node stops. QEMU's `isa-debug-exit` turns the code v into the exit status 2v + 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +48,8 @@ const ACPI_REDUCED_SLEEP: usize = 0xfea0_0200;
 const ACPI_REDUCED_RESET: usize = 0xfea0_0202;
 const ACPI_REDUCED_SLEEP_S5: u8 = 0x34;
 const ACPI_REDUCED_RESET_VALUE: u8 = 0x42;
+/// Cloud Hypervisor has the sleep register at this port.
+const ACPI_REDUCED_SLEEP_PORT: u16 = 0x600;
 /// The reset control register of all chipsets with PCI; 6 is a full reset.
 const RESET_CONTROL: u16 = 0xcf9;
 /// The keyboard controller's command port; 0xfe pulses the processor's reset line.
@@ -55,22 +58,36 @@ const KEYBOARD_CONTROLLER: u16 = 0x64;
 /// Stops the machine. Only data on the disk survives.
 pub fn exit(exit: Exit) -> ! {
     Serial::new().flush();
-    if exit == Exit::PowerOff {
-        for port in ACPI_PM1A {
-            // SAFETY: writing the sleep bit ends the machine or, where no such port exists, does nothing.
-            unsafe { Port::<u16>::new(port).write(ACPI_SLEEP) };
-        }
-        write_register(ACPI_REDUCED_SLEEP, ACPI_REDUCED_SLEEP_S5);
-        // The machine may need a moment, during which the next request would take precedence.
-        let clock = Clock::new();
-        let give_up = clock.now() + Duration::from_secs(1);
-        while clock.now() < give_up {
-            core::hint::spin_loop();
-        }
-    }
     // SAFETY: the write ends QEMU or, where the device is absent, does nothing.
-    unsafe { Port::<u32>::new(DEBUG_EXIT).write(exit.code()) };
+    let report = || unsafe { Port::<u32>::new(DEBUG_EXIT).write(exit.code()) };
+    if exit != Exit::PowerOff {
+        report();
+    }
+    enter_soft_off();
+    report();
+    // Firecracker cannot power off, and ends when its guest resets; its users tell Linux so by this word.
+    // QEMU would boot again.
+    if !firmware::is_present() || boot::has_word(|word| word == "reboot=k") {
+        // SAFETY: the write ends or resets the machine, or does nothing.
+        unsafe { Port::<u8>::new(KEYBOARD_CONTROLLER).write(0xfe) };
+    }
     halt_for_ever()
+}
+
+/// Powers off by ACPI. Returns if the machine has none of the known registers.
+fn enter_soft_off() {
+    // SAFETY: the writes end the machine or do nothing. On q35 the last one clears status bits.
+    unsafe {
+        ACPI_PM1A.into_iter().for_each(|port| Port::<u16>::new(port).write(ACPI_SLEEP));
+        Port::<u8>::new(ACPI_REDUCED_SLEEP_PORT).write(ACPI_REDUCED_SLEEP_S5);
+    }
+    write_register(ACPI_REDUCED_SLEEP, ACPI_REDUCED_SLEEP_S5);
+    // The machine may need a moment, during which the next request would take precedence.
+    let clock = Clock::new();
+    let give_up = clock.now() + Duration::from_secs(1);
+    while clock.now() < give_up {
+        core::hint::spin_loop();
+    }
 }
 
 /// Restarts the machine from its image.

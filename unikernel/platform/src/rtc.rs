@@ -1,7 +1,9 @@
 //! The machine's real-time clock (MC146818), which shows the date in whole seconds, in UTC.
 //!
-//! The kernel only reads it at boot. It goes on while the machine is paused, and follows the host's clock.
+//! It goes on while the machine is paused, and follows the host's clock. Firecracker has none, and neither
+//! has QEMU's microvm with KVM.
 
+use spin::Once;
 use time::{Date, Month};
 use x86_64::instructions::port::Port;
 
@@ -14,15 +16,43 @@ const NMI_DISABLED: u8 = 0x80;
 const DATE: [u8; 6] = [0x00, 0x02, 0x04, 0x07, 0x08, 0x09];
 const STATUS_A: u8 = 0x0a;
 const UPDATING: u8 = 0x80;
+/// The bits that select the time base, and their value for the only one in use.
+const DIVIDER: u8 = 0x70;
+const DIVIDER_32_KHZ: u8 = 0x20;
+const RATE_8_HZ: u8 = 13;
 const STATUS_B: u8 = 0x0b;
-const HOURS_24: u8 = 0x02;
 const BINARY: u8 = 0x04;
-/// A bit of the hour in the 12-hour format.
-const PM: u8 = 0x80;
+const PERIODIC: u8 = 0x40;
+/// Reading it clears its flags.
+const STATUS_C: u8 = 0x0c;
+const UPDATED: u8 = 0x10;
 
-/// The seconds since 1970. `None` if there is no clock, or if its second is just changing.
-pub fn unix_seconds() -> Option<u64> {
-    // Without the device, all bits are set.
+/// Time between two ticks.
+pub(crate) const TICK_MS: u64 = 125;
+
+/// Whether there is such a clock. It is asked only once: Firecracker logs each access to a missing device.
+pub(crate) fn is_present() -> bool {
+    static IS_PRESENT: Once<bool> = Once::new();
+    *IS_PRESENT.call_once(|| read(STATUS_A) & DIVIDER == DIVIDER_32_KHZ)
+}
+
+/// Lets the clock tick; its interrupt line stays masked. Returns false if there is no clock.
+pub(crate) fn start_ticks() -> bool {
+    if is_present() {
+        write(STATUS_A, DIVIDER_32_KHZ | RATE_8_HZ);
+        write(STATUS_B, read(STATUS_B) | PERIODIC);
+    }
+    is_present()
+}
+
+/// Whether the clock has ticked since the last call. A new second counts as well: QEMU drops the tick of a
+/// machine that was saved more than a minute ago.
+pub(crate) fn take_tick() -> bool {
+    read(STATUS_C) & (PERIODIC | UPDATED) != 0
+}
+
+/// The seconds since 1970. `None` if the second is just changing.
+pub(crate) fn unix_seconds() -> Option<u64> {
     if read(STATUS_A) & UPDATING != 0 {
         return None;
     }
@@ -32,13 +62,10 @@ pub fn unix_seconds() -> Option<u64> {
         return None;
     }
     let number = |byte: u8| if format & BINARY != 0 { byte } else { (byte >> 4) * 10 + (byte & 15) };
-    let hour = match format & HOURS_24 {
-        0 => number(hour & !PM) % 12 + if hour & PM != 0 { 12 } else { 0 },
-        _ => number(hour),
-    };
     let (year, month) = (2000 + i32::from(number(year)), Month::try_from(number(month)).ok()?);
     let date = Date::from_calendar_date(year, month, number(day)).ok()?;
-    let time = date.with_hms(hour, number(minute), number(second)).ok()?;
+    // Every hypervisor counts 24 hours, but Cloud Hypervisor does not set the bit that says so.
+    let time = date.with_hms(number(hour), number(minute), number(second)).ok()?;
     time.assume_utc().unix_timestamp().try_into().ok()
 }
 
@@ -47,5 +74,13 @@ fn read(register: u8) -> u8 {
     unsafe {
         Port::new(INDEX).write(NMI_DISABLED | register);
         Port::new(DATA).read()
+    }
+}
+
+fn write(register: u8, value: u8) {
+    // SAFETY: the callers change only the ticks, and nothing else uses the device.
+    unsafe {
+        Port::new(INDEX).write(NMI_DISABLED | register);
+        Port::new(DATA).write(value);
     }
 }

@@ -7,6 +7,7 @@
 extern crate alloc;
 
 mod devices;
+mod moment;
 mod run;
 mod terminal;
 
@@ -17,17 +18,18 @@ use core::mem::ManuallyDrop;
 use base::limits::{RING_SIZE_MAX, packet_buffers};
 use node::{Hardware, Identity, ImageHardware, Instruments, LedgerHardware, Node, Region};
 use node::{Settings, SettingsError, Stop};
-use platform::clock::Clock;
+use platform::clock::{self, Clock};
 use platform::interrupts::Interrupts;
 use platform::pci::ConfigurationPorts;
 use platform::power::{self, Exit};
 use platform::serial::Serial;
-use platform::{backtrace, boot, entropy, firmware, memory, rtc};
+use platform::{backtrace, boot, entropy, firmware, memory};
 use pool::{PAGE_BYTES, Pool};
 use virtio::transport::Transport;
 
 use block::{BlockDevice, BlockRequest, Operation, SECTOR_BYTES};
 use devices::{DeviceError, Devices};
+use moment::Moment;
 
 const _: () = assert!(RING_SIZE_MAX <= virtio::queue::SIZE_MAX);
 
@@ -37,7 +39,8 @@ const BLOCK_BUFFER_BYTES: usize = 64 * 1024;
 /// Number of buffers of the same size for each of the ledger's partitions.
 const LEDGER_BUFFERS: usize = 4;
 
-/// The firmware configuration file in which the hypervisor provides the node's keys.
+/// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
+/// such files pass them as the initial RAM disk.
 const KEYS_FILE: &str = "opt/coterie/keys";
 
 const INSTRUMENTS: Instruments = Instruments {
@@ -58,6 +61,13 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
         .ok_or(SettingsError::Unreadable)
         .and_then(Settings::parse)
         .unwrap_or_else(|error| refuse(Exit::Settings, &error));
+    if let mib @ 1.. = boot::unused_memory_bytes() >> 20 {
+        // Informational only, so errors on the serial port are ignored.
+        let _ = writeln!(
+            Serial::new(),
+            "coterie: {mib} MiB of memory lie above 4 GiB and are not used"
+        );
+    }
     let mut arena = memory::take_arena();
     let mut pool = |buffers: usize, buffer_bytes: usize| {
         let region = platform::devices::cut(&mut arena, buffers * buffer_bytes);
@@ -97,7 +107,11 @@ fn identity(settings: &Settings) -> Option<Identity> {
         return None;
     }
     let mut file = [0; Identity::FILE_MAX_BYTES];
-    match firmware::read_file(KEYS_FILE, &mut file) {
+    let found = match firmware::read_file(KEYS_FILE, &mut file) {
+        Ok(None) => boot::take_initrd(&mut file),
+        found => found,
+    };
+    match found {
         Ok(Some(length)) => {
             let taken = Identity::take(settings.id, settings.cluster, &mut file[..length]);
             Some(taken.unwrap_or_else(|error| refuse(Exit::Settings, &error)))
@@ -121,7 +135,7 @@ fn start<T: Transport>(
     clock: Clock,
 ) -> ! {
     let mut devices = found.unwrap_or_else(|error| refuse(Exit::Device, &error));
-    settings.wall_ms = settings.wall_ms.max(rtc::unix_seconds().unwrap_or(0) * 1_000);
+    settings.wall_ms = settings.wall_ms.max(clock::unix_seconds().unwrap_or(0) * 1_000);
     let raft = settings.consensus();
     let all_sectors = devices.disk.capacity_sectors();
     let front = read_front(&mut devices.disk, &blocks);
@@ -138,11 +152,12 @@ fn start<T: Transport>(
         entropy: u128::from(entropy::random_u64()) << 64 | u128::from(entropy::random_u64()),
         instruments: Some(INSTRUMENTS),
     };
+    let moment = Moment::new(clock, raft.lease_reads);
     let node = Node::new(settings, raft, hardware, entropy::random_u64(), clock.now());
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a
     // fortieth of the image.
     let stop = match node.map(ManuallyDrop::new) {
-        Ok(node) => run::run(node, devices, clock),
+        Ok(node) => run::run(node, devices, clock, moment),
         Err(stop) => stop,
     };
     match stop {

@@ -8,15 +8,16 @@ use base::limits::{CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANSMIT_FRAMES_MAX};
 use base::{Duration, Instant};
 use block::{BlockDevice, BlockRequest};
 use node::{Card, CardReport, MachineReport, Node, Output, Stop};
-use platform::clock::Clock;
+use platform::clock::{self, Clock};
 use platform::idle::Idle;
 use platform::interrupts;
-use platform::{heap, memory, rtc};
+use platform::{heap, memory};
 use pool::Frame;
 use virtio::VirtioNet;
 use virtio::transport::Transport;
 
 use crate::devices::Devices;
+use crate::moment::Moment;
 use crate::terminal::Terminal;
 
 /// Maximum number of frames received from a card per turn.
@@ -46,6 +47,7 @@ pub fn run<T: Transport>(
     mut node: ManuallyDrop<Node>,
     mut devices: Devices<T>,
     clock: Clock,
+    mut moment: Moment,
 ) -> Stop {
     let mut idle = Idle::new(clock);
     let mut terminal = Terminal::default();
@@ -61,7 +63,12 @@ pub fn run<T: Transport>(
             now = read_wall_clock(&mut node, clock);
             wall_at = now + Node::WALL_CLOCK_EVERY;
         }
-        let received = take_input(&mut node, &mut devices, &mut terminal, burst, now);
+        moment.now = now;
+        let received = take_input(&mut node, &mut devices, &mut terminal, burst, &mut moment);
+        if let Some(stop) = moment.failure() {
+            return stop;
+        }
+        let began = core::mem::replace(&mut now, moment.now);
         tell_room(&mut node, &mut devices, &waiting);
         let mut outputs = 0;
         while let Some(output) = node.poll_output(now) {
@@ -78,13 +85,13 @@ pub fn run<T: Transport>(
                 }
             }
             outputs += 1;
-            if outputs % OUTPUTS_PER_CHECK == 0 && clock.now().since(now) > TURN_MAX {
+            if outputs % OUTPUTS_PER_CHECK == 0 && clock.now().since(began) > TURN_MAX {
                 break;
             }
         }
         let sent = give_output(&node, &mut devices, &mut waiting);
         let has_console_work = terminal.send(&mut node);
-        let took = clock.now().since(now);
+        let took = clock.now().since(began);
         burst = if took > TURN_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
         node.handle_turn((received + sent) as u64, took);
         if now >= check_at || changes != interrupts::changes() || is_changed(&devices) {
@@ -116,7 +123,7 @@ pub fn run<T: Transport>(
 #[optimize(size)]
 #[inline(never)]
 fn read_wall_clock(node: &mut Node, clock: Clock) -> Instant {
-    let (reading, now) = (rtc::unix_seconds(), clock.now());
+    let (reading, now) = (clock::unix_seconds(), clock.now());
     if let Some(unix_seconds) = reading {
         node.handle_wall_clock(unix_seconds, now);
     }
@@ -139,18 +146,22 @@ fn take_input<T: Transport>(
     devices: &mut Devices<T>,
     terminal: &mut Terminal,
     burst: usize,
-    now: Instant,
+    moment: &mut Moment,
 ) -> usize {
-    let mut frames =
-        devices.cluster.receive_burst(burst, |frame| node.handle_frame(Card::Cluster, frame, now));
+    let mut handle = |card, frame| {
+        let now = moment.of_input(node);
+        node.handle_frame(card, frame, now);
+    };
+    let mut frames = devices.cluster.receive_burst(burst, |frame| handle(Card::Cluster, frame));
     if let Some(outside) = &mut devices.outside {
-        frames +=
-            outside.receive_burst(burst, |frame| node.handle_frame(Card::Outside, frame, now));
+        frames += outside.receive_burst(burst, |frame| handle(Card::Outside, frame));
     }
     while let Some(completion) = devices.disk.poll() {
-        node.handle_completion(completion, now);
+        node.handle_completion(completion, moment.now);
     }
     let typed = terminal.receive(node);
+    // Also without input, so that a doubt is settled by the next heartbeat rather than by a read.
+    let now = moment.of_input(node);
     if !typed.is_empty() {
         // The input may be a command that shows these statistics.
         tell_of_machine(node);

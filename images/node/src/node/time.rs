@@ -30,6 +30,12 @@ impl Node {
         self.timekeeper.handle_wall_clock(unix_seconds.saturating_mul(1_000), 999, now);
     }
 
+    /// The machine may have been saved and restored, or migrated, without its clock showing it. Reads do not
+    /// use the lease until a majority has confirmed it again. Must precede all input that has arrived since.
+    pub fn handle_clock_doubt(&mut self) {
+        self.replica.forget_lease();
+    }
+
     /// Whether this node knows that all members count elapsed time.
     pub fn keeps_elapsed_time(&self) -> bool {
         self.kv().is_some_and(|kv| kv.machine().settings().version >= VERSION)

@@ -12,6 +12,13 @@ use crate::machines::SETTINGS;
 use crate::members::{Message, Output, RemovalError};
 
 impl Replica {
+    /// See [`raft::RaftNode::forget_lease`].
+    pub(crate) fn forget_lease(&mut self) {
+        if let Some(member) = &mut self.member {
+            member.raft.forget_lease();
+        }
+    }
+
     /// Starts the removal of a member; the result is reported as an output.
     pub(crate) fn remove(
         &mut self,

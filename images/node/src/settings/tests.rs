@@ -47,6 +47,13 @@ fn everything_that_a_node_can_be_told() {
 }
 
 #[test]
+fn words_of_the_hypervisor_are_ignored() {
+    let added = " console=ttyS0 reboot=k panic=1 pci=off root=/dev/vda rw virtio_mmio.device=4K@0xc0001000:5";
+    assert_eq!(Settings::parse(&(GOOD.to_string() + added)), Settings::parse(GOOD));
+    assert_eq!(error_of(&(GOOD.to_string() + " rootless")), "unknown setting 'rootless'");
+}
+
+#[test]
 fn every_mistake_is_named() {
     assert_eq!(error_of(""), "setting 'coterie.id=…' is missing");
     assert_eq!(error_of(&(GOOD.to_string() + " quiet")), "unknown setting 'quiet'");

@@ -3,7 +3,7 @@
 //! The format is version 17 of the Devicetree Specification: big-endian words, a structure block of tokens,
 //! and a block of property names. No library is used, because there is no heap yet.
 
-use super::start_info::MemoryRange;
+use super::protocols::MemoryRange;
 
 /// Maximum size of the tree, which is more than enough: a node takes about 80 bytes.
 pub const SIZE_MAX_BYTES: usize = 4096;

@@ -2,6 +2,7 @@
 #
 # The hypervisor finds `pvh_start` through the ELF note below (x86/HVM direct boot ABI, "PVH") and enters it
 # in 32-bit protected mode with paging off and EBX = the physical address of `hvm_start_info`.
+# One that does not know the note enters `linux_start` in long mode, with RSI = the address of `boot_params`.
 
 .section .note.Xen, "a", @note
 .align 4
@@ -12,7 +13,29 @@
   .long pvh_start
 
 .section .boot, "ax"
+.code64
+.global linux_start
+linux_start:
+  # Back to the state of a PVH entry, so that there is one way from there on.
+  cli
+  mov ebx, esi
+  mov esp, offset boot_stack_top
+  lgdt [rip + boot_gdt_pointer]
+  push 24
+  mov eax, offset .Lcompatibility
+  push rax
+  retfq
+
 .code32
+.Lcompatibility:
+  mov ax, 16
+  mov ds, ax
+  mov es, ax
+  mov ss, ax
+  mov eax, cr0
+  btr eax, 31                   # paging, and with it long mode
+  mov cr0, eax
+
 .global pvh_start
 pvh_start:
   cld
@@ -20,7 +43,8 @@ pvh_start:
   mov edi, ebx                  # start info, kept for Rust's first argument
 
   # Identity-map the first 4 GiB, so that every 32-bit device register is reachable. One level-4 entry,
-  # four level-3 entries, 2048 pages of 2 MiB. Nothing behind the image can be executed.
+  # four level-3 entries, 2048 pages of 2 MiB. Nothing behind the image can be executed. A fifth entry is for
+  # `boot_window`, which follows their tables.
   mov eax, offset boot_level3
   or eax, 3                     # present, writable
   mov [boot_level4], eax
@@ -31,7 +55,7 @@ pvh_start:
   mov [boot_level3 + ecx * 8], eax
   add eax, 4096
   inc ecx
-  cmp ecx, 4
+  cmp ecx, 5
   jne .Llevel3
   xor ecx, ecx
 .Llevel2:
@@ -102,15 +126,18 @@ boot_gdt:
   .quad 0
   .quad 0x00AF9A000000FFFF      # 64-bit code
   .quad 0x00CF92000000FFFF      # data
+  .quad 0x00CF9A000000FFFF      # 32-bit code
 boot_gdt_pointer:
-  .word 23
-  .long boot_gdt
+  .word 31
+  .quad boot_gdt
 
 .section .bss
 .align 4096
 boot_level4: .skip 4096
 boot_level3: .skip 4096
 boot_level2: .skip 16384
+.global boot_window
+boot_window: .skip 4096
 boot_level1: .skip 4096
 # One stack serves `pvh_main` and then the kernel, which is entered with the low end of its 32 KiB in RSP. No
 # guard page protects the page tables, so there is as much again below.

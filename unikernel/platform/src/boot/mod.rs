@@ -1,9 +1,9 @@
-//! The boot process between hypervisor and kernel: PVH entry, memory map, command line, boot information.
+//! The boot process between hypervisor and kernel: entry, memory map, command line, boot information.
 //!
 //! There is no boot loader: QEMU, Firecracker and Cloud Hypervisor load the ELF image themselves.
 
 mod device_tree;
-mod start_info;
+mod protocols;
 
 use core::arch::{asm, global_asm};
 use core::num::NonZeroU64;
@@ -11,9 +11,11 @@ use core::num::NonZeroU64;
 use hermit_entry::boot_info::{
     BootInfo, DeviceTreeAddress, HardwareInfo, LoadInfo, PlatformInfo, RawBootInfo, SerialPortBase,
 };
+use spin::Mutex;
 
 use self::device_tree::DeviceTree;
-use self::start_info::StartInfo;
+use self::protocols::Description;
+use crate::firmware::TooLong;
 use crate::{clock, memory};
 
 global_asm!(include_str!("entry.s"));
@@ -45,6 +47,7 @@ struct Handover {
     command_line: [u8; COMMAND_LINE_MAX_BYTES],
     /// The length of the command line, or `None` if it was too long or not UTF-8.
     command_line_length: Option<usize>,
+    unused_memory_bytes: u64,
 }
 
 static mut HANDOVER: Handover = Handover {
@@ -52,7 +55,36 @@ static mut HANDOVER: Handover = Handover {
     device_tree: [0; device_tree::SIZE_MAX_BYTES],
     command_line: [0; COMMAND_LINE_MAX_BYTES],
     command_line_length: None,
+    unused_memory_bytes: 0,
 };
+
+/// The length of the initial RAM disk, and its content if that fits. It is no disk here, but a small file.
+static INITRD: Mutex<(usize, [u8; 2048])> = Mutex::new((0, [0; 2048]));
+
+/// Moves the initial RAM disk into `room`, and leaves no copy; returns its length, or `None` if there is
+/// none.
+///
+/// # Errors
+/// If it is longer than `room`, or than 2 KiB.
+pub fn take_initrd(room: &mut [u8]) -> Result<Option<usize>, TooLong> {
+    let (length, bytes) = &mut *INITRD.lock();
+    let length = core::mem::take(length);
+    let (room, bytes) = room.get_mut(..length).zip(bytes.get_mut(..length)).ok_or(TooLong)?;
+    room.copy_from_slice(bytes);
+    bytes.fill(0);
+    Ok((length > 0).then_some(length))
+}
+
+/// Size of the RAM at addresses above 4 GiB, which is not used: the heap cannot address it.
+pub fn unused_memory_bytes() -> u64 {
+    // SAFETY: nothing writes the hand-over after `pvh_main`, which ran before anything else.
+    unsafe { HANDOVER.unused_memory_bytes }
+}
+
+/// Whether the kernel command line has a word that `is_it` accepts.
+pub(crate) fn has_word(is_it: impl Fn(&str) -> bool) -> bool {
+    command_line().is_some_and(|line| line.split_ascii_whitespace().any(is_it))
+}
 
 /// The kernel command line, or `None` if it is longer than [`COMMAND_LINE_MAX_BYTES`] or not UTF-8.
 pub fn command_line() -> Option<&'static str> {
@@ -67,22 +99,25 @@ pub fn command_line() -> Option<&'static str> {
 /// # Safety
 /// Called once, by `entry.s`, with the address from the hypervisor.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn pvh_main(start_info: &'static StartInfo) -> ! {
+unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
     // SAFETY: this is the only code that runs, and nobody else has a reference.
     let handover = unsafe { &mut *(&raw mut HANDOVER) };
-    take_command_line(handover, start_info);
+    // SAFETY: as the caller says; the heap gets no memory with the hypervisor's data while that is read.
+    let mut description = unsafe { Description::at(hypervisors) };
+    take_command_line(handover, &description);
+    keep_initrd(description.initrd());
+    handover.unused_memory_bytes = description.unusable_bytes();
     let image = (&raw const image_start).expose_provenance() as u64
         ..(&raw const image_end).expose_provenance() as u64;
 
     let mut tree = DeviceTree::new(&mut handover.device_tree);
     tree.tsc_frequency(clock::calibrate());
-    for range in start_info.usable_memory().filter(|range| range.end() > image.end) {
+    for range in description.usable_memory().filter(|range| range.end() > image.end) {
         if range.contains(image.end) {
             // SAFETY: the memory behind the image is nobody's yet, and one range only has the image's end.
             let kernel_end = unsafe { memory::divide(image.end, range.end()) };
             tree.memory(range.until(kernel_end));
             let used_end = (&raw const image_used_end).expose_provenance() as u64;
-            let hypervisors = core::ptr::from_ref(start_info).expose_provenance() as u64;
             for free in [range.start..image.start, used_end..image.end] {
                 if !free.is_empty() && !free.contains(&hypervisors) {
                     // SAFETY: nobody uses it, and the kernel takes nothing before the end of the image.
@@ -95,10 +130,10 @@ unsafe extern "C" fn pvh_main(start_info: &'static StartInfo) -> ! {
         }
     }
     tree.finish();
-    if let Some(low) = start_info.usable_memory().find(|range| range.contains(LOW_MEMORY.start))
+    if let Some(low) = description.usable_memory().find(|range| range.contains(LOW_MEMORY.start))
         && low.end() >= LOW_MEMORY.end
         && low.end() <= image.start
-        && !LOW_MEMORY.contains(&(core::ptr::from_ref(start_info).expose_provenance() as u64))
+        && !LOW_MEMORY.contains(&hypervisors)
     {
         // SAFETY: it is RAM of which the kernel does not hear, and the hypervisor's data has been read.
         unsafe { memory::give_to_heap(LOW_MEMORY.start, LOW_MEMORY.end) };
@@ -118,8 +153,7 @@ unsafe extern "C" fn pvh_main(start_info: &'static StartInfo) -> ! {
         platform_info: PlatformInfo::LinuxBootParams {
             // The kernel would complain about unknown words.
             command_line: None,
-            boot_params_addr: NonZeroU64::new(core::ptr::from_ref(start_info).expose_provenance() as u64)
-                .expect("a reference is never null"),
+            boot_params_addr: NonZeroU64::new(hypervisors).expect("it was read"),
         },
     }));
     let boot_info = handover.boot_info.as_ref().expect("it was just set");
@@ -138,10 +172,20 @@ unsafe extern "C" fn pvh_main(start_info: &'static StartInfo) -> ! {
     }
 }
 
-fn take_command_line(handover: &mut Handover, start_info: &StartInfo) {
-    let given = start_info.command_line();
+fn take_command_line(handover: &mut Handover, description: &Description) {
+    let given = description.command_line();
     if let Some(room) = handover.command_line.get_mut(..given.len()) {
         room.copy_from_slice(given);
         handover.command_line_length = Some(given.len());
+    }
+}
+
+/// Moves the initial RAM disk out of memory that is about to be used.
+fn keep_initrd(given: &mut [u8]) {
+    let (length, bytes) = &mut *INITRD.lock();
+    *length = given.len();
+    if let Some(room) = bytes.get_mut(..given.len()) {
+        room.copy_from_slice(given);
+        given.fill(0);
     }
 }

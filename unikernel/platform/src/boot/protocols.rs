@@ -1,34 +1,37 @@
-//! The data passed by the hypervisor: `hvm_start_info` of the x86/HVM direct boot ABI.
+//! The data passed by the hypervisor: `hvm_start_info` of the x86/HVM direct boot ABI ("PVH"), or
+//! `boot_params` of Linux's 64-bit boot protocol (Documentation/arch/x86/zero-page.rst).
 
-/// The structure at the address in EBX. Version 1, which has a memory map.
-#[repr(C)]
-pub struct StartInfo {
-    magic: u32,
-    version: u32,
-    flags: u32,
-    module_count: u32,
-    modules: u64,
-    command_line: u64,
-    rsdp: u64,
-    memory_map: u64,
-    memory_map_entries: u32,
-    reserved: u32,
+use core::ptr::{with_exposed_provenance, with_exposed_provenance_mut};
+
+use crate::paging::MAPPED_BYTES;
+
+/// Offsets in `hvm_start_info`, version 1.
+mod pvh {
+    pub const MAGIC: u32 = 0x336e_c578;
+    pub const VERSION: u64 = 4;
+    pub const MODULE_COUNT: u64 = 12;
+    pub const MODULES: u64 = 16;
+    pub const COMMAND_LINE: u64 = 24;
+    pub const MEMORY_MAP: u64 = 40;
+    pub const MEMORY_MAP_ENTRIES: u64 = 48;
+    pub const ENTRY_BYTES: u64 = 24;
 }
 
-#[repr(C)]
-struct MemoryMapEntry {
-    address: u64,
-    size: u64,
-    kind: u32,
-    reserved: u32,
+/// Offsets in `boot_params`.
+mod linux {
+    pub const MEMORY_MAP_ENTRIES: u64 = 0x1e8;
+    pub const HEADER: u64 = 0x202;
+    pub const INITRD: u64 = 0x218;
+    pub const INITRD_BYTES: u64 = 0x21c;
+    pub const COMMAND_LINE: u64 = 0x228;
+    pub const MEMORY_MAP: u64 = 0x2d0;
+    pub const ENTRY_BYTES: u64 = 20;
 }
 
-const MAGIC: u32 = 0x336e_c578;
+/// In both protocols an entry of the memory map starts with address, size and kind.
 const KIND_RAM: u32 = 1;
-/// Size of the memory that `entry.s` maps.
-const MAPPED_BYTES: u64 = 4 << 30;
 
-/// A range of usable memory below 4 GiB.
+/// A range of physical memory.
 #[derive(Clone, Copy)]
 pub struct MemoryRange {
     /// Its first byte.
@@ -54,33 +57,98 @@ impl MemoryRange {
     }
 }
 
-impl StartInfo {
+/// What the hypervisor says about the machine.
+pub struct Description {
+    command_line: u64,
+    initrd: MemoryRange,
+    memory_map: u64,
+    entries: u64,
+    entry_bytes: u64,
+}
+
+/// # Safety
+/// An integer or an array of bytes of this type is at that address, in mapped memory.
+unsafe fn read<T>(address: u64) -> T {
+    // SAFETY: as the caller says.
+    unsafe { with_exposed_provenance::<T>(address as usize).read_unaligned() }
+}
+
+impl Description {
+    /// Reads the structure of either protocol.
+    ///
+    /// # Panics
+    /// If it follows neither, in which case nothing can be trusted.
+    ///
+    /// # Safety
+    /// The address is the one from the hypervisor, and what it refers to stays intact while this is used.
+    pub unsafe fn at(address: u64) -> Description {
+        // SAFETY: both protocols promise these fields, in mapped memory.
+        let long = |address| unsafe { read::<u64>(address) };
+        // SAFETY: as above.
+        let word = |offset| unsafe { read::<u32>(address + offset) };
+        if word(0) == pvh::MAGIC {
+            assert!(word(pvh::VERSION) >= 1, "the hypervisor gives a memory map");
+            let module = (word(pvh::MODULE_COUNT) > 0).then(|| long(address + pvh::MODULES));
+            let (start, size) = module.map_or((0, 0), |module| (long(module), long(module + 8)));
+            return Description {
+                command_line: long(address + pvh::COMMAND_LINE),
+                initrd: MemoryRange { start, size },
+                memory_map: long(address + pvh::MEMORY_MAP),
+                entries: word(pvh::MEMORY_MAP_ENTRIES).into(),
+                entry_bytes: pvh::ENTRY_BYTES,
+            };
+        }
+        assert!(word(linux::HEADER).to_le_bytes() == *b"HdrS", "the boot protocol is known");
+        let [start, size] = [linux::INITRD, linux::INITRD_BYTES].map(|at| word(at).into());
+        Description {
+            command_line: word(linux::COMMAND_LINE).into(),
+            initrd: MemoryRange { start, size },
+            memory_map: address + linux::MEMORY_MAP,
+            entries: (word(linux::MEMORY_MAP_ENTRIES) & 0xff).into(),
+            entry_bytes: linux::ENTRY_BYTES,
+        }
+    }
+
     /// The kernel command line without its final zero; empty if there is none.
     pub fn command_line(&self) -> &[u8] {
-        let address = self.command_line as *const core::ffi::c_char;
-        if address.is_null() {
+        if self.command_line == 0 {
             return &[];
         }
-        // SAFETY: the ABI promises a zero-terminated string in mapped memory.
+        let address = with_exposed_provenance(self.command_line as usize);
+        // SAFETY: both protocols promise a zero-terminated string in mapped memory.
         unsafe { core::ffi::CStr::from_ptr(address) }.to_bytes()
     }
 
-    /// The usable memory ranges that `entry.s` maps, in the hypervisor's order.
-    ///
-    /// # Panics
-    /// If the structure does not follow the ABI, in which case nothing can be trusted.
-    pub fn usable_memory(&self) -> impl Iterator<Item = MemoryRange> {
-        assert!(self.magic == MAGIC && self.version >= 1, "the hypervisor speaks PVH with a memory map");
-        // SAFETY: the ABI promises that many entries at that address, in mapped memory.
-        let entries = unsafe {
-            core::slice::from_raw_parts(
-                self.memory_map as *const MemoryMapEntry,
-                self.memory_map_entries as usize,
-            )
-        };
-        entries.iter().filter(|entry| entry.kind == KIND_RAM && entry.address < MAPPED_BYTES).map(|entry| {
-            let size = entry.size.min(MAPPED_BYTES - entry.address);
-            MemoryRange { start: entry.address, size }
+    /// The initial RAM disk; empty if there is none in mapped memory.
+    pub fn initrd(&mut self) -> &mut [u8] {
+        let MemoryRange { start, size } = self.initrd;
+        if start == 0 || start.saturating_add(size) > MAPPED_BYTES {
+            return &mut [];
+        }
+        let first = with_exposed_provenance_mut(start as usize);
+        // SAFETY: the hypervisor has loaded it there, and nobody else refers to it.
+        unsafe { core::slice::from_raw_parts_mut(first, size as usize) }
+    }
+
+    /// All ranges of RAM, in the hypervisor's order.
+    fn memory(&self) -> impl Iterator<Item = MemoryRange> {
+        (0..self.entries).filter_map(|number| {
+            let entry = self.memory_map + number * self.entry_bytes;
+            // SAFETY: both protocols promise that many entries at that address, in mapped memory.
+            let (start, size, kind) =
+                unsafe { (read(entry), read(entry + 8), read::<u32>(entry + 16)) };
+            (kind == KIND_RAM).then_some(MemoryRange { start, size })
         })
+    }
+
+    /// The ranges of RAM that `entry.s` maps.
+    pub fn usable_memory(&self) -> impl Iterator<Item = MemoryRange> {
+        let low = self.memory().filter(|range| range.start < MAPPED_BYTES);
+        low.map(|range| range.until(range.end().min(MAPPED_BYTES)))
+    }
+
+    /// Size of the rest.
+    pub fn unusable_bytes(&self) -> u64 {
+        self.memory().map(|range| range.end().saturating_sub(range.start.max(MAPPED_BYTES))).sum()
     }
 }
