@@ -44,6 +44,11 @@ impl Machine {
         Ok(())
     }
 
+    /// Appends words to the command line.
+    pub fn add(&mut self, words: &[&str]) {
+        self.words.extend(words.iter().map(ToString::to_string));
+    }
+
     /// Starts the machine. The serial output goes to the same file as before.
     ///
     /// # Errors

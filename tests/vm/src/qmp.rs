@@ -3,6 +3,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -19,24 +20,42 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 pub fn set_link(cluster: &Cluster, node: u16, is_up: bool) -> anyhow::Result<()> {
     println!("qmp: the link of node {node} is up: {is_up}");
     let path = cluster.folder().join(format!("node-{node}/qmp.sock"));
-    let socket = UnixStream::connect(path).context("QEMU does not take orders")?;
-    socket.set_read_timeout(Some(ANSWERS_WITHIN))?;
-    let mut socket = BufReader::new(socket);
-    execute(&mut socket, &json!({ "execute": "qmp_capabilities" }))?;
-    let order = json!({ "name": "cluster", "up": is_up });
-    execute(&mut socket, &json!({ "execute": "set_link", "arguments": order }))
+    let arguments = json!({ "name": "cluster", "up": is_up });
+    Monitor::connect(&path)?.execute("set_link", arguments).map(drop)
 }
 
-fn execute(socket: &mut BufReader<UnixStream>, order: &Value) -> anyhow::Result<()> {
-    socket.get_mut().write_all(format!("{order}\n").as_bytes())?;
-    loop {
-        let mut line = String::new();
-        anyhow::ensure!(socket.read_line(&mut line)? > 0, "QEMU hung up");
-        let message: Value = serde_json::from_str(&line)?;
-        anyhow::ensure!(message.get("error").is_none(), "QEMU refuses: {message}");
-        // Skips the greeting and events.
-        if message.get("return").is_some() {
-            return Ok(());
+/// A connection to QEMU, which serves one at a time.
+pub struct Monitor(BufReader<UnixStream>);
+
+impl Monitor {
+    /// Connects to this socket.
+    ///
+    /// # Errors
+    /// If QEMU does not respond.
+    pub fn connect(path: &Path) -> anyhow::Result<Monitor> {
+        let socket = UnixStream::connect(path).context("QEMU does not take orders")?;
+        socket.set_read_timeout(Some(ANSWERS_WITHIN))?;
+        let mut monitor = Monitor(BufReader::new(socket));
+        monitor.execute("qmp_capabilities", json!({}))?;
+        Ok(monitor)
+    }
+
+    /// Executes a command, and returns its result.
+    ///
+    /// # Errors
+    /// If QEMU refuses it or does not respond.
+    pub fn execute(&mut self, command: &str, arguments: Value) -> anyhow::Result<Value> {
+        let order = json!({ "execute": command, "arguments": arguments });
+        self.0.get_mut().write_all(format!("{order}\n").as_bytes())?;
+        loop {
+            let mut line = String::new();
+            anyhow::ensure!(self.0.read_line(&mut line)? > 0, "QEMU hung up");
+            let mut message: Value = serde_json::from_str(&line)?;
+            anyhow::ensure!(message.get("error").is_none(), "QEMU refuses: {message}");
+            // Skips the greeting and events.
+            if let Some(result) = message.get_mut("return") {
+                return Ok(result.take());
+            }
         }
     }
 }

@@ -141,7 +141,7 @@ pub(super) fn check_nodes(nodes: u16) -> Result<u16, String> {
 
 /// Checks the memory size.
 pub(super) fn check_memory(mib: u32) -> Result<u32, String> {
-    within(mib, 32..=2_048, || "the memory of a node must be 32 to 2048 MiB".into())
+    within(mib, 32..=4_096, || "the memory of a node must be 32 to 4096 MiB".into())
 }
 
 /// Checks the disk size.

@@ -41,8 +41,7 @@ pub fn leader_suspended(world: &mut World) -> anyhow::Result<Ending> {
     cluster.write(leader, "x", "old")?;
     cluster.expect(&[leader, other], "x", "old")?;
     anyhow::ensure!(cluster.raft(leader)?["reads"] == "lease", "reads are not by lease");
-    let by_lease = client::metric(cluster.http_port(leader), BY_LEASE)?;
-    anyhow::ensure!(by_lease > 0, "no read was answered by lease");
+    read_by_lease(&cluster, leader, "x", "old")?;
     // Commands that would stop the clock are refused.
     let refusal = cluster.run_in_vain(&["pause", &leader.to_string()])?;
     anyhow::ensure!(refusal.contains("by lease"), "'pause' is refused with '{refusal}'");
@@ -64,7 +63,21 @@ pub fn leader_suspended(world: &mut World) -> anyhow::Result<Ending> {
     Ok(Ending::Good)
 }
 
-fn machine_of(cluster: &Cluster, node: u16) -> anyhow::Result<Pid> {
+/// Reads a value until the leader answers by lease, which it loses briefly at each tick of its witness.
+pub fn read_by_lease(cluster: &Cluster, leader: u16, key: &str, value: &str) -> anyhow::Result<()> {
+    let count = || client::metric(cluster.http_port(leader), BY_LEASE);
+    let before = count()?;
+    for _ in 0..20 {
+        cluster.expect(&[leader], key, value)?;
+        if count()? > before {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("no read was answered by lease")
+}
+
+/// The process of a node's machine.
+pub fn machine_of(cluster: &Cluster, node: u16) -> anyhow::Result<Pid> {
     let machines = cluster.machines()?;
     let found = machines.iter().find(|(id, _)| *id == node);
     Ok(found.context("its machine does not run")?.1)

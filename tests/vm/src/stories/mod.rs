@@ -18,6 +18,7 @@ mod habits;
 mod health;
 mod hosts;
 mod http;
+mod hypervisors;
 mod install;
 mod leases;
 mod ledger;
@@ -126,6 +127,10 @@ pub const ON_REQUEST: &[&str] = &["reproducible", "cargo-install"];
 pub const ALL: &[Story] = &[
     story("refusals", 40, alone::refusals, "invalid settings and damaged disks end the boot"),
     story("moved", 40, alone::moved, "a disk works on another machine type"),
+    story("firecracker", 90, hypervisors::like_firecracker, "QEMU imitates this hypervisor"),
+    story("cloud-hypervisor", 90, hypervisors::like_cloud_hypervisor, "QEMU imitates this one"),
+    story("much-memory", 60, hypervisors::much_memory, "a machine with 4 GiB"),
+    story("lease-saved", 120, hypervisors::leader_saved, "no stale read after save and restore"),
     story("packets", 150, packets::arrive, "packet generator: frames arrive without being copied"),
     story("queues", 150, packets::queues, "two processors: each flow stays on one queue pair"),
     story("virtio-user", 120, others::virtio_user, "our switch with DPDK's driver on both sides"),
