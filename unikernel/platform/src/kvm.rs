@@ -12,7 +12,7 @@ const SYSTEM_TIME_NEW: u32 = 0x4b56_4d01;
 
 /// KVM writes it while the processor that has enabled it, the first, does not run.
 #[repr(C, align(32))]
-struct SystemTime {
+struct TimeInfo {
     /// Grows with each write.
     version: AtomicU32,
     padding: u32,
@@ -24,7 +24,7 @@ struct SystemTime {
     shift_and_flags: AtomicU32,
 }
 
-static TIME: SystemTime = SystemTime {
+static TIME: TimeInfo = TimeInfo {
     version: AtomicU32::new(0),
     padding: 0,
     tsc: AtomicU64::new(0),

@@ -50,15 +50,18 @@ impl<'a> Lone<'a> {
         let Model { board, options, words, devices, disk } = model;
         let bus = if board.starts_with("microvm") { "device" } else { "pci,disable-legacy=on" };
         let (resp, http) = (cluster.resp_port(1), cluster.http_port(1));
+        let forwards =
+            format!("hostfwd=tcp:127.0.0.1:{resp}-:6379,hostfwd=tcp:127.0.0.1:{http}-:80");
         // Of options that are given twice, QEMU takes the last.
         let line = format!(
             "-M {board} -accel tcg,tb-size=32 -cpu max -m 64 -kernel image -nodefaults -no-user-config \
              -display none -serial stdio -qmp unix:qmp.sock,server=on,wait=off \
              -global virtio-mmio.force-legacy=off -global virtio-net-pci.romfile= \
-             -drive file=disk.img,format=raw,if=none,id=disk -device virtio-blk-{bus},drive=disk{devices}{disk} \
+             -drive file=disk.img,format=raw,if=none,id=disk \
+             -device virtio-blk-{bus},drive=disk{devices}{disk} \
              -netdev user,id=cluster,restrict=on \
              -device virtio-net-{bus},netdev=cluster,mac=02:77:00:00:00:01{devices} \
-             -netdev user,id=clients,restrict=on,hostfwd=tcp:127.0.0.1:{resp}-:6379,hostfwd=tcp:127.0.0.1:{http}-:80 \
+             -netdev user,id=clients,restrict=on,{forwards} \
              -device virtio-net-{bus},netdev=clients,mac=02:77:01:00:00:01{devices} {options}"
         );
         let settings = format!(
