@@ -148,7 +148,8 @@ pub fn prepare(description: &Description, node: u16) -> anyhow::Result<Format> {
     if let Some(problem) = problem(description, node)? {
         anyhow::bail!(problem.explain(description, node));
     }
-    starts::record(description, node);
+    // A new node has no disk yet.
+    let _ = starts::record_usable(description, node);
     prepare_by(Path::new(FILE), description, node)
 }
 

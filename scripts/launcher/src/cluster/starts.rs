@@ -33,13 +33,17 @@ fn file(node: u16) -> PathBuf {
 /// each start as well, and nothing else depends on the record.
 pub fn record(description: &Description, node: u16) {
     if matches!(disks::problem(description, node), Ok(None)) {
-        let _ = record_in(&file(node), &disks::path(description, node));
+        let _ = record_usable(description, node);
     }
 }
 
-fn record_in(file: &Path, disk: &Path) -> anyhow::Result<()> {
-    let disk = File::open(disk)?;
-    let Some(age) = age_of(&disk).filter(|age| Some(*age) > load(file)) else { return Ok(()) };
+/// The same for a disk that is known to be the node's own.
+///
+/// # Errors
+/// If the disk cannot be read, or the record cannot be written.
+pub fn record_usable(description: &Description, node: u16) -> anyhow::Result<()> {
+    let (file, disk) = (file(node), File::open(disks::path(description, node))?);
+    let Some(age) = age_of(&disk).filter(|age| Some(*age) > load(&file)) else { return Ok(()) };
     // The record must not be ahead of the disk after a power failure of the host.
     disk.sync_data()?;
     let new = file.with_extension(format!("{}.new", std::process::id()));
@@ -49,13 +53,9 @@ fn record_in(file: &Path, disk: &Path) -> anyhow::Result<()> {
 
 /// The age of a node's disk and the recorded one, if the disk is older.
 pub fn setback(description: &Description, node: u16) -> Option<(Age, Age)> {
-    setback_by(&file(node), &disks::path(description, node))
-}
-
-fn setback_by(file: &Path, disk: &Path) -> Option<(Age, Age)> {
     // In this order, because the disk may be in use.
-    let recorded = load(file)?;
-    let found = age_of(&File::open(disk).ok()?)?;
+    let recorded = load(&file(node))?;
+    let found = age_of(&File::open(disks::path(description, node)).ok()?)?;
     (found < recorded).then_some((found, recorded))
 }
 

@@ -1,5 +1,5 @@
-//! Instructions per write and per ledger entry, counted by QEMU and therefore independent of the load on the
-//! host. A comparison with another image shows the cost of a change.
+//! Instructions per write and per ledger entry, counted by QEMU. A comparison with another image shows the
+//! cost of a change. It needs a quiet host: slow clients make the node wait, and its batches smaller.
 
 use std::path::{Path, PathBuf};
 

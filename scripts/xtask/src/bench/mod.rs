@@ -131,6 +131,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("sched") => sched::measure(&sched_parts, data.as_deref(), is_quick)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
         Some("upgrade") => upgrade::measure(is_quick, against)?,
+        Some("backup") => sizes::backups::measure(is_quick)?,
         Some("latency") => sizes::measure_latency(is_quick)?,
         Some("package") => package::measure(packed, is_quick)?,
         Some("soak") => soak::measure(is_quick)?,
@@ -161,7 +162,7 @@ fn image_path(option: &str, path: OsString) -> anyhow::Result<PathBuf> {
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" | "migrate" => Some(Image::Release),
-        "upgrade" => Some(Image::Release),
+        "upgrade" | "backup" => Some(Image::Release),
         "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
         "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),

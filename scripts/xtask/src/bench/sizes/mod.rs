@@ -1,5 +1,6 @@
 //! The capacity of a cluster, and what clients notice of snapshots, `FLUSHALL`, new nodes and upgrades.
 
+pub mod backups;
 mod fill;
 mod pipelines;
 mod steady;
