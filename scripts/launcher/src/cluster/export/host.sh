@@ -99,15 +99,14 @@ check_host() {
 
 put() { # put MODE OWNER FILE [DESTINATION]: replaces a file at once, even while it is in use
     local to=${4:-$folder/$3}
-    install -D -m "$1" -o "$2" "$here/$3" "$to.new"
-    sync "$to.new"
-    mv "$to.new" "$to"
+    install -D -m "$1" -o "$2" "$here/$3" "$to.new" && sync "$to.new" && mv "$to.new" "$to"
 }
 
 # A disk is installed once. A second copy would be a node that has forgotten its votes.
 install_disk() { # install_disk NODE OWNER
     local new=$here/node-$1.img disk=${disks[$1]} record=$folder/node-$1.installed
-    install -d -m 750 -o "$2" "$folder/node-$1"
+    # libvirt gives the disk to its own user, who must be able to reach it.
+    install -d -m "$(runs_qemu && echo 750 || echo 751)" -o "$2" "$folder/node-$1"
     if [ ! -e "$disk" ] && [ ! -e "$record" ] && [ -e "$new" ]; then
         [ -d "$(dirname "$disk")" ] || fail "$(dirname "$disk") is missing; create or mount it"
         (umask 077 && cp --sparse=always --remove-destination "$new" "$disk.new")

@@ -19,10 +19,7 @@ pub fn host_dies(world: &mut World) -> anyhow::Result<Ending> {
     let export = Export::new(world, "libvirt")?;
     let report = export.run(&OPTIONS.split(' ').collect::<Vec<_>>())?;
     ensure!(report["warnings"][0] == "the loss of host a (nodes 1, 3) would cost the majority");
-    for (host, node) in [('a', 1), ('b', 2), ('a', 3)] {
-        let domain = export.path(&format!("hosts/{host}/{}.xml", export.machine(node)));
-        rig::succeed(Command::new("virt-xml-validate").arg(domain).arg("domain"))?;
-    }
+    validate(&export)?;
     let first_disk = export.scene.join("node-2.img");
     rig::copy(&export.path("hosts/b/node-2.img"), &first_disk)?;
     let (a, b) = (export.boot('a')?, export.boot('b')?);
@@ -63,7 +60,20 @@ pub fn host_dies(world: &mut World) -> anyhow::Result<Ending> {
     is_upgraded(&export, &b)?;
     old_disk_is_kept_out(&export, &b, &first_disk)?;
     a.expect(1, &["set", "last", "write"], "OK")?;
+    // Options that the story does not boot.
+    let others = "--accel kvm --reads lease --packed --ring-size 1024 --client-bridge br0 \
+        --client-net 198.51.100.0/24";
+    export.run(&others.split(' ').collect::<Vec<_>>())?;
+    validate(&export)?;
     Ok(Ending::Good)
+}
+
+fn validate(export: &Export) -> anyhow::Result<()> {
+    for (host, node) in [('a', 1), ('b', 2), ('a', 3)] {
+        let domain = export.path(&format!("hosts/{host}/{}.xml", export.machine(node)));
+        rig::succeed(Command::new("virt-xml-validate").arg(domain).arg("domain"))?;
+    }
+    Ok(())
 }
 
 /// The node gets another image and more memory, and holds back new formats until it is told otherwise.

@@ -41,6 +41,7 @@ pub fn moves(world: &mut World) -> anyhow::Result<Ending> {
     ensure!(page("/v1/raft/status")?.contains("needs the cluster's token"), "--http token is lost");
     ensure!(a.report(1, "/v1/console")?["nodes"][0]["url"] == "http://198.51.100.11");
     has_no_loop(a)?;
+    has_shell(&export, a)?;
     a.wait_until_all_are_ready()?;
     Host::make_leader(&[a, b, c], 3)?;
 
@@ -83,6 +84,15 @@ fn move_cluster(export: &Export) -> anyhow::Result<()> {
     export.run(&options)?;
     ensure!(!cluster.folder().exists(), "the nodes could run twice");
     Ok(())
+}
+
+/// Types a command on a terminal until it is answered, and detaches.
+fn has_shell(export: &Export, host: &Host) -> anyhow::Result<()> {
+    let keys =
+        r"until grep -qs commit_index /run/screen; do printf 'raft status\r'; sleep 0.5; done";
+    let shell =
+        format!("timeout 60 script -qfec '{} shell 1' /run/screen", export.installed("host"));
+    host.run(&format!(r"({keys}; printf '\035') | {shell}")).map(drop)
 }
 
 /// A broadcast goes into both tunnels, unless it has come out of one.
