@@ -89,7 +89,7 @@ fn move_cluster(export: &Export) -> anyhow::Result<()> {
 /// Types a command on a terminal until it is answered, and detaches.
 fn has_shell(export: &Export, host: &Host) -> anyhow::Result<()> {
     let keys =
-        r"until grep -qs commit_index /run/screen; do printf 'raft status\r'; sleep 0.5; done";
+        r"until grep -qs 'commit index' /run/screen; do printf 'raft status\r'; sleep 0.5; done";
     let shell =
         format!("timeout 60 script -qfec '{} shell 1' /run/screen", export.installed("host"));
     host.run(&format!(r"({keys}; printf '\035') | {shell}")).map(drop)
