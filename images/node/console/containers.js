@@ -91,10 +91,10 @@ function replicaTable(rows) {
       Replica: (it) => data(it.replica),
       Node: (it) => [nodeName(it.node), it.moving_to && ` → ${nodeName(it.moving_to)}`],
       Phase: (it) => badge(it.moving_to ? "migrating" : it.phase),
+      Action: migrateButton,
       "#Revision": (it) => it.revision,
       "#Restarts": (it) => count(it.restarts),
       "Last exit": (it) => it.last_exit,
-      "#Action": migrateButton,
     },
   );
 }

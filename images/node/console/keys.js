@@ -49,7 +49,7 @@ function list({ keys, cursor }) {
     table(
       { label: "Keys", rows, key: (it) => it.key, none },
       {
-        Key: ({ key }) => h("a", { href: linkWith({ key }) }, data(key)),
+        Key: ({ key }) => h("a", { href: linkWith({ key }), onclick: () => scrollTo(0, 0) }, data(key)),
         "#Version": (it) => count(it.version),
         "#Size": (it) => bytes(it.bytes),
       },

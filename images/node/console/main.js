@@ -108,7 +108,7 @@ function picker(isShell) {
     members().map((id) => h("option", { key: id, value: id }, `node ${id}`)),
   ];
   const select = h("select", { id: "node", value, onchange }, options);
-  return h("div.picker", {}, h("label", { for: "node" }, isShell ? "Run on" : "Read from"), select);
+  return h("div.picker", {}, h("label.wide", { for: "node" }, isShell ? "Run on" : "Read from"), select);
 }
 
 function notice() {
@@ -145,6 +145,11 @@ function takeToken() {
   });
 }
 
+/** On a phone, the navigation scrolls sideways. */
+function revealLink() {
+  document.querySelector("#views [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
+}
+
 const place = () => `${route().view} ${parameter("trace")}`;
 let shownPlace = place();
 
@@ -154,7 +159,7 @@ addEventListener("hashchange", () => {
   if (place() === shownPlace) return;
   shownPlace = place();
   scrollTo(0, 0);
-  document.querySelector("#views [aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
+  revealLink();
   /** @type {HTMLElement} */ (
     document.querySelector(".prompt input") ?? document.querySelector("h1")
   ).focus();
@@ -171,5 +176,6 @@ element("skip").onclick = (event) => {
 
 takeToken();
 start(draw);
+revealLink();
 // Ages go on, and fetches that had to wait are made.
 setInterval(() => document.hidden || isPaused() || redraw(), 1000);

@@ -15,6 +15,7 @@ import { badge, card, empty, note, scroller, table, tile, when } from "./widgets
 /** @import {Link} from "./map.js" */
 
 const HISTORY_MS = 60_000;
+const GAP_MS = 5000;
 /** Rates are averages over at least this time, because reports do not arrive in step with the samples. */
 const RATE_MS = 1900;
 
@@ -59,6 +60,8 @@ function tiles(nodes, links) {
 function sample(index) {
   const at = Date.now();
   if (at - (history.at(-1)?.at ?? 0) < 900) return;
+  // Nothing is known about the time in which the view was closed.
+  if (at - (history.at(-1)?.at ?? 0) > GAP_MS) history = [];
   history = history.filter((it) => at - it.at < HISTORY_MS);
   const old = history.findLast((it) => at - it.at >= RATE_MS);
   history.push({

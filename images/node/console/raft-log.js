@@ -82,8 +82,7 @@ export function entriesTable(entries, isBrief = false) {
     { label: "Log entries", rows: entries.toReversed(), key: (it) => it.index, none, isFeed: true },
     {
       "#Index": (it) => count(it.index),
-      "#Term": (it) => it.term,
-      ...(isBrief ? {} : { Kind: (it) => it.kind }),
+      ...(isBrief ? {} : { "#Term": (it) => it.term, Kind: (it) => it.kind }),
       Entry: (it) => [data(it.summary || it.kind), " ", !it.is_committed && badge("pending")],
       "#Size": (it) => bytes(it.bytes),
     },

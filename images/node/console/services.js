@@ -81,7 +81,9 @@ function canary({ name, phase, percent, verdict, evidence, canary: { steps, to }
   const target = [to.service, ...Object.entries(to.metadata).map((pair) => pair.join("="))];
   const plan = steps.map((step, index) => {
     const isCurrent = evidence?.step === index + 1;
-    const time = isCurrent ? `${evidence.seconds} of ${step.seconds} s` : `${step.seconds} s`;
+    const time = isCurrent
+      ? `${Math.min(evidence.seconds, step.seconds)} of ${step.seconds} s`
+      : `${step.seconds} s`;
     return h("li.badge", { class: isCurrent && "busy" }, `${step.percent} %, ${time}`);
   });
   const rows = evidence ? Object.entries({ baseline: evidence.baseline, canary: evidence.canary }) : [];
