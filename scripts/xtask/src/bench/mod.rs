@@ -4,6 +4,7 @@ mod bft;
 mod clients;
 mod cluster;
 mod conditions;
+mod console;
 mod containers;
 mod core;
 mod crowd;
@@ -68,7 +69,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             Long("containers") if name.as_deref() == Some("migrate") => {
                 moves.containers = Some(parser.value()?.parse()?)
             }
-            Long("image") if matches!(name.as_deref(), Some("containers" | "migrate")) => {
+            Long("image")
+                if matches!(name.as_deref(), Some("console" | "containers" | "migrate")) =>
+            {
                 booted = Some(image_path("--image", parser.value()?)?)
             }
             Long("modules") if name.as_deref() == Some("differential") => {
@@ -127,6 +130,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
         Some("wasm") => wasm::measure(is_quick)?,
         Some("differential") => wasm::differential::measure(is_quick, modules)?,
         Some("containers") => containers::measure(is_quick, booted)?,
+        Some("console") => console::measure(is_quick, booted)?,
         Some("migrate") => migrate::measure(&moves, is_quick, booted)?,
         Some("sched") => sched::measure(&sched_parts, data.as_deref(), is_quick)?,
         Some("sizes") => sizes::measure(is_quick, against)?,
@@ -164,7 +168,7 @@ fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
         "cluster" | "bft" | "raft" | "instructions" | "speed" | "migrate" => Some(Image::Release),
         "upgrade" | "backup" => Some(Image::Release),
         "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
-        "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Release),
+        "peers" | "virtio-user" | "testpmd" | "tap" | "linux" | "console" => Some(Image::Release),
         "net" | "rss" if is_smp => Some(Image::Smp),
         "net" | "rss" => Some(Image::Release),
         _ => None,

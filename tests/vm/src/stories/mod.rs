@@ -4,6 +4,7 @@ mod absence;
 mod alone;
 mod audit;
 mod backups;
+mod browser;
 mod captures;
 mod clock;
 mod containers;
@@ -121,7 +122,7 @@ const fn story(
 pub const WITH_ADVERSARY: [&str; 2] = ["liars", "flood"];
 
 /// The stories that take minutes, and only run when they are named.
-pub const ON_REQUEST: &[&str] = &["reproducible", "cargo-install"];
+pub const ON_REQUEST: &[&str] = &["reproducible", "cargo-install", "browser-looks", "browser-32"];
 
 /// All stories, in the order in which they run.
 pub const ALL: &[Story] = &[
@@ -266,6 +267,10 @@ pub const ALL: &[Story] = &[
     story("token", 120, http::token, "the token, the link, and a node that is disconnected"),
     story("openapi", 120, http::openapi, "responses match the OpenAPI file"),
     story("curl", 60, curl::values, "values, compare-and-swap and long polls over HTTP"),
+    story("browser", 420, browser::three_nodes, "the web console: views, keyboard, tabs, failover"),
+    story("browser-closed", 180, browser::closed, "the web console of one node, behind a token"),
+    story("browser-looks", 420, browser::looks, "every view in three sizes, light and dark"),
+    story("browser-32", 600, browser::many_nodes, "the web console with 32 nodes"),
     story("mesh", 180, mesh::serves, "HTTP and TCP services through every node, and their files"),
     story(
         "mesh-failures",
