@@ -1,5 +1,5 @@
-//! Graceful shutdown: transfers leadership, so that no election timeout has to pass, and answers the writes that
-//! it has accepted.
+//! Graceful shutdown: transfers leadership, so that no election timeout has to pass, and answers the writes
+//! that it has accepted.
 
 use base::{Duration, Instant};
 use kv::KvService;

@@ -216,6 +216,12 @@ pub struct Progress {
     shown: Option<String>,
 }
 
+impl Default for Progress {
+    fn default() -> Progress {
+        Progress::new()
+    }
+}
+
 impl Progress {
     /// Starts the clock.
     pub fn new() -> Progress {
