@@ -18,6 +18,9 @@ const HOSTS_MAX: u8 = 64;
 /// … which leaves these numbers to the nodes.
 const NODE_MAX: u16 = 254 - HOSTS_MAX as u16;
 
+/// The worst that the loss of a host or a zone can cost.
+const MAJORITY: &str = "the majority";
+
 /// What an export remembers, besides the description of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Layout {
@@ -65,7 +68,10 @@ impl Layout {
         }
         if self.seats.is_empty() {
             let placements = [false, true].map(|by_zone| self.placed(cluster, by_zone));
-            let best = placements.into_iter().min_by_key(|layout| layout.risks(cluster).len());
+            let best = placements.into_iter().min_by_key(|layout| {
+                let risks = layout.risks(cluster);
+                (risks.iter().filter(|risk| risk.ends_with(MAJORITY)).count(), risks.len())
+            });
             self.seats = best.map(|layout| layout.seats).unwrap_or_default();
         }
         for (node, seat) in &self.seats {
@@ -143,7 +149,7 @@ impl Layout {
 
 fn cost(cluster: &Description, lost: &BTreeSet<u16>) -> Option<&'static str> {
     if !is_majority(&cluster.nodes, |node| !lost.contains(&node)) {
-        return Some("the majority");
+        return Some(MAJORITY);
     }
     let quorum = Quorums::of(cluster.founders.into(), FaultBound::Quarter).ok()?.quorum();
     let is_founder = |node: &&u16| **node <= cluster.founders;
