@@ -124,6 +124,7 @@ impl Upgrade<'_> {
     /// A new record, which is done already if all nodes run the image.
     fn plan(&self, source: PathBuf) -> anyhow::Result<Record> {
         let new = keep_checked(&source)?;
+        self.cluster.description.http.check(&source)?;
         self.cluster.check_all()?;
         let description = self.cluster.description;
         let runs_it = |node: &u16| booted::of(*node).is_some_and(|image| image == new);
@@ -158,6 +159,7 @@ impl Upgrade<'_> {
             let command = script::on_this_cluster("upgrade --rollback --image FILE");
             format!("the cluster has no copy of its old image; name it with '{command}'")
         })?;
+        description.http.check(&old)?;
         interrupt::watch()?;
         if record.phase != Phase::Replacing {
             (record.phase, record.upgraded) = (Phase::Replacing, description.nodes.clone());
