@@ -46,7 +46,8 @@ impl Http {
         let is_too_old = || image.exists() && !image::knows_setting(image, HASH_SETTING);
         anyhow::ensure!(
             self == Http::Open || !is_too_old(),
-            "the image {} is too old for --http token; use a newer one, or start the cluster with --http open",
+            "the image {} is too old for --http token; use a newer one, \
+             or start the cluster with --http open",
             image.display()
         );
         Ok(self)
