@@ -276,7 +276,11 @@ impl Upgrade<'_> {
                 ("upgraded", format!("upgraded cluster '{name}'; '{back}' undoes that"))
             }
         };
-        let report = json!({ "result": result, "restarted": self.restarted, "has_new_formats": has_new_formats });
+        let report = json!({
+            "result": result,
+            "restarted": self.restarted,
+            "has_new_formats": has_new_formats,
+        });
         Ok(writeln!(stdout(), "{}", if self.options.is_json { report.to_string() } else { text })?)
     }
 }
