@@ -16,7 +16,7 @@ const MIGRATION_MS = 120_000;
 
 export function containers() {
   return when(read("/v1/containers"), ({ containers, replicas }) => {
-    const migrations = when(read("/v1/schedule/migrations"), migrationTable);
+    const migrations = when(read("/v1/schedule/migrations"), (it) => migrationTable(it, replicas[0]));
     if (containers.length === 0) {
       const none = empty(
         "No containers yet. Run a WebAssembly program:",
@@ -111,10 +111,10 @@ function migrateButton({ replica, phase }) {
   });
 }
 
-/** @param {Reports["/v1/schedule/migrations"]} report */
-function migrationTable({ in_progress, ended }) {
+/** @type {(report: Reports["/v1/schedule/migrations"], example?: Replica) => import("./dom.js").Child} */
+function migrationTable({ in_progress, ended }, example) {
   const rows = [...in_progress, ...ended.toReversed()];
-  const none = empty("No migrations yet. Move a running replica:", "coterie migrate hello/1");
+  const none = empty("No migrations yet.", example && `coterie migrate ${example.replica}`);
   return table(
     { label: "Migrations", rows, key: (it) => rows.length - rows.indexOf(it), none },
     {

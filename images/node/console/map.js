@@ -82,7 +82,10 @@ function edge(link, { x: x1 = 0, y: y1 = 0 }, { x: x2 = 0, y: y2 = 0 }, isFew, i
   const isActive = link.state === "active";
   const width = isActive ? Math.max(1.5, Math.log10(total || 1) - (isFew ? 1 : 2.5)) : 1.5;
   const text = isActive ? traffic(total) : link.state;
-  const middle = { x: (x1 + x2) / 2, y: (y1 + y2) / 2, dy: "0.35em" };
+  // With four nodes, two links cross in the centre, where their labels would cover each other.
+  const isDiameter = Math.hypot(x1 + x2 - WIDTH, y1 + y2 - HEIGHT) < 1;
+  const share = isDiameter ? 0.32 : 0.5;
+  const middle = { x: x1 + share * (x2 - x1), y: y1 + share * (y2 - y1), dy: "0.35em" };
   return h(
     "g.edge",
     { key: `${link.from} ${link.id}`, class: `${link.state}${isReverse ? " reverse" : ""}` },
