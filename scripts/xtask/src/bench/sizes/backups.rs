@@ -19,7 +19,10 @@ const VALUE_BYTES: usize = 30_000;
 pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
     let memory_mib = if is_quick { 64 } else { 256 };
     machines::measured(|figures| {
-        figures.condition("nodes", format!("3 of {memory_mib} MiB, full of values of {VALUE_BYTES} bytes"));
+        figures.condition(
+            "nodes",
+            format!("3 of {memory_mib} MiB, full of values of {VALUE_BYTES} bytes"),
+        );
         let description = boot(memory_mib, 8 * memory_mib, None)?;
         let filled = fill::until_full(&description, VALUE_BYTES)?;
         figures.add("data", filled.bytes as f64 / f64::from(1 << 20), "MiB", None);
