@@ -128,7 +128,10 @@ test("the log and its snapshots", async () => {
   await visit(page, "raft-log");
   await shows(main, /Snapshot\s+up to entry [1-9]/);
   await shows(table(page, "Replication"), /leader/);
-  assert.equal(await table(page, "Replication").locator(".bar").count(), 3);
+  await until(
+    "each node has a bar",
+    async () => (await table(page, "Replication").locator(".bar").count()) === 3,
+  );
 });
 
 test("the ledger is appended to and verified", async () => {
@@ -243,7 +246,7 @@ test("disconnecting the leader by keyboard causes an election", async () => {
   await healthy();
   await visit(page, "elections");
   await shows(table(page, "Elections"), new RegExp(`${status.term}\\s+node \\d\\s+\\w+\\s+\\d\\d:\\d\\d`));
-  assert.ok((await page.locator(".timeline .term").count()) >= 2);
+  await until("both terms are drawn", async () => (await page.locator(".timeline .term").count()) >= 2);
 });
 
 test("every view fits a phone", async () => {
