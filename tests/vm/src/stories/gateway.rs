@@ -35,8 +35,14 @@ pub fn connections(world: &mut World) -> anyhow::Result<Ending> {
     ensure!(matches!(refused, Err(ErrorKind::ConnectionRefused)), "a dead node: {refused:?}");
 
     // It comes back without a majority, and therefore without a leader.
+    let http = TcpStream::connect(("127.0.0.1", cluster.http_port(1)))?;
+    http.set_read_timeout(Some(WITHIN))?;
     cluster.run(&["sh", "1", "reboot"])?;
-    crowd.iter().try_for_each(is_reset)?;
+    // The node closes Redis connections itself, and the gateway resets the rest.
+    for mut stream in &crowd {
+        ensure!(stream.read(&mut [0])? == 0, "a connection is not closed in order");
+    }
+    is_reset(&http)?;
     clock::wait("node 1 answers", client::TIMEOUT, || {
         ping(&[connect(&cluster, 1)?], || Ok(())).map(|()| true)
     })?;
