@@ -31,8 +31,11 @@ impl Admission {
     }
 
     pub(super) fn take_progress(&mut self, from: NodeId, news: Record, now: Instant) {
-        if let Some(known) = self.notes.records.get(&from).filter(|known| known.life == news.life) {
-            self.set_record(from, known.join(news), now);
+        match self.notes.records.get(&from) {
+            Some(known) if known.life == news.life => self.set_record(from, known.join(news), now),
+            Some(_) => {}
+            // A new member's greeting may have come before it was one. It does not repeat its progress.
+            None => self.set_record(from, news, now),
         }
     }
 

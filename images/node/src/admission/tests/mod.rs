@@ -221,3 +221,20 @@ fn a_log_with_another_entry_at_the_same_index_and_term_stops_its_node_for_good()
         second.start(victim);
     }
 }
+
+/// It has greeted before it was a member, and its progress overtakes its answer to this node's greeting.
+#[test]
+fn the_progress_of_a_new_member_is_recorded_before_its_greeting() {
+    let (now, peer) = (Instant::from_millis(1), NodeId::new(6).unwrap());
+    let (start, progress) = (record(3, 7, 0, 0), record(3, 7, 42, 0));
+    let own = record(1, 1, 0, 0);
+    let mut admission = Admission::new(Notes::default(), own.life, own.raft, PATIENCE);
+    admission.handle_signed(None, now);
+    admission.handle_durable(now);
+    let greeting = Greeting { history: history([start]), answers: None, lacks: None };
+    admission.handle_message(peer, Message::Greeting(greeting.clone()), now);
+    admission.set_contacts(&[peer].into(), &Configuration::default(), now);
+    admission.handle_message(peer, Message::Progress(progress), now);
+    admission.handle_message(peer, Message::Greeting(greeting), now);
+    assert_eq!(admission.notes.records.get(&peer), Some(&progress));
+}
