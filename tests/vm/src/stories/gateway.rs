@@ -38,9 +38,10 @@ pub fn connections(world: &mut World) -> anyhow::Result<Ending> {
     let http = TcpStream::connect(("127.0.0.1", cluster.http_port(1)))?;
     http.set_read_timeout(Some(WITHIN))?;
     cluster.run(&["sh", "1", "reboot"])?;
-    // The node closes Redis connections itself, and the gateway resets the rest.
+    // The node closes Redis connections itself, as far as it gets, and the gateway resets the rest.
     for mut stream in &crowd {
-        ensure!(stream.read(&mut [0])? == 0, "a connection is not closed in order");
+        let read = stream.read(&mut [0]).map_err(|error| error.kind());
+        ensure!(matches!(read, Ok(0) | Err(ErrorKind::ConnectionReset)), "no end, but {read:?}");
     }
     is_reset(&http)?;
     clock::wait("node 1 answers", client::TIMEOUT, || {
