@@ -103,8 +103,7 @@ impl Health {
 
     /// The health of a node that drops its traffic with the others.
     pub(crate) fn disconnected() -> Health {
-        let reason =
-            "this node was disconnected on purpose; 'links connect' in its shell ends that";
+        let reason = "this node was disconnected on purpose; 'links set up' in its shell ends that";
         Health::waiting(State::Isolated, reason)
     }
 

@@ -67,7 +67,7 @@ pub fn token(world: &mut World) -> anyhow::Result<Ending> {
     let successor = cluster.leader(Some(leader))?;
     cluster.write(successor, "a", "b")?;
     ensure!(cluster.run(&["status"])?.contains("disconnected on purpose"));
-    cluster.run(&["sh", &leader.to_string(), "links connect"])?;
+    cluster.run(&["sh", &leader.to_string(), "links set up"])?;
     cluster.wait_until_follows(leader, cluster.leader(None)?)?;
     is_secret(&cluster, token)?;
 

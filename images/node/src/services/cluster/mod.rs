@@ -80,8 +80,7 @@ const SHELL: &[ShellCommand] = &[
         "remove a member; its number cannot be reused",
     ),
     ShellCommand::new("links status", "", "links", "traffic with each other node"),
-    ShellCommand::new("links disconnect", "", "disconnect", "drop all traffic with other nodes"),
-    ShellCommand::new("links connect", "", "connect", "end 'links disconnect'"),
+    ShellCommand::new("links set", "up|down", "set", "down: drop all traffic with other nodes"),
 ];
 
 const BAD_COUNT: ServiceError =
@@ -116,8 +115,12 @@ impl Service for Cluster {
                     .map(|node| Operation::Remove { node, abandons_ledger })
             }
             ("trace", Some(word @ (b"on" | b"off"))) => Some(Operation::Trace(word == b"on")),
-            ("disconnect", _) => Some(Operation::Disconnect(true, report_links)),
-            ("connect", _) => Some(Operation::Disconnect(false, report_links)),
+            ("disconnect", _) | ("set", Some(b"down")) => {
+                Some(Operation::Disconnect(true, report_links))
+            }
+            ("connect", _) | ("set", Some(b"up")) => {
+                Some(Operation::Disconnect(false, report_links))
+            }
             ("log", _) | (_, None) => {
                 return self.effects.push_back(Effect::Inspect(id, request, report));
             }

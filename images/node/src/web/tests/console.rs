@@ -132,7 +132,7 @@ fn the_shell_needs_the_token_from_everybody() {
     assert_eq!(run("kv get a"), (200, "(nil)\n".into()));
     assert_eq!([run("kv set a '<b> c'\r\n").1, run("kv get a").1], ["OK\n", "<b> c\n"]);
     assert_eq!(run(""), (200, "".into()));
-    assert!(run("help").1.contains("links disconnect") && run("disk --json").1.starts_with('{'));
+    assert!(run("help").1.contains("links set") && run("disk --json").1.starts_with('{'));
     assert_eq!(
         ["nonsense", "raft log 0", "disk\ndisk", "kv get '"].map(|line| run(line).0),
         [400; 4]
@@ -216,7 +216,7 @@ fn disconnecting_also_drops_tcp_with_other_members() {
     assert_eq!(world.send(connection, "DELETE /v1/links/disconnected HTTP/1.1\r\n\r\n"), "");
     assert!(world.node.journal().lines().all(|line| !line.text.starts_with("connected")));
     let now = world.now();
-    world.node.handle_console(b"links connect\n", now);
+    world.node.handle_console(b"links set up\n", now);
     world.pass_ms(3_000);
     assert_eq!(statuses(&world.send(connection, "")), ["200", "200"]);
 }
