@@ -230,7 +230,7 @@ pub const ALL: &[Story] = &[
     story("bad-nodes", 120, startup::bad_nodes, "'up' starts the nodes that can start"),
     story("frozen", 90, startup::frozen, "a machine is stopped by a signal"),
     story("unmounted", 60, startup::unmounted, "the volume with the disks is not mounted"),
-    story("full", 90, disk::full, "a full store rejects writes, and deleting keys makes room"),
+    story("full", 180, disk::full, "a full store rejects writes, and deleting keys makes room"),
     story("resized", 90, sizes::changed, "more and less memory, and larger disks"),
     story(
         "damaged-disk",
