@@ -118,3 +118,8 @@ pub fn build(image: Image) -> anyhow::Result<()> {
 pub fn knows_setting(image: &Path, name: &str) -> bool {
     std::fs::read(image).is_ok_and(|file| node::image_has_setting(&file, name))
 }
+
+/// Identifies an image: the beginning of its SHA-256 digest.
+pub(crate) fn id(content: &[u8]) -> String {
+    format!("{:.16}", crypto::Digest::of(content).to_string())
+}

@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod clock;
 pub mod cluster;
+mod file;
 pub mod image;
 pub mod interrupt;
 pub mod program;

@@ -3,19 +3,16 @@
 //!
 //! Paths are relative to the cluster's folder, which must be the working directory.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use crypto::Digest;
 
 use super::machine;
+use crate::{file, image};
 
 const FOLDER: &str = "images";
-/// Digits of the SHA-256 that name a copy.
-const NAME_DIGITS: usize = 16;
 
 fn link(node: u16) -> PathBuf {
     machine::node_folder(node).join("image")
@@ -23,7 +20,7 @@ fn link(node: u16) -> PathBuf {
 
 /// Where the copy of an image with this content is, or would be.
 pub(super) fn path_of(content: &[u8]) -> PathBuf {
-    Path::new(FOLDER).join(&Digest::of(content).to_string()[..NAME_DIGITS])
+    Path::new(FOLDER).join(image::id(content))
 }
 
 /// Keeps a copy of an image, and returns its path. Equal images have the same one.
@@ -34,15 +31,9 @@ pub(super) fn keep(image: &Path) -> anyhow::Result<PathBuf> {
     let content = fs::read(image).with_context(|| format!("cannot read {}", image.display()))?;
     let copy = path_of(&content);
     if !copy.exists() {
-        let new = copy.with_extension("new");
-        let write = || {
-            fs::create_dir_all(FOLDER)?;
-            let mut file = File::create(&new)?;
-            file.write_all(&content)?;
-            file.sync_all()?;
-            fs::rename(&new, &copy)
-        };
-        write().with_context(|| format!("cannot keep a copy of {}", image.display()))?;
+        fs::create_dir_all(FOLDER)
+            .and_then(|()| file::replace(&copy, &content, file::SHARED))
+            .with_context(|| format!("cannot keep a copy of {}", image.display()))?;
     }
     Ok(copy)
 }

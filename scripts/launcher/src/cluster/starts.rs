@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use store::anatomy::Anatomy;
 
 use super::disks;
-use super::state::Description;
+use super::state::{self, Description};
 
 /// See [`store::anatomy::Age`]; an older copy compares as less.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -46,9 +46,7 @@ pub fn record_usable(description: &Description, node: u16) -> anyhow::Result<()>
     let Some(age) = age_of(&disk).filter(|age| Some(*age) > load(&file)) else { return Ok(()) };
     // The record must not be ahead of the disk after a power failure of the host.
     disk.sync_data()?;
-    let new = file.with_extension(format!("{}.new", std::process::id()));
-    fs::write(&new, serde_json::to_vec(&age)?)?;
-    Ok(fs::rename(new, file)?)
+    state::write(&file, &age)
 }
 
 /// The age of a node's disk and the recorded one, if the disk is older.

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -11,7 +10,7 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use super::{mesh, moved};
-use crate::image;
+use crate::{file, image};
 
 /// The network between the machines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -389,12 +388,7 @@ impl Folder {
 /// # Errors
 /// If the file cannot be written.
 pub(super) fn write(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(&serde_json::to_vec_pretty(value)?)?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    Ok(())
+    Ok(file::replace(path, &serde_json::to_vec_pretty(value)?, file::SHARED)?)
 }
 
 #[cfg(test)]

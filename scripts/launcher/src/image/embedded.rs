@@ -1,12 +1,12 @@
 //! The image inside the program. QEMU needs it as a file, which is named after its content: so the images of
 //! several versions lie side by side, and a cluster keeps its own when the program is replaced.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
-use crypto::Digest;
+
+use crate::file;
 
 /// The folder of these files in the state directory. No cluster can have this name.
 pub(crate) const FOLDER: &str = ".images";
@@ -19,9 +19,8 @@ pub(crate) struct Embedded {
 }
 
 impl Embedded {
-    /// The beginning of the image's SHA-256 digest.
     pub(crate) fn id(self) -> String {
-        format!("{:.16}", Digest::of(self.image).to_string())
+        super::id(self.image)
     }
 
     /// The name of its file.
@@ -40,19 +39,13 @@ impl Embedded {
     }
 }
 
-/// Replaces a file atomically, because other commands may boot or unpack it at the same time.
+/// Other commands may boot or unpack the file at the same time.
 fn write(path: &Path, content: &[u8]) -> std::io::Result<()> {
     if content.is_empty() || fs::read(path).is_ok_and(|found| found == content) {
         return Ok(());
     }
     fs::create_dir_all(path.parent().unwrap_or(path))?;
-    let new = path.with_added_extension(format!("{}.new", std::process::id()));
-    let written = File::create(&new).and_then(|mut file| {
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    });
-    written.inspect_err(|_| drop(fs::remove_file(&new)))
+    file::replace(path, content, file::SHARED)
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! `snapshot NAME`: copies the state of a replica from its owner, restores it here as a check, and saves it.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Write, stdout};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use super::{document, refusal};
 use crate::cluster::launch::Progress;
 use crate::cluster::state::Description;
 use crate::cluster::{api, client, paused};
-use crate::script;
+use crate::{file, script};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// How long it waits for the snapshots of others.
@@ -182,12 +181,9 @@ fn destination(path: &Path) -> anyhow::Result<PathBuf> {
     Ok(file)
 }
 
-/// Only the owner may read the file, since it has the program's secrets. A failure leaves the old one.
-fn save(file: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let draft = file.with_file_name(format!(".snapshot-{}", std::process::id()));
-    let mut output = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
-    let saved = output.write_all(bytes).and_then(|()| output.sync_all());
-    saved.and_then(|()| fs::rename(&draft, file)).inspect_err(|_| _ = fs::remove_file(&draft))
+/// Only the owner may read the file, since it has the program's secrets.
+fn save(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    file::replace(path, bytes, file::PRIVATE)
 }
 
 fn describe(report: &Value) -> String {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -18,6 +17,7 @@ use crate::cluster::backup::collecting::cluster_id;
 use crate::cluster::backup::files::{self, DiskFile};
 use crate::cluster::machine;
 use crate::cluster::state::Accel;
+use crate::file;
 
 const SCRIPT: &str = include_str!("host.sh");
 /// The folder of the objects for KubeVirt.
@@ -85,7 +85,7 @@ fn secrets(plan: &Plan, host: &Host) -> BTreeSet<String> {
 fn secret(name: String) -> anyhow::Result<File> {
     let content =
         fs::read(&name).with_context(|| format!("cannot read {name} in the export's state"))?;
-    Ok(File { name, content, mode: 0o600 })
+    Ok(File { name, content, mode: file::PRIVATE })
 }
 
 /// What the script of a host needs to know.
@@ -147,7 +147,7 @@ pub(super) fn write(folder: &Path, plan: &mut Plan, files: Files) -> anyhow::Res
         let disk_sectors = (u64::from(seat.disk_mib) << 20) / SECTOR_BYTES as u64;
         let shape =
             Shape { nodes: plan.cluster.founders, disk_sectors, has_ledger, has_images: true };
-        let file = create(disk_name(*node).as_ref(), 0o600)?;
+        let file = create(disk_name(*node).as_ref())?;
         file.set_len(disk_sectors * SECTOR_BYTES as u64)?;
         let mut disk = DiskFile::new(file)?;
         shape.format(&mut disk, owner).with_context(|| format!("the disk of node {node}"))?;
@@ -165,21 +165,15 @@ pub(super) fn write(folder: &Path, plan: &mut Plan, files: Files) -> anyhow::Res
     Ok(())
 }
 
-/// Replaces a file at once. A secret is never readable by others.
+/// Creates or replaces a file, and its folder.
 pub(super) fn replace(path: &Path, content: &[u8], mode: u32) -> anyhow::Result<()> {
-    let new = path.with_added_extension("new");
-    let write = || {
-        path.parent().map(fs::create_dir_all).transpose()?;
-        let mut file = create(&new, mode)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    };
-    write().with_context(|| format!("{}", path.display()))
+    let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
+    let written = folder.and_then(|()| file::replace(path, content, mode));
+    written.with_context(|| format!("{}", path.display()))
 }
 
-/// Creates a file in place of one that an interrupted export may have left.
-fn create(path: &Path, mode: u32) -> std::io::Result<fs::File> {
+/// Creates a disk in place of one that an interrupted export may have left.
+fn create(path: &Path) -> std::io::Result<fs::File> {
     let _ = fs::remove_file(path);
-    fs::File::options().read(true).write(true).create_new(true).mode(mode).open(path)
+    fs::File::options().read(true).write(true).create_new(true).mode(file::PRIVATE).open(path)
 }

@@ -1,0 +1,48 @@
+//! Replaces files so that neither a crash nor another command ever sees a part of one.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Permissions of a file that only its owner may read.
+pub(crate) const PRIVATE: u32 = 0o600;
+/// Permissions of any other file, less the user's umask.
+pub(crate) const SHARED: u32 = 0o666;
+
+/// Creates or replaces a file, atomically and durably. It has this `mode` before it has any content.
+///
+/// # Errors
+/// If it cannot be written. No new file is left behind.
+pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let folder = Path::new(".").join(path.parent().unwrap_or(path));
+    let draft = folder.join(format!(".coterie-{}.new", nix::unistd::gettid()));
+    // There is none, unless a thread with this number was killed here.
+    let _ = fs::remove_file(&draft);
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft)?;
+    let written = file.write_all(content).and_then(|()| file.sync_all());
+    written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| _ = fs::remove_file(&draft))?;
+    File::open(folder)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn a_file_is_replaced_as_a_whole_or_not_at_all() {
+        let folder = std::env::temp_dir().join(format!("coterie-replace-{}", std::process::id()));
+        fs::create_dir_all(folder.join("folder")).unwrap();
+        let path = folder.join("n".repeat(255));
+        replace(&path, b"the old content", SHARED).unwrap();
+        fs::write(folder.join(format!(".coterie-{}.new", nix::unistd::gettid())), "left").unwrap();
+        replace(&path, b"new", PRIVATE).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, PRIVATE);
+        assert!(replace(&folder.join("folder"), b"new", SHARED).is_err());
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "a draft is left");
+        fs::remove_dir_all(folder).unwrap();
+    }
+}
