@@ -1,6 +1,6 @@
 //! The cluster that is measured. It is created anew for each benchmark.
 
-use std::process::Child;
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -10,7 +10,7 @@ use super::{conditions, load};
 use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::up::{Options, create};
 use launcher::cluster::{client, launch, status};
-use launcher::{clock, interrupt};
+use launcher::{clock, image, interrupt};
 
 /// The name of the cluster, which is reserved for benchmarks.
 pub(super) const NAME: &str = "bench";
@@ -82,6 +82,16 @@ pub(super) fn boot(name: &str, options: &Options) -> anyhow::Result<Description>
     let description = prepare(name, options)?;
     start(&description)?;
     Ok(description)
+}
+
+/// Runs `scripts/cluster` on the cluster with this name, and returns how long that took.
+pub(super) fn command(name: &str, words: &[&str]) -> anyhow::Result<Duration> {
+    let mut command = Command::new(image::root()?.join("scripts/cluster"));
+    let started = clock::now();
+    let output = command.args(["--name", name]).args(words).output()?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "'{}' failed: {}", words.join(" "), said.trim());
+    Ok(clock::now() - started)
 }
 
 /// Boots a new cluster. Returns the time until the first acknowledged write, in seconds.

@@ -71,21 +71,17 @@ fn run(old: &Path) -> anyhow::Result<(Vec<Tally>, Duration)> {
     machines::forget()?;
     let options = Options { image: Some(old.into()), ..Options::default() };
     let description = machines::boot(machines::NAME, &options)?;
-    let mut upgrade = Command::new(image::root()?.join("scripts/cluster"));
-    upgrade.args(["--name", machines::NAME, "upgrade", "--image"]).arg(image::path(false)?);
+    let new = image::path(false)?.to_string_lossy().into_owned();
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let (description, is_over) = (&description, &is_over);
         let start = |client| scope.spawn(move || count(description, client, is_over));
         let clients: Vec<_> = (0..CLIENTS).map(start).collect();
         std::thread::sleep(WARM_UP);
-        let started = clock::now();
-        let (output, took) = (upgrade.output(), clock::now() - started);
+        let took = machines::command(machines::NAME, &["upgrade", "--image", &new]);
         is_over.store(true, Ordering::Relaxed);
         let tallies = clients.into_iter().map(|it| it.join().expect("counting does not panic"));
-        let (tallies, output) = (tallies.collect(), output?);
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-        Ok((tallies, took))
+        Ok((tallies.collect(), took?))
     })
 }
 

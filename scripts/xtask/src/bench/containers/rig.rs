@@ -1,7 +1,6 @@
 //! A new cluster, and what a user does with its containers.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -12,7 +11,6 @@ use crate::bench::{machines, wasm};
 use launcher::cluster::client;
 use launcher::cluster::state::Description;
 use launcher::cluster::up::Options;
-use launcher::image;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// A request to a machine that was killed must not hide an instance that is ready.
@@ -42,15 +40,9 @@ impl Rig {
 
     /// Runs `scripts/cluster run` with a program of `tests/guests`.
     pub(crate) fn run(&self, program: &str, name: &str, options: &[&str]) -> anyhow::Result<()> {
-        let output = Command::new(image::root()?.join("scripts/cluster"))
-            .args(["--name", &self.description.name, "run"])
-            .arg(wasm::guest(program)?)
-            .args(["--name", name])
-            .args(options)
-            .output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "cannot run {program}: {}", said.trim_end());
-        Ok(())
+        let file = wasm::guest(program)?.to_string_lossy().into_owned();
+        let words = [&["run", &file, "--name", name], options].concat();
+        machines::command(&self.description.name, &words).map(drop)
     }
 
     /// Sends a `GET` to the HTTP port of a node, or a `PUT` if there is a body.

@@ -1,10 +1,6 @@
 //! How long a backup of a full store takes, and its restoration.
 
-use std::process::Command;
-
-use anyhow::ensure;
 use launcher::cluster::launch;
-use launcher::{clock, image};
 
 use super::{boot, fill};
 use crate::bench::figures::Figures;
@@ -28,17 +24,11 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
         figures.add("data", filled.bytes as f64 / f64::from(1 << 20), "MiB", None);
         // In the cluster's folder, and so deleted with it.
         let file = std::path::absolute("backup.tar")?.to_string_lossy().into_owned();
-        figures.add("backup", seconds(machines::NAME, &["backup", &file])?, "s", None);
+        let took = machines::command(machines::NAME, &["backup", &file])?;
+        figures.add("backup", took.as_secs_f64(), "s", None);
         launch::stop_all(&description)?;
-        figures.add("restore", seconds(machines::OTHER, &["restore", &file])?, "s", None);
+        let took = machines::command(machines::OTHER, &["restore", &file])?;
+        figures.add("restore", took.as_secs_f64(), "s", None);
         Ok(())
     })
-}
-
-fn seconds(cluster: &str, words: &[&str]) -> anyhow::Result<f64> {
-    let mut command = Command::new(image::root()?.join("scripts/cluster"));
-    let started = clock::now();
-    let output = command.args(["--name", cluster]).args(words).output()?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok((clock::now() - started).as_secs_f64())
 }
