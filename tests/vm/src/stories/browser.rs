@@ -15,7 +15,7 @@ fn run(world: &mut World, name: &str, options: &[&str]) -> anyhow::Result<Ending
     command.args(["test", name]).env("COTERIE_CLUSTER", &cluster.name).stdin(Stdio::null());
     let status = Program(command.spawn()?).0.wait()?;
     if status.code() == Some(LACKING) {
-        return Ok(Ending::Skipped("needs Chromium and Node.js 20: run scripts/setup --browser"));
+        return Ok(Ending::Skipped("needs Chromium and Node.js: run scripts/setup --browser"));
     }
     ensure!(status.success(), "tests/console/{name}.test.js has failed: {status}");
     Ok(Ending::Good)
