@@ -5,7 +5,6 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::Context;
@@ -14,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::state::Description;
-use super::{absolute, client, status};
-use crate::{image, script};
+use super::{absolute, client, status, upgrade};
+use crate::{file, image, script};
 
 /// The file with the token, in the cluster's folder.
 pub const FILE: &str = "http-token";
@@ -86,16 +85,11 @@ pub(super) fn ensure(folder: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// The file appears as a whole, so that an interrupted command leaves no empty one.
 fn create(path: &Path) -> std::io::Result<()> {
     let mut random = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut random)?;
-    let draft = path.with_extension("new");
-    // There is none, unless a command was interrupted here.
-    let _ = fs::remove_file(&draft);
-    let mut file = File::options().create_new(true).write(true).mode(0o600).open(&draft)?;
-    writeln!(file, "{:032x}", u128::from_be_bytes(random))?;
-    fs::rename(draft, path)
+    let line = format!("{:032x}\n", u128::from_be_bytes(random));
+    file::replace(path, line.as_bytes(), file::PRIVATE)
 }
 
 /// The kernel parameters for the cluster in this folder, each followed by a space. An older image gets none,
@@ -122,7 +116,7 @@ pub(super) fn urls(description: &Description, settings: &str) -> String {
 pub(super) fn link(description: &Description, node: u16) -> anyhow::Result<String> {
     let port = description.http_port(node);
     anyhow::ensure!(
-        image::knows_setting(&description.image, HASH_SETTING),
+        has_console(description, node),
         "the cluster's image has no web console; '{}' replaces it",
         script::on_this_cluster("upgrade")
     );
@@ -141,13 +135,24 @@ pub(super) fn link(description: &Description, node: u16) -> anyhow::Result<Strin
     Ok(format!("http://127.0.0.1:{port}/#token={token}"))
 }
 
+/// During an upgrade, only some nodes may have it.
+fn has_console(description: &Description, node: u16) -> bool {
+    upgrade::for_node(description, node)
+        .is_ok_and(|it| image::knows_setting(&it.image, HASH_SETTING))
+}
+
 /// `console`: prints the link.
 pub(super) fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
     let nodes = status::of(description);
     let running = nodes.iter().filter(|status| status.state == "running");
-    let node = running.min_by_key(|status| status.raft.is_none()).with_context(|| {
-        format!("no node is running; start the cluster with '{}'", script::on_this_cluster("up"))
-    })?;
+    let node = running
+        .min_by_key(|it| (it.raft.is_none(), !has_console(description, it.node)))
+        .with_context(|| {
+            format!(
+                "no node is running; start the cluster with '{}'",
+                script::on_this_cluster("up")
+            )
+        })?;
     let url = link(description, node.node)?;
     let (token, file) = (read(Path::new(".")), absolute(Path::new(FILE))?);
     let report = json!({ "url": url, "token": token, "token_file": file.to_string_lossy() });
@@ -165,7 +170,6 @@ mod tests {
     fn a_token_is_made_once_and_only_its_owner_reads_it() {
         let folders = ["token-a", "token-b"].map(Folder::example);
         let [one, other] = folders.each_ref().map(Folder::path);
-        fs::write(one.join(FILE).with_extension("new"), "left over").unwrap();
         [one, other].into_iter().try_for_each(ensure).unwrap();
         let token = read(one).unwrap();
         ensure(one).unwrap();

@@ -13,7 +13,7 @@ use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use super::{
     accel, boot, config, disks, keys, mesh, moved, paused, places, ports, removal, status,
-    supervisor, token, tracing,
+    supervisor, token, tracing, upgrade,
 };
 use crate::{image, interrupt, script};
 
@@ -186,7 +186,7 @@ pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
     };
     folder.enter()?;
     if options.image.is_some() {
-        super::upgrade::check_finished()?;
+        upgrade::check_finished("change the image")?;
     }
     interrupt::watch()?;
     let before = process::running(Path::new("."));
@@ -250,6 +250,9 @@ fn change_stopped(
     is_stopped: bool,
 ) -> anyhow::Result<()> {
     let (moves, grows) = (known.port_base != new.port_base, known.disk_mib != new.disk_mib);
+    if grows {
+        check_growth(&new.image)?;
+    }
     let retraces = (&known.trace, &known.otlp) != (&new.trace, &new.otlp);
     anyhow::ensure!(
         is_stopped || known.http == new.http,
@@ -281,6 +284,18 @@ fn change_stopped(
         folder.save(&known)?;
     }
     if grows { enlarge_disks(folder, known, new.disk_mib) } else { Ok(()) }
+}
+
+/// The image of the first release, which lists no settings, refuses disks whose size has changed.
+fn check_growth(image: &Path) -> anyhow::Result<()> {
+    upgrade::check_finished("enlarge the disks")?;
+    anyhow::ensure!(
+        !image.exists() || image::knows_setting(image, "coterie.id"),
+        "the cluster's image is too old for larger disks; run '{}' and '{}' first",
+        script::on_this_cluster("up"),
+        script::on_this_cluster("upgrade")
+    );
+    Ok(())
 }
 
 fn enlarge_disks(folder: &Folder, known: Description, disk_mib: u32) -> anyhow::Result<()> {

@@ -29,6 +29,8 @@ pub fn from_release(world: &mut World) -> anyhow::Result<Ending> {
     }
     let cluster = world.cluster()?;
     upgrade::unpack(&cluster)?;
+    let said = cluster.run_in_vain(&["up", "--image", RELEASED, "--disk-size", "512"])?;
+    ensure!(said.contains("too old for larger disks"), "{said}");
     cluster.run(&["up", "--image", RELEASED])?;
     under_load(&cluster, &NODES, || {
         let held = run(&cluster, &["--hold"])?;
@@ -39,10 +41,13 @@ pub fn from_release(world: &mut World) -> anyhow::Result<Ending> {
         }
         Ok(())
     })?;
+    cluster.run(&["console"]).context("the new image has a web console")?;
     // A power failure does not end the hold.
     cluster.run(&["down"])?;
-    let said = cluster.run_in_vain(&["up", "--image", CURRENT])?;
-    ensure!(said.contains("upgrade --rollback"), "{said}");
+    for option in [["--image", CURRENT], ["--disk-size", "512"]] {
+        let said = cluster.run_in_vain(&[&["up"][..], &option].concat())?;
+        ensure!(said.contains("upgrade --rollback"), "{said}");
+    }
     cluster.run(&["up"])?;
     under_load(&cluster, &NODES, || run(&cluster, &["--rollback"]).map(drop))?;
     for node in NODES {
@@ -62,13 +67,14 @@ pub fn from_release(world: &mut World) -> anyhow::Result<Ending> {
     upgrade::everything(&cluster).context("after the upgrade")?;
     let said = cluster.run_in_vain(&["upgrade", "--rollback"])?;
     ensure!(said.contains("old image cannot read"), "{said}");
+    let machines = cluster.machines()?;
     let said = cluster.run_in_vain(&["upgrade", "--image", RELEASED])?;
-    ensure!(said.contains("It runs the old image again"), "{said}");
+    ensure!(said.contains("too old") && cluster.machines()? == machines, "{said}");
     ensure!(run(&cluster, &[])?["result"] == "unchanged", "a second upgrade restarts nodes");
     Ok(Ending::Good)
 }
 
-/// Bad images, a missing node and an interrupt, in a cluster with a container.
+/// Bad images, a missing node, and commands that are killed and interrupted, in a cluster with a container.
 pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
     if !Path::new(CHURN).exists() {
         return Ok(Ending::Skipped("needs the guests: tests/guests/build"));
@@ -78,7 +84,8 @@ pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
     let [other, broken] = ["other", "broken"].map(|name| cluster.folder().join(name));
     fs::copy(CURRENT, &other)?;
     fs::OpenOptions::new().append(true).open(&other)?.write_all(b"another build")?;
-    fs::write(&broken, &fs::read(CURRENT)?[..4096])?;
+    // It passes the checks before the first restart.
+    fs::write(&broken, [&fs::read(CURRENT)?[..4096], b"coterie-settings: upgrade ;"].concat())?;
     let [other, broken] = [&other, &broken].map(|path| path.to_string_lossy());
 
     let machines = cluster.machines()?;
@@ -101,18 +108,38 @@ pub fn failures(world: &mut World) -> anyhow::Result<Ending> {
         ensure!(said.contains("It runs the old image again"), "{said}");
         ensure!(!said.contains("not finished"), "{said}");
         let instance = Stream::open(&rig, 1, "churn")?.instance();
+        kill_while_draining(cluster, &other)?;
         interrupt_after_one_node(cluster, &other)?;
         let leader = cluster.leader(None)?;
         let done = run(cluster, &[])?;
         let restarted = done["restarted"].as_array().context("no nodes")?;
         ensure!(restarted.len() < 3 && restarted.last() == Some(&json!(leader)), "{done}");
         ensure!(done["has_new_formats"] == false, "{done}");
+        ensure!(!has_draining_node(cluster), "a node is left draining");
         let is_same = Stream::open(&rig, 1, "churn")?.instance() == instance;
         ensure!(is_same, "the container has started anew");
         Ok(())
     })?;
     ensure!(unanswered == 0, "{unanswered} writes were executed without a reply");
     Ok(Ending::Good)
+}
+
+fn has_draining_node(cluster: &Cluster) -> bool {
+    (1..=3).any(|node| {
+        let path = format!("/v1/schedule/nodes/{node}/drain");
+        client::json(cluster.http_port(node), &path).is_ok_and(|status| status["draining"] == true)
+    })
+}
+
+fn kill_while_draining(cluster: &Cluster, image: &str) -> anyhow::Result<()> {
+    let mut child = cluster.command(&["upgrade", "--image", image]).spawn()?;
+    while !has_draining_node(cluster) {
+        ensure!(child.try_wait()?.is_none(), "the upgrade has drained no node");
+    }
+    child.kill()?;
+    child.wait()?;
+    // The node may be off.
+    cluster.run(&["up"]).map(drop)
 }
 
 fn interrupt_after_one_node(cluster: &Cluster, image: &str) -> anyhow::Result<()> {

@@ -1,6 +1,8 @@
 //! `drain NODE`: moves replicas, images and connections off a node. `remove` does the same first.
 
+use std::fs;
 use std::io::{Write, stdout};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -10,8 +12,8 @@ use super::{document, rows, sentence, show_dry_run};
 use crate::cluster::api::{Answer, Nodes};
 use crate::cluster::launch::Progress;
 use crate::cluster::state::Description;
-use crate::cluster::{client, is_running};
-use crate::{interrupt, script};
+use crate::cluster::{client, is_running, machine};
+use crate::{file, interrupt, script};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -79,6 +81,22 @@ impl Target {
             }
             std::thread::sleep(PAUSE);
         }
+    }
+
+    /// Drains the node until enough has left it or the time is up, and returns what is left then.
+    fn drain(&mut self, wait_s: u32, is_done: fn(&Value) -> bool) -> anyhow::Result<Value> {
+        document(self.ask("PUT", "")?)?;
+        self.wait(wait_s, is_done)
+    }
+
+    /// Ends the draining, or tells the user how to. Returns whether it has ended.
+    fn undo(&mut self) -> bool {
+        let result = self.ask("DELETE", "");
+        if result.is_err() {
+            let undo = self.command("drain", " --undo");
+            eprintln!("node {} may still be draining; '{undo}' ends that", self.node);
+        }
+        result.is_ok()
     }
 
     fn command(&self, name: &str, options: &str) -> String {
@@ -160,9 +178,7 @@ pub(in crate::cluster) fn and_then(
     patience: Patience,
     remove: &dyn Fn() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    // This needs no majority, and it is all that a cluster without containers has to answer.
-    let schedule = client::page(description.http_port(asked), "/v1/schedule");
-    if schedule.is_ok_and(|status| status["joined"] != true) {
+    if matches!(has_joined(description.http_port(asked), client::PAGE_WITHIN), Ok(false)) {
         return remove();
     }
     let mut target = Target::find(description, node)?;
@@ -176,8 +192,7 @@ pub(in crate::cluster) fn and_then(
         target.check_removal(&json!({ "images": before["images"] }), patience.is_forced)?;
         return remove();
     }
-    document(target.ask("PUT", "")?)?;
-    let result = target.wait(patience.wait_s, is_empty).and_then(|status| {
+    let result = target.drain(patience.wait_s, is_empty).and_then(|status| {
         target.check_removal(&status, patience.is_forced)?;
         if let Some(open @ 1..) = status["connections"].as_u64() {
             eprintln!("closing {}", count(open as usize, "connection"));
@@ -185,11 +200,8 @@ pub(in crate::cluster) fn and_then(
         }
         remove()
     });
-    if result.is_err() && before["draining"] != true && target.ask("DELETE", "").is_err() {
-        eprintln!(
-            "node {node} is still draining; '{}' ends that",
-            target.command("drain", " --undo")
-        );
+    if result.is_err() && before["draining"] != true {
+        target.undo();
     }
     result
 }
@@ -204,17 +216,21 @@ pub(in crate::cluster) fn during<T>(
     patience: Patience,
     restart: &mut dyn FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    // Also a node of the first release, which has no such page.
-    let schedule = client::page(description.http_port(node), "/v1/schedule");
-    if !schedule.is_ok_and(|status| status["joined"] == true) {
-        return restart();
+    match has_joined(description.http_port(node), ANSWER_WITHIN) {
+        Ok(true) => {}
+        Err(error) if !patience.is_forced => anyhow::bail!(
+            "node {node} is not restarted, because it does not say whether it runs containers: {error:#}\n\
+             Either try again, or add --force"
+        ),
+        _ => return restart(),
     }
     let mut target = Target::find(description, node)?;
-    let before = document(target.ask("GET", "")?)?;
-    document(target.ask("PUT", "")?)?;
+    if document(target.ask("GET", "")?)?["draining"] != true {
+        file::replace(&marker(node), b"", file::SHARED).context("cannot record the draining")?;
+    }
     let is_idle =
         |status: &Value| rows(status, "replicas").is_empty() && status["connections"] == 0;
-    let result = target.wait(patience.wait_s, is_idle).and_then(|status| {
+    let result = target.drain(patience.wait_s, is_idle).and_then(|status| {
         if let Some(left) = leftovers(&json!({ "replicas": status["replicas"] }), false) {
             anyhow::ensure!(
                 patience.is_forced,
@@ -225,15 +241,33 @@ pub(in crate::cluster) fn during<T>(
         }
         restart()
     });
-    // The node itself may be gone.
-    let undo = |mut target: Target| target.ask("DELETE", "");
-    if before["draining"] != true && Target::find(description, node).and_then(undo).is_err() {
-        eprintln!(
-            "node {node} is still draining; '{}' ends that",
-            target.command("drain", " --undo")
-        );
-    }
+    end_after_restarts(description);
     result
+}
+
+/// This file exists while a node is drained for a restart, and not because the user has asked for it.
+fn marker(node: u16) -> PathBuf {
+    machine::node_folder(node).join("drained-for-restart")
+}
+
+/// Ends the draining that [`during`] has started, also in a command that was killed.
+pub(in crate::cluster) fn end_after_restarts(description: &Description) {
+    for node in description.node_numbers().filter(|node| marker(*node).exists()) {
+        if Target::find(description, node).is_ok_and(|mut target| target.undo()) {
+            // If it stays, the next upgrade repeats this.
+            let _ = fs::remove_file(marker(node));
+        }
+    }
+}
+
+/// Whether the node with this HTTP port takes part in scheduling. The answer needs no majority.
+fn has_joined(port: u16, timeout: Duration) -> anyhow::Result<bool> {
+    match client::request(port, "/v1/schedule", None, timeout)? {
+        (200, text) => Ok(serde_json::from_str::<Value>(&text)?["joined"] == true),
+        // The first release has no scheduler.
+        (404, _) => Ok(false),
+        (_, text) => anyhow::bail!("{}", text.trim_end()),
+    }
 }
 
 /// Whether nothing is left on a node.
@@ -275,7 +309,40 @@ fn leftovers(status: &Value, only_last: bool) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::net::TcpListener;
+
     use super::*;
+
+    /// Whether a node that sends this response is restarted.
+    fn is_restarted(response: &str, is_forced: bool) -> bool {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut cluster = Description::example("a");
+        cluster.port_base += listener.local_addr().unwrap().port() - cluster.http_port(1);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                stream.write_all(response.as_bytes()).unwrap();
+            });
+            during(&cluster, 1, Patience { wait_s: 0, is_forced }, &mut || Ok(())).is_ok()
+        })
+    }
+
+    #[test]
+    fn a_node_that_may_run_containers_is_not_restarted() {
+        for (response, has_none) in [
+            ("HTTP/1.1 200 OK\r\n\r\n{\"joined\":false}", true),
+            ("HTTP/1.1 404 Not Found\r\n\r\n", true),
+            ("HTTP/1.1 200 OK\r\n\r\n{\"joi", false),
+            ("HTTP/1.1 503 Service Unavailable\r\n\r\n", false),
+            ("HTTP/1.1 401 Unauthorized\r\n\r\n", false),
+            ("", false),
+        ] {
+            assert_eq!(is_restarted(response, false), has_none, "{response}");
+            assert!(is_restarted(response, true), "{response}");
+        }
+    }
 
     #[test]
     fn what_is_left_is_named_with_its_problem() {

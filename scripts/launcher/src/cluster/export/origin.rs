@@ -155,8 +155,7 @@ impl Origin {
 }
 
 fn save(cluster: &Description, layout: &Layout) -> anyhow::Result<()> {
-    state::write(Path::new(FILE), &(cluster, layout))?;
-    files::sync(Path::new("."))
+    state::write(Path::new(FILE), &(cluster, layout))
 }
 
 /// Saves another layout with the same description.
@@ -237,7 +236,7 @@ fn stopped(local: Folder) -> anyhow::Result<(Folder, Description)> {
     let is_off = process::running(local.path()).is_empty()
         && status::processes(local.path(), &known).is_empty();
     ensure!(is_off, "stop the cluster with '{}' before moving it", script::on_this_cluster("down"));
-    upgrade::check_finished()?;
+    upgrade::check_finished("move the cluster")?;
     for node in known.node_numbers() {
         if let Some(problem) = disks::problem(&known, node)? {
             anyhow::bail!(problem.explain(&known, node));

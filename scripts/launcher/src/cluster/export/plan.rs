@@ -10,6 +10,7 @@ use super::layout::{self, Layout};
 use super::options::Host;
 use crate::cluster::disks::{self, Format};
 use crate::cluster::state::{Description, Machine, Net};
+use crate::cluster::upgrade::HOLD_KEY;
 use crate::cluster::{append, machine, network};
 
 /// The name of the image in the folders of an export, and on the hosts.
@@ -74,8 +75,8 @@ impl Plan {
         let mut common = vec![format!("coterie.mtu={mtu}")];
         let urls = layout.options.client_net.filter(|_| knows("coterie.urls"));
         common.extend(urls.map(|net| format!("coterie.urls={}", net.urls())));
-        if layout.is_upgraded && knows("coterie.upgrade") {
-            common.push("coterie.upgrade=hold".into());
+        if layout.is_upgraded && knows(HOLD_KEY) {
+            common.push(format!("{HOLD_KEY}=hold"));
         }
         // Unlike a microvm, q35 has a real-time clock, and nobody tells these nodes the time of their launch.
         let cluster = Description { net: Net::Bridge, machine: Machine::Q35, ..cluster.clone() };

@@ -2,10 +2,9 @@
 
 use serde::Deserialize;
 
-use super::record::{HOLD_KEY, Phase, Record};
+use super::record::{Phase, Record};
 use super::restart::{Restarts, pause};
 use crate::cluster::launch::Progress;
-use crate::image;
 
 /// `raft formats`.
 #[derive(Debug, Deserialize)]
@@ -24,9 +23,6 @@ fn of(cluster: &Restarts<'_>, node: u16) -> anyhow::Result<Formats> {
 /// If a node is not healthy, or does not enable them in time.
 pub(super) fn enable(cluster: &Restarts<'_>, record: &mut Record) -> anyhow::Result<()> {
     cluster.check_all()?;
-    if !image::knows_setting(&record.new, HOLD_KEY) {
-        return Ok(());
-    }
     let nodes = || cluster.description.node_numbers();
     for node in nodes() {
         let Formats { enabled, supported } = of(cluster, node)?;

@@ -16,13 +16,13 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 
-use super::containers::Patience;
+use super::containers::{Patience, drain};
 use super::launch::{Progress, SERVES_WITHIN};
 use super::state::{Description, Folder};
 use super::{booted, roster};
 use crate::{image, interrupt, script};
-use record::{HOLD_KEY, Phase, Record};
-pub(super) use record::{for_node, tidy_images};
+pub(super) use record::{HOLD_KEY, for_node, tidy_images};
+use record::{Phase, Record};
 use restart::Restarts;
 
 /// The options of the command.
@@ -57,6 +57,7 @@ enum Outcome {
 /// on or back.
 pub(super) fn run(folder: Folder, options: &Options) -> anyhow::Result<()> {
     let (folder, description) = super::change(folder)?;
+    drain::end_after_restarts(&description);
     let timeout = options.timeout_s.map_or(SERVES_WITHIN, Duration::from_secs);
     let cluster = Restarts { description: &description, patience: options.patience, timeout };
     let mut upgrade = Upgrade { folder: &folder, cluster, options, restarted: Vec::new() };
@@ -82,12 +83,13 @@ pub(super) fn notice() -> Option<String> {
     ))
 }
 
-/// Checks that no upgrade is in progress, before another command changes the image.
+/// Checks that no upgrade is in progress, before another command does what would prevent a rollback.
+/// `action` says what that is.
 ///
 /// # Errors
 /// If one is.
-pub(super) fn check_finished() -> anyhow::Result<()> {
-    notice().map_or(Ok(()), |notice| anyhow::bail!("the image cannot be changed now.\n{notice}"))
+pub(super) fn check_finished(action: &str) -> anyhow::Result<()> {
+    notice().map_or(Ok(()), |notice| anyhow::bail!("cannot {action} now.\n{notice}"))
 }
 
 struct Upgrade<'a> {
@@ -124,6 +126,12 @@ impl Upgrade<'_> {
     /// A new record, which is done already if all nodes run the image.
     fn plan(&self, source: PathBuf) -> anyhow::Result<Record> {
         let new = keep_checked(&source)?;
+        anyhow::ensure!(
+            image::knows_setting(&new, HOLD_KEY),
+            "{} is damaged, or too old for a rolling upgrade; to undo an upgrade, use '{}'",
+            source.display(),
+            script::on_this_cluster("upgrade --rollback")
+        );
         self.cluster.description.http.check(&source)?;
         self.cluster.check_all()?;
         let description = self.cluster.description;
@@ -134,7 +142,7 @@ impl Upgrade<'_> {
         let old = others.iter().find_map(|node| booted::of(*node)).or_else(configured);
         let phase = if others.is_empty() { Phase::Done } else { Phase::Replacing };
         if phase == Phase::Replacing {
-            warn(description, old.is_some(), &new);
+            warn(description, old.is_some());
         }
         Ok(Record { phase, old, new, source, upgraded, has_new_formats: false })
     }
@@ -324,18 +332,13 @@ fn keep_checked(image: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Says in advance what this upgrade cannot guarantee.
-fn warn(description: &Description, has_old_image: bool, new: &Path) {
+fn warn(description: &Description, has_old_image: bool) {
     if description.nodes.len() < 3 {
         eprintln!("a cluster of fewer than three nodes does not serve while one of them restarts");
     }
     if !has_old_image {
         eprintln!(
             "the old image was replaced before a copy was kept: a rollback needs it as --image"
-        );
-    }
-    if !image::knows_setting(new, HOLD_KEY) {
-        eprintln!(
-            "this image is too old to hold back its formats: they are enabled with the last node"
         );
     }
 }
