@@ -87,6 +87,8 @@ pub(super) fn boot(name: &str, options: &Options) -> anyhow::Result<Description>
 /// Runs `scripts/cluster` on the cluster with this name, and returns how long that took.
 pub(super) fn command(name: &str, words: &[&str]) -> anyhow::Result<Duration> {
     let mut command = Command::new(image::root()?.join("scripts/cluster"));
+    // A cluster that the command creates must be where `forget` looks for it.
+    command.arg("--state").arg(Folder::of(name)?.path().with_file_name(""));
     let started = clock::now();
     let output = command.args(["--name", name]).args(words).output()?;
     let said = String::from_utf8_lossy(&output.stderr);
