@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use nix::sys::signal::{Signal, kill};
@@ -138,7 +139,8 @@ fn kill_while_draining(cluster: &Cluster, image: &str) -> anyhow::Result<()> {
     }
     child.kill()?;
     child.wait()?;
-    // The node may be off.
+    // The node may have been told to shut down, which takes it at most half a second.
+    std::thread::sleep(Duration::from_secs(2));
     cluster.run(&["up"]).map(drop)
 }
 
