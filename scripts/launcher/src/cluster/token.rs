@@ -143,16 +143,15 @@ fn has_console(description: &Description, node: u16) -> bool {
 
 /// `console`: prints the link.
 pub(super) fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
-    let nodes = status::of(description);
-    let running = nodes.iter().filter(|status| status.state == "running");
-    let node = running
-        .min_by_key(|it| (it.raft.is_none(), !has_console(description, it.node)))
-        .with_context(|| {
-            format!(
-                "no node is running; start the cluster with '{}'",
-                script::on_this_cluster("up")
-            )
-        })?;
+    let mut nodes = status::of(description);
+    nodes.retain(|it| it.state == "running");
+    if nodes.iter().any(|it| it.raft.is_some()) {
+        nodes.retain(|it| it.raft.is_some());
+    }
+    let with_console = nodes.iter().find(|it| has_console(description, it.node));
+    let node = with_console.or(nodes.first()).with_context(|| {
+        format!("no node is running; start the cluster with '{}'", script::on_this_cluster("up"))
+    })?;
     let url = link(description, node.node)?;
     let (token, file) = (read(Path::new(".")), absolute(Path::new(FILE))?);
     let report = json!({ "url": url, "token": token, "token_file": file.to_string_lossy() });
