@@ -6,7 +6,7 @@ use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits;
-use crypto::{Digest, Hasher, Keyring, Signature, Statement};
+use crypto::{Digest, Hasher, Keyring, Signature, Signed, Statement};
 
 use crate::numbers::{PhaseState, Sequence, ViewNumber, VoterSet};
 use crate::quorum::Quorums;
@@ -58,21 +58,6 @@ pub struct QuorumCertificate {
     pub signatures: Vec<Signature>,
 }
 
-/// A signature to be verified.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Check {
-    /// The slot of the expected signer.
-    pub(crate) slot: usize,
-    pub(crate) statement: Statement,
-    pub(crate) signature: Signature,
-}
-
-impl Check {
-    pub(crate) fn passes(&self, keyring: &Keyring) -> bool {
-        keyring.verify(self.slot, &self.statement, &self.signature).is_ok()
-    }
-}
-
 impl QuorumCertificate {
     /// Whether it proves a decision: a quorum has committed, or a fast quorum has prepared.
     pub fn is_decision(&self, quorums: Quorums) -> bool {
@@ -107,7 +92,7 @@ impl QuorumCertificate {
         let mut checked = 0;
         for check in checks {
             checked += 1;
-            if !check.passes(keyring) {
+            if keyring.verify_all(&[check]).is_err() {
                 return (checked, Err(CertificateError::Signature(check.slot)));
             }
         }
@@ -120,12 +105,12 @@ impl QuorumCertificate {
         keyring: &Keyring,
         quorums: Quorums,
         is_known: impl Fn(usize, &Signature) -> bool,
-    ) -> Result<Vec<Check>, CertificateError> {
+    ) -> Result<Vec<Signed>, CertificateError> {
         self.check_form(keyring, quorums)?;
         let all = self.signers.iter().zip(&self.signatures);
         let unknown = all.filter(|(slot, signature)| !is_known(*slot, signature));
         let said = |slot| vote(keyring, self.phase, self.view, self.sequence, self.digest, slot);
-        let check = |(slot, signature): (usize, &Signature)| Check {
+        let check = |(slot, signature): (usize, &Signature)| Signed {
             slot,
             statement: said(slot),
             signature: *signature,

@@ -4,10 +4,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::limits;
-use crypto::{Digest, Signature};
+use crypto::{Digest, Signature, Signed};
 
 use crate::batch::Batch;
-use crate::certificate::{Check, QuorumCertificate};
+use crate::certificate::QuorumCertificate;
 use crate::change::{Claim, NewView, ViewChange};
 use crate::collecting::Collected;
 use crate::departures::Departure;
@@ -99,16 +99,16 @@ impl BftNode {
 
     /// The signatures in a new view besides its certificates, without those that were verified before:
     /// departures have the same signatures.
-    pub(crate) fn view_checks(&self, new_view: &NewView) -> Vec<Check> {
+    pub(crate) fn view_checks(&self, new_view: &NewView) -> Vec<Signed> {
         let (keyring, view) = (&self.config.keyring, new_view.view);
         let slot = view.primary(keyring.size());
         let statement = NewView::statement(keyring, view, new_view.content());
-        let mut checks = Vec::from([Check { slot, statement, signature: new_view.signature }]);
+        let mut checks = Vec::from([Signed { slot, statement, signature: new_view.signature }]);
         for change in &new_view.changes {
             let departure = Departure::of(change);
             if !self.departures.knows(change.slot, &departure) {
                 let statement = ViewChange::statement(keyring, view, departure.content);
-                checks.push(Check { slot: change.slot, statement, signature: change.signature });
+                checks.push(Signed { slot: change.slot, statement, signature: change.signature });
             }
         }
         checks
@@ -122,7 +122,7 @@ impl BftNode {
         if self.proven_view != Some((new_view.content(), new_view.signature)) {
             for check in self.view_checks(new_view) {
                 self.counters.verified += 1;
-                if !check.passes(&self.config.keyring) {
+                if self.config.keyring.verify_all(&[check]).is_err() {
                     self.blame(from);
                     return false;
                 }

@@ -10,9 +10,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::limits;
-use crypto::{Digest, Signature};
+use crypto::{Digest, Signature, Signed};
 
-use crate::certificate::{Check, QuorumCertificate};
+use crate::certificate::QuorumCertificate;
 use crate::change::NewView;
 use crate::config::Mutant;
 use crate::message::Message;
@@ -32,7 +32,7 @@ pub(crate) struct Examination {
 /// The signatures to verify, and what is proven by them.
 #[derive(Clone, Debug, Default)]
 struct Needed {
-    checks: Vec<Check>,
+    checks: Vec<Signed>,
     certificates: Vec<Digest>,
     view: Option<ProvenView>,
 }
@@ -87,14 +87,17 @@ impl BftNode {
 
     fn examine(&mut self) {
         let Some(mut one) = self.examining.take() else { return };
-        while let Some(check) = one.needed.checks.get(one.next) {
+        while one.next < one.needed.checks.len() {
             if self.is_spent() {
                 self.examining = Some(one);
                 return;
             }
-            one.next += 1;
-            self.counters.verified += 1;
-            if !check.passes(&self.config.keyring) {
+            let allowed = (self.turn_ends - self.counters.verified) as usize;
+            let rest = &one.needed.checks[one.next..];
+            let checks = &rest[..rest.len().min(allowed)];
+            one.next += checks.len();
+            self.counters.verified += checks.len() as u64;
+            if self.config.keyring.verify_all(checks).is_err() {
                 self.guard.note_wasted(one.from, one.next as u64);
                 return self.blame(one.from);
             }

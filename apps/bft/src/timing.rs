@@ -24,7 +24,7 @@ impl BftNode {
             self.resend_at = self.now + self.config.resend_every;
             self.resend();
         }
-        if self.status_at <= self.now {
+        if self.status_at <= self.now && self.is_in_use() {
             self.status_at = self.now + self.status_pace();
             self.tell_one();
         }
@@ -38,7 +38,7 @@ impl BftNode {
             self.view_deadline(),
             self.requests.relay_due(),
             resend,
-            Some(self.status_at),
+            self.is_in_use().then_some(self.status_at),
             self.transfer_deadline(),
             self.recipients.deadline(),
             self.fast_deadline(),
@@ -144,6 +144,16 @@ impl BftNode {
             // The primary knows whether this was decided meanwhile, and answers with the decision.
             self.send_status(self.primary());
         }
+    }
+
+    /// Whether there is anything to tell. A group that has never had a request sends nothing: a replica that
+    /// has missed the first one hears from the others.
+    fn is_in_use(&self) -> bool {
+        self.counters.received > 0
+            || self.executed.0 > 0
+            || self.view.0 > 0
+            || self.requests.oldest().is_some()
+            || self.has_unanswered()
     }
 
     /// Interval of the status messages: short until each replica has told every other one what was executed

@@ -34,6 +34,11 @@ impl Signature {
     pub fn encode(&self, writer: &mut Writer<'_>) {
         writer.bytes(&self.0);
     }
+
+    /// Whether its `R` is the canonical form of a point of small order.
+    pub(crate) fn is_of_small_order(&self) -> bool {
+        SMALL_ORDER.iter().any(|point| self.0.starts_with(point))
+    }
 }
 
 impl fmt::Debug for Signature {
@@ -102,6 +107,10 @@ impl VerifyingKey {
         self.0.to_bytes()
     }
 
+    pub(crate) fn to_point(self) -> curve25519_dalek::EdwardsPoint {
+        self.0.to_edwards()
+    }
+
     /// Verifies the signature of a statement.
     ///
     /// # Errors
@@ -129,7 +138,7 @@ fn verify_bytes(
     message: &[u8],
     signature: &Signature,
 ) -> Result<(), SignatureError> {
-    if SMALL_ORDER.iter().any(|point| signature.0.starts_with(point)) {
+    if signature.is_of_small_order() {
         return Err(SignatureError);
     }
     let signature = ed25519_dalek::Signature::from_bytes(&signature.0);

@@ -1,14 +1,17 @@
 //! The public keys of a group, and the identifier of the group in all signatures.
 
 use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use base::{ClusterId, NodeId, limits};
+use curve25519_dalek::EdwardsPoint;
 
 use crate::digest::{Digest, Hasher};
 use crate::key::{Signature, SignatureError, VerifyingKey};
 use crate::statement::Statement;
+use crate::tables::Tables;
 
 /// Why a keyring is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,12 +41,39 @@ impl fmt::Display for KeyringError {
 
 impl core::error::Error for KeyringError {}
 
+/// A signature that is said to be of a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Signed {
+    /// The slot of the member.
+    pub slot: usize,
+    /// What it has signed.
+    pub statement: Statement,
+    /// The signature.
+    pub signature: Signature,
+}
+
 /// The members of a group and their public keys, in the order of their node IDs. The position of a member in
 /// that order is its *slot*, which identifies it in certificates.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone)]
 pub struct Keyring {
     members: Vec<(NodeId, VerifyingKey)>,
     group: Digest,
+    /// Shared by all clones.
+    tables: Option<Arc<Tables>>,
+}
+
+impl PartialEq for Keyring {
+    fn eq(&self, other: &Keyring) -> bool {
+        self.group == other.group
+    }
+}
+
+impl Eq for Keyring {}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keyring").field("members", &self.members).finish_non_exhaustive()
+    }
 }
 
 impl Keyring {
@@ -71,7 +101,19 @@ impl Keyring {
             return Err(KeyringError::SameKey(*id));
         }
         let group = name(cluster, epoch, &members);
-        Ok(Keyring { members, group })
+        Ok(Keyring { members, group, tables: None })
+    }
+
+    /// The same keyring, which verifies about four times as fast, and takes up to [`Keyring::table_bytes`]
+    /// for that. It accepts exactly the same signatures.
+    #[must_use]
+    pub fn with_tables(self) -> Keyring {
+        Keyring { tables: Some(Arc::new(Tables::new(self.size()))), ..self }
+    }
+
+    /// The memory that [`Keyring::with_tables`] may take, in bytes.
+    pub fn table_bytes(&self) -> usize {
+        Tables::bytes(self.size())
     }
 
     /// Identifies the group in signatures: a digest of cluster, epoch, members and keys.
@@ -110,10 +152,31 @@ impl Keyring {
         statement: &Statement,
         signature: &Signature,
     ) -> Result<(), SignatureError> {
-        if statement.group != self.group {
-            return Err(SignatureError);
-        }
-        self.key(slot).ok_or(SignatureError)?.verify(statement, signature)
+        self.verify_all(&[Signed { slot, statement: *statement, signature: *signature }])
+    }
+
+    /// Like [`Keyring::verify`] for each of these. With tables it is faster than that, because the encodings
+    /// of several points share one inversion.
+    ///
+    /// # Errors
+    /// If any is invalid.
+    pub fn verify_all(&self, all: &[Signed]) -> Result<(), SignatureError> {
+        let key = |signed: &Signed| {
+            self.key(signed.slot).filter(|_| signed.statement.group == self.group)
+        };
+        let Some(tables) = &self.tables else {
+            return all.iter().try_for_each(|it| {
+                key(it).ok_or(SignatureError)?.verify(&it.statement, &it.signature)
+            });
+        };
+        let expected = |it: &Signed| {
+            tables.expected_point((it.slot, key(it)?), &it.statement.to_bytes(), &it.signature)
+        };
+        let points: Vec<_> =
+            all.iter().map(expected).collect::<Option<_>>().ok_or(SignatureError)?;
+        let mut pairs = EdwardsPoint::compress_batch_alloc(&points).into_iter().zip(all);
+        let is_valid = pairs.all(|(point, it)| it.signature.0.starts_with(point.as_bytes()));
+        is_valid.then_some(()).ok_or(SignatureError)
     }
 }
 
@@ -187,6 +250,37 @@ mod tests {
             }
             assert_eq!(signed.verify(0, &statement, &signature), Err(SignatureError));
             assert_eq!(signed.verify(99, &statement, &signature), Err(SignatureError));
+        }
+    }
+
+    /// Any one bit of any one signature, among valid ones.
+    #[test]
+    fn tables_change_no_verdict() {
+        let rings = [ring(1, 0, 4), ring(1, 0, 4).with_tables()];
+        let (group, digest) = (rings[0].group(), Digest::of(b"four"));
+        let statement = Statement {
+            protocol: *b"test\0\0\0\x01",
+            group,
+            phase: 1,
+            view: 2,
+            sequence: 3,
+            digest,
+        };
+        let valid = [0, 1, 2, 3].map(|slot: u8| Signed {
+            slot: slot.into(),
+            statement,
+            signature: signing_key(slot + 1).sign(&statement),
+        });
+        for ring in &rings {
+            assert_eq!((ring.verify_all(&valid), ring.verify_all(&[])), (Ok(()), Ok(())));
+            for bit in 0..512 {
+                let mut all = valid;
+                all[bit % 3].signature.0[bit / 8] ^= 1 << (bit % 8);
+                assert_eq!(ring.verify_all(&all), Err(SignatureError), "bit {bit}");
+            }
+            for slot in [1, 4] {
+                assert_eq!(ring.verify_all(&[Signed { slot, ..valid[0] }]), Err(SignatureError));
+            }
         }
     }
 

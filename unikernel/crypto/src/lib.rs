@@ -29,7 +29,7 @@
 //!
 //! So each signature is verified individually, as late as possible, and no more of them than necessary: see
 //! `apps/bft`, where votes are collected in one place. An invalid signature identifies its sender without any
-//! search.
+//! search. What makes it cheap in a large group is that the keys never change: see [`Keyring::with_tables`].
 //!
 //! # Secrets
 //!
@@ -41,16 +41,18 @@
 
 extern crate alloc;
 
+mod comb;
 mod digest;
 mod hex;
 mod key;
 mod keyring;
 mod small_order;
 mod statement;
+mod tables;
 
 pub use digest::{DIGEST_BYTES, Digest, Hasher};
 pub use key::{
     KEY_BYTES, KeyError, SIGNATURE_BYTES, Signature, SignatureError, SigningKey, VerifyingKey,
 };
-pub use keyring::{Keyring, KeyringError};
+pub use keyring::{Keyring, KeyringError, Signed};
 pub use statement::Statement;

@@ -131,7 +131,10 @@ pub const BFT_ANSWERS_MAX: u32 = 32;
 /// Maximum number of signatures verified before the other services of the node run; the rest of a message is
 /// verified in the next turn. A turn costs a busy machine as much as some signatures do: with four, a
 /// decision of 32 replicas on two cores took three times as long.
-pub const BFT_CHECKS_PER_TURN: u64 = BFT_REPLICAS_MAX as u64;
+pub const BFT_CHECKS_PER_TURN: u64 = BFT_REPLICAS_MAX as u64 / 2;
+
+/// In groups of at least this size, replicas keep a table for each key, if they can spare the memory.
+pub const BFT_TABLES_FROM_REPLICAS: usize = 8;
 
 /// Maximum number of queued incoming messages of a peer …
 pub const BFT_INBOX_MESSAGES_MAX: usize = 128;

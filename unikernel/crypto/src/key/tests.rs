@@ -149,6 +149,7 @@ fn edge_cases_are_refused_by_their_key_or_by_themselves() {
             Ok(key) => {
                 admitted.push(number);
                 assert_eq!(verify_bytes(&key.0, &message, &signature), Err(SignatureError));
+                assert!(!passes_with_tables(&key, &message, &signature));
             }
             Err(error) => assert_eq!(error, KeyError::Weak),
         }
@@ -176,6 +177,37 @@ fn a_signature_whose_r_is_of_small_order_is_refused() {
     assert!(key.0.verify(message, &dalek(&signature)).is_ok(), "the equation holds");
     assert!(key.0.verify_strict(message, &dalek(&signature)).is_err());
     assert_eq!(verify_bytes(&key.0, message, &signature), Err(SignatureError));
+    assert!(!passes_with_tables(&key, message, &signature));
+}
+
+fn passes_with_tables(key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+    let point = crate::tables::Tables::new(1).expected_point((0, key), message, signature);
+    point.is_some_and(|point| signature.0.starts_with(point.compress().as_bytes()))
+}
+
+/// Signatures that the owner of a key can make and others cannot: `R` has a component of small order, or the
+/// group's order is added to `s`. Some verifiers accept them.
+#[test]
+fn tables_are_as_strict_with_the_owner_of_a_key() {
+    use curve25519_dalek::constants::EIGHT_TORSION;
+    let (seed, message) = ([0x23; 32], b"whatever");
+    let key = SigningKey::take(&mut { seed }).verifying_key();
+    for (number, torsion) in EIGHT_TORSION.iter().enumerate() {
+        let nonce = Scalar::from(1_234_567_u32);
+        let r = (curve25519_dalek::EdwardsPoint::mul_base(&nonce) + torsion).compress().0;
+        let hash = Sha512::new().chain_update(r).chain_update(key.to_bytes()).chain_update(message);
+        let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into());
+        let s = nonce + k * ExpandedSecretKey::from(&seed).scalar;
+        let mut signature = Signature([r, s.to_bytes()].as_flattened().try_into().unwrap());
+        assert_eq!(verify_bytes(&key.0, message, &signature).is_ok(), number == 0);
+        assert_eq!(passes_with_tables(&key, message, &signature), number == 0);
+        let mut carry = 1;
+        for (byte, order_less_one) in signature.0[32..].iter_mut().zip((-Scalar::ONE).to_bytes()) {
+            carry += u16::from(*byte) + u16::from(order_less_one);
+            (*byte, carry) = (carry as u8, carry >> 8);
+        }
+        assert!(!passes_with_tables(&key, message, &signature));
+    }
 }
 
 #[test]
