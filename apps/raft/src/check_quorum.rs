@@ -1,4 +1,5 @@
-//! CheckQuorum: a leader steps down one longest election timeout after it last heard from a majority.
+//! CheckQuorum: a leader steps down one longest election timeout after it last heard from a majority, or
+//! later under overload (`backoff`).
 //!
 //! Only silence that says something about the followers counts. A leader that was not running has sent no
 //! heartbeats and has not read the answers to earlier ones, so that time is left out. And a follower whose
@@ -31,8 +32,16 @@ impl RaftNode {
             None => (id == own).then_some(now),
         });
         let Some(heard) = heard.flatten() else { return false };
-        leadership.quorum_deadline = heard + self.config.election_timeout_max;
-        now < leadership.quorum_deadline
+        let silence = leadership
+            .majority_heard
+            .replace(heard)
+            .map_or(Duration::ZERO, |before| heard.since(before));
+        self.note_delay(silence - self.config.heartbeat, now);
+        let deadline = heard + self.config.election_timeout_max + self.backoff.extra();
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.quorum_deadline = deadline;
+        }
+        now < deadline
     }
 
     /// Answers a heartbeat. The answer follows those to earlier messages, which wait for the disk. If that is

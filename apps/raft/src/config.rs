@@ -29,8 +29,13 @@ pub struct Config {
     /// Lets a follower suspect a leader that is silent for longer than usual (see `heartbeats`), before the
     /// election timeout.
     pub suspects_silence: bool,
-    /// A leader steps down, and a follower does not start an election, while a disk write takes longer than
-    /// this.
+    /// Lets timeouts grow under overload (see `backoff`).
+    pub backs_off: bool,
+    /// Shortest interval at which up to eight followers that do not wait for it are sent the commit index
+    /// (see `commit_notices`). With zero, the caller need not report which ones wait.
+    pub commit_notice_every: Duration,
+    /// A leader steps down, and a follower does not start an election, while its disk has made no progress
+    /// with a write for this long.
     pub persist_stall_max: Duration,
     /// Maximum size of the entries in an append message; a single larger entry is sent alone.
     pub append_batch_max_bytes: usize,
@@ -171,6 +176,8 @@ impl Config {
             lease_reads: false,
             lease_drift_max: Duration::from_millis(limits::LEASE_DRIFT_MAX_MS),
             suspects_silence: true,
+            backs_off: true,
+            commit_notice_every: Duration::ZERO,
             persist_stall_max: Duration::from_millis(limits::PERSIST_STALL_MAX_MS),
             append_batch_max_bytes: limits::APPEND_BATCH_MAX_BYTES,
             append_batch_max_entries: limits::APPEND_BATCH_MAX_ENTRIES,

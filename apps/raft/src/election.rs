@@ -13,7 +13,7 @@
 
 use alloc::collections::BTreeSet;
 
-use base::{Instant, LogIndex, NodeId, Term, limits};
+use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
 
 use crate::canvass::Reserve;
 use crate::config::Mutant;
@@ -65,10 +65,9 @@ impl RaftNode {
             Role::Leader(_) => true,
             Role::Follower { leader: Some(_) } => {
                 // A member that was told that the leader is unreachable is free to vote.
+                let timeout = self.config.election_timeout_min + self.backoff.extra();
                 self.suspicion.is_none()
-                    && self
-                        .leader_heard
-                        .is_some_and(|heard| now.since(heard) < self.config.election_timeout_min)
+                    && self.leader_heard.is_some_and(|heard| now.since(heard) < timeout)
             }
             Role::Follower { leader: None } | Role::PreCandidate(_) | Role::Candidate(..) => false,
         }
@@ -115,13 +114,20 @@ impl RaftNode {
             }
             Role::Follower { .. } => {}
         }
+        let is_same = self
+            .elections
+            .back()
+            .is_some_and(|last| last.term == self.hard_state.term && last.candidate == leader);
+        if let Some(heard) = self.leader_heard.filter(|_| is_same) {
+            self.note_delay(now.since(heard) - self.config.heartbeat, now);
+        }
         if self.leader() != Some(leader) {
             self.fail_reads();
             self.role = Role::Follower { leader: Some(leader) };
             (self.matched, self.acknowledged) = (LogIndex(0), LogIndex(0));
             self.note(Event::Leader { term: self.hard_state.term, leader });
             self.remember_leader(leader, now);
-            self.fruitless = 0;
+            (self.fruitless, self.vote_delay) = (0, Duration::ZERO);
             self.draw_election_timeout();
         }
         self.refute_suspicion(now);
@@ -133,6 +139,10 @@ impl RaftNode {
 
     /// The election timeout has expired: starts a pre-vote.
     pub(crate) fn ask_before_standing(&mut self, now: Instant) {
+        if matches!(self.role, Role::Candidate(..)) && self.is_writing_vote(now) {
+            // Another election would need another write.
+            return self.put_off_election(now);
+        }
         match &self.role {
             Role::Follower { leader: Some(_) } => {
                 self.note(Event::LeaderLost { term: self.hard_state.term });
@@ -192,7 +202,8 @@ impl RaftNode {
         last_term: Term,
         now: Instant,
     ) {
-        if self.is_leader_heard(now) {
+        // The answer would leave together with the vote, and depose the leader that this elects.
+        if self.is_leader_heard(now) || self.is_writing_vote(now) {
             self.counters.votes_ignored += 1;
             return;
         }
@@ -223,10 +234,21 @@ impl RaftNode {
         }
     }
 
-    /// Whether a disk write takes so long that this member cannot vote or lead.
+    /// Whether a vote of this member is on its way to a disk that is slow, but not stalled.
+    fn is_writing_vote(&self, now: Instant) -> bool {
+        let is_slow = |issued| now.since(issued) >= self.config.heartbeat;
+        self.hard_state.vote.is_some()
+            && self.persistence.durable_state() != self.hard_state
+            && self.persistence.oldest_write().is_some_and(is_slow)
+            && !self.is_disk_stalled(now)
+    }
+
+    /// Whether the disk has made no progress for so long that this member cannot vote or lead.
     pub(crate) fn is_disk_stalled(&self, now: Instant) -> bool {
         let oldest = self.persistence.oldest_write();
-        oldest.is_some_and(|issued| now.since(issued) >= self.config.persist_stall_max)
+        oldest.is_some_and(|issued| {
+            now.since(issued.max(self.disk_progress)) >= self.config.persist_stall_max
+        })
     }
 
     /// Starts an election in the next term, possibly because the leader has requested it.
@@ -305,6 +327,12 @@ impl RaftNode {
         if let Role::Candidate(ballot, _) = &mut self.role {
             ballot.cast(from, granted);
             self.lead_if_elected(now);
+        } else if let Some(own) = self.elections.back()
+            && (own.term, own.outcome) == (self.hard_state.term, ElectionOutcome::Lost)
+            && granted
+        {
+            // The voter's disk is slow, and will be in the next election, too.
+            self.vote_delay = now.since(own.started).min(self.config.persist_stall_max);
         }
     }
 
@@ -316,7 +344,7 @@ impl RaftNode {
         let votes = ballot.votes();
         self.close_election(ElectionOutcome::Won, Some(votes), now);
         let (term, leader) = (self.hard_state.term, self.config.id);
-        self.fruitless = 0;
+        (self.fruitless, self.vote_delay) = (0, Duration::ZERO);
         let peers = self.membership.current().members().filter(|id| *id != leader);
         self.role = Role::Leader(Leadership::new(&self.config, peers, &self.log, now));
         self.note(Event::Leader { term, leader });

@@ -91,7 +91,8 @@ impl RaftNode {
     pub(crate) fn silence_due(&self) -> Option<Instant> {
         match self.role {
             Role::Follower { leader: Some(_) } if !self.config.lease_reads => {
-                self.config.suspects_silence.then(|| self.heartbeats.due(self.config.heartbeat))?
+                let due = self.heartbeats.due(self.config.heartbeat)?;
+                self.config.suspects_silence.then(|| due + self.backoff.extra())
             }
             Role::Follower { .. }
             | Role::PreCandidate(_)
@@ -110,7 +111,7 @@ impl RaftNode {
         }
         self.heartbeats.is_told = true;
         self.counters.silences += 1;
-        self.suspect_leader(now);
+        self.suspect_leader(Duration::from_millis(limits::SUSPICION_DELAY_MIN_MS), now);
     }
 }
 

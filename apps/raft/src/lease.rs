@@ -107,6 +107,7 @@ impl RaftNode {
         if now.since(self.now) > gap {
             self.forget_lease();
         }
+        self.backoff.note_time(now);
         self.now = now;
     }
 

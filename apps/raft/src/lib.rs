@@ -16,6 +16,7 @@
 //! | `start` | restoring a member from its disk |
 //! | `node` | dispatch of inputs |
 //! | `timing` | election timeouts |
+//! | `backoff` | longer timeouts under overload |
 //! | `election` | leader election (PreVote and CheckQuorum are always on) |
 //! | `check_quorum` | a leader without a majority steps down |
 //! | `canvass` | the order in which a candidate requests votes |
@@ -27,12 +28,14 @@
 //! | `membership`, `change` | the configuration in effect, and changing it |
 //! | `sending`, `install` | snapshot transfer |
 //! | `commit` | the commit index, and applying entries |
+//! | `commit_notices` | when followers are told the commit index |
 //! | `damage`, `repair` | repairing damaged entries on the disk |
 //! | `discard_damaged` | discarding damaged entries that were never committed |
 //! | `recall` | recovering the state after the loss of a snapshot |
 //! | `promises` | what a caller needs to detect a member that has lost state |
 //! | `reads`, `questions`, `lease` | linearizable reads (ReadIndex, thesis section 6.4) |
 //! | `pace` | whether a member is heard, and how far it is behind |
+//! | `invariants` | what must hold between any two calls |
 //! | `status` | status and counters for operators |
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
@@ -40,11 +43,13 @@
 extern crate alloc;
 
 mod assembler;
+mod backoff;
 mod canvass;
 mod change;
 mod check_quorum;
 mod codec;
 mod commit;
+mod commit_notices;
 mod config;
 mod configuration;
 mod damage;
@@ -55,6 +60,7 @@ mod followers;
 mod following;
 mod heartbeats;
 mod install;
+mod invariants;
 mod lease;
 mod log;
 mod membership;

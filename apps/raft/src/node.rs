@@ -6,6 +6,7 @@ use core::cmp::Ordering;
 
 use base::{Duration, Faults, Instant, LogIndex, NodeId, Prng, SortedMap, Term, limits};
 
+use crate::backoff::Backoff;
 use crate::commit::Applying;
 use crate::config::Config;
 use crate::damage::Damage;
@@ -76,8 +77,15 @@ pub struct RaftNode {
     pub(crate) probes: Probes,
     /// The current randomized election timeout.
     pub(crate) election_timeout: Duration,
-    /// When a follower starts an election, and a candidate starts over.
+    /// When a follower starts an election, and a candidate starts over; see [`RaftNode::election_due`].
     pub(crate) election_deadline: Instant,
+    /// Whether that deadline is postponed under overload.
+    pub(crate) is_deadline_elastic: bool,
+    pub(crate) backoff: Backoff,
+    /// How long a vote for this member has taken that came too late, since a leader was last known.
+    pub(crate) vote_delay: Duration,
+    /// When the disk last completed a part of a write.
+    pub(crate) disk_progress: Instant,
     /// The write that a vote for another member waits for.
     pub(crate) unsent_vote: Option<Ticket>,
     /// When the last message of this term's leader arrived.
@@ -291,7 +299,10 @@ impl RaftNode {
             Message::ReadIndexReply { context: PROBE, index, .. } => {
                 self.handle_probe_answer(index)
             }
-            Message::ReadIndex { context, .. } => self.handle_read_index(from, context, now),
+            Message::ReadIndex { context, .. } => {
+                self.note_waiting(from, now);
+                self.handle_read_index(from, context, now);
+            }
             Message::ReadIndexReply { context, index, .. } => {
                 self.handle_read_index_reply(context, index);
             }
@@ -310,10 +321,16 @@ impl RaftNode {
             return;
         }
         self.watch_leader(now);
-        if now >= self.election_deadline {
+        if now >= self.election_due() {
             self.ask_before_standing(now);
         }
         self.ask_reserve(now);
+    }
+
+    /// The disk has completed a request for a write, which may need several. So it is slow at worst, and not
+    /// stalled.
+    pub fn note_disk_progress(&mut self, now: Instant) {
+        self.disk_progress = now;
     }
 
     /// All writes up to and including this ticket are durable.
@@ -396,7 +413,7 @@ impl RaftNode {
         let deadline = match &self.role {
             Role::Leader(leadership) => leadership.next_deadline(),
             Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => {
-                let deadline = Some(self.election_deadline);
+                let deadline = Some(self.election_due());
                 let asking = Instant::earliest([self.questions_due(), self.reserve_due()]);
                 Instant::earliest([deadline, self.silence_due(), asking])
             }
@@ -448,43 +465,5 @@ impl RaftNode {
         let applied = if self.lacks_state() { durable } else { self.applying.applied() };
         self.log.evict(self.config.entry_cache_max_bytes, durable.min(applied));
         self.log.evict(self.config.entry_memory_max_bytes, durable);
-    }
-
-    /// Checks the invariants that must hold between calls.
-    ///
-    /// # Panics
-    /// If one is violated, which is a bug.
-    pub fn check_invariants(&self) {
-        self.log.check_invariants();
-        self.persistence.check_invariants(&self.log);
-        self.membership.check_invariants();
-        assert!(
-            self.membership.current_index() <= self.log.last_index(),
-            "the configuration is in the log"
-        );
-        assert!(self.commit <= self.log.last_index(), "committed entries are in the log");
-        assert!(self.applying.applied() <= self.commit, "applied entries are committed");
-        assert!(self.log.base() <= self.applying.applied(), "compacted entries are applied");
-        assert!(
-            self.log.base() <= self.persistence.durable_index(),
-            "compacted entries are durable"
-        );
-        let applied = self.applying.applied();
-        let is_forward = |index| applied < index || self.lacks_state();
-        assert!(
-            self.installing().is_none_or(is_forward),
-            "a snapshot is only installed if it is ahead"
-        );
-        self.receiving.iter().for_each(Receiving::check_invariants);
-        self.damage.check_invariants();
-        assert!(
-            self.damage.first().is_none_or(|index| index > self.log.base()),
-            "damaged entries are in the log"
-        );
-        assert!(self.acknowledged <= self.whole_index(), "acknowledged entries are not damaged");
-        if let Role::Leader(leadership) = &self.role {
-            leadership.check_invariants(self.log.last_index());
-            assert_eq!(self.hard_state.vote, Some(self.config.id), "a leader has voted for itself");
-        }
     }
 }

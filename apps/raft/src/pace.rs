@@ -2,8 +2,9 @@
 //!
 //! Heartbeats do not tell a follower whether the leader hears it, nor how far it is behind: the commit index
 //! in them ends where its own log ends. So it asks, with a probe: a read index request with a reserved
-//! context. The leader answers that immediately, without a round of heartbeats, and no read relies on the
-//! answer. A leader of an older version treats it as any other request, which only costs more.
+//! context. No read relies on the answer, so it needs no round of heartbeats. The first one is sent at once,
+//! and later ones with the next heartbeat, which wakes the follower anyway. A leader of an older version
+//! treats it as any other request, which only costs more.
 
 use base::{Duration, Instant, LogIndex, NodeId};
 
@@ -61,6 +62,13 @@ impl RaftNode {
     }
 
     pub(crate) fn answer_probe(&mut self, from: NodeId) {
+        if let Role::Leader(leadership) = &mut self.role
+            && let Some(progress) = leadership.followers.get_mut(from)
+            && core::mem::replace(&mut progress.has_probed, true)
+        {
+            progress.is_probing = true;
+            return;
+        }
         let (term, index) = (self.hard_state.term, self.is_leader().then_some(self.commit));
         self.send(from, Message::ReadIndexReply { term, context: PROBE, index });
     }

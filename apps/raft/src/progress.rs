@@ -54,6 +54,11 @@ pub(crate) struct Progress {
     probe_round: u64,
     /// The commit index that was last sent to the follower.
     pub(crate) told_commit: LogIndex,
+    /// Until then it is told the commit index without delay.
+    pub(crate) waits_until: Instant,
+    /// Whether it has sent a probe in this term (see `pace`), and whether one waits for the next heartbeat.
+    pub(crate) has_probed: bool,
+    pub(crate) is_probing: bool,
     /// When its last message arrived.
     pub(crate) last_heard: Option<Instant>,
     /// The start of its silence, for CheckQuorum: without the time in which the leader was not running.
@@ -85,6 +90,9 @@ impl Progress {
             probe_sent: false,
             probe_round: 0,
             told_commit: LogIndex(0),
+            waits_until: Instant::ORIGIN,
+            has_probed: false,
+            is_probing: false,
             last_heard: None,
             silent_since: None,
             is_active: true,

@@ -2,7 +2,7 @@
 //! term are the same. A disk that is restored from an old copy breaks both. This is what a caller needs to
 //! check them.
 
-use base::{Instant, LogIndex, Term};
+use base::{Duration, Instant, LogIndex, Term, limits};
 
 use crate::message::{HardState, LogEntry, Message};
 use crate::node::RaftNode;
@@ -71,7 +71,13 @@ impl RaftNode {
         if is_suspended {
             self.step_down(StepDown::Suspended, now);
         } else if self.quorum().has(|id| id == self.config.id) {
-            self.election_deadline = now;
+            self.set_firm_deadline(now);
+        } else if self.hard_state.term == Term(0) && !self.config.lease_reads {
+            // In a new group there is no leader to wait for.
+            self.hasten_election_deadline(
+                Duration::from_millis(limits::SUSPICION_DELAY_MIN_MS),
+                now,
+            );
         }
     }
 

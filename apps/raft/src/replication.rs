@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use base::{Instant, LogIndex, NodeId, Term};
 
 use crate::check_quorum::NO_ROUND;
+use crate::commit_notices::CommitNotices;
 use crate::config::{Config, Mutant};
 use crate::followers::Followers;
 use crate::lease::Lease;
@@ -15,6 +16,7 @@ use crate::log::Log;
 use crate::message::{LogEntry, Message, Payload};
 use crate::node::{FetchPurpose, RaftNode, Role};
 use crate::output::{FetchId, FetchRequest, Output, StepDown};
+use crate::pace::PROBE;
 use crate::progress::{Progress, ProgressState, Window};
 use crate::reads::LeaderReads;
 use crate::transfer::Transfer;
@@ -30,6 +32,9 @@ pub(crate) struct Leadership {
     pub(crate) heartbeat_due: Instant,
     /// When it steps down, unless it has heard more (see `check_quorum`).
     pub(crate) quorum_deadline: Instant,
+    /// When a majority was last heard, as of the last heartbeat.
+    pub(crate) majority_heard: Option<Instant>,
+    pub(crate) notices: CommitNotices,
     /// When it next looks for silent followers.
     sweep_due: Instant,
     pub(crate) reads: LeaderReads,
@@ -56,6 +61,8 @@ impl Leadership {
             round: 0,
             heartbeat_due: now,
             quorum_deadline: now + config.election_timeout_max,
+            majority_heard: None,
+            notices: CommitNotices::default(),
             sweep_due: now + config.election_timeout_max,
             reads: LeaderReads::default(),
             lease: Lease::default(),
@@ -72,9 +79,9 @@ impl Leadership {
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let is_alone = self.followers.is_empty();
-        let due = self.heartbeat_due.min(self.quorum_deadline).min(self.sweep_due);
+        let due = self.heartbeat_due.min(self.quorum_deadline);
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
-        (!is_alone).then(|| transfer.map_or(due, |deadline| due.min(deadline)))
+        Instant::earliest([Some(due), transfer, self.notices.due()]).filter(|_| !is_alone)
     }
 
     /// The target of a leadership transfer in progress.
@@ -142,10 +149,11 @@ impl RaftNode {
     /// Stops sending entries to followers that have become silent, which would only fill the links.
     fn sweep_silent(&mut self, now: Instant) {
         let Role::Leader(leadership) = &mut self.role else { return };
+        // With a heartbeat, so that it needs no timer of its own.
         if now < leadership.sweep_due {
             return;
         }
-        leadership.sweep_due = now + self.config.election_timeout_max;
+        leadership.sweep_due = now + self.config.election_timeout_max + self.backoff.extra();
         self.abandon_removed();
         let Role::Leader(leadership) = &mut self.role else { return };
         for (_, peer) in leadership.followers.iter_mut() {
@@ -166,6 +174,10 @@ impl RaftNode {
         // this time.
         leadership.lease.note_sent(round, self.now);
         for (to, progress) in leadership.followers.iter_mut() {
+            if core::mem::take(&mut progress.is_probing) {
+                let message = Message::ReadIndexReply { term, context: PROBE, index: Some(commit) };
+                self.outputs.push_back(Output::Send { to, message });
+            }
             let commit = if tells_all { commit } else { commit.min(progress.match_index) };
             progress.told_commit = progress.told_commit.max(commit);
             let message = Message::Heartbeat { term, commit, round };
@@ -263,21 +275,6 @@ impl RaftNode {
         let (term, commit) = (self.hard_state.term, self.commit);
         let message = Message::Append { term, prev_index, prev_term, commit, entries };
         self.send(peer, message);
-    }
-
-    /// Tells followers the commit index if no append message has done so, because they answer their clients
-    /// then. Silent followers learn it from a heartbeat.
-    fn spread_commit(&mut self) {
-        let (term, commit) = (self.hard_state.term, self.commit);
-        let Role::Leader(leadership) = &mut self.role else { return };
-        for (to, progress) in leadership.followers.iter_mut() {
-            let commit = commit.min(progress.match_index);
-            if progress.told_commit < commit && progress.state == ProgressState::Replicate {
-                progress.told_commit = commit;
-                let message = Message::Commit { term, commit };
-                self.outputs.push_back(Output::Send { to, message });
-            }
-        }
     }
 
     /// Reads consecutive entries from `from` to at most `to` from the disk: as many as can be used at once.

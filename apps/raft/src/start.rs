@@ -87,6 +87,10 @@ impl RaftNode {
             probes: crate::Probes::default(),
             election_timeout: config.election_timeout_max,
             election_deadline: now,
+            is_deadline_elastic: false,
+            backoff: crate::backoff::Backoff::default(),
+            vote_delay: base::Duration::ZERO,
+            disk_progress: now,
             unsent_vote: None,
             leader_heard: None,
             heartbeats: Heartbeats::default(),
@@ -109,7 +113,7 @@ impl RaftNode {
         };
         node.draw_election_deadline(now);
         if node.quorum().has(|id| id == node.config.id) {
-            node.election_deadline = now;
+            node.set_firm_deadline(now);
         }
         Ok(node)
     }

@@ -6,7 +6,7 @@
 //! permanently, disturbs nobody else: the next message of the leader ends the suspicion, and further reports
 //! are ignored for one longest election timeout.
 
-use base::{Instant, NodeId};
+use base::{Duration, Instant, NodeId, limits};
 
 use crate::node::{RaftNode, Role};
 
@@ -29,13 +29,17 @@ impl RaftNode {
                 }
             }
             Role::Follower { leader: Some(leader) } if *leader == peer => {
-                self.suspect_leader(now);
+                self.suspect_leader(
+                    Duration::from_millis(limits::SUSPICION_REPORTED_DELAY_MIN_MS),
+                    now,
+                );
             }
             Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => {}
         }
     }
 
-    pub(crate) fn suspect_leader(&mut self, now: Instant) {
+    /// Starts a pre-vote after at least `delay`, in which the others come to the same conclusion.
+    pub(crate) fn suspect_leader(&mut self, delay: Duration, now: Instant) {
         if self.suspicion.is_some() {
             return;
         }
@@ -50,7 +54,7 @@ impl RaftNode {
         self.suspicion = Some(Suspicion { has_asked: false });
         // A member that cannot start an election waits for those that can.
         if self.may_stand() {
-            self.hasten_election_deadline(now);
+            self.hasten_election_deadline(delay, now);
         }
     }
 

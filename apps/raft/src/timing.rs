@@ -55,16 +55,35 @@ impl RaftNode {
     /// Restarts the election timer with the same timeout.
     pub(crate) fn put_off_election(&mut self, now: Instant) {
         self.election_deadline = now + self.election_timeout;
+        // Without a leader or a candidate to protect, waiting longer achieves nothing.
+        let is_fresh = self.leader_heard.is_none() && self.counters.candidacies == 0;
+        self.is_deadline_elastic =
+            self.suspicion.is_none() && (!is_fresh || self.unsent_vote.is_some());
     }
 
-    /// Sets the short timeout of a member that knows that the leader is gone.
-    pub(crate) fn hasten_election_deadline(&mut self, now: Instant) {
-        let low = Duration::from_millis(limits::SUSPICION_DELAY_MIN_MS);
+    /// Sets a deadline that overload does not postpone.
+    pub(crate) fn set_firm_deadline(&mut self, deadline: Instant) {
+        (self.election_deadline, self.is_deadline_elastic) = (deadline, false);
+    }
+
+    /// When the election timer expires.
+    pub(crate) fn election_due(&self) -> Instant {
+        let extra = if self.is_deadline_elastic { self.backoff.extra() } else { Duration::ZERO };
+        match self.role {
+            Role::Candidate(..) => self.election_deadline + extra + self.vote_delay.times(2),
+            Role::Follower { .. } | Role::PreCandidate(_) | Role::Leader(_) => {
+                self.election_deadline + extra
+            }
+        }
+    }
+
+    /// Sets the short timeout of a member that knows that there is no leader. It is at least `low`.
+    pub(crate) fn hasten_election_deadline(&mut self, low: Duration, now: Instant) {
         let slot = Duration::from_millis(limits::SUSPICION_SLOT_MS);
         let high = low + slot.times(self.rank_of(self.config.id).count);
         let high = high.min(Duration::from_millis(limits::SUSPICION_DELAY_MAX_MS));
         let hastened = now + self.draw_by_rank(low, high);
-        self.election_deadline = self.election_deadline.min(hastened);
+        self.set_firm_deadline(self.election_due().min(hastened));
     }
 
     fn draw_by_rank(&mut self, low: Duration, high: Duration) -> Duration {

@@ -107,13 +107,16 @@ pub const READS_WAITING_MAX: usize = 4096;
 /// A read that is not confirmed within this time fails, and may be retried.
 pub const READ_CONFIRM_WITHIN_MS: u64 = 500;
 
-/// A leader steps down when a disk write takes longer than this: its followers do better without it.
+/// A leader steps down when its disk completes no write for this long: its followers do better without it.
 pub const PERSIST_STALL_MAX_MS: u64 = 2_000;
 
 /// Lower bound of the delay before a member that suspects the leader to be gone requests pre-votes.
 pub const SUSPICION_DELAY_MIN_MS: u64 = 10;
 
-/// Upper bound of that delay.
+/// The same if all members learn that at the same moment: the leader's machine is reported gone.
+pub const SUSPICION_REPORTED_DELAY_MIN_MS: u64 = 1;
+
+/// Upper bound of these delays.
 pub const SUSPICION_DELAY_MAX_MS: u64 = 140;
 
 /// Offset between the delays of two consecutive members, if the upper bound leaves room for all of them. The
@@ -160,6 +163,27 @@ const _: () = assert!(
 /// that expired meanwhile say nothing about other nodes. Shorter delays are common on a busy host, and nobody
 /// is replaced within the shortest election timeout.
 pub const TIME_JUMP_MIN_MS: u64 = ELECTION_TIMEOUT_MIN_MS;
+
+/// Under overload, timeouts grow by this multiple of the longest recent delay …
+pub const BACKOFF_FACTOR: u64 = 4;
+
+/// … but by no more than this.
+pub const BACKOFF_MAX_MS: u64 = 1_000;
+
+/// Shorter delays are normal …
+pub const BACKOFF_DELAY_MIN_MS: u64 = 15;
+
+/// … and longer ones are pauses or partitions. Neither is a sign of overload.
+pub const BACKOFF_DELAY_MAX_MS: u64 = 2_000;
+
+/// A delay is remembered for at least this long, and less than twice as long.
+pub const BACKOFF_PERIOD_MS: u64 = 5_000;
+
+// Requests of clients outlive the replacement of a silent leader, also under overload.
+const _: () = assert!(2 * (ELECTION_TIMEOUT_MAX_MS + BACKOFF_MAX_MS) < KV_ANSWER_WITHIN_MS);
+
+/// Shortest interval at which a leader sends the commit index to followers that no client waits for.
+pub const COMMIT_NOTICE_EVERY_MS: u64 = 10;
 
 /// After split votes the upper bound of the election timeout grows by its width, up to this many times.
 pub const ELECTION_BACKOFF_MAX: u64 = 4;

@@ -60,7 +60,8 @@ fn a_leader_that_is_paused_again_and_again_stays_if_it_is_answered() {
                 raft.handle_message(from, answer, now);
             }
         }
-        for _ in 0..6 {
+        // Each late turn counts as at least one heartbeat interval.
+        for _ in 0..6 + raft.backoff().as_millis().div_ceil(50) {
             now += ms(pause);
             raft.handle_timeout(now);
         }
@@ -76,6 +77,11 @@ fn slow_disks_of_all_followers_do_not_depose_a_leader_but_stalled_ones_do() {
         cluster.hung.extend(cluster.others(leader));
         assert!(cluster.propose(leader, b"x"));
         cluster.run(ms(stall));
+        if !stays {
+            // Answers that come late look like overload.
+            let backoff = cluster.raft(leader).backoff();
+            cluster.run(backoff);
+        }
         assert_eq!(cluster.raft(leader).is_leader(), stays, "{stall} ms");
         assert_eq!(cluster.raft(leader).term(), term);
         cluster.hung.clear();

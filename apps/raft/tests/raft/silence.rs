@@ -138,6 +138,6 @@ fn a_jump_of_the_clock_puts_an_election_off_once() {
     raft.handle_message(node(1), heartbeat, word);
     let third = word + Duration::from_millis(140);
     raft.handle_time_jump(third);
-    let span = raft.poll_timeout().unwrap().since(third).as_millis();
+    let span = (raft.poll_timeout().unwrap().since(third) - raft.backoff()).as_millis();
     assert!(timeout.contains(&span), "it was heard since: {span} ms");
 }

@@ -182,6 +182,8 @@ impl Stage {
         let is_founder = id.get() <= self.founders;
         let founders = (1..=self.founders).map(node).filter(|_| is_founder).collect();
         let mut config = Config::new(id, founders);
+        // Scripts fire timers one by one, which would look like overload.
+        config.backs_off = false;
         config.lease_reads = self.has_leases;
         if let Some(count) = self.batch_max_entries {
             config.append_batch_max_entries = count;
