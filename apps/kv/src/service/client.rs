@@ -2,9 +2,9 @@
 //!
 //! Replies are sent in order, and commands take effect in order. A client may have several pending writes,
 //! because the state machine preserves their order. It may also have several pending reads, because they are
-//! executed in order on the same state. But a write waits for the client's pending reads, and a read for its
-//! pending writes. At most one command waits to be started, and until then the client's next commands are not
-//! accepted.
+//! executed in order on the same state. Simple reads may be pending among writes (see `pipelining`). Other
+//! reads wait for the client's pending writes, and writes wait for them. At most one command waits to be
+//! started, and until then the client's next commands are not accepted.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -250,8 +250,8 @@ impl Client {
         let weight = states.fold(Weight::default(), Weight::plus);
         assert_eq!(self.weight, weight, "the weight is the sum of all weights");
         assert!(
-            weight.writes == 0 || weight.reads == 0,
-            "reads and writes are not under way together"
+            weight.writes == 0 || weight.barriers == 0,
+            "such reads and writes are not under way together"
         );
         assert!(
             self.slots.len() <= limits::KV_PIPELINE_MAX,
@@ -276,9 +276,11 @@ impl Client {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Weight {
     /// Writes that were started.
-    pub writes: usize,
+    pub writes: u32,
     /// Reads that were started.
-    pub reads: usize,
+    pub reads: u16,
+    /// Those of them that a write has to wait for.
+    pub barriers: u16,
     /// Size of commands and replies, in bytes.
     pub held_bytes: usize,
 }
@@ -288,6 +290,7 @@ impl Weight {
         Weight {
             writes: self.writes + other.writes,
             reads: self.reads + other.reads,
+            barriers: self.barriers + other.barriers,
             held_bytes: self.held_bytes + other.held_bytes,
         }
     }
@@ -296,6 +299,7 @@ impl Weight {
         Weight {
             writes: self.writes - other.writes,
             reads: self.reads - other.reads,
+            barriers: self.barriers - other.barriers,
             held_bytes: self.held_bytes - other.held_bytes,
         }
     }
@@ -344,9 +348,12 @@ impl State {
             State::WriteToStart(draft) => Weight { held_bytes: draft.length(), ..none },
             State::ReadToStart(read) => Weight { held_bytes: read.size_bytes(), ..none },
             State::Writing => Weight { writes: 1, ..none },
-            State::Reading(read) | State::Confirmed(read) => {
-                Weight { reads: 1, held_bytes: read.size_bytes(), ..none }
-            }
+            State::Reading(read) | State::Confirmed(read) => Weight {
+                reads: 1,
+                barriers: read.is_barrier().into(),
+                held_bytes: read.size_bytes(),
+                ..none
+            },
             State::Deferred(local) => Weight { held_bytes: local.size_bytes(), ..none },
             State::Elsewhere { .. } => none,
             State::Answered(answer) | State::Switched(_, answer) => {

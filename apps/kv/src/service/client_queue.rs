@@ -300,7 +300,7 @@ impl KvService {
         let slot = known.slots.back().expect("a client that is blocked has a command");
         let Slot { deadline, token, .. } = *slot;
         match &slot.state {
-            State::WriteToStart(_) if known.weight.reads > 0 => {}
+            State::WriteToStart(_) if known.weight.barriers > 0 => {}
             State::WriteToStart(draft) if !self.coordinator.has_room(draft.length()) => {
                 if !known.is_starved {
                     known.is_starved = true;
@@ -309,6 +309,7 @@ impl KvService {
             }
             State::WriteToStart(_) => {
                 let place = (client, number);
+                self.has_reads_before_writes |= known.weight.reads > 0;
                 self.deadlines.remove(&(deadline.as_nanos(), client, number));
                 let before = self.set_state(client, number, State::Writing);
                 if let Some(State::WriteToStart(draft)) = before {
@@ -318,7 +319,7 @@ impl KvService {
                 }
                 self.feed_starved();
             }
-            State::ReadToStart(_) if known.weight.writes > 0 => {}
+            State::ReadToStart(read) if known.weight.writes > 0 && read.is_barrier() => {}
             State::ReadToStart(read) => {
                 let read = read.clone();
                 self.start_read(client, number);

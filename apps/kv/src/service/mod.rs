@@ -20,6 +20,7 @@ mod memory;
 mod named;
 mod notify;
 mod observer;
+mod pipelining;
 mod pubsub;
 mod replicate;
 mod replies;
@@ -185,6 +186,8 @@ pub struct KvService {
     /// Clients whose next write waits for room. Invariant: each client is contained at most once, and its
     /// `is_starved` is set. Some may be gone or no longer waiting.
     starved: VecDeque<ClientId>,
+    /// Whether a pending write may have a read of its client before it.
+    has_reads_before_writes: bool,
     /// Deadlines of all pending commands except started writes, in nanoseconds.
     deadlines: Index,
     /// The commands that wait for a key to change, by the hash of the key.
@@ -234,6 +237,7 @@ impl KvService {
             connections: 0,
             listed: VecDeque::new(),
             starved: VecDeque::new(),
+            has_reads_before_writes: false,
             deadlines: Index::new(),
             waiting: Index::new(),
             subscribers: Index::new(),

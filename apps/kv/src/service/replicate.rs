@@ -26,7 +26,7 @@ const REPLY_LOST: Reply = Reply::error(
 pub(super) struct Stream(u64);
 
 /// What waits for a write or a read.
-enum Asker {
+pub(super) enum Asker {
     /// A client's command.
     Client(ClientId, u64),
     /// Another state machine.
@@ -214,6 +214,7 @@ impl KvService {
     pub fn handle_applied(&mut self, index: LogIndex, payload: &Bytes, now: Instant) {
         self.now = self.now.max(now);
         self.listen();
+        self.execute_reads_before(payload);
         let applied = self.machine.apply(index, payload);
         self.take_applied(applied);
         self.settle_down(now);
@@ -262,6 +263,12 @@ impl KvService {
     fn conclude(&mut self, ticket: Ticket, result: Result<Reply, WriteError>) {
         match Asker::from(ticket) {
             Asker::Client(client, number) => {
+                match result {
+                    Ok(_) | Err(WriteError::ReplyLost) => self.fail_reads_before(client, number),
+                    // The reads behind it could not tell whether they have missed it.
+                    Err(WriteError::Unknown) => self.fail_reads_before(client, u64::MAX),
+                    Err(_) => {}
+                }
                 let reply = result.unwrap_or_else(explain);
                 self.answer(client, number, reply.into());
             }

@@ -2,8 +2,7 @@
 //! from both, in RESP2 and RESP3.
 //!
 //! `REDIS_COMMANDS` is the number of commands, 20,000 by default. A failure is printed as the shortest
-//! sequence that was found. The tests are skipped if Debian's packages `redis-server` and `redis-tools` are
-//! both missing, unless that variable is set. [`differences`] lists the intended differences.
+//! sequence that was found. [`differences`] lists the intended differences.
 
 mod commands;
 mod differences;
@@ -99,8 +98,9 @@ fn show(words: &[Bytes]) -> String {
 }
 
 #[test]
+#[ignore = "needs Redis 7.0, which scripts/setup installs"]
 fn random_commands_get_the_replies_of_redis() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let commands = std::env::var("REDIS_COMMANDS").map_or(20_000, |count| count.parse().unwrap());
     let mut failures = Vec::new();
     for seed in 0..u64::div_ceil(commands, RUN) {
@@ -125,8 +125,9 @@ fn random_commands_get_the_replies_of_redis() {
 
 /// Name, arity, flags and positions of keys, which clients of a cluster and proxies depend on.
 #[test]
+#[ignore = "needs Redis 7.0, which scripts/setup installs"]
 fn the_command_table_is_that_of_redis() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let mut store = Store::new();
     store.prepare(3);
     server.prepare(3);

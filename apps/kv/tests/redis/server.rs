@@ -43,17 +43,11 @@ fn is_redis_7_0(program: &&str) -> bool {
 }
 
 impl Server {
-    /// Starts an empty server. Returns `None` and prints a message if Redis 7.0 is not installed.
-    pub fn start() -> Option<Server> {
+    /// Starts an empty server.
+    pub fn start() -> Server {
         static STARTED: AtomicU32 = AtomicU32::new(0);
-        let Some(program) = PROGRAMS.iter().find(|program| is_redis_7_0(program)) else {
-            assert!(
-                std::env::var_os("REDIS_COMMANDS").is_none(),
-                "Redis 7.0 is not installed: run scripts/setup"
-            );
-            println!("skipped: Redis 7.0 is not installed (run scripts/setup)");
-            return None;
-        };
+        let program = PROGRAMS.iter().find(|program| is_redis_7_0(program));
+        let program = program.expect("scripts/setup has installed Redis 7.0");
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let folder = std::env::temp_dir().join(format!("coterie-redis-{}-{number}", id()));
         fs::create_dir_all(&folder).expect("there is a temporary folder");
@@ -66,10 +60,7 @@ impl Server {
         for _ in 0..START_TRIES {
             if let Ok(stream) = UnixStream::connect(&socket) {
                 let second = UnixStream::connect(&socket).expect("Redis listens");
-                return Some(Server {
-                    _process: process,
-                    streams: [stream, second].map(BufReader::new),
-                });
+                return Server { _process: process, streams: [stream, second].map(BufReader::new) };
             }
             thread::sleep(Duration::from_millis(20));
         }

@@ -106,6 +106,11 @@ impl<S: Copy + Ord> Coordinator<S> {
         if self.is_own(id) { self.writes.settle(id.sequence) } else { None }
     }
 
+    /// The ticket of a request, if it is a pending write of this node.
+    pub fn ticket_of(&self, id: RequestId) -> Option<Ticket<S>> {
+        self.writes.get(id.sequence).filter(|_| self.is_own(id)).map(|pending| pending.ticket)
+    }
+
     /// Handles a committed request that had no effect, because the previous write is not settled. It is
     /// retried.
     pub fn handle_out_of_order(&mut self, id: RequestId, now: Instant) {

@@ -6,14 +6,12 @@
 //! value of the key is therefore the history of its client. Some runs also have clients of another state
 //! machine.
 
-mod harness;
-
 use std::collections::VecDeque;
 
+use crate::harness::history::{Fate, Transport, check_history};
+use crate::harness::journal::JournalClient;
+use crate::harness::{Cluster, Faults, text};
 use base::{Prng, limits};
-use harness::history::{Fate, Transport, check_history};
-use harness::journal::JournalClient;
-use harness::{Cluster, Faults, text};
 use kv::Reply;
 
 /// A client, its pending commands, and what it knows about its writes.

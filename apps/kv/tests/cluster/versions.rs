@@ -1,10 +1,8 @@
 //! Tests of versions: conditional writes, and clients that wait for changes.
 
-mod harness;
-
+use crate::harness::{Cluster, text};
 use base::{LogIndex, limits};
 use bytes::Bytes;
-use harness::{Cluster, text};
 use kv::command::{Expiry, SetCondition};
 use kv::service::ClientId;
 use kv::service::versions;

@@ -1,10 +1,8 @@
 //! Tests of what clients see when leaders change, messages are lost, and disks are full.
 
-mod harness;
-
+use crate::harness::{Cluster, command, id, text};
 use base::{Duration, Instant, LogIndex, Term, limits};
 use bytes::Bytes;
-use harness::{Cluster, command, id, text};
 use kv::Reply;
 use kv::service::{ClientId, Config, KvService, Output, Proposal, ProposalError, SubmitError};
 
@@ -37,13 +35,14 @@ fn replies_leave_in_the_order_of_the_commands() {
         assert!(cluster.submit(2, 1, line));
     }
     assert_eq!(cluster.reply(2, 1), None, "PING waits for SET");
-    // A read waits for the writes before it, and no command is accepted after it.
+    // A read of several keys waits for the writes before it, and no command is accepted after it.
     assert!(cluster.submit(2, 1, "GET k"));
+    assert!(cluster.submit(2, 1, "EXISTS k other"));
     assert!(!cluster.submit(2, 1, "PING"));
     cluster.run(10);
     let replies: Vec<String> =
         std::iter::from_fn(|| cluster.reply(2, 1)).map(|reply| text(&reply)).collect();
-    assert_eq!(replies, ["Ok", "Simple(\"PONG\")", "Integer(2)", "a", "2"]);
+    assert_eq!(replies, ["Ok", "Simple(\"PONG\")", "Integer(2)", "a", "2", "Integer(1)"]);
 }
 
 /// The node never gets the entry, and the leader ignores retries of a write that was executed.

@@ -1,12 +1,10 @@
 //! Tests of a state machine in addition to the store: when its commands start, and what happens without a
 //! majority.
 
-mod harness;
-
+use crate::harness::journal::{JOURNAL, append};
+use crate::harness::{Cluster, id};
 use base::{Instant, NodeId, Term, limits};
 use bytes::Bytes;
-use harness::journal::{JOURNAL, append};
-use harness::{Cluster, id};
 use kv::Reply;
 use kv::machine::Draft;
 use kv::service::{Completion, Config, KvService, Output, SubmitError, Ticket, WriteError};

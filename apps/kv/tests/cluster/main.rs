@@ -1,0 +1,8 @@
+//! The services of several nodes on a model of the log.
+
+mod exactly_once;
+mod harness;
+mod named;
+mod pipelines;
+mod service;
+mod versions;

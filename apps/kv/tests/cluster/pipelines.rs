@@ -1,0 +1,62 @@
+//! Pipelines in which reads and writes alternate.
+
+use crate::harness::{Cluster, text};
+
+fn led(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(3, seed);
+    cluster.elect(Some(1));
+    (1..=3).for_each(|number| cluster.open(number, 1));
+    cluster.run(1);
+    cluster
+}
+
+fn replies(cluster: &mut Cluster, number: u16) -> Vec<String> {
+    std::iter::from_fn(|| cluster.reply(number, 1)).map(|reply| text(&reply)).collect()
+}
+
+/// All commands are accepted before the first write is committed.
+#[test]
+fn each_read_sees_the_writes_before_it_and_none_behind_it() {
+    for number in [1, 2] {
+        let (mut cluster, mut expected) = (led(7), Vec::new());
+        for value in 0..40 {
+            for line in ["GET k", &format!("SET k v{value}"), "GET k"] {
+                assert!(cluster.submit(number, 1, line));
+            }
+            let before = if value == 0 { "Nil".into() } else { format!("v{}", value - 1) };
+            expected.extend([before, "Ok".into(), format!("v{value}")]);
+        }
+        cluster.run(20);
+        assert_eq!(replies(&mut cluster, number), expected);
+    }
+}
+
+/// The read arrives when the write before it is committed, but not applied on this node.
+#[test]
+fn a_read_sees_what_another_client_has_written_meanwhile() {
+    let mut cluster = led(7);
+    assert!(cluster.submit(2, 1, "SET k own"));
+    let applied = std::mem::replace(&mut cluster.node(2).applied, usize::MAX);
+    cluster.run(10);
+    assert_eq!(text(&cluster.ask(3, 1, "SET k other")), "Ok");
+    assert!(cluster.submit(2, 1, "GET k") && cluster.submit(2, 1, "SET k later"));
+    cluster.node(2).applied = applied;
+    cluster.run(10);
+    assert_eq!(replies(&mut cluster, 2), ["Ok", "other", "Ok"]);
+}
+
+#[test]
+fn a_read_fails_if_a_snapshot_contains_the_write_behind_it() {
+    let mut cluster = led(7);
+    for line in ["SET k 1", "GET k", "SET k 2", "GET k"] {
+        assert!(cluster.submit(2, 1, line));
+    }
+    let applied = std::mem::replace(&mut cluster.node(2).applied, usize::MAX);
+    cluster.run(10);
+    cluster.node(2).applied = applied;
+    cluster.catch_up(2);
+    cluster.run(10);
+    let replies = replies(&mut cluster, 2);
+    assert!(replies[1].contains("nothing was read"), "{replies:?}");
+    assert_eq!([&replies[0], &replies[2], &replies[3]], ["Ok", "Ok", "2"]);
+}
