@@ -170,6 +170,14 @@ impl Clients {
         }
     }
 
+    /// Whether there are no connections, and nothing is left to do for former ones.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.connections.is_empty()
+            && self.stream_news.is_empty()
+            && self.local.len() == 0
+            && self.touched.is_empty()
+    }
+
     /// Whether there has been no input from clients since the last [`Clients::work`], and no timeout is due.
     pub(crate) fn are_at_rest(&self, now: Instant) -> bool {
         self.stacks.iter().all(|(_, stack)| stack.is_at_rest(now))

@@ -56,7 +56,7 @@ pub use services::containers::slicing::{
 pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
 pub use settings::{
     Access, Beginning, Collector, Offer, Outside, Reads, Sampling, Settings, SettingsError,
-    Tracing, Urls, image_has_setting,
+    Tracing, Urls, image_has_setting, settings_marker,
 };
 pub use telemetry::Instruments;
 pub use traffic::CardReport;

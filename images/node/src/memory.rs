@@ -64,6 +64,8 @@ pub(crate) struct MemoryPlan {
     pub(crate) links: usize,
     /// The ledger.
     pub(crate) ledger: usize,
+    /// The part of `ledger` for the tables of its keys; 0 if it has none.
+    pub(crate) key_tables: usize,
     /// Other services, and responses to HTTP clients.
     pub(crate) services: usize,
     /// The buffers of the mesh's proxy. While the mesh is in use, they and its tables are part of `clients`.
@@ -93,6 +95,7 @@ impl MemoryPlan {
             ),
             links: 2_560 * KIB + more / 64,
             ledger: 1_280 * KIB + more / 64,
+            key_tables: 0,
             services: 512 * KIB + more / 48,
             proxy: MIB + more / 64,
             tracing: TraceBudget::new((1 + more / BYTES_PER_TRACE_SCALE).min(TRACE_SCALE_MAX)),
@@ -110,6 +113,20 @@ impl MemoryPlan {
         Ok(plan)
     }
 
+    /// The same with so many more bytes for the tables of the ledger's keys, if the heap is large enough.
+    ///
+    /// # Errors
+    /// As for [`MemoryPlan::of`].
+    pub(crate) fn with_key_tables(
+        heap_bytes: usize,
+        key_tables: usize,
+    ) -> Result<MemoryPlan, String> {
+        match MemoryPlan::of(heap_bytes.saturating_sub(key_tables)) {
+            Ok(plan) => Ok(MemoryPlan { key_tables, ledger: plan.ledger + key_tables, ..plan }),
+            Err(_) => MemoryPlan::of(heap_bytes),
+        }
+    }
+
     fn sum(&self) -> usize {
         let MemoryPlan {
             store,
@@ -120,6 +137,7 @@ impl MemoryPlan {
             connections,
             links,
             ledger,
+            key_tables: _,
             services,
             proxy: _,
             tracing,

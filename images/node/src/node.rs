@@ -165,7 +165,9 @@ impl Node {
         if raft.lease_reads && !(hardware.has_continuous_clock || settings.has_continuous_clock) {
             return Err(Stop::Settings(CLOCK_MAY_STOP.into()));
         }
-        let memory = MemoryPlan::of(hardware.memory_bytes).map_err(Stop::Settings)?;
+        let key_tables = hardware.ledger.as_ref().map_or(0, |it| it.identity.table_bytes());
+        let memory = MemoryPlan::with_key_tables(hardware.memory_bytes, key_tables)
+            .map_err(Stop::Settings)?;
         memory.bound(&mut raft);
         let machine = KvMachine::with_memory(memory.store).map_err(|error| {
             Stop::Settings(alloc::format!("not enough memory for the store: {error}"))
@@ -397,8 +399,7 @@ impl Node {
                 break;
             }
         }
-        let is_idle = !self.has_moved && self.clients.are_at_rest(now);
-        self.serve_clients(now);
+        let is_idle = !self.serve_clients(now);
         self.observe_turn(now);
         self.fetch_from_links(now);
         self.is_settled = is_idle

@@ -218,7 +218,17 @@ impl Replica {
     }
 
     pub(crate) fn handle_completion(&mut self, completion: BlockCompletion, now: Instant) {
+        if let Some(member) = &mut self.member
+            && !matches!(completion.operation, block::Operation::Read { .. })
+        {
+            member.raft.note_disk_progress(now);
+        }
         self.store.handle_completion(completion, now);
+    }
+
+    /// See [`RaftNode::note_delay`].
+    pub(crate) fn note_delay(&mut self, delay: base::Duration, now: Instant) {
+        self.member.iter_mut().for_each(|member| member.raft.note_delay(delay, now));
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
@@ -227,7 +237,8 @@ impl Replica {
         self.give_up_damaged(now);
         if let Some(member) = &mut self.member {
             member.links.handle_timeout(now);
-            if member.raft.poll_timeout().is_some_and(|at| at <= now) {
+            if let Some(due) = member.raft.poll_timeout().filter(|due| *due <= now) {
+                member.raft.note_delay(now.since(due), now);
                 member.raft.handle_timeout(now);
             }
             if member.members.poll_timeout(&member.raft).is_some_and(|at| at <= now) {

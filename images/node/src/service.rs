@@ -89,6 +89,12 @@ pub(crate) trait Service {
         None
     }
 
+    /// Whether its deadline depends on the node's telemetry. Otherwise a service that has no more effects is
+    /// left alone until its deadline, or until it gets input.
+    fn watches_telemetry(&self) -> bool {
+        false
+    }
+
     /// The next effect. Called until there is none.
     fn poll_effect(&mut self, now: Instant) -> Option<Effect>;
 

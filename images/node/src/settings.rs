@@ -47,7 +47,7 @@ use trace::otlp::Encoding;
 
 use crate::admission::PATIENCE;
 pub use access::{Access, Urls};
-pub use names::image_has_setting;
+pub use names::{image_has_setting, settings_marker};
 pub use offer::Offer;
 pub(crate) use tracing::decimal;
 pub use tracing::{Collector, Sampling, Tracing};
@@ -255,7 +255,12 @@ impl Settings {
     /// The configuration of Raft.
     pub fn consensus(&self) -> raft::Config {
         let lease_reads = self.reads == Reads::Lease;
-        raft::Config { lease_reads, ..raft::Config::new(self.id, self.founders()) }
+        let commit_notice_every = base::Duration::from_millis(limits::COMMIT_NOTICE_EVERY_MS);
+        raft::Config {
+            lease_reads,
+            commit_notice_every,
+            ..raft::Config::new(self.id, self.founders())
+        }
     }
 
     /// Parses a kernel command line.

@@ -33,12 +33,14 @@ pub struct BlkConfig {
     pub queue_size_max: u16,
     /// What to do with a disk that does not support flush.
     pub without_flush: WithoutFlush,
+    /// While only writes are pending, up to this many of them share an interrupt.
+    pub coalesced_writes: u16,
 }
 
 impl Default for BlkConfig {
     /// 42 concurrent requests, with flush.
     fn default() -> BlkConfig {
-        BlkConfig { queue_size_max: 128, without_flush: WithoutFlush::Refuse }
+        BlkConfig { queue_size_max: 128, without_flush: WithoutFlush::Refuse, coalesced_writes: 1 }
     }
 }
 

@@ -78,6 +78,9 @@ pub struct VirtioBlk<T: Transport> {
     capacity_sectors: u64,
     request_bytes_max: usize,
     has_flush: bool,
+    /// How many of the pending requests are writes.
+    writes: u16,
+    coalesced_writes: u16,
     fault: Option<Fault>,
     statistics: BlkStatistics,
 }
@@ -131,6 +134,8 @@ impl<T: Transport> VirtioBlk<T> {
             capacity_sectors,
             request_bytes_max,
             has_flush,
+            writes: 0,
+            coalesced_writes: config.coalesced_writes,
             fault: None,
             statistics: BlkStatistics::default(),
         })
@@ -179,12 +184,14 @@ impl<T: Transport> VirtioBlk<T> {
             || self.large.as_ref().is_some_and(|large| large.has_completions())
     }
 
-    /// Enables the interrupt for the next completion. Returns true if there is one already: then poll before
-    /// halting.
+    /// Enables the interrupt for the next completion, or for a later one as [`BlkConfig::coalesced_writes`]
+    /// allows. Returns true if there is one already: then poll before halting.
     #[must_use = "a completion that is there already causes no interrupt"]
     pub fn arm_interrupts(&mut self) -> bool {
         if self.fault.is_none() {
-            let is_overtaken = self.queue.arm();
+            let has_only_writes = self.writes == self.queue.outstanding();
+            let awaited = if has_only_writes { self.writes.min(self.coalesced_writes) } else { 1 };
+            let is_overtaken = self.queue.arm_after(awaited.saturating_sub(1));
             // Acknowledged before the last check, so that later completions raise the line again. The
             // register access also acts as a fence on hosts where `full_fence` does not.
             self.device.acknowledge_interrupt();
@@ -255,6 +262,7 @@ impl<T: Transport> VirtioBlk<T> {
                 None => self.queue.add(&[header, status], in_flight),
             }
         };
+        self.writes += u16::from(added.is_ok() && matches!(operation, Operation::Write { .. }));
         added.map_err(|InFlight { tag, operation, buffer, slot }| {
             // The device has violated the protocol, which the next `poll` detects.
             self.area.give_back(slot);
@@ -333,6 +341,7 @@ impl<T: Transport> VirtioBlk<T> {
                 self.statistics.sectors_read += result.map_or(0, |()| u64::from(sectors));
             }
             Operation::Write { sectors, .. } => {
+                self.writes -= 1;
                 self.statistics.sectors_written += result.map_or(0, |()| u64::from(sectors));
             }
             Operation::Flush => self.statistics.flushes += u64::from(result.is_ok()),

@@ -218,6 +218,15 @@ impl<T> Queue<T> {
         }
     }
 
+    /// See [`SplitQueue::arm_after`]. A packed ring interrupts for the first completion.
+    #[must_use = "a completion that is there already causes no interrupt"]
+    pub fn arm_after(&mut self, skipped: u16) -> bool {
+        match self {
+            Queue::Split(queue) => queue.arm_after(skipped),
+            Queue::Packed(queue) => queue.arm(),
+        }
+    }
+
     /// See [`SplitQueue::disarm`].
     pub fn disarm(&mut self) {
         match self {

@@ -258,8 +258,14 @@ impl<T> SplitQueue<T> {
     /// sleeping.
     #[must_use = "a completion that is there already causes no interrupt"]
     pub fn arm(&mut self) -> bool {
+        self.arm_after(0)
+    }
+
+    /// Like [`SplitQueue::arm`], but the device need not interrupt for the first `skipped` completions.
+    #[must_use = "a completion that is there already causes no interrupt"]
+    pub fn arm_after(&mut self, skipped: u16) -> bool {
         match self.suppression {
-            Suppression::EventIndex => self.ring.set_driver_event(self.taken),
+            Suppression::EventIndex => self.ring.set_driver_event(self.taken.wrapping_add(skipped)),
             Suppression::Flags => self.ring.set_driver_declines(false),
         }
         // The counterpart of `publish`: our event index is visible before we read the device's index.

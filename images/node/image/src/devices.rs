@@ -19,6 +19,9 @@ const MAC_PREFIX: [u8; 2] = [0x02, 0x77];
 const MAC_CLUSTER: u8 = 0;
 const MAC_OUTSIDE: u8 = 1;
 
+/// A small batch of the store has this many writes, and its flush waits for all of them.
+const BATCH_WRITES: u16 = 4;
+
 /// The devices of a node. All use the same transport: PCI, or MMIO on machines without a PCI bus.
 pub struct Devices<T: Transport> {
     /// The card on the cluster network.
@@ -156,7 +159,8 @@ impl<'a, T: Transport> Finder<'a, T> {
             true => WithoutFlush::Accept,
             false => WithoutFlush::Refuse,
         };
-        let config = BlkConfig { without_flush, ..BlkConfig::default() };
+        let config =
+            BlkConfig { without_flush, coalesced_writes: BATCH_WRITES, ..BlkConfig::default() };
         let arena = &mut *self.arena;
         let disk = VirtioBlk::new(transport, config, |bytes| devices::cut(arena, bytes))
             .map_err(|error| DeviceError::Unusable("disk", error))?;

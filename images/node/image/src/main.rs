@@ -56,6 +56,7 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
     let mut interrupts = unsafe { Interrupts::install() };
     // SAFETY: this function never returns, and there is no other task.
     unsafe { backtrace::enable() };
+    platform::instructions::choose();
     let clock = Clock::new();
     let settings = boot::command_line()
         .ok_or(SettingsError::Unreadable)

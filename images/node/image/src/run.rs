@@ -30,6 +30,8 @@ const OUTPUTS_PER_CHECK: usize = 32;
 /// Interval at which devices are checked for faults, and cards for the state of their link, if they do not
 /// signal changes themselves.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The check may wait this long for another reason to wake up.
+const CHECK_SLACK: Duration = Duration::from_millis(100);
 /// With more turns than this between two checks, the node is under load.
 const BUSY_TURNS: u32 = 500;
 
@@ -56,6 +58,7 @@ pub fn run<T: Transport>(
     let mut wall_at = clock.now();
     let mut changes = interrupts::changes();
     let (mut turns, mut burst) = (0_u32, BURST);
+    let mut due = Some(clock.now());
     loop {
         turns = turns.saturating_add(1);
         let mut now = clock.now();
@@ -69,6 +72,9 @@ pub fn run<T: Transport>(
             return stop;
         }
         let began = core::mem::replace(&mut now, moment.now);
+        if due.is_some_and(|due| due <= now) {
+            node.handle_timeout(now);
+        }
         tell_room(&mut node, &mut devices, &waiting);
         let mut outputs = 0;
         while let Some(output) = node.poll_output(now) {
@@ -107,11 +113,12 @@ pub fn run<T: Transport>(
             }
             turns = 0;
         }
+        due = node.poll_timeout(now);
         if took > TURN_MAX || has_console_work || has_input(&devices) {
             continue;
         }
         let console_at = terminal.poll_timeout(now);
-        let next = Instant::earliest([node.poll_timeout(now), console_at, Some(check_at)]);
+        let next = Instant::earliest([due, console_at, Some(check_at + CHECK_SLACK)]);
         if next.is_some_and(|next| next > now) {
             rest(&mut devices, &mut idle, next);
         }
@@ -167,9 +174,6 @@ fn take_input<T: Transport>(
         tell_of_machine(node);
         tell_of_cards(node, devices, now);
         node.handle_console(typed, now);
-    }
-    if node.poll_timeout(now).is_some_and(|at| at <= now) {
-        node.handle_timeout(now);
     }
     frames
 }

@@ -7,6 +7,7 @@ use alloc::collections::VecDeque;
 
 use base::{Duration, Instant};
 use node::Node;
+use platform::interrupts;
 use platform::serial::Serial;
 
 /// Maximum number of bytes that are received per turn …
@@ -22,6 +23,8 @@ pub struct Terminal {
     received: [u8; RECEIVED_MAX],
     /// Whether input may be left in the port, which does not interrupt again until it was empty.
     may_have_input: bool,
+    /// The numbers of interrupts at the last call: those of the port, and all.
+    interrupts: (u64, (u64, u64)),
     unsent: VecDeque<u8>,
     /// How much unsent output the node knows of.
     backlog_bytes: usize,
@@ -32,7 +35,8 @@ impl Default for Terminal {
         Terminal {
             serial: Serial::new(),
             received: [0; RECEIVED_MAX],
-            may_have_input: false,
+            may_have_input: true,
+            interrupts: Default::default(),
             unsent: VecDeque::new(),
             backlog_bytes: 0,
         }
@@ -42,6 +46,13 @@ impl Default for Terminal {
 impl Terminal {
     /// Reads as much input as the node takes now.
     pub fn receive(&mut self, node: &Node) -> &[u8] {
+        // Asking the port is an exit to the hypervisor. If the processor has taken interrupts since the last
+        // call, it has also taken that of the port.
+        let (own, all) = (interrupts::serial(), interrupts::counts());
+        let before = core::mem::replace(&mut self.interrupts, (own, all));
+        if own == before.0 && all != before.1 && !self.may_have_input {
+            return &[];
+        }
         let room = node.console_room().min(RECEIVED_MAX);
         let count = self.serial.read(&mut self.received[..room]);
         self.may_have_input = count == room;

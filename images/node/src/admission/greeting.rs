@@ -13,11 +13,11 @@ const GREET_EVERY_MAX: Duration = Duration::from_secs(2);
 impl Admission {
     /// A round of greetings to all that have not answered.
     pub(super) fn greet(&mut self, has_heard: bool, now: Instant) {
-        let greeting = self.greeting(None);
+        let (greeting, pace) = (self.greeting(None), self.pace());
         self.greet_at = None;
         for (id, _) in self.contacts.iter().filter(|(_, contact)| !contact.has_answered) {
             self.outputs.push_back(Output::Send(*id, greeting.clone()));
-            self.greet_at = Some(now + self.greet_every);
+            self.greet_at = Some(now + self.greet_every.times(pace));
         }
         if self.permit != Permit::Pending {
             self.greet_every = self.greet_every.times(2).min(GREET_EVERY_MAX);
@@ -25,7 +25,7 @@ impl Admission {
         // A node that is alone cannot achieve anything, and would not give the others a chance when they
         // come.
         let first = (has_heard || self.patience == 0).then_some(self.patience);
-        self.rounds_left = self.rounds_left.map(|left| left.saturating_sub(1)).or(first);
+        self.rounds_left = self.rounds_left.map(|left| left.saturating_sub(pace)).or(first);
         self.decide(now);
     }
 

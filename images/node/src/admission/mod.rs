@@ -271,6 +271,13 @@ impl Admission {
         self.rejections
     }
 
+    /// By how much all intervals are stretched. Each member has a message for every other one, so a large
+    /// cluster would be busy with little else.
+    fn pace(&self) -> u64 {
+        const MEMBERS_AT_FULL_PACE: usize = 8;
+        self.contacts.len().div_ceil(MEMBERS_AT_FULL_PACE).max(1) as u64
+    }
+
     fn keep_now(&mut self, now: Instant) {
         (self.awaits_disk, self.are_records_changed) = (true, false);
         self.outputs.push_back(Output::Keep(self.notes.encode(), now));

@@ -18,7 +18,7 @@ const WRITE_WITHIN: Duration = Duration::from_millis(100);
 impl Admission {
     /// This node may have promised more, or has learned something about a peer.
     pub(crate) fn note_progress(&mut self, now: Instant) {
-        self.record_at.get_or_insert(now + RECORD_EVERY);
+        self.record_at.get_or_insert(now + RECORD_EVERY.times(self.pace()));
     }
 
     /// Records a vote or an acknowledgement of this start of a peer.
@@ -74,7 +74,10 @@ impl Admission {
     pub(super) fn record(&mut self, now: Instant) {
         self.record_at = None;
         if core::mem::take(&mut self.are_records_changed) {
-            self.outputs.push_back(Output::Keep(self.notes.encode(), now + WRITE_WITHIN));
+            self.outputs.push_back(Output::Keep(
+                self.notes.encode(),
+                now + WRITE_WITHIN.times(self.pace()),
+            ));
         }
         let Some(peer) = self.next_to_tell() else { return };
         self.contacts.entry(peer).or_default().told = Some(self.own);

@@ -74,12 +74,10 @@ fn promtool(words: &[&str], input: &str) -> bool {
     child.wait().expect("it ends").success()
 }
 
-/// Skipped where promtool is neither installed nor available as a package.
 #[test]
+#[ignore = "needs promtool, which scripts/promtool downloads"]
 fn promtool_has_no_objections() {
-    if promtool(&["--version"], "") {
-        assert!(promtool(&["check", "metrics"], &page()));
-    }
+    assert!(promtool(&["check", "metrics"], &page()));
 }
 
 #[test]

@@ -90,7 +90,11 @@ impl Node {
     }
 
     pub(super) fn take_from_replica(&mut self, output: ReplicaOutput, now: Instant) {
-        self.has_moved = true;
+        // These two are frequent, and concern no client.
+        self.has_moved |= !matches!(
+            output,
+            ReplicaOutput::Disk(_) | ReplicaOutput::ServiceMessage { to: time::MESSAGES, .. }
+        );
         match output {
             ReplicaOutput::Disk(request) => self.outputs.push_back(Output::Disk(request)),
             ReplicaOutput::Ready { epoch } => self.begin_service(epoch, now),

@@ -13,12 +13,23 @@ const REQUESTS_AT_ONCE_MAX: usize = 16;
 const LONG_PAGE_BYTES: usize = 4 * 1024;
 
 impl Node {
-    /// Receives commands and requests, and sends replies and responses.
-    pub(super) fn serve_clients(&mut self, now: Instant) {
-        // Most messages between nodes do not affect clients.
-        if !self.has_moved && self.clients.are_at_rest(now) && !self.clients.are_short_of_room() {
-            return;
+    /// Receives commands and requests, and sends replies and responses. Returns whether anything has
+    /// happened that may concern clients.
+    pub(super) fn serve_clients(&mut self, now: Instant) -> bool {
+        if self.has_moved && self.clients.is_empty() {
+            self.renew_facts(now);
+            self.has_moved = false;
         }
+        // Most messages between nodes do not affect clients.
+        let has_news = self.has_moved || !self.clients.are_at_rest(now);
+        if has_news || self.clients.are_short_of_room() {
+            self.serve_connections(now);
+        }
+        has_news
+    }
+
+    #[inline(never)]
+    fn serve_connections(&mut self, now: Instant) {
         self.renew_facts(now);
         self.tell_stacks_of_room();
         let Some(kv) = self.state.serving_mut() else { return };

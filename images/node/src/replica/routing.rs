@@ -21,6 +21,7 @@ impl Replica {
             ServiceId::ADMISSION => self.take_word_of_admission(from, &content, now),
             _ if self.member.as_ref().is_some_and(is_denied) => {}
             ServiceId::KV => {
+                self.member.iter_mut().for_each(|member| member.raft.note_waiting(from, now));
                 if let Some(span) = span {
                     self.config.probe.get().forwarded(from, span, &content);
                 }

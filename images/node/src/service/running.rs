@@ -26,7 +26,36 @@ use crate::settings::Settings;
 use crate::telemetry::Probe;
 
 /// The running services, indexed as in [`SERVICES`].
-pub(crate) struct Services(Vec<Option<Box<dyn Service>>>);
+pub(crate) struct Services(Vec<Option<Running>>);
+
+/// A service, and whether it needs attention. Most turns of the event loop concern none of them, and under
+/// emulation, asking each in every turn costs as much as a heartbeat does.
+struct Running {
+    service: Box<dyn Service>,
+    /// Whether it may have effects, or another deadline: it has been called since it last had none.
+    is_awake: bool,
+    /// Its deadline, unless it is awake.
+    due: Option<Instant>,
+}
+
+impl Running {
+    fn wake(&mut self) -> &mut Box<dyn Service> {
+        self.is_awake = true;
+        &mut self.service
+    }
+
+    fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        let effect = self.service.poll_effect(now);
+        if effect.is_none() && !self.service.watches_telemetry() {
+            (self.is_awake, self.due) = (false, self.service.poll_timeout());
+        }
+        effect
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        if self.is_awake { self.service.poll_timeout() } else { self.due }
+    }
+}
 
 /// Only the names: the code that formats whole services would add 100 KB to the image.
 impl fmt::Debug for Services {
@@ -48,7 +77,12 @@ impl Services {
         prng: &mut Prng,
     ) -> Result<Services, Stop> {
         let start = |definition: &&Definition| {
-            (definition.start)(Start { settings, hardware, memory, probe, seed: prng.next_u64() })
+            let start = Start { settings, hardware, memory, probe, seed: prng.next_u64() };
+            Ok((definition.start)(start)?.map(|service| Running {
+                service,
+                is_awake: true,
+                due: None,
+            }))
         };
         SERVICES.iter().map(start).collect::<Result<_, _>>().map(Services)
     }
@@ -56,11 +90,11 @@ impl Services {
     /// The running services and their definitions.
     pub(crate) fn running(&self) -> impl Iterator<Item = (&'static Definition, &dyn Service)> {
         let all = SERVICES.iter().zip(&self.0);
-        all.filter_map(|(definition, service)| Some((*definition, &**service.as_ref()?)))
+        all.filter_map(|(definition, service)| Some((*definition, &*service.as_ref()?.service)))
     }
 
     fn running_mut(&mut self) -> impl Iterator<Item = &mut Box<dyn Service>> {
-        self.0.iter_mut().flatten()
+        self.0.iter_mut().flatten().map(Running::wake)
     }
 
     /// A service, if it runs here.
@@ -70,7 +104,7 @@ impl Services {
 
     fn find(&mut self, is_it: impl Fn(&Definition) -> bool) -> Option<&mut Box<dyn Service>> {
         let place = SERVICES.iter().position(|definition| is_it(definition))?;
-        self.0[place].as_mut()
+        self.0[place].as_mut().map(Running::wake)
     }
 
     /// Passes a request to a service; returns false if it does not run here.
@@ -100,7 +134,10 @@ impl Services {
         SERVICES.iter().zip(&mut self.0).filter_map(move |(definition, service)| {
             let machine = definition.machine.filter(|machine| machine.since <= version)?;
             let service = service.as_mut().expect("a service with a state machine always runs");
-            Some((machine, service.state_machine().expect("its definition says that it has one")))
+            Some((
+                machine,
+                service.wake().state_machine().expect("its definition says that it has one"),
+            ))
         })
     }
 
@@ -217,7 +254,11 @@ impl Services {
     }
 
     pub(crate) fn handle_date(&mut self, unix_ms: u64, now: Instant) {
-        self.running_mut().for_each(|service| service.handle_date(unix_ms, now));
+        // It is told ten times a second, and rarely changes anything.
+        for it in self.0.iter_mut().flatten() {
+            it.service.handle_date(unix_ms, now);
+            it.due = it.service.poll_timeout();
+        }
     }
 
     pub(crate) fn handle_permit(&mut self, permit: crate::admission::Permit) {
@@ -231,37 +272,50 @@ impl Services {
     /// Passes a disk completion to its service; returns it if it belongs to none.
     pub(crate) fn handle_completion(
         &mut self,
-        completion: BlockCompletion,
+        mut completion: BlockCompletion,
         now: Instant,
     ) -> Result<(), BlockCompletion> {
-        self.running_mut()
-            .try_fold(completion, |completion, service| {
-                match service.handle_completion(completion, now) {
-                    Ok(()) => Err(()),
-                    Err(completion) => Ok(completion),
+        for running in self.0.iter_mut().flatten() {
+            match running.service.handle_completion(completion, now) {
+                Ok(()) => {
+                    running.is_awake = true;
+                    return Ok(());
                 }
-            })
-            .map_or(Ok(()), Err)
+                Err(foreign) => completion = foreign,
+            }
+        }
+        Err(completion)
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
-        self.running_mut().for_each(|service| service.handle_timeout(now));
+        let is_due = |it: &&mut Running| it.is_awake || it.due.is_some_and(|due| due <= now);
+        self.0.iter_mut().flatten().filter(is_due).for_each(|it| it.wake().handle_timeout(now));
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.0.iter().flatten().filter_map(|service| service.poll_timeout()).min()
+        self.0.iter().flatten().filter_map(Running::poll_timeout).min()
     }
 
     /// The next effect, and the service that requested it.
     pub(crate) fn poll_effect(&mut self, now: Instant) -> Option<(&'static Definition, Effect)> {
         let mut all = SERVICES.iter().zip(&mut self.0);
         all.find_map(|(definition, service)| {
-            Some((*definition, service.as_mut()?.poll_effect(now)?))
+            Some((*definition, service.as_mut().filter(|it| it.is_awake)?.poll_effect(now)?))
         })
     }
 
     pub(crate) fn check_invariants(&self) {
-        self.0.iter().flatten().for_each(|service| service.check_invariants());
+        for (definition, it) in
+            SERVICES.iter().zip(&self.0).filter_map(|(it, running)| Some((it, running.as_ref()?)))
+        {
+            it.service.check_invariants();
+            assert_eq!(
+                it.poll_timeout(),
+                it.service.poll_timeout(),
+                "the deadline of {} is known",
+                definition.name
+            );
+        }
     }
 }
 

@@ -20,9 +20,14 @@ fn names(list: &str) -> impl Iterator<Item = &str> {
     list.split(' ').skip(1).take_while(|name| *name != ";")
 }
 
+/// The bytes with which the list of settings starts in the file of an image.
+pub fn settings_marker() -> &'static [u8] {
+    LIST.split_inclusive(' ').next().unwrap_or_default().as_bytes()
+}
+
 /// Whether the image in this file has a setting. False for all settings if the image predates the list.
 pub fn image_has_setting(file: &[u8], key: &str) -> bool {
-    let marker = LIST.split_inclusive(' ').next().unwrap_or_default().as_bytes();
+    let marker = settings_marker();
     let start = file.windows(marker.len()).position(|it| it[0] == marker[0] && it == marker);
     let list = start.and_then(|start| file[start..].split_inclusive(|byte| *byte == b';').next());
     list.and_then(|list| str::from_utf8(list).ok()).is_some_and(|list| lists(list, key))

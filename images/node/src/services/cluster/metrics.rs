@@ -3,7 +3,7 @@
 use raft::{RaftState, Status};
 
 use crate::admission::Admission;
-use crate::metrics::Page;
+use crate::metrics::{Page, Seconds};
 use crate::node::View;
 
 pub(super) fn write(page: &mut Page, view: &View<'_>) {
@@ -11,6 +11,8 @@ pub(super) fn write(page: &mut Page, view: &View<'_>) {
     let status = raft.status(view.now);
     gauges(page, &status);
     counters(page, &status, view);
+    let help = "How much longer the election timeout is because of overload.";
+    page.gauge("coterie_raft_backoff_seconds", help, Seconds(raft.backoff().as_nanos()));
     let help = "Starts of other nodes that were rejected because they had lost state.";
     let rejections = view.admission.map_or(0, Admission::rejections);
     page.counter("coterie_raft_peers_rejected_total", help, rejections);

@@ -97,8 +97,13 @@ fn entry(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
 const NO_PARTITION: &str = "the disk has no partition for the ledger";
 
 fn start(start: Start<'_>) -> Started {
-    let Start { settings, hardware, seed, probe, .. } = start;
-    let Some(LedgerHardware { identity, blocks }) = hardware.ledger.take() else { return Ok(None) };
+    let Start { settings, hardware, memory, seed, probe } = start;
+    let Some(LedgerHardware { mut identity, blocks }) = hardware.ledger.take() else {
+        return Ok(None);
+    };
+    if memory.key_tables > 0 {
+        identity.keyring = identity.keyring.with_tables();
+    }
     let region = hardware.region.ok_or_else(|| Stop::Disk(NO_PARTITION.into()))?;
     let disk = (region, blocks, settings.may_format);
     let service = LedgerService::new((settings.id, settings.cluster), identity, disk, seed);

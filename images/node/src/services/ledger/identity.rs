@@ -58,6 +58,16 @@ impl Identity {
     /// Maximum size of an identity file.
     pub const FILE_MAX_BYTES: usize = KEY_BYTES + 2 + limits::BFT_REPLICAS_MAX * (2 + KEY_BYTES);
 
+    /// The memory with which this replica would verify signatures faster, in bytes. Small groups have too few
+    /// of them for that to matter.
+    pub(crate) fn table_bytes(&self) -> usize {
+        if self.keyring.size() >= limits::BFT_TABLES_FROM_REPLICAS {
+            self.keyring.table_bytes()
+        } else {
+            0
+        }
+    }
+
     /// The nodes of the group.
     pub(crate) fn founders(&self) -> Founders {
         Founders((0..self.keyring.size()).filter_map(|slot| self.keyring.member(slot)).collect())

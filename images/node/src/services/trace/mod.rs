@@ -189,6 +189,10 @@ impl Service for TraceService {
         ])
     }
 
+    fn watches_telemetry(&self) -> bool {
+        self.exporter.is_some()
+    }
+
     fn poll_effect(&mut self, _: Instant) -> Option<Effect> {
         self.effects.pop_front().or_else(|| self.exporter.as_mut()?.uploader.effects.pop_front())
     }
