@@ -1,8 +1,10 @@
 # shellcheck shell=bash
-# Shared by the scripts that run the program coterie or xtask. They set COTERIE_ROOT.
+# Shared by the scripts that build or run the tools and images. They set COTERIE_ROOT.
 
 # Cargo chooses the features of dependencies by the packages that are named, so these are always built together.
-readonly TOOL_PACKAGES=(--package coterie --package xtask --package vswitch)
+readonly BENCH_PACKAGES=(--package coterie --package xtask --package vswitch)
+# Seconds between two reports of progress.
+readonly PROGRESS_EVERY=5
 
 print_text() { # print_text TOOL TEXT: prints a help text of a tool without building it, and exits
     local text called
@@ -13,29 +15,72 @@ print_text() { # print_text TOOL TEXT: prints a help text of a tool without buil
 }
 
 # Cargo takes half a second to find out that nothing has changed. Comparing times takes some milliseconds.
-are_tools_current() { # are_tools_current PROGRAM
-    local stamp=$COTERIE_ROOT/target/release/tools.stamp
-    [ -x "$COTERIE_ROOT/target/release/$1" ] && [ -f "$stamp" ] || return
+is_current() { # is_current FILE SOURCE...: whether no source has changed since `stamped` began to build the file
+    [ -f "$1" ] && [ -f "$1.stamp" ] || return
     local changed
-    changed=$(cd "$COTERIE_ROOT" && find Cargo.toml Cargo.lock apps drivers images scripts unikernel \
-        -name target -prune -o -newer "$stamp" -print -quit)
+    changed=$(cd "$COTERIE_ROOT" && find "${@:2}" -name target -prune -o -newer "$1.stamp" -print -quit)
     [ -z "$changed" ]
 }
 
-build_tools() { # build_tools PROGRAM
-    are_tools_current "$1" && return
-    "$COTERIE_ROOT/scripts/setup"
-    local release=$COTERIE_ROOT/target/release
-    [ -x "$release/xtask" ] || echo "building the tools; this takes a minute or two the first time" >&2
-    mkdir -p "$release"
-    # The time before the build: what changes meanwhile is built the next time.
-    touch "$release/tools.stamp.$$"
-    (cd "$COTERIE_ROOT" && cargo build --quiet --release --target-dir target "${TOOL_PACKAGES[@]}")
-    mv "$release/tools.stamp.$$" "$release/tools.stamp"
+stamped() { # stamped FILE COMMAND...: runs the command that builds a file, and records when it began
+    mkdir -p "${1%/*}"
+    # What changes during the build is built the next time.
+    touch "$1.stamp.$$"
+    "${@:2}" || { rm "$1.stamp.$$"; return 1; }
+    mv "$1.stamp.$$" "$1.stamp"
 }
 
-run_tool() { # run_tool TOOL ARGUMENT...: builds the tools if necessary, unless only the help is requested
-    local tool=$1 word
+describe_log() { # describe_log FILE: prints how far the build that writes this file has come
+    awk '$1 ~ /^(Compiling|Checking)$/ { crates++; last = tolower($1) " " $2; next }
+         $1 ~ /^Download/ { last = "downloading crates" }
+         $1 ~ /^(setup|image):/ { last = substr($0, 8) }
+         END { printf "%s%s", crates ? crates " crates, " : "", last ? substr(last, 1, 40) : "working" }' "$1"
+}
+
+# Cargo is silent for as long as one crate takes, which can be a minute.
+with_progress() { # with_progress WHAT COMMAND...: runs a build, and reports on standard error how far it is
+    if [ -n "${COTERIE_HAS_PROGRESS:-}" ]; then "${@:2}"; return; fi
+    local log reporter status=0 start=$SECONDS line='%s\n'
+    [ ! -t 2 ] || line='%s\033[K\r'
+    log=$(mktemp)
+    (
+        trap 'rm -f "$log"' EXIT
+        # Without an interrupt, the script ends this process. After one, the script is gone.
+        for ((pause = 1; ; pause = PROGRESS_EVERY)); do
+            sleep "$pause" 2>/dev/null && kill -0 $$ 2>/dev/null || exit 0
+            # shellcheck disable=SC2059
+            printf "$line" "building $1: $((SECONDS - start)) s, $(describe_log "$log")" >&2
+        done
+    ) >/dev/null &
+    reporter=$!
+    COTERIE_HAS_PROGRESS=1 "${@:2}" >"$log" 2>&1 || status=$?
+    [ ! -t 2 ] || printf '\033[K' >&2
+    grep -vE '^ *(Compiling|Checking|Download(ing|ed)|Finished|Updating|Blocking|Locking|Adding) ' "$log" >&2 || true
+    kill "$reporter" 2>/dev/null || true
+    return "$status"
+}
+
+build_tools() { # build_tools PROFILE WITH-IMAGE OPTION...: the image is built at the same time if that is 1
+    cd "$COTERIE_ROOT" && scripts/setup || return
+    local cargo=(cargo build --profile "$1" --target-dir target "${@:3}")
+    if [ "$2" -eq 0 ]; then "${cargo[@]}"; return; fi
+    # In a pipeline, unlike in the background, both get Ctrl-C. The image has the longer chain of crates.
+    scripts/image --quick >&2 | nice "${cargo[@]}"
+}
+
+boots_own_image() { # boots_own_image ARGUMENT...: whether this call of scripts/cluster needs the usual image
+    [[ " $* " == *' up '* && " $* " != *' --image'* && " $* " != *' --adversary '* ]]
+}
+
+ensure_program() { # ensure_program PROGRAM ARGUMENT...: builds it with these for build_tools, unless it is current
+    is_current "$1" Cargo.toml Cargo.lock apps drivers images scripts unikernel && return
+    local what='the tools'
+    [ "$3" -eq 0 ] || what+=' and the image'
+    (stamped "$1" with_progress "$what" build_tools "${@:2}")
+}
+
+run_tool() { # run_tool TOOL ARGUMENT...: builds the tool if necessary, unless only the help is requested
+    local tool=$1 word words=() program with_image=0
     shift
     for word in "$@"; do
         case $word in
@@ -43,14 +88,18 @@ run_tool() { # run_tool TOOL ARGUMENT...: builds the tools if necessary, unless 
             audit | --) break ;; # The program knows whose help follows.
         esac
     done
-    local words
-    case $tool in
-        cluster) words=(coterie) ;;
-        audit) words=(coterie audit) ;;
-        *) words=(xtask "$tool") ;;
-    esac
-    build_tools "${words[0]}"
+    [ "$tool" = cluster ] || words=("$tool")
+    if [ "$tool" = bench ]; then
+        program=${COTERIE_TOOLS:-$COTERIE_ROOT/target/release}/xtask
+        [ -n "${COTERIE_TOOLS:-}" ] || ensure_program "$program" release 0 "${BENCH_PACKAGES[@]}"
+        # Benchmarks call scripts/cluster, which must be optimised like them.
+        export COTERIE_TOOLS=${program%/*}
+    else
+        program=${COTERIE_TOOLS:-$COTERIE_ROOT/target/tools}/coterie
+        if boots_own_image "$@"; then with_image=1; fi
+        [ -n "${COTERIE_TOOLS:-}" ] || ensure_program "$program" tools "$with_image" --package coterie
+    fi
     # Messages suggest commands as the user would type them.
     export COTERIE_SCRIPT=$0 COTERIE_TOOL=$tool
-    exec "$COTERIE_ROOT/target/release/${words[0]}" "${words[@]:1}" "$@"
+    exec "$program" "${words[@]}" "$@"
 }

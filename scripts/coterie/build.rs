@@ -12,8 +12,8 @@ use std::process::{Command, ExitCode};
 use std::{env, fs, io};
 
 /// What the image is built from.
-const SOURCES: [&str; 6] =
-    ["Cargo.toml", "apps", "drivers", "images", "scripts/image", "unikernel"];
+const SOURCES: [&str; 7] =
+    ["Cargo.toml", "apps", "drivers", "images", "scripts/image", "scripts/tools.sh", "unikernel"];
 
 /// The beginnings of the variables that describe the build for the host. They would override the image's own
 /// configuration.

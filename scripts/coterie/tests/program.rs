@@ -3,7 +3,6 @@
 mod checkout;
 
 use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
@@ -12,25 +11,19 @@ use checkout::Checkout;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_coterie");
 
-/// Runs a shell in a folder with the file `some.toml`, with `coterie` on its path. Returns its output, unless
-/// the shell is not installed.
-fn in_shell(shell: &str, options: &[&str], script: &str) -> Option<String> {
+/// Runs a shell in a folder with the file `some.toml`, with `coterie` on its path. Returns its output.
+fn in_shell(shell: &str, options: &[&str], script: &str) -> String {
     let place = Checkout::new(&format!("shell-{shell}-{}", script.len()));
     fs::write(place.0.join("some.toml"), "").unwrap();
     let path = Path::new(PROGRAM).parent().unwrap().display();
     let mut command = Command::new(shell);
     command.args(options).args(["-c", script]).current_dir(&place.0).env("HOME", &place.0);
-    match command.env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap())).output() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            println!("skipped: {shell} is not installed (run scripts/setup --package)");
-            None
-        }
-        output => {
-            let output = output.unwrap();
-            assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
-            Some(String::from_utf8(output.stdout).unwrap())
-        }
-    }
+    let output = command
+        .env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap()))
+        .output()
+        .expect(shell);
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
@@ -39,23 +32,22 @@ fn bash_completes() {
         try() { COMP_WORDS=("$@") COMP_CWORD=$(($# - 1)); _coterie "$1" "${!#}"; echo "${COMPREPLY[*]}"; }
         try coterie sta; try coterie up --net = s; try coterie down --w
         mkdir -p 'a b/one' && touch 'a b/one/cluster.json'; try coterie --state 'a b' --name ''"#;
-    assert_eq!(
-        in_shell("bash", &[], script).unwrap(),
-        "start status\nsocket switch\n--wipe\none\n"
-    );
+    assert_eq!(in_shell("bash", &[], script), "start status\nsocket switch\n--wipe\none\n");
 }
 
 #[test]
+#[ignore = "needs scripts/setup --package"]
 fn fish_completes() {
     let script = "coterie completion fish | source
         for line in 'dow' 'up --net=so' 'up --config so' 'get -o '; complete -C \"coterie $line\"; end";
-    let Some(found) = in_shell("fish", &["--no-config"], script) else { return };
+    let found = in_shell("fish", &["--no-config"], script);
     let found: Vec<_> = found.lines().map(str::trim_end).collect();
     assert_eq!(found, ["down\tstop all machines", "--net=socket", "some.toml", "json", "toml"]);
 }
 
 /// Zsh only completes on a terminal. Each line is completed, and then printed instead of being run.
 #[test]
+#[ignore = "needs scripts/setup --package"]
 fn zsh_completes() {
     let script = r#"mkdir functions && coterie completion zsh >functions/_coterie
         zmodload zsh/zpty && zpty inner zsh -f -i
@@ -66,17 +58,14 @@ fn zsh_completes() {
         zpty -w inner exit
         while zpty -r inner line; do :; done
         cat out"#;
-    let Some(found) = in_shell("zsh", &["-f"], script) else { return };
+    let found = in_shell("zsh", &["-f"], script);
     assert_eq!(found, "coterie down\ncoterie up --net=socket\ncoterie up --config some.toml\n");
 }
 
 #[test]
+#[ignore = "needs scripts/setup --package"]
 fn the_manual_page_is_formatted_without_warnings() {
-    let script = "! command -v groff >/dev/null || coterie manual | groff -man -ww -Tascii -P-cbou";
-    let page = in_shell("sh", &[], script).unwrap();
-    if page.is_empty() {
-        return println!("skipped: groff is not installed (run scripts/setup --package)");
-    }
+    let page = in_shell("sh", &[], "coterie manual | groff -man -ww -Tascii -P-cbou");
     for expected in ["COTERIE(1)", "down [--wipe]", "sh NODE 'COMMAND'", "--keys FILE"] {
         assert!(page.contains(expected), "{expected}: {page}");
     }

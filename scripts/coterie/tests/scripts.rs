@@ -26,7 +26,7 @@ fn the_image_is_built_in_the_right_checkout() {
 
     checkout.replace("rustc", &format!("echo '{}'", checkout.0.display()));
     checkout.replace("strip", "cp \"$3\" \"$2\"");
-    let built = "target/x86_64-unknown-none/release";
+    let built = "target/x86_64-coterie/release";
     let build = format!("mkdir -p {built} && touch {built}/coterie-node {built}/coterie-pktgen");
     let programs = checkout.replace("cargo", &build);
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());

@@ -2,11 +2,13 @@
 
 pub(crate) mod embedded;
 
-use std::io::stderr;
+use std::fs::File;
+use std::io::{Read, stderr};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use anyhow::Context;
 
@@ -37,8 +39,12 @@ pub(crate) fn provide(source: Source) {
 /// Which image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Image {
-    /// What nodes boot, and the packet generator.
+    /// What nodes boot: the shipped image if that is up to date, else one that is built faster.
+    Quick,
+    /// The shipped image.
     Release,
+    /// The shipped image and the packet generator.
+    Generator,
     /// Nodes that can be made Byzantine, for tests.
     Adversary,
     /// The packet generator for several processors.
@@ -86,7 +92,7 @@ pub fn prepare(is_adversary: bool) -> anyhow::Result<PathBuf> {
     let path = path(is_adversary)?;
     match embedded() {
         Some(embedded) => embedded.unpack(&path)?,
-        None => build(if is_adversary { Image::Adversary } else { Image::Release })?,
+        None => build(if is_adversary { Image::Adversary } else { Image::Quick })?,
     }
     Ok(path)
 }
@@ -98,13 +104,12 @@ pub fn prepare(is_adversary: bool) -> anyhow::Result<PathBuf> {
 pub fn build(image: Image) -> anyhow::Result<()> {
     let root = root()?;
     let options: &[&str] = match image {
-        Image::Release => &["--quietly"],
+        Image::Quick => &["--quietly", "--quick"],
+        Image::Release => &["--quietly", "--node"],
+        Image::Generator => &["--quietly"],
         Image::Adversary => &["--quietly", "--adversary"],
         Image::Smp => &["--quietly", "--smp"],
     };
-    if image == Image::Release && !root.join("target/coterie-node").exists() {
-        eprintln!("building the image; this takes two or three minutes the first time");
-    }
     // Standard output is for the result of the command.
     let output = stderr().as_fd().try_clone_to_owned()?;
     let status = Command::new(root.join("scripts/image")).args(options).stdout(output).status();
@@ -116,7 +121,45 @@ pub fn build(image: Image) -> anyhow::Result<()> {
 /// Whether the image in this file accepts a setting, such as `coterie.http`. It refuses to boot with any
 /// other. False if the file cannot be read, or the image is too old to list its settings.
 pub fn knows_setting(image: &Path, name: &str) -> bool {
-    std::fs::read(image).is_ok_and(|file| node::image_has_setting(&file, name))
+    read(image)
+        .is_ok_and(|image| node::image_has_setting(&image.content[image.settings_at..], name))
+}
+
+/// An image file.
+pub(crate) struct Loaded {
+    /// The device, inode, size and time of change of the file.
+    version: [i128; 5],
+    pub(crate) content: Vec<u8>,
+    /// See [`id`].
+    pub(crate) id: String,
+    /// Where its list of settings starts, or its end if it has none.
+    settings_at: usize,
+}
+
+/// Reads an image, unless it is the same as the last time: every start of a node asks.
+///
+/// # Errors
+/// If the file cannot be read.
+pub(crate) fn read(path: &Path) -> std::io::Result<Arc<Loaded>> {
+    static LAST: Mutex<Option<Arc<Loaded>>> = Mutex::new(None);
+    let mut file = File::open(path)?;
+    let about = file.metadata()?;
+    let version = [
+        about.dev().into(),
+        about.ino().into(),
+        about.size().into(),
+        about.ctime().into(),
+        about.ctime_nsec().into(),
+    ];
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(loaded) = last.as_ref().filter(|loaded| loaded.version == version) {
+        return Ok(loaded.clone());
+    }
+    let mut content = Vec::new();
+    file.read_to_end(&mut content)?;
+    let settings_at =
+        memchr::memmem::find(&content, node::settings_marker()).unwrap_or(content.len());
+    Ok(last.insert(Arc::new(Loaded { version, id: id(&content), content, settings_at })).clone())
 }
 
 /// Identifies an image: the beginning of its SHA-256 digest.

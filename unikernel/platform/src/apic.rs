@@ -4,6 +4,7 @@
 use core::arch::x86_64::_mm_mfence;
 
 use base::Instant;
+use spin::Once;
 use x86_64::registers::model_specific::Msr;
 
 use crate::clock::{self, Clock};
@@ -45,9 +46,12 @@ const COMMAND_ASSERT: u32 = 1 << 14;
 #[cfg(feature = "smp")]
 const COMMAND_OTHERS: u32 = 0b11 << 18;
 
+/// It is read once, because that is an exit to the hypervisor. The kernel has chosen the mode of all
+/// processors.
 fn is_x2apic() -> bool {
+    static IS_X2APIC: Once<bool> = Once::new();
     // SAFETY: every x86-64 processor has this register, and ring 0 may read it.
-    unsafe { APIC_BASE.read() & APIC_BASE_X2APIC != 0 }
+    *IS_X2APIC.call_once(|| unsafe { APIC_BASE.read() & APIC_BASE_X2APIC != 0 })
 }
 
 fn read(register: Register) -> u32 {

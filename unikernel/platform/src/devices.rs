@@ -50,7 +50,8 @@ pub fn on_pci<E: From<DiscoveryError>>(
             Err(error) => {
                 // It may not be needed. Errors on the serial port are ignored.
                 let place = found.device_function;
-                let _ = writeln!(Serial::new(), "coterie: the device at {place} is ignored: {error}");
+                let _ =
+                    writeln!(Serial::new(), "coterie: the device at {place} is ignored: {error}");
                 continue;
             }
         };

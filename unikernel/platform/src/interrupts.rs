@@ -50,6 +50,8 @@ static COUNTS: [Counts; PROCESSORS_MAX] =
     [const { Counts { devices: AtomicU64::new(0), ticks: AtomicU64::new(0) } }; PROCESSORS_MAX];
 /// Number of interrupts for configuration changes.
 static CHANGES: AtomicU64 = AtomicU64::new(0);
+/// Number of interrupts of the serial port.
+static SERIAL: AtomicU64 = AtomicU64::new(0);
 static TABLE: Once<InterruptDescriptorTable> = Once::new();
 
 /// The interrupts of the node, with vectors that can be assigned.
@@ -161,6 +163,11 @@ pub fn changes() -> u64 {
     CHANGES.load(Ordering::Relaxed)
 }
 
+/// Number of interrupts of the serial port.
+pub fn serial() -> u64 {
+    SERIAL.load(Ordering::Relaxed)
+}
+
 /// Number of timer interrupts of a processor.
 pub(crate) fn ticks(processor: usize) -> u64 {
     COUNTS[processor].ticks.load(Ordering::Relaxed)
@@ -169,9 +176,7 @@ pub(crate) fn ticks(processor: usize) -> u64 {
 /// # Safety
 /// The table is the kernel's: its stack indices are valid.
 unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
-    // Vector 7 (device not available) stays the kernel's, which switches floating-point state there.
-    set_general_handler!(table, exception, 0..7);
-    set_general_handler!(table, exception, 8..32);
+    set_general_handler!(table, exception, 0..32);
     // SAFETY: the kernel's task state has stacks at these indices; a fault on an exhausted stack must not
     // push its frame there.
     unsafe {
@@ -182,9 +187,10 @@ unsafe fn set_handlers(table: &mut InterruptDescriptorTable) {
         let address = table.double_fault.handler_addr();
         table.double_fault.set_handler_addr(address).set_stack_index(1);
     }
-    for vector in VECTOR_SERIAL..VECTOR_DEVICE_FIRST + DEVICE_VECTORS {
+    for vector in VECTOR_DEVICE_FIRST..VECTOR_DEVICE_FIRST + DEVICE_VECTORS {
         table[vector].set_handler_fn(WAKE[0]);
     }
+    table[VECTOR_SERIAL].set_handler_fn(input);
     table[VECTOR_CHANGE].set_handler_fn(change);
     for processor in 0..PROCESSORS_MAX {
         table[VECTOR_TICK_FIRST + processor as u8].set_handler_fn(TICK[processor]);
@@ -204,6 +210,12 @@ extern "x86-interrupt" fn tick<const PROCESSOR: usize>(_frame: InterruptStackFra
 
 extern "x86-interrupt" fn wake<const PROCESSOR: usize>(_frame: InterruptStackFrame) {
     COUNTS[PROCESSOR].devices.fetch_add(1, Ordering::Relaxed);
+    apic::end_of_interrupt();
+}
+
+extern "x86-interrupt" fn input(_frame: InterruptStackFrame) {
+    SERIAL.fetch_add(1, Ordering::Relaxed);
+    COUNTS[0].devices.fetch_add(1, Ordering::Relaxed);
     apic::end_of_interrupt();
 }
 

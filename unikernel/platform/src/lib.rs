@@ -25,6 +25,7 @@ pub mod entropy;
 pub mod firmware;
 pub mod heap;
 pub mod idle;
+pub mod instructions;
 pub mod interrupts;
 mod ioapic;
 mod kvm;

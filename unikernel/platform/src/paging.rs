@@ -24,7 +24,8 @@ pub(crate) fn map_registers(physical: u64, length: usize) -> Option<NonNull<u8>>
 }
 
 fn map_high(start: u64, end: u64) -> Option<u64> {
-    let bits = raw_cpuid::CpuId::new().get_processor_capacity_feature_info()?.physical_address_bits();
+    let bits =
+        raw_cpuid::CpuId::new().get_processor_capacity_feature_info()?.physical_address_bits();
     if end > 1 << bits {
         return None;
     }

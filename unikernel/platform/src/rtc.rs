@@ -61,7 +61,8 @@ pub(crate) fn unix_seconds() -> Option<u64> {
     if read(DATE[0]) != second {
         return None;
     }
-    let number = |byte: u8| if format & BINARY != 0 { byte } else { (byte >> 4) * 10 + (byte & 15) };
+    let number =
+        |byte: u8| if format & BINARY != 0 { byte } else { (byte >> 4) * 10 + (byte & 15) };
     let (year, month) = (2000 + i32::from(number(year)), Month::try_from(number(month)).ok()?);
     let date = Date::from_calendar_date(year, month, number(day)).ok()?;
     // Every hypervisor counts 24 hours, but Cloud Hypervisor does not set the bit that says so.

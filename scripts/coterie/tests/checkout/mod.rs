@@ -34,10 +34,11 @@ impl Checkout {
 
     /// Pretends that the tools were built, of which only this program is used.
     pub fn with_tool(self, program: &str) -> Checkout {
-        let release = self.0.join("target/release");
-        fs::create_dir_all(&release).unwrap();
-        symlink(program, release.join(Path::new(program).file_name().unwrap())).unwrap();
-        fs::write(release.join("tools.stamp"), "").unwrap();
+        for tool in ["target/tools/coterie", "target/release/xtask"].map(|it| self.0.join(it)) {
+            fs::create_dir_all(tool.parent().unwrap()).unwrap();
+            symlink(program, &tool).unwrap();
+            fs::write(tool.with_extension("stamp"), "").unwrap();
+        }
         self
     }
 
@@ -48,6 +49,7 @@ impl Checkout {
         symlink(self.0.join("scripts").join(script), &link).unwrap();
         let mut command = Command::new(&link);
         command.args(arguments).current_dir("/").env("XDG_STATE_HOME", self.0.join("state"));
+        command.env_remove("COTERIE_TOOLS");
         command
     }
 

@@ -142,7 +142,7 @@ impl Boot<'_> {
             last = next;
             // One node at a time, to leave the processor to the machines.
             let is_hopeless = self.is_hopeless();
-            if !is_hopeless && client::serves(self.description.resp_port(next), REQUEST_TIMEOUT) {
+            if !is_hopeless && self.is_ready(next) {
                 self.waiting.remove(&next);
                 self.serving.insert(next);
                 continue;
@@ -165,6 +165,14 @@ impl Boot<'_> {
             std::thread::sleep(Duration::from_millis(20));
         }
         interrupt::check()
+    }
+
+    /// Whether a node serves, and has noticed that: its health follows a moment later.
+    fn is_ready(&self, node: u16) -> bool {
+        let is_unaware =
+            |raft| ["starting", "isolated"].contains(&status::Health::of_raft(&raft).name.as_str());
+        client::serves(self.description.resp_port(node), REQUEST_TIMEOUT)
+            && !client::raft_status(self.description.http_port(node)).is_ok_and(is_unaware)
     }
 
     /// Whether too few nodes are left for a majority, and all of them have booted. They are asked, because

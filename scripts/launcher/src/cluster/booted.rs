@@ -28,11 +28,11 @@ pub(super) fn path_of(content: &[u8]) -> PathBuf {
 /// # Errors
 /// If the image cannot be read, or the copy cannot be written.
 pub(super) fn keep(image: &Path) -> anyhow::Result<PathBuf> {
-    let content = fs::read(image).with_context(|| format!("cannot read {}", image.display()))?;
-    let copy = path_of(&content);
+    let loaded = image::read(image).with_context(|| format!("cannot read {}", image.display()))?;
+    let copy = Path::new(FOLDER).join(&loaded.id);
     if !copy.exists() {
         fs::create_dir_all(FOLDER)
-            .and_then(|()| file::replace(&copy, &content, file::SHARED))
+            .and_then(|()| file::replace(&copy, &loaded.content, file::SHARED))
             .with_context(|| format!("cannot keep a copy of {}", image.display()))?;
     }
     Ok(copy)

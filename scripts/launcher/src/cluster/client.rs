@@ -1,10 +1,12 @@
 //! Clients of the nodes: Redis and HTTP.
 
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use redis::{Client, Connection, ConnectionAddr, ConnectionInfo, IntoConnectionInfo};
+use base::limits;
 use serde_json::Value;
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
@@ -13,26 +15,52 @@ use super::token;
 
 /// How long a node may take for a report.
 pub(super) const PAGE_WITHIN: Duration = Duration::from_secs(2);
-
-/// Connects to the Redis port of a node.
-///
-/// # Errors
-/// If the connection fails or times out.
-pub fn redis(port: u16, timeout: Duration) -> anyhow::Result<Connection> {
-    let address = ConnectionAddr::Tcp("127.0.0.1".into(), port);
-    let info: ConnectionInfo = address.into_connection_info()?;
-    let connection = Client::open(info)?.get_connection_with_timeout(timeout)?;
-    connection.set_read_timeout(Some(timeout))?;
-    connection.set_write_timeout(Some(timeout))?;
-    Ok(connection)
-}
+/// The first line of a Redis reply is a length or an error message.
+const REPLY_LINE_MAX_BYTES: u64 = 4_096;
 
 /// Whether the node serves reads, which needs a majority.
 pub fn serves(port: u16, timeout: Duration) -> bool {
-    let read = |mut connection: Connection| {
-        redis::cmd("EXISTS").arg("coterie:ready").query::<u64>(&mut connection)
-    };
-    redis(port, timeout).is_ok_and(|connection| read(connection).is_ok())
+    values(port, &[b"coterie:ready"], timeout).is_ok()
+}
+
+/// Reads keys through the Redis port of a node, in one pipeline. A client library would be a quarter of the
+/// crates of this program.
+///
+/// # Errors
+/// If the node refuses one, or is silent for `timeout`.
+pub(super) fn values(
+    port: u16,
+    keys: &[&[u8]],
+    timeout: Duration,
+) -> anyhow::Result<Vec<Option<Vec<u8>>>> {
+    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(timeout))?;
+    let mut commands = Vec::new();
+    for key in keys {
+        write!(commands, "*2\r\n$3\r\nGET\r\n${}\r\n", key.len())?;
+        commands.extend([key, &b"\r\n"[..]].concat());
+    }
+    stream.write_all(&commands)?;
+    let mut replies = BufReader::new(stream);
+    keys.iter().map(|_| read_value(&mut replies)).collect()
+}
+
+/// Reads the reply to a `GET`.
+fn read_value(replies: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
+    let mut line = String::new();
+    replies.by_ref().take(REPLY_LINE_MAX_BYTES).read_line(&mut line)?;
+    let line = line.strip_suffix("\r\n").context("the node has closed the connection")?;
+    if line == "$-1" {
+        return Ok(None);
+    }
+    let length = line.strip_prefix('$').and_then(|length| length.parse::<usize>().ok());
+    let length = length.filter(|length| *length <= limits::VALUE_MAX_BYTES);
+    let length = length.with_context(|| line.trim_start_matches('-').to_string())?;
+    let mut value = vec![0; length + 2];
+    replies.read_exact(&mut value)?;
+    value.truncate(length);
+    Ok(Some(value))
 }
 
 /// Gets a JSON document from the HTTP port of a node.
@@ -155,4 +183,21 @@ pub fn raft_status(http_port: u16) -> anyhow::Result<Value> {
 /// If it does not answer.
 pub fn elections(http_port: u16) -> anyhow::Result<Value> {
     page(http_port, "/v1/raft/elections")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_are_values_or_errors() {
+        let mut replies = &b"$4\r\na\r\nb\r\n$-1\r\n$0\r\n\r\n-CLUSTERDOWN no leader\r\n"[..];
+        assert_eq!(read_value(&mut replies).unwrap().unwrap(), b"a\r\nb");
+        assert_eq!(read_value(&mut replies).unwrap(), None);
+        assert_eq!(read_value(&mut replies).unwrap().unwrap(), b"");
+        assert_eq!(read_value(&mut replies).unwrap_err().to_string(), "CLUSTERDOWN no leader");
+        for wrong in ["", "$3", "$3\r\nab", "$-2\r\n", "$99999999999\r\n", ":1\r\n"] {
+            assert!(read_value(&mut wrong.as_bytes()).is_err(), "{wrong}");
+        }
+    }
 }

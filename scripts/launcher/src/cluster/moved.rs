@@ -9,7 +9,7 @@ use crate::script;
 
 /// The images of the checkout that nodes boot.
 const IMAGES: [(Image, &str); 2] =
-    [(Image::Release, "target/coterie-node"), (Image::Adversary, "target/coterie-adversary")];
+    [(Image::Quick, "target/coterie-node"), (Image::Adversary, "target/coterie-adversary")];
 
 /// The path of an image in the checkout.
 pub(crate) fn image_path(root: &Path, is_adversary: bool) -> PathBuf {

@@ -89,6 +89,10 @@ pub(crate) fn has_word(is_it: impl Fn(&str) -> bool) -> bool {
 /// The kernel command line, or `None` if it is longer than [`COMMAND_LINE_MAX_BYTES`] or not UTF-8.
 pub fn command_line() -> Option<&'static str> {
     // SAFETY: nothing writes the hand-over after `pvh_main`, which ran before anything else.
+    #[expect(
+        clippy::deref_addrof,
+        reason = "the compiler refuses plain references to a mutable static"
+    )]
     let handover = unsafe { &*(&raw const HANDOVER) };
     let length = handover.command_line_length?;
     core::str::from_utf8(&handover.command_line[..length]).ok()
@@ -101,6 +105,10 @@ pub fn command_line() -> Option<&'static str> {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
     // SAFETY: this is the only code that runs, and nobody else has a reference.
+    #[expect(
+        clippy::deref_addrof,
+        reason = "the compiler refuses plain references to a mutable static"
+    )]
     let handover = unsafe { &mut *(&raw mut HANDOVER) };
     // SAFETY: as the caller says; the heap gets no memory with the hypervisor's data while that is read.
     let mut description = unsafe { Description::at(hypervisors) };
@@ -144,7 +152,9 @@ unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
             // The kernel also needs space for everything between this and the end of the image.
             phys_addr_range: image.end..image.end,
             serial_port_base: SerialPortBase::new(COM1),
-            device_tree: DeviceTreeAddress::new(handover.device_tree.as_ptr().expose_provenance() as u64),
+            device_tree: DeviceTreeAddress::new(
+                handover.device_tree.as_ptr().expose_provenance() as u64
+            ),
         },
         load_info: LoadInfo {
             kernel_image_addr_range: image,

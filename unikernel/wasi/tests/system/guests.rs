@@ -1,7 +1,6 @@
-//! Ordinary C and Rust programs, from `tests/guests`. These tests are skipped unless those are built.
+//! Ordinary C and Rust programs, from `tests/guests`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -31,21 +30,14 @@ struct Owner {
 }
 
 impl Owner {
-    fn start(name: &str, argument: &str, limits: Limits) -> Option<Owner> {
-        let Ok(mut binary) = std::fs::read(in_repository(&format!("target/guests/{name}.wasm")))
-        else {
-            // Unlike `eprintln!`, this is shown for a test that passes.
-            _ = writeln!(
-                std::io::stderr(),
-                "skipped: {name}.wasm is not built; run tests/guests/build"
-            );
-            return None;
-        };
+    fn start(name: &str, argument: &str, limits: Limits) -> Owner {
+        let file = in_repository(&format!("target/guests/{name}.wasm"));
+        let mut binary = std::fs::read(file).expect("tests/guests/build has built the program");
         wasi::append_files(&mut binary, &[("etc/motd", Some(MOTD))]).unwrap();
         let (arguments, environment) = (&[name, argument], &["GREETING=good day"]);
         let config = Config { arguments, environment, listeners: 1, unix_nanos: 1 << 61, limits };
         let process = Process::new(testing::program(&binary), &config, [1; 32], START).unwrap();
-        Some(Owner { process, limits, now: START, store: BTreeMap::new(), chaos: None })
+        Owner { process, limits, now: START, store: BTreeMap::new(), chaos: None }
     }
 
     /// Runs until the process waits for a client or a time, or has ended.
@@ -143,10 +135,10 @@ fn execute<'a: 'b, 'b>(
 /// Plays a story twice: the second time in random slices, and with random moves. Both end in one state.
 fn play(name: &str, story: impl Fn(&mut Owner)) {
     let digests = [None, Some(Prng::new(1))].map(|chaos| {
-        let mut owner = Owner { chaos, ..Owner::start(name, "two words", Limits::default())? };
+        let mut owner = Owner { chaos, ..Owner::start(name, "two words", Limits::default()) };
         story(&mut owner);
         assert_eq!(owner.process.usage().unsupported_calls, 0);
-        Some(owner.process.digest(owner.now).unwrap())
+        owner.process.digest(owner.now).unwrap()
     });
     assert_eq!(digests[0], digests[1]);
 }
@@ -180,16 +172,19 @@ fn compare_with_wasmtime(name: &str) {
 }
 
 #[test]
+#[ignore = "needs tests/guests/build"]
 fn c_programs_behave_as_under_wasmtime() {
     ["greet", "posix"].into_iter().for_each(compare_with_wasmtime);
 }
 
 #[test]
+#[ignore = "needs tests/guests/build"]
 fn rust_programs_behave_as_under_wasmtime() {
     ["hello", "files"].into_iter().for_each(compare_with_wasmtime);
 }
 
 #[test]
+#[ignore = "needs tests/guests/build"]
 fn an_http_server_uses_the_store_and_other_services() {
     play("server", |owner| {
         assert_eq!(owner.get("/"), "hello\n");
@@ -207,6 +202,7 @@ fn an_http_server_uses_the_store_and_other_services() {
 }
 
 #[test]
+#[ignore = "needs tests/guests/build"]
 fn keys_are_files() {
     play("keys", |owner| {
         assert_eq!(owner.finish(), Status::Exited(0), "{}", owner.log());
@@ -221,6 +217,7 @@ fn keys_are_files() {
 }
 
 #[test]
+#[ignore = "needs tests/guests/build"]
 fn a_c_server_polls_many_clients() {
     play("echo", |owner| {
         let streams = [(); 20].map(|()| owner.process.streams_mut().connect(0).unwrap());
@@ -241,6 +238,7 @@ fn a_c_server_polls_many_clients() {
 }
 
 #[test]
+#[ignore = "needs tests/guests/build"]
 fn programs_that_misbehave_are_stopped() {
     let runtime = wasm::Limits { touched_bytes: 1 << 20, ..wasm::Limits::default() };
     let limits = Limits { runtime, ..Limits::default() };
@@ -249,7 +247,7 @@ fn programs_that_misbehave_are_stopped() {
         ("hog", Trap::MemoryLimit, "main"),
         ("recurse", Trap::StackExhausted, "recurse"),
     ] {
-        let Some(mut owner) = Owner::start("faults", fault, limits) else { return };
+        let mut owner = Owner::start("faults", fault, limits);
         assert_eq!(owner.finish(), Status::Trapped(trap));
         let mut names = owner.process.stack_trace().filter_map(|frame| frame.name);
         assert!(names.any(|name| name.contains(function)), "{fault}");
@@ -257,6 +255,6 @@ fn programs_that_misbehave_are_stopped() {
         assert!(owner.process.usage().memory_bytes <= 1 << 20);
     }
     let cpu = Some(Rate { per_second: 1_000_000, burst: 1_000_000 });
-    let mut owner = Owner::start("faults", "spin", Limits { cpu, ..limits }).unwrap();
+    let mut owner = Owner::start("faults", "spin", Limits { cpu, ..limits });
     assert_eq!((owner.settle(), owner.process.fuel_used()), (Status::Waiting, 1_000_000));
 }

@@ -68,7 +68,7 @@ macro_rules! float_words {
 
             #[inline(always)]
             fn to_result(self) -> Result<u64, Unusual> {
-                // Without a floating-point unit, a comparison of floats is a call.
+                // Under QEMU's translator, a comparison of floats is a call.
                 let is_nan = match cfg!(target_os = "none") {
                     true => self.to_bits() << 1 > $ty::INFINITY.to_bits() << 1,
                     false => self.is_nan(),

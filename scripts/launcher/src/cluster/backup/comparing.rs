@@ -91,18 +91,17 @@ fn compare_keys(description: &Description, state: &State) -> anyhow::Result<Vec<
     let (mut items, mut differences) = (state.store().items().peekable(), Vec::new());
     let nodes: Vec<_> = description.node_numbers().collect();
     for node in nodes.iter().cycle() {
-        let (mut batch, mut bytes, mut gets) = (Vec::new(), 0, redis::pipe());
+        let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some((key, value)) = items.next_if(|_| batch.len() < BATCH.0 && bytes < BATCH.1) {
             bytes += key.len() + value.len();
-            gets.get(&key);
             batch.push((key, value));
         }
         if batch.is_empty() {
             break;
         }
-        let found: Vec<Option<Vec<u8>>> =
-            retry(|| Ok(gets.query(&mut client::redis(description.resp_port(*node), PATIENCE)?)?))
-                .with_context(|| format!("node {node}"))?;
+        let keys: Vec<&[u8]> = batch.iter().map(|(key, _)| &key[..]).collect();
+        let found = retry(|| client::values(description.resp_port(*node), &keys, PATIENCE))
+            .with_context(|| format!("node {node}"))?;
         let differing =
             batch.into_iter().zip(found).filter(|((_, it), found)| found.as_ref() != Some(it));
         differences.extend(differing.map(|((key, _), _)| Difference::Key(key)));

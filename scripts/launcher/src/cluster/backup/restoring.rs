@@ -26,7 +26,7 @@ use crate::{interrupt, script};
 /// Beside the folders of clusters. It is not a valid name of one.
 const STAGING: &str = ".restoring";
 /// So much of a machine's memory is not heap, at most.
-const NOT_HEAP_BYTES: usize = 9_728 << 10;
+const NOT_HEAP_BYTES: usize = 10_752 << 10;
 
 /// The new cluster.
 pub(super) struct Plan {
