@@ -7,9 +7,9 @@ use redis::Connection;
 use serde_json::Value;
 
 use super::figures::{Figures, Target, percentile};
-use super::machines;
+use super::{load, machines};
 use launcher::cluster::state::Description;
-use launcher::cluster::{client, console, launch, machine};
+use launcher::cluster::{console, launch, machine};
 use launcher::{clock, interrupt};
 
 /// The number of repetitions.
@@ -18,8 +18,8 @@ struct Plan {
     batches: usize,
 }
 
-const FULL: Plan = Plan { entries: 50, batches: 60 };
-const QUICK: Plan = Plan { entries: 5, batches: 5 };
+const FULL: Plan = Plan { entries: 200, batches: 60 };
+const QUICK: Plan = Plan { entries: 20, batches: 5 };
 
 const SMALL: u16 = 4;
 const LARGE: u16 = 32;
@@ -30,7 +30,7 @@ const PRIMARIES: usize = 5;
 /// … and further ones, each immediately after the previous view change, while the others still verify earlier
 /// decisions. In total no more than may be faulty.
 const PRIMARIES_AT_ONCE: usize = 3;
-/// The idle time between two entries.
+/// The idle time before a primary is killed.
 const PAUSE: Duration = Duration::from_millis(800);
 /// Entries sent before the first answer is read.
 const BATCH: usize = 100;
@@ -51,9 +51,11 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
 fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
     let (small, _) = machines::timed_start(SMALL)?;
     figures.condition("accelerator", format!("{:?}", small.accel).to_lowercase());
-    figures.condition("entries", plan.entries);
+    figures.condition(
+        "entries",
+        format!("{}, each as soon as the previous one is answered", plan.entries),
+    );
     figures.condition("asked", "nodes 2 to 4 in turn; node 1 is the primary");
-    figures.condition("idle between entries, ms", PAUSE.as_millis());
     let mut spans = spans(&small, [2, 3, 4], plan.entries)?;
     figures.add("ledger_4_p50_ms", percentile(&mut spans, 50.0), "ms", Some(Target::AtMost(40.0)));
     figures.add("ledger_4_p99_ms", percentile(&mut spans, 99.0), "ms", Some(Target::AtMost(80.0)));
@@ -143,10 +145,10 @@ fn primary(node: u16) -> anyhow::Result<u16> {
 }
 
 fn connect(description: &Description, node: u16) -> anyhow::Result<Connection> {
-    client::redis(description.resp_port(node), TIMEOUT)
+    load::open(description.resp_port(node), TIMEOUT)
 }
 
-fn append(connection: &mut Connection) -> anyhow::Result<()> {
+pub(super) fn append(connection: &mut Connection) -> anyhow::Result<()> {
     let answer = redis::cmd("LEDGER.APPEND").arg("an entry of 24 bytes ...").query(connection);
     let (_, _, _): (u64, String, u64) = answer.context("cannot append an entry")?;
     Ok(())
@@ -167,13 +169,16 @@ fn first_again(description: &Description, node: u16) -> anyhow::Result<f64> {
 
 /// The latency of single entries, up to the answer with the certificate, in milliseconds. The first ones are
 /// not counted, because QEMU translates the code then.
-fn spans(description: &Description, nodes: [u16; 3], entries: usize) -> anyhow::Result<Vec<f64>> {
+pub(super) fn spans(
+    description: &Description,
+    nodes: [u16; 3],
+    entries: usize,
+) -> anyhow::Result<Vec<f64>> {
     let nodes = nodes.map(|node| connect(description, node));
     let mut nodes = nodes.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     let mut spans = Vec::new();
     for at in 0..entries + nodes.len() {
         interrupt::check()?;
-        std::thread::sleep(PAUSE);
         let sent = clock::now();
         let place = at % nodes.len();
         append(&mut nodes[place])?;
@@ -185,7 +190,7 @@ fn spans(description: &Description, nodes: [u16; 3], entries: usize) -> anyhow::
 }
 
 /// Entries per second, sent in batches.
-fn rate(description: &Description, batches: usize) -> anyhow::Result<f64> {
+pub(super) fn rate(description: &Description, batches: usize) -> anyhow::Result<f64> {
     let mut connection = connect(description, 2)?;
     let mut batch = redis::pipe();
     (0..BATCH).for_each(|at| {

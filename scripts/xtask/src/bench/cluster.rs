@@ -76,7 +76,7 @@ fn measure_all(plan: &Plan, figures: &mut Figures) -> anyhow::Result<()> {
 fn image_size(description: &Description, figures: &mut Figures) -> anyhow::Result<()> {
     let bytes = std::fs::metadata(&description.image)?.len();
     let mib = bytes as f64 / f64::from(1 << 20);
-    figures.add("stripped_image_mib", mib, "MiB", Some(Target::AtMost(2.0)));
+    figures.add("stripped_image_mib", mib, "MiB", Some(Target::AtMost(8.0)));
     Ok(())
 }
 

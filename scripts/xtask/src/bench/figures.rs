@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 pub struct Figures {
     conditions: Vec<(String, String)>,
     figures: Vec<Figure>,
+    comparisons: Vec<Comparison>,
     is_incomplete: bool,
 }
 
@@ -17,6 +18,27 @@ struct Figure {
     value: f64,
     unit: &'static str,
     target: Option<Target>,
+}
+
+/// A figure of this image and of another one.
+#[derive(Debug)]
+pub struct Comparison {
+    /// Its name, which ends with the unit.
+    pub name: &'static str,
+    /// Its unit.
+    pub unit: &'static str,
+    /// Its value in each round, for this image and for the other.
+    pub samples: [Vec<f64>; 2],
+}
+
+impl Comparison {
+    /// The medians of both images; then the median, the minimum and the maximum of the rounds' ratios.
+    fn summary(&self) -> [f64; 5] {
+        let [mut own, mut other] = self.samples.clone();
+        let mut ratios: Vec<_> = own.iter().zip(&other).map(|(own, other)| own / other).collect();
+        let [ratio, least, most] = [50.0, 0.0, 100.0].map(|it| percentile(&mut ratios, it));
+        [percentile(&mut own, 50.0), percentile(&mut other, 50.0), ratio, least, most].map(round)
+    }
 }
 
 /// The target of a figure.
@@ -68,6 +90,13 @@ impl Figures {
         self.figures.push(Figure { name: name.into(), value, unit, target });
     }
 
+    /// Adds a comparison, which must have at least one round.
+    pub fn compare(&mut self, comparison: Comparison) {
+        let [own, other, ..] = comparison.summary();
+        eprintln!("{}: {own} against {other} {}", comparison.name, comparison.unit);
+        self.comparisons.push(comparison);
+    }
+
     /// Adds figures from another program's output, under the same names.
     ///
     /// # Errors
@@ -89,6 +118,12 @@ impl Figures {
     pub fn to_json(&self) -> Value {
         let figure = |figure: &Figure| (figure.name.clone(), round(figure.value).into());
         let mut object: Map<String, Value> = self.figures.iter().map(figure).collect();
+        for comparison in &self.comparisons {
+            let suffixes = ["", "_other", "_ratio", "_ratio_min", "_ratio_max"];
+            for (suffix, value) in suffixes.iter().zip(comparison.summary()) {
+                object.insert(format!("{}{suffix}", comparison.name), value.into());
+            }
+        }
         for (name, value) in &self.conditions {
             object.insert(format!("condition_{name}"), value.as_str().into());
         }
@@ -101,6 +136,9 @@ impl Figures {
         for (name, value) in &self.conditions {
             text += &format!("{name}: {value}\n");
         }
+        if !self.comparisons.is_empty() {
+            return text + &self.comparisons_to_table();
+        }
         text += &format!("\n{:44} {:>12} {:8} {:>10}\n", "FIGURE", "VALUE", "UNIT", "TARGET");
         for Figure { name, value, unit, target } in &self.figures {
             let target = target.map_or_else(String::new, |target| {
@@ -109,6 +147,18 @@ impl Figures {
             });
             text += format!("{name:44} {:>12} {unit:8} {target}", round(*value)).trim_end();
             text.push('\n');
+        }
+        text
+    }
+
+    fn comparisons_to_table(&self) -> String {
+        let mut text =
+            format!("\n{:28} {:>10} {:>10} UNIT  RATIO  RANGE      N\n", "FIGURE", "THIS", "OTHER");
+        for comparison @ Comparison { name, unit, samples } in &self.comparisons {
+            let ([own, other, ratio, least, most], n) = (comparison.summary(), samples[0].len());
+            text += &format!(
+                "{name:28} {own:>10} {other:>10} {unit:5} {ratio:5.2}  {least:.2}-{most:.2}  {n}\n"
+            );
         }
         text
     }
@@ -141,6 +191,17 @@ mod tests {
         assert_eq!(percentile(&mut samples, 95.0), 5.0);
         assert_eq!(percentile(&mut samples, 0.0), 1.0);
         assert_eq!(percentile(&mut [7.0], 99.0), 7.0);
+    }
+
+    #[test]
+    fn ratios_are_those_of_each_round() {
+        let mut figures = Figures::default();
+        let samples = [vec![2.0, 9.0, 4.0], vec![1.0, 3.0, 8.0]];
+        figures.compare(Comparison { name: "rate", unit: "1/s", samples });
+        let table = figures.to_table();
+        assert!(table.ends_with(" 4          3 1/s    2.00  0.50-3.00  3\n"), "{table}");
+        let json = figures.to_json();
+        assert_eq!([&json["rate"], &json["rate_other"], &json["rate_ratio"]], [4.0, 3.0, 2.0]);
     }
 
     #[test]

@@ -4,9 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use redis::Connection;
+use redis::{Client, Connection};
 
-use launcher::cluster::client;
 use launcher::{clock, interrupt};
 
 /// The timeout of a write.
@@ -27,12 +26,23 @@ fn set(connection: &mut Connection, key: &str, value: &str) -> bool {
     redis::cmd("SET").arg(key).arg(value).query::<String>(connection).is_ok_and(|ok| ok == "OK")
 }
 
+/// Connects to the Redis port of a node.
+///
+/// # Errors
+/// If the connection fails or times out.
+pub fn open(port: u16, timeout: Duration) -> anyhow::Result<Connection> {
+    let connection = Client::open(("127.0.0.1", port))?.get_connection_with_timeout(timeout)?;
+    connection.set_read_timeout(Some(timeout))?;
+    connection.set_write_timeout(Some(timeout))?;
+    Ok(connection)
+}
+
 /// Opens connections, one after another.
 ///
 /// # Errors
 /// If a connection fails.
 pub fn connect(port: u16, count: usize) -> anyhow::Result<Vec<Connection>> {
-    (0..count).map(|_| client::redis(port, TIMEOUT)).collect()
+    (0..count).map(|_| open(port, TIMEOUT)).collect()
 }
 
 /// Writes 16 bytes at a time over `connections` connections, with one write in flight on each.
@@ -172,7 +182,7 @@ pub fn longest_gap(
     port: u16,
     event: impl FnOnce() -> anyhow::Result<()>,
 ) -> anyhow::Result<Duration> {
-    let mut connection = client::redis(port, TIMEOUT)?;
+    let mut connection = open(port, TIMEOUT)?;
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
@@ -256,7 +266,7 @@ pub fn first_write(ports: &[u16], every: Duration, since: Instant) -> anyhow::Re
         );
         let (sender, port) = (sender.clone(), *port);
         std::thread::spawn(move || {
-            let connection = client::redis(port, TIMEOUT);
+            let connection = open(port, TIMEOUT);
             if connection.is_ok_and(|mut connection| set(&mut connection, "first", "x")) {
                 // Only the first success counts; the receiver may be gone.
                 let _ = sender.send(clock::now());

@@ -55,12 +55,6 @@ pub(super) fn measured(
     result.map(|()| figures)
 }
 
-/// Creates a new cluster and changes to its folder.
-pub(super) fn fresh(nodes: u16) -> anyhow::Result<Description> {
-    forget()?;
-    prepare(NAME, &Options { nodes: Some(nodes), ..Options::default() })
-}
-
 /// Creates a cluster with these options and changes to its folder.
 pub(super) fn prepare(name: &str, options: &Options) -> anyhow::Result<Description> {
     let mut folder = Folder::of(name)?;
@@ -98,7 +92,13 @@ pub(super) fn command(name: &str, words: &[&str]) -> anyhow::Result<Duration> {
 
 /// Boots a new cluster. Returns the time until the first acknowledged write, in seconds.
 pub(super) fn timed_start(nodes: u16) -> anyhow::Result<(Description, f64)> {
-    let description = fresh(nodes)?;
+    timed_start_with(&Options { nodes: Some(nodes), ..Options::default() })
+}
+
+/// The same with any options.
+pub(super) fn timed_start_with(options: &Options) -> anyhow::Result<(Description, f64)> {
+    forget()?;
+    let description = prepare(NAME, options)?;
     let started = clock::now();
     let children = launch::start_all(&description)?;
     let first_s = first_write(&description, children, started)?;
@@ -175,7 +175,7 @@ pub(super) fn restart(description: &Description, node: u16) -> anyhow::Result<()
 }
 
 /// The duration of the last election that this node won.
-fn last_election_ms(description: &Description, node: u16) -> anyhow::Result<f64> {
+pub(super) fn last_election_ms(description: &Description, node: u16) -> anyhow::Result<f64> {
     let elections = client::elections(description.http_port(node))?;
     let won = |election: &&serde_json::Value| {
         election["candidate"] == node && election["outcome"] == "won"
@@ -220,6 +220,13 @@ fn wait_until_caught_up(description: &Description) -> anyhow::Result<()> {
         ensure!(clock::now() < deadline, "a node has not caught up after 30 s");
         std::thread::sleep(Duration::from_millis(50));
     }
+}
+
+/// Waits until all nodes report that they are healthy.
+pub(super) fn wait_until_healthy(description: &Description) -> anyhow::Result<()> {
+    wait_until("all nodes are healthy", || {
+        Ok(status::of(description).iter().all(|node| node.health.name == "healthy"))
+    })
 }
 
 /// Polls until something has happened.

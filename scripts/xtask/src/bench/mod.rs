@@ -3,6 +3,7 @@
 mod bft;
 mod clients;
 mod cluster;
+mod compare;
 mod conditions;
 mod console;
 mod containers;
@@ -18,6 +19,7 @@ mod mesh;
 mod meter;
 mod migrate;
 mod net;
+mod overload;
 mod package;
 mod raft;
 mod sched;
@@ -55,7 +57,7 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     let (mut name, mut is_json, mut is_quick, mut is_smp) = (None, false, false, false);
     let (mut against, mut parts, mut sched_parts) = (None, Vec::new(), Vec::new());
     let (mut booted, mut modules, mut data) = (None, None, None);
-    let mut packed = None;
+    let (mut packed, mut compared) = (None, Vec::new());
     let mut moves = migrate::Options::default();
     while let Some(argument) = parser.next()? {
         match argument {
@@ -70,7 +72,10 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
                 moves.containers = Some(parser.value()?.parse()?)
             }
             Long("image")
-                if matches!(name.as_deref(), Some("console" | "containers" | "migrate")) =>
+                if matches!(
+                    name.as_deref(),
+                    Some("compare" | "console" | "containers" | "migrate" | "overload")
+                ) =>
             {
                 booted = Some(image_path("--image", parser.value()?)?)
             }
@@ -92,6 +97,9 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
             Value(file) if name.as_deref() == Some("package") && packed.is_none() => {
                 packed = Some(image_path("package", file)?)
             }
+            Value(word) if name.as_deref() == Some("compare") => {
+                compared.push(compare::part(&word.string()?)?)
+            }
             Value(word) if name.as_deref() == Some("mesh") => {
                 parts.push(mesh::part(&word.string()?)?)
             }
@@ -109,7 +117,10 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     {
         image::build(image)?;
     }
+    let own = || booted.clone().map_or_else(|| image::path(false), Ok);
     let figures = match name.as_deref() {
+        Some("compare") => compare::measure(&compared, is_quick, own()?, against)?,
+        Some("overload") => overload::measure(is_quick, own()?)?,
         Some("cluster") => cluster::measure(is_quick)?,
         Some("clients") => clients::measure(is_quick, against)?,
         Some("bft") => bft::measure(is_quick)?,
@@ -166,11 +177,11 @@ fn image_path(option: &str, path: OsString) -> anyhow::Result<PathBuf> {
 fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" | "migrate" => Some(Image::Release),
-        "upgrade" | "backup" => Some(Image::Release),
+        "upgrade" | "backup" | "console" | "compare" | "overload" => Some(Image::Release),
         "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
-        "peers" | "virtio-user" | "testpmd" | "tap" | "linux" | "console" => Some(Image::Release),
+        "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Generator),
         "net" | "rss" if is_smp => Some(Image::Smp),
-        "net" | "rss" => Some(Image::Release),
+        "net" | "rss" => Some(Image::Generator),
         _ => None,
     }
 }

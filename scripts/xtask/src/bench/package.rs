@@ -8,9 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use super::conditions;
 use super::figures::{Figures, Target, percentile};
-use launcher::cluster::client;
+use super::{conditions, load};
 use launcher::{clock, image, interrupt};
 
 const MIB: f64 = (1 << 20) as f64;
@@ -68,7 +67,7 @@ fn first_start(program: &Path, home: &Path) -> anyhow::Result<f64> {
         let status: Value = serde_json::from_str(&coterie(&["status", "--json"])?)?;
         let address = status["nodes"][0]["resp"].as_str().unwrap_or_default();
         let port = address.rsplit(':').next().unwrap_or_default().parse().context("no port")?;
-        let mut node = client::redis(port, Duration::from_secs(10))?;
+        let mut node = load::open(port, Duration::from_secs(10))?;
         redis::cmd("SET").arg("greeting").arg("hello").exec(&mut node)?;
         Ok((clock::now() - start).as_secs_f64())
     });

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use redis::Connection;
 
 use super::figures::percentile;
+use super::load;
 use launcher::clock;
-use launcher::cluster::client;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two steady writes.
@@ -26,7 +26,7 @@ pub(super) fn during<T>(
     port: u16,
     event: impl FnOnce() -> anyhow::Result<T>,
 ) -> anyhow::Result<(T, f64)> {
-    let connections = (0..CLIENTS).map(|_| client::redis(port, TIMEOUT));
+    let connections = (0..CLIENTS).map(|_| load::open(port, TIMEOUT));
     let connections = connections.collect::<anyhow::Result<Vec<_>>>()?;
     let is_over = AtomicBool::new(false);
     let start = clock::now();

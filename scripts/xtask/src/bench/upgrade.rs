@@ -6,14 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
-use launcher::cluster::client;
 use launcher::cluster::state::Description;
 use launcher::cluster::up::Options;
 use launcher::{clock, image};
 use redis::{Connection, RedisResult};
 
 use super::figures::{Figures, Target, percentile};
-use super::machines;
+use super::{load, machines};
 
 const CLIENTS: usize = 6;
 /// A write without a reply for this long has failed.
@@ -107,7 +106,7 @@ fn count(description: &Description, client: usize, is_over: &AtomicBool) -> Tall
     let mut connection = None;
     while !is_over.load(Ordering::Relaxed) {
         let Some(open) = &mut connection else {
-            connection = ports.next().and_then(|port| client::redis(port, TIMEOUT).ok());
+            connection = ports.next().and_then(|port| load::open(port, TIMEOUT).ok());
             continue;
         };
         match increment(open, client) {

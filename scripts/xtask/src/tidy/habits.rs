@@ -15,7 +15,7 @@ const UNFINISHED: &[(&str, &str)] = &[
     ("todo!", "write it, or return an error"),
     ("unimplemented!", "write it, or return an error"),
     ("dbg!", "remove it"),
-    ("#[ignore", "make the test quick, or a step of scripts/test"),
+    ("#[ignore]", "say what the test needs: #[ignore = \"needs …\"]"),
 ];
 
 /// What belongs to one person's machine; in pieces, so that this file does not contain it.

@@ -2,7 +2,7 @@
 
 mod isolation;
 mod many;
-mod programs;
+pub(super) mod programs;
 pub(super) mod rig;
 mod serving;
 

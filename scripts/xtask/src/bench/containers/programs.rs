@@ -1,7 +1,7 @@
-//! The speed of programs in the image, which computes floats in software.
+//! The speed of programs in the image.
 //!
 //! Every program is slower there than on the host, most of all under emulation. The integer program shows by
-//! how much; what the float programs lose beyond that is the cost of software floats.
+//! how much; what the float programs lose beyond that is the cost of emulated floating-point instructions.
 
 use anyhow::ensure;
 use serde_json::json;
@@ -42,6 +42,15 @@ fn compare(figures: &mut Figures, setup: &Setup, rig: &Rig, program: &str) -> an
     for _ in 1..NATIVE_RUNS {
         native_s = native_s.min(setup.native.run(program)?.0);
     }
+    let (seconds, log) = run(rig, program)?;
+    ensure!(log.starts_with(&expected), "{program} prints something else in the image: {log}");
+    figures.add(&format!("{program}_in_image_s"), seconds, "s", None);
+    figures.add(&format!("{program}_to_host"), seconds / native_s, "x", None);
+    Ok(seconds / native_s)
+}
+
+/// Runs a program to its end on node 1, with a whole processor. Returns the seconds that took, and its log.
+pub(crate) fn run(rig: &Rig, program: &str) -> anyhow::Result<(f64, String)> {
     rig.run(program, program, &["--no-port", "--replicas", "0"])?;
     let resources = json!({ "cpu_millis": 1_000, "memory_bytes": 8 << 20 });
     let body = json!({ "image": program, "ports": [], "restart": "never", "resources": resources });
@@ -51,9 +60,5 @@ fn compare(figures: &mut Figures, setup: &Setup, rig: &Rig, program: &str) -> an
     let started = clock::now();
     wait_until("the program ends", || Ok(rig.running(1)?.is_empty()))?;
     let seconds = started.elapsed().as_secs_f64();
-    let log = rig.request(1, &format!("{path}/logs"), None)?;
-    ensure!(log.starts_with(&expected), "{program} prints something else in the image: {log}");
-    figures.add(&format!("{program}_in_image_s"), seconds, "s", None);
-    figures.add(&format!("{program}_to_host"), seconds / native_s, "x", None);
-    Ok(seconds / native_s)
+    Ok((seconds, rig.request(1, &format!("{path}/logs"), None)?))
 }

@@ -52,7 +52,7 @@ impl State {
 }
 
 /// Dropping it closes all of its sockets, like a crash.
-pub(super) struct Backend {
+pub(crate) struct Backend {
     pub(super) port: u16,
     state: Arc<Mutex<State>>,
     thread: Option<JoinHandle<()>>,
@@ -60,7 +60,7 @@ pub(super) struct Backend {
 
 impl Backend {
     /// Listens on this port of 127.0.0.1, or on any if it is 0.
-    pub(super) fn start(port: u16) -> anyhow::Result<Backend> {
+    pub(crate) fn start(port: u16) -> anyhow::Result<Backend> {
         let listener = TcpListener::bind(("127.0.0.1", port))
             .with_context(|| format!("cannot start a backend on port {port}"))?;
         listener.set_nonblocking(true)?;

@@ -1,11 +1,11 @@
 //! The service mesh: its speed compared with other proxies, and how it deals with failures and changes.
 
-mod backend;
+pub(super) mod backend;
 mod balancing;
 mod failures;
 mod memory;
 mod native;
-mod nodes;
+pub(super) mod nodes;
 mod propagation;
 mod proxies;
 mod restart;

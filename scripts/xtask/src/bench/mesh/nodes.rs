@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
+use super::backend::Backend;
 use crate::bench::machines;
 use launcher::cluster::client;
 use launcher::cluster::state::{Description, Folder};
@@ -26,6 +27,19 @@ pub(super) fn boot_three(backends: u16) -> anyhow::Result<(Description, Vec<u16>
     allow(&mut description, &ports)?;
     machines::start(&description)?;
     Ok((description, ports))
+}
+
+/// Boots a cluster in which this backend is the only instance of a service.
+pub(crate) fn boot_with_service(
+    options: &Options,
+    service: &str,
+    backend: &Backend,
+) -> anyhow::Result<Description> {
+    let mut description = machines::prepare(machines::NAME, options)?;
+    allow(&mut description, &[backend.port])?;
+    machines::start(&description)?;
+    Api::of(&description, 1).register(service, "only", backend.port)?;
+    Ok(description)
 }
 
 /// Opens ports of the host to the nodes of a cluster that has not started yet.

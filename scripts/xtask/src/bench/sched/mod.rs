@@ -61,7 +61,7 @@ fn latency(figures: &mut Figures, part: &str) -> anyhow::Result<()> {
         let now = || base::Instant::from_nanos(began.elapsed().as_nanos() as u64);
         (pktgen::placement_cost::percentiles(&now), 50.0)
     } else {
-        image::build(Image::Release)?;
+        image::build(Image::Generator)?;
         interrupt::watch()?;
         let answer = net::ask_guest("place")?;
         let read = |name: &str| answer[name].as_u64().context("no result from the guest");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use redis::{Connection, RedisError};
 
-use crate::bench::machines;
+use crate::bench::{load, machines};
 use launcher::cluster::client;
 use launcher::cluster::state::Description;
 use launcher::{clock, interrupt};
@@ -44,7 +44,7 @@ pub(super) fn until_full(description: &Description, value_bytes: usize) -> anyho
     let counts = std::thread::scope(|scope| -> anyhow::Result<Vec<usize>> {
         let fill = |number| {
             let value = &value;
-            scope.spawn(move || fill_one(client::redis(port, TIMEOUT)?, number, value))
+            scope.spawn(move || fill_one(load::open(port, TIMEOUT)?, number, value))
         };
         let clients: Vec<_> = (0..CONNECTIONS).map(fill).collect();
         clients.into_iter().map(|client| client.join().expect("filling does not panic")).collect()
@@ -80,7 +80,7 @@ pub(super) fn keep_writing(
     span: Duration,
 ) -> anyhow::Result<()> {
     let port = description.resp_port(machines::leader(description)?);
-    let mut connection = client::redis(port, TIMEOUT)?;
+    let mut connection = load::open(port, TIMEOUT)?;
     let value = vec![b'w'; filled.value_bytes];
     let end = clock::now() + span;
     let each = filled.count / CONNECTIONS / 2;
@@ -124,7 +124,7 @@ pub(super) fn with_changing_sizes(
     let mut last = first;
     while clock::now() < end {
         for value_bytes in CHANGING {
-            redis::cmd("FLUSHALL").query::<()>(&mut client::redis(port, TIMEOUT)?)?;
+            redis::cmd("FLUSHALL").query::<()>(&mut load::open(port, TIMEOUT)?)?;
             let filled = until_full(description, value_bytes)?;
             if value_bytes == CHANGING[0] {
                 last = filled;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use super::boot;
 use crate::bench::figures::{Figures, Target};
-use crate::bench::machines;
-use launcher::cluster::client;
+use crate::bench::{load, machines};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Commands sent before the first reply is read.
@@ -19,7 +18,7 @@ const WINDOW: usize = 500;
 pub(super) fn measure(commands: usize, figures: &mut Figures) -> anyhow::Result<()> {
     let description = boot(64, 256, None)?;
     let port = description.resp_port(machines::leader(&description)?);
-    let mut connection = client::redis(port, TIMEOUT)?;
+    let mut connection = load::open(port, TIMEOUT)?;
     for number in 0..10 {
         let value = vec![b'0' + number; VALUE_BYTES];
         redis::cmd("SET").arg(number).arg(value).query::<()>(&mut connection)?;

@@ -7,8 +7,8 @@ use redis::Connection;
 
 use super::{Size, boot};
 use crate::bench::figures::{Figures, Target};
-use crate::bench::machines;
 use crate::bench::steady::{self, during};
+use crate::bench::{load, machines};
 use launcher::cluster::state::Folder;
 use launcher::cluster::{client, members};
 use launcher::{clock, interrupt};
@@ -27,7 +27,7 @@ pub(super) fn measure(size: &Size, calm: Duration, figures: &mut Figures) -> any
     let description = boot(size.memory_mib, size.disk_mib, None)?;
     let leader = machines::leader(&description)?;
     let port = description.resp_port(leader);
-    let mut connection = client::redis(port, TIMEOUT)?;
+    let mut connection = load::open(port, TIMEOUT)?;
     let count = capacity(&mut connection)? / 100 * FILLED_PERCENT / STORED_BYTES;
     figures.condition("large store", format!("{count} values of 1 KiB, {}", steady::describe()));
     write_all(&mut connection, count)?;
