@@ -66,7 +66,7 @@ pub struct DiskCopy(BTreeMap<u64, Sector>);
 #[derive(Debug)]
 pub struct SimDisk {
     prng: Prng,
-    temper: DiskTemper,
+    pub(crate) temper: DiskTemper,
     capacity_sectors: u64,
     durable: BTreeMap<u64, Sector>,
     /// The previous content of durable sectors, which is still there if a write is lost.

@@ -48,6 +48,8 @@ pub struct Machine {
     pub life: u64,
     /// When the node's next timeout is due. Other wake-ups are ignored.
     pub wake: Option<Instant>,
+    /// When the node last had something to do.
+    pub woken_at: Instant,
     /// When the pause of the machine ends, if it is paused.
     pub paused_until: Option<Instant>,
     /// Whether the disk hangs, and until when.
@@ -104,6 +106,7 @@ impl Machine {
             ledger_blocks: [4, 4].map(|buffers| Pool::on_heap(buffers, BLOCK_BUFFER_BYTES)),
             life: 0,
             wake: None,
+            woken_at: Instant::ORIGIN,
             paused_until: None,
             hang: None,
             stuck: Vec::new(),
@@ -218,6 +221,7 @@ impl Machine {
             append_batch_max_entries: self.tuning.append_entries_max,
             append_in_flight_max: self.tuning.append_in_flight_max,
             entry_cache_max_bytes: self.tuning.entry_cache_max_bytes,
+            backs_off: self.tuning.backs_off,
             suspects_silence: self.tuning.suspects_silence,
             #[cfg(feature = "mutants")]
             mutant: self.bug.and_then(Bug::of_raft),

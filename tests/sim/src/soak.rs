@@ -73,6 +73,7 @@ impl Soak {
                 snapshot_entries: 100_000,
                 lease_reads: false,
                 suspects_silence: true,
+                backs_off: true,
                 clock_error_min_ppm: 0,
                 clock_error_max_ppm: 0,
             },

@@ -28,6 +28,9 @@ const NODES_MAX: u16 = 6;
 /// The timeout for elections, on a busy host that also translates the machines' code.
 pub const ELECTION_WITHIN: Duration = Duration::from_secs(15);
 
+/// The environment variable with the number that distinguishes stories which run at the same time.
+pub const LANE: &str = "COTERIE_TEST_LANE";
+
 /// A cluster with its own name and ports.
 pub struct Cluster {
     pub name: String,
@@ -42,6 +45,9 @@ impl Cluster {
     pub fn new(name: String) -> anyhow::Result<Cluster> {
         let process = u16::try_from(std::process::id() % u32::from(PORT_BLOCKS))?;
         let blocks = (0..PORT_BLOCKS).map(|turn| (process + turn) % PORT_BLOCKS);
+        // Another story may be about to use ports that are still free.
+        let lane: u16 = std::env::var(LANE).map_or(Ok(0), |lane| lane.parse())?;
+        let blocks = blocks.filter(|block| block % crate::runner::LANES == lane);
         let mut bases =
             blocks.map(|block| PORT_FIRST + block / 10 * 3 * HTTP_ABOVE + block % 10 * 100);
         let port_base = bases.find(|base| are_free(*base)).context("no block of ports is free")?;

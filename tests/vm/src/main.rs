@@ -12,6 +12,7 @@ mod leftovers;
 mod machine;
 mod pcap;
 mod qmp;
+mod report;
 mod runner;
 mod screen;
 mod session;
@@ -26,12 +27,14 @@ use lexopt::ValueExt;
 const HELP: &str = "\
 Runs tests on virtual machines.
 
-Usage: cargo run --release -p vm -- [STORY...] [--list] [--keep]
+Usage: cargo run -p vm -- [STORY...] [--full] [--resume FILE] [--list] [--keep]
 
-  STORY    run only these tests (default: all but those that --list marks)
-  --list   list the tests
-  --keep   also keep the logs of tests that pass
-  --help   print this help
+  STORY          run only these tests
+  --full         run all tests, and not only those that --list marks as default
+  --resume FILE  leave out the tests that this file lists, and add those that pass
+  --list         list the tests
+  --keep         also keep the logs of tests that pass
+  --help         print this help
 
 Logs of failed tests are kept in target/vm-test/STORY. All machines are stopped in any case.
 ";
@@ -50,16 +53,21 @@ fn main() -> ExitCode {
 }
 
 fn run() -> anyhow::Result<ExitCode> {
-    let (mut names, mut keep, mut inside) = (Vec::new(), false, None);
+    let (mut names, mut is_full, mut inside) = (Vec::new(), false, None);
+    let mut options = runner::Options::default();
     let mut arguments = lexopt::Parser::from_env();
     while let Some(argument) = arguments.next()? {
         match argument {
             lexopt::Arg::Value(name) => names.push(name.string()?),
-            lexopt::Arg::Long("keep") => keep = true,
+            lexopt::Arg::Long("keep") => options.keeps_logs = true,
+            lexopt::Arg::Long("full") => is_full = true,
+            lexopt::Arg::Long("resume") => {
+                options.passed = Some(std::path::absolute(arguments.value()?)?)
+            }
             lexopt::Arg::Long("list") => {
                 for story in stories::ALL {
-                    let is_long = stories::ON_REQUEST.contains(&story.name);
-                    let note = if is_long { " (only when named)" } else { "" };
+                    let is_default = stories::BY_DEFAULT.contains(&story.name);
+                    let note = if is_default { " (default)" } else { "" };
                     println!("{:16} {}{note}", story.name, story.about);
                 }
                 return Ok(ExitCode::SUCCESS);
@@ -74,11 +82,11 @@ fn run() -> anyhow::Result<ExitCode> {
     }
     // Socket paths must be short, so they are relative to the root.
     std::env::set_current_dir(root()).context("cannot enter the root of the repository")?;
-    let chosen = stories::choose(&names)?;
+    let chosen = stories::choose(&names, is_full)?;
     match (inside, chosen.as_slice()) {
         (Some(cluster), [story]) => runner::tell(story, &cluster),
         (Some(_), _) => anyhow::bail!("--{INSIDE} takes one story"),
-        (None, chosen) => runner::run_all(chosen, keep),
+        (None, chosen) => runner::run_all(chosen, &options),
     }
 }
 

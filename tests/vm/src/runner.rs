@@ -1,8 +1,11 @@
-//! Runs stories one after another, each in its own process with a time limit, and cleans up after each.
+//! Runs stories, each in its own process with a time limit, and cleans up after each.
 
+use std::cmp::Reverse;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -12,7 +15,8 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::clock;
 use crate::leftovers::{self, CLUSTERS};
-use crate::stories::{Ending, Story, WITH_ADVERSARY, World};
+use crate::report::{Report, Verdict};
+use crate::stories::{BY_DEFAULT, Ending, Story, WITH_ADVERSARY, WITH_GENERATOR, World};
 
 /// The exit status of a skipped story. Its last line contains the reason.
 const SKIPPED: u8 = 77;
@@ -23,56 +27,68 @@ const STORY_LOG: &str = "story.log";
 /// How many of its lines are printed when the story fails.
 const LINES_SHOWN: usize = 12;
 
-/// The result of a story.
-enum Verdict {
-    Passed,
-    Skipped(String),
-    Failed(String),
-    Interrupted,
+/// How many stories run at the same time, if they can.
+pub const LANES: u16 = 2;
+
+/// The options of a run.
+#[derive(Default)]
+pub struct Options {
+    /// Whether the logs of stories that pass are kept as well.
+    pub keeps_logs: bool,
+    /// The file that lists the stories that have passed.
+    pub passed: Option<PathBuf>,
 }
 
 /// Runs the stories and prints the result of each.
 ///
 /// # Errors
 /// If the tools or images cannot be built, or a story cannot be started.
-pub fn run_all(stories: &[&Story], keep: bool) -> anyhow::Result<ExitCode> {
-    let mut signals = Signals::catch()?;
+pub fn run_all(stories: &[&Story], options: &Options) -> anyhow::Result<ExitCode> {
+    let mut report = Report::new(options.passed.clone());
+    let mut stories = report.resume(stories);
     sweep()?;
-    build(stories)?;
-    let (mut passed, mut failed) = (0, 0);
-    for story in stories {
-        let started = clock::now();
-        let verdict = run_one(story, keep, &mut signals)?;
-        let seconds = started.elapsed().as_secs_f64();
-        match verdict {
-            Verdict::Passed => {
-                passed += 1;
-                println!("vm: {} ... ok ({seconds:.1} s)", story.name);
+    build(&stories)?;
+    let signals = Signals::catch()?;
+    // The longest ones first, so that both lanes end at about the same time.
+    let mut shared: Vec<_> =
+        stories.extract_if(.., |story| BY_DEFAULT.contains(&story.name)).collect();
+    shared.sort_by_key(|story| Reverse(story.limit));
+    let report = Mutex::new(report);
+    for (stories, lanes) in [(shared, LANES), (stories, 1)] {
+        let queue = Mutex::new(stories.into_iter());
+        let run_lane = |lane| {
+            let next = || queue.lock().expect("no lane panics").next();
+            while let Some(story) = next().filter(|_| !signals.have_come()) {
+                let started = clock::now();
+                let verdict = run_one(story, lane, options.keeps_logs, &signals)?;
+                report.lock().expect("no lane panics").add(
+                    story.name,
+                    verdict,
+                    started.elapsed(),
+                )?;
             }
-            Verdict::Skipped(reason) => println!("vm: {} ... {reason}", story.name),
-            Verdict::Failed(reason) => {
-                failed += 1;
-                println!("vm: {} ... FAILED ({seconds:.1} s)\n{reason}", story.name);
-                println!("    logs: {}", folder(story).display());
-            }
-            Verdict::Interrupted => {
-                println!("vm: {} ... interrupted", story.name);
-                failed += 1;
-                break;
-            }
-        }
+            anyhow::Ok(())
+        };
+        std::thread::scope(|scope| {
+            let lanes: Vec<_> =
+                (0..lanes).map(|lane| scope.spawn(move || run_lane(lane))).collect();
+            lanes.into_iter().try_for_each(|lane| lane.join().expect("no lane panics"))
+        })?;
     }
-    println!("{passed} passed, {failed} failed");
-    Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let status = report.lock().expect("no lane panics").finish();
+    Ok(if signals.have_come() { ExitCode::FAILURE } else { status })
 }
 
 /// Builds tools and images before the first time limit starts.
 fn build(stories: &[&Story]) -> anyhow::Result<()> {
-    let image = ["scripts/image", "--quietly"];
-    let adversary = ["scripts/image", "--quietly", "--adversary"];
-    let needs_adversary = stories.iter().any(|story| WITH_ADVERSARY.contains(&story.name));
-    let all = [&image[..], &["scripts/cluster", "list"], &adversary];
-    for words in &all[..all.len() - usize::from(!needs_adversary)] {
+    let needs = |names: &[&str]| stories.iter().any(|story| names.contains(&story.name));
+    let commands: [(bool, &[&str]); 4] = [
+        (true, &["scripts/image", "--quietly", "--node"]),
+        (true, &["scripts/cluster", "list"]),
+        (needs(&WITH_GENERATOR), &["scripts/image", "--quietly"]),
+        (needs(&WITH_ADVERSARY), &["scripts/image", "--quietly", "--adversary"]),
+    ];
+    for (_, words) in commands.iter().filter(|(is_needed, _)| *is_needed) {
         let built = Command::new(words[0]).args(&words[1..]).stdout(Stdio::null()).status();
         let built = built.with_context(|| words[0].to_string())?;
         anyhow::ensure!(built.success(), "{} failed ({built})", words.join(" "));
@@ -100,30 +116,32 @@ fn sweep() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run_one(story: &Story, keep: bool, signals: &mut Signals) -> anyhow::Result<Verdict> {
+fn run_one(story: &Story, lane: u16, keep: bool, signals: &Signals) -> anyhow::Result<Verdict> {
     let folder = folder(story);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
     fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
     let log = folder.join(STORY_LOG);
-    let name = leftovers::name_of(std::process::id());
+    let name = format!("{}-{lane}", leftovers::name_of(std::process::id()));
     let file = File::create(&log)?;
     let mut telling = Telling {
         child: Command::new(std::env::current_exe()?)
             .args([story.name, "--inside", &name])
             .envs([leftovers::state_home()?])
+            .env(crate::cluster::LANE, lane.to_string())
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
             .stderr(file)
             .spawn()?,
+        name: name.clone(),
         is_over: false,
     };
     let mut verdict = watch(&mut telling.child, story, &log, signals)?;
     let is_good = matches!(verdict, Verdict::Passed | Verdict::Skipped(_));
     if keep || !is_good {
         // The machines are still running, so their logs are complete up to now.
-        own_clusters().iter().try_for_each(|cluster| keep_logs(cluster, &folder))?;
+        clusters_of(&name).iter().try_for_each(|cluster| keep_logs(cluster, &folder))?;
     }
     let tidied = telling.end();
     if let (Err(error), true) = (tidied, is_good) {
@@ -139,7 +157,7 @@ fn watch(
     child: &mut Child,
     story: &Story,
     log: &Path,
-    signals: &mut Signals,
+    signals: &Signals,
 ) -> anyhow::Result<Verdict> {
     let started = clock::now();
     loop {
@@ -153,7 +171,7 @@ fn watch(
                 _ => Verdict::Failed(last_lines(&said)),
             });
         }
-        if signals.have_come()? {
+        if signals.have_come() {
             return Ok(Verdict::Interrupted);
         }
         if started.elapsed() >= story.limit {
@@ -174,6 +192,8 @@ fn last_lines(text: &str) -> String {
 /// A running story. Its processes are stopped on drop, even after a panic.
 struct Telling {
     child: Child,
+    /// The prefix of its clusters.
+    name: String,
     is_over: bool,
 }
 
@@ -190,7 +210,7 @@ impl Telling {
         let session = self.child.id();
         leftovers::end("the story's processes exit", || leftovers::in_session(session))?;
         self.child.wait()?;
-        own_clusters().iter().try_for_each(|cluster| take_down(cluster))
+        clusters_of(&self.name).iter().try_for_each(|cluster| take_down(cluster))
     }
 }
 
@@ -203,10 +223,11 @@ impl Drop for Telling {
     }
 }
 
-fn own_clusters() -> Vec<String> {
-    let process = Some(std::process::id());
-    let clusters = leftovers::clusters();
-    clusters.into_iter().filter(|cluster| leftovers::process_of(cluster) == process).collect()
+fn clusters_of(prefix: &str) -> Vec<String> {
+    let is_own = |cluster: &String| {
+        cluster.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+    };
+    leftovers::clusters().into_iter().filter(is_own).collect()
 }
 
 /// Stops and deletes a cluster, and checks that no process is left.
@@ -269,7 +290,10 @@ pub fn tell(story: &Story, cluster: &str) -> anyhow::Result<ExitCode> {
 }
 
 /// Pending SIGINT, SIGTERM and SIGHUP, checked where it is safe to stop.
-struct Signals(SignalFd);
+struct Signals {
+    pending: SignalFd,
+    has_any_come: AtomicBool,
+}
 
 impl Signals {
     fn catch() -> anyhow::Result<Signals> {
@@ -278,10 +302,12 @@ impl Signals {
             mask.add(signal);
         }
         mask.thread_block()?;
-        Ok(Signals(SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?))
+        let pending = SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+        Ok(Signals { pending, has_any_come: AtomicBool::new(false) })
     }
 
-    fn have_come(&mut self) -> anyhow::Result<bool> {
-        Ok(self.0.read_signal()?.is_some())
+    fn have_come(&self) -> bool {
+        let is_new = matches!(self.pending.read_signal(), Ok(Some(_)));
+        self.has_any_come.fetch_or(is_new, Ordering::Relaxed) || is_new
     }
 }

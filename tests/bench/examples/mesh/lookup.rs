@@ -81,7 +81,13 @@ impl Bench {
             now += Duration::from_millis(1);
             while mesh.poll_output(now).is_some() {}
         }
-        Bench { mesh, names, counters: vec![[1; 8]; SERVICES * INSTANCES as usize], prng: Prng::new(1), now }
+        Bench {
+            mesh,
+            names,
+            counters: vec![[1; 8]; SERVICES * INSTANCES as usize],
+            prng: Prng::new(1),
+            now,
+        }
     }
 
     /// The percentiles of an operation on a random one of so many services, in nanoseconds.

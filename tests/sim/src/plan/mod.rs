@@ -3,6 +3,7 @@
 mod backups;
 mod containers;
 mod operators;
+mod overload;
 mod profile;
 mod topology;
 mod trouble;
@@ -11,6 +12,7 @@ use base::{ClusterId, Duration, NodeId, Prng};
 
 use crate::disk::DiskTemper;
 use crate::network::Weather;
+pub use overload::Load;
 use profile::CLOCK_ERROR_MAX_PPM;
 pub use profile::Profile;
 pub use topology::Topology;
@@ -60,6 +62,8 @@ pub struct Plan {
     pub has_locks: bool,
     /// If users run containers: after one in how many of its turns a program is replaced by its snapshot.
     pub restores_every: Option<u64>,
+    /// What the work of nodes costs, if they share a processor. Otherwise it takes no time.
+    pub load: Option<Load>,
 }
 
 /// Options of the nodes. Many limits are small, so that short runs reach them.
@@ -78,6 +82,8 @@ pub struct Tuning {
     pub lease_reads: bool,
     /// Whether followers suspect a leader that is silent for longer than usual.
     pub suspects_silence: bool,
+    /// Whether timeouts grow after delays.
+    pub backs_off: bool,
     /// How long a start waits for members that do not answer. Without waiting, nodes are back soon enough for
     /// many faults to matter.
     pub patience: Duration,
@@ -97,6 +103,7 @@ impl Plan {
     pub fn with_profile(seed: u64, profile: Option<Profile>) -> Plan {
         let mut prng = Prng::new(seed);
         let (drawn, is_given) = (Profile::draw(&mut prng), profile.is_some());
+        let drawn = if overload::is_drawn(seed) { Profile::Overload } else { drawn };
         let drawn = if operators::is_drawn(seed) { Profile::Operators } else { drawn };
         let drawn = if containers::is_drawn(seed) { Profile::Containers } else { drawn };
         let drawn = if backups::is_drawn(seed) { Profile::Backups } else { drawn };
@@ -151,6 +158,7 @@ impl Plan {
                 snapshot_entries: [10, 50, 300, 100_000][prng.below(4) as usize],
                 lease_reads: false,
                 suspects_silence: true,
+                backs_off: true,
                 patience: Duration::ZERO,
                 clock_error_min_ppm: 0,
                 clock_error_max_ppm: 0,
@@ -160,6 +168,7 @@ impl Plan {
             has_ledger: false,
             has_locks: false,
             restores_every: None,
+            load: None,
         }
     }
 

@@ -59,6 +59,8 @@ pub enum Profile {
     Backups,
     /// Operators who restore old disks and backups, and replace members, while clocks are wrong.
     Operators,
+    /// Nodes that share a processor which is too slow for them.
+    Overload,
 }
 
 impl Profile {
@@ -80,7 +82,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 24] = [
+    pub const ALL: [Profile; 25] = [
         Profile::Calm,
         Profile::Lossy,
         Profile::Partitions,
@@ -105,6 +107,7 @@ impl Profile {
         Profile::Containers,
         Profile::Backups,
         Profile::Operators,
+        Profile::Overload,
     ];
 
     /// The profile with this name, as `Debug` prints it, ignoring case.
@@ -119,7 +122,7 @@ impl Profile {
             return Profile::Large;
         }
         // Half of the calm runs are replaced by runs with membership changes.
-        let others = Profile::ALL.len() as u64 - 5;
+        let others = Profile::ALL.len() as u64 - 6;
         match Profile::ALL[prng.below(others) as usize] {
             Profile::Calm if prng.chance(1, 2) => Profile::Members,
             other => other,
@@ -152,6 +155,7 @@ impl Profile {
             Profile::Large => shape_large(plan),
             Profile::Containers => super::containers::shape(plan, prng),
             Profile::Backups => super::backups::shape(plan, prng),
+            Profile::Overload => super::overload::shape(plan, prng),
             Profile::Operators => super::operators::shape(plan, prng),
         }
     }

@@ -7,6 +7,7 @@ mod harm;
 mod machines;
 mod members;
 mod operators;
+mod processor;
 mod queue;
 mod recovery;
 mod rot;
@@ -64,6 +65,17 @@ pub struct Changes {
     pub joint: u64,
 }
 
+/// The work of all nodes together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Costs {
+    /// Frames that they have sent to each other.
+    pub frames: u64,
+    /// Instants at which a node had something to do.
+    pub wake_ups: u64,
+    /// Flushes of their disks.
+    pub flushes: u64,
+}
+
 /// The state of a run.
 #[derive(Debug)]
 pub struct World {
@@ -92,6 +104,8 @@ pub struct World {
     /// The spans of all nodes.
     pub spans: Spans,
     queue: Queue,
+    processor: processor::Processor,
+    costs: Costs,
     /// Events for paused nodes, in order.
     held: Vec<(NodeId, Event)>,
     /// The node that is paused after its next heartbeat.
@@ -144,6 +158,8 @@ impl World {
             machines,
             gone: BTreeSet::new(),
             queue: Queue::default(),
+            processor: Default::default(),
+            costs: Costs::default(),
             held: Vec::new(),
             about_to_pause: None,
             trace,
@@ -180,6 +196,7 @@ impl World {
     pub fn run(&mut self) -> Summary {
         self.spans.keep_trees();
         self.make_trouble();
+        self.check_overload();
         self.recover();
         self.summary()
     }
@@ -207,6 +224,18 @@ impl World {
     /// The number of steps so far.
     pub fn steps(&self) -> u64 {
         self.steps
+    }
+
+    /// The costs since the last call.
+    pub fn take_costs(&mut self) -> Costs {
+        std::mem::take(&mut self.costs)
+    }
+
+    /// From now on, each request to the disk of this node takes so long.
+    pub fn slow_disk_down(&mut self, id: NodeId, span: Duration) {
+        let temper = &mut self.machine_mut(id).disk.temper;
+        (temper.access_min, temper.access_max) = (span, span);
+        (temper.flush_min, temper.flush_max) = (span, span);
     }
 
     /// The events so far.

@@ -15,6 +15,8 @@ pub(super) enum Event {
     DiskDone { id: NodeId, life: u64, operation: u64 },
     /// A node's timeout expires, unless the node has set another one since.
     Wake { id: NodeId, at: Instant },
+    /// A node gets the processor that it shares with the others.
+    Turn { id: NodeId },
     /// A client sends its next request.
     Client { client: usize },
     /// The users of containers continue their requests.

@@ -51,6 +51,7 @@ impl World {
                 Some(*id)
             }
             Event::Client { .. }
+            | Event::Turn { .. }
             | Event::Users
             | Event::Locks
             | Event::Operators
@@ -66,7 +67,16 @@ impl World {
         {
             return self.held.push((id, event));
         }
+        let event = match concerned {
+            Some(id) => self.wait_for_processor(id, event),
+            None => Some(event),
+        };
+        event.into_iter().for_each(|event| self.carry_out(event));
+    }
+
+    pub(super) fn carry_out(&mut self, event: Event) {
         match event {
+            Event::Turn { id } => self.take_turn(id),
             Event::Arrival { to, card, bytes } => {
                 self.arrive(to, card, &bytes);
                 self.network.take_back(bytes);
@@ -222,6 +232,8 @@ impl World {
     pub(super) fn drain(&mut self, id: NodeId) {
         let now = self.now;
         self.steps += 1;
+        self.costs.wake_ups +=
+            u64::from(std::mem::replace(&mut self.machine_mut(id).woken_at, now) != now);
         self.read_wall_clock(id);
         let local = self.machine(id).local(now);
         let (mut has_answered, mut stopped, mut outputs) = (false, None, 0);
@@ -234,6 +246,7 @@ impl World {
                     self.users().host.handle_frame(&frame, now)
                 }
                 Output::Disk(request) => {
+                    self.costs.flushes += u64::from(request.operation == block::Operation::Flush);
                     let machine = self.machine_mut(id);
                     let (operation, delay) = machine.disk.submit(request);
                     let life = machine.life;
@@ -293,6 +306,7 @@ impl World {
     }
 
     fn transmit(&mut self, from: NodeId, bytes: &[u8]) {
+        self.costs.frames += 1;
         let mac = bytes.first_chunk::<6>().copied().unwrap_or_default();
         let to = node_of_mac(mac);
         for other in self.ids().filter(|id| to.is_none_or(|to| to == *id) && *id != from) {

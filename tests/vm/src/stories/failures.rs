@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use crate::cluster::{Cluster, ELECTION_WITHIN};
 use crate::stories::{Ending, World};
-use crate::{client, clock};
+use crate::{client, clock, qmp};
 
 /// How long a node in a minority may take to refuse a request. Its own timeout is a second shorter.
 const REFUSED_WITHIN: Duration = Duration::from_secs(4);
@@ -39,6 +39,27 @@ pub fn leader_killed(world: &mut World) -> anyhow::Result<Ending> {
     cluster.expect(&[1, 2, 3], "missed-99", "1")?;
     cluster.write(leader, "after", "2")?;
     cluster.expect(&[1, 2, 3], "after", "2")?;
+    Ok(Ending::Good)
+}
+
+/// A vote takes longer than several election timeouts, and an entry longer than a client waits.
+pub fn slow_disks(world: &mut World) -> anyhow::Result<Ending> {
+    let (cluster, leader, others) = boot(world)?;
+    cluster.write(leader, "before", "1")?;
+    others.iter().try_for_each(|node| qmp::limit_disk(&cluster, *node, 2))?;
+    cluster.order("kill", leader)?;
+    let new = cluster.leader(Some(leader))?;
+    let term =
+        || anyhow::Ok(client::json(cluster.http_port(new), "/v1/raft/status")?["term"].take());
+    let elected_in = term()?;
+    std::thread::sleep(Duration::from_secs(6));
+    anyhow::ensure!(
+        cluster.leader(Some(leader))? == new && term()? == elected_in,
+        "node {new} does not stay the leader"
+    );
+    others.iter().try_for_each(|node| qmp::limit_disk(&cluster, *node, 0))?;
+    cluster.write(others[0], "after", "1")?;
+    cluster.expect(&others, "before", "1")?;
     Ok(Ending::Good)
 }
 

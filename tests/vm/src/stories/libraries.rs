@@ -19,7 +19,7 @@ pub(super) const LACKING: i32 = 77;
 /// A client counts as working after this many replies.
 const REPLIES: u64 = 20;
 /// Requests for each command of `redis-benchmark`. Its default of 100,000 takes minutes without KVM.
-const BENCHMARK_REQUESTS: &str = "5000";
+const BENCHMARK_REQUESTS: &str = "10000";
 
 /// A process that is killed when it is dropped.
 pub(super) struct Program(pub(super) Child);
@@ -157,8 +157,6 @@ pub fn benchmark(world: &mut World) -> anyhow::Result<Ending> {
     );
     let count = scene.read(COUNTER)?;
     anyhow::ensure!(count.to_string() == requests, "{requests} INCRs have counted to {count}");
-    Ok(match was_running {
-        true => Ending::Good,
-        false => Ending::Skipped("it ended before the failover: raise REDIS_BENCHMARK_REQUESTS"),
-    })
+    anyhow::ensure!(was_running, "it ended before the failover: raise REDIS_BENCHMARK_REQUESTS");
+    Ok(Ending::Good)
 }

@@ -121,8 +121,51 @@ const fn story(
 /// The stories that boot the adversary's image, which takes minutes to build.
 pub const WITH_ADVERSARY: [&str; 2] = ["liars", "flood"];
 
-/// The stories that take minutes, and only run when they are named.
-pub const ON_REQUEST: &[&str] = &["reproducible", "cargo-install", "browser-looks", "browser-32"];
+/// The stories that boot the packet generator.
+pub const WITH_GENERATOR: [&str; 7] =
+    ["packets", "queues", "virtio-user", "testpmd", "offloads", "rss", "linux"];
+
+/// The stories that run by default: every service, failover, power loss, damaged disks and old data. They use
+/// nothing but their own clusters and ports, and assert no speed, so two of them can run at the same time.
+/// All others run alone.
+pub const BY_DEFAULT: &[&str] = &[
+    "refusals",
+    "serves",
+    "trace-error",
+    "leader-killed",
+    "leader-paused",
+    "slow-disk",
+    "partition",
+    "power-failure",
+    "snapshots",
+    "backup",
+    "recover-old",
+    "upgrade",
+    "rolling-last",
+    "grows",
+    "leader-removed",
+    "wiped",
+    "resized",
+    "damaged-disk",
+    "states-recalled",
+    "ledger",
+    "audit",
+    "shell",
+    "health",
+    "token",
+    "curl",
+    "mesh",
+    "containers",
+    "migration",
+    "scheduling",
+    "netio",
+    "nonsense",
+    "metrics",
+    "old-disk",
+    "gateway",
+    "microvm",
+    "up-twice",
+];
 
 /// All stories, in the order in which they run.
 pub const ALL: &[Story] = &[
@@ -209,6 +252,12 @@ pub const ALL: &[Story] = &[
         "a released cluster is upgraded under load, and rolled back",
     ),
     story(
+        "rolling-last",
+        120,
+        rolling::from_last_release,
+        "the last release and this image work together",
+    ),
+    story(
         "bad-upgrade",
         180,
         rolling::failures,
@@ -257,6 +306,7 @@ pub const ALL: &[Story] = &[
         "the ledger survives the loss of the primary and of all nodes",
     ),
     story("absence", 120, absence::comes_back, "a replica that missed many blocks catches up"),
+    story("slow-disk", 90, failures::slow_disks, "an election with two writes per second"),
     story("audit", 60, audit::disks, "scripts/audit verifies disks and finds a changed byte"),
     story("liars", 240, liars::outvoted, "one Byzantine node of four is outvoted and identified"),
     story("flood", 120, floods::bounded, "a flooding node slows the others only within the bound"),
@@ -327,13 +377,16 @@ pub const ALL: &[Story] = &[
     story("cargo-install", 1_800, install::with_cargo, "'cargo install --git' builds the image"),
 ];
 
-/// The stories with these names, or all but those of [`ON_REQUEST`] if there are none.
+/// The stories with these names. Without names: all of them if `is_full`, else those of [`BY_DEFAULT`].
 ///
 /// # Errors
 /// If a name is unknown.
-pub fn choose(names: &[String]) -> anyhow::Result<Vec<&'static Story>> {
+pub fn choose(names: &[String], is_full: bool) -> anyhow::Result<Vec<&'static Story>> {
     if names.is_empty() {
-        return Ok(ALL.iter().filter(|story| !ON_REQUEST.contains(&story.name)).collect());
+        return Ok(ALL
+            .iter()
+            .filter(|story| is_full || BY_DEFAULT.contains(&story.name))
+            .collect());
     }
     let find = |name: &String| {
         let found = ALL.iter().find(|story| story.name == name);
@@ -348,8 +401,9 @@ mod tests {
 
     #[test]
     fn stories_are_chosen_by_name() {
-        assert_eq!(choose(&[]).unwrap().len(), ALL.len() - ON_REQUEST.len());
-        assert_eq!(choose(&["serves".into()]).unwrap()[0].name, "serves");
-        assert!(choose(&["nothing".into()]).is_err());
+        assert_eq!(choose(&[], false).unwrap().len(), BY_DEFAULT.len());
+        assert_eq!(choose(&[], true).unwrap().len(), ALL.len());
+        assert_eq!(choose(&["serves".into()], true).unwrap()[0].name, "serves");
+        assert!(choose(&["nothing".into()], false).is_err());
     }
 }

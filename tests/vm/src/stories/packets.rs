@@ -50,7 +50,8 @@ pub fn queues(_: &mut World) -> anyhow::Result<Ending> {
 
 /// Runs `scripts/bench` and returns its figures.
 pub(super) fn bench(arguments: &[&str]) -> anyhow::Result<Value> {
-    let output = Command::new("scripts/bench").args(arguments).output()?;
+    let output =
+        Command::new("scripts/bench").args(arguments).env_remove("COTERIE_TOOLS").output()?;
     let said = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "scripts/bench: {said}");
     serde_json::from_slice(&output.stdout).context("its figures")

@@ -20,6 +20,7 @@ use crate::client;
 use crate::cluster::Cluster;
 
 const RELEASED: &str = "target/peers/coterie-7b64c7b";
+const LAST_RELEASED: &str = "target/peers/coterie-2348381";
 const CURRENT: &str = "target/coterie-node";
 const COUNTER: &str = "upgrade:counter";
 
@@ -72,6 +73,35 @@ pub fn from_release(world: &mut World) -> anyhow::Result<Ending> {
     let said = cluster.run_in_vain(&["upgrade", "--image", RELEASED])?;
     ensure!(said.contains("too old") && cluster.machines()? == machines, "{said}");
     ensure!(run(&cluster, &[])?["result"] == "unchanged", "a second upgrade restarts nodes");
+    Ok(Ending::Good)
+}
+
+/// Nodes of the last release and of this version in one cluster, with each as the leader.
+pub fn from_last_release(world: &mut World) -> anyhow::Result<Ending> {
+    if !Path::new(LAST_RELEASED).exists() {
+        return Ok(Ending::Skipped("needs the released image: scripts/peers/release 2348381"));
+    }
+    let cluster = world.boot(&["--image", LAST_RELEASED])?;
+    let append = |node| {
+        redis::cmd("LEDGER.APPEND")
+            .arg("entry")
+            .query::<(u64, String, u64)>(&mut cluster.redis(node)?)
+            .map_err(anyhow::Error::from)
+    };
+    ensure!(append(2)?.0 == 1, "the ledger is not empty");
+    under_load(&cluster, &[1, 2, 3], || {
+        ensure!(
+            run(&cluster, &["--hold", "--image", CURRENT])?["result"] == "held",
+            "the upgrade is not held"
+        );
+        run(&cluster, &["--rollback"])?;
+        ensure!(
+            run(&cluster, &["--image", CURRENT])?["result"] == "upgraded",
+            "nothing is upgraded"
+        );
+        Ok(())
+    })?;
+    ensure!(append(3)?.0 == 2, "the ledger does not continue");
     Ok(Ending::Good)
 }
 

@@ -1,6 +1,6 @@
 //! Rare disk damage: some that the nodes can only repair together, and some that a cluster cannot survive.
 
-mod scenes;
+use crate::scenes;
 
 use base::Duration;
 use sim::counts::Kind;

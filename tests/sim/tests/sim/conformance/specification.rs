@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
 
-use crate::event::{Event, Message, Node, Role};
+use super::event::{Event, Message, Node, Role};
 
 /// The number of events that were checked.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,6 +44,8 @@ struct Known {
     told: BTreeMap<u64, u64>,
     /// The terms in which the node received entries from a leader.
     fed: BTreeSet<u64>,
+    /// The damaged entry that another node has last denied to have. It may be discarded without a leader.
+    denied: Option<u64>,
 }
 
 impl Known {
@@ -110,7 +112,11 @@ impl Specification {
             "AppendEntries" => {
                 require(event.role == Role::Follower, "only a follower takes entries")?;
                 require(event.log >= event.commit.max(last.commit), "what is committed stays")?;
-                require(known.fed.contains(&event.term), "entries come from a leader")
+                let is_discarded = known.denied == Some(event.log + 1) && event.log < last.log;
+                require(
+                    is_discarded || known.fed.contains(&event.term),
+                    "entries come from a leader",
+                )
             }
             "Commit" => {
                 self.totals.commits += 1;
@@ -222,6 +228,7 @@ impl Specification {
                 let matched = known.matched.entry(message.from.clone()).or_default();
                 *matched = message.entries.max(*matched);
             }
+            "MsgRepairResp" if message.reject => known.denied = Some(message.index),
             // A snapshot only contains committed entries, whichever node sends it.
             "MsgRecallResp" => {
                 let told = known.told.entry(event.term).or_default();

@@ -1,6 +1,6 @@
 //! Tests of the simulator itself: runs are deterministic, and every kind of fault occurs.
 
-mod scenes;
+use crate::scenes;
 
 use std::collections::BTreeMap;
 

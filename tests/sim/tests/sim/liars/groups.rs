@@ -76,3 +76,22 @@ fn a_flood_does_not_slow_the_others() {
         assert!((0..3).all(|place| checks[place] <= bound(place)), "{checks:?} {checks_alone:?}");
     }
 }
+
+/// Each replica verifies each vote of a decision once, except its own. A checkpoint adds a quorum's.
+#[test]
+fn a_decision_costs_each_replica_one_check_for_each_signer() {
+    const DECISIONS: u64 = 3;
+    for (replicas, checks_max) in [(4, 12), (32, 930)] {
+        let mut cluster = Cluster::new(replicas, 1, Network::calm());
+        for _ in 0..DECISIONS {
+            cluster.submit(1);
+            cluster.expect_everything(Duration::from_secs(1));
+        }
+        let checks: u64 =
+            (0..replicas).map(|place| cluster.node(place).status().counters.verified).sum();
+        assert!(
+            checks <= DECISIONS * checks_max,
+            "{replicas} replicas have verified {checks} signatures"
+        );
+    }
+}

@@ -1,7 +1,6 @@
 //! Refused memory reservations. Whichever reservation fails, nothing is lost and the cluster recovers.
-#![allow(dead_code, reason = "the scenes of other tests are not used here")]
 
-mod scenes;
+use crate::scenes;
 
 use base::{Duration, NodeId};
 use sim::world::World;

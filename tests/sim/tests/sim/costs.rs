@@ -1,0 +1,61 @@
+//! Costs that can be counted without a clock. If one grows, every cluster becomes slower.
+
+use base::Duration;
+use sim::network::Weather;
+use sim::plan::{Plan, Profile};
+use sim::trace::Trace;
+use sim::world::{Costs, World};
+
+/// A cluster with all services that has finished starting. Frames that are sent together arrive together.
+fn settled(nodes: u16) -> World {
+    let plan = Plan::with_profile(1, Some(Profile::Calm));
+    let delay = Duration::from_micros(100);
+    let weather = Weather { delay_min: delay, delay_max: delay, ..Weather::calm() };
+    let mut plan =
+        Plan { nodes, weather, clients: 0, troubles: Vec::new(), has_ledger: true, ..plan };
+    (plan.tuning.clock_error_max_ppm, plan.tuning.snapshot_entries) = (0, 100_000);
+    (plan.tuning.append_entries_max, plan.tuning.append_in_flight_max) = (512, 16);
+    (plan.tuning.entry_cache_max_bytes, plan.tuning.lease_reads) = (1 << 23, false);
+    plan.temper.flush_max = Duration::from_micros(300);
+    plan.temper.access_max = plan.temper.access_min;
+    let mut world = World::new(plan, None, 1, Trace::new(false));
+    world.run_for(Duration::from_secs(20));
+    world.take_costs();
+    world
+}
+
+/// Per follower and second: 20 heartbeats, 10 polls of the clock and 2 probes, each with its answer.
+#[test]
+fn an_idle_cluster_costs_the_same_for_each_node() {
+    for nodes in [3, 32] {
+        let mut world = settled(nodes);
+        world.run_for(Duration::from_secs(10));
+        let (Costs { frames, wake_ups, flushes }, followers) =
+            (world.take_costs(), u64::from(nodes) - 1);
+        println!("{nodes} nodes: {frames} frames and {wake_ups} wake-ups in 10 s");
+        assert!(frames <= 10 * 65 * followers, "{nodes} nodes send {frames} frames");
+        assert!(wake_ups <= 10 * (32 * followers + 45), "{nodes} nodes wake up {wake_ups} times");
+        assert_eq!(flushes, 0, "{nodes} nodes");
+    }
+}
+
+/// An append, its answer and one more frame for each follower, and one flush on each node.
+#[test]
+fn a_write_costs_three_frames_for_each_follower() {
+    const WRITES: u64 = 300;
+    for nodes in [3, 32] {
+        let mut world = settled(nodes);
+        let leader = world.leaders().next().expect("one leads");
+        for _ in 0..WRITES {
+            world.begin_write(leader);
+            world.run_for(Duration::from_millis(1));
+        }
+        let (Costs { frames, flushes, .. }, nodes) = (world.take_costs(), u64::from(nodes));
+        println!("{nodes} nodes: {frames} frames and {flushes} flushes for {WRITES} writes");
+        assert!(frames * 10 <= WRITES * (nodes - 1) * 33, "{nodes} nodes send {frames} frames");
+        assert!(
+            (WRITES * nodes..WRITES * nodes * 102 / 100).contains(&flushes),
+            "{flushes} flushes"
+        );
+    }
+}

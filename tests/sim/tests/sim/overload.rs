@@ -1,0 +1,61 @@
+//! Clusters whose processor or disks are too slow.
+
+use base::Duration;
+use sim::network::Weather;
+use sim::plan::{Plan, Profile};
+use sim::runner::{self, Options};
+use sim::trace::Trace;
+use sim::world::World;
+
+const SEEDS: std::ops::Range<u64> = 0..12;
+
+#[test]
+fn overload_causes_no_election_storm() {
+    let options = Options { profile: Some(Profile::Overload), ..Options::default() };
+    for seed in SEEDS {
+        runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
+#[should_panic(expected = "an election storm")]
+fn it_does_if_timeouts_are_fixed() {
+    for seed in SEEDS {
+        let mut plan = Plan::with_profile(seed, Some(Profile::Overload));
+        plan.tuning.backs_off = false;
+        World::of_seed(seed, plan, None, Trace::new(false)).run();
+    }
+}
+
+fn wait_for_leader(world: &mut World, other_than: &[base::NodeId], seconds: u64) -> base::NodeId {
+    for _ in 0..100 * seconds {
+        if let Some(leader) = world.leaders().find(|id| !other_than.contains(id)) {
+            return leader;
+        }
+        world.run_for(Duration::from_millis(10));
+    }
+    panic!("nobody leads after {seconds} s");
+}
+
+/// Each request takes half a second: on all disks, or on one whose vote is needed.
+#[test]
+fn slow_disks_do_not_prevent_an_election() {
+    for (seed, is_only_one) in SEEDS.zip([false, true].into_iter().cycle()) {
+        let plan = Plan::with_profile(seed, Some(Profile::Calm));
+        let plan = Plan { nodes: 3, troubles: Vec::new(), weather: Weather::calm(), ..plan };
+        let mut world = World::new(plan, None, seed, Trace::new(false));
+        world.run_for(Duration::from_secs(2));
+        let old = wait_for_leader(&mut world, &[], 1);
+        let others: Vec<_> = world.ids().filter(|id| *id != old).collect();
+        let slow = if is_only_one { &others[seed as usize / 2 % 2..][..1] } else { &others };
+        slow.iter().for_each(|id| world.slow_disk_down(*id, Duration::from_millis(500)));
+        world.power_off(old);
+        let new = wait_for_leader(&mut world, &[old], 10);
+        world.run_for(Duration::from_secs(20));
+        assert_eq!(
+            (world.leaders().next(), world.terms_with_leaders()),
+            (Some(new), 2),
+            "seed {seed}"
+        );
+    }
+}
