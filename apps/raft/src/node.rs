@@ -29,6 +29,7 @@ use crate::suspicion::Suspicion;
 
 /// The current role of a member.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a member has only one")]
 pub(crate) enum Role {
     Follower {
         leader: Option<NodeId>,
