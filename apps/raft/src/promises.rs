@@ -23,6 +23,10 @@ pub struct Promise {
 impl Promise {
     /// The promise of a member with this hard state, whose log ends like this.
     pub fn new(state: HardState, last_index: LogIndex, last_term: Term) -> Promise {
+        if last_term > state.term {
+            // A damaged snapshot was replaced by one of a later term, which may have cut entries off.
+            return Promise { term: last_term, index: last_index, has_voted: false };
+        }
         let index = if last_term == state.term { last_index } else { LogIndex(0) };
         Promise { term: state.term, index, has_voted: state.vote.is_some() }
     }
@@ -156,6 +160,12 @@ mod tests {
             ["one", "one", "two"].map(&mut append),
             [(true, false), (true, false), (false, true)]
         );
+    }
+
+    #[test]
+    fn a_snapshot_of_a_later_term_keeps_the_promises_of_earlier_ones() {
+        let state = HardState { term: Term(1), vote: Some(base::NodeId::new(1).unwrap()) };
+        assert!(Promise::new(state, LogIndex(150), Term(2)).keeps(promise(1, 160, true)));
     }
 
     #[test]
