@@ -303,6 +303,10 @@ impl Node {
     pub fn handle_completion(&mut self, completion: BlockCompletion, now: Instant) {
         self.note_time(now);
         self.is_settled = false;
+        // Writes of the log may be queued behind those of services.
+        if !matches!(completion.operation, block::Operation::Read { .. }) {
+            self.replica.note_disk_progress(now);
+        }
         if let Err(completion) = self.services.handle_completion(completion, now) {
             self.replica.handle_completion(completion, now);
         }

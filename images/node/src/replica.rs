@@ -218,12 +218,12 @@ impl Replica {
     }
 
     pub(crate) fn handle_completion(&mut self, completion: BlockCompletion, now: Instant) {
-        if let Some(member) = &mut self.member
-            && !matches!(completion.operation, block::Operation::Read { .. })
-        {
-            member.raft.note_disk_progress(now);
-        }
         self.store.handle_completion(completion, now);
+    }
+
+    /// See [`RaftNode::note_disk_progress`].
+    pub(crate) fn note_disk_progress(&mut self, now: Instant) {
+        self.member.iter_mut().for_each(|member| member.raft.note_disk_progress(now));
     }
 
     /// See [`RaftNode::note_delay`].
