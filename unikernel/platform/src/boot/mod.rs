@@ -88,11 +88,11 @@ pub(crate) fn has_word(is_it: impl Fn(&str) -> bool) -> bool {
 
 /// The kernel command line, or `None` if it is longer than [`COMMAND_LINE_MAX_BYTES`] or not UTF-8.
 pub fn command_line() -> Option<&'static str> {
-    // SAFETY: nothing writes the hand-over after `pvh_main`, which ran before anything else.
     #[expect(
         clippy::deref_addrof,
         reason = "the compiler refuses plain references to a mutable static"
     )]
+    // SAFETY: nothing writes the hand-over after `pvh_main`, which ran before anything else.
     let handover = unsafe { &*(&raw const HANDOVER) };
     let length = handover.command_line_length?;
     core::str::from_utf8(&handover.command_line[..length]).ok()
@@ -104,11 +104,11 @@ pub fn command_line() -> Option<&'static str> {
 /// Called once, by `entry.s`, with the address from the hypervisor.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pvh_main(hypervisors: u64) -> ! {
-    // SAFETY: this is the only code that runs, and nobody else has a reference.
     #[expect(
         clippy::deref_addrof,
         reason = "the compiler refuses plain references to a mutable static"
     )]
+    // SAFETY: this is the only code that runs, and nobody else has a reference.
     let handover = unsafe { &mut *(&raw mut HANDOVER) };
     // SAFETY: as the caller says; the heap gets no memory with the hypervisor's data while that is read.
     let mut description = unsafe { Description::at(hypervisors) };
