@@ -178,8 +178,8 @@ fn image_of(benchmark: &str, is_smp: bool) -> Option<Image> {
     match benchmark {
         "cluster" | "bft" | "raft" | "instructions" | "speed" | "migrate" => Some(Image::Release),
         "upgrade" | "backup" | "console" | "compare" | "overload" => Some(Image::Release),
-        "clients" | "sizes" | "latency" | "trace" | "mesh" | "containers" => Some(Image::Release),
-        "peers" | "virtio-user" | "testpmd" | "tap" | "linux" => Some(Image::Generator),
+        "clients" | "sizes" | "latency" | "mesh" | "containers" => Some(Image::Release),
+        "peers" | "virtio-user" | "testpmd" | "tap" | "linux" | "trace" => Some(Image::Generator),
         "net" | "rss" if is_smp => Some(Image::Smp),
         "net" | "rss" => Some(Image::Generator),
         _ => None,
