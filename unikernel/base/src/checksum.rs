@@ -2,11 +2,10 @@
 //!
 //! It detects accidental corruption, not tampering.
 
-use crc::{CRC_32_ISCSI, CRC_32_ISO_HDLC, Crc, Digest, Table};
+use crc::{CRC_32_ISCSI, CRC_32_ISO_HDLC, Crc, Table};
 use spin::Once;
 
-const CRC32C: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
-static ENGINE: Crc<u32, Table<16>> = CRC32C;
+static TABLES: [[u32; 256]; 16] = *Crc::<u32, Table<16>>::new(&CRC_32_ISCSI).table();
 static INSTRUCTION: Once<Instruction> = Once::new();
 
 /// Adds bytes to the register of a CRC-32C, which is the complement of the checksum so far.
@@ -30,38 +29,42 @@ pub fn crc32(bytes: &[u8]) -> u32 {
     ENGINE.checksum(bytes)
 }
 
-/// Computes a CRC-32C incrementally, over bytes that are not contiguous.
-pub struct Crc32c(State);
+/// Slicing-by-8 (M. Kounavis and F. Berry, 2005). Unlike the loop of the crate `crc`, it loads words instead
+/// of bytes, which nearly halves the memory accesses. Under emulation, those are what takes the time.
+fn with_tables(mut register: u32, bytes: &[u8]) -> u32 {
+    let (words, rest) = bytes.as_chunks::<8>();
+    for word in words {
+        let word = u64::from_le_bytes(*word) ^ u64::from(register);
+        let part = |place: usize| TABLES[7 - place][usize::from((word >> (8 * place)) as u8)];
+        register = (0..8).map(part).fold(0, |sum, part| sum ^ part);
+    }
+    rest.iter().fold(register, |register, byte| {
+        register >> 8 ^ TABLES[0][usize::from(register as u8 ^ byte)]
+    })
+}
 
-enum State {
-    Tables(Digest<'static, u32, Table<16>>),
-    Register(u32, Instruction),
+/// Computes a CRC-32C incrementally, over bytes that are not contiguous.
+pub struct Crc32c {
+    register: u32,
 }
 
 impl Crc32c {
     /// The checksum of no bytes.
     pub fn new() -> Crc32c {
-        Crc32c(
-            INSTRUCTION
-                .get()
-                .map_or(State::Tables(ENGINE.digest()), |add| State::Register(!0, *add)),
-        )
+        Crc32c { register: !0 }
     }
 
     /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
-        match &mut self.0 {
-            State::Tables(digest) => digest.update(bytes),
-            State::Register(register, add) => *register = add(*register, bytes),
-        }
+        self.register = match INSTRUCTION.get() {
+            Some(add) => add(self.register, bytes),
+            None => with_tables(self.register, bytes),
+        };
     }
 
     /// The checksum of all bytes added so far.
     pub fn finish(self) -> u32 {
-        match self.0 {
-            State::Tables(digest) => digest.finalize(),
-            State::Register(register, _) => !register,
-        }
+        !self.register
     }
 }
 
@@ -87,18 +90,13 @@ mod tests {
 
     #[test]
     fn pieces_give_the_checksum_of_the_whole() {
-        fn bit(register: u32, _: u8) -> u32 {
-            (register >> 1) ^ (0x82f6_3b78 * (register & 1))
-        }
-        let bitwise: Instruction = |register, bytes| {
-            bytes
-                .iter()
-                .fold(register, |register, byte| (0..8).fold(register ^ u32::from(*byte), bit))
-        };
-        for mut digest in [Crc32c::new(), Crc32c(State::Register(!0, bitwise))] {
-            digest.update(b"1234");
-            digest.update(b"56789");
-            assert_eq!(digest.finish(), crc32c(b"123456789"));
+        let bytes: Vec<u8> = (0..=255).rev().collect();
+        let expected = Crc::<u32>::new(&CRC_32_ISCSI).checksum(&bytes);
+        for (head, tail) in (0..=bytes.len()).map(|at| bytes.split_at(at)) {
+            let mut digest = Crc32c::new();
+            digest.update(head);
+            digest.update(tail);
+            assert_eq!(digest.finish(), expected);
         }
     }
 }
