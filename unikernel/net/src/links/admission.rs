@@ -31,7 +31,7 @@ impl Links {
     /// Mutes all links, or ends that. Meanwhile reliable messages stay in their queues, other datagrams are
     /// dropped, and received frames count as lost.
     pub fn set_muted(&mut self, is_muted: bool) {
-        self.rest = None;
+        self.wake_all();
         self.admission.is_muted = is_muted;
         self.peers.values_mut().for_each(|peer| peer.set_muted(is_muted));
     }
@@ -39,7 +39,7 @@ impl Links {
     /// Accepts frames from this start of a node only, also if a later one was heard before. With `None`, the
     /// latest start that is heard counts.
     pub fn expect(&mut self, id: NodeId, life: Option<Life>) {
-        self.rest = None;
+        self.turns.wake(id);
         match life {
             Some(life) => self.admission.expected.insert(id, life),
             None => self.admission.expected.remove(&id),

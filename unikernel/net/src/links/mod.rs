@@ -22,11 +22,11 @@ mod lane;
 mod memory;
 mod peer;
 mod rtt;
+mod turns;
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
-use core::ops::Bound;
 
 use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, SortedMap, limits};
 use bytes::Bytes;
@@ -39,6 +39,7 @@ use guests::Guests;
 use memory::Memory;
 use peer::Peer;
 pub use peer::{Life, PeerStatus, Volume};
+use turns::Turns;
 
 /// Configuration of a node's links.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -157,26 +158,9 @@ pub struct Links {
     /// remembers one of them can tell the difference.
     first_stream: u32,
     messages: VecDeque<Message>,
-    /// The peer that was served last; the next frame comes from a later one, so that a busy peer does not
-    /// delay others.
-    last_served: Option<NodeId>,
-    /// If there is no frame to send: until when, unless something is received. Most calls of a node with many
-    /// peers concern none of them, and do not have to visit all.
-    rest: Option<Rest>,
+    turns: Turns,
     is_disconnected: bool,
     counters: Counters,
-}
-
-/// There is nothing to send or to do before a deadline, if there is one.
-#[derive(Clone, Copy, Debug)]
-struct Rest {
-    until: Option<Instant>,
-}
-
-impl Rest {
-    fn lasts(self, now: Instant) -> bool {
-        self.until.is_none_or(|until| now < until)
-    }
 }
 
 impl Links {
@@ -204,8 +188,7 @@ impl Links {
             admission: Admission::default(),
             first_stream,
             messages: VecDeque::new(),
-            last_served: None,
-            rest: None,
+            turns: Turns::default(),
             is_disconnected: false,
             counters: Counters::default(),
         }
@@ -218,7 +201,7 @@ impl Links {
 
     /// Sets the peers. A former peer becomes a guest for a while, so that messages in flight still arrive.
     pub fn set_peers(&mut self, peers: &BTreeSet<NodeId>, now: Instant) {
-        self.rest = None;
+        self.wake_all();
         let own = self.config.id;
         for peer in peers.iter().filter(|peer| **peer != own) {
             self.guests.remove(*peer);
@@ -264,7 +247,7 @@ impl Links {
             return Err(SendError::Length);
         }
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
-        self.rest = None;
+        self.turns.wake(to);
         let reservation = self.memory.reserve(&content).map_err(|_| SendError::QueueFull)?;
         peer.send(lane, lane::Outgoing { service, trace, content, reservation }, now)
     }
@@ -285,7 +268,7 @@ impl Links {
             return Err(SendError::Length);
         }
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
-        self.rest = None;
+        self.turns.wake(to);
         peer.send_datagram(lane::Outgoing { service, trace, content, reservation: None });
         Ok(())
     }
@@ -329,7 +312,6 @@ impl Links {
         let packet = Packet::new_checked(bytes)?;
         let source = packet.admit(self.config.cluster, self.config.id)?;
         let repr = Repr::parse(&packet)?;
-        self.rest = None;
         if !self.peers.contains_key(&source) {
             let has_message = !matches!(repr.kind, Kind::Acknowledgement);
             if !has_message || !self.guests.admit(source, now) {
@@ -337,6 +319,7 @@ impl Links {
             }
             self.ensure_link(source);
         }
+        self.turns.wake(source);
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
         let refused = self.memory.receiving.status().refused;
         if let Err(refusal) = peer.handle(&repr, packet.content(), &self.memory.receiving, now) {
@@ -361,6 +344,7 @@ impl Links {
         }
         if self.memory.receiving.status().refused > refused {
             self.peers.values_mut().for_each(|peer| peer.forget_begun(now));
+            self.wake_all();
         }
         Ok(())
     }
@@ -368,87 +352,6 @@ impl Links {
     /// The next received message.
     pub fn poll_message(&mut self) -> Option<Message> {
         self.messages.pop_front()
-    }
-
-    /// The next frame to send, or `None` if there is none, or no free buffer.
-    pub fn poll_transmit(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
-        if self.rest.is_some_and(|rest| rest.lasts(now)) {
-            return None;
-        }
-        if self.is_disconnected {
-            self.lose_frames(now);
-        }
-        let next = self.next_to_serve(now, Peer::has_frame);
-        if next.is_none() {
-            self.rest = Some(Rest { until: self.next_deadline() });
-        }
-        self.serve(next?, now)
-    }
-
-    /// Like [`Links::poll_transmit`], but without bulk traffic, for when its queue is full.
-    pub fn poll_urgent(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
-        if self.is_disconnected || self.rest.is_some_and(|rest| rest.lasts(now)) {
-            return self.poll_transmit(now);
-        }
-        let next = self.next_to_serve(now, Peer::has_urgent_frame);
-        self.serve(next?, now)
-    }
-
-    /// The next frame of a peer that has one.
-    fn serve(&mut self, next: NodeId, now: Instant) -> Option<(Urgency, Frame)> {
-        let Some(frame) = self.pool.allocate_frame() else {
-            self.counters.pool_empty += 1;
-            return None;
-        };
-        let peer = self.peers.get_mut(&next)?;
-        self.last_served = Some(next);
-        self.counters.sent += 1;
-        let (repr, content) = peer.next_frame(&self.config, next, now)?;
-        let urgency = match (repr.kind, repr.lane) {
-            (Kind::Datagram { .. }, _) => Urgency::Datagram,
-            (Kind::Acknowledgement, _) => Urgency::Acknowledgement,
-            (Kind::Data { .. }, Lane::Urgent) => Urgency::Urgent,
-            (Kind::Data { .. }, Lane::Bulk) => Urgency::Bulk,
-        };
-        peer.sent.count(content.len());
-        self.pool.count_copied(content.len());
-        Some((urgency, frame::build(frame, &repr, &content)))
-    }
-
-    /// Whether a frame waits for a buffer or for queue space; valid after [`Links::poll_transmit`] or
-    /// [`Links::poll_urgent`] has returned `None`.
-    pub fn is_starved(&self) -> bool {
-        self.rest.is_none()
-    }
-
-    /// The next peer with a frame, in turn.
-    fn next_to_serve(&self, now: Instant, has_frame: fn(&Peer, Instant) -> bool) -> Option<NodeId> {
-        let ready = |(&id, peer): (&NodeId, &Peer)| has_frame(peer, now).then_some(id);
-        let Some(last) = self.last_served else { return self.peers.iter().find_map(ready) };
-        let behind = self.peers.range((Bound::Excluded(last), Bound::Unbounded)).find_map(ready);
-        behind.or_else(|| self.peers.range(..=last).find_map(ready))
-    }
-
-    /// Call this when the deadline from [`Links::poll_timeout`] has passed.
-    pub fn handle_timeout(&mut self, now: Instant) {
-        if self.rest.is_some_and(|rest| rest.lasts(now)) {
-            return;
-        }
-        self.rest = None;
-        while let Some(guest) = self.guests.take_silent(now) {
-            self.forget(guest);
-        }
-        self.peers.values_mut().for_each(|peer| peer.handle_timeout(now));
-    }
-
-    /// When [`Links::handle_timeout`] must be called.
-    pub fn poll_timeout(&self) -> Option<Instant> {
-        self.rest.map_or_else(|| self.next_deadline(), |rest| rest.until)
-    }
-
-    fn next_deadline(&self) -> Option<Instant> {
-        let peers = self.peers.values().filter_map(Peer::poll_timeout).min();
-        Instant::earliest([peers, self.guests.poll_timeout()])
     }
 
     /// Memory usage of the messages.
@@ -481,8 +384,6 @@ impl Links {
             self.guests.ids().all(|guest| self.peers.contains_key(&guest)),
             "every guest has a link"
         );
-        if let Some(rest) = self.rest {
-            assert_eq!(rest.until, self.next_deadline(), "no deadline is missed");
-        }
+        self.check_turns();
     }
 }

@@ -1,0 +1,153 @@
+//! Serves the peers in turn, and keeps their deadlines.
+//!
+//! A follower talks to one of its peers, so only the links that are in use are visited.
+
+use alloc::vec::Vec;
+
+use base::{Instant, NodeId};
+use pool::Frame;
+use wire::{Kind, Lane};
+
+use super::peer::Peer;
+use super::{Links, Urgency, frame};
+
+/// Which links need attention.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    /// In ascending order. The other peers have neither a frame to send nor a deadline.
+    busy: Vec<NodeId>,
+    /// The peer that was served last; the next frame comes from a later one, so that a busy peer does not
+    /// delay others.
+    last_served: Option<NodeId>,
+    /// Set if there is no frame to send.
+    rest: Option<Rest>,
+}
+
+/// There is nothing to send or to do before a deadline, if there is one.
+#[derive(Clone, Copy, Debug)]
+struct Rest {
+    until: Option<Instant>,
+}
+
+impl Rest {
+    fn lasts(self, now: Instant) -> bool {
+        self.until.is_none_or(|until| now < until)
+    }
+}
+
+impl Turns {
+    /// Something has changed for this peer.
+    pub(super) fn wake(&mut self, id: NodeId) {
+        self.rest = None;
+        if let Err(place) = self.busy.binary_search(&id) {
+            self.busy.insert(place, id);
+        }
+    }
+}
+
+impl Links {
+    /// Something may have changed for any peer.
+    pub(super) fn wake_all(&mut self) {
+        (self.turns.busy, self.turns.rest) = (self.peers.keys().copied().collect(), None);
+    }
+
+    /// The next frame to send, or `None` if there is none, or no free buffer.
+    pub fn poll_transmit(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
+        if self.turns.rest.is_some_and(|rest| rest.lasts(now)) {
+            return None;
+        }
+        if self.is_disconnected {
+            self.lose_frames(now);
+        }
+        let next = self.next_to_serve(now, Peer::has_frame);
+        if next.is_none() {
+            self.turns.busy.retain(|id| self.peers.get(id).and_then(Peer::poll_timeout).is_some());
+            self.turns.rest = Some(Rest { until: self.next_deadline() });
+        }
+        self.serve(next?, now)
+    }
+
+    /// Like [`Links::poll_transmit`], but without bulk traffic, for when its queue is full.
+    pub fn poll_urgent(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
+        if self.is_disconnected || self.turns.rest.is_some_and(|rest| rest.lasts(now)) {
+            return self.poll_transmit(now);
+        }
+        let next = self.next_to_serve(now, Peer::has_urgent_frame);
+        self.serve(next?, now)
+    }
+
+    /// The next frame of a peer that has one.
+    fn serve(&mut self, next: NodeId, now: Instant) -> Option<(Urgency, Frame)> {
+        let Some(frame) = self.pool.allocate_frame() else {
+            self.counters.pool_empty += 1;
+            return None;
+        };
+        let peer = self.peers.get_mut(&next)?;
+        self.turns.last_served = Some(next);
+        self.counters.sent += 1;
+        let (repr, content) = peer.next_frame(&self.config, next, now)?;
+        let urgency = match (repr.kind, repr.lane) {
+            (Kind::Datagram { .. }, _) => Urgency::Datagram,
+            (Kind::Acknowledgement, _) => Urgency::Acknowledgement,
+            (Kind::Data { .. }, Lane::Urgent) => Urgency::Urgent,
+            (Kind::Data { .. }, Lane::Bulk) => Urgency::Bulk,
+        };
+        peer.sent.count(content.len());
+        self.pool.count_copied(content.len());
+        Some((urgency, frame::build(frame, &repr, &content)))
+    }
+
+    /// Whether a frame waits for a buffer or for queue space; valid after [`Links::poll_transmit`] or
+    /// [`Links::poll_urgent`] has returned `None`.
+    pub fn is_starved(&self) -> bool {
+        self.turns.rest.is_none()
+    }
+
+    /// The next peer with a frame, in turn.
+    pub(super) fn next_to_serve(
+        &self,
+        now: Instant,
+        has_frame: fn(&Peer, Instant) -> bool,
+    ) -> Option<NodeId> {
+        let Turns { busy, last_served, .. } = &self.turns;
+        let (before, behind) = busy.split_at(busy.partition_point(|id| Some(*id) <= *last_served));
+        let is_ready = |id: &NodeId| self.peers.get(id).is_some_and(|peer| has_frame(peer, now));
+        behind.iter().chain(before).copied().find(is_ready)
+    }
+
+    /// Call this when the deadline from [`Links::poll_timeout`] has passed.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        if self.turns.rest.is_some_and(|rest| rest.lasts(now)) {
+            return;
+        }
+        self.turns.rest = None;
+        while let Some(guest) = self.guests.take_silent(now) {
+            self.forget(guest);
+        }
+        for id in &self.turns.busy {
+            self.peers.get_mut(id).into_iter().for_each(|peer| peer.handle_timeout(now));
+        }
+    }
+
+    /// When [`Links::handle_timeout`] must be called.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.turns.rest.map_or_else(|| self.next_deadline(), |rest| rest.until)
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        let peers =
+            self.turns.busy.iter().filter_map(|id| self.peers.get(id)?.poll_timeout()).min();
+        Instant::earliest([peers, self.guests.poll_timeout()])
+    }
+
+    pub(super) fn check_turns(&self) {
+        let is_busy = |id| self.turns.busy.binary_search(id).is_ok();
+        for (id, peer) in self.peers.iter().filter(|(id, _)| !is_busy(*id)) {
+            let is_idle = peer.poll_timeout().is_none() && !peer.has_frame(Instant::ORIGIN);
+            assert!(is_idle, "the link to node {id} is forgotten");
+        }
+        if let Some(rest) = self.turns.rest {
+            assert_eq!(rest.until, self.next_deadline(), "no deadline is missed");
+        }
+    }
+}
