@@ -39,6 +39,8 @@ impl RaftNode {
             && let Some(progress) = leadership.followers.get_mut(follower)
         {
             progress.waits_until = now + WAITS_FOR;
+            // It may be a spare for which entries are held back.
+            progress.wants_append |= progress.next_index <= self.log.last_index();
         }
     }
 

@@ -31,6 +31,9 @@ pub struct Config {
     pub suspects_silence: bool,
     /// Lets timeouts grow under overload (see `backoff`).
     pub backs_off: bool,
+    /// Lets a leader save messages: followers that no commit needs get entries in larger batches (see
+    /// `spares`), and answer only every other heartbeat (see `check_quorum`).
+    pub is_thrifty: bool,
     /// Shortest interval at which up to eight followers that do not wait for it are sent the commit index
     /// (see `commit_notices`). With zero, the caller need not report which ones wait.
     pub commit_notice_every: Duration,
@@ -177,6 +180,7 @@ impl Config {
             lease_drift_max: Duration::from_millis(limits::LEASE_DRIFT_MAX_MS),
             suspects_silence: true,
             backs_off: true,
+            is_thrifty: false,
             commit_notice_every: Duration::ZERO,
             persist_stall_max: Duration::from_millis(limits::PERSIST_STALL_MAX_MS),
             append_batch_max_bytes: limits::APPEND_BATCH_MAX_BYTES,

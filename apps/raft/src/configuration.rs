@@ -67,7 +67,12 @@ impl Configuration {
     /// All members, in ascending order.
     pub fn members(&self) -> impl Iterator<Item = NodeId> {
         let lists = [&self.voters, &self.voters_outgoing, &self.learners];
-        lists.into_iter().flatten().copied().collect::<BTreeSet<NodeId>>().into_iter()
+        let mut all = lists.map(Vec::as_slice).concat();
+        if all.len() > self.voters.len() {
+            all.sort_unstable();
+            all.dedup();
+        }
+        all.into_iter()
     }
 
     /// All voters, the previous ones included, in ascending order.

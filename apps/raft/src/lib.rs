@@ -23,6 +23,7 @@
 //! | `suspicion`, `heartbeats` | early elections when the leader seems to be gone |
 //! | `transfer` | leadership transfer |
 //! | `followers`, `progress`, `replication` | log replication, the leader's side |
+//! | `spares` | followers that are sent entries in larger batches |
 //! | `proposals` | accepting commands at the leader |
 //! | `following` | log replication, the follower's side |
 //! | `membership`, `change` | the configuration in effect, and changing it |
@@ -80,6 +81,7 @@ mod recall;
 mod repair;
 mod replication;
 mod sending;
+mod spares;
 mod start;
 mod status;
 mod suspicion;

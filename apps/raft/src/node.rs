@@ -4,9 +4,8 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use base::{Duration, Faults, Instant, LogIndex, NodeId, Prng, SortedMap, Term, limits};
+use base::{Backoff, Duration, Faults, Instant, LogIndex, NodeId, Prng, SortedMap, Term, limits};
 
-use crate::backoff::Backoff;
 use crate::commit::Applying;
 use crate::config::Config;
 use crate::damage::Damage;

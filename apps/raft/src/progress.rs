@@ -2,9 +2,10 @@
 
 use alloc::collections::VecDeque;
 
-use base::{Instant, LogIndex};
+use base::{Duration, Instant, LogIndex};
 
 use crate::sending::Sending;
+use crate::spares::Spare;
 
 /// How a follower is sent entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +23,7 @@ pub enum ProgressState {
 struct InFlight {
     last: LogIndex,
     bytes: usize,
+    sent: Instant,
 }
 
 /// Flow control: how much may be unacknowledged per follower.
@@ -75,6 +77,9 @@ pub(crate) struct Progress {
     pub(crate) wants_append: bool,
     /// The matching index at its last heartbeat answer.
     pub(crate) stalled_at: Option<LogIndex>,
+    /// The smoothed time from an append message to its acknowledgement.
+    latency: Duration,
+    pub(crate) spare: Spare,
 }
 
 impl Progress {
@@ -101,6 +106,8 @@ impl Progress {
             is_fetching: false,
             wants_append: true,
             stalled_at: None,
+            latency: Duration::ZERO,
+            spare: Spare::default(),
         }
     }
 
@@ -111,6 +118,12 @@ impl Progress {
     /// Size of the unacknowledged entries.
     pub(crate) fn in_flight_bytes(&self) -> usize {
         self.in_flight_bytes
+    }
+
+    /// How long an acknowledgement can be expected to take; `None` unless entries are pipelined.
+    pub(crate) fn latency(&self, now: Instant) -> Option<Duration> {
+        let waited = self.in_flight.front().map_or(Duration::ZERO, |it| now.since(it.sent));
+        (self.state == ProgressState::Replicate).then(|| self.latency.max(waited))
     }
 
     /// Whether flow control allows another message now.
@@ -127,7 +140,7 @@ impl Progress {
 
     /// Entries from `next_index` to `last`, of `bytes` in total, were sent in this heartbeat round; none if
     /// `last` precedes `next_index`.
-    pub(crate) fn note_sent(&mut self, last: LogIndex, bytes: usize, round: u64) {
+    pub(crate) fn note_sent(&mut self, last: LogIndex, bytes: usize, round: u64, now: Instant) {
         match self.state {
             ProgressState::Probe => {
                 self.probe_sent = true;
@@ -135,7 +148,7 @@ impl Progress {
             }
             ProgressState::Replicate => {
                 if last >= self.next_index {
-                    self.in_flight.push_back(InFlight { last, bytes });
+                    self.in_flight.push_back(InFlight { last, bytes, sent: now });
                     self.in_flight_bytes += bytes;
                     self.next_index = last.next();
                 }
@@ -145,12 +158,14 @@ impl Progress {
     }
 
     /// The follower's log matches up to `index`. Returns whether that is new.
-    pub(crate) fn note_accepted(&mut self, index: LogIndex) -> bool {
+    pub(crate) fn note_accepted(&mut self, index: LogIndex, now: Instant) -> bool {
         let news = index > self.match_index;
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(self.match_index.next());
         while let Some(sent) = self.in_flight.pop_front_if(|message| message.last <= index) {
             self.in_flight_bytes -= sent.bytes;
+            let sum = self.latency.times(3) + now.since(sent.sent);
+            self.latency = Duration::from_nanos(sum.as_nanos() / 4);
         }
         match self.state {
             ProgressState::Replicate => {}
@@ -241,13 +256,14 @@ impl Progress {
 mod tests {
     use super::*;
 
+    const NOW: Instant = Instant::ORIGIN;
     const WINDOW: Window = Window { messages: 3, bytes: 1_000 };
 
     #[test]
     fn probing_sends_one_message_and_waits() {
         let mut progress = Progress::new(LogIndex(10));
         assert!(progress.has_window(WINDOW));
-        progress.note_sent(LogIndex(10), 0, 7);
+        progress.note_sent(LogIndex(10), 0, 7, NOW);
         assert!(!progress.has_window(WINDOW));
         progress.note_heard(7, LogIndex(10));
         assert!(!progress.has_window(WINDOW), "that heartbeat was sent before");
@@ -256,21 +272,21 @@ mod tests {
         assert!(progress.note_rejected(LogIndex(10), LogIndex(3)));
         assert_eq!(progress.next_index, LogIndex(4));
         assert!(!progress.note_rejected(LogIndex(10), LogIndex(1)), "an old answer");
-        assert!(progress.note_accepted(LogIndex(3)));
+        assert!(progress.note_accepted(LogIndex(3), NOW));
         assert_eq!(progress.state, ProgressState::Replicate);
     }
 
     #[test]
     fn replicating_fills_the_window_and_frees_it() {
         let mut progress = Progress::new(LogIndex(0));
-        progress.note_accepted(LogIndex(0));
+        progress.note_accepted(LogIndex(0), NOW);
         for last in [3, 5, 9] {
-            progress.note_sent(LogIndex(last), 10, 1);
+            progress.note_sent(LogIndex(last), 10, 1, NOW);
         }
         assert!(!progress.has_window(WINDOW));
-        assert!(progress.note_accepted(LogIndex(5)));
+        assert!(progress.note_accepted(LogIndex(5), NOW));
         assert_eq!((progress.in_flight(), progress.next_index), (1, LogIndex(10)));
-        assert!(!progress.note_accepted(LogIndex(3)), "it never goes back");
+        assert!(!progress.note_accepted(LogIndex(3), NOW), "it never goes back");
         assert_eq!(progress.match_index, LogIndex(5));
         assert!(!progress.note_rejected(LogIndex(4), LogIndex(1)), "known to be there");
         assert!(progress.note_rejected(LogIndex(9), LogIndex(1)), "a message was lost");
@@ -281,11 +297,11 @@ mod tests {
     #[test]
     fn the_window_is_full_by_bytes_too_but_a_large_message_may_travel_alone() {
         let mut progress = Progress::new(LogIndex(0));
-        progress.note_accepted(LogIndex(0));
-        progress.note_sent(LogIndex(1), 5_000, 1);
+        progress.note_accepted(LogIndex(0), NOW);
+        progress.note_sent(LogIndex(1), 5_000, 1, NOW);
         assert_eq!((progress.in_flight(), progress.in_flight_bytes()), (1, 5_000));
         assert!(!progress.has_window(WINDOW));
-        progress.note_accepted(LogIndex(1));
+        progress.note_accepted(LogIndex(1), NOW);
         assert!(progress.has_window(WINDOW));
         progress.check_invariants(LogIndex(1));
     }
@@ -293,8 +309,8 @@ mod tests {
     #[test]
     fn nothing_is_sent_to_who_does_not_answer() {
         let mut progress = Progress::new(LogIndex(0));
-        progress.note_accepted(LogIndex(0));
-        progress.note_sent(LogIndex(1), 10, 1);
+        progress.note_accepted(LogIndex(0), NOW);
+        progress.note_sent(LogIndex(1), 10, 1, NOW);
         progress.note_unreachable();
         assert!(!progress.has_window(WINDOW));
         assert_eq!(progress.next_index, LogIndex(1), "what was on its way counts as lost");

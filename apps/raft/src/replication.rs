@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, NodeId, Term};
+use base::{Duration, Instant, LogIndex, NodeId, Term};
 
 use crate::check_quorum::NO_ROUND;
 use crate::commit_notices::CommitNotices;
@@ -19,6 +19,7 @@ use crate::output::{FetchId, FetchRequest, Output, StepDown};
 use crate::pace::PROBE;
 use crate::progress::{Progress, ProgressState, Window};
 use crate::reads::LeaderReads;
+use crate::spares::Spares;
 use crate::transfer::Transfer;
 
 /// State that only a leader has.
@@ -29,12 +30,15 @@ pub(crate) struct Leadership {
     pub(crate) first_own: LogIndex,
     /// The number of the latest heartbeat.
     pub(crate) round: u64,
+    /// The latest one that all followers were asked to answer, and its time.
+    pub(crate) full_round: (u64, Instant),
     pub(crate) heartbeat_due: Instant,
     /// When it steps down, unless it has heard more (see `check_quorum`).
     pub(crate) quorum_deadline: Instant,
-    /// When a majority was last heard, as of the last heartbeat.
-    pub(crate) majority_heard: Option<Instant>,
+    /// When a majority was last heard, and how long ago that was at the last heartbeat.
+    pub(crate) majority_heard: Option<(Instant, Duration)>,
     pub(crate) notices: CommitNotices,
+    pub(crate) spares: Spares,
     /// When it next looks for silent followers.
     sweep_due: Instant,
     pub(crate) reads: LeaderReads,
@@ -59,10 +63,12 @@ impl Leadership {
             followers: Followers::new(peers, || Progress::new(last)),
             first_own: last.next(),
             round: 0,
+            full_round: (0, now),
             heartbeat_due: now,
             quorum_deadline: now + config.election_timeout_max,
             majority_heard: None,
             notices: CommitNotices::default(),
+            spares: Spares::default(),
             sweep_due: now + config.election_timeout_max,
             reads: LeaderReads::default(),
             lease: Lease::default(),
@@ -81,7 +87,8 @@ impl Leadership {
         let is_alone = self.followers.is_empty();
         let due = self.heartbeat_due.min(self.quorum_deadline);
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
-        Instant::earliest([Some(due), transfer, self.notices.due()]).filter(|_| !is_alone)
+        Instant::earliest([Some(due), transfer, self.notices.due(), self.spares.due])
+            .filter(|_| !is_alone)
     }
 
     /// The target of a leadership transfer in progress.
@@ -119,6 +126,7 @@ impl RaftNode {
         let entry = LogEntry { index, term: self.hard_state.term, payload };
         leadership.uncommitted.push_back((index, entry.weight()));
         leadership.uncommitted_bytes += entry.weight();
+        leadership.spares.appended_bytes += entry.weight() as u64;
         leadership.followers.iter_mut().for_each(|(_, progress)| progress.wants_append = true);
         self.log.append(entry);
         index
@@ -139,10 +147,11 @@ impl RaftNode {
             return;
         }
         self.sweep_silent(now);
+        self.choose_spares();
         let Role::Leader(leadership) = &mut self.role else { return };
         if now >= leadership.heartbeat_due {
             leadership.heartbeat_due = now + self.config.heartbeat;
-            self.send_heartbeats();
+            self.send_round(self.is_full_round_due(now));
         }
     }
 
@@ -163,13 +172,21 @@ impl RaftNode {
         }
     }
 
-    /// Sends a heartbeat with a new round number to all followers.
+    /// Sends all followers a heartbeat that they must answer.
     pub(crate) fn send_heartbeats(&mut self) {
+        self.send_round(true);
+    }
+
+    /// Sends a heartbeat to all followers, with a new round number for those that must answer.
+    fn send_round(&mut self, asks_all: bool) {
         let (term, commit) = (self.hard_state.term, self.commit);
         let tells_all = self.config.has_bug(Mutant::CommitBeyondMatch);
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.round += 1;
         let round = leadership.round;
+        if asks_all {
+            leadership.full_round = (round, self.now);
+        }
         // The lease must not start later than the heartbeat leaves, and the caller has been working since
         // this time.
         leadership.lease.note_sent(round, self.now);
@@ -180,6 +197,8 @@ impl RaftNode {
             }
             let commit = if tells_all { commit } else { commit.min(progress.match_index) };
             progress.told_commit = progress.told_commit.max(commit);
+            let is_excused = !asks_all && progress.excuse(self.config.heartbeat, self.now);
+            let round = if is_excused { NO_ROUND } else { round };
             let message = Message::Heartbeat { term, commit, round };
             self.outputs.push_back(Output::Send { to, message });
         }
@@ -218,6 +237,8 @@ impl RaftNode {
     fn feed(&mut self, peer: NodeId, shared: &mut Option<(LogIndex, Arc<Vec<LogEntry>>)>) {
         let (last, window) = (self.log.last_index(), self.window());
         let Role::Leader(leadership) = &mut self.role else { return };
+        let lacks = leadership.followers.get(peer).is_some_and(|it| it.next_index <= last);
+        let is_held = lacks && leadership.holds_back(peer, self.now);
         let Some(progress) = leadership.followers.get_mut(peer) else { return };
         if progress.state != ProgressState::Snapshot && progress.next_index <= self.log.base() {
             progress.start_snapshot();
@@ -227,7 +248,7 @@ impl RaftNode {
             return;
         }
         let has_news = progress.next_index <= last || progress.state == ProgressState::Probe;
-        if !has_news || !progress.has_window(window) || progress.is_fetching {
+        if !has_news || is_held || !progress.has_window(window) || progress.is_fetching {
             progress.wants_append = false;
             return;
         }
@@ -269,7 +290,10 @@ impl RaftNode {
         };
         let last = entries.last().map_or(prev_index, |entry| entry.index);
         let bytes = entries.iter().map(LogEntry::weight).sum();
-        progress.note_sent(last, bytes, leadership.round);
+        progress.note_sent(last, bytes, leadership.round, self.now);
+        if last == self.log.last_index() && !entries.is_empty() {
+            progress.spare.note_fed(leadership.spares, self.now);
+        }
         progress.told_commit = progress.told_commit.max(self.commit.min(last));
         self.counters.appends_sent += 1;
         let (term, commit) = (self.hard_state.term, self.commit);
@@ -337,7 +361,7 @@ impl RaftNode {
             // It has the entries that it reports, but needs the snapshot nevertheless.
             return;
         }
-        if progress.note_accepted(match_index) {
+        if progress.note_accepted(match_index, now) {
             self.advance_commit();
             self.dismiss_removed();
         }

@@ -181,7 +181,7 @@ impl RaftNode {
         } else if next_offset < sending.total {
             sending.note_stored(next_offset);
         } else {
-            progress.note_accepted(snapshot.0);
+            progress.note_accepted(snapshot.0, now);
             self.advance_commit();
             self.dismiss_removed();
             self.push_transfer(from);

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, Prng, SortedMap, Term, limits};
+use base::{Backoff, Instant, LogIndex, Prng, SortedMap, Term, limits};
 
 use crate::commit::Applying;
 use crate::config::{Config, ConfigError};
@@ -88,7 +88,7 @@ impl RaftNode {
             election_timeout: config.election_timeout_max,
             election_deadline: now,
             is_deadline_elastic: false,
-            backoff: crate::backoff::Backoff::default(),
+            backoff: Backoff::default(),
             vote_delay: base::Duration::ZERO,
             disk_progress: now,
             unsent_vote: None,

@@ -82,13 +82,26 @@ impl RaftNode {
         let slot = Duration::from_millis(limits::SUSPICION_SLOT_MS);
         let high = low + slot.times(self.rank_of(self.config.id).count);
         let high = high.min(Duration::from_millis(limits::SUSPICION_DELAY_MAX_MS));
-        let hastened = now + self.draw_by_rank(low, high);
+        let hastened = now + self.draw_by_rank(low, high) + self.head_start();
         self.set_firm_deadline(self.election_due().min(hastened));
+    }
+
+    /// How much longer this member lets the first of a large group go ahead. All are woken by the same
+    /// report, and on a shared host it takes longer than a slot until they have all heard the first request.
+    fn head_start(&self) -> Duration {
+        let Rank { slot, count } = self.rank_of(self.config.id);
+        let micros = limits::SUSPICION_HEAD_START_US * count.saturating_sub(8) * slot.min(1);
+        Duration::from_micros(micros)
     }
 
     fn draw_by_rank(&mut self, low: Duration, high: Duration) -> Duration {
         let (first, last) = self.rank_of(self.config.id).share(low, high);
         self.prng.duration_between(first, last)
+    }
+
+    /// The position of a voter in the order in which members stand for election.
+    pub(crate) fn voter_rank(&self, id: NodeId) -> Option<u64> {
+        self.membership.current().place_of(id).0.map(|_| self.rank_of(id).slot)
     }
 
     fn rank_of(&self, id: NodeId) -> Rank {

@@ -12,7 +12,6 @@ use shell::Console;
 use store::Store;
 
 use crate::admission::Permit;
-use crate::budget::Budget;
 use crate::clients::Clients;
 use crate::commands::COMMANDS;
 use crate::health::Monitor;
@@ -45,16 +44,17 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 mod time;
+mod turn;
 mod view;
 mod waiting;
 mod watching;
 
 use applying::Incoming;
-use console::Terminal;
 use executing::Issuer;
 use held::Held;
 use leaving::Leaving;
 pub use observing::FinishedSpans;
+use turn::Pending;
 use view::About;
 pub use view::MachineReport;
 pub(crate) use view::View;
@@ -131,8 +131,7 @@ pub struct Node {
     /// Set while the node is shutting down.
     leaving: Option<Leaving>,
     is_stopped: bool,
-    /// Whether all inputs so far have been processed completely.
-    is_settled: bool,
+    pending: Pending,
     #[cfg(feature = "mutants")]
     kv_mutant: Option<kv::Mutant>,
 }
@@ -241,7 +240,7 @@ impl Node {
             removing: None,
             leaving: None,
             is_stopped: false,
-            is_settled: false,
+            pending: Pending::Anything,
             #[cfg(feature = "mutants")]
             kv_mutant: None,
         })
@@ -286,9 +285,9 @@ impl Node {
             return self.traffic.drop_early(card);
         }
         let Some(frame) = self.traffic.receive(card, frame, now) else { return };
-        self.is_settled = false;
         match card {
             Card::Cluster => {
+                self.pending = self.pending.max(Pending::Replica);
                 let Some(frame) = self.replica.handle_frame(frame, now) else { return };
                 match notice::time::parse_reply(&frame) {
                     Some(reply) => self.probe.get().handle_time_reply(reply),
@@ -297,18 +296,22 @@ impl Node {
             }
             Card::Outside => self.clients.handle_frame(card, frame, now),
         }
+        self.pending = Pending::Anything;
     }
 
     /// Handles a disk completion.
     pub fn handle_completion(&mut self, completion: BlockCompletion, now: Instant) {
         self.note_time(now);
-        self.is_settled = false;
         // Writes of the log may be queued behind those of services.
         if !matches!(completion.operation, block::Operation::Read { .. }) {
             self.replica.note_disk_progress(now);
         }
-        if let Err(completion) = self.services.handle_completion(completion, now) {
-            self.replica.handle_completion(completion, now);
+        match self.services.handle_completion(completion, now) {
+            Ok(()) => self.pending = Pending::Anything,
+            Err(completion) => {
+                self.replica.handle_completion(completion, now);
+                self.pending = self.pending.max(Pending::Replica);
+            }
         }
     }
 
@@ -320,7 +323,7 @@ impl Node {
     /// Called when the deadline of [`Node::poll_timeout`] has passed. May also be called at any other time.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.note_time(now);
-        self.is_settled = false;
+        self.pending = Pending::Anything;
         self.replica.handle_timeout(now);
         self.traffic.handle_timeout(now);
         self.services.handle_timeout(now);
@@ -351,74 +354,6 @@ impl Node {
             (self.has_moved && is_serving || self.has_state_to_advance()).then_some(self.called);
         let (replica, state) = (self.replica.poll_timeout(), self.state.poll_timeout());
         Instant::earliest([replica, state, services, clients, leaving, traffic, work])
-    }
-
-    /// The next output. Call this until it returns `None`, after each burst of inputs: inputs that arrive
-    /// together are processed together.
-    pub fn poll_output(&mut self, now: Instant) -> Option<Output> {
-        if let Some(output) = self.next_output(now) {
-            return Some(output);
-        }
-        if !self.is_stopped && !self.is_settled {
-            self.work(now);
-        }
-        self.next_output(now)
-    }
-
-    /// The next output that is already available.
-    fn next_output(&mut self, now: Instant) -> Option<Output> {
-        if let Some(output) = self.outputs.pop_front() {
-            return Some(output);
-        }
-        let (card, frame) = self.traffic.poll_transmit(now)?;
-        if let Some((peer, since)) = self.traffic.take_delay() {
-            self.probe.get().frame_delayed(peer, since);
-        }
-        // Room has become free, which a network stack may be waiting for.
-        self.is_settled &= !self.clients.are_short_of_room();
-        Some(Output::Transmit(card, frame))
-    }
-
-    /// Processes all pending inputs: passes the outputs of each service to the next, until none has any left.
-    fn work(&mut self, now: Instant) {
-        self.probe.get().begin_turn(now);
-        self.keep_time(now);
-        self.serve_clients(now);
-        self.advance_snapshot(now);
-        self.advance_state(now);
-        self.hand_over_if_leaving(now);
-        let mut budget = Budget::new();
-        loop {
-            while let Some(output) = self.state.poll_output() {
-                budget.spend();
-                self.take_from_state(output, now);
-            }
-            self.finish_proposals(now);
-            budget.spend();
-            if let Some(output) = self.replica.poll_output(now) {
-                self.take_from_replica(output, now);
-            } else if let Some((service, effect)) = self.services.poll_effect(now) {
-                self.carry_out(service, effect, now);
-            } else if !self.watch_health(now) {
-                break;
-            }
-        }
-        let is_idle = !self.serve_clients(now);
-        self.observe_turn(now);
-        self.fetch_from_links(now);
-        self.is_settled = is_idle
-            && !self.has_moved
-            && self.leaving.is_none()
-            && !self.replica.is_starved()
-            && !self.has_snapshot_to_advance(now)
-            && !self.has_state_to_advance();
-        // Replies may have unblocked console input.
-        while let Some(line) = self.console.poll_line() {
-            self.execute_line(Terminal::Serial(line.source), &line.text, now);
-            self.is_settled = false;
-        }
-        self.show_console();
-        self.stop_if_left(now);
     }
 
     /// Starts or stops the trace of consensus: console lines, each a JSON object whose `tag` is `trace` (see

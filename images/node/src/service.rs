@@ -62,8 +62,11 @@ pub(crate) trait Service {
     /// clock may have jumped. This precedes all other calls at `now`.
     fn handle_pause(&mut self, _since: Instant, _now: Instant) {}
 
-    /// The date is this many milliseconds since 1970. It may have changed in either direction.
-    fn handle_date(&mut self, _unix_ms: u64, _now: Instant) {}
+    /// The date is this many milliseconds since 1970. It may have changed in either direction. Returns
+    /// whether that has changed anything, which is rare.
+    fn handle_date(&mut self, _unix_ms: u64, _now: Instant) -> bool {
+        false
+    }
 
     /// Whether this node may take part in consensus from now on. Unless it may, no message leaves or arrives.
     fn handle_permit(&mut self, _permit: crate::admission::Permit) {}

@@ -259,6 +259,7 @@ impl Settings {
         raft::Config {
             lease_reads,
             commit_notice_every,
+            is_thrifty: true,
             ..raft::Config::new(self.id, self.founders())
         }
     }

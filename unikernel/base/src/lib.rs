@@ -8,6 +8,7 @@
 
 extern crate alloc;
 
+mod backoff;
 mod budget;
 pub mod checksum;
 pub mod codec;
@@ -17,6 +18,7 @@ mod prng;
 pub mod sorted_map;
 mod time;
 
+pub use backoff::Backoff;
 pub use budget::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
 pub use id::{ClusterId, LogIndex, NodeId, Term};
 pub use prng::Prng;

@@ -124,6 +124,9 @@ pub const SUSPICION_DELAY_MAX_MS: u64 = 140;
 /// share a host.
 pub const SUSPICION_SLOT_MS: u64 = 4;
 
+/// All but the first member wait this much longer for each voter beyond eight.
+pub const SUSPICION_HEAD_START_US: u64 = 1_000;
+
 const _: () = assert!(SUSPICION_DELAY_MIN_MS < SUSPICION_DELAY_MAX_MS);
 const _: () = assert!(SUSPICION_DELAY_MAX_MS < ELECTION_TIMEOUT_MIN_MS);
 
@@ -184,6 +187,12 @@ const _: () = assert!(2 * (ELECTION_TIMEOUT_MAX_MS + BACKOFF_MAX_MS) < KV_ANSWER
 
 /// Shortest interval at which a leader sends the commit index to followers that no client waits for.
 pub const COMMIT_NOTICE_EVERY_MS: u64 = 10;
+
+/// In a small group, a follower that no commit needs is sent entries at most this often …
+pub const SPARE_BATCH_EVERY_MS: u64 = 25;
+
+/// … unless they have this size.
+pub const SPARE_BATCH_MAX_BYTES: u64 = 64 * 1024;
 
 /// After split votes the upper bound of the election timeout grows by its width, up to this many times.
 pub const ELECTION_BACKOFF_MAX: u64 = 4;

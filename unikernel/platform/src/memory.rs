@@ -124,6 +124,23 @@ pub fn flush_translations() {
     x86_64::instructions::tlb::flush_all();
 }
 
+/// Makes QEMU's translator enlarge its TLB to 2,048 entries, by filling and flushing it three times. An idle
+/// node would never do that, and miss in every turn.
+pub fn enlarge_translations() {
+    unsafe extern "C" {
+        static image_start: u8;
+        static image_used_end: u8;
+    }
+    let image = (&raw const image_start).expose_provenance()..(&raw const image_used_end).addr();
+    for _ in 0..3 {
+        for page in image.clone().step_by(4096) {
+            // SAFETY: the image is mapped, and no other processor runs that could write to it.
+            unsafe { core::ptr::with_exposed_provenance::<u8>(page).read_volatile() };
+        }
+        flush_translations();
+    }
+}
+
 // The symbols that the compiler calls to copy or fill memory; its own ones are weak, and are replaced.
 core::arch::global_asm!(
     ".globl memcpy, memmove, memset",

@@ -15,6 +15,7 @@ mod recall;
 mod repair;
 mod silence;
 mod snapshots;
+mod spares;
 mod split_votes;
 mod stage;
 mod transcripts;

@@ -21,10 +21,13 @@ use super::{Clock, ClockMessage, Mark, Skew};
 /// A longer time between two calls does not count. Heartbeats are three times as frequent.
 const GAP_MAX: Duration = Duration::from_millis(limits::TIME_JUMP_MIN_MS);
 const HEARTBEAT: Duration = Duration::from_millis(limits::HEARTBEAT_MS);
-/// A poll leaves with every second heartbeat, so that it wakes nobody up: in the first call after this time …
-const POLL_AFTER: Duration = Duration::from_millis(2 * limits::HEARTBEAT_MS - 10);
-/// … but no more than this much later. It is also the interval while writes wait for reports.
-const POLL_SLACK: Duration = Duration::from_millis(20);
+/// The interval of the regular work. A leader's poll is due later, because it usually …
+const WORK_EVERY: Duration = Duration::from_millis(2 * limits::HEARTBEAT_MS - 10);
+const POLL_BY: Duration = Duration::from_millis(2 * limits::HEARTBEAT_MS + 20);
+/// … leaves with the first heartbeat after this time that the members answer, and so wakes nobody up.
+const POLL_FROM: Duration = Duration::from_millis(limits::HEARTBEAT_MS + 20);
+/// The interval of polls while writes wait for reports, for every eight members. Their answers take time.
+const POLL_AGAIN: Duration = Duration::from_millis(20);
 /// How long a new leader waits for further reports if those of the first majority disagree.
 const DOUBT_FOR: Duration = Duration::from_millis(100);
 /// The offset is corrected if dates are this far behind, which delays expiry …
@@ -82,6 +85,11 @@ struct Leadership {
     heard_at: Option<Instant>,
     /// Whether the offset was compared with a majority.
     has_offset: bool,
+    /// The latest round of heartbeats.
+    round: u64,
+    /// The time of the latest poll, and the number of reports since.
+    polled: Instant,
+    reports: usize,
 }
 
 /// See the module documentation.
@@ -162,6 +170,17 @@ impl Timekeeper {
         Some(before)
     }
 
+    /// This is the latest round of heartbeats that all members answer. If it is new, a poll may go with it.
+    #[inline]
+    pub fn handle_round(&mut self, round: u64, now: Instant) {
+        if let Some(leadership) = &mut self.leadership
+            && core::mem::replace(&mut leadership.round, round) != round
+            && now >= leadership.polled + POLL_FROM
+        {
+            self.due = now;
+        }
+    }
+
     /// Whether [`advance`](Self::advance) has work to do. Ask in every turn, and before entries are applied.
     #[inline]
     pub fn is_due(&self, leader: Option<NodeId>, term: Term, now: Instant) -> bool {
@@ -196,8 +215,8 @@ impl Timekeeper {
         if !self.is_upgraded && !clock.leads {
             self.catch_up(clock, situation, now);
         }
-        self.due = now + POLL_AFTER;
-        self.overdue = self.leadership.as_ref().map(|_| self.due + POLL_SLACK);
+        self.due = now + if self.leadership.is_some() { POLL_BY } else { WORK_EVERY };
+        self.overdue = self.leadership.as_ref().map(|_| self.due);
         if self.leadership.is_some() {
             self.poll_members(clock, situation, now);
         }
@@ -227,12 +246,18 @@ impl Timekeeper {
                 self.outputs.push_back(ClockOutput::Send(from, report));
             }
             ClockMessage::Report { term, token, epoch, running, unix_ms } => {
-                if let Some(Leadership { witnesses, .. }) = &mut self.leadership
+                if let Some(Leadership { witnesses, reports, .. }) = &mut self.leadership
                     && term == self.known.1
                     && situation.members.contains(&from)
                     && witnesses.confirm(from, (epoch, running), clock.ran(now))
                 {
                     witnesses.read_wall(from, unix_ms, token, now);
+                    *reports += 1;
+                    // Steering looks at all members, so a running clock waits for a majority, and for all.
+                    let steps = [situation.voters.len() / 2, situation.members.len() - 1];
+                    if clock.is_open && !steps.contains(reports) {
+                        return;
+                    }
                 }
             }
         }
@@ -254,6 +279,9 @@ impl Timekeeper {
                 witnesses: Witnesses::default(),
                 heard_at: None,
                 has_offset: false,
+                round: 0,
+                polled: now,
+                reports: 0,
             });
         }
     }
@@ -318,6 +346,7 @@ impl Timekeeper {
     fn poll_members(&mut self, clock: &Clock, situation: &Situation<'_>, now: Instant) {
         if let Some(leadership) = &mut self.leadership {
             leadership.witnesses.retain(|id| id == self.id || situation.members.contains(&id));
+            (leadership.polled, leadership.reports) = (now, 0);
         }
         let time_ms = if clock.is_open { clock.time_ms(now) } else { 0 };
         let unix_ms = time_ms.saturating_add_signed(clock.offset_ms);
@@ -328,7 +357,8 @@ impl Timekeeper {
         }
         // A node without peers has no heartbeats that keep the gaps short.
         if !clock.is_open || situation.members.len() == 1 {
-            self.due = now + if clock.is_open { HEARTBEAT } else { POLL_SLACK };
+            let again = POLL_AGAIN.times(situation.members.len().div_ceil(8).max(1) as u64);
+            self.due = now + if clock.is_open { HEARTBEAT } else { again };
             self.overdue = Some(self.due);
         }
     }

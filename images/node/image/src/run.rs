@@ -51,6 +51,7 @@ pub fn run<T: Transport>(
     clock: Clock,
     mut moment: Moment,
 ) -> Stop {
+    memory::enlarge_translations();
     let mut idle = Idle::new(clock);
     let mut terminal = Terminal::default();
     let mut waiting = Waiting::default();

@@ -26,14 +26,14 @@ impl Node {
 
     /// The serial line has yet to send this much of the console's output.
     pub fn handle_console_backlog(&mut self, bytes: usize) {
-        self.is_settled = false;
+        self.pending = super::Pending::Anything;
         self.console.handle_backlog(bytes);
     }
 
     /// Handles input from the serial line: at most [`Node::console_room`] bytes.
     pub fn handle_console(&mut self, bytes: &[u8], now: Instant) {
         self.note_time(now);
-        self.is_settled = false;
+        self.pending = super::Pending::Anything;
         self.put_off_restart(now);
         self.console.handle_bytes(bytes);
         while let Some(line) = self.console.poll_line() {

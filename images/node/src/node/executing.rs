@@ -34,7 +34,7 @@ impl Node {
     /// Executes a command like one from a client. The reply is an output with the returned ID.
     pub fn execute(&mut self, words: Vec<Bytes>, now: Instant) -> output::RequestId {
         self.note_time(now);
-        self.is_settled = false;
+        self.pending = super::Pending::Anything;
         self.renew_facts(now);
         let client = self.open_client(now);
         let spec = words.first().and_then(|name| kv::command::find(name, &services::REDIS));

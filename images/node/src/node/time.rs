@@ -90,9 +90,14 @@ impl Node {
     /// Lets the timekeeper work if its turn has come, or if the leader has changed.
     pub(super) fn keep_time(&mut self, now: Instant) {
         self.count_time(now);
-        if self.raft().is_some_and(|raft| self.timekeeper.is_due(raft.leader(), raft.term(), now)) {
+        self.timekeeper.handle_round(self.raft().map_or(0, raft::RaftNode::full_round), now);
+        if self.is_timekeeper_due(now) {
             self.advance_time(None, now);
         }
+    }
+
+    pub(super) fn is_timekeeper_due(&self, now: Instant) -> bool {
+        self.raft().is_some_and(|raft| self.timekeeper.is_due(raft.leader(), raft.term(), now))
     }
 
     /// Entries or a snapshot were applied, which a new leader may have waited for.

@@ -254,10 +254,8 @@ impl Services {
     }
 
     pub(crate) fn handle_date(&mut self, unix_ms: u64, now: Instant) {
-        // It is told ten times a second, and rarely changes anything.
         for it in self.0.iter_mut().flatten() {
-            it.service.handle_date(unix_ms, now);
-            it.due = it.service.poll_timeout();
+            it.is_awake |= it.service.handle_date(unix_ms, now);
         }
     }
 

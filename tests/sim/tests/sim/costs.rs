@@ -24,7 +24,8 @@ fn settled(nodes: u16) -> World {
     world
 }
 
-/// Per follower and second: 20 heartbeats, 10 polls of the clock and 2 probes, each with its answer.
+/// Per follower and second: 20 heartbeats, half of them answered; 10 polls of the clock and 2 probes, each
+/// with its answer.
 #[test]
 fn an_idle_cluster_costs_the_same_for_each_node() {
     for nodes in [3, 32] {
@@ -33,17 +34,18 @@ fn an_idle_cluster_costs_the_same_for_each_node() {
         let (Costs { frames, wake_ups, flushes }, followers) =
             (world.take_costs(), u64::from(nodes) - 1);
         println!("{nodes} nodes: {frames} frames and {wake_ups} wake-ups in 10 s");
-        assert!(frames <= 10 * 65 * followers, "{nodes} nodes send {frames} frames");
+        assert!(frames <= 10 * 55 * followers, "{nodes} nodes send {frames} frames");
         assert!(wake_ups <= 10 * (32 * followers + 45), "{nodes} nodes wake up {wake_ups} times");
         assert_eq!(flushes, 0, "{nodes} nodes");
     }
 }
 
-/// An append, its answer and one more frame for each follower, and one flush on each node.
+/// In a stream of writes, each costs an append, its answer and a flush at the followers that a commit needs.
+/// The simulator samples every write, so all followers also get the announcement of its trace.
 #[test]
-fn a_write_costs_three_frames_for_each_follower() {
+fn a_write_costs_two_frames_and_a_flush_for_each_follower_in_a_quorum() {
     const WRITES: u64 = 300;
-    for nodes in [3, 32] {
+    for (nodes, needed) in [(3, 1), (32, 17)] {
         let mut world = settled(nodes);
         let leader = world.leaders().next().expect("one leads");
         for _ in 0..WRITES {
@@ -52,10 +54,14 @@ fn a_write_costs_three_frames_for_each_follower() {
         }
         let (Costs { frames, flushes, .. }, nodes) = (world.take_costs(), u64::from(nodes));
         println!("{nodes} nodes: {frames} frames and {flushes} flushes for {WRITES} writes");
-        assert!(frames * 10 <= WRITES * (nodes - 1) * 33, "{nodes} nodes send {frames} frames");
         assert!(
-            (WRITES * nodes..WRITES * nodes * 102 / 100).contains(&flushes),
-            "{flushes} flushes"
+            frames * 10 <= WRITES * (2 * needed + nodes - 1) * 12,
+            "{nodes} nodes send {frames} frames"
+        );
+        let least = WRITES * (needed + 1);
+        assert!(
+            (least..least * 115 / 100).contains(&flushes),
+            "{nodes} nodes flush {flushes} times"
         );
     }
 }

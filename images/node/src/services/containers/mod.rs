@@ -282,14 +282,15 @@ impl Service for Containers {
         self.scheduler.handle_pause(since, now);
     }
 
-    fn handle_date(&mut self, unix_ms: u64, now: Instant) {
+    fn handle_date(&mut self, unix_ms: u64, now: Instant) -> bool {
         let unix_nanos = unix_ms.saturating_mul(1_000_000);
         let origin_unix_nanos = unix_nanos.saturating_sub(now.as_nanos());
-        if origin_unix_nanos.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS
-            && self.runs.set_calendars(unix_nanos, now)
-        {
+        let is_set = origin_unix_nanos.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS
+            && self.runs.set_calendars(unix_nanos, now);
+        if is_set {
             self.origin_unix_nanos = origin_unix_nanos;
         }
+        is_set
     }
 
     fn handle_peer_unreachable(&mut self, peer: NodeId, now: Instant) {

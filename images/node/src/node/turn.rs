@@ -1,0 +1,117 @@
+//! One turn of the event loop: does everything that the inputs since the last one lead to.
+
+use base::Instant;
+
+use super::Node;
+use super::console::Terminal;
+use crate::budget::Budget;
+use crate::output::Output;
+use crate::replica::ReplicaOutput;
+
+/// The parts of a node that may have work to do.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Pending {
+    Nothing,
+    Replica,
+    Anything,
+}
+
+impl Node {
+    /// The next output. Call this until it returns `None`, after each burst of inputs: inputs that arrive
+    /// together are processed together.
+    pub fn poll_output(&mut self, now: Instant) -> Option<Output> {
+        if let Some(output) = self.next_output(now) {
+            return Some(output);
+        }
+        let is_done = self.is_stopped
+            || self.pending == Pending::Nothing
+            || self.pending == Pending::Replica && self.work_in_replica(now);
+        if !is_done {
+            self.work(now);
+        }
+        self.next_output(now)
+    }
+
+    /// The next output that is already available.
+    fn next_output(&mut self, now: Instant) -> Option<Output> {
+        if let Some(output) = self.outputs.pop_front() {
+            return Some(output);
+        }
+        let (card, frame) = self.traffic.poll_transmit(now)?;
+        if let Some((peer, since)) = self.traffic.take_delay() {
+            self.probe.get().frame_delayed(peer, since);
+        }
+        // Room has become free, which a network stack may be waiting for.
+        if self.clients.are_short_of_room() {
+            self.pending = Pending::Anything;
+        }
+        Some(Output::Transmit(card, frame))
+    }
+
+    /// Lets only the replica work. Returns false if the rest of the node is concerned.
+    ///
+    /// Heartbeats, appends and their disk writes are most of a follower's input, and need nothing else. A
+    /// machine that was asleep has cold caches, so each part that is merely asked costs time. Parts that only
+    /// watch the replica get their turn with the timekeeper's, ten times a second.
+    fn work_in_replica(&mut self, now: Instant) -> bool {
+        if self.is_timekeeper_due(now) {
+            return false;
+        }
+        while let Some(output) = self.replica.poll_output(now) {
+            let ReplicaOutput::Disk(request) = output else {
+                self.keep_time(now);
+                self.take_from_replica(output, now);
+                return false;
+            };
+            self.outputs.push_back(Output::Disk(request));
+        }
+        self.observe_turn(now);
+        self.fetch_from_links(now);
+        self.pending = Pending::Nothing;
+        !self.replica.is_starved() && !self.replica.wants_snapshot_part()
+    }
+
+    /// Processes all pending inputs: passes the outputs of each service to the next, until none has any left.
+    #[inline(never)]
+    fn work(&mut self, now: Instant) {
+        self.probe.get().begin_turn(now);
+        self.keep_time(now);
+        self.serve_clients(now);
+        self.advance_snapshot(now);
+        self.advance_state(now);
+        self.hand_over_if_leaving(now);
+        let mut budget = Budget::new();
+        loop {
+            while let Some(output) = self.state.poll_output() {
+                budget.spend();
+                self.take_from_state(output, now);
+            }
+            self.finish_proposals(now);
+            budget.spend();
+            if let Some(output) = self.replica.poll_output(now) {
+                self.take_from_replica(output, now);
+            } else if let Some((service, effect)) = self.services.poll_effect(now) {
+                self.carry_out(service, effect, now);
+            } else if !self.watch_health(now) {
+                break;
+            }
+        }
+        let is_idle = !self.serve_clients(now);
+        self.observe_turn(now);
+        self.fetch_from_links(now);
+        let is_settled = is_idle
+            && !self.has_moved
+            && self.leaving.is_none()
+            && !self.replica.is_starved()
+            && !self.has_snapshot_to_advance(now)
+            && !self.has_state_to_advance();
+        self.pending = if is_settled { Pending::Nothing } else { Pending::Anything };
+        // Replies may have unblocked console input.
+        while let Some(line) = self.console.poll_line() {
+            self.execute_line(Terminal::Serial(line.source), &line.text, now);
+            self.pending = Pending::Anything;
+        }
+        self.show_console();
+        self.stop_if_left(now);
+    }
+}
