@@ -138,7 +138,7 @@ impl QuorumCertificate {
     }
 
     /// Identifies exactly this certificate: other signers or signatures result in another identity.
-    pub(crate) fn identity(&self) -> Digest {
+    pub fn identity(&self) -> Digest {
         let mut hasher = Hasher::new();
         hasher.update(b"coterie certificate\x01").update(&[self.phase.number()]);
         hasher.update(&self.view.0.to_le_bytes()).update(&self.sequence.0.to_le_bytes());

@@ -14,7 +14,7 @@ use crate::batch::Batch;
 use crate::certificate::{QuorumCertificate, sequence, view};
 use crate::change::{NewView, ViewChange, proofs};
 use crate::message::{Message, Vote};
-use crate::numbers::PhaseState;
+use crate::numbers::{PhaseState, VoterSet};
 
 /// The tag of each message. A tag is never reused for another message.
 mod tag {
@@ -34,6 +34,9 @@ mod tag {
     pub(super) const STATE: u8 = 14;
     pub(super) const ASK_POSITION: u8 = 15;
     pub(super) const POSITION: u8 = 16;
+    pub(super) const ASK_VOUCH: u8 = 17;
+    pub(super) const VOUCH: u8 = 18;
+    pub(super) const VOUCHED: u8 = 19;
 }
 
 impl Message {
@@ -68,6 +71,21 @@ impl Message {
             Message::NewView(new_view) => new_view.encode(writer.u8(tag::NEW_VIEW)),
             Message::Status { view, is_active, executed } => {
                 writer.u8(tag::STATUS).u64(view.0).bool(*is_active).u64(executed.0);
+            }
+            Message::AskVouch { identities } => {
+                encode_bundle(identities, Digest::encode, writer.u8(tag::ASK_VOUCH))
+            }
+            Message::Vouch { identities, signature } => {
+                encode_bundle(identities, Digest::encode, writer.u8(tag::VOUCH));
+                signature.encode(&mut writer);
+            }
+            Message::Vouched { certificates, signers, signatures } => {
+                encode_bundle(
+                    certificates,
+                    |it, writer| it.encode(writer),
+                    writer.u8(tag::VOUCHED).u32(signers.0),
+                );
+                signatures.iter().for_each(|signature| signature.encode(&mut writer));
             }
             Message::Fetch { .. }
             | Message::Committed { .. }
@@ -119,6 +137,9 @@ impl Message {
             | Message::Leaving { .. }
             | Message::ViewChange { .. }
             | Message::NewView(_)
+            | Message::AskVouch { .. }
+            | Message::Vouch { .. }
+            | Message::Vouched { .. }
             | Message::Status { .. } => unreachable!("handled by `encode`"),
         }
     }
@@ -156,6 +177,14 @@ impl Message {
                 is_active: reader.bool()?,
                 executed: sequence(&mut reader)?,
             },
+            tag::ASK_VOUCH => {
+                Message::AskVouch { identities: decode_bundle(Digest::decode, &mut reader)? }
+            }
+            tag::VOUCH => Message::Vouch {
+                identities: decode_bundle(Digest::decode, &mut reader)?,
+                signature: Signature::decode(&mut reader)?,
+            },
+            tag::VOUCHED => decode_vouched(&mut reader)?,
             other => decode_transfer(other, &mut reader, bytes)?,
         };
         reader.finish()?;
@@ -191,6 +220,28 @@ fn decode_transfer(
         },
         _ => return Err(DecodeError),
     })
+}
+
+fn encode_bundle<T>(items: &[T], encode: impl Fn(&T, &mut Writer<'_>), writer: &mut Writer<'_>) {
+    writer.u8(u8::try_from(items.len()).expect("a bundle is short"));
+    items.iter().for_each(|item| encode(item, writer));
+}
+
+fn decode_bundle<T>(
+    decode: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+    reader: &mut Reader<'_>,
+) -> Result<Vec<T>, DecodeError> {
+    let count = usize::from(reader.u8()?);
+    if !(1..=limits::BFT_VOUCHED_MAX).contains(&count) {
+        return Err(DecodeError);
+    }
+    (0..count).map(|_| decode(reader)).collect()
+}
+
+fn decode_vouched(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
+    let (signers, certificates) = (VoterSet(reader.u32()?), decode_bundle(certificate, reader)?);
+    let signatures = signers.iter().map(|_| Signature::decode(reader)).collect::<Result<_, _>>()?;
+    Ok(Message::Vouched { certificates, signers, signatures })
 }
 
 fn decode_vote(reader: &mut Reader<'_>) -> Result<Vote, DecodeError> {

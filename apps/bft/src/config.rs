@@ -37,6 +37,8 @@ pub struct Config {
     pub resend_every: Duration,
     /// Interval at which the replica sends its status to another one.
     pub status_every: Duration,
+    /// Whether most replicas accept decisions because f + 1 others vouch for them (see `vouching`).
+    pub vouches: bool,
     /// A deliberate bug, for tests that must find it.
     #[cfg(feature = "mutants")]
     pub mutant: Option<Mutant>,
@@ -128,7 +130,8 @@ impl Config {
             relay_after: span(limits::BFT_RELAY_AFTER_MS),
             fast_patience: span(limits::BFT_FAST_PATIENCE_MS),
             resend_every: span(limits::BFT_RESEND_EVERY_MS),
-            status_every: Duration::from_millis(limits::BFT_STATUS_EVERY_MS),
+            status_every: span(limits::BFT_STATUS_EVERY_MS),
+            vouches: replicas >= limits::BFT_VOUCHING_FROM_REPLICAS,
             #[cfg(feature = "mutants")]
             mutant: None,
         })

@@ -7,6 +7,7 @@
 //! verified.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base::limits;
@@ -76,7 +77,7 @@ impl BftNode {
         while self.is_busy() {
             self.begin_turn();
         }
-        match self.needed_for(&message) {
+        match self.needed_for(from, &message) {
             Some(needed) => {
                 self.examining = Some(Box::new(Examination { from, message, needed, next: 0 }));
                 self.examine();
@@ -109,7 +110,7 @@ impl BftNode {
 
     /// The signatures to verify for a message; none if there are none, or if the message is malformed or
     /// useless, which is checked without verifying signatures.
-    fn needed_for(&self, message: &Message) -> Option<Needed> {
+    fn needed_for(&self, from: usize, message: &Message) -> Option<Needed> {
         match message {
             Message::Certificate(proof) => self.needed_for_certificate(proof, false),
             Message::Committed { batch, certificate } => {
@@ -117,6 +118,14 @@ impl BftNode {
                 is_it.then(|| self.needed_for_certificate(certificate, true)).flatten()
             }
             Message::NewView(new_view) => self.needed_for_view(new_view),
+            Message::Vouched { certificates, signers, signatures } if from == self.primary() => {
+                let is_news = |proof: &Arc<_>| self.awaits_decision(proof, false);
+                let identities: Vec<_> =
+                    certificates.iter().map(|proof| proof.identity()).collect();
+                let checks = self.vouch_checks(&identities, *signers, signatures)?;
+                let needed = Needed { checks, certificates: identities, view: None };
+                certificates.iter().any(is_news).then_some(needed)
+            }
             _ => None,
         }
     }

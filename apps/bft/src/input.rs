@@ -71,6 +71,7 @@ impl BftNode {
         self.note_time(now);
         // Also during a view change: the next primary has the request when the view starts.
         self.send(self.primary(), Message::Request(request));
+        self.ask_primary();
         self.hasten_if_muted();
         Ok(digest)
     }
@@ -112,6 +113,7 @@ impl BftNode {
         };
         self.note_time(now);
         self.counters.received += 1;
+        self.ask_primary();
         if self.guard.is_muted(slot) {
             self.counters.muted += 1;
             return None;
@@ -164,7 +166,13 @@ impl BftNode {
             Message::Position { view, certificate } => {
                 self.handle_position(from, view, certificate);
             }
+            Message::AskVouch { identities } => self.handle_ask_vouch(from, identities),
+            Message::Vouch { identities, signature } => {
+                self.handle_vouch(from, &identities, signature)
+            }
+            Message::Vouched { certificates, .. } => self.handle_vouched(from, certificates),
         }
+        self.answer_vouch_requests();
     }
 
     /// Handles a request of another replica's client. Every replica that has seen it waits for it, and makes
@@ -225,9 +233,10 @@ impl BftNode {
 
     pub(crate) fn note_time(&mut self, now: Instant) {
         self.now = self.now.max(now);
+        self.backoff.note_time(self.now);
         // The resend timer starts with the first unanswered message.
         if !self.has_unanswered() {
-            self.resend_at = self.now + self.config.resend_every;
+            self.resend_at = self.now + self.resend_interval();
         }
         self.guard.note_time(self.now);
     }

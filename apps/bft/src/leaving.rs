@@ -18,7 +18,7 @@ use crate::config::Mutant;
 use crate::departures::{Departure, Looked};
 use crate::log::Entry;
 use crate::message::Message;
-use crate::numbers::{Sequence, ViewNumber};
+use crate::numbers::{Sequence, ViewNumber, VoterSet};
 use crate::output::Event;
 use crate::persist::Recipient;
 use crate::record::Record;
@@ -64,7 +64,7 @@ impl BftNode {
         self.mode = Mode::Changing(Box::new(changing));
         self.collected.keep_of(view);
         self.log.forget_votes();
-        self.announce_change();
+        self.announce_change(self.all_others());
         self.tell_next_primary();
         self.time_change();
     }
@@ -110,14 +110,14 @@ impl BftNode {
         (prepared, voted)
     }
 
-    /// Sends the claims and their proofs to the next primary, and announces the departure to all others.
-    pub(crate) fn announce_change(&mut self) {
+    /// Sends the claims and their proofs to the next primary, and announces the departure to `others`.
+    pub(crate) fn announce_change(&mut self, others: VoterSet) {
         let Mode::Changing(changing) = &self.mode else { return };
         let Some(change) = changing.own.clone() else { return };
         let proofs = changing.proofs.clone();
         let primary = self.primary();
         let Departure { view, content, signature } = Departure::of(&change);
-        for slot in self.others().filter(|slot| *slot != primary) {
+        for slot in others.iter().filter(|slot| *slot != primary) {
             let leaving = Message::Leaving { view, content, signature };
             self.send_when_durable(Recipient::One(slot), leaving);
         }
@@ -134,10 +134,11 @@ impl BftNode {
 
     /// A replica announces that it has left all views before `view`.
     pub(crate) fn handle_leaving(&mut self, from: usize, departure: Departure) {
-        if self.is_active() && departure.view <= self.view {
-            return self.help_with_view(from);
+        if !self.is_active() || departure.view > self.view {
+            self.note_departure(from, departure);
+        } else if self.is_near(self.slot, from) {
+            self.help_with_view(from);
         }
-        self.note_departure(from, departure);
     }
 
     fn note_departure(&mut self, from: usize, departure: Departure) {

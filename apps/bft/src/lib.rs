@@ -22,6 +22,7 @@
 //! | `transition`, `votes` | the normal case: from a proposal to a decision |
 //! | `fast` | decisions in a single phase |
 //! | `recipients`, `resending` | the order in which messages are sent, and retransmission |
+//! | `vouching` | accepting certificates without verifying each of their signatures |
 //! | `examination` | incremental verification of signatures |
 //! | `requests` | pending requests |
 //! | `checkpoint` | checkpoints and garbage collection |
@@ -66,7 +67,8 @@
 //! machine is limited by messages and signatures, not by hops. With 32 replicas, a client waits for the
 //! verification of (N - 1) + 2 (F - 1) = 89 signatures, or (q - 1)(q + 2) = 460 without the fast path. With
 //! all-to-all votes it would be 1,343: 31 proposals, and 32 times two quorums without the replica's own
-//! votes. Signatures that are verified after the decision do not delay it.
+//! votes. Signatures that are verified after the decision do not delay it, and in a large group most
+//! replicas skip them (`vouching`).
 //!
 //! This does not affect the correctness argument. `prepared` and `committed-local` (OSDI '99, section 4.2)
 //! are statements about a quorum's signatures, and it does not matter who delivers them. A primary that
@@ -86,6 +88,7 @@
 //! | commit | view, number, batch | a quorum has prepared it, and I will report that in every view change |
 //! | checkpoint | number, state | this is the state after executing everything up to here |
 //! | view change | view, claims | I no longer vote in earlier views, and have prepared and voted for this |
+//! | vouch | certificates | every signature in these is valid |
 //! | new view | view, claims of q, proposals | these proposals follow from the claims |
 //!
 //! All of them include protocol, cluster, epoch and members (`crypto::Statement`). Requests are opaque; the
@@ -163,6 +166,7 @@ mod timing;
 mod transfer;
 mod transition;
 mod votes;
+mod vouching;
 
 #[cfg(feature = "adversary")]
 pub use adversary::{Adversary, Lie, Said};

@@ -37,6 +37,8 @@ pub(crate) struct Ballot {
 pub(crate) struct Entry {
     /// The latest accepted proposal: there is at most one per view.
     pub(crate) accepted: Option<Accepted>,
+    /// When it was received from the primary.
+    pub(crate) accepted_at: Option<Instant>,
     /// The last proposal that it voted for, which is on the disk or about to be: a fast quorum may have
     /// decided it.
     pub(crate) voted: Option<Ballot>,

@@ -10,7 +10,7 @@ use crypto::{Digest, Signature};
 use crate::batch::Batch;
 use crate::certificate::QuorumCertificate;
 use crate::change::{NewView, ViewChange};
-use crate::numbers::{PhaseState, Sequence, ViewNumber};
+use crate::numbers::{PhaseState, Sequence, ViewNumber, VoterSet};
 
 /// A replica's vote. The signer is the sender, because votes are not passed on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,5 +128,26 @@ pub enum Message {
         view: ViewNumber,
         /// A commit or checkpoint certificate; none at the beginning.
         certificate: Option<Arc<QuorumCertificate>>,
+    },
+    /// Asks to vouch for certificates that were sent before.
+    AskVouch {
+        /// Their digests.
+        identities: Vec<Digest>,
+    },
+    /// The sender vouches that these certificates are valid.
+    Vouch {
+        /// Their digests.
+        identities: Vec<Digest>,
+        /// Its signature.
+        signature: Signature,
+    },
+    /// Decisions that f + 1 replicas vouch for.
+    Vouched {
+        /// Their proofs.
+        certificates: Vec<Arc<QuorumCertificate>>,
+        /// The replicas.
+        signers: VoterSet,
+        /// Their signatures, in the order of their slots.
+        signatures: Vec<Signature>,
     },
 }

@@ -106,6 +106,14 @@ impl fmt::Display for PhaseState {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct VoterSet(pub u32);
 
+impl FromIterator<usize> for VoterSet {
+    fn from_iter<I: IntoIterator<Item = usize>>(slots: I) -> VoterSet {
+        let mut set = VoterSet::default();
+        slots.into_iter().for_each(|slot| set.insert(slot));
+        set
+    }
+}
+
 impl VoterSet {
     /// Adds a slot.
     ///

@@ -119,9 +119,7 @@ impl Recipients {
             others.rotate_left(turn as usize);
         }
         others.sort_by_key(|slot| self.is_doubted(*slot, now));
-        let mut chosen = VoterSet::default();
-        others.into_iter().take(count).for_each(|slot| chosen.insert(slot));
-        chosen
+        others.into_iter().take(count).collect()
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -148,9 +146,7 @@ impl BftNode {
 
     /// All other replicas.
     pub(crate) fn all_others(&self) -> VoterSet {
-        let mut all = VoterSet::default();
-        self.others().for_each(|slot| all.insert(slot));
-        all
+        self.others().collect()
     }
 
     /// Sends a decision that this replica has collected: immediately to replicas whose requests are in it,
@@ -160,14 +156,28 @@ impl BftNode {
         let batch = entry.and_then(|entry| entry.batch(proof.digest));
         let mut waiting = batch.map(|batch| self.requests.askers(batch)).unwrap_or_default();
         waiting.remove(self.slot);
-        let mut others = self.all_others();
-        waiting.iter().for_each(|slot| others.remove(slot));
-        self.tell(proof.sequence, proof, waiting);
+        // They need the earlier decisions, too.
+        self.release_for(waiting);
+        self.tell_now(waiting);
+        self.tell(proof, waiting);
         // If nobody is served first, there is no reason to delay the others; but after a view change there is
         // much other work.
         let is_idle = waiting.is_empty() && self.is_steady();
         let at = if is_idle { self.now } else { self.now + self.config.tell_after };
+        let others = self.hold_back(proof, self.all_others().without(waiting), at);
         self.recipients.tell_at(at, proof.sequence, others);
+    }
+
+    /// Sends these replicas the decisions that are scheduled for them.
+    pub(crate) fn tell_now(&mut self, slots: VoterSet) {
+        for place in 0..self.recipients.untold.len() {
+            let (_, sequence, untold) = &mut self.recipients.untold[place];
+            let (sequence, due) = (*sequence, VoterSet(untold.0 & slots.0));
+            *untold = untold.without(slots);
+            if let Some(proof) = self.log.certificate(sequence).cloned() {
+                self.tell(&proof, due);
+            }
+        }
     }
 
     /// A replica votes on a batch that was decided in an earlier view. It receives the decision later, with
@@ -193,13 +203,13 @@ impl BftNode {
         {
             // Decisions that are no longer kept are covered by a checkpoint.
             if let Some(proof) = self.log.certificate(sequence).cloned() {
-                self.tell(sequence, &proof, others);
+                self.tell(&proof, others);
             }
         }
     }
 
-    fn tell(&mut self, sequence: Sequence, proof: &Arc<QuorumCertificate>, others: VoterSet) {
-        let Some(entry) = self.log.get(sequence) else { return };
+    pub(crate) fn tell(&mut self, proof: &Arc<QuorumCertificate>, others: VoterSet) {
+        let Some(entry) = self.log.get(proof.sequence) else { return };
         let (asked, batch) = (entry.asked, entry.batch(proof.digest).cloned());
         for slot in others.iter() {
             let certificate = proof.clone();

@@ -16,7 +16,7 @@ impl BftNode {
     /// After a restart its own votes are missing, too.
     pub(crate) fn resend_proposals(&mut self) {
         let view = self.view;
-        let (now, patience) = (self.now, self.config.resend_every);
+        let (now, patience) = (self.now, self.resend_interval());
         let is_steady = self.is_steady();
         let is_open = |entry: &Entry| {
             entry.has_voted_in(view)

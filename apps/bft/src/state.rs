@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, NodeId, Prng, SortedMap, limits};
+use base::{Backoff, Duration, Instant, NodeId, Prng, SortedMap, limits};
 use crypto::{Digest, Signature, SigningKey};
 
 use crate::abstention::Abstention;
@@ -31,6 +31,7 @@ use crate::stall::Stall;
 use crate::status::Counters;
 use crate::transfer::Transfer;
 use crate::votes::Votes;
+use crate::vouching::Vouching;
 
 /// Whether the current view has started.
 #[derive(Clone, Debug)]
@@ -80,6 +81,11 @@ pub struct BftNode {
     /// Replicas known to be Byzantine, and the evidence.
     pub(crate) liars: Liars,
     pub(crate) recipients: Recipients,
+    /// The primary was reported gone, and has not been asked for a response yet.
+    pub(crate) must_ask_primary: bool,
+    pub(crate) vouching: Vouching,
+    /// How late this replica has recently been.
+    pub(crate) backoff: Backoff,
     pub(crate) persistence: Persistence,
     /// Recently verified certificates.
     pub(crate) verified: Remembered,
@@ -170,6 +176,9 @@ impl BftNode {
             guard: Guard::new(replicas, now),
             liars: Liars::default(),
             recipients: Recipients::new(replicas),
+            must_ask_primary: false,
+            vouching: Vouching::default(),
+            backoff: Backoff::default(),
             persistence: Persistence::default(),
             verified: Remembered::default(),
             examining: None,
@@ -216,6 +225,13 @@ impl BftNode {
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> + use<> {
         let own = self.slot;
         (0..self.config.keyring.size()).filter(move |slot| *slot != own)
+    }
+
+    /// Whether `slot` is the primary, or one of the few replicas that follow `of`. Repetitions and their
+    /// answers are limited to these, or they would keep a large group from finishing a view change.
+    pub(crate) fn is_near(&self, slot: usize, of: usize) -> bool {
+        let replicas = self.config.keyring.size();
+        slot == self.primary() || (slot + replicas - of) % replicas <= limits::BFT_NEIGHBOURS
     }
 
     /// Sends a message immediately. Only for messages that do not depend on anything signed by this replica.

@@ -1,4 +1,8 @@
 //! Timeouts.
+//!
+//! A replica whose own timers are late shares a busy host, probably with the others. Repetitions and view
+//! changes would make that busier, so it waits longer before all of them. Only its own lateness counts,
+//! which no Byzantine peer can claim.
 
 use base::{Duration, Instant, NodeId, limits};
 
@@ -8,6 +12,9 @@ use crate::state::{BftNode, Mode};
 impl BftNode {
     /// Call this when the deadline from [`BftNode::poll_timeout`] has passed.
     pub fn handle_timeout(&mut self, now: Instant) {
+        if let Some(due) = self.poll_timeout() {
+            self.backoff.note_delay(now.since(due.max(self.now)), now);
+        }
         self.note_time(now);
         self.begin_turn();
         self.begin_view();
@@ -18,10 +25,11 @@ impl BftNode {
             }
         }
         self.tell_the_rest();
+        self.advance_vouching();
         self.give_up_fast();
         self.relay_requests();
         if self.resend_at <= self.now {
-            self.resend_at = self.now + self.config.resend_every;
+            self.resend_at = self.now + self.resend_interval();
             self.resend();
         }
         if self.status_at <= self.now && self.is_in_use() {
@@ -36,12 +44,13 @@ impl BftNode {
         let resend = self.has_unanswered().then_some(self.resend_at);
         Instant::earliest([
             self.view_deadline(),
-            self.requests.relay_due(),
+            self.relay_due(),
             resend,
             self.is_in_use().then_some(self.status_at),
             self.transfer_deadline(),
             self.recipients.deadline(),
             self.fast_deadline(),
+            self.vouching_deadline(),
             // Partially verified messages, and those that wait for them, continue in the caller's next turn.
             (self.is_busy() || self.is_spent()).then_some(self.now),
         ])
@@ -51,7 +60,17 @@ impl BftNode {
     /// 4.5.2), and is reset once something is executed.
     pub(crate) fn patience(&self) -> Duration {
         let doublings = self.fruitless_views.saturating_sub(1);
-        self.config.progress_timeout.times(1 << doublings.min(limits::BFT_TIMEOUT_DOUBLINGS_MAX))
+        let factor = 1 << doublings.min(limits::BFT_TIMEOUT_DOUBLINGS_MAX);
+        self.config.progress_timeout.times(factor) + self.backoff.extra().times(3)
+    }
+
+    /// The interval at which unanswered messages are sent again.
+    pub(crate) fn resend_interval(&self) -> Duration {
+        self.config.resend_every + self.backoff.extra()
+    }
+
+    fn relay_due(&self) -> Option<Instant> {
+        self.requests.relay_due().map(|due| due + self.backoff.extra())
     }
 
     /// When the current view is left, or the next one given up.
@@ -60,7 +79,7 @@ impl BftNode {
     /// otherwise, because a primary may order all requests except one. If the primary is reported gone and
     /// does not respond, the replica does not wait for anything.
     fn view_deadline(&self) -> Option<Instant> {
-        if self.abstention.is_some() {
+        if self.abstention.is_some() || self.must_ask_primary {
             return None;
         }
         let gone = self.recipients.gone_since(self.primary()).map(|at| at + self.config.gone_after);
@@ -95,8 +114,17 @@ impl BftNode {
         };
         self.note_time(now);
         self.recipients.note_gone(slot, self.now);
-        if slot == self.primary() {
-            self.send(slot, Message::AskPosition);
+        self.must_ask_primary |= slot == self.primary();
+        self.ask_primary();
+    }
+
+    /// Asks a primary that was reported gone for a response. A group that has never had a request leaves
+    /// that until the first one: by then the primary may be back, and a view change is expensive.
+    pub(crate) fn ask_primary(&mut self) {
+        if self.must_ask_primary && self.is_in_use() {
+            self.must_ask_primary = false;
+            self.recipients.note_gone(self.primary(), self.now);
+            self.send(self.primary(), Message::AskPosition);
         }
     }
 
@@ -105,6 +133,9 @@ impl BftNode {
     /// together with this replica. If only this replica knows the request, because the one that brought it
     /// has forgotten it, they get it ordered.
     fn relay_requests(&mut self) {
+        if self.relay_due().is_none_or(|due| self.now < due) {
+            return;
+        }
         let again = self.now + self.config.progress_timeout.times(2);
         for request in self.requests.relay(self.slot, self.now, again) {
             self.send_to_others(&Message::Request(request));
@@ -121,9 +152,9 @@ impl BftNode {
 
     /// Whether there are unanswered messages.
     pub(crate) fn has_unanswered(&self) -> bool {
-        let is_open = |(_, entry): (_, &crate::log::Entry)| {
-            entry.committed.is_none() && entry.accepted_in(self.view).is_some()
-                || entry.lacks(self.view).is_some()
+        let is_open = |(sequence, entry): (_, &crate::log::Entry)| match entry.committed {
+            None => entry.accepted_in(self.view).is_some(),
+            Some(_) => sequence > self.executed && entry.lacks(self.view).is_some(),
         };
         !self.is_active()
             || self.abstention.is_some()
@@ -134,13 +165,15 @@ impl BftNode {
     fn resend(&mut self) {
         self.ask_positions();
         if !self.is_active() {
-            return self.announce_change();
+            let first = self.prng.below(self.config.keyring.size() as u64) as usize;
+            let few = self.others().filter(|slot| self.is_near(*slot, first)).collect();
+            return self.announce_change(few);
         }
         self.resend_checkpoints();
         self.fetch_batches();
         if self.leads() {
             self.resend_proposals();
-        } else if self.has_unanswered() {
+        } else if self.has_unanswered() && !self.expects_decision() {
             // The primary knows whether this was decided meanwhile, and answers with the decision.
             self.send_status(self.primary());
         }

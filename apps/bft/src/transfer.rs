@@ -305,7 +305,7 @@ impl BftNode {
     ) {
         if self.is_asked(from) {
             self.end_answer(from, executed);
-        } else if executed > self.executed {
+        } else if executed > self.executed && !self.expects_decision() {
             self.begin_fetch(from);
         }
         let is_peer_behind = executed < self.executed;

@@ -49,6 +49,7 @@ impl BftNode {
         let (view, digest) = (self.view, batch.digest());
         let Some(entry) = self.log.entry(sequence) else { return };
         entry.accepted = Some(Accepted { view, digest, signature, is_verified: true });
+        entry.accepted_at = Some(self.now);
         entry.keep(batch);
         self.vote_prepare(sequence);
         // The decision may have arrived before the proposal.

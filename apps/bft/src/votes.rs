@@ -54,9 +54,7 @@ impl Votes {
 
     /// All replicas with a vote.
     pub(crate) fn voters(&self) -> VoterSet {
-        let mut voters = VoterSet::default();
-        self.held.keys().for_each(|slot| voters.insert(*slot));
-        voters
+        self.held.keys().copied().collect()
     }
 
     fn statement(&self, keyring: &Keyring, slot: usize, digest: Digest) -> Statement {

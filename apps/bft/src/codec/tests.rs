@@ -82,6 +82,10 @@ fn vote() -> impl Strategy<Value = Vote> {
     )
 }
 
+fn identities() -> impl Strategy<Value = Vec<Digest>> {
+    vec(digest(), 1..=limits::BFT_VOUCHED_MAX)
+}
+
 fn ordering() -> impl Strategy<Value = Message> {
     prop_oneof![
         vec(any::<u8>(), 0..64).prop_map(|request| Message::Request(request.into())),
@@ -99,6 +103,14 @@ fn ordering() -> impl Strategy<Value = Message> {
         (change(), vec(certificates(), 0..3))
             .prop_map(|(change, proofs)| Message::ViewChange { change: Box::new(change), proofs }),
         new_view().prop_map(Message::NewView),
+        identities().prop_map(|identities| Message::AskVouch { identities }),
+        (identities(), signature())
+            .prop_map(|(identities, signature)| Message::Vouch { identities, signature }),
+        vec(certificates(), 1..=limits::BFT_VOUCHED_MAX).prop_map(|certificates| {
+            let (signers, signatures) =
+                (certificates[0].signers, certificates[0].signatures.clone());
+            Message::Vouched { certificates, signers, signatures }
+        }),
     ]
 }
 

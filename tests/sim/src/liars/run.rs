@@ -25,7 +25,11 @@ pub fn run(seed: u64, plan: &Plan, change: impl Fn(&mut Config)) -> Counts {
         groups: Vec::new(),
         stable_from: plan.stable_from,
     };
-    let mut cluster = Cluster::with(plan.replicas, prng.next_u64(), network, change);
+    let mut cluster = Cluster::with(plan.replicas, prng.next_u64(), network, |config| {
+        // The groups are too small to do that by default.
+        config.vouches = seed % 2 == 1;
+        change(config);
+    });
     for (place, liar) in &plan.liars {
         match liar {
             Liar::Adversary(lie) => cluster.make_liar(*place, *lie),

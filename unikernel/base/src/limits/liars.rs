@@ -136,6 +136,15 @@ pub const BFT_CHECKS_PER_TURN: u64 = BFT_REPLICAS_MAX as u64 / 2;
 /// In groups of at least this size, replicas keep a table for each key, if they can spare the memory.
 pub const BFT_TABLES_FROM_REPLICAS: usize = 8;
 
+/// In groups of at least this size, a few replicas verify decisions, and vouch for them to the others.
+pub const BFT_VOUCHING_FROM_REPLICAS: u64 = 12;
+
+/// Maximum number of decisions that are vouched for together. The others learn them that much later.
+pub const BFT_VOUCHED_MAX: usize = 4;
+
+/// Number of replicas besides the primary that get a repeated view change, and that help its sender.
+pub const BFT_NEIGHBOURS: usize = 3;
+
 /// Maximum number of queued incoming messages of a peer …
 pub const BFT_INBOX_MESSAGES_MAX: usize = 128;
 

@@ -77,11 +77,11 @@ fn a_flood_does_not_slow_the_others() {
     }
 }
 
-/// Each replica verifies each vote of a decision once, except its own. A checkpoint adds a quorum's.
+/// A replica verifies each vote of a decision at most once, and not its own. A checkpoint adds a quorum's.
 #[test]
-fn a_decision_costs_each_replica_one_check_for_each_signer() {
+fn a_decision_costs_a_replica_at_most_one_check_for_each_signer() {
     const DECISIONS: u64 = 3;
-    for (replicas, checks_max) in [(4, 12), (32, 930)] {
+    for (replicas, checks_max) in [(4, 12), (32, 501)] {
         let mut cluster = Cluster::new(replicas, 1, Network::calm());
         for _ in 0..DECISIONS {
             cluster.submit(1);

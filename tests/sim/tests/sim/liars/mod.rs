@@ -9,3 +9,4 @@ mod seeds;
 mod service;
 mod twins;
 mod views;
+mod vouching;

@@ -41,12 +41,13 @@ fn messages_are_few() {
     cluster.submit(5);
     // Most of this time is the delay before the decision is sent to replicas that do not wait for it.
     cluster.expect_everything(Duration::from_millis(180));
-    // There are also status messages, one per replica in 250 ms.
-    assert!((94..=94 + 64).contains(&cluster.messages), "{}", cluster.messages);
-    // 31 replicas verify the proposal, and all signatures of the decision except for the proposal's and their
-    // own. The primary verifies 29 votes. Two votes arrive too late to be part of the decision.
+    // Eight replicas are asked to vouch, and answer. There are also status messages.
+    assert!((94 + 16..=94 + 64).contains(&cluster.messages), "{}", cluster.messages);
+    // 31 replicas verify the proposal. The primary verifies 29 votes and 8 vouchers, and these verify all
+    // signatures of the decision except for the proposal's and their own. The rest verify nine. Two votes
+    // arrive too late to be part of the decision.
     let signatures = verified(&cluster);
-    assert!(signatures <= 31 + 29 + 31 * 28 + 2, "{signatures}");
+    assert!(signatures <= 31 + 29 + 8 + 8 * 28 + 23 * 9 + 2, "{signatures}");
     assert_eq!(decided_fast(&cluster), 32);
 }
 

@@ -104,6 +104,24 @@ fn a_primary_that_is_killed_when_it_has_answered_is_replaced_as_soon() {
     cluster.expect_everything(Duration::from_secs(2));
 }
 
+/// The first request finds out whether the primary is still gone.
+#[test]
+fn a_group_that_was_never_used_keeps_its_view_until_it_is() {
+    for (returns, view) in [(true, 0), (false, 1)] {
+        let mut cluster = Cluster::new(4, 7, Network::calm());
+        cluster.crash(0);
+        cluster.say_gone(0);
+        cluster.run(Duration::from_secs(5));
+        if returns {
+            cluster.restart(0, None);
+        }
+        assert_eq!(cluster.messages, 0);
+        cluster.submit(2);
+        cluster.expect_everything(Duration::from_millis(200));
+        assert!(is_everywhere(&cluster, view));
+    }
+}
+
 /// A primary that is wrongly reported as lost contradicts the report.
 #[test]
 fn a_primary_that_is_falsely_said_to_be_gone_stays() {

@@ -1,0 +1,142 @@
+//! Decisions that most replicas accept because f + 1 others vouch for their certificates.
+
+use std::sync::Arc;
+
+use base::{Duration, NodeId};
+use bft::{BftNode, Lie, Message, Output, QuorumCertificate, Sequence, ViewNumber, VoterSet};
+use crypto::{Digest, Signature};
+use sim::liars::cluster::Cluster;
+use sim::liars::faults::Network;
+
+fn id(slot: usize) -> NodeId {
+    NodeId::new(u16::try_from(slot).unwrap() + 1).unwrap()
+}
+
+fn checks(cluster: &Cluster) -> u64 {
+    cluster.honest().map(|copy| copy.node.as_ref().unwrap().status().counters.verified).sum()
+}
+
+/// One client at the second replica, which sends each request when it has the answer to the last.
+fn decide(cluster: &mut Cluster, count: u64) {
+    for _ in 0..count {
+        let next = cluster.node(1).executed().next();
+        cluster.submit(1);
+        let end = cluster.now + Duration::from_secs(1);
+        assert!(cluster.run_until(end, |cluster| cluster.node(1).executed() == next));
+        cluster.run(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn a_decision_of_32_replicas_costs_400_checks_instead_of_950() {
+    const DECISIONS: u64 = 32;
+    let cost = |vouches| {
+        let mut cluster = Cluster::with(32, 1, Network::calm(), |config| {
+            (config.checkpoint_every, config.window, config.vouches) = (32, 64, vouches);
+        });
+        decide(&mut cluster, DECISIONS);
+        cluster.expect_everything(Duration::from_secs(1));
+        checks(&cluster) / DECISIONS
+    };
+    let (with, without) = (cost(true), cost(false));
+    assert!(with <= 400 && without >= 928, "{with} and {without} checks");
+}
+
+/// The first backups are the first vouchers.
+#[test]
+fn lying_vouchers_delay_no_client_and_keep_nobody_behind() {
+    for lie in Lie::ALL {
+        let mut cluster = Cluster::new(12, 2, Network::calm());
+        (2..5).for_each(|place| cluster.make_liar(place, lie));
+        decide(&mut cluster, 10);
+        cluster.expect_everything(Duration::from_secs(2));
+        assert_eq!(cluster.node(1).status().view, ViewNumber(0), "{lie:?}");
+    }
+}
+
+#[test]
+fn decisions_that_are_held_back_survive_their_primary() {
+    let mut cluster = Cluster::new(12, 3, Network::calm());
+    cluster.submit(1);
+    let end = cluster.now + Duration::from_secs(1);
+    assert!(cluster.run_until(end, |cluster| cluster.node(1).executed() == Sequence(1)));
+    assert_eq!(cluster.node(11).executed(), Sequence(0));
+    cluster.crash(0);
+    let end = cluster.now + Duration::from_secs(10);
+    let has_it = |cluster: &Cluster| (1..12).all(|at| cluster.node(at).executed() >= Sequence(1));
+    assert!(cluster.run_until(end, has_it));
+}
+
+/// Passes a message of the primary, and returns the answers.
+fn tell(cluster: &mut Cluster, slot: usize, message: Message) -> Vec<Message> {
+    let now = cluster.now;
+    let node: &mut BftNode = cluster.copies[slot].node.as_mut().unwrap();
+    node.handle_message(id(0), message, now);
+    while node.is_busy() {
+        node.handle_timeout(now);
+    }
+    let sent =
+        |output| if let Output::Send { message, .. } = output { Some(message) } else { None };
+    std::iter::from_fn(|| node.poll_output()).filter_map(sent).collect()
+}
+
+fn vouch(cluster: &mut Cluster, slot: usize, identity: Digest) -> Option<Signature> {
+    let answers = tell(cluster, slot, Message::AskVouch { identities: vec![identity] });
+    answers.into_iter().find_map(|answer| match answer {
+        Message::Vouch { signature, .. } => Some(signature),
+        _ => None,
+    })
+}
+
+/// A group of twelve whose first decision only the primary knows, and the signatures of four vouchers.
+fn vouched() -> (Cluster, Arc<QuorumCertificate>, Vec<Signature>) {
+    let mut cluster = Cluster::new(12, 4, Network::calm());
+    cluster.submit(0);
+    let end = cluster.now + Duration::from_secs(1);
+    assert!(cluster.run_until(end, |cluster| cluster.node(0).executed() == Sequence(1)));
+    let proof = cluster.node(0).log().certificate(Sequence(1)).unwrap().clone();
+    let sign = |slot| {
+        tell(&mut cluster, slot, Message::Certificate(proof.clone()));
+        vouch(&mut cluster, slot, proof.identity()).expect("it has verified it")
+    };
+    let signatures = (1..5).map(sign).collect();
+    (cluster, proof, signatures)
+}
+
+/// The same decision with one invalid signature.
+fn spoilt(proof: &QuorumCertificate) -> Arc<QuorumCertificate> {
+    let mut proof = proof.clone();
+    proof.signatures[5].0[40] ^= 1;
+    Arc::new(proof)
+}
+
+#[test]
+fn nobody_vouches_for_what_it_has_not_accepted() {
+    let (mut cluster, proof, _) = vouched();
+    assert_eq!(vouch(&mut cluster, 9, proof.identity()), None);
+    for slot in [1, 9] {
+        tell(&mut cluster, slot, Message::Certificate(spoilt(&proof)));
+        assert_eq!(vouch(&mut cluster, slot, spoilt(&proof).identity()), None);
+    }
+}
+
+/// With f = 3, it takes four valid signatures of different replicas on exactly this certificate.
+#[test]
+fn only_a_complete_list_replaces_the_verification() {
+    let (_, proof, good) = vouched();
+    let (all, bad) = (VoterSet(0b11110), spoilt(&proof));
+    let accepts = |proof: &Arc<QuorumCertificate>, signers, signatures: &[Signature]| {
+        let (mut cluster, ..) = vouched();
+        let (certificates, signatures) = (vec![proof.clone()], signatures.to_vec());
+        let before = cluster.node(11).status().counters.verified;
+        tell(&mut cluster, 11, Message::Vouched { certificates, signers, signatures });
+        assert!(cluster.node(11).status().counters.verified <= before + 4);
+        cluster.node(11).log().certificate(Sequence(1)).is_some()
+    };
+    assert!(accepts(&proof, all, &good));
+    assert!(!accepts(&proof, VoterSet(0b1110), &good[..3]));
+    assert!(!accepts(&proof, all, &good[..3]));
+    assert!(!accepts(&proof, all, &[good[0]; 4]));
+    assert!(!accepts(&proof, VoterSet(0b1110 | 1 << 31), &good));
+    assert!(!accepts(&bad, all, &good));
+}
