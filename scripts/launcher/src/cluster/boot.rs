@@ -140,11 +140,14 @@ impl Boot<'_> {
         while let Some(next) = self.waiting.range(last + 1..).chain(&self.waiting).next().copied() {
             interrupt::check()?;
             last = next;
-            // One node at a time, to leave the processor to the machines.
+            // One node at a time until the cluster serves, to leave the processor to the machines.
             let is_hopeless = self.is_hopeless();
             if !is_hopeless && self.is_ready(next) {
                 self.waiting.remove(&next);
                 self.serving.insert(next);
+                if self.serving.len() == 1 {
+                    self.ask_all();
+                }
                 continue;
             }
             let is_due = self.progress.elapsed() - examined_at >= EXAMINE_EVERY;
@@ -165,6 +168,19 @@ impl Boot<'_> {
             std::thread::sleep(Duration::from_millis(20));
         }
         interrupt::check()
+    }
+
+    /// Finds out at once which nodes are ready. A node's first answers are slow under emulation, and their
+    /// reads share the leader's rounds.
+    fn ask_all(&mut self) {
+        let boot = &*self;
+        let ready: Vec<u16> = std::thread::scope(|scope| {
+            let ask = |&node: &u16| scope.spawn(move || boot.is_ready(node).then_some(node));
+            let asked: Vec<_> = boot.waiting.iter().map(ask).collect();
+            asked.into_iter().filter_map(|it| it.join().expect("asking does not panic")).collect()
+        });
+        self.waiting.retain(|node| !ready.contains(node));
+        self.serving.extend(ready);
     }
 
     /// Whether a node serves, and has noticed that: its health follows a moment later.
