@@ -89,9 +89,10 @@ pub fn measure(is_quick: bool) -> anyhow::Result<Figures> {
 
 /// Builds the programs of `tests/guests` unless they are up to date.
 pub(super) fn build_guests() -> anyhow::Result<()> {
-    let script = image::root()?.join("tests/guests/build");
+    let root = image::root()?;
+    let mut script = Command::new(root.join("tests/guests/build"));
     // Its standard output must not end up among the figures.
-    let built = Command::new(script).stdout(std::io::stderr()).status()?;
+    let built = script.current_dir(root).stdout(std::io::stderr()).status()?;
     ensure!(built.success(), "tests/guests/build failed ({built})");
     Ok(())
 }
