@@ -311,6 +311,7 @@ impl RaftNode {
             if self.hard_state.vote.is_none() {
                 self.hard_state.vote = Some(from);
                 self.persistence.note_hard_state();
+                self.has_voted = true;
                 self.unsent_vote = Some(self.persistence.ticket_for_now(&self.log));
             }
             self.draw_election_deadline(now);

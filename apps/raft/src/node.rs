@@ -86,6 +86,8 @@ pub struct RaftNode {
     pub(crate) vote_delay: Duration,
     /// When the disk last completed a part of a write.
     pub(crate) disk_progress: Instant,
+    /// Whether it has voted for another member since it started.
+    pub(crate) has_voted: bool,
     /// The write that a vote for another member waits for.
     pub(crate) unsent_vote: Option<Ticket>,
     /// When the last message of this term's leader arrived.

@@ -91,6 +91,7 @@ impl RaftNode {
             backoff: Backoff::default(),
             vote_delay: base::Duration::ZERO,
             disk_progress: now,
+            has_voted: false,
             unsent_vote: None,
             leader_heard: None,
             heartbeats: Heartbeats::default(),

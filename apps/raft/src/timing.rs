@@ -57,8 +57,7 @@ impl RaftNode {
         self.election_deadline = now + self.election_timeout;
         // Without a leader or a candidate to protect, waiting longer achieves nothing.
         let is_fresh = self.leader_heard.is_none() && self.counters.candidacies == 0;
-        self.is_deadline_elastic =
-            self.suspicion.is_none() && (!is_fresh || self.unsent_vote.is_some());
+        self.is_deadline_elastic = self.suspicion.is_none() && (!is_fresh || self.has_voted);
     }
 
     /// Sets a deadline that overload does not postpone.

@@ -57,6 +57,8 @@ impl Node {
     fn check_lateness(&mut self, before: Instant, now: Instant) {
         let Some(wanted) = self.poll_timeout(before) else { return };
         let late = now.since(wanted.max(before));
+        // Before the jump restarts the timers, which then no longer look late.
+        self.replica.note_delay(late, now);
         if late > JUMP_MIN && self.replica.handle_time_jump(now) {
             let text = format_args!(
                 "timer fired {} ms late: the VM was paused, or its clock jumped",

@@ -60,7 +60,8 @@ fn an_acknowledgement_of_what_is_not_on_the_disk() {
 
 #[test]
 fn an_entry_of_an_old_term_that_is_committed_by_counting() {
-    must_be_found(Bug::Raft(raft::Mutant::CommitOldTermByCount), "leader completeness");
+    let bug = Bug::Raft(raft::Mutant::CommitOldTermByCount);
+    must_be_found_in(Some(Profile::Figure8), bug, "leader completeness");
 }
 
 #[test]

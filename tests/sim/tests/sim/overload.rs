@@ -17,6 +17,13 @@ fn overload_causes_no_election_storm() {
     }
 }
 
+/// The first voters of a cluster once deposed the candidates that they had just elected.
+#[test]
+fn nor_does_it_while_the_first_leader_is_elected() {
+    assert_eq!(Plan::with_profile(2036, None).profile, Profile::Overload);
+    runner::run(2036, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 #[test]
 #[should_panic(expected = "an election storm")]
 fn it_does_if_timeouts_are_fixed() {
