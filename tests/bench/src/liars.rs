@@ -153,7 +153,7 @@ pub fn cost() -> Cost {
         early.add(group.spent(), before);
         group.deliver_all();
         // The primary tells the rest.
-        group.now = group.now + Duration::from_secs(1);
+        group.now += Duration::from_secs(1);
         group.nodes[0].handle_timeout(group.now);
         group.settle(0);
         group.deliver_all();
