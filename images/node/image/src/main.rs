@@ -36,6 +36,10 @@ const _: () = assert!(RING_SIZE_MAX <= virtio::queue::SIZE_MAX);
 /// Number and size of the disk buffers. They are large enough that a batch takes only a few requests.
 const BLOCK_BUFFERS: usize = 24;
 const BLOCK_BUFFER_BYTES: usize = 64 * 1024;
+/// Machines of up to 64 MiB have fewer, which leaves another MiB for their data. Before the devices have
+/// returned their unused memory, their heap is below this size.
+const SMALL_BLOCK_BUFFERS: usize = 8;
+const SMALL_HEAP_BYTES: usize = 48 << 20;
 /// Number of buffers of the same size for each of the ledger's partitions.
 const LEDGER_BUFFERS: usize = 4;
 
@@ -76,10 +80,11 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
     };
     let identity = identity(&settings);
     let ledger_buffers = if identity.is_some() { LEDGER_BUFFERS } else { 1 };
+    let is_small = platform::heap::capacity() < SMALL_HEAP_BYTES;
     let (Some(packets), Some(blocks), Some(signed), Some(entries), Some(images)) = (
         // 512 packet buffers of one page each, and more for longer rings.
         pool(packet_buffers(settings.ring_size), PAGE_BYTES),
-        pool(BLOCK_BUFFERS, BLOCK_BUFFER_BYTES),
+        pool(if is_small { SMALL_BLOCK_BUFFERS } else { BLOCK_BUFFERS }, BLOCK_BUFFER_BYTES),
         pool(ledger_buffers, BLOCK_BUFFER_BYTES),
         pool(ledger_buffers, BLOCK_BUFFER_BYTES),
         pool(1, ImageHardware::BLOCK_BYTES),
