@@ -82,10 +82,11 @@ pub fn run_all(stories: &[&Story], options: &Options) -> anyhow::Result<ExitCode
 /// Builds tools and images before the first time limit starts.
 fn build(stories: &[&Story]) -> anyhow::Result<()> {
     let needs = |names: &[&str]| stories.iter().any(|story| names.contains(&story.name));
-    let commands: [(bool, &[&str]); 4] = [
+    let commands: [(bool, &[&str]); 5] = [
         (true, &["scripts/image", "--quietly", "--node"]),
         (true, &["scripts/cluster", "list"]),
         (needs(&WITH_GENERATOR), &["scripts/image", "--quietly"]),
+        (needs(&WITH_GENERATOR), &["scripts/bench", "--build"]),
         (needs(&WITH_ADVERSARY), &["scripts/image", "--quietly", "--adversary"]),
     ];
     for (_, words) in commands.iter().filter(|(is_needed, _)| *is_needed) {
