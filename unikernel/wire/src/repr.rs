@@ -22,6 +22,8 @@ impl ServiceId {
     pub const BFT: ServiceId = ServiceId(4);
     /// The check whether a node has lost state. Links deliver its datagrams from and to any start of a node.
     pub const ADMISSION: ServiceId = ServiceId(9);
+    /// Several datagrams in one frame. Links make and open these themselves.
+    pub const BUNDLE: ServiceId = ServiceId(10);
 
     /// The service with this number.
     ///
@@ -32,11 +34,13 @@ impl ServiceId {
         ServiceId(number)
     }
 
-    const fn code(self) -> u8 {
+    /// Its number.
+    pub const fn code(self) -> u8 {
         self.0
     }
 
-    const fn from_code(code: u8) -> Option<ServiceId> {
+    /// The service with this number; none has 0.
+    pub const fn from_code(code: u8) -> Option<ServiceId> {
         if code > 0 { Some(ServiceId(code)) } else { None }
     }
 }
@@ -73,6 +77,9 @@ pub enum Kind {
         service: ServiceId,
         /// The trace context of the message.
         trace: TraceContext,
+        /// Whether the source may be sent [`ServiceId::BUNDLE`]. This is bit 0 of the sequence number, which
+        /// older versions clear and ignore.
+        reads_bundles: bool,
     },
     /// A fragment of a message. It also acknowledges received frames.
     Data {
@@ -159,7 +166,7 @@ impl Repr {
                 trace,
             },
             KIND_DATAGRAM if length > 0 && packet.flags() == 0 => {
-                Kind::Datagram { service: service?, trace }
+                Kind::Datagram { service: service?, trace, reads_bundles: sequence & 1 != 0 }
             }
             _ => return Err(malformed),
         };
@@ -210,7 +217,8 @@ impl Repr {
         };
         match self.kind {
             Kind::Acknowledgement => {}
-            Kind::Datagram { service, trace } => {
+            Kind::Datagram { service, trace, reads_bundles } => {
+                fields.numbers[0] = reads_bundles.into();
                 fields.kind = KIND_DATAGRAM;
                 fields.service = service.code();
                 fields.trace = (trace.trace_id, trace.span_id, trace.flags);
@@ -286,7 +294,7 @@ mod tests {
         let acknowledgement = Repr { kind: Kind::Acknowledgement, length: 0, ..data(b"") };
         bytes_of(&acknowledgement, b"");
         let trace = TraceContext { trace_id: 1 << 90, span_id: 78, flags: 1 };
-        let datagram = Kind::Datagram { service: ServiceId::RAFT, trace };
+        let datagram = Kind::Datagram { service: ServiceId::RAFT, trace, reads_bundles: true };
         bytes_of(&Repr { kind: datagram, ..data(b"beat") }, b"beat");
     }
 

@@ -94,13 +94,17 @@ fn drain(links: &mut Links, now: Instant) {
 /// A frame that a peer might send if it were out of its mind.
 fn frame(input: &mut Input<'_>) -> Vec<u8> {
     let choice = input.u8();
-    let content = vec![choice; usize::from(input.u8())];
-    let service = ServiceId::RAFT;
+    let (is_bundle, length) = (choice % 16 == 1, usize::from(input.u8()));
+    let (service, content) = match is_bundle {
+        // Small numbers make services and lengths that fit.
+        true => (ServiceId::BUNDLE, input.take(length % 16).iter().map(|it| it % 4).collect()),
+        false => (ServiceId::RAFT, vec![choice; length]),
+    };
     let trace = TraceContext::default();
     let (first, message_length) = (input.u8(), usize::from(input.u8()));
     let kind = match choice % 8 {
         0 => Kind::Acknowledgement,
-        1 => Kind::Datagram { service, trace },
+        1 => Kind::Datagram { service, trace, reads_bundles: true },
         _ => Kind::Data {
             service,
             sequence: sequence(input),

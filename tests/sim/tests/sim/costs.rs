@@ -24,8 +24,8 @@ fn settled(nodes: u16) -> World {
     world
 }
 
-/// Per follower and second: 20 heartbeats, half of them answered; 10 polls of the clock and 2 probes, each
-/// with its answer.
+/// Per follower and second: 20 heartbeats, half of them answered. The polls of the clock and the probes share
+/// these frames.
 #[test]
 fn an_idle_cluster_costs_the_same_for_each_node() {
     for nodes in [3, 32] {
@@ -34,7 +34,7 @@ fn an_idle_cluster_costs_the_same_for_each_node() {
         let (Costs { frames, wake_ups, flushes }, followers) =
             (world.take_costs(), u64::from(nodes) - 1);
         println!("{nodes} nodes: {frames} frames and {wake_ups} wake-ups in 10 s");
-        assert!(frames <= 10 * 55 * followers, "{nodes} nodes send {frames} frames");
+        assert!(frames <= 10 * 33 * followers, "{nodes} nodes send {frames} frames");
         assert!(wake_ups <= 10 * (32 * followers + 45), "{nodes} nodes wake up {wake_ups} times");
         assert_eq!(flushes, 0, "{nodes} nodes");
     }

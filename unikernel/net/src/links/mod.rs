@@ -15,6 +15,7 @@
 
 mod admission;
 mod assembly;
+mod datagrams;
 mod disconnecting;
 mod frame;
 mod guests;

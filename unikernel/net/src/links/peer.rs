@@ -7,15 +7,13 @@ use bytes::Bytes;
 use wire::{FrameError, Kind, Lane, Repr, ServiceId};
 
 use super::assembly::{Incoming, Part};
+use super::datagrams::{self, Datagrams};
 use super::lane::{LaneState, Outgoing, Turn};
 use super::rtt::Rtt;
 use super::{Config, SendError};
 
 /// A peer is considered silent after this many consecutive timeouts: its queue is dropped.
 const SILENT_AFTER: u32 = 8;
-
-/// Maximum number of queued datagrams; the oldest ones are dropped, because newer ones replace them.
-const DATAGRAMS_MAX: usize = 16;
 
 /// An incomplete message is discarded when its sender is silent for longer than this, to free memory.
 const BEGUN_SILENT_MAX: Duration = Duration::from_secs(1);
@@ -91,8 +89,7 @@ pub(super) struct Peer {
     expected: Option<Life>,
     /// Whether only datagrams of the admission service pass.
     is_muted: bool,
-    /// Queued messages that are not retransmitted.
-    datagrams: VecDeque<Outgoing>,
+    datagrams: Datagrams,
     urgent: LaneState,
     bulk: LaneState,
     rtt: Rtt,
@@ -112,7 +109,7 @@ impl Peer {
             identity: None,
             expected: None,
             is_muted: false,
-            datagrams: VecDeque::new(),
+            datagrams: Datagrams::new(content_max),
             urgent: LaneState::new(content_max),
             bulk: LaneState::new(content_max),
             rtt: Rtt::default(),
@@ -156,24 +153,23 @@ impl Peer {
     /// Continues with another start of the peer, which knows nothing of the outgoing stream.
     fn turn_to(&mut self, life: Life) {
         self.identity = Some((life, 0));
+        self.datagrams.may_bundle = false;
         self.start_over();
     }
 
     /// Stops all traffic except datagrams of the admission service, or resumes it.
     pub(super) fn set_muted(&mut self, is_muted: bool) {
         self.is_muted = is_muted;
-        self.datagrams.retain(|message| !is_muted || message.service == ServiceId::ADMISSION);
+        if is_muted {
+            self.datagrams.keep_only(ServiceId::ADMISSION);
+        }
     }
 
     pub(super) fn send_datagram(&mut self, message: Outgoing) {
         if self.is_muted && message.service != ServiceId::ADMISSION {
             return;
         }
-        if self.datagrams.len() == DATAGRAMS_MAX {
-            self.datagrams.pop_front();
-            self.dropped += 1;
-        }
-        self.datagrams.push_back(message);
+        self.dropped += u64::from(self.datagrams.push(message));
     }
 
     pub(super) fn poll_incoming(&mut self) -> Option<Incoming> {
@@ -212,10 +208,9 @@ impl Peer {
         }
         match repr.kind {
             Kind::Acknowledgement => Ok(()),
-            Kind::Datagram { service, trace } => {
-                let content = Bytes::copy_from_slice(content);
-                self.incoming.push_back(Incoming { service, trace, content, is_assembled: false });
-                Ok(())
+            Kind::Datagram { service, trace, reads_bundles } => {
+                self.datagrams.may_bundle = reads_bundles;
+                datagrams::unpack(service, trace, content, &mut self.incoming)
             }
             Kind::Data { service, sequence, is_first, is_last, message_length, place, trace } => {
                 let content = Bytes::copy_from_slice(content);
@@ -258,7 +253,8 @@ impl Peer {
             self.bulk.restart_receiving();
         }
         if life.epoch > known.epoch {
-            // The peer has restarted, and does not know the outgoing stream.
+            // The peer has restarted, perhaps as an older version, and does not know the outgoing stream.
+            self.datagrams.may_bundle = false;
             self.start_over();
         }
         Ok(())
@@ -298,7 +294,7 @@ impl Peer {
         destination: NodeId,
         now: Instant,
     ) -> Option<(Repr, Bytes)> {
-        let datagram = self.datagrams.pop_front();
+        let datagram = self.datagrams.pop();
         let (lane, state) = if datagram.is_some() || self.urgent.has_frame(now) {
             (Lane::Urgent, &mut self.urgent)
         } else {
@@ -314,7 +310,7 @@ impl Peer {
         let (kind, content) = match turn {
             Turn::Acknowledgement => (Kind::Acknowledgement, Bytes::new()),
             Turn::Datagram(Outgoing { service, trace, content, .. }) => {
-                (Kind::Datagram { service, trace }, content)
+                (Kind::Datagram { service, trace, reads_bundles: true }, content)
             }
             Turn::Data { sequence, part } => {
                 let kind = Kind::Data {
