@@ -52,7 +52,8 @@ pub(crate) struct Progress {
     in_flight_bytes: usize,
     /// In state `Probe`: a message was sent, and nothing else is sent until a later heartbeat is answered.
     probe_sent: bool,
-    /// The heartbeat round in which that message was sent.
+    /// The heartbeat round in which that message was sent. In state `Replicate`, that of the last message
+    /// that was empty or the only one in flight.
     probe_round: u64,
     /// The commit index that was last sent to the follower.
     pub(crate) told_commit: LogIndex,
@@ -76,7 +77,7 @@ pub(crate) struct Progress {
     /// There may be something to send.
     pub(crate) wants_append: bool,
     /// The matching index at its last heartbeat answer.
-    pub(crate) stalled_at: Option<LogIndex>,
+    stalled_at: Option<LogIndex>,
     /// The smoothed time from an append message to its acknowledgement.
     latency: Duration,
     pub(crate) spare: Spare,
@@ -147,6 +148,9 @@ impl Progress {
                 self.probe_round = round;
             }
             ProgressState::Replicate => {
+                if self.in_flight.is_empty() || last < self.next_index {
+                    self.probe_round = round;
+                }
                 if last >= self.next_index {
                     self.in_flight.push_back(InFlight { last, bytes, sent: now });
                     self.in_flight_bytes += bytes;
@@ -224,6 +228,16 @@ impl Progress {
         self.probe_sent &= round <= self.probe_round;
         self.wants_append |= self.match_index < last;
         self.sending.iter_mut().for_each(Sending::note_heard);
+    }
+
+    /// Whether the answer to the heartbeat of this round suggests that a message is lost: none was answered
+    /// since the last one. Earlier heartbeats say nothing, and a leader that reads their answers late would
+    /// only add to its backlog by asking.
+    pub(crate) fn has_stalled(&mut self, round: u64) -> bool {
+        self.stalled_at.replace(self.match_index) == Some(self.match_index)
+            && self.state == ProgressState::Replicate
+            && !self.in_flight.is_empty()
+            && round > self.probe_round
     }
 
     /// The follower needs compacted entries, and is sent a snapshot.
@@ -304,6 +318,18 @@ mod tests {
         progress.note_accepted(LogIndex(1), NOW);
         assert!(progress.has_window(WINDOW));
         progress.check_invariants(LogIndex(1));
+    }
+
+    #[test]
+    fn late_answers_to_many_heartbeats_cause_one_question() {
+        let mut progress = Progress::new(LogIndex(0));
+        progress.note_accepted(LogIndex(0), NOW);
+        progress.note_sent(LogIndex(1), 10, 5, NOW);
+        assert!((1..=5).all(|round| !progress.has_stalled(round)), "they were sent before");
+        assert!(progress.has_stalled(6));
+        progress.note_sent(LogIndex(1), 0, 20, NOW);
+        assert!((7..=20).all(|round| !progress.has_stalled(round)));
+        assert!(progress.has_stalled(21), "the question was lost, too");
     }
 
     #[test]

@@ -400,12 +400,8 @@ impl RaftNode {
         if is_bound {
             progress.bound_round = progress.bound_round.max(round);
         }
-        // No pending message was answered since the last heartbeat, so it may be lost. The follower rejects
-        // an empty append after a gap, and the leader starts over from there.
-        let is_stalled =
-            progress.in_flight() > 0 && progress.stalled_at == Some(progress.match_index);
-        progress.stalled_at = Some(progress.match_index);
-        if is_stalled && progress.state == ProgressState::Replicate {
+        // The follower rejects an empty append after a gap, and the leader starts over from there.
+        if progress.has_stalled(round) {
             self.counters.stalls += 1;
             self.send_append(from, Arc::default());
         }

@@ -100,7 +100,7 @@ impl RaftNode {
 
     /// The position of a voter in the order in which members stand for election.
     pub(crate) fn voter_rank(&self, id: NodeId) -> Option<u64> {
-        self.membership.current().place_of(id).0.map(|_| self.rank_of(id).slot)
+        self.membership.current().is_voter(id).then(|| self.rank_of(id).slot)
     }
 
     fn rank_of(&self, id: NodeId) -> Rank {

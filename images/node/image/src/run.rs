@@ -4,7 +4,7 @@
 use alloc::collections::VecDeque;
 use core::mem::ManuallyDrop;
 
-use base::limits::{CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANSMIT_FRAMES_MAX};
+use base::limits::{CLUSTER_NODES_MAX, CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANSMIT_FRAMES_MAX};
 use base::{Duration, Instant};
 use block::{BlockDevice, BlockRequest};
 use node::{Card, CardReport, MachineReport, Node, Output, Stop};
@@ -22,6 +22,9 @@ use crate::terminal::Terminal;
 
 /// Maximum number of frames received from a card per turn.
 const BURST: usize = 32;
+/// The same for frames of other nodes. It is never reduced: on a busy host every turn is long, and a leader
+/// that reads fewer answers per turn than it sends heartbeats falls further and further behind.
+const PEER_FRAMES_MAX: usize = 4 * CLUSTER_NODES_MAX;
 /// A turn that takes longer than this is cut short, and fewer frames are received in the next one. So long
 /// replies and expensive commands do not delay heartbeats.
 const TURN_MAX: Duration = Duration::from_millis(10);
@@ -148,7 +151,7 @@ fn rest<T: Transport>(devices: &mut Devices<T>, idle: &mut Idle, deadline: Optio
     disarm(devices);
 }
 
-/// Processes new input, up to `burst` frames from each card. Returns the number of frames.
+/// Processes new input, with about `burst` frames of clients from each card. Returns the number of frames.
 fn take_input<T: Transport>(
     node: &mut Node,
     devices: &mut Devices<T>,
@@ -156,13 +159,23 @@ fn take_input<T: Transport>(
     burst: usize,
     moment: &mut Moment,
 ) -> usize {
-    let mut handle = |card, frame| {
-        let now = moment.of_input(node);
-        node.handle_frame(card, frame, now);
+    let mut receive = |node: &mut Node, name, card: &mut VirtioNet<T>| {
+        card.receive_burst(burst, |frame| {
+            let now = moment.of_input(node);
+            node.handle_frame(name, frame, now);
+        })
     };
-    let mut frames = devices.cluster.receive_burst(burst, |frame| handle(Card::Cluster, frame));
+    let (before, mut frames) = (node.frames_from_peers(), 0);
+    loop {
+        let received = receive(node, Card::Cluster, &mut devices.cluster);
+        frames += received;
+        let of_peers = node.frames_from_peers().saturating_sub(before) as usize;
+        if received < burst || frames >= of_peers + burst || of_peers >= PEER_FRAMES_MAX {
+            break;
+        }
+    }
     if let Some(outside) = &mut devices.outside {
-        frames += outside.receive_burst(burst, |frame| handle(Card::Outside, frame));
+        frames += receive(node, Card::Outside, outside);
     }
     while let Some(completion) = devices.disk.poll() {
         node.handle_completion(completion, moment.now);

@@ -18,6 +18,11 @@ impl Node {
         self.traffic.is_congested(card)
     }
 
+    /// Number of frames that the links have accepted from other nodes.
+    pub fn frames_from_peers(&self) -> u64 {
+        self.replica.member().map_or(0, |member| member.links.counters().received)
+    }
+
     /// Updates the statistics of a card, for reports.
     pub fn handle_card(&mut self, card: Card, report: CardReport, now: Instant) {
         self.traffic.handle_card(card, report, now);

@@ -192,17 +192,29 @@ fn run_client(
     let mut connection = load::open(description.resp_port(node), TIMEOUT)?;
     let (agent, url) =
         (client::agent(TIMEOUT), format!("http://127.0.0.1:{}/", description.mesh_port(node)));
-    let mut successes = Vec::new();
+    let (mut successes, mut last_error) = (Vec::new(), String::new());
     while !is_over.load(Ordering::Relaxed) {
-        let has_succeeded = match work {
-            Work::Store => redis::Cmd::set(node, successes.len()).exec(&mut connection).is_ok(),
-            Work::Ledger => super::bft::append(&mut connection).is_ok(),
+        let outcome = match work {
+            Work::Store => {
+                redis::Cmd::set(node, successes.len()).exec(&mut connection).map_err(Into::into)
+            }
+            Work::Ledger => super::bft::append(&mut connection).map(drop),
             Work::Mesh => client::status_and_text(agent.get(&url).header("Host", "web").call())
-                .is_ok_and(|(status, _)| status == 200),
+                .and_then(|(status, text)| {
+                    anyhow::ensure!(status == 200, "{status} {text}");
+                    Ok(())
+                }),
         };
-        match has_succeeded {
-            true => successes.push(clock::now()),
-            false => std::thread::sleep(RETRY_AFTER),
+        match outcome {
+            Ok(()) => successes.push(clock::now()),
+            Err(error) => {
+                let error = format!("{error:#}");
+                if error != last_error {
+                    eprintln!("{work:?} through node {node}: {error}");
+                }
+                last_error = error;
+                std::thread::sleep(RETRY_AFTER);
+            }
         }
     }
     Ok(successes)

@@ -8,6 +8,7 @@ mod browser;
 mod captures;
 mod clock;
 mod containers;
+mod crowded;
 mod curl;
 mod damage;
 mod disk;
@@ -188,6 +189,12 @@ pub const ALL: &[Story] = &[
     story("rss", 60, others::rss, "QEMU's card distributes flows among two queue pairs"),
     story("linux", 90, others::linux, "TCP offloads between a machine and a Linux guest"),
     story("clock", 60, clock::rate, "the nodes' clocks run at the right speed"),
+    story(
+        "one-core",
+        240,
+        crowded::one_core,
+        "32 nodes on one core serve the store and the ledger",
+    ),
     story("wrong-date", 90, expiry::wrong_date, "a leader 400 days ahead expires no key"),
     story("suspended", 120, expiry::suspended, "locks outlast a suspension of all machines"),
     story("serves", 40, serves::every_node, "every node accepts writes, and all nodes read them"),
