@@ -120,11 +120,13 @@ impl BftNode {
             Message::NewView(new_view) => self.needed_for_view(new_view),
             Message::Vouched { certificates, signers, signatures } if from == self.primary() => {
                 let is_news = |proof: &Arc<_>| self.awaits_decision(proof, false);
+                if !certificates.iter().any(is_news) {
+                    return None;
+                }
                 let identities: Vec<_> =
                     certificates.iter().map(|proof| proof.identity()).collect();
                 let checks = self.vouch_checks(&identities, *signers, signatures)?;
-                let needed = Needed { checks, certificates: identities, view: None };
-                certificates.iter().any(is_news).then_some(needed)
+                Some(Needed { checks, certificates: identities, view: None })
             }
             _ => None,
         }

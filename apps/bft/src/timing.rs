@@ -1,8 +1,9 @@
 //! Timeouts.
 //!
 //! A replica whose own timers are late shares a busy host, probably with the others. Repetitions and view
-//! changes would make that busier, so it waits longer before all of them. Only its own lateness counts,
-//! which no Byzantine peer can claim.
+//! changes would make that busier, so it waits longer before all of them. Only its own lateness counts, so a
+//! Byzantine peer cannot merely claim a delay. It can cause one with a flood, which is why the backoff is
+//! limited.
 
 use base::{Duration, Instant, NodeId, limits};
 

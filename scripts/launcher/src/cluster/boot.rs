@@ -173,12 +173,9 @@ impl Boot<'_> {
     /// Finds out at once which nodes are ready. A node's first answers are slow under emulation, and their
     /// reads share the leader's rounds.
     fn ask_all(&mut self) {
-        let boot = &*self;
-        let ready: Vec<u16> = std::thread::scope(|scope| {
-            let ask = |&node: &u16| scope.spawn(move || boot.is_ready(node).then_some(node));
-            let asked: Vec<_> = boot.waiting.iter().map(ask).collect();
-            asked.into_iter().filter_map(|it| it.join().expect("asking does not panic")).collect()
-        });
+        let ask = |node| self.is_ready(node).then_some(node);
+        let answers = status::at_once(self.waiting.iter().copied(), ask);
+        let ready: Vec<u16> = answers.into_iter().flatten().collect();
         self.waiting.retain(|node| !ready.contains(node));
         self.serving.extend(ready);
     }

@@ -103,12 +103,17 @@ pub(super) fn processes(folder: &Path, description: &Description) -> BTreeMap<Ro
 /// Queries all nodes concurrently.
 pub fn of(description: &Description) -> Vec<NodeStatus> {
     let running = processes(Path::new("."), description);
+    at_once(description.node_numbers(), |node| of_node(description, node, &running))
+}
+
+/// Asks these nodes concurrently, and returns their answers in the same order.
+pub(super) fn at_once<T: Send>(
+    nodes: impl Iterator<Item = u16>,
+    ask: impl Fn(u16) -> T + Sync,
+) -> Vec<T> {
+    let ask = &ask;
     std::thread::scope(|scope| {
-        let ask = |node| {
-            let running = &running;
-            scope.spawn(move || of_node(description, node, running))
-        };
-        let asked: Vec<_> = description.node_numbers().map(ask).collect();
+        let asked: Vec<_> = nodes.map(|node| scope.spawn(move || ask(node))).collect();
         asked.into_iter().map(|asked| asked.join().expect("asking does not panic")).collect()
     })
 }
@@ -144,14 +149,9 @@ const SERVES_WITHIN: Duration = Duration::from_secs(2);
 
 /// Whether the cluster serves: a running node answers a linearizable read, for which it needs a majority.
 pub(super) fn serves(description: &Description, nodes: &[NodeStatus]) -> bool {
-    std::thread::scope(|scope| {
-        let asked = nodes.iter().filter(|status| status.state == "running").map(|status| {
-            let port = description.resp_port(status.node);
-            scope.spawn(move || client::serves(port, SERVES_WITHIN))
-        });
-        let asked: Vec<_> = asked.collect();
-        asked.into_iter().any(|asked| asked.join().expect("asking does not panic"))
-    })
+    let running = nodes.iter().filter(|status| status.state == "running").map(|status| status.node);
+    at_once(running, |node| client::serves(description.resp_port(node), SERVES_WITHIN))
+        .contains(&true)
 }
 
 /// The status as JSON.
