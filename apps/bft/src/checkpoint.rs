@@ -106,7 +106,10 @@ impl BftNode {
             self.account(&verified);
             if let Some(certificate) = verified.certificate.map(Arc::new) {
                 self.verified.insert(certificate.identity());
-                self.send_to_others(&Message::Certificate(certificate.clone()));
+                // The next request may be on its way.
+                let until = self.now + self.config.tell_after;
+                let others = self.hold_back(&certificate, self.all_others(), until);
+                self.tell(&certificate, others);
                 return self.stabilise(certificate);
             }
         }
@@ -176,6 +179,7 @@ impl BftNode {
     /// A peer has sent messages about settled sequence numbers, so it does not know the stable checkpoint.
     pub(crate) fn help_with_stable(&mut self, to: usize) {
         if let Some(stable) = self.stable.clone()
+            && !self.holds_back(&stable, to)
             && self.guard.may_answer(to)
         {
             self.send(to, Message::Certificate(stable));

@@ -119,7 +119,7 @@ impl BftNode {
             }
             Message::NewView(new_view) => self.needed_for_view(new_view),
             Message::Vouched { certificates, signers, signatures } if from == self.primary() => {
-                let is_news = |proof: &Arc<_>| self.awaits_decision(proof, false);
+                let is_news = |proof: &Arc<_>| self.awaits(proof, false);
                 if !certificates.iter().any(is_news) {
                     return None;
                 }
@@ -132,15 +132,19 @@ impl BftNode {
         }
     }
 
-    fn needed_for_certificate(&self, proof: &QuorumCertificate, has_batch: bool) -> Option<Needed> {
-        let is_of_use = match proof.phase {
+    /// Whether this replica has a use for a certificate.
+    fn awaits(&self, proof: &QuorumCertificate, has_batch: bool) -> bool {
+        match proof.phase {
             _ if proof.is_decision(self.config.quorums) => self.awaits_decision(proof, has_batch),
             PhaseState::Prepare => self.awaits_prepared(proof),
             PhaseState::Checkpoint => self.awaits_stable(proof),
             PhaseState::PrePrepare | PhaseState::Commit => false,
-        };
+        }
+    }
+
+    fn needed_for_certificate(&self, proof: &QuorumCertificate, has_batch: bool) -> Option<Needed> {
         let mut needed = Needed::default();
-        let is_needed = is_of_use && self.add_certificate(proof, &mut needed);
+        let is_needed = self.awaits(proof, has_batch) && self.add_certificate(proof, &mut needed);
         (is_needed && !needed.checks.is_empty()).then_some(needed)
     }
 

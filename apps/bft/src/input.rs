@@ -1,10 +1,13 @@
 //! Dispatches the inputs of a replica.
 
+use alloc::sync::Arc;
+
 use base::{Instant, NodeId, limits};
 use bytes::Bytes;
 use core::fmt;
 use crypto::{Digest, SigningKey};
 
+use crate::certificate::QuorumCertificate;
 use crate::config::{Config, ConfigError, Mutant};
 use crate::departures::Departure;
 use crate::message::Message;
@@ -129,14 +132,7 @@ impl BftNode {
                 self.handle_pre_prepare(from, view, sequence, batch, signature);
             }
             Message::Vote(vote) => self.handle_vote(from, &vote),
-            Message::Certificate(proof) => match proof.phase {
-                _ if proof.is_decision(self.config.quorums) => {
-                    self.handle_committed(from, proof, None);
-                }
-                PhaseState::Prepare => self.handle_prepared(from, proof),
-                PhaseState::Checkpoint => self.handle_stable(from, proof),
-                PhaseState::PrePrepare | PhaseState::Commit => self.counters.malformed += 1,
-            },
+            Message::Certificate(proof) => self.handle_certificate(from, proof),
             Message::Leaving { view, content, signature } => {
                 self.handle_leaving(from, Departure { view, content, signature });
             }
@@ -173,6 +169,15 @@ impl BftNode {
             Message::Vouched { certificates, .. } => self.handle_vouched(from, certificates),
         }
         self.answer_vouch_requests();
+    }
+
+    pub(crate) fn handle_certificate(&mut self, from: usize, proof: Arc<QuorumCertificate>) {
+        match proof.phase {
+            _ if proof.is_decision(self.config.quorums) => self.handle_committed(from, proof, None),
+            PhaseState::Prepare => self.handle_prepared(from, proof),
+            PhaseState::Checkpoint => self.handle_stable(from, proof),
+            PhaseState::PrePrepare | PhaseState::Commit => self.counters.malformed += 1,
+        }
     }
 
     /// Handles a request of another replica's client. Every replica that has seen it waits for it, and makes

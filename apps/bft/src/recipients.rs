@@ -21,7 +21,7 @@ use base::{Duration, Instant, limits};
 
 use crate::certificate::QuorumCertificate;
 use crate::message::Message;
-use crate::numbers::{Sequence, VoterSet};
+use crate::numbers::{PhaseState, Sequence, VoterSet};
 use crate::persist::Recipient;
 use crate::state::BftNode;
 
@@ -209,6 +209,11 @@ impl BftNode {
     }
 
     pub(crate) fn tell(&mut self, proof: &Arc<QuorumCertificate>, others: VoterSet) {
+        if proof.phase == PhaseState::Checkpoint {
+            return others
+                .iter()
+                .for_each(|slot| self.send(slot, Message::Certificate(proof.clone())));
+        }
         let Some(entry) = self.log.get(proof.sequence) else { return };
         let (asked, batch) = (entry.asked, entry.batch(proof.digest).cloned());
         for slot in others.iter() {

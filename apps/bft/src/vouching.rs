@@ -4,7 +4,8 @@
 //! first sends decisions only to f *vouchers*, and to replicas whose clients wait. After a few decisions, it
 //! and the vouchers sign the list of these certificates. One of any f + 1 replicas is honest, and signs only
 //! for what it has accepted. So the list proves that exactly these certificates are valid, signature by
-//! signature, and the others accept them without verifying them.
+//! signature, and the others accept them without verifying them. The certificate of a checkpoint joins the
+//! next list.
 //!
 //! The replicas accept the same certificates as without this, and store nothing else. If a voucher does not
 //! answer, the certificates are sent without the list, and everybody verifies them.
@@ -18,17 +19,17 @@ use crypto::{Digest, Hasher, Signature, Signed, Statement};
 
 use crate::certificate::{PROTOCOL, QuorumCertificate};
 use crate::message::Message;
-use crate::numbers::VoterSet;
+use crate::numbers::{PhaseState, VoterSet};
 use crate::state::BftNode;
 
 /// The number of this statement; those of the phases and of view changes are lower.
 const VOUCH: u8 = 18;
 
-/// Decisions that are held back for most replicas, until they are vouched for together.
+/// Certificates that are held back for most replicas, until they are vouched for together.
 #[derive(Clone, Debug)]
 struct Bundle {
     /// Each with the replicas that it is held back for.
-    decisions: Vec<(Arc<QuorumCertificate>, VoterSet)>,
+    held: Vec<(Arc<QuorumCertificate>, VoterSet)>,
     vouchers: VoterSet,
     /// When the first decision was added, and when the vouchers are sent the last.
     span: (Instant, Instant),
@@ -63,7 +64,7 @@ impl BftNode {
         Duration::from_nanos(self.config.progress_timeout.as_nanos() / 2)
     }
 
-    /// Holds a new decision back for those of `others` that need not verify it. Returns the rest, which
+    /// Holds a new decision or checkpoint back for those of `others` that need not verify it. Returns the rest, which
     /// are to be `told` at that time.
     pub(crate) fn hold_back(
         &mut self,
@@ -72,7 +73,9 @@ impl BftNode {
         told: Instant,
     ) -> VoterSet {
         let is_crowded = self.vouching.bundles.len() as u64 >= self.config.window;
-        if !self.config.vouches || !self.is_steady() || proof.view != self.view || is_crowded {
+        let is_decision = proof.phase != PhaseState::Checkpoint;
+        let is_current = if is_decision { proof.view == self.view } else { self.leads() };
+        if !self.config.vouches || !self.is_steady() || !is_current || is_crowded {
             return others;
         }
         let askers = self.all_others().without(others);
@@ -80,18 +83,17 @@ impl BftNode {
         if self.vouching.bundles.back().is_none_or(|last| last.is_full || last.asked.is_some()) {
             let Some(vouchers) = self.choose_vouchers() else { return others };
             self.vouching.askers = askers;
-            let (decisions, span) = (Vec::new(), (self.now, told));
-            let bundle = Bundle { decisions, vouchers, span, is_full: false, asked: None };
+            let (held, span) = (Vec::new(), (self.now, told));
+            let bundle = Bundle { held, vouchers, span, is_full: false, asked: None };
             self.vouching.bundles.push_back(bundle);
         }
         let bundle = self.vouching.bundles.back_mut().expect("there is one by now");
         let held = others.without(bundle.vouchers);
-        bundle.decisions.push((proof.clone(), held));
+        bundle.held.push((proof.clone(), held));
         bundle.span.1 = told;
         // So a bundle ends with each checkpoint, which all replicas vote for.
-        let most = limits::BFT_VOUCHED_MAX;
-        bundle.is_full =
-            proof.sequence.0.is_multiple_of(most as u64) || bundle.decisions.len() == most;
+        bundle.is_full = is_decision && proof.sequence.0.is_multiple_of(limits::BFT_VOUCHED_EVERY)
+            || bundle.held.len() == limits::BFT_VOUCHED_MAX;
         others.without(held)
     }
 
@@ -108,10 +110,16 @@ impl BftNode {
         Some(slots.iter().copied().collect())
     }
 
-    /// Sends these replicas all decisions that are held back for them.
+    /// Whether this certificate is held back for a replica.
+    pub(crate) fn holds_back(&self, proof: &Arc<QuorumCertificate>, slot: usize) -> bool {
+        let mut held = self.vouching.bundles.iter().flat_map(|it| &it.held);
+        held.any(|(it, slots)| slots.contains(slot) && Arc::ptr_eq(it, proof))
+    }
+
+    /// Sends these replicas all certificates that are held back for them.
     pub(crate) fn release_for(&mut self, slots: VoterSet) {
         let mut due = Vec::new();
-        for (proof, held) in self.vouching.bundles.iter_mut().flat_map(|it| &mut it.decisions) {
+        for (proof, held) in self.vouching.bundles.iter_mut().flat_map(|it| &mut it.held) {
             due.push((proof.clone(), VoterSet(held.0 & slots.0)));
             *held = held.without(slots);
         }
@@ -155,34 +163,34 @@ impl BftNode {
         let vouchers = self.vouching.bundles[place].vouchers;
         self.tell_now(vouchers);
         let bundle = &mut self.vouching.bundles[place];
-        let identities: Vec<_> =
-            bundle.decisions.iter().map(|(proof, _)| proof.identity()).collect();
+        let identities: Vec<_> = bundle.held.iter().map(|(proof, _)| proof.identity()).collect();
         let message = Message::AskVouch { identities: identities.clone() };
         bundle.asked = Some(Asked { at: self.now, identities, signatures: SortedMap::new() });
         vouchers.iter().for_each(|slot| self.send(slot, message.clone()));
     }
 
     fn send_bundle(&mut self, bundle: Bundle) {
-        let Bundle { mut decisions, vouchers, asked, .. } = bundle;
+        let Bundle { held: mut certificates, vouchers, asked, .. } = bundle;
         let Some(Asked { identities, mut signatures, .. }) = asked else { return };
         let silent = vouchers.without(signatures.keys().copied().collect());
         self.vouching.declined.0 |= silent.0;
         if silent.is_empty() && self.may_sign() && self.leads() {
             signatures.insert(self.slot, self.sign_vouch(&identities));
             let message = Message::Vouched {
-                certificates: decisions.iter().map(|(proof, _)| proof.clone()).collect(),
+                certificates: certificates.iter().map(|(proof, _)| proof.clone()).collect(),
                 signers: signatures.keys().copied().collect(),
                 signatures: signatures.values().copied().collect(),
             };
-            let all: VoterSet = decisions.iter().flat_map(|(_, held)| held.iter()).collect();
+            let all: VoterSet = certificates.iter().flat_map(|(_, held)| held.iter()).collect();
             all.iter().for_each(|slot| self.send(slot, message.clone()));
-            for (proof, held) in &mut decisions {
+            for (proof, held) in &mut certificates {
                 // Replicas that were not asked for their votes still lack the batch.
-                *held =
-                    held.without(self.log.get(proof.sequence).map_or(*held, |entry| entry.asked));
+                let entry = self.log.get(proof.sequence);
+                let entry = entry.filter(|_| proof.phase != PhaseState::Checkpoint);
+                *held = held.without(entry.map_or(*held, |entry| entry.asked));
             }
         }
-        decisions.into_iter().for_each(|(proof, held)| self.tell(&proof, held));
+        certificates.into_iter().for_each(|(proof, held)| self.tell(&proof, held));
     }
 
     fn vouch_statement(&self, identities: &[Digest]) -> Statement {
@@ -220,7 +228,7 @@ impl BftNode {
         }
     }
 
-    /// Accepts the decisions of a bundle, if the examination has found its signatures valid.
+    /// Accepts the certificates of a bundle, if the examination has found its signatures valid.
     pub(crate) fn handle_vouched(
         &mut self,
         from: usize,
@@ -228,7 +236,7 @@ impl BftNode {
     ) {
         for proof in certificates {
             if self.verified.contains(&proof.identity()) {
-                self.handle_committed(from, proof, None);
+                self.handle_certificate(from, proof);
             }
         }
     }

@@ -139,8 +139,11 @@ pub const BFT_TABLES_FROM_REPLICAS: usize = 8;
 /// In groups of at least this size, a few replicas verify decisions, and vouch for them to the others.
 pub const BFT_VOUCHING_FROM_REPLICAS: u64 = 12;
 
-/// Maximum number of decisions that are vouched for together. The others learn them that much later.
-pub const BFT_VOUCHED_MAX: usize = 4;
+/// Number of decisions that are vouched for together. The others learn them that much later.
+pub const BFT_VOUCHED_EVERY: u64 = 4;
+
+/// Maximum number of certificates that are vouched for together: those decisions, and a checkpoint.
+pub const BFT_VOUCHED_MAX: usize = BFT_VOUCHED_EVERY as usize + 1;
 
 /// Number of replicas besides the primary that get a repeated view change, and that help its sender.
 pub const BFT_NEIGHBOURS: usize = 3;

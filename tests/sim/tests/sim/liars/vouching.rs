@@ -42,6 +42,23 @@ fn a_decision_of_32_replicas_costs_400_checks_instead_of_950() {
     assert!(with <= 400 && without >= 928, "{with} and {without} checks");
 }
 
+/// If all verified its certificate, every 32nd client would wait for 620 further checks.
+#[test]
+fn a_checkpoint_of_32_replicas_is_vouched_for() {
+    let cost = |checkpoint_every| {
+        let mut cluster = Cluster::with(32, 1, Network::calm(), |config| {
+            (config.checkpoint_every, config.window, config.vouches) = (checkpoint_every, 64, true);
+        });
+        decide(&mut cluster, 12);
+        cluster.expect_everything(Duration::from_secs(1));
+        let stable = Sequence(12 / checkpoint_every * checkpoint_every);
+        assert!((0..32).all(|at| cluster.node(at).log().low() == stable));
+        checks(&cluster)
+    };
+    let (with, without) = (cost(8), cost(32));
+    assert!(with <= without + 250, "{with} and {without} checks");
+}
+
 /// The first backups are the first vouchers.
 #[test]
 fn lying_vouchers_delay_no_client_and_keep_nobody_behind() {
