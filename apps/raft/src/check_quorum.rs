@@ -1,5 +1,5 @@
 //! CheckQuorum: a leader steps down one longest election timeout after it last heard from a majority, or
-//! later under overload (`backoff`).
+//! later under overload (`backoff`) and in a large group.
 //!
 //! Only silence that says something about the followers counts. A leader that was not running has sent no
 //! heartbeats and has not read the answers to earlier ones, so that time is left out. And a follower whose
@@ -8,7 +8,7 @@
 //! A thrifty leader asks only for answers to every other heartbeat, as long as these arrive. That saves a
 //! quarter of the messages of an idle group.
 
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant, NodeId, limits};
 
 use crate::message::Message;
 use crate::node::{RaftNode, Role};
@@ -75,11 +75,20 @@ impl RaftNode {
         {
             self.note_delay(silence - self.config.heartbeat, now);
         }
-        let deadline = heard + self.config.election_timeout_max + self.backoff.extra();
+        let deadline = heard + self.quorum_patience();
         if let Role::Leader(leadership) = &mut self.role {
             leadership.quorum_deadline = deadline;
         }
         now < deadline
+    }
+
+    /// How long a leader does without its majority. Work that reaches all members at once, such as the first
+    /// ledger entry, silences those that share a host in proportion to their number. The leader may be the
+    /// only one that is not delayed, so no backoff has prepared it.
+    fn quorum_patience(&self) -> Duration {
+        let voters = self.membership.current().voters.len();
+        let timeouts = voters.div_ceil(limits::QUORUM_VOTERS_PER_TIMEOUT).max(1);
+        self.config.election_timeout_max.times(timeouts as u64) + self.backoff.extra()
     }
 
     /// Answers a heartbeat. The answer follows those to earlier messages, which wait for the disk. If that is

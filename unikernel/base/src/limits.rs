@@ -167,6 +167,9 @@ const _: () = assert!(
 /// is replaced within the shortest election timeout.
 pub const TIME_JUMP_MIN_MS: u64 = ELECTION_TIMEOUT_MIN_MS;
 
+/// A leader does without its majority for one longest election timeout per this many voters.
+pub const QUORUM_VOTERS_PER_TIMEOUT: usize = 8;
+
 /// Under overload, timeouts grow by this multiple of the longest recent delay …
 pub const BACKOFF_FACTOR: u64 = 4;
 

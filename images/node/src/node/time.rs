@@ -61,7 +61,7 @@ impl Node {
         self.replica.note_delay(late, now);
         if late > JUMP_MIN && self.replica.handle_time_jump(now) {
             let text = format_args!(
-                "timer fired {} ms late: the VM was paused, or its clock jumped",
+                "timer fired {} ms late: the host is busy, the VM was paused, or its clock jumped",
                 late.as_millis()
             );
             self.journal.note(now, Level::Warn, "node", text);
