@@ -64,8 +64,8 @@ impl BftNode {
         Duration::from_nanos(self.config.progress_timeout.as_nanos() / 2)
     }
 
-    /// Holds a new decision or checkpoint back for those of `others` that need not verify it. Returns the rest, which
-    /// are to be `told` at that time.
+    /// Holds a new decision or checkpoint back for those of `others` that need not verify it. Returns the
+    /// rest, which are to be `told` at that time.
     pub(crate) fn hold_back(
         &mut self,
         proof: &Arc<QuorumCertificate>,

@@ -6,7 +6,7 @@
 
 use base::Duration;
 use sim::bug::Bug;
-use sim::plan::{Act, Moment, Plan, Profile, Reaction, Trouble};
+use sim::plan::{Act, Moment, Plan, Profile, Reaction, Trouble, Who};
 use sim::runner::{self, Options};
 use sim::swarm;
 use sim::trace::Trace;
@@ -14,14 +14,6 @@ use sim::world::World;
 
 /// The number of seeds, one of which must find the bug.
 const SEEDS_MAX: u64 = 500;
-
-/// One of those seeds that has found the bug before, where the search takes minutes. It is tried first.
-fn likely_seed(bug: Bug) -> Option<u64> {
-    match bug.name().as_str() {
-        "LeaseWithoutDriftMargin" => Some(151),
-        _ => None,
-    }
-}
 
 /// The property that nodes with this bug violate in this run, if any.
 fn violation(bug: Bug, seed: u64, profile: Option<Profile>) -> Option<String> {
@@ -40,12 +32,25 @@ fn must_be_found_in(profile: Option<Profile>, bug: Bug, property: &str) {
     let name = bug.name();
     let violated = |seed: u64| violation(bug, seed, profile);
     let finds = |seed: &u64| violated(*seed).is_some_and(|found| found.contains(property));
-    let Some(seed) = likely_seed(bug).into_iter().chain(0..SEEDS_MAX).find(finds) else {
+    let Some(seed) = (0..SEEDS_MAX).find(finds) else {
         panic!("{name} violates {property} in none of {SEEDS_MAX} seeds");
     };
     println!("{name}: seed {seed}: {property}");
     let clean = runner::run(seed, &Options { profile, ..Options::default() });
     assert!(clean.is_ok(), "seed {seed} fails without {name} too");
+}
+
+/// The same for a bug that needs rare circumstances, which `direct` arranges.
+fn must_be_found_by(profile: Profile, bug: Bug, property: &str, direct: fn(&mut Plan)) {
+    let violation = |seed, bug| {
+        let mut plan = Plan::with_profile(seed, Some(profile));
+        direct(&mut plan);
+        swarm::caught(|| World::of_seed(seed, plan, bug, Trace::new(false)).run()).err()
+    };
+    let finds = |seed: &u64| violation(*seed, Some(bug)).is_some_and(|it| it.contains(property));
+    let seed = (0..SEEDS_MAX).find(finds).expect("a seed finds the bug");
+    println!("{}: seed {seed}: {property}", bug.name());
+    assert_eq!(violation(seed, None), None);
 }
 
 #[test]
@@ -123,10 +128,19 @@ fn a_damaged_entry_that_is_let_go_because_one_denies_it() {
     must_be_found_in(Some(Profile::Rot), bug, "leader completeness");
 }
 
+/// A successor must be elected and must write within the few milliseconds by which the clocks disagree.
 #[test]
 fn a_lease_that_is_as_long_as_the_promise_by_the_wrong_clock() {
     let bug = Bug::Raft(raft::Mutant::LeaseWithoutDriftMargin);
-    must_be_found_in(Some(Profile::Leases), bug, "linearizability");
+    must_be_found_by(Profile::Leases, bug, "linearizability", |plan| {
+        (plan.nodes, plan.readers) = (3, 3);
+        plan.tuning.clock_error_min_ppm = plan.tuning.clock_error_max_ppm;
+        (plan.tuning.suspects_silence, plan.tuning.backs_off) = (true, false);
+        let moment = Duration::from_micros(200);
+        (plan.weather.delay_max, plan.temper.flush_max) = (moment, moment);
+        plan.troubles = vec![(1, Trouble::CutOff(Who::Leader))];
+        plan.reactions.clear();
+    });
 }
 
 #[test]
@@ -161,19 +175,13 @@ fn a_clock_that_catches_up_with_the_wall_clock() {
 /// prevent. So these runs have only long pauses.
 #[test]
 fn a_write_of_a_replica_whose_epoch_has_ended() {
-    let violation = |seed, bug| {
-        let mut plan = Plan::with_profile(seed, Some(Profile::Containers));
+    let bug = Bug::Containers(node::ContainerMutant::WritesWithoutFence);
+    must_be_found_by(Profile::Containers, bug, "one owner", |plan| {
         (plan.nodes, plan.troubles) = (3, vec![(1, Trouble::OversleepWithWrites)]);
         (plan.trouble, plan.pause) = (Duration::from_secs(30), Duration::from_secs(8));
         plan.tuning.lease_reads = false;
         plan.reactions.clear();
-        swarm::caught(|| World::of_seed(seed, plan, bug, Trace::new(false)).run()).err()
-    };
-    let bug = Some(Bug::Containers(node::ContainerMutant::WritesWithoutFence));
-    let finds = |seed: &u64| violation(*seed, bug).is_some_and(|it| it.contains("one owner"));
-    let seed = (0..SEEDS_MAX).find(finds).expect("a seed finds WritesWithoutFence");
-    println!("WritesWithoutFence: seed {seed}: one owner");
-    assert_eq!(violation(seed, None), None);
+    });
 }
 
 #[test]
@@ -197,19 +205,13 @@ fn a_reset_of_a_tunnel_that_has_moved() {
 /// The source must be cut off between its last part and the commit, which few of the profile's faults do.
 #[test]
 fn a_source_that_goes_on_without_asking_the_log() {
-    let violation = |seed, bug| {
-        let mut plan = Plan::with_profile(seed, Some(Profile::Containers));
+    let bug = Bug::Containers(node::ContainerMutant::ThawsWithoutLog);
+    must_be_found_by(Profile::Containers, bug, "one owner", |plan| {
         let (moment, delay_max) = (Moment::Frozen, Duration::from_millis(2));
         plan.reactions =
             vec![Reaction { moment, chance_per_mille: 300, delay_max, act: Act::CutOff }];
         (plan.troubles, plan.pause) = (vec![(1, Trouble::Mend)], Duration::from_secs(3));
-        swarm::caught(|| World::of_seed(seed, plan, bug, Trace::new(false)).run()).err()
-    };
-    let bug = Some(Bug::Containers(node::ContainerMutant::ThawsWithoutLog));
-    let finds = |seed: &u64| violation(*seed, bug).is_some_and(|it| it.contains("one owner"));
-    let seed = (0..SEEDS_MAX).find(finds).expect("a seed finds ThawsWithoutLog");
-    println!("ThawsWithoutLog: seed {seed}: one owner");
-    assert_eq!(violation(seed, None), None);
+    });
 }
 
 #[test]

@@ -26,7 +26,11 @@ pub struct Account {
 impl Account {
     /// An account with an empty `PATH`, outside the checkout, which other users may be unable to read.
     pub fn new(cluster: Cluster) -> anyhow::Result<Account> {
-        let folder = Path::new("/tmp").join(format!("coterie-{}", cluster.name));
+        // A story that has failed leaves its folder, and its cluster's name is used again.
+        let folder = (0..)
+            .map(|number| Path::new("/tmp").join(format!("coterie-{}-{number}", cluster.name)))
+            .find(|folder| !folder.exists())
+            .context("no name is free")?;
         let account = Account { folder, cluster, state: None };
         for folder in [account.folder.clone(), account.folder.join("path"), account.home()] {
             fs::create_dir(&folder).with_context(|| format!("{}", folder.display()))?;
