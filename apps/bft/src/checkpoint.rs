@@ -135,10 +135,9 @@ impl BftNode {
         if is_news {
             self.stabilise(proof.clone());
         }
-        // If the sender was asked for decisions, it has discarded them.
         let is_ours = self.stable.as_ref().is_some_and(|stable| **stable == *proof);
         if is_answer && is_ours && self.executed < proof.sequence {
-            self.begin_state_transfer_from(from, proof);
+            self.handle_checkpoint_as_answer(from, proof);
         }
     }
 

@@ -24,8 +24,9 @@ pub(crate) enum Transfer {
     /// Nothing.
     #[default]
     Idle,
-    /// Fetching decisions after the last executed one.
-    Decisions { peer: usize, first: Sequence, deadline: Instant },
+    /// Fetching decisions after the last executed one. The peer `offers_state` if it has sent the certificate
+    /// of a later checkpoint meanwhile.
+    Decisions { peer: usize, first: Sequence, deadline: Instant, offers_state: bool },
     /// Fetching the state at a stable checkpoint.
     State { certificate: Arc<QuorumCertificate>, peer: usize, next: u64, deadline: Instant },
     /// The caller has received the complete state, and installs it.
@@ -34,7 +35,7 @@ pub(crate) enum Transfer {
 
 impl BftNode {
     fn fetch_deadline(&self) -> Instant {
-        self.now + Duration::from_millis(limits::BFT_FETCH_WITHIN_MS)
+        self.now + Duration::from_millis(limits::BFT_FETCH_WITHIN_MS) + self.backoff.extra()
     }
 
     /// Whether this peer was asked for decisions and has not sent all of them yet.
@@ -69,9 +70,24 @@ impl BftNode {
         if !matches!(self.transfer, Transfer::Idle) || peer == self.slot {
             return;
         }
-        let first = self.executed.next();
-        self.transfer = Transfer::Decisions { peer, first, deadline: self.fetch_deadline() };
+        let (first, deadline) = (self.executed.next(), self.fetch_deadline());
+        self.transfer = Transfer::Decisions { peer, first, deadline, offers_state: false };
         self.send(peer, Message::Fetch { from: first });
+    }
+
+    /// The peer that was asked for decisions has sent the certificate of a later checkpoint. Either it has
+    /// discarded them, or that message has crossed the request. Peers usually keep the decisions that lead to
+    /// their checkpoint, and a state leaves a gap in the ledger, so those are waited for.
+    pub(crate) fn handle_checkpoint_as_answer(
+        &mut self,
+        peer: usize,
+        proof: Arc<QuorumCertificate>,
+    ) {
+        if self.executed.plus(self.config.checkpoint_every) < proof.sequence {
+            self.begin_state_transfer_from(peer, proof);
+        } else if let Transfer::Decisions { offers_state, .. } = &mut self.transfer {
+            *offers_state = true;
+        }
     }
 
     /// The peer that was asked has sent its status, which ends its answer. If the answer was useful, the peer
@@ -260,11 +276,17 @@ impl BftNode {
     /// A request has timed out: the next peer is asked.
     pub(crate) fn retry_transfer(&mut self) {
         match &self.transfer {
-            Transfer::Decisions { peer, deadline, .. } if *deadline <= self.now => {
-                let next = self.next_peer(*peer);
+            &Transfer::Decisions { peer, first, deadline, offers_state }
+                if deadline <= self.now =>
+            {
                 self.transfer = Transfer::Idle;
-                if self.is_behind() {
-                    self.begin_fetch(next);
+                if offers_state
+                    && self.executed < first
+                    && let Some(stable) = self.stable.clone()
+                {
+                    self.begin_state_transfer_from(peer, stable);
+                } else if self.is_behind() {
+                    self.begin_fetch(self.next_peer(peer));
                 }
             }
             Transfer::State { certificate, peer, deadline, .. } if *deadline <= self.now => {

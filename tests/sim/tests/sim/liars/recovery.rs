@@ -97,6 +97,24 @@ fn a_replica_that_missed_little_fetches_decisions() {
     assert_eq!(cluster.node(3).status().counters.states_installed, 0);
 }
 
+/// The certificate of a checkpoint may overtake the last decisions before it, and may cross a request for
+/// them. A state in their place would leave a gap in the replica's ledger.
+#[test]
+fn a_replica_that_is_overtaken_by_a_checkpoint_fetches_decisions() {
+    for seed in 0..10 {
+        let (delay_max, stable_from) = (Duration::from_millis(15), Instant::from_millis(60_000));
+        let mut cluster =
+            Cluster::new(4, seed, Network { delay_max, stable_from, ..Network::calm() });
+        for at in 0..200 {
+            cluster.submit(1 + at % 2);
+            cluster.run(Duration::from_millis(30));
+        }
+        cluster.expect_everything(SECOND);
+        let states = [0, 1, 2, 3].map(|at| cluster.node(at).status().counters.states_installed);
+        assert_eq!(states, [0; 4], "seed {seed}");
+    }
+}
+
 /// A replica has left its view, but the others have not, and their primary sends it nothing. The others send
 /// it their decisions, and checkpoints so that it can follow beyond its window.
 #[test]
