@@ -203,6 +203,7 @@ impl Monitor {
     }
 
     /// Records the facts. Returns whether the leader should be probed now.
+    #[inline(never)]
     pub(crate) fn observe(&mut self, facts: Facts, now: Instant) -> bool {
         if self.last.is_none() {
             self.started = now;
@@ -220,7 +221,9 @@ impl Monitor {
 
         let is_answered = self.is_connected && facts.pace.probes.unanswered == 0;
         let interval = if is_answered { PROBE_EVERY } else { OBSERVE_EVERY };
-        let is_due = facts.leader != last.leader || now >= self.probed + interval;
+        // A new leader has enough to do, so a node that is in contact does not ask it out of turn.
+        let is_due =
+            facts.leader != last.leader && !self.is_connected || now >= self.probed + interval;
         let probes = is_due && facts.leader.is_some() && !facts.is_leader;
         if probes {
             self.probed = now;

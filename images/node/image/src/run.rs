@@ -80,24 +80,10 @@ pub fn run<T: Transport>(
             node.handle_timeout(now);
         }
         tell_room(&mut node, &mut devices, &waiting);
-        let mut outputs = 0;
-        while let Some(output) = node.poll_output(now) {
-            match output {
-                Output::Transmit(Card::Cluster, frame) => waiting.cluster.push_back(frame),
-                Output::Transmit(Card::Outside, frame) => waiting.outside.push_back(frame),
-                Output::Disk(request) => waiting.disk.push_back(request),
-                Output::Console(bytes) => terminal.queue(&bytes),
-                // Only the simulator makes such requests.
-                Output::Answer(..) => {}
-                Output::Stop(stop) => {
-                    terminal.finish();
-                    return stop;
-                }
-            }
-            outputs += 1;
-            if outputs % OUTPUTS_PER_CHECK == 0 && clock.now().since(began) > TURN_MAX {
-                break;
-            }
+        let is_late = || clock.now().since(began) > TURN_MAX;
+        if let Some(stop) = take_output(&mut node, &mut waiting, &mut terminal, is_late, now) {
+            terminal.finish();
+            return stop;
         }
         let sent = give_output(&node, &mut devices, &mut waiting);
         let has_console_work = terminal.send(&mut node);
@@ -190,6 +176,32 @@ fn take_input<T: Transport>(
         node.handle_console(typed, now);
     }
     frames
+}
+
+/// Lets the node work until it rests or the turn `is_late`, and queues all that it has produced by then.
+/// Returns why it stops, if it does.
+fn take_output(
+    node: &mut Node,
+    waiting: &mut Waiting,
+    terminal: &mut Terminal,
+    is_late: impl Fn() -> bool,
+    now: Instant,
+) -> Option<Stop> {
+    let (mut outputs, mut is_cut_short) = (0, false);
+    loop {
+        let output = if is_cut_short { node.next_output(now) } else { node.poll_output(now) };
+        match output? {
+            Output::Transmit(Card::Cluster, frame) => waiting.cluster.push_back(frame),
+            Output::Transmit(Card::Outside, frame) => waiting.outside.push_back(frame),
+            Output::Disk(request) => waiting.disk.push_back(request),
+            Output::Console(bytes) => terminal.queue(&bytes),
+            // Only the simulator makes such requests.
+            Output::Answer(..) => {}
+            Output::Stop(stop) => return Some(stop),
+        }
+        outputs += 1;
+        is_cut_short |= outputs % OUTPUTS_PER_CHECK == 0 && is_late();
+    }
 }
 
 /// Tells the node how many frames each card accepts now. Buffers of sent frames are reclaimed first, before

@@ -277,3 +277,14 @@ fn a_pause_of_the_machine_is_not_blamed_on_the_node() {
     assert!(follower.health().is_live);
     assert_eq!(follower.run(10, |_, _| {}), ["isolated", "catching_up"]);
 }
+
+#[test]
+fn a_follower_that_is_in_contact_probes_new_leaders_no_more_often_than_one() {
+    let probes = |change: fn(&mut Facts, u64)| {
+        let mut follower = Follower::new();
+        assert_eq!(follower.run(20, change), ["healthy"]);
+        follower.facts.pace.probes.answered
+    };
+    let elect = |facts: &mut Facts, tick| facts.leader = NodeId::new(2 + (tick % 2) as u16);
+    assert_eq!(probes(elect), probes(|_, _| {}));
+}

@@ -32,8 +32,9 @@ impl Node {
         self.next_output(now)
     }
 
-    /// The next output that is already available.
-    fn next_output(&mut self, now: Instant) -> Option<Output> {
+    /// The next output that needs no further work. A caller that cuts a turn short takes these first: a
+    /// leader's appends would otherwise wait until it has read the answers to the heartbeats before them.
+    pub fn next_output(&mut self, now: Instant) -> Option<Output> {
         if let Some(output) = self.outputs.pop_front() {
             return Some(output);
         }
