@@ -16,9 +16,9 @@ use crate::frames::{self, Ports};
 use crate::stack::Stack;
 use crate::uplink::{Outbox, unless_blocked};
 
-/// Twice the buffers of a node, so that the gateway is not what limits a transfer.
+/// As much as the largest buffers of a node, so that the gateway is not what limits a transfer.
 const RECEIVE_BYTES: usize = 32 * 1024;
-const SEND_BYTES: usize = 16 * 1024;
+const SEND_BYTES: usize = 32 * 1024;
 /// A client's next request usually carries the acknowledgement of a reply, which saves the node a frame.
 const ACK_DELAY: Duration = Duration::from_millis(10);
 /// A segment of this size may have filled the node's send buffer, so its acknowledgement waits less.

@@ -59,6 +59,7 @@ struct Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
+    #[inline(always)]
     fn of(frame: &'a [u8]) -> Option<Packet<'a>> {
         let ethernet = EthernetFrame::new_checked(frame).ok()?;
         match ethernet.ethertype() {

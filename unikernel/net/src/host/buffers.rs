@@ -5,6 +5,9 @@
 //! room for one segment in the direction of its messages, which is enough for most requests and responses, or
 //! large buffers if it fills that too. The memory comes from connections that have not needed it for a while.
 //! If all are busy, it goes on with the buffers that it has, which is only slower.
+//!
+//! While three quarters are free, a peer that sends half of a large window at once gets bulk buffers. Each
+//! window of writes costs a round of consensus and a flush, however few it holds.
 
 use base::{Duration, Instant};
 
@@ -37,6 +40,7 @@ impl Buffers {
     pub(super) const SMALL: Buffers =
         Buffers { receive: SMALL_BYTES as u16, send: SMALL_BYTES as u16 };
     pub(super) const LARGE: Buffers = Buffers { receive: 8 * 1_024, send: 16 * 1_024 };
+    pub(super) const BULK: Buffers = Buffers { receive: 32 * 1_024, send: 32 * 1_024 };
 
     /// What they take beyond small ones.
     pub(super) const fn extra_bytes(self) -> usize {
@@ -60,11 +64,13 @@ pub(super) struct Demand {
     modest_until: u32,
     /// … and until this one large ones.
     large_until: u32,
+    /// Whether it gets bulk buffers at the next opportunity, if there is memory to spare.
+    wants_bulk: bool,
 }
 
 impl Demand {
     pub(super) const NONE: Demand =
-        Demand { modest: Buffers::SMALL, modest_until: 0, large_until: 0 };
+        Demand { modest: Buffers::SMALL, modest_until: 0, large_until: 0, wants_bulk: false };
 
     /// The buffers that it needs now.
     fn at(&self, now: Instant) -> Buffers {
@@ -97,7 +103,13 @@ impl Connection {
         if queued + bytes >= STREAM_BYTES {
             self.demand.large_until = tick(now + BUSY_FOR);
         }
-        self.demand.at(now).extra_bytes() > self.buffers.extra_bytes() && self.is_drained()
+        // A new socket starts slowly, so a connection does not move for this when it is about to send.
+        let receives = matches!(direction, Direction::Receive);
+        self.demand.wants_bulk |= receives
+            && self.buffers == Buffers::LARGE
+            && queued + bytes > usize::from(Buffers::LARGE.receive) / 2;
+        let is_short = self.demand.at(now).extra_bytes() > self.buffers.extra_bytes();
+        (is_short || receives && self.demand.wants_bulk) && self.is_drained()
     }
 }
 
@@ -131,11 +143,21 @@ impl HostStack {
         self.buffer_bytes + LARGE_BUFFERS_BYTES <= self.capacity.buffer_bytes / 2
     }
 
+    fn has_surplus(&self) -> bool {
+        self.buffer_bytes + Buffers::BULK.extra_bytes() <= self.capacity.buffer_bytes / 4
+    }
+
     /// Gives a connection the buffers that it needs, or at least modest ones. Returns whether it has got any.
     pub(super) fn grow(&mut self, id: ConnectionId) -> bool {
-        let (now, connection) = (self.now, &self.connections[&id]);
+        let Some(connection) = self.connections.get_mut(&id) else { return false };
         let (demand, held) = (connection.demand, connection.buffers.extra_bytes());
-        let best = if self.has_plenty() { Buffers::LARGE } else { demand.at(now) };
+        let best = if core::mem::take(&mut connection.demand.wants_bulk) && self.has_surplus() {
+            Buffers::BULK
+        } else if self.has_plenty() {
+            Buffers::LARGE
+        } else {
+            demand.at(self.now)
+        };
         let fallback = Some(demand.modest).filter(|modest| *modest != best);
         [best].into_iter().chain(fallback).filter(|it| it.extra_bytes() > held).any(|buffers| {
             self.make_room(buffers.extra_bytes() - held) && self.transplant(id, buffers).is_some()
@@ -154,7 +176,7 @@ impl HostStack {
     pub(super) fn reclaim_excess(&mut self) {
         let now = self.now;
         self.reclaim(self.capacity.buffer_bytes, |connection| match connection.buffers {
-            Buffers::LARGE => connection.demand.modest_at(now),
+            Buffers::LARGE | Buffers::BULK => connection.demand.modest_at(now),
             _ => Buffers::SMALL,
         });
     }

@@ -61,7 +61,8 @@ pub(super) enum Remainder {
 impl Buffers {
     /// A closed socket with these buffers, alone in its set.
     pub(super) fn socket(self) -> (SocketSet<'static>, SocketHandle) {
-        let keep_alive = if self == Buffers::LARGE { KEEP_ALIVE } else { KEEP_ALIVE_SMALL };
+        let is_large = matches!(self, Buffers::LARGE | Buffers::BULK);
+        let keep_alive = if is_large { KEEP_ALIVE } else { KEEP_ALIVE_SMALL };
         let buffer = |bytes: u16| SocketBuffer::new(vec![0; bytes.into()]);
         let mut socket = Socket::new(buffer(self.receive), buffer(self.send));
         socket.set_nagle_enabled(false);

@@ -8,8 +8,11 @@ use super::connection::Remainder;
 use super::{ConnectionId, HostStack, Port, smol_instant};
 use crate::packet;
 
+/// Further visits per port and call, for connections that have more than one frame to send.
+const REVISITS_MAX: usize = 16;
+
 impl HostStack {
-    /// Emits frames, at most one for each connection. No received frames are processed, so a caller that has
+    /// Emits frames, one for each connection in turn. No received frames are processed, so a caller that has
     /// visited all connections knows that there is nothing new at any of them, except for events from
     /// [`HostStack::poll_event`].
     pub fn flush(&mut self, now: Instant) {
@@ -21,7 +24,7 @@ impl HostStack {
             self.activate(id);
         }
         for port in 0..self.ports.len() {
-            for _ in 0..self.ports[port].queue.len() {
+            for _ in 0..self.ports[port].queue.len() + REVISITS_MAX {
                 let Port { room: 1.., queue, .. } = &mut self.ports[port] else { break };
                 let Some(id) = queue.pop_front() else { break };
                 self.visit(id, now);

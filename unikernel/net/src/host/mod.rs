@@ -25,7 +25,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::{Instant, limits};
+use base::{IdMap, Instant, limits};
 use pool::{Frame, Pool};
 use smoltcp::iface::{Config as InterfaceConfig, Interface, PollIngressSingleResult, SocketSet};
 use smoltcp::socket::tcp::State;
@@ -67,6 +67,12 @@ pub struct Config {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectionId(pub u64);
 
+impl From<ConnectionId> for u64 {
+    fn from(id: ConnectionId) -> u64 {
+        id.0
+    }
+}
+
 /// An event of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -99,7 +105,7 @@ pub struct Counters {
 pub struct Capacity {
     /// All connections, including those that are being opened. Each takes [`CONNECTION_BYTES`].
     pub connections: usize,
-    /// What larger buffers add to that, in bytes: up to [`LARGE_BUFFERS_BYTES`] for a connection.
+    /// What larger buffers add to that, in bytes: [`LARGE_BUFFERS_BYTES`] for a busy connection.
     pub buffer_bytes: usize,
 }
 
@@ -133,7 +139,7 @@ pub struct HostStack {
     other_ports: Vec<u16>,
     /// Always empty: for frames that belong to no connection.
     no_sockets: SocketSet<'static>,
-    connections: BTreeMap<ConnectionId, Box<Connection>>,
+    connections: IdMap<ConnectionId, Box<Connection>>,
     capacity: Capacity,
     /// The connections with more than small buffers …
     enlarged: BTreeSet<ConnectionId>,
@@ -198,7 +204,7 @@ impl HostStack {
                 .collect(),
             other_ports: Vec::new(),
             no_sockets: SocketSet::new(Vec::new()),
-            connections: BTreeMap::new(),
+            connections: IdMap::default(),
             capacity: Capacity::INITIAL,
             enlarged: BTreeSet::new(),
             buffer_bytes: 0,
@@ -392,6 +398,7 @@ impl HostStack {
     }
 
     /// Makes [`HostStack::flush`] visit a connection.
+    #[inline(always)]
     fn activate(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id)
             && !connection.is_queued
@@ -401,6 +408,7 @@ impl HostStack {
         }
     }
 
+    #[inline(always)]
     fn has_work(&self, now: Instant) -> bool {
         self.device.waiting() > 0
             || self.ports.iter().any(|port| port.room > 0 && !port.queue.is_empty())

@@ -56,6 +56,7 @@ impl Neighbours {
     }
 
     /// The replies of all neighbours, for IPv4 and IPv6, to be passed to the interface.
+    #[inline(never)]
     pub(super) fn tell(&mut self, now: Instant) -> Vec<Answer> {
         self.due = now + TELL_EVERY;
         let both = |(address, mac): &(Ipv4Address, EthernetAddress)| {

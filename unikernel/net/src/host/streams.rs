@@ -124,6 +124,7 @@ impl HostStack {
         }
     }
 
+    #[inline(always)]
     fn socket(&self, id: ConnectionId) -> Option<&Socket<'static>> {
         self.connections.get(&id).map(|connection| connection.socket())
     }

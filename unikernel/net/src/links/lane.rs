@@ -189,9 +189,9 @@ impl LaneState {
         receiving.unacknowledged = 0;
         receiving.acknowledge_at = None;
         receiving.acknowledge_now = false;
-        let is_here =
-            |bit: &u32| receiving.early.contains_key(&receiving.wanted.wrapping_add(1 + bit));
-        let selective = (0..32).filter(is_here).fold(0, |bits, bit| bits | 1 << bit);
+        let next = receiving.wanted.wrapping_add(1);
+        let bit_of = |sequence: &u32| 1_u32.checked_shl(sequence.wrapping_sub(next));
+        let selective = receiving.early.keys().filter_map(bit_of).fold(0, |bits, bit| bits | bit);
         (receiving.wanted, selective)
     }
 

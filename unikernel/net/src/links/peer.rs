@@ -278,6 +278,7 @@ impl Peer {
         self.dropped += self.urgent.restart_sending() + self.bulk.restart_sending();
     }
 
+    #[inline(always)]
     pub(super) fn has_frame(&self, now: Instant) -> bool {
         self.has_urgent_frame(now) || (self.bulk.has_frame(now) && !self.is_muted)
     }

@@ -182,3 +182,21 @@ fn a_connection_that_both_sides_have_closed_has_no_news() {
     world.stack.close(world.accepted[0]);
     assert_eq!((world.stack.with_news().count(), world.stack.usage().connections), (0, 1));
 }
+
+#[test]
+fn bulk_buffers_take_only_memory_that_nobody_needs() {
+    let (mut world, handles) = crowd(24, 2);
+    let stream = |world: &mut World, handle| {
+        for _ in 0..2 {
+            world.echo(handle, 200_000);
+            pause(world, 50);
+        }
+        world.stack.usage().buffer_bytes
+    };
+    let with_one = stream(&mut world, handles[0]);
+    assert!(with_one > 3 * LARGE_BUFFERS_BYTES, "{with_one} bytes");
+    assert_eq!(stream(&mut world, handles[1]), with_one, "a second one would exceed a quarter");
+    let buffer_bytes = 2 * LARGE_BUFFERS_BYTES;
+    world.stack.set_capacity(Capacity { connections: 100, buffer_bytes });
+    assert!(stream(&mut world, handles[0]) <= buffer_bytes);
+}

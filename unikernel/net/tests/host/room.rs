@@ -32,9 +32,10 @@ fn what_there_is_no_room_for_stays_in_tcp() {
     let due = world.stack.poll_timeout(world.now);
     assert!(due.is_none_or(|due| due > world.now), "and time alone does not help");
     world.stack.set_room(|_| 3);
-    // One frame of each connection at a time.
-    (0..5).for_each(|_| world.stack.flush(world.now));
-    assert_eq!(std::iter::from_fn(|| world.stack.poll_transmit()).count(), 3);
+    for frames in [3, 0] {
+        world.stack.flush(world.now);
+        assert_eq!(std::iter::from_fn(|| world.stack.poll_transmit()).count(), frames);
+    }
     let mut read = 0;
     for _ in 0..30_000 {
         world.step();
