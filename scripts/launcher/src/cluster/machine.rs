@@ -124,12 +124,13 @@ pub(super) fn board(description: &Description) -> Vec<String> {
     let memory = format!("{}M", description.memory_mib);
     add(&["-m", &memory]);
     let shared = description.net.shares_memory();
-    match (description.machine, shared) {
-        (Machine::Q35, false) => add(&["-M", "q35"]),
-        (Machine::Q35, true) => add(&["-M", "q35,memory-backend=m"]),
-        (Machine::Microvm, false) => add(&["-M", "microvm,acpi=off"]),
-        (Machine::Microvm, true) => add(&["-M", "microvm,acpi=off,memory-backend=m"]),
-    }
+    let machine = match description.machine {
+        // A node uses none of these, but they take memory, and the firmware would set them up.
+        Machine::Q35 => "q35,sata=off,smbus=off,smm=off,vmport=off",
+        Machine::Microvm => "microvm,acpi=off",
+    };
+    let backend = if shared { ",memory-backend=m" } else { "" };
+    add(&["-M", &format!("{machine}{backend}")]);
     if shared {
         let object = format!("memory-backend-memfd,id=m,size={memory},share=on");
         add(&["-object", &object]);
