@@ -177,7 +177,8 @@ impl Damage {
 
     /// Whether all peers were asked for an entry up to here, and none supplied it.
     pub(crate) fn is_in_vain_up_to(&self, index: LogIndex) -> bool {
-        self.entries.range(..=index).any(|(_, wanted)| wanted.is_in_vain)
+        let mut earlier = self.entries.iter().take_while(|(damaged, _)| **damaged <= index);
+        earlier.any(|(_, wanted)| wanted.is_in_vain)
     }
 
     /// The entry is intact again; returns whether it was damaged.

@@ -131,7 +131,16 @@ impl RaftNode {
     }
 
     /// Requests copies of the next damaged entries when it is time.
+    #[inline]
     pub(crate) fn prepare_repairs(&mut self) {
+        if !self.damage.is_empty() {
+            self.pursue_repairs();
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn pursue_repairs(&mut self) {
         self.discard_damaged();
         if self.damage.is_empty() {
             return;

@@ -234,6 +234,7 @@ impl RaftNode {
 
     /// Sends `peer` one message, or records that there is nothing to send. `shared` is the last message, and
     /// where it starts.
+    #[inline(never)]
     fn feed(&mut self, peer: NodeId, shared: &mut Option<(LogIndex, Arc<Vec<LogEntry>>)>) {
         let (last, window) = (self.log.last_index(), self.window());
         let Role::Leader(leadership) = &mut self.role else { return };

@@ -27,6 +27,7 @@ impl<K: Copy + Ord, V> SortedQueue<K, V> {
             (_, Some((last, _))) if *last < key => Err(self.0.len()),
             (_, Some((last, _))) if *last == key => Ok(self.0.len() - 1),
             (Some((first, _)), _) if *first == key => Ok(0),
+            (Some((first, _)), _) if *first > key => Err(0),
             _ => self.0.binary_search_by_key(&key, |(key, _)| *key),
         }
     }
@@ -65,6 +66,8 @@ impl<K: Copy + Ord, V> SortedQueue<K, V> {
         let found = self.search(key);
         match found {
             Ok(at) => self.0[at].1 = value,
+            Err(0) => self.0.push_front((key, value)),
+            Err(at) if at == self.0.len() => self.0.push_back((key, value)),
             Err(at) => self.0.insert(at, (key, value)),
         }
         found.is_err()

@@ -53,8 +53,8 @@ pub(crate) struct Writes<S> {
     pending: SortedQueue<u64, Pending<S>>,
     /// The pending writes by stream, to find the previous write of a stream.
     by_stream: BTreeSet<(S, u64)>,
-    /// The pending writes by `act_at`, then by sequence number.
-    agenda: BTreeSet<(Instant, u64)>,
+    /// The pending writes by `act_at`, then by sequence number. They mostly come and go at its ends.
+    agenda: SortedQueue<(Instant, u64), ()>,
     /// Invariant: the total length of all commands.
     bytes: usize,
 }
@@ -66,7 +66,7 @@ impl<S: Copy + Ord> Writes<S> {
             next: 1,
             pending: SortedQueue::default(),
             by_stream: BTreeSet::new(),
-            agenda: BTreeSet::new(),
+            agenda: SortedQueue::default(),
             bytes: 0,
         }
     }
@@ -110,7 +110,7 @@ impl<S: Copy + Ord> Writes<S> {
         self.bytes += draft.length();
         self.by_stream.insert((ticket.stream, sequence));
         let act_at = now.min(deadline);
-        self.agenda.insert((act_at, sequence));
+        self.agenda.insert((act_at, sequence), ());
         let stage = Stage::Waiting;
         let pending = Pending { ticket, machine, draft, deadline, stage, unresolved: 0, act_at };
         self.pending.insert(sequence, pending);
@@ -130,18 +130,18 @@ impl<S: Copy + Ord> Writes<S> {
     /// The previous write of the same stream, if it is pending, too.
     pub fn predecessor(&self, sequence: u64) -> Option<u64> {
         let stream = self.pending.get(&sequence)?.ticket.stream;
-        let earlier = self.by_stream.range((stream, 0)..(stream, sequence));
-        earlier.last().map(|&(_, sequence)| sequence)
+        let mut earlier = self.by_stream.range((stream, 0)..(stream, sequence));
+        earlier.next_back().map(|&(_, sequence)| sequence)
     }
 
     /// The write that has been due for the longest time at `now`, if there is one.
     pub fn due(&self, now: Instant) -> Option<u64> {
-        self.agenda.first().filter(|(at, _)| *at <= now).map(|&(_, sequence)| sequence)
+        self.agenda.keys().next().filter(|(at, _)| *at <= now).map(|&(_, sequence)| sequence)
     }
 
     /// When the next write is due.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.agenda.first().map(|&(at, _)| at)
+        self.agenda.keys().next().map(|&(at, _)| at)
     }
 
     /// Marks a write as sent. It is due again at `act_at`. Returns its command.
@@ -179,7 +179,7 @@ impl<S: Copy + Ord> Writes<S> {
         for (&sequence, pending) in self.pending.iter_mut() {
             pending.stage = Stage::Waiting;
             pending.act_at = now.min(pending.deadline);
-            self.agenda.insert((pending.act_at, sequence));
+            self.agenda.insert((pending.act_at, sequence), ());
         }
     }
 
@@ -216,7 +216,7 @@ impl<S: Copy + Ord> Writes<S> {
         assert_eq!(self.agenda.len(), self.pending.len(), "something is due for every write");
         assert_eq!(self.by_stream.len(), self.pending.len(), "every write is in its stream");
         for (&sequence, pending) in self.pending.iter() {
-            assert!(self.agenda.contains(&(pending.act_at, sequence)), "the agenda is right");
+            assert!(self.agenda.contains_key(&(pending.act_at, sequence)), "the agenda is right");
             assert!(pending.act_at <= pending.deadline, "no deadline is missed");
             assert!(
                 pending.stage == Stage::Waiting || pending.unresolved > 0,
@@ -230,7 +230,7 @@ impl<S: Copy + Ord> Writes<S> {
         self.agenda.remove(&(pending.act_at, sequence));
         pending.stage = stage;
         pending.act_at = act_at.min(pending.deadline);
-        self.agenda.insert((pending.act_at, sequence));
+        self.agenda.insert((pending.act_at, sequence), ());
         pending
     }
 }

@@ -101,6 +101,7 @@ impl ClusterClock {
     }
 
     /// Handles the timestamps of a message whose sender was, or was not, the reference.
+    #[inline(never)]
     pub fn handle_timestamps(
         &mut self,
         from: NodeId,

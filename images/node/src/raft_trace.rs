@@ -178,6 +178,7 @@ impl Transitions {
 
     /// Records what has changed since the last call. Must be called after every step, before the messages of
     /// that step are sent.
+    #[inline(never)]
     pub(crate) fn observe(&mut self, raft: &RaftNode, now: Instant) {
         let after = Seen::of(raft, now);
         if after == self.seen {

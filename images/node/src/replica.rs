@@ -361,6 +361,7 @@ impl Replica {
         }
     }
 
+    #[inline(never)]
     fn take_from_store(&mut self, output: store::Output, now: Instant) {
         match output {
             store::Output::Request(request) => {
@@ -409,6 +410,7 @@ impl Replica {
         self.outputs.push_back(ReplicaOutput::Failed(reason));
     }
 
+    #[inline(never)]
     fn take_records(&mut self, id: u64, records: Vec<Record>) {
         let entry = |record: Record| {
             let payload = Payload::from_parts(record.kind, record.payload).ok()?;

@@ -237,6 +237,7 @@ impl Reader {
     }
 
     /// The bodies were read.
+    #[inline(never)]
     fn take_bodies(
         &mut self,
         question: Question,

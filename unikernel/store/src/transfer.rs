@@ -76,7 +76,14 @@ impl Transfer {
     }
 
     /// Issues as many requests as there are buffers.
+    #[inline]
     pub(crate) fn pump(&mut self, io: &mut Io) {
+        if self.issued < self.bytes.len() {
+            self.issue(io);
+        }
+    }
+
+    fn issue(&mut self, io: &mut Io) {
         while self.issued < self.bytes.len() {
             let Some(mut buffer) = io.pool.allocate() else { return };
             let start = self.issued;

@@ -234,6 +234,7 @@ impl KvMachine {
     }
 
     /// Whether [`tidy`](Self::tidy) can free memory.
+    #[inline(always)]
     pub fn is_untidy(&self) -> bool {
         self.keyspace.is_untidy() || self.keyspace.has_loan_to_settle()
     }

@@ -1,6 +1,7 @@
 //! Parses decimal numbers as strictly as Redis: no plus sign, no leading zeros, no spaces.
 
 /// Parses an integer in its canonical form.
+#[inline(always)]
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     match text {
         [b'-', digits @ ..] => {

@@ -27,6 +27,9 @@ const HEADER_MAX_BYTES: usize = 24;
 /// alone allocates nothing.
 const RESERVE_BYTES: usize = 4096;
 
+/// Short commands get their buffer at once, instead of moving it for each word.
+const BODY_MIN_BYTES: usize = 56;
+
 /// Most commands have at most this many words.
 const FEW_WORDS: usize = 16;
 
@@ -188,8 +191,15 @@ impl Parser {
     fn step_header(
         &mut self,
         input: &[u8],
-        finish: fn(&mut Parser, Option<i64>) -> Option<Parsed>,
+        finish: impl FnOnce(&mut Parser, Option<i64>) -> Option<Parsed>,
     ) -> (usize, Option<Parsed>) {
+        // Nearly every header arrives in one piece, and needs no copy.
+        if self.line.is_empty()
+            && let Some(end) = input.iter().take(HEADER_MAX_BYTES).position(|&byte| byte == b'\r')
+            && end + 1 < input.len()
+        {
+            return (end + 2, finish(self, parse_i64(&input[1..end])));
+        }
         let byte = input[0];
         if self.line.last() == Some(&b'\r') || self.line.len() == HEADER_MAX_BYTES {
             let number = self.line[1..].strip_suffix(b"\r").and_then(parse_i64);
@@ -255,12 +265,13 @@ impl Parser {
     }
 
     /// Reserves space for the next `kept` bytes of a word, of which `coming` bytes are missing. The buffer at
-    /// most doubles. It only grows beyond the end of the word if many follow, which would each copy it.
+    /// most doubles. A long one only grows beyond the end of the word if many follow, which would copy it.
     fn reserve(&mut self, kept: usize, coming: usize) {
         if self.body.capacity() - self.body.len() < kept {
             let ahead = self.body.len().max(RESERVE_BYTES).max(kept);
             let spare = if self.words_left > FEW_WORDS { self.body.len() / 8 } else { 0 };
-            self.body.reserve_exact(coming.min(ahead).max(spare));
+            let short = BODY_MIN_BYTES.saturating_sub(self.body.len());
+            self.body.reserve_exact(coming.min(ahead).max(spare).max(short));
         }
     }
 

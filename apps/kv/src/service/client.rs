@@ -342,6 +342,7 @@ impl State {
         }
     }
 
+    #[inline(always)]
     fn weight(&self) -> Weight {
         let none = Weight::default();
         match self {

@@ -42,18 +42,19 @@ impl KvService {
         self.clients.get_mut(&id).expect("the caller has found the client")
     }
 
-    /// Searches all clients, which only rare events may do.
+    /// Searches all clients, which only rare events may do. The oldest comes first.
     #[inline(never)]
     pub(super) fn find_clients(
         &self,
         is_wanted: &dyn Fn(ClientId, &Client) -> bool,
     ) -> Vec<ClientId> {
         let mut found = Vec::new();
-        for (id, client) in &self.clients {
+        for (id, client) in self.clients.iter() {
             if is_wanted(*id, client) {
                 found.push(*id);
             }
         }
+        found.sort_unstable();
         found
     }
 
@@ -103,7 +104,7 @@ impl KvService {
         for &client in &found {
             if client == own {
                 self.client(own).phase = Phase::Finishing;
-            } else if self.clients.contains_key(&client) {
+            } else if self.clients.get(&client).is_some() {
                 self.outputs.push_back(Output::Abort { client });
                 self.forget(client);
             }

@@ -31,12 +31,12 @@ mod transaction;
 pub mod versions;
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 
-use base::{Instant, LogIndex, NodeId};
+use base::{IdMap, Instant, LogIndex, NodeId};
 use bytes::Bytes;
 use sessions::Coordinator;
 pub use sessions::{Config, Proposal, ProposalError, WriteError};
@@ -60,6 +60,12 @@ pub use status::{Counters, Status};
 /// Identifies a client. The caller must never reuse an ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ClientId(pub u64);
+
+impl From<ClientId> for u64 {
+    fn from(id: ClientId) -> u64 {
+        id.0
+    }
+}
 
 /// An action for the caller.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -177,7 +183,7 @@ pub struct KvService {
     now: Instant,
     started_at: Instant,
     /// Boxed, because the nodes of the tree are half empty.
-    clients: BTreeMap<ClientId, Box<Client>>,
+    clients: IdMap<ClientId, Box<Client>>,
     /// Invariant: the number of clients that are not internal.
     connections: usize,
     /// Clients that may have a reply to send or a command to start. Invariant: each client is contained at
@@ -233,7 +239,7 @@ impl KvService {
             other_commands: &[],
             now,
             started_at: now,
-            clients: BTreeMap::new(),
+            clients: IdMap::default(),
             connections: 0,
             listed: VecDeque::new(),
             starved: VecDeque::new(),

@@ -158,6 +158,7 @@ impl KvService {
     }
 
     /// Handles a read for which this node's state is recent enough.
+    #[inline(never)]
     pub(super) fn handle_confirmed(&mut self, ticket: Ticket) {
         match Asker::from(ticket) {
             Asker::Client(client, number) => self.confirm(client, number),

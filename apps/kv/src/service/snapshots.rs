@@ -12,11 +12,13 @@ impl KvService {
     ///
     /// # Panics
     /// If `states` is not empty, although the cluster has not agreed on a format for them.
+    #[inline(never)]
     pub fn begin_snapshot(&mut self, configuration: &[u8], states: &States) -> LogIndex {
         self.machine.begin_snapshot(configuration, states)
     }
 
     /// The next bytes of the snapshot, at most `bytes_max`. The work is proportional to that.
+    #[inline(never)]
     pub fn snapshot_part(&mut self, bytes_max: usize) -> SnapshotPart {
         self.machine.snapshot_part(bytes_max)
     }
@@ -67,7 +69,7 @@ impl KvService {
         self.coordinator.set_first_release(self.machine.settings().version == 0);
         self.coordinator.handle_snapshot(self.machine.sessions(), self.now);
         // Reads have waited for the data, and any key may have changed.
-        for (id, client) in &mut self.clients {
+        for (id, client) in self.clients.iter_mut() {
             if !client.slots.is_empty() && !core::mem::replace(&mut client.is_listed, true) {
                 self.listed.push_back(*id);
             }

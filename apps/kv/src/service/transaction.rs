@@ -41,6 +41,7 @@ impl KvService {
     ///
     /// # Errors
     /// As for [`submit`](Self::submit).
+    #[inline(never)]
     pub fn handle_words(
         &mut self,
         client: ClientId,

@@ -174,7 +174,12 @@ impl Classes {
     }
 
     /// The next packet to send: the first one of the highest class that may send.
+    #[inline]
     pub fn dequeue(&mut self, now_ns: u64) -> Option<NetworkPacket> {
+        if self.waiting == 0 { None } else { self.dequeue_waiting(now_ns) }
+    }
+
+    fn dequeue_waiting(&mut self, now_ns: u64) -> Option<NetworkPacket> {
         let mut rest = self.waiting;
         while rest != 0 {
             let index = rest.trailing_zeros() as usize;
@@ -195,7 +200,11 @@ impl Classes {
 
     /// When [`Classes::dequeue`] returns a packet, in nanoseconds: in the past if there is one now, and
     /// `None` if all queues are empty.
+    #[inline(always)]
     pub fn poll_timeout(&self) -> Option<u64> {
+        if self.waiting == 0 {
+            return None;
+        }
         self.queues.iter().filter_map(Queue::ready_at).min()
     }
 

@@ -98,6 +98,7 @@ impl FlowTable {
 
     /// Counts a frame of `bytes` bytes, and returns the data of its flow. A new flow replaces the least
     /// recently used one if the table is full.
+    #[inline(always)]
     pub fn record(&mut self, key: &FlowKey, bytes: usize, now_ns: u64) -> &mut FlowMetadata {
         self.latest_ns = self.latest_ns.max(now_ns);
         let summary = Summary::of(key);
@@ -116,6 +117,7 @@ impl FlowTable {
 
     /// Records a frame that may answer the flow in the other direction: the time since that flow's oldest
     /// unanswered frame is added to its histogram. Does not count as use of the flow.
+    #[inline(always)]
     pub fn note_answer(&mut self, answer: &FlowKey, now_ns: u64) {
         let summary = Summary::of(answer).reversed();
         let place = match self.index.recent(summary) {

@@ -178,6 +178,7 @@ impl<T: Transport> VirtioBlk<T> {
 
     /// Whether [`BlockDevice::poll`] has a completion to process. Only accesses memory: as long as this is
     /// true, interrupts are not needed.
+    #[inline(always)]
     pub fn has_completions(&self) -> bool {
         self.fault.is_none() && self.queue.has_completions()
             || !self.ended.is_empty()

@@ -161,6 +161,7 @@ impl QueuePair {
     }
 
     /// See [`super::VirtioNet::has_input`].
+    #[inline(always)]
     pub(super) fn has_input(&self) -> bool {
         !self.is_idle() && (self.receiver.has_arrivals() || self.transmitter.has_room())
     }
@@ -181,6 +182,7 @@ impl QueuePair {
     }
 
     /// See [`super::VirtioNet::disarm_interrupts`].
+    #[inline(always)]
     pub(super) fn disarm_interrupts(&mut self) {
         self.receiver.disarm();
         self.transmitter.disarm();

@@ -160,7 +160,12 @@ impl Receiver {
     }
 
     /// Refills the ring. Returns false if the pool does not have enough buffers.
+    #[inline]
     pub(super) fn refill(&mut self) -> bool {
+        self.queue.outstanding() >= self.depth || self.add_missing()
+    }
+
+    fn add_missing(&mut self) -> bool {
         loop {
             let missing = usize::from(self.depth.saturating_sub(self.queue.outstanding()));
             if missing == 0 {
@@ -197,6 +202,7 @@ impl Receiver {
     }
 
     /// Publishes the new buffers. Returns true if the card needs a notification.
+    #[inline(always)]
     pub(super) fn publish(&mut self) -> bool {
         self.queue.publish()
     }

@@ -63,7 +63,12 @@ impl Transmitter {
     }
 
     /// Returns the buffers of transmitted frames to the pool.
+    #[inline(always)]
     pub(super) fn reclaim(&mut self) -> Result<usize, QueueError> {
+        if self.queue.has_completions() { self.reclaim_completed() } else { Ok(0) }
+    }
+
+    fn reclaim_completed(&mut self) -> Result<usize, QueueError> {
         let mut returns = Returns::default();
         let mut reclaimed = 0;
         self.queue.pop_burst(usize::MAX, |completion| {

@@ -228,6 +228,7 @@ impl<T> Queue<T> {
     }
 
     /// See [`SplitQueue::disarm`].
+    #[inline(always)]
     pub fn disarm(&mut self) {
         match self {
             Queue::Split(queue) => queue.disarm(),

@@ -275,6 +275,7 @@ impl<T> SplitQueue<T> {
 
     /// Disables interrupts. One that is already in flight may still arrive; with event indices, so may one in
     /// 65,536.
+    #[inline(always)]
     pub fn disarm(&self) {
         match self.suppression {
             // The index that was just passed is the last one to be reached again.

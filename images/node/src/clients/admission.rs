@@ -114,6 +114,7 @@ impl Clients {
     }
 
     /// A client has connected to this port.
+    #[inline(never)]
     pub(super) fn accept(&mut self, place: Place, port: u16, kv: &mut KvService, now: Instant) {
         // A service may have given up its port during the handshake.
         let listener = self.listener(port);

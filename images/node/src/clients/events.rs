@@ -16,6 +16,7 @@ impl Clients {
     }
 
     /// Responds to a request with a stream that lasts until the client leaves.
+    #[inline(never)]
     pub(crate) fn answer_with_events(
         &mut self,
         place: Place,

@@ -145,6 +145,7 @@ impl HttpClient {
     }
 
     /// Sends and receives as much as possible.
+    #[inline(never)]
     pub(super) fn serve(
         &mut self,
         place: Place,

@@ -94,6 +94,7 @@ impl Clients {
         Some((place, client.take_request(&self.pages.gate)?))
     }
 
+    #[inline(never)]
     fn evict_largest(&mut self, kv: &mut KvService, now: Instant) -> Option<()> {
         let (&place, _) = self.connections.iter().max_by_key(|(_, client)| match client {
             Client::Http(client) => client.output_bytes(),

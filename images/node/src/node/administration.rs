@@ -12,6 +12,7 @@ use crate::service::{ErrorCode, Operation, RequestId, Response, ServiceError};
 
 impl Node {
     /// Carries out an operation, and responds when it has finished or failed.
+    #[inline(never)]
     pub(super) fn administer(&mut self, id: RequestId, operation: Operation, now: Instant) {
         let response = match operation {
             Operation::Trace(is_on) => {

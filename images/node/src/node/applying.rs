@@ -85,6 +85,7 @@ impl Node {
     }
 
     /// Restores a part of a snapshot.
+    #[inline(never)]
     fn restore_part(
         &mut self,
         bytes: &[u8],
@@ -179,6 +180,7 @@ impl Node {
         }
     }
 
+    #[inline(never)]
     fn apply_named(
         &mut self,
         index: LogIndex,
@@ -204,6 +206,7 @@ impl Node {
         }
     }
 
+    #[inline(never)]
     fn apply_settings(&mut self, index: LogIndex, command: &[u8], now: Instant) {
         let Some(kv) = self.state.serving_mut() else { return };
         match Settings::decode(command) {

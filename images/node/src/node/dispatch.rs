@@ -20,6 +20,7 @@ use crate::service::Request;
 use crate::services::{self, SERVICES};
 
 impl Node {
+    #[inline(never)]
     pub(super) fn take_from_state(&mut self, output: service::Output, now: Instant) {
         self.has_moved = true;
         match output {

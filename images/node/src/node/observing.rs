@@ -58,6 +58,7 @@ impl Node {
         }
     }
 
+    #[inline(never)]
     pub(super) fn start_http_span(&mut self, request: &net::http::Request) -> SpanHandle {
         let Some((name, template)) = web::operation(request) else { return SpanHandle::NONE };
         let mut telemetry = self.probe.get();

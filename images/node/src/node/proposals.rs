@@ -70,6 +70,7 @@ impl Node {
     }
 
     /// Opens a TCP connection for a service.
+    #[inline(never)]
     pub(super) fn connect_for(
         &mut self,
         service: &'static Definition,

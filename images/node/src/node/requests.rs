@@ -33,6 +33,7 @@ impl Node {
     }
 
     /// Carries out an effect of a service.
+    #[inline(never)]
     pub(super) fn carry_out(&mut self, service: &'static Definition, effect: Effect, now: Instant) {
         match effect {
             Effect::Disk(request) => self.outputs.push_back(Output::Disk(request)),

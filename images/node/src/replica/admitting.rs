@@ -28,6 +28,7 @@ impl Replica {
         }
     }
 
+    #[inline(never)]
     pub(super) fn take_word_of_admission(&mut self, from: NodeId, content: &[u8], now: Instant) {
         match (Message::decode(content), &mut self.member) {
             (Ok(Message::Assumed(entry)), _) => self.compare_for(from, entry, now),
@@ -39,6 +40,7 @@ impl Replica {
     }
 
     /// Carries out an output of the admission service.
+    #[inline(never)]
     pub(super) fn take_from_admission(&mut self, output: Output, now: Instant) {
         let Some(member) = &mut self.member else { return };
         match output {

@@ -35,6 +35,7 @@ impl Replica {
     }
 
     /// Whether enough has been written to the log since the last snapshot.
+    #[inline(always)]
     fn is_snapshot_due(&self, applied: LogIndex) -> bool {
         let status = self.store.status();
         let entries = applied.0 - self.snapshots.newest.0;

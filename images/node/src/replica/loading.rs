@@ -37,6 +37,7 @@ pub(super) struct Loading {
 
 impl Replica {
     /// The store has been recovered.
+    #[inline(never)]
     pub(super) fn load(&mut self, recovered: Recovered, now: Instant) {
         let covered = recovered.snapshot.as_ref().map_or(LogIndex(0), |stored| stored.meta.index);
         let wanted = wanted_behind(&recovered, covered);

@@ -40,6 +40,7 @@ impl Replica {
         }
     }
 
+    #[inline(never)]
     pub(super) fn take_word_of_members(&mut self, from: NodeId, content: &[u8], now: Instant) {
         match (Message::decode(content), &mut self.member) {
             (Ok(message), Some(member)) => {
@@ -92,13 +93,19 @@ impl Replica {
     }
 
     /// Maintains a link to every node that this one communicates with.
+    #[inline]
     pub(super) fn follow_configuration(&mut self, now: Instant) {
         let Some(member) = &mut self.member else { return };
         let version = (member.raft.contacts_version(), member.members.contacts_version());
-        if member.linked == Some(version) {
-            return;
+        if member.linked.replace(version) != Some(version) {
+            self.update_contacts(now);
         }
-        member.linked = Some(version);
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn update_contacts(&mut self, now: Instant) {
+        let Some(member) = &mut self.member else { return };
         let mut contacts = member.raft.contacts();
         contacts.extend(member.members.contacts(&member.raft));
         member.links.set_peers(&contacts, now);
@@ -108,6 +115,7 @@ impl Replica {
 }
 
 impl Member {
+    #[inline(never)]
     fn send_word(&mut self, to: NodeId, message: &Message) {
         let mut content = Vec::new();
         message.encode(&mut content);

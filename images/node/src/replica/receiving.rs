@@ -57,6 +57,7 @@ impl Snapshots {
 
 impl Replica {
     /// Handles a part of a leader's snapshot.
+    #[inline(never)]
     pub(super) fn take_part(
         &mut self,
         meta: SnapshotMeta,

@@ -74,6 +74,7 @@ impl Replica {
     }
 
     /// A record is damaged.
+    #[inline(never)]
     pub(super) fn take_damage(&mut self, damage: Damage, now: Instant) {
         let text = alloc::format!("{damage}");
         self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));

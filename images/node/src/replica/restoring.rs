@@ -75,6 +75,7 @@ impl Replica {
     }
 
     /// The services have processed a part.
+    #[inline(never)]
     pub(crate) fn handle_restored(&mut self, result: Result<Progress, RestoreError>, now: Instant) {
         match result {
             Ok(Progress::Restored(index)) if self.loading.is_some() => {

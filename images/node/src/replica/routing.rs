@@ -13,6 +13,7 @@ use crate::journal::Level;
 use crate::telemetry::{Activity, Step};
 
 impl Replica {
+    #[inline(never)]
     pub(super) fn take_message(&mut self, message: links::Message, now: Instant) {
         let links::Message { from, life, service, trace, mut content } = message;
         let span = self.config.probe.get().open_envelope(from, trace, &mut content);
@@ -51,6 +52,7 @@ impl Replica {
         }
     }
 
+    #[inline(never)]
     pub(super) fn take_from_raft(&mut self, output: raft::Output, now: Instant) {
         // New members need a link before messages can be sent to them.
         self.follow_configuration(now);

@@ -194,6 +194,7 @@ impl Replica {
 
     /// Starts a snapshot of the state at `index`, and returns the configuration there; `None` if that is not
     /// possible now.
+    #[inline(never)]
     pub(crate) fn begin_snapshot(&mut self, index: LogIndex, now: Instant) -> Option<Bytes> {
         let member = self.member.as_ref()?;
         let term = member.raft.term_at(index)?;
@@ -265,6 +266,7 @@ impl Replica {
     }
 
     /// The store has written the snapshot up to `offset`.
+    #[inline(never)]
     pub(super) fn snapshot_stored(
         &mut self,
         meta: &store::SnapshotMeta,
@@ -287,6 +289,7 @@ impl Replica {
     }
 
     /// A snapshot is durable.
+    #[inline(never)]
     pub(super) fn snapshot_durable(&mut self, meta: &store::SnapshotMeta, now: Instant) {
         let snapshots = &mut self.snapshots;
         (snapshots.before, snapshots.newest) = (snapshots.newest, meta.index);
@@ -370,6 +373,7 @@ impl Replica {
 
     /// A block of the newest snapshot is damaged. It is not sent to followers any more, and replaced by a new
     /// snapshot immediately. During startup, the previous one is used.
+    #[inline(never)]
     pub(super) fn snapshot_damaged(
         &mut self,
         id: u64,
@@ -419,6 +423,7 @@ impl Replica {
     }
 
     /// A part of the newest snapshot was read: for the scrubber, the services or a follower.
+    #[inline(never)]
     pub(super) fn snapshot_read(
         &mut self,
         id: u64,

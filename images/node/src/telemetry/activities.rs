@@ -90,6 +90,7 @@ impl Telemetry {
     }
 
     /// Queues a line of the node's log for the exporter.
+    #[inline(never)]
     pub(crate) fn log(&mut self, line: &Line) {
         let Some(logs) = &mut self.logs else { return };
         if logs.items.len() >= LOGS_MAX_BYTES {
