@@ -168,6 +168,18 @@ pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
     Ok(if figures.is_incomplete() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
+/// The part of a benchmark with this name.
+fn find_part<P: Copy>(
+    parts: &[P],
+    name_of: fn(&P) -> &'static str,
+    name: &str,
+) -> Result<P, lexopt::Error> {
+    parts.iter().copied().find(|part| name_of(part) == name).ok_or_else(|| {
+        let names: Vec<_> = parts.iter().map(name_of).collect();
+        format!("unknown part '{name}'; the parts are {}", names.join(", ")).into()
+    })
+}
+
 /// The absolute path of the image after an option: benchmarks change their working directory.
 fn image_path(option: &str, path: OsString) -> anyhow::Result<PathBuf> {
     std::fs::canonicalize(&path).with_context(|| format!("{option} {}", path.display()))

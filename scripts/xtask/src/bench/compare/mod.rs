@@ -28,9 +28,7 @@ type Sample = (&'static str, &'static str, f64);
 /// # Errors
 /// If there is none.
 pub fn part(name: &str) -> Result<Part, lexopt::Error> {
-    let known = || PARTS.map(|part| part.name).join(", ");
-    let found = PARTS.into_iter().find(|part| part.name == name);
-    found.ok_or_else(|| format!("unknown part '{name}'; the parts are {}", known()).into())
+    super::find_part(&PARTS, |part| part.name, name)
 }
 
 /// Measures these parts, or all. A part that fails does not keep the others from running.

@@ -52,10 +52,7 @@ impl Effort {
 /// # Errors
 /// If there is none.
 pub fn part(name: &str) -> Result<Part, lexopt::Error> {
-    PARTS.iter().copied().find(|part| part.name == name).ok_or_else(|| {
-        let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
-        format!("unknown part '{name}'; 'mesh' has {}", names.join(", ")).into()
-    })
+    super::find_part(PARTS, |part| part.name, name)
 }
 
 /// The figures of these parts of `scripts/bench mesh`, or of all if none is named. A part that fails is noted

@@ -52,10 +52,7 @@ const PARTS: [Part; 3] = [
 /// # Errors
 /// If there is none.
 pub fn part(name: &str) -> Result<Part, lexopt::Error> {
-    PARTS.into_iter().find(|part| part.name == name).ok_or_else(|| {
-        let names = PARTS.map(|part| part.name).join(", ");
-        format!("unknown part '{name}'; 'migrate' has {names}").into()
-    })
+    super::find_part(&PARTS, |part| part.name, name)
 }
 
 /// The figures of `scripts/bench migrate`, for this image or else the ordinary one. A part that fails is

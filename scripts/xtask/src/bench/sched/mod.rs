@@ -22,8 +22,7 @@ const PARTS: [&str; 6] = ["native", "guest", "packing", "gpus", "scale", "churn"
 
 /// The part with this name.
 pub(super) fn part(word: &str) -> Result<&'static str, lexopt::Error> {
-    let problem = || format!("unknown part '{word}'; the parts are {}", PARTS.join(", "));
-    PARTS.into_iter().find(|part| *part == word).ok_or_else(|| problem().into())
+    super::find_part(&PARTS, |part| part, word)
 }
 
 /// The figures of these parts, or of all. `folder` has the public data.
