@@ -98,3 +98,31 @@ pub fn moved(world: &mut World) -> anyhow::Result<Ending> {
     anyhow::ensure!(role == "leader", "the only node is a {role}");
     Ok(Ending::Good)
 }
+
+/// A node that cannot tell that it is emulated uses the processor's instructions for checksums and digests.
+/// Each way of computing them accepts what the other has stored.
+pub fn instructions(world: &mut World) -> anyhow::Result<Ending> {
+    let cluster =
+        world.boot(&["--nodes", "1", "--accel", "tcg", "--net", "socket", "--clients", "user"])?;
+    let store = |key: &str| {
+        cluster.write(1, key, "value")?;
+        anyhow::Ok(redis::cmd("LEDGER.APPEND").arg(key).exec(&mut cluster.redis(1)?)?)
+    };
+    store("tables")?;
+    let mut disguised = machine_of_node_1(&cluster)?;
+    disguised.add(&["-global", "x86_64-cpu.tcg-cpuid=off", "-d", "in_asm", "-D", "code.log"]);
+    cluster.order("stop", 1)?;
+    let mut qemu = disguised.start()?;
+    store("instructions")?;
+    cluster.expect(&[1], "tables", "value")?;
+    cluster.order("stop", 1)?;
+    qemu.wait()?;
+    let code = fs::read_to_string(cluster.folder().join("code.log"))?;
+    anyhow::ensure!(code.contains(" crc32q "), "the instruction for CRC-32C has not run");
+    // QEMU 7.2 does not emulate them.
+    println!("the SHA extensions have run: {}", code.contains(" sha256rnds2 "));
+    super::audit::verdict(&cluster, 1, 0)?;
+    cluster.order("start", 1)?;
+    cluster.expect(&[1], "instructions", "value")?;
+    Ok(Ending::Good)
+}

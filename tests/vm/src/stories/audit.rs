@@ -83,7 +83,7 @@ fn audit(disk: &Path, keys: &Path) -> anyhow::Result<Output> {
 }
 
 /// The JSON output of `scripts/audit`, which must have this exit status.
-fn verdict(cluster: &Cluster, node: u16, status: i32) -> anyhow::Result<Value> {
+pub(super) fn verdict(cluster: &Cluster, node: u16, status: i32) -> anyhow::Result<Value> {
     let mut command = Command::new("scripts/audit");
     command.arg(cluster.disk(node)).arg("--keys").arg(keys(cluster)).arg("--json");
     println!("$ {command:?}");

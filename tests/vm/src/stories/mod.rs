@@ -131,6 +131,7 @@ pub const WITH_GENERATOR: [&str; 7] =
 /// All others run alone.
 pub const BY_DEFAULT: &[&str] = &[
     "refusals",
+    "instructions",
     "serves",
     "trace-error",
     "leader-killed",
@@ -172,6 +173,12 @@ pub const BY_DEFAULT: &[&str] = &[
 pub const ALL: &[Story] = &[
     story("refusals", 40, alone::refusals, "invalid settings and damaged disks end the boot"),
     story("moved", 40, alone::moved, "a disk works on another machine type"),
+    story(
+        "instructions",
+        60,
+        alone::instructions,
+        "checksums by the processor and by tables agree",
+    ),
     story("firecracker", 90, hypervisors::like_firecracker, "QEMU imitates this hypervisor"),
     story("cloud-hypervisor", 90, hypervisors::like_cloud_hypervisor, "QEMU imitates this one"),
     story("much-memory", 60, hypervisors::much_memory, "a machine with 4 GiB"),
@@ -264,6 +271,7 @@ pub const ALL: &[Story] = &[
         rolling::from_last_release,
         "the last release and this image work together",
     ),
+    story("rolling-ledger", 300, rolling::large_ledger, "the same for a ledger of twelve nodes"),
     story(
         "bad-upgrade",
         180,

@@ -16,8 +16,8 @@ use super::mesh::rig::Rig;
 use super::migration::{CHURN, Stream};
 use super::upgrade::{self, NODES};
 use super::{Ending, World};
-use crate::client;
 use crate::cluster::Cluster;
+use crate::{client, clock};
 
 const RELEASED: &str = "target/peers/coterie-7b64c7b";
 const LAST_RELEASED: &str = "target/peers/coterie-2348381";
@@ -102,6 +102,32 @@ pub fn from_last_release(world: &mut World) -> anyhow::Result<Ending> {
         Ok(())
     })?;
     ensure!(append(3)?.0 == 2, "the ledger does not continue");
+    Ok(Ending::Good)
+}
+
+/// From twelve replicas on, a few vouch for each decision, which those of the last release know nothing of.
+pub fn large_ledger(world: &mut World) -> anyhow::Result<Ending> {
+    if !Path::new(LAST_RELEASED).exists() {
+        return Ok(Ending::Skipped("needs the released image: scripts/peers/release 2348381"));
+    }
+    let cluster = world.boot(&["--nodes", "12", "--image", LAST_RELEASED])?;
+    let append = |node| {
+        anyhow::Ok(redis::cmd("LEDGER.APPEND").arg("entry").exec(&mut cluster.redis(node)?)?)
+    };
+    std::thread::scope(|scope| {
+        let upgrade = scope.spawn(|| run(&cluster, &["--image", CURRENT]));
+        for node in (1..=12).cycle().take_while(|_| !upgrade.is_finished()) {
+            // The node may be restarting.
+            let what = format!("node {node} certifies an entry");
+            clock::wait(&what, Duration::from_secs(15), || append(node).map(|()| true))?;
+        }
+        let done = upgrade.join().expect("running a command does not panic")?;
+        ensure!(done["result"] == "upgraded", "{done}");
+        Ok(())
+    })?;
+    (1..=12).try_for_each(append)?;
+    cluster.run(&["down"])?;
+    (1..=12).try_for_each(|node| super::audit::verdict(&cluster, node, 0).map(drop))?;
     Ok(Ending::Good)
 }
 
