@@ -1,7 +1,7 @@
 //! A map for identifiers that are handed out in sequence, such as those of connections.
 //!
-//! One request looks its connection up dozens of times. A hash table would be as fast, but stops to grow, and
-//! needs one large allocation. This map has a small table of fixed size in front of a B-tree.
+//! One request looks its connection up dozens of times. A hash table would pause the node when it grows, and
+//! need one large allocation. This map has a small table of fixed size in front of a B-tree.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
