@@ -114,17 +114,25 @@ impl BftNode {
             return;
         };
         self.note_time(now);
+        if !self.is_in_use() {
+            // An unused group is silent, so it would never learn that the replica is back.
+            self.must_ask_primary |= slot == self.primary();
+            return;
+        }
         self.recipients.note_gone(slot, self.now);
-        self.must_ask_primary |= slot == self.primary();
-        self.ask_primary();
+        if slot == self.primary() {
+            self.send(slot, Message::AskPosition);
+        }
     }
 
-    /// Asks a primary that was reported gone for a response. A group that has never had a request leaves
-    /// that until the first one: by then the primary may be back, and a view change is expensive.
+    /// With the first request of a group, asks a primary that was reported gone earlier for a response.
+    /// It is probably back, and all replicas ask at once, so it has more time in a larger group.
     pub(crate) fn ask_primary(&mut self) {
         if self.must_ask_primary && self.is_in_use() {
             self.must_ask_primary = false;
-            self.recipients.note_gone(self.primary(), self.now);
+            let others = self.config.keyring.size() as u64 - 1;
+            let grace = self.config.gone_after.times(others / limits::BFT_SPANS_REPLICAS);
+            self.recipients.note_gone(self.primary(), self.now + grace);
             self.send(self.primary(), Message::AskPosition);
         }
     }

@@ -129,10 +129,13 @@ impl BftNode {
     /// When the vouchers of a bundle are asked, or are no longer waited for.
     fn bundle_deadline(&self, bundle: &Bundle) -> Instant {
         let (first, told) = bundle.span;
+        let latest = told.max(first + self.bundle_patience());
         match &bundle.asked {
             Some(asked) => asked.at + self.resend_interval(),
-            None if bundle.is_full || self.requests.len() == 0 => told,
-            None => told.max(first + self.bundle_patience()),
+            None if bundle.is_full => told,
+            // On a busy host the next request is late too, and smaller bundles would make it busier.
+            None if self.requests.len() == 0 => latest.min(told + self.backoff.extra()),
+            None => latest,
         }
     }
 

@@ -122,6 +122,23 @@ fn a_group_that_was_never_used_keeps_its_view_until_it_is() {
     }
 }
 
+/// Machines were restarted long before the first request, and answer it slowly because their code is cold.
+#[test]
+fn old_reports_cost_neither_the_view_nor_the_fast_path() {
+    let mut cluster = Cluster::new(32, 7, Network::calm());
+    (0..4).for_each(|place| cluster.say_gone(place));
+    cluster.run(Duration::from_secs(60));
+    cluster.network.delay_max = Duration::from_millis(200);
+    cluster.network.stable_from = cluster.now + Duration::from_secs(1);
+    for place in 4..8 {
+        cluster.submit(place);
+    }
+    cluster.expect_everything(Duration::from_secs(3));
+    assert!(is_everywhere(&cluster, 0));
+    let primary = cluster.node(0);
+    assert_eq!(primary.status().counters.decided_fast, primary.executed().0);
+}
+
 /// A primary that is wrongly reported as lost contradicts the report.
 #[test]
 fn a_primary_that_is_falsely_said_to_be_gone_stays() {

@@ -18,11 +18,15 @@ fn checks(cluster: &Cluster) -> u64 {
 
 /// One client at the second replica, which sends each request when it has the answer to the last.
 fn decide(cluster: &mut Cluster, count: u64) {
+    decide_at(cluster, 1, count);
+}
+
+fn decide_at(cluster: &mut Cluster, place: usize, count: u64) {
     for _ in 0..count {
-        let next = cluster.node(1).executed().next();
-        cluster.submit(1);
+        let next = cluster.node(place).executed().next();
+        cluster.submit(place);
         let end = cluster.now + Duration::from_secs(1);
-        assert!(cluster.run_until(end, |cluster| cluster.node(1).executed() == next));
+        assert!(cluster.run_until(end, |cluster| cluster.node(place).executed() == next));
         cluster.run(Duration::from_millis(100));
     }
 }
@@ -40,6 +44,21 @@ fn a_decision_of_32_replicas_costs_400_checks_instead_of_950() {
     };
     let (with, without) = (cost(true), cost(false));
     assert!(with <= 400 && without >= 928, "{with} and {without} checks");
+}
+
+#[test]
+fn a_primary_whose_timers_are_late_waits_for_full_bundles() {
+    let mut cluster = Cluster::with(32, 1, Network::calm(), |config| {
+        (config.checkpoint_every, config.window, config.vouches) = (32, 64, true);
+    });
+    decide_at(&mut cluster, 0, 4);
+    cluster.now += Duration::from_secs(1);
+    let before = checks(&cluster);
+    cluster.copies[0].node.as_mut().unwrap().handle_timeout(cluster.now);
+    decide_at(&mut cluster, 0, 8);
+    cluster.expect_everything(Duration::from_secs(1));
+    let (calm, late) = (before / 4, (checks(&cluster) - before) / 8);
+    assert!(calm >= 480 && late <= 400, "{calm} and {late} checks");
 }
 
 /// If all verified its certificate, every 32nd client would wait for 620 further checks.
