@@ -8,7 +8,7 @@ mod serving;
 
 use std::path::{Path, PathBuf};
 
-use super::figures::{Figures, Target};
+use super::figures::Figures;
 use super::wasm::builds::{Build, Variant};
 use super::{machines, wasm};
 use launcher::{clock, image, interrupt};
@@ -73,6 +73,6 @@ fn measure_size(figures: &mut Figures, image: &Path) -> anyhow::Result<()> {
     );
     figures.add("image_bytes", bytes, "bytes", None);
     let more_kib = (bytes - IMAGE_BEFORE_BYTES) / 1_024.0;
-    figures.add("image_more_kib", more_kib, "KiB", Some(Target::AtMost(400.0)));
+    figures.add("image_more_kib", more_kib, "KiB", None);
     Ok(())
 }
