@@ -109,6 +109,21 @@ fn a_forwarded_write_is_executed_once_however_often_it_is_sent() {
 }
 
 #[test]
+fn large_writes_are_repeated_later_but_in_time() {
+    for (kib, count, after_ms) in [(100, 1, 350), (100, 5, 750), (1_024, 2, 1_250)] {
+        let (_, mut follower, now) = nodes();
+        for number in 0..count {
+            let (ticket, deadline) = (Ticket { stream: 's', number }, now + Duration::from_secs(3));
+            let draft = Draft::from(&vec![0; kib * 1024][..]);
+            follower.coordinator.submit_write(ticket, StateMachine::Default, draft, deadline, now);
+        }
+        let sent = [0, after_ms - 1, after_ms]
+            .map(|ms| follower.drain(now + Duration::from_millis(ms)).1.len() as u64);
+        assert_eq!(sent, [count, 0, count]);
+    }
+}
+
+#[test]
 fn a_refused_write_is_retried_or_ends_with_the_reason() {
     let (mut leader, _, mut now) = nodes();
     leader.add(1, now);

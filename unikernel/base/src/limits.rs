@@ -358,6 +358,9 @@ pub const KV_COMMAND_MAX_BYTES: usize = VALUE_MAX_BYTES + 8 * 1024;
 
 /// Maximum number of pipelined commands per connection; further bytes wait in the TCP receive buffer.
 pub const KV_PIPELINE_MAX: usize = 128;
+/// A connection is not read from while its pending writes have this size, so that a busy cluster still
+/// commits the last of them in time.
+pub const KV_PIPELINE_WRITES_MAX_KIB: u16 = 512;
 
 /// Maximum size of pending writes of a node's clients; further ones wait.
 pub const KV_WRITES_IN_FLIGHT_MAX_BYTES: usize = 2_304 * 1024;
@@ -389,6 +392,10 @@ pub const KV_CLIENT_IDLE_MS: u64 = 5_000;
 
 /// Retry interval for a write that the leader did not answer, and for a read that was not confirmed.
 pub const KV_RETRY_AFTER_MS: u64 = 250;
+/// A write is retried one millisecond later for so many bytes of pending writes …
+pub const KV_RETRY_BYTES_PER_MS: u64 = 1024;
+/// … but at most this much later.
+pub const KV_RETRY_EXTRA_MAX_MS: u64 = 1_000;
 
 /// Retry interval after a temporary error (leader busy, no known leader).
 pub const KV_REFUSED_RETRY_AFTER_MS: u64 = 20;
@@ -434,6 +441,7 @@ const _: () = assert!(KV_REPLY_MAX_BYTES > VALUE_MAX_BYTES);
 const _: () = assert!(KV_CLIENT_MEMORY_MIN_BYTES >= 2 * KV_CLIENT_MEMORY_LEFT_BYTES);
 // A request is retried several times before the client sees an error.
 const _: () = assert!(KV_ANSWER_WITHIN_MS >= 8 * KV_RETRY_AFTER_MS);
+const _: () = assert!(KV_ANSWER_WITHIN_MS >= 2 * (KV_RETRY_AFTER_MS + KV_RETRY_EXTRA_MAX_MS));
 const _: () = assert!(KV_RETRY_AFTER_MS > 4 * KV_REFUSED_RETRY_AFTER_MS);
 // Matching one pattern against one key never exhausts the budget, so a `SCAN` always makes progress.
 const _: () = assert!(KV_PATTERN_STEPS_MAX > (KEY_MAX_BYTES * KEY_MAX_BYTES) as u64);

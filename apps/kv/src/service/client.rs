@@ -30,7 +30,10 @@ pub enum State {
     /// A read that was not started yet.
     ReadToStart(Read),
     /// A write in progress. The coordinator tracks it.
-    Writing,
+    Writing {
+        /// Its size, rounded down.
+        kib: u16,
+    },
     /// A read that waits until this node's state is recent enough.
     Reading(Read),
     /// A read that may be executed on this node's state, once all earlier commands are answered.
@@ -169,6 +172,7 @@ impl Client {
         self.phase == Phase::Open
             && !self.slots.back().is_some_and(|slot| slot.state.holds_input_back())
             && self.slots.len() < limits::KV_PIPELINE_MAX
+            && self.weight.writes_kib < limits::KV_PIPELINE_WRITES_MAX_KIB
             && self.weight.held_bytes < limits::KV_HELD_MAX_BYTES
     }
 
@@ -234,7 +238,7 @@ impl Client {
             State::Confirmed(read) => Answerable::Read(read),
             State::WriteToStart(_)
             | State::ReadToStart(_)
-            | State::Writing
+            | State::Writing { .. }
             | State::Reading(_)
             | State::Elsewhere { .. } => unreachable!("these are not answerable"),
         };
@@ -276,7 +280,9 @@ impl Client {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Weight {
     /// Writes that were started.
-    pub writes: u32,
+    pub writes: u16,
+    /// Their size. Bytes would make each client larger.
+    pub writes_kib: u16,
     /// Reads that were started.
     pub reads: u16,
     /// Those of them that a write has to wait for.
@@ -289,6 +295,7 @@ impl Weight {
     fn plus(self, other: Weight) -> Weight {
         Weight {
             writes: self.writes + other.writes,
+            writes_kib: self.writes_kib + other.writes_kib,
             reads: self.reads + other.reads,
             barriers: self.barriers + other.barriers,
             held_bytes: self.held_bytes + other.held_bytes,
@@ -298,6 +305,7 @@ impl Weight {
     fn minus(self, other: Weight) -> Weight {
         Weight {
             writes: self.writes - other.writes,
+            writes_kib: self.writes_kib - other.writes_kib,
             reads: self.reads - other.reads,
             barriers: self.barriers - other.barriers,
             held_bytes: self.held_bytes - other.held_bytes,
@@ -318,7 +326,7 @@ impl State {
     fn is_blocked(&self) -> bool {
         match self {
             State::WriteToStart(_) | State::ReadToStart(_) => true,
-            State::Writing
+            State::Writing { .. }
             | State::Reading(_)
             | State::Confirmed(_)
             | State::Elsewhere { .. }
@@ -336,7 +344,7 @@ impl State {
             }
             State::WriteToStart(_)
             | State::ReadToStart(_)
-            | State::Writing
+            | State::Writing { .. }
             | State::Reading(_)
             | State::Elsewhere { .. } => false,
         }
@@ -348,7 +356,7 @@ impl State {
         match self {
             State::WriteToStart(draft) => Weight { held_bytes: draft.length(), ..none },
             State::ReadToStart(read) => Weight { held_bytes: read.size_bytes(), ..none },
-            State::Writing => Weight { writes: 1, ..none },
+            State::Writing { kib } => Weight { writes: 1, writes_kib: *kib, ..none },
             State::Reading(read) | State::Confirmed(read) => Weight {
                 reads: 1,
                 barriers: read.is_barrier().into(),

@@ -307,11 +307,11 @@ impl KvService {
                     self.starved.push_back(client);
                 }
             }
-            State::WriteToStart(_) => {
-                let place = (client, number);
+            State::WriteToStart(draft) => {
+                let (place, kib) = ((client, number), (draft.length() / 1024) as u16);
                 self.has_reads_before_writes |= known.weight.reads > 0;
                 self.deadlines.remove(&(deadline.as_nanos(), client, number));
-                let before = self.set_state(client, number, State::Writing);
+                let before = self.set_state(client, number, State::Writing { kib });
                 if let Some(State::WriteToStart(draft)) = before {
                     let sequence = self.start_write(place, draft, deadline);
                     self.observation
@@ -326,7 +326,7 @@ impl KvService {
                 self.observation.tell(token, |observer| observer.read_started(token));
                 self.set_state(client, number, State::Reading(read));
             }
-            State::Writing
+            State::Writing { .. }
             | State::Reading(_)
             | State::Confirmed(_)
             | State::Elsewhere { .. }
@@ -406,7 +406,7 @@ impl KvService {
                 Some(State::Elsewhere { is_write: true }) => UNKNOWN_OUTCOME,
                 Some(State::Elsewhere { is_write: false }) => NOT_READ,
                 Some(
-                    State::Writing
+                    State::Writing { .. }
                     | State::Confirmed(_)
                     | State::Answered(_)
                     | State::Switched(..)

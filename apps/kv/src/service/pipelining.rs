@@ -46,7 +46,7 @@ impl KvService {
             };
             match &slot.state {
                 // The entry is out of order, and will have no effect.
-                State::Writing => return,
+                State::Writing { .. } => return,
                 State::Reading(read) | State::Confirmed(read) => {
                     let answer = self.machine.read(read, self.coordinator.now_ms(self.now));
                     self.counters.count_read(read, &answer);

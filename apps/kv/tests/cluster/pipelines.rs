@@ -60,3 +60,16 @@ fn a_read_fails_if_a_snapshot_contains_the_write_behind_it() {
     assert!(replies[1].contains("nothing was read"), "{replies:?}");
     assert_eq!([&replies[0], &replies[2], &replies[3]], ["Ok", "Ok", "2"]);
 }
+
+/// A command's time limit starts when it is accepted, so it must not queue behind megabytes.
+#[test]
+fn large_writes_wait_in_the_connection() {
+    for (kib, at_once) in [(100, 6), (511, 2), (512, 1), (1_024, 1)] {
+        let (mut cluster, set) = (led(7), format!("SET k {}", "v".repeat(kib * 1024)));
+        let accepted = (0..30).take_while(|_| cluster.submit(2, 1, &set)).count();
+        assert_eq!(accepted, at_once, "{kib} KiB");
+        cluster.run(20);
+        assert_eq!(replies(&mut cluster, 2), vec!["Ok"; at_once]);
+        assert!(cluster.submit(2, 1, &set));
+    }
+}

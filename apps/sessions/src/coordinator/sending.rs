@@ -58,10 +58,17 @@ impl<S: Copy + Ord> Coordinator<S> {
             let (payload, length) = (draft.entry(order, stamp, prefix), draft.length());
             Some(self.propose(payload, Proposal::Request(id), machine, length))
         } else {
-            let draft = self.writes.mark_sent(sequence, now + RETRY_AFTER);
+            let draft = self.writes.mark_sent(sequence, now + self.retry_after());
             let bytes = Message::request(machine, &draft.request(order));
             Some(Output::Forward { to: leader, bytes })
         }
+    }
+
+    /// How long a forwarded write is waited for. It queues behind the other pending ones, and copies that
+    /// were sent too early would queue behind them all.
+    fn retry_after(&self) -> Duration {
+        let transfer_ms = self.writes.bytes() as u64 / limits::KV_RETRY_BYTES_PER_MS;
+        RETRY_AFTER + Duration::from_millis(transfer_ms.min(limits::KV_RETRY_EXTRA_MAX_MS))
     }
 
     /// Handles the failure of an [`Output::Propose`], which was certainly not added to the log.
