@@ -40,7 +40,13 @@ impl Node {
             }
             service::Output::Forward { to, mut bytes } => {
                 let trace = self.probe.get().forwarding(to, &mut bytes);
-                self.replica.send_kv(to, trace, bytes.into(), now);
+                let write = sessions::Message::request_id(&bytes);
+                if !self.replica.send_kv(to, trace, bytes.into(), now)
+                    && let Some(id) = write
+                {
+                    // The link is full. A refused write is retried much sooner than a lost one.
+                    self.refuse_proposal(ProposeError::Busy, Proposal::Request(id), now);
+                }
             }
             service::Output::Broadcast { bytes } => self.replica.broadcast_kv(&bytes, now),
             service::Output::ReadIndex { context } => {

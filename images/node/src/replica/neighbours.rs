@@ -24,18 +24,16 @@ impl Replica {
         is_change
     }
 
-    /// Sends a message to a peer's key-value service. It may be lost.
+    /// Sends a message to a peer's key-value service. Returns whether it was queued; it may still be lost.
     pub(crate) fn send_kv(
         &mut self,
         to: NodeId,
         trace: TraceContext,
         content: Bytes,
         now: Instant,
-    ) {
-        if let Some(member) = &mut self.member {
-            // If the queue is full, the message is lost and its sender retries.
-            let _ = member.links.send(to, ServiceId::KV, Lane::Bulk, trace, content, now);
-        }
+    ) -> bool {
+        let Some(member) = &mut self.member else { return false };
+        member.links.send(to, ServiceId::KV, Lane::Bulk, trace, content, now).is_ok()
     }
 
     /// Sends a message to the key-value services of all other members. It may be lost.

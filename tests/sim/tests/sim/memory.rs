@@ -2,7 +2,7 @@
 
 use crate::scenes;
 
-use base::{Duration, NodeId};
+use base::{Duration, NodeId, limits};
 use sim::world::World;
 
 /// The number of entries between two snapshots.
@@ -85,4 +85,18 @@ fn any_reservation_may_fail_while_a_node_catches_up() {
 #[test]
 fn any_reservation_may_fail_during_an_election() {
     assert!(fail_each(election) > 1);
+}
+
+#[test]
+fn a_write_that_its_link_has_no_room_for_is_retried_soon() {
+    let mut world = scenes::quiet_cluster(1, 1_000);
+    let leader = leader(&mut world);
+    let follower = world.ids().find(|id| *id != leader).expect("there are others");
+    world.run_for(Duration::from_secs(1));
+    world.fail_reservation(follower, 0);
+    let began = world.now();
+    world.store(follower, "probe", vec![0; 2_000]);
+    let took_ms = world.now().since(began).as_millis();
+    let expected = limits::KV_REFUSED_RETRY_AFTER_MS..limits::KV_RETRY_AFTER_MS;
+    assert!(expected.contains(&took_ms), "{took_ms} ms");
 }
