@@ -65,21 +65,21 @@ fn of_specifications(cluster: &Cluster, leader: u16) -> anyhow::Result<()> {
     })?;
     cluster.run(&["sh", &leader_word, "raft trace off"])?;
     let lines = traced()?;
-    let (mut names, mut garbled) = (Vec::new(), 0);
+    let (mut names, mut garbled) = (Vec::new(), Vec::new());
     for line in &lines {
-        let Ok(line) = serde_json::from_str::<Value>(line.trim_end()) else {
-            garbled += 1;
-            continue;
-        };
-        let event = &line["event"];
-        anyhow::ensure!(event["nid"] == leader_word.as_str() && line["tag"] == "trace", "{line}");
-        names.push(event["name"].as_str().context("a name")?.to_owned());
+        // A garbled line may still be valid JSON.
+        let parsed = serde_json::from_str::<Value>(line.trim_end()).unwrap_or_default();
+        let is_intact = parsed["event"]["nid"] == leader_word.as_str() && parsed["tag"] == "trace";
+        match parsed["event"]["name"].as_str() {
+            Some(name) if is_intact => names.push(name.to_owned()),
+            _ => garbled.push(line),
+        }
     }
     for name in ["InitState", "Replicate", "Commit", "SendAppendEntriesRequest"] {
         anyhow::ensure!(names.iter().any(|known| known == name), "no {name} in {names:?}");
     }
     // QEMU may write a byte to its log twice when a client disconnects from the serial port.
-    anyhow::ensure!(garbled <= 2, "{garbled} lines are garbled");
+    anyhow::ensure!(garbled.len() <= 2, "these lines are garbled: {garbled:?}");
     anyhow::ensure!(names[0] == "InitState", "the trace begins with {}", names[0]);
     cluster.write(leader, "traced", "no")?;
     anyhow::ensure!(traced()?.len() == lines.len(), "the trace goes on after its end");
