@@ -67,13 +67,11 @@ fn of_specifications(cluster: &Cluster, leader: u16) -> anyhow::Result<()> {
     let lines = traced()?;
     let (mut names, mut garbled) = (Vec::new(), Vec::new());
     for line in &lines {
-        // A garbled line may still be valid JSON.
-        let parsed = serde_json::from_str::<Value>(line.trim_end()).unwrap_or_default();
-        let is_intact = parsed["event"]["nid"] == leader_word.as_str() && parsed["tag"] == "trace";
-        match parsed["event"]["name"].as_str() {
-            Some(name) if is_intact => names.push(name.to_owned()),
-            _ => garbled.push(line),
-        }
+        let name = event_name(line, &leader_word).or_else(|| {
+            garbled.push(line);
+            without_a_repetition(line).find_map(|line| event_name(&line, &leader_word))
+        });
+        names.push(name.with_context(|| format!("this is no event of the leader: {line}"))?);
     }
     for name in ["InitState", "Replicate", "Commit", "SendAppendEntriesRequest"] {
         anyhow::ensure!(names.iter().any(|known| known == name), "no {name} in {names:?}");
@@ -84,6 +82,19 @@ fn of_specifications(cluster: &Cluster, leader: u16) -> anyhow::Result<()> {
     cluster.write(leader, "traced", "no")?;
     anyhow::ensure!(traced()?.len() == lines.len(), "the trace goes on after its end");
     Ok(())
+}
+
+/// The name of the event in a line of this node's trace.
+fn event_name(line: &str, node: &str) -> Option<String> {
+    let line: Value = serde_json::from_str(line).ok()?;
+    let name = line["event"]["name"].as_str()?;
+    (line["event"]["nid"] == node && line["tag"] == "trace").then(|| name.to_owned())
+}
+
+/// What the line may have been before one of its characters was doubled.
+fn without_a_repetition(line: &str) -> impl Iterator<Item = String> {
+    let doubled = line.char_indices().filter(|(at, letter)| line[..*at].ends_with(*letter));
+    doubled.map(|(at, letter)| [&line[..at], &line[at + letter.len_utf8()..]].concat())
 }
 
 /// The keys of an object, including nested objects, and the types of their values.
