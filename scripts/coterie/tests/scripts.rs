@@ -145,3 +145,26 @@ fn the_program_and_the_scripts_have_the_same_help() {
         assert_eq!(printed.replace(link.to_str().unwrap(), &name), direct, "{script}");
     }
 }
+
+#[test]
+fn quick_tests_run_again_after_a_failure_or_a_change() {
+    let checkout = Checkout::new("quick");
+    let program = checkout.0.join("program");
+    let build = || write_script(&program, "echo >>../runs; wc -l <../runs; [ ! -f ../fails ]");
+    // Whether the program has passed, and how often it has run.
+    let test = || {
+        let mut command = checkout.command("test-if-changed", &[program.to_str().unwrap()]);
+        let output = command.current_dir(checkout.0.join("apps")).output().unwrap();
+        // The times of files are coarse.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        let text = String::from_utf8(output.stdout).unwrap();
+        (output.status.success(), text.lines().last().unwrap().parse::<u32>().unwrap())
+    };
+    build();
+    assert_eq!([test(), test()], [(true, 1), (true, 1)]);
+    fs::write(checkout.0.join("apps/transcript"), "").unwrap();
+    assert_eq!([test(), test()], [(true, 2), (true, 2)]);
+    build();
+    fs::write(checkout.0.join("fails"), "").unwrap();
+    assert_eq!([test(), test()], [(false, 3), (false, 4)]);
+}
