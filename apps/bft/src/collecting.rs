@@ -3,10 +3,9 @@
 //! Claims are stored without verification, including those that arrive before this replica has left its own
 //! view. They are verified when there may be a quorum, and no more of them than the new view needs.
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-
-use base::SortedMap;
 
 use crate::certificate::QuorumCertificate;
 use crate::change::ViewChange;
@@ -25,7 +24,7 @@ pub(crate) struct Claims {
 /// The claims of all replicas for one view.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Collected {
-    of: SortedMap<usize, Claims>,
+    of: BTreeMap<usize, Claims>,
 }
 
 impl Collected {

@@ -1,10 +1,11 @@
 //! The message log: the state of each sequence number between the watermarks, and of some earlier ones (OSDI
 //! '99, section 4.3).
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::{Instant, SortedMap};
+use base::Instant;
 use crypto::{Digest, Signature};
 
 use crate::batch::Batch;
@@ -167,7 +168,7 @@ impl Entry {
 /// previous stable checkpoint, which others may still request.
 #[derive(Clone, Debug)]
 pub struct MessageLog {
-    entries: SortedMap<Sequence, Entry>,
+    entries: BTreeMap<Sequence, Entry>,
     /// The low watermark (h): the stable checkpoint.
     low: Sequence,
     /// Decisions are kept from here on: the previous checkpoint.
@@ -178,7 +179,7 @@ pub struct MessageLog {
 impl MessageLog {
     pub(crate) fn new(window: u64) -> MessageLog {
         let (low, kept) = (Sequence(0), Sequence(0));
-        MessageLog { entries: SortedMap::new(), low, kept, window }
+        MessageLog { entries: BTreeMap::new(), low, kept, window }
     }
 
     /// The low watermark (h): everything up to here is settled.

@@ -1,12 +1,12 @@
 //! The state of a replica, and its invariants.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use base::{Backoff, Duration, Instant, NodeId, Prng, SortedMap, limits};
+use base::{Backoff, Duration, Instant, NodeId, Prng, limits};
 use crypto::{Digest, Signature, SigningKey};
 
 use crate::abstention::Abstention;
@@ -66,9 +66,9 @@ pub struct BftNode {
     pub(crate) next_sequence: Sequence,
     pub(crate) requests: Requests,
     /// The digests of this replica's state at checkpoints that are not stable yet.
-    pub(crate) states: SortedMap<Sequence, Digest>,
+    pub(crate) states: BTreeMap<Sequence, Digest>,
     /// Votes for these checkpoints, collected by the primary.
-    pub(crate) checkpoints: SortedMap<Sequence, Votes>,
+    pub(crate) checkpoints: BTreeMap<Sequence, Votes>,
     /// Which replicas have left which view.
     pub(crate) departures: Departures,
     /// View changes sent to this replica as the primary of a later view.
@@ -166,8 +166,8 @@ impl BftNode {
                 replicas,
                 [config.relay_after, relay_of_others_after(&config, slot)],
             ),
-            states: SortedMap::new(),
-            checkpoints: SortedMap::new(),
+            states: BTreeMap::new(),
+            checkpoints: BTreeMap::new(),
             departures: Departures::new(replicas),
             collected: Collected::default(),
             fruitless_views: 0,

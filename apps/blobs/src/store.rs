@@ -4,11 +4,10 @@
 //! disk one at a time and in order. So space can be reused as soon as it is given up, and the replicated log
 //! never waits behind more than one block.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::SortedMap;
 use base::limits::BLOB_MAX_BYTES;
 use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
 use bytes::Bytes;
@@ -109,8 +108,8 @@ pub struct Store {
     /// The tag of all requests.
     tag: u64,
     is_open: bool,
-    blobs: SortedMap<Digest, Entry>,
-    drafts: SortedMap<Id, Draft>,
+    blobs: BTreeMap<Digest, Entry>,
+    drafts: BTreeMap<Id, Draft>,
     places: Usage,
     blocks: Usage,
     jobs: VecDeque<Job>,
@@ -129,8 +128,8 @@ impl Store {
             pool,
             tag,
             is_open: false,
-            blobs: SortedMap::new(),
-            drafts: SortedMap::new(),
+            blobs: BTreeMap::new(),
+            drafts: BTreeMap::new(),
             places: Usage::new(layout.entries),
             blocks: Usage::new(layout.blocks),
             jobs: VecDeque::new(),

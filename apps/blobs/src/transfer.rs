@@ -3,12 +3,12 @@
 //! The receiver asks for one block at a time, so the sender keeps no state, and a fetch takes little memory
 //! and little of the link. Nothing is stored unless it has the wanted digest.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
 use base::limits::BLOB_SERVED_MAX;
-use base::{Duration, Instant, NodeId, SortedMap};
+use base::{Duration, Instant, NodeId};
 use block::BlockRequest;
 use bytes::{Buf, Bytes};
 use crypto::Digest;
@@ -59,9 +59,9 @@ struct Fetch {
 pub struct Blobs {
     /// The blobs of this node.
     pub store: Store,
-    fetches: SortedMap<Digest, Fetch>,
+    fetches: BTreeMap<Digest, Fetch>,
     /// Reads for other nodes, with their requests.
-    served: SortedMap<Id, (NodeId, Message)>,
+    served: BTreeMap<Id, (NodeId, Message)>,
     scrubber: Scrubber,
     outputs: VecDeque<Output>,
 }
@@ -71,8 +71,8 @@ impl Blobs {
     pub fn new(store: Store) -> Blobs {
         Blobs {
             store,
-            fetches: SortedMap::new(),
-            served: SortedMap::new(),
+            fetches: BTreeMap::new(),
+            served: BTreeMap::new(),
             scrubber: Scrubber::default(),
             outputs: VecDeque::new(),
         }

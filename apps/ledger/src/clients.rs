@@ -1,9 +1,9 @@
 //! Pending requests that clients have signed themselves.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use base::{SortedMap, limits};
+use base::limits;
 use bft::Batch;
 use bytes::Bytes;
 use crypto::{KEY_BYTES, Keyring, Signature, VerifyingKey};
@@ -34,12 +34,12 @@ pub(crate) struct Clients<T> {
     waiting: VecDeque<(Name, Bytes)>,
     in_flight: usize,
     /// Who waits for the response, for queued requests and those in flight.
-    askers: SortedMap<Name, T>,
+    askers: BTreeMap<Name, T>,
 }
 
 impl<T> Clients<T> {
     pub(crate) fn new() -> Clients<T> {
-        Clients { waiting: VecDeque::new(), in_flight: 0, askers: SortedMap::new() }
+        Clients { waiting: VecDeque::new(), in_flight: 0, askers: BTreeMap::new() }
     }
 
     pub(crate) fn submit(

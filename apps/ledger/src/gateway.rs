@@ -1,10 +1,10 @@
 //! The gateway: batches the entries of a node's clients into requests, and returns their receipts.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::{NodeId, SortedMap, limits};
+use base::{NodeId, limits};
 use bft::Batch;
 use bytes::Bytes;
 use crypto::{Digest, KeyError, Keyring, SigningKey};
@@ -88,7 +88,7 @@ pub struct Gateway<T> {
     id: NodeId,
     next_serial: u64,
     waiting: VecDeque<(T, Bytes)>,
-    in_flight: SortedMap<u64, Vec<T>>,
+    in_flight: BTreeMap<u64, Vec<T>>,
     /// Requests that clients have signed themselves.
     clients: Clients<T>,
 }
@@ -98,7 +98,7 @@ impl<T> Gateway<T> {
     /// below 2^32.
     pub fn new(id: NodeId, epoch: u64) -> Gateway<T> {
         let next_serial = (epoch << 32) + 1;
-        let (waiting, in_flight) = (VecDeque::new(), SortedMap::new());
+        let (waiting, in_flight) = (VecDeque::new(), BTreeMap::new());
         Gateway { id, next_serial, waiting, in_flight, clients: Clients::new() }
     }
 

@@ -1,9 +1,10 @@
 //! The ledger's state machine, which executes decided batches.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{NodeId, SortedMap, limits};
+use base::{NodeId, limits};
 use bft::{Batch, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
@@ -22,8 +23,8 @@ pub struct Ledger {
     applied: Sequence,
     length: u64,
     head: Digest,
-    gateways: SortedMap<NodeId, Serials>,
-    clients: SortedMap<[u8; KEY_BYTES], Serials>,
+    gateways: BTreeMap<NodeId, Serials>,
+    clients: BTreeMap<[u8; KEY_BYTES], Serials>,
 }
 
 /// The head at a position, computed from the previous head and the entry.
@@ -67,7 +68,7 @@ impl Ledger {
     /// The empty ledger of a group.
     pub fn new(keyring: Keyring) -> Ledger {
         let (applied, head) = (Sequence(0), Digest::default());
-        let (gateways, clients) = (SortedMap::new(), SortedMap::new());
+        let (gateways, clients) = (BTreeMap::new(), BTreeMap::new());
         Ledger { keyring, applied, length: 0, head, gateways, clients }
     }
 
@@ -203,9 +204,9 @@ fn serials<A: Ord>(
     reader: &mut Reader<'_>,
     count_max: usize,
     author: impl Fn(&mut Reader<'_>) -> Result<A, DecodeError>,
-) -> Result<SortedMap<A, Serials>, DecodeError> {
+) -> Result<BTreeMap<A, Serials>, DecodeError> {
     let count = usize::from(reader.u16()?);
-    let mut all = SortedMap::new();
+    let mut all = BTreeMap::new();
     for _ in 0..count {
         let author = author(reader)?;
         let (highest, executed) = (reader.u64()?, reader.u64()?);

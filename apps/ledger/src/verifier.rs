@@ -5,9 +5,10 @@
 //! of the hash chain, is the one that a quorum has signed at each checkpoint. A state that was fetched from
 //! another node replaces missing blocks. Its certificate is verified, and the missing blocks are counted.
 
+use alloc::collections::BTreeMap;
 use core::fmt;
 
-use base::{SortedMap, limits};
+use base::limits;
 use bft::{CertificateError, PhaseState, QuorumCertificate, Quorums, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Keyring};
@@ -76,7 +77,7 @@ impl core::error::Error for Fault {}
 pub struct Verifier {
     ledger: Ledger,
     quorums: Quorums,
-    states: SortedMap<Sequence, Digest>,
+    states: BTreeMap<Sequence, Digest>,
     checkpoints: u64,
     absent: u64,
 }
@@ -84,7 +85,7 @@ pub struct Verifier {
 impl Verifier {
     /// A verifier for the ledger of this group, before its first record.
     pub fn new(keyring: Keyring, quorums: Quorums) -> Verifier {
-        let (ledger, states) = (Ledger::new(keyring), SortedMap::new());
+        let (ledger, states) = (Ledger::new(keyring), BTreeMap::new());
         Verifier { ledger, quorums, states, checkpoints: 0, absent: 0 }
     }
 

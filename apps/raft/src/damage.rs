@@ -4,10 +4,10 @@
 //! and term, by log matching), but not its content. The peers that deny it are remembered for as long as it
 //! is damaged (see `discard_damaged`).
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use base::limits::{DAMAGED_ENTRIES_MAX, REPAIR_ANSWER_WITHIN_MS, REPAIR_ROUND_MS};
-use base::{Duration, Instant, LogIndex, NodeId, SortedMap, Term};
+use base::{Duration, Instant, LogIndex, NodeId, Term};
 
 /// Why a peer did not supply an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +31,7 @@ struct Wanted {
     /// Peers that have denied the entry in a later term.
     denied_by: BTreeSet<NodeId>,
     /// Answers in the current round.
-    answers: SortedMap<NodeId, Lack>,
+    answers: BTreeMap<NodeId, Lack>,
     /// When the next request may be sent.
     due: Instant,
     /// A peer has the entry in a snapshot, so it is committed.
@@ -49,7 +49,7 @@ impl Wanted {
         Wanted {
             noted_in,
             denied_by: BTreeSet::new(),
-            answers: SortedMap::new(),
+            answers: BTreeMap::new(),
             due,
             is_in_snapshot: false,
             is_being_written: false,
@@ -99,7 +99,7 @@ pub(crate) struct Turn {
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Damage {
-    entries: SortedMap<LogIndex, Wanted>,
+    entries: BTreeMap<LogIndex, Wanted>,
     asked: Option<Asked>,
 }
 

@@ -2,12 +2,13 @@
 //!
 //! A decoder allocates only for elements that it has read, so the size of its input bounds its memory.
 
+use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use base::LogIndex;
 use base::codec::{DecodeError, Reader, Writer};
-use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 /// The first byte of every command, snapshot and message.
@@ -192,7 +193,7 @@ impl<T: Codec> Codec for Vec<T> {
     }
 }
 
-impl<K: Codec + Ord, V: Codec> Codec for SortedMap<K, V> {
+impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
     fn write(&self, writer: &mut Writer<'_>) {
         write_count(writer, self.len());
         for (key, value) in self {
@@ -202,7 +203,7 @@ impl<K: Codec + Ord, V: Codec> Codec for SortedMap<K, V> {
     }
 
     fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
-        let mut map = SortedMap::new();
+        let mut map = BTreeMap::new();
         for _ in 0..reader.u32()? {
             let key = K::read(reader)?;
             ensure(map.last_key_value().is_none_or(|(last, _)| *last < key))?;

@@ -16,7 +16,6 @@ mod id;
 mod id_map;
 pub mod limits;
 mod prng;
-pub mod sorted_map;
 mod time;
 
 pub use backoff::Backoff;
@@ -24,5 +23,4 @@ pub use budget::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
 pub use id::{ClusterId, LogIndex, NodeId, Term};
 pub use id_map::IdMap;
 pub use prng::Prng;
-pub use sorted_map::SortedMap;
 pub use time::{Duration, Instant};

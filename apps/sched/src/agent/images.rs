@@ -1,9 +1,10 @@
 //! The images on one node: fetches those that it needs, and deletes those that were collected.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::limits::{SCHED_FETCHES_MAX, SCHED_IMAGE_GRACE_MS};
-use base::{Duration, Instant, Prng, SortedMap};
+use base::{Duration, Instant, Prng};
 use crypto::Digest;
 
 use super::back_off;
@@ -26,7 +27,7 @@ enum Local {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Images(SortedMap<Digest, Local>);
+pub(super) struct Images(BTreeMap<Digest, Local>);
 
 impl Images {
     pub(super) fn is_stored(&self, digest: &Digest) -> bool {

@@ -4,10 +4,11 @@ mod images;
 mod lease;
 mod run;
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::limits::{SCHED_BATCH_MAX, SCHED_REPORT_GAP_MS, SCHED_RESTART_REPORT_GAP_MS};
-use base::{Duration, Instant, LogIndex, Prng, SortedMap};
+use base::{Duration, Instant, LogIndex, Prng};
 use crypto::Digest;
 
 use crate::output::{Outbox, Proposer};
@@ -31,7 +32,7 @@ pub(crate) struct Agent {
     prng: Prng,
     leader: Option<NodeKey>,
     lease: Option<Lease>,
-    runs: SortedMap<Epoch, Run>,
+    runs: BTreeMap<Epoch, Run>,
     images: Images,
     joins: Proposer,
     conclusions: Proposer,
@@ -51,7 +52,7 @@ impl Agent {
             prng,
             leader: None,
             lease: None,
-            runs: SortedMap::new(),
+            runs: BTreeMap::new(),
             images: Images::default(),
             joins: Proposer::default(),
             conclusions: Proposer::default(),

@@ -3,11 +3,11 @@
 //! A renewal is granted after a read that began after it arrived, if the state then still shows this reign.
 //! So any later reign begins after the renewal was sent, and may let a lease expire a full lease after that.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use base::limits::{SCHED_BATCH_MAX, SCHED_LEASE_MS, SCHED_RENEWALS_PER_NODE_MAX};
-use base::{Duration, Instant, LogIndex, SortedMap};
+use base::{Duration, Instant, LogIndex};
 
 use crate::message::Message;
 use crate::output::{Outbox, Proposer};
@@ -29,7 +29,7 @@ struct Lease {
 #[derive(Debug)]
 pub(super) struct Leases {
     reign: LogIndex,
-    leases: SortedMap<NodeKey, Lease>,
+    leases: BTreeMap<NodeKey, Lease>,
     needs_read: bool,
     /// The reads without an outcome, and the latest one that has succeeded.
     reads: VecDeque<Ticket>,

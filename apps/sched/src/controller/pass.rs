@@ -93,7 +93,7 @@ impl Pass {
     fn survey(&mut self, state: &State, slice: &mut Slice) {
         let cursor = self.cursor.take();
         let start = cursor.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        for (name, container) in state.containers().range((start, Bound::Unbounded)) {
+        for (name, container) in state.containers().range::<Name, _>((start, Bound::Unbounded)) {
             let has_missing = rollout::survey(state, name, container, slice);
             self.note_tasks(state, name, container, has_missing);
             if slice.is_spent() {

@@ -6,10 +6,9 @@
 mod host;
 mod request;
 
+use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
-
-use base::SortedMap;
 
 pub use host::{Host, Role, Seat};
 pub use request::{Obstacle, Request, Verdict};
@@ -32,7 +31,7 @@ pub struct Roster {
 pub struct Room {
     /// In the order of their keys.
     hosts: Vec<Rc<Host>>,
-    groups: SortedMap<Name, Rc<Roster>>,
+    groups: BTreeMap<Name, Rc<Roster>>,
     /// The memory that the store takes on every node.
     pub(crate) store_bytes: u64,
 }
@@ -54,7 +53,7 @@ impl Room {
     }
 
     /// All groups.
-    pub fn groups(&self) -> &SortedMap<Name, Rc<Roster>> {
+    pub fn groups(&self) -> &BTreeMap<Name, Rc<Roster>> {
         &self.groups
     }
 

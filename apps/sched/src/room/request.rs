@@ -1,8 +1,7 @@
 //! Whether a node may take a replica, and if not, the first reason.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-
-use base::SortedMap;
 
 use super::{Host, Role, Room, Roster, Seat};
 use crate::resources::{BANDWIDTH, CPU, GpuSet, Load, MEMORY, STORAGE};
@@ -130,7 +129,7 @@ impl Room {
 
     /// The domain of each node for a group, as the place of the first node in that domain.
     pub fn domains(&self, group: &Group) -> Vec<usize> {
-        let mut first = SortedMap::<&Name, usize>::new();
+        let mut first = BTreeMap::<&Name, usize>::new();
         let labels = self.hosts.iter().map(|host| host.profile.label(group.domain.as_ref()?));
         let domain = |(index, label): (usize, Option<_>)| {
             label.map_or(index, |label| *first.entry(label).or_insert(index))

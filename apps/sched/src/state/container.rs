@@ -1,9 +1,10 @@
 //! A container with its revisions and replicas.
 
+use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::{LogIndex, SortedMap};
+use base::LogIndex;
 use crypto::Digest;
 
 use super::capacities::CONTAINER_BYTES;
@@ -26,7 +27,7 @@ pub struct Container {
     /// Whether it only waits for its replicas to drain.
     pub is_deleted: bool,
     /// The replicas that have been placed, by number. Pending ones are not stored.
-    pub replicas: SortedMap<u16, Replica>,
+    pub replicas: BTreeMap<u16, Replica>,
     /// The stable one, that of the update, and those that still have replicas, in ascending order.
     pub(crate) revisions: Vec<Rc<Revision>>,
     pub(super) last_revision: u32,

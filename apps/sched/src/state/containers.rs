@@ -1,10 +1,11 @@
 //! Creates, changes and deletes containers, and begins and ends their updates.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::{LogIndex, SortedMap};
+use base::LogIndex;
 
 use super::capacities::check_room;
 use super::{
@@ -33,7 +34,7 @@ impl State {
             update: None,
             failure: None,
             is_deleted: true,
-            replicas: SortedMap::new(),
+            replicas: BTreeMap::new(),
             revisions: Vec::new(),
             last_revision: 0,
             changed: self.index,

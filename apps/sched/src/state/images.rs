@@ -1,9 +1,10 @@
 //! The catalogue of images: their names, and which nodes hold them.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 
+use base::LogIndex;
 use base::limits::{SCHED_IMAGE_COPIES, SCHED_UPLOAD_TIMEOUT_MS, WASM_MODULE_MAX_BYTES};
-use base::{LogIndex, SortedMap};
 use crypto::Digest;
 
 use super::capacities::check_room;
@@ -23,7 +24,7 @@ pub struct Image {
     /// Whether enough nodes have held it. Only then can containers use it.
     pub is_accepted: bool,
     /// The nodes that have a copy, or are to fetch one.
-    pub holders: SortedMap<NodeKey, Holding>,
+    pub holders: BTreeMap<NodeKey, Holding>,
     /// The number of revisions that use it.
     pub users: usize,
     /// The index at which it entered the catalogue.
@@ -154,7 +155,7 @@ impl State {
         if before == Some(accepted) {
             return Ok(Effect::Unchanged);
         }
-        let (since, holders) = (self.index, SortedMap::new());
+        let (since, holders) = (self.index, BTreeMap::new());
         let image = Image { size_bytes, is_accepted: false, holders, users: 0, since, members };
         self.images.entry(digest).or_insert(image).members = members;
         let current = before.and_then(|entry| entry.current);

@@ -19,10 +19,11 @@ mod replicas;
 mod seats;
 mod snapshot;
 
+use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::{LogIndex, SortedMap};
+use base::LogIndex;
 use crypto::Digest;
 
 pub use capacities::Capacities;
@@ -49,18 +50,18 @@ pub struct State {
     clock_ms: u64,
     last_epoch: Epoch,
     reign: Option<Reign>,
-    nodes: SortedMap<NodeKey, Node>,
-    images: SortedMap<Digest, Image>,
-    image_names: SortedMap<Name, ImageName>,
-    containers: SortedMap<Name, Container>,
+    nodes: BTreeMap<NodeKey, Node>,
+    images: BTreeMap<Digest, Image>,
+    image_names: BTreeMap<Name, ImageName>,
+    containers: BTreeMap<Name, Container>,
     settings: Settings,
     history: Vec<Move>,
     /// It has the groups. All else in it follows from the other fields, or is told and not saved.
     room: Room,
     /// All replicas, by their first epochs.
-    origins: SortedMap<Epoch, ReplicaId>,
+    origins: BTreeMap<Epoch, ReplicaId>,
     /// The number of members of each group that has any.
-    members: SortedMap<Name, usize>,
+    members: BTreeMap<Name, usize>,
     usage: Usage,
     demand: Rc<Demand>,
 }
@@ -74,15 +75,15 @@ impl State {
             clock_ms: 0,
             last_epoch: Epoch(0),
             reign: None,
-            nodes: SortedMap::new(),
-            images: SortedMap::new(),
-            image_names: SortedMap::new(),
-            containers: SortedMap::new(),
+            nodes: BTreeMap::new(),
+            images: BTreeMap::new(),
+            image_names: BTreeMap::new(),
+            containers: BTreeMap::new(),
             settings: Settings::default(),
             history: Vec::new(),
             room: Room::default(),
-            origins: SortedMap::new(),
-            members: SortedMap::new(),
+            origins: BTreeMap::new(),
+            members: BTreeMap::new(),
             usage: Usage::default(),
             demand: Rc::default(),
         }
@@ -109,22 +110,22 @@ impl State {
     }
 
     /// The nodes that have joined, including those whose lease has expired.
-    pub fn nodes(&self) -> &SortedMap<NodeKey, Node> {
+    pub fn nodes(&self) -> &BTreeMap<NodeKey, Node> {
         &self.nodes
     }
 
     /// The images, including those that are being uploaded or are about to be collected.
-    pub fn images(&self) -> &SortedMap<Digest, Image> {
+    pub fn images(&self) -> &BTreeMap<Digest, Image> {
         &self.images
     }
 
     /// The names of images.
-    pub fn image_names(&self) -> &SortedMap<Name, ImageName> {
+    pub fn image_names(&self) -> &BTreeMap<Name, ImageName> {
         &self.image_names
     }
 
     /// The containers, including deleted ones whose replicas still drain.
-    pub fn containers(&self) -> &SortedMap<Name, Container> {
+    pub fn containers(&self) -> &BTreeMap<Name, Container> {
         &self.containers
     }
 
@@ -134,7 +135,7 @@ impl State {
     }
 
     /// All replicas, by their first epochs.
-    pub fn origins(&self) -> &SortedMap<Epoch, ReplicaId> {
+    pub fn origins(&self) -> &BTreeMap<Epoch, ReplicaId> {
         &self.origins
     }
 

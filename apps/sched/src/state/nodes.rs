@@ -1,8 +1,9 @@
 //! The sessions of nodes, and the reigns of leaders.
 
+use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 
-use base::{LogIndex, SortedMap};
+use base::LogIndex;
 
 use super::capacities::check_room;
 use super::{Effect, Ending, Holding, Outcome, Refusal, RefusalKind, State};
@@ -23,9 +24,9 @@ pub struct Node {
     /// Whether it is being drained. That outlasts its sessions.
     pub is_cordoned: bool,
     /// The replicas that it owns.
-    pub replicas: SortedMap<Epoch, ReplicaId>,
+    pub replicas: BTreeMap<Epoch, ReplicaId>,
     /// Those that are migrating to it, by their next epochs.
-    pub arrivals: SortedMap<Epoch, ReplicaId>,
+    pub arrivals: BTreeMap<Epoch, ReplicaId>,
 }
 
 record!(Node { profile, session, boot, is_live, is_cordoned; replicas, arrivals });

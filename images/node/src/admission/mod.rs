@@ -15,11 +15,11 @@ mod recording;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, NodeId, SortedMap};
+use base::{Duration, Instant, NodeId};
 use net::links::Life;
 use raft::{Configuration, Promise};
 
@@ -93,7 +93,7 @@ pub(crate) struct Admission {
     own: Record,
     stage: Stage,
     permit: Permit,
-    contacts: SortedMap<NodeId, Contact>,
+    contacts: BTreeMap<NodeId, Contact>,
     /// Rounds of greetings without news after which silent members count as unreachable. They are counted
     /// rather than timed, so that a pause of the machine does not use them up.
     patience: u64,
@@ -121,7 +121,7 @@ impl Admission {
             own: Record { life, raft: found, signed: 0 },
             stage: Stage::Reading,
             permit,
-            contacts: SortedMap::new(),
+            contacts: BTreeMap::new(),
             patience: patience.as_millis().div_ceil(GREET_EVERY.as_millis()),
             rounds_left: None,
             greet_at: None,

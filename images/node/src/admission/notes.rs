@@ -7,11 +7,12 @@
 //! record     starts:4  nonce:4  term:8  index:8  has voted:1  signed:8
 //! ```
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{LogIndex, NodeId, SortedMap, limits};
+use base::{LogIndex, NodeId, limits};
 
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
 
@@ -64,7 +65,7 @@ pub struct Notes {
     /// Set if this disk is rejected.
     pub verdict: Option<Verdict>,
     /// How far the peers have come.
-    pub records: SortedMap<NodeId, Record>,
+    pub records: BTreeMap<NodeId, Record>,
 }
 
 impl Notes {
@@ -101,7 +102,7 @@ impl Notes {
             2 => Some(Verdict::Diverged(reader.log_index()?)),
             _ => return Err(DecodeError),
         };
-        let mut records = SortedMap::new();
+        let mut records = BTreeMap::new();
         for _ in 0..reader.u8()? {
             records.insert(reader.node_id()?, Record::decode(&mut reader)?);
         }

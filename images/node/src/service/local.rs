@@ -1,11 +1,10 @@
 //! Connections between two services of this node. They behave like TCP, but are only two buffers.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::SortedMap;
 use base::limits::{LOCAL_STREAMS_MAX_BYTES, TUNNEL_WINDOW_BYTES};
 use net::host::ConnectionId;
 
@@ -42,7 +41,7 @@ struct Pair {
 /// All of them.
 #[derive(Debug, Default)]
 pub(crate) struct LocalStreams {
-    pairs: SortedMap<u64, Box<Pair>>,
+    pairs: BTreeMap<u64, Box<Pair>>,
     last_number: u64,
     buffered_bytes: usize,
     news: Vec<(StreamId, &'static Definition, StreamNews)>,

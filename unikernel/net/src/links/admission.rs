@@ -3,7 +3,9 @@
 //! Whether a start is admitted is for the caller to find out, with datagrams of [`ServiceId::ADMISSION`].
 //! These pass when nothing else does: on muted links, and between starts that refuse each other's frames.
 
-use base::{NodeId, SortedMap};
+use alloc::collections::BTreeMap;
+
+use base::NodeId;
 use bytes::Bytes;
 use wire::{Repr, ServiceId, TraceContext};
 
@@ -14,7 +16,7 @@ use super::{Links, Message};
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     is_muted: bool,
-    expected: SortedMap<NodeId, Life>,
+    expected: BTreeMap<NodeId, Life>,
     unexpected: Option<NodeId>,
 }
 

@@ -1,9 +1,9 @@
 //! One lane of a link, in both directions: retransmission until frames are acknowledged, and reordering.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
-use base::{Budget, Duration, Instant, Reservation, SortedMap};
+use base::{Budget, Duration, Instant, Reservation};
 use bytes::Bytes;
 use wire::{FrameError, ServiceId, TraceContext};
 
@@ -82,7 +82,7 @@ struct Sending {
 struct Receiving {
     wanted: u32,
     /// Frames that arrived before the next expected one. Invariant: at most `WINDOW_MAX`, all after `wanted`.
-    early: SortedMap<u32, Part>,
+    early: BTreeMap<u32, Part>,
     assembly: Assembly,
     /// Number of frames since the last acknowledgement.
     unacknowledged: u32,

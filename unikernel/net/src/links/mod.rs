@@ -25,11 +25,11 @@ mod peer;
 mod rtt;
 mod turns;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, SortedMap, limits};
+use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, limits};
 use bytes::Bytes;
 use pool::{Frame, Pool};
 use wire::{FrameError, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
@@ -151,7 +151,7 @@ pub struct Links {
     pool: Pool,
     memory: Memory,
     /// Peers and guests.
-    peers: SortedMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, Peer>,
     /// The nodes in `peers` that are guests.
     guests: Guests,
     admission: Admission,

@@ -1,11 +1,12 @@
 //! Registers the listeners of replicas in the mesh. They have a TTL, so they also end with their owner.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, SortedMap};
+use base::{Duration, Instant};
 use bytes::Bytes;
 use sched::state::{Command, Revision, State};
 use sched::{Epoch, Name, ReplicaId};
@@ -36,8 +37,8 @@ struct Instance {
 /// The instances of this node.
 #[derive(Default)]
 pub(super) struct Instances {
-    instances: SortedMap<Listener, Instance>,
-    timers: SortedMap<(Instant, Listener), ()>,
+    instances: BTreeMap<Listener, Instance>,
+    timers: BTreeMap<(Instant, Listener), ()>,
 }
 
 impl Instances {

@@ -5,11 +5,10 @@
 //! 1, the same with the offset of its first byte, and the bytes.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::SortedMap;
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::CONTAINER_LOG_BYTES;
 use net::http;
@@ -26,7 +25,7 @@ pub(super) struct Log {
 
 pub(super) struct Logs {
     /// By the first epochs of their replicas.
-    logs: SortedMap<Epoch, Log>,
+    logs: BTreeMap<Epoch, Log>,
     /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
     count_max: usize,
 }
@@ -49,7 +48,7 @@ impl Log {
 
 impl Logs {
     pub(super) fn new(budget_bytes: usize) -> Logs {
-        Logs { logs: SortedMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
+        Logs { logs: BTreeMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
     }
 
     pub(super) fn is_empty(&self) -> bool {

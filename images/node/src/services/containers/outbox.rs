@@ -1,9 +1,9 @@
 //! The effects of all parts of the service, and what waits for their outcomes.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use base::{NodeId, SortedMap};
+use base::NodeId;
 
 use super::fencing::Access;
 use super::instances::Listener;
@@ -51,7 +51,7 @@ impl Topic {
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) effects: VecDeque<Effect>,
-    awaited: SortedMap<Ticket, Awaited>,
+    awaited: BTreeMap<Ticket, Awaited>,
     issued: u64,
     loan: Option<Ticket>,
 }

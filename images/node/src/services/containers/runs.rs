@@ -1,6 +1,6 @@
 //! The programs that run on this node. They take turns, one slice for each turn of the event loop.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
@@ -10,7 +10,7 @@ use base::limits::{
     CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
     WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
 };
-use base::{Duration, Instant, NodeId, SortedMap};
+use base::{Duration, Instant, NodeId};
 use sched::state::Revision;
 use sched::{Epoch, Event, ReplicaId, ResourceRequirement};
 use wasi::{Process, Program, Rate, Status};
@@ -124,8 +124,8 @@ impl Run {
 }
 
 pub(super) struct Runs {
-    runs: SortedMap<RunId, Run>,
-    by_epoch: SortedMap<Epoch, RunId>,
+    runs: BTreeMap<RunId, Run>,
+    by_epoch: BTreeMap<Epoch, RunId>,
     /// Invariant: the memory that all runs may use.
     reserved_bytes: u64,
     last_id: RunId,
@@ -138,8 +138,8 @@ pub(super) struct Runs {
 impl Runs {
     pub(super) fn new() -> Runs {
         Runs {
-            runs: SortedMap::new(),
-            by_epoch: SortedMap::new(),
+            runs: BTreeMap::new(),
+            by_epoch: BTreeMap::new(),
             reserved_bytes: 0,
             last_id: RunId(0),
             runnable: VecDeque::new(),

@@ -1,11 +1,12 @@
 //! Index from positions in the ledger to records on the disk.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::Write;
 use core::ops::Range;
 
-use base::{LogIndex, SortedMap};
+use base::LogIndex;
 use crypto::Digest;
 use ledger::{Decision, Executed};
 
@@ -29,7 +30,7 @@ pub(super) struct History {
     runs: Vec<Run>,
     /// The positions between runs, which this node has skipped by taking over a state.
     gaps: Vec<Range<u64>>,
-    recent: SortedMap<LogIndex, Decision>,
+    recent: BTreeMap<LogIndex, Decision>,
 }
 
 impl History {

@@ -4,16 +4,16 @@
 //! arrive faster are queued per peer and served round-robin: a peer that floods only fills its own queue, and
 //! delays each message of another peer by at most one of its own.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use core::ops::Bound;
 
-use base::{NodeId, SortedMap, limits};
+use base::{NodeId, limits};
 use bytes::Bytes;
 
 /// The queues of all peers; see the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    queues: SortedMap<NodeId, Queue>,
+    queues: BTreeMap<NodeId, Queue>,
     /// The peer that was served last.
     last: Option<NodeId>,
     bytes: usize,

@@ -1,10 +1,10 @@
 //! Startup: reads the signature log, then the entry log, each from start to end.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::{Instant, LogIndex, SortedMap};
+use base::{Instant, LogIndex};
 use bft::{BftNode, Config, FaultBound, Restored, Sequence, SigningRecord};
 use bytes::Bytes;
 use crypto::Digest;
@@ -38,7 +38,7 @@ pub(super) struct Loading {
     /// Certificates of the decisions after the last checkpoint.
     decided: Vec<bft::Record>,
     history: History,
-    copies: SortedMap<Sequence, Bytes>,
+    copies: BTreeMap<Sequence, Bytes>,
 }
 
 impl LedgerService {
@@ -61,7 +61,7 @@ impl LedgerService {
             ledger: Ledger::new(self.keyring.clone()),
             decided: Vec::new(),
             history: History::default(),
-            copies: SortedMap::new(),
+            copies: BTreeMap::new(),
         });
         if is_fresh {
             self.note(Level::Info, "formatted an empty ledger partition".into());

@@ -39,12 +39,12 @@ pub(crate) mod tests;
 mod verifying;
 mod views;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{ClusterId, Instant, LogIndex, NodeId, SortedMap, limits};
+use base::{ClusterId, Instant, LogIndex, NodeId, limits};
 use bft::{BftNode, FaultBound, Message, Quorums, Sequence};
 use block::BlockCompletion;
 use bytes::Bytes;
@@ -127,7 +127,7 @@ struct Participant {
     /// Signs the requests of the gateway.
     key: SigningKey,
     /// Snapshots of the state at checkpoints.
-    copies: SortedMap<Sequence, Bytes>,
+    copies: BTreeMap<Sequence, Bytes>,
     /// A state transfer in progress.
     incoming: Vec<u8>,
     history: History,

@@ -8,10 +8,11 @@
 //! ```
 //! Numbers are little-endian. The first byte of consensus messages is always smaller.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{Duration, Instant, NodeId, SortedMap, limits};
+use base::{Duration, Instant, NodeId, limits};
 use bft::{Quorums, VoterSet};
 use bytes::Bytes;
 
@@ -73,7 +74,7 @@ impl EntryMessage {
 #[derive(Debug, Default)]
 pub(super) struct RemoteEntries {
     next: u64,
-    sought: SortedMap<u64, Sought>,
+    sought: BTreeMap<u64, Sought>,
 }
 
 #[derive(Debug)]

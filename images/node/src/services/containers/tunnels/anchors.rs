@@ -1,10 +1,11 @@
 //! The ends of tunnels that never move. Each joins a connection of this node's proxy to a replica's owner.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::limits::SCHED_MIGRATIONS_MAX;
-use base::{Instant, LogIndex, NodeId, SortedMap};
+use base::{Instant, LogIndex, NodeId};
 use sched::Epoch;
 use sched::state::State;
 use tunnel::{End, Fate};
@@ -31,11 +32,11 @@ struct Anchor {
 
 pub(super) struct Anchors {
     /// By the numbers of their connections.
-    anchors: SortedMap<u64, Box<Anchor>>,
+    anchors: BTreeMap<u64, Box<Anchor>>,
     /// The number of a tunnel is this plus that of its connection.
     first_number: u64,
     /// Owners that have announced themselves before the log here has named them.
-    announced: SortedMap<Epoch, Route>,
+    announced: BTreeMap<Epoch, Route>,
     ready: Vec<u64>,
     refused: Vec<StreamId>,
     buffered: Buffered,

@@ -2,11 +2,12 @@
 //! it.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::{CONTAINER_STREAM_BUFFER_BYTES, SCHED_PORTS_MAX, TUNNELS_MAX};
-use base::{Duration, Instant, NodeId, SortedMap};
+use base::{Duration, Instant, NodeId};
 use sched::Epoch;
 use tunnel::{End, Fate, Flags};
 use wasi::Refusal;
@@ -48,8 +49,8 @@ struct Outlet {
 pub(in super::super) struct Luggage(Vec<(Key, Outlet, bool)>);
 
 pub(in super::super) struct Outlets {
-    outlets: SortedMap<Key, Box<Outlet>>,
-    by_stream: SortedMap<(Epoch, wasi::StreamId), Key>,
+    outlets: BTreeMap<Key, Box<Outlet>>,
+    by_stream: BTreeMap<(Epoch, wasi::StreamId), Key>,
     /// Those that wait for room at a listener, in the order of their arrival.
     queue: Vec<(Epoch, u8, Key)>,
     ready: Vec<Key>,
