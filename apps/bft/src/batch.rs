@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits;
 use bytes::Bytes;
 use crypto::{Digest, Hasher};
@@ -76,9 +76,7 @@ impl Batch {
     /// Decodes a batch, and checks its limits; requests are slices of `bytes`.
     pub(crate) fn decode(reader: &mut Reader<'_>, bytes: &Bytes) -> Result<Batch, DecodeError> {
         let count = usize::from(reader.u16()?);
-        if count > limits::BFT_BATCH_MAX_REQUESTS {
-            return Err(DecodeError);
-        }
+        ensure(count <= limits::BFT_BATCH_MAX_REQUESTS)?;
         let mut requests = Vec::with_capacity(count);
         let mut room = limits::BFT_BATCH_MAX_BYTES;
         for _ in 0..count {

@@ -2,7 +2,6 @@
 //! verify.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits;
@@ -15,31 +14,20 @@ use crate::quorum::Quorums;
 pub(crate) const PROTOCOL: [u8; 8] = *b"cot-bft\x02";
 
 /// Why a certificate is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CertificateError {
     /// Certificates only exist for [`PhaseState::Prepare`], `Commit` and `Checkpoint`; those for checkpoints
     /// have no view.
+    #[error("there are no certificates of this phase")]
     Phase,
     /// The signers are fewer than a quorum, not all members of the group, or their number differs from that
     /// of the signatures.
+    #[error("the signers do not form a quorum")]
     Signers,
     /// The signature of the replica with this slot is invalid.
+    #[error("the signature of replica {0} does not verify")]
     Signature(usize),
 }
-
-impl fmt::Display for CertificateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            CertificateError::Phase => f.write_str("there are no certificates of this phase"),
-            CertificateError::Signers => f.write_str("the signers do not form a quorum"),
-            CertificateError::Signature(slot) => {
-                write!(f, "the signature of replica {slot} does not verify")
-            }
-        }
-    }
-}
-
-impl core::error::Error for CertificateError {}
 
 /// The signatures of a quorum on one statement.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -15,7 +15,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits;
 use crypto::{Digest, Keyring, Signature, Statement};
 
@@ -126,9 +126,7 @@ impl ViewChange {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<ViewChange, DecodeError> {
         let view = certificate::view(reader)?;
         let slot = usize::from(reader.u8()?);
-        if slot >= limits::BFT_REPLICAS_MAX {
-            return Err(DecodeError);
-        }
+        ensure(slot < limits::BFT_REPLICAS_MAX)?;
         let stable = certificate::sequence(reader)?;
         let state = Digest::decode(reader)?;
         let (prepared, voted) = (decode_claims(reader)?, decode_claims(reader)?);
@@ -245,9 +243,7 @@ impl NewView {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<NewView, DecodeError> {
         let view = certificate::view(reader)?;
         let changes = usize::from(reader.u8()?);
-        if changes > limits::BFT_REPLICAS_MAX {
-            return Err(DecodeError);
-        }
+        ensure(changes <= limits::BFT_REPLICAS_MAX)?;
         let changes = (0..changes).map(|_| ViewChange::decode(reader)).collect::<Result<_, _>>()?;
         let stable = if reader.bool()? { Some(proof(reader)?) } else { None };
         let proofs = proofs(reader)?;

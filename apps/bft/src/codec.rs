@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits;
 use bytes::Bytes;
 use crypto::{Digest, Signature};
@@ -232,9 +232,7 @@ fn decode_bundle<T>(
     reader: &mut Reader<'_>,
 ) -> Result<Vec<T>, DecodeError> {
     let count = usize::from(reader.u8()?);
-    if !(1..=limits::BFT_VOUCHED_MAX).contains(&count) {
-        return Err(DecodeError);
-    }
+    ensure((1..=limits::BFT_VOUCHED_MAX).contains(&count))?;
     (0..count).map(|_| decode(reader)).collect()
 }
 
@@ -246,9 +244,7 @@ fn decode_vouched(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
 
 fn decode_vote(reader: &mut Reader<'_>) -> Result<Vote, DecodeError> {
     let phase = PhaseState::from_number(reader.u8()?).ok_or(DecodeError)?;
-    if phase == PhaseState::PrePrepare {
-        return Err(DecodeError);
-    }
+    ensure(phase != PhaseState::PrePrepare)?;
     Ok(Vote {
         phase,
         view: view(reader)?,
@@ -267,9 +263,7 @@ fn decode_state(reader: &mut Reader<'_>, bytes: &Bytes) -> Result<Message, Decod
     let (total_bytes, offset) = (reader.u64()?, reader.u64()?);
     let part = bytes.slice_ref(reader.length_prefixed(limits::SNAPSHOT_PART_MAX_BYTES)?);
     let end = offset.checked_add(part.len() as u64).ok_or(DecodeError)?;
-    if part.is_empty() || end > total_bytes {
-        return Err(DecodeError);
-    }
+    ensure(!part.is_empty() && end <= total_bytes)?;
     Ok(Message::State { sequence, total_bytes, offset, bytes: part })
 }
 

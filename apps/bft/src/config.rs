@@ -1,7 +1,5 @@
 //! Configuration of a replica.
 
-use core::fmt;
-
 use base::{Duration, NodeId, limits};
 use crypto::Keyring;
 
@@ -71,39 +69,30 @@ impl Mutant {
 }
 
 /// Why a configuration is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The keyring has no key for this replica.
+    #[error("node {0} has no key in the keyring")]
     NotAMember(NodeId),
     /// The quorum sizes are for a group of another size.
+    #[error("the quorum sizes are for a group of another size")]
     Size,
     /// The quorum sizes are invalid.
+    #[error(transparent)]
     Quorums(QuorumError),
     /// The window does not satisfy 0 < in flight <= K <= L / 2, or exceeds the limit.
+    #[error(
+        "the window must hold two checkpoint intervals, and the number of batches in \
+         flight must be between 1 and the checkpoint interval"
+    )]
     Window,
     /// An interval is zero, or nothing would be sent again before the view is left.
+    #[error(
+        "timeouts must not be zero, and the resend interval must be shorter than half \
+         of the view change timeout"
+    )]
     Timing,
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ConfigError::NotAMember(id) => write!(f, "node {id} has no key in the keyring"),
-            ConfigError::Size => f.write_str("the quorum sizes are for a group of another size"),
-            ConfigError::Quorums(error) => error.fmt(f),
-            ConfigError::Window => f.write_str(
-                "the window must hold two checkpoint intervals, and the number of batches in \
-                 flight must be between 1 and the checkpoint interval",
-            ),
-            ConfigError::Timing => f.write_str(
-                "timeouts must not be zero, and the resend interval must be shorter than half \
-                 of the view change timeout",
-            ),
-        }
-    }
-}
-
-impl core::error::Error for ConfigError {}
 
 impl Config {
     /// The default configuration of a replica in this group.

@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 
 use base::{Instant, NodeId, limits};
 use bytes::Bytes;
-use core::fmt;
 use crypto::{Digest, SigningKey};
 
 use crate::certificate::QuorumCertificate;
@@ -18,27 +17,18 @@ use crate::requests::Rejection;
 use crate::state::BftNode;
 
 /// Why a request is rejected. Nothing has changed in that case.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// It exceeds the maximum size.
+    #[error("the request is too large")]
     TooLarge,
     /// Too many requests are pending: retry later.
+    #[error("too many requests are pending; retry later")]
     Busy,
     /// It is pending already, or was executed recently.
+    #[error("duplicate request: it was submitted before")]
     Known,
 }
-
-impl fmt::Display for ProposeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ProposeError::TooLarge => "the request is too large",
-            ProposeError::Busy => "too many requests are pending; retry later",
-            ProposeError::Known => "duplicate request: it was submitted before",
-        })
-    }
-}
-
-impl core::error::Error for ProposeError {}
 
 impl BftNode {
     /// Creates a replica that has never signed anything. Use [`BftNode::restore`] for any other.

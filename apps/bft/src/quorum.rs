@@ -11,8 +11,6 @@
 //! N - f honest voters, and all others together must be fewer, q - w < w. So F is the least number with 2F >
 //! 2N + 2f - q, but at least q: 4 of 4, and 30 of 32.
 
-use core::fmt;
-
 use base::limits;
 
 /// How many Byzantine replicas a group tolerates.
@@ -26,31 +24,18 @@ pub enum FaultBound {
 }
 
 /// Why quorum sizes are invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QuorumError {
     /// The group has no replicas, or too many.
+    #[error("a group has 1 to 32 replicas, not {0}")]
     Size(usize),
     /// Two quorums could have no honest replica in common, so that two orders could be decided.
+    #[error("the quorum is too small: two quorums could share only faulty replicas")]
     Unsafe,
     /// The honest replicas alone could not form a quorum, so that nothing might be decided.
+    #[error("the quorum is too large: the correct replicas alone do not reach it")]
     Unreachable,
 }
-
-impl fmt::Display for QuorumError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            QuorumError::Size(size) => write!(f, "a group has 1 to 32 replicas, not {size}"),
-            QuorumError::Unsafe => {
-                f.write_str("the quorum is too small: two quorums could share only faulty replicas")
-            }
-            QuorumError::Unreachable => {
-                f.write_str("the quorum is too large: the correct replicas alone do not reach it")
-            }
-        }
-    }
-}
-
-impl core::error::Error for QuorumError {}
 
 /// The quorum sizes of a group.
 ///

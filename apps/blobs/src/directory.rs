@@ -11,7 +11,7 @@
 use alloc::vec::Vec;
 
 use base::checksum::crc32c;
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits::{BLOB_MAX_BYTES, BLOBS_MAX};
 use block::SECTOR_BYTES;
 use crypto::Digest;
@@ -83,19 +83,13 @@ impl Entry {
     /// The entry that was read from this place.
     pub(crate) fn decode(bytes: &[u8], place: u16) -> Result<(Digest, Entry), DecodeError> {
         let mut reader = Reader::new(bytes);
-        if reader.bytes(MAGIC.len())? != MAGIC || reader.u16()? != place {
-            return Err(DecodeError);
-        }
+        ensure(reader.bytes(MAGIC.len())? == MAGIC && reader.u16()? == place)?;
         let (digest, size_bytes) = (Digest::decode(&mut reader)?, reader.u32()?);
-        if size_bytes as usize > BLOB_MAX_BYTES {
-            return Err(DecodeError);
-        }
+        ensure(size_bytes as usize <= BLOB_MAX_BYTES)?;
         let count = (size_bytes as usize).div_ceil(BLOCK_BYTES);
         let blocks = (0..count).map(|_| reader.u16()).collect::<Result<_, _>>()?;
         let checksum = crc32c(&bytes[..bytes.len() - reader.remaining()]);
-        if reader.u32()? != checksum {
-            return Err(DecodeError);
-        }
+        ensure(reader.u32()? == checksum)?;
         Ok((digest, Entry { place, size_bytes, blocks }))
     }
 

@@ -37,39 +37,30 @@ pub enum Event {
 }
 
 /// Why a blob cannot be written, read or fetched.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// The directory has not been read yet.
+    #[error("this node is still reading its disk")]
     Opening,
     /// It has more than [`BLOB_MAX_BYTES`].
+    #[error("it is too large")]
     TooLarge,
     /// No block or no entry is free.
+    #[error("there is no room on the disk")]
     Full,
     /// There is no such blob, block or write.
+    #[error("there is no copy")]
     Missing,
     /// The disk has reported an error.
+    #[error("the disk has reported an error")]
     Disk,
     /// What another node has sent has another digest.
+    #[error("the copy is damaged")]
     Damaged,
     /// The other node does not answer, or too slowly.
+    #[error("the other node does not answer")]
     Timeout,
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Error::Opening => "this node is still reading its disk",
-            Error::TooLarge => "it is too large",
-            Error::Full => "there is no room on the disk",
-            Error::Missing => "there is no copy",
-            Error::Disk => "the disk has reported an error",
-            Error::Damaged => "the copy is damaged",
-            Error::Timeout => "the other node does not answer",
-        })
-    }
-}
-
-impl core::error::Error for Error {}
 
 /// A blob that is being written.
 struct Draft {

@@ -2,7 +2,6 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::DecodeError;
 use bft::{Batch, CertificateError, Message, QuorumCertificate, Quorums};
@@ -19,27 +18,18 @@ pub struct Decision {
 }
 
 /// Why a decision is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecisionError {
     /// The certificate does not prove a decision.
+    #[error("the certificate is not one of a decision")]
     Phase,
     /// The certificate is for another batch.
+    #[error("the certificate is of another batch")]
     Batch,
     /// The certificate is invalid.
+    #[error(transparent)]
     Certificate(CertificateError),
 }
-
-impl fmt::Display for DecisionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DecisionError::Phase => f.write_str("the certificate is not one of a decision"),
-            DecisionError::Batch => f.write_str("the certificate is of another batch"),
-            DecisionError::Certificate(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for DecisionError {}
 
 impl Decision {
     /// Verifies the decision. This only needs the public keys and the quorum sizes of the group.

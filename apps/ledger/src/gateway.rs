@@ -2,7 +2,6 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::{NodeId, limits};
 use bft::Batch;
@@ -12,61 +11,33 @@ use crypto::{Digest, KeyError, Keyring, SigningKey};
 use crate::clients::{Clients, SignedEntry};
 use crate::machine::{Executed, Ledger, Unfit};
 use crate::request::{Author, Request};
-use crate::serials::{SERIALS_TOLD_APART, Stale};
+use crate::serials::SERIALS_TOLD_APART;
 
 // The window of serials must cover all requests in flight, including those of the node's previous start.
 const _: () = assert!(limits::LEDGER_REQUESTS_IN_FLIGHT_MAX as u64 <= SERIALS_TOLD_APART / 2);
 
 /// Why an entry is refused. Nothing has changed then.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AppendError {
     /// The entry is too large.
+    #[error("an entry has at most {} bytes", limits::LEDGER_ENTRY_MAX_BYTES)]
     TooLarge,
     /// Too many entries are queued: try again later.
+    #[error("too many entries wait to be appended")]
     Busy,
     /// The client's key is invalid or weak.
+    #[error("the client's key: {0}")]
     Key(KeyError),
     /// The signature does not match this client, entry, sequence and group.
+    #[error("the signature is not one of this client for this sequence, entry and group")]
     Signature,
     /// The request would have no effect.
+    #[error(transparent)]
     Unfit(Unfit),
     /// The same request of the client is already pending.
+    #[error("this request of the client is on its way already")]
     UnderWay,
 }
-
-impl fmt::Display for AppendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            AppendError::TooLarge => {
-                write!(f, "an entry has at most {} bytes", limits::LEDGER_ENTRY_MAX_BYTES)
-            }
-            AppendError::Busy => f.write_str("too many entries wait to be appended"),
-            AppendError::Key(error) => write!(f, "the client's key: {error}"),
-            AppendError::Signature => f.write_str(
-                "the signature is not one of this client for this sequence, entry and group",
-            ),
-            AppendError::Unfit(Unfit::Stale(Stale::Repeated)) => {
-                f.write_str("an entry of this client with this sequence was appended before")
-            }
-            AppendError::Unfit(Unfit::Stale(Stale::Old)) => write!(
-                f,
-                "the sequence is 0, or {SERIALS_TOLD_APART} or more below the client's highest"
-            ),
-            AppendError::Unfit(Unfit::TooManyClients) => {
-                write!(
-                    f,
-                    "{} other clients sign themselves: no more do",
-                    limits::LEDGER_CLIENTS_MAX
-                )
-            }
-            AppendError::UnderWay => {
-                f.write_str("this request of the client is on its way already")
-            }
-        }
-    }
-}
-
-impl core::error::Error for AppendError {}
 
 /// The receipt for an appended entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -222,6 +193,7 @@ mod tests {
     use super::*;
     use crate::machine::Ledger;
     use crate::request::tests::{id, key, keyring, of_client};
+    use crate::serials::Stale;
 
     fn number(author: Author) -> u16 {
         let Author::Gateway(id) = author else { panic!("{author:?}") };

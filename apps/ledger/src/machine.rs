@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::{NodeId, limits};
 use bft::{Batch, Sequence};
 use bytes::Bytes;
@@ -41,11 +41,13 @@ pub fn chain(before: Digest, position: u64, author: Author, entry: &[u8]) -> Dig
 }
 
 /// Why a request would have no effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unfit {
     /// It was executed before, or is too old to tell.
+    #[error(transparent)]
     Stale(Stale),
     /// It comes from a new client, and the maximum number of clients is reached.
+    #[error("{} other clients sign themselves: no more do", base::limits::LEDGER_CLIENTS_MAX)]
     TooManyClients,
 }
 
@@ -183,9 +185,7 @@ impl Ledger {
     /// If the snapshot is invalid.
     pub fn restore(bytes: &[u8], keyring: Keyring) -> Result<Ledger, DecodeError> {
         let mut reader = Reader::new(bytes);
-        if reader.u8()? != VERSION {
-            return Err(DecodeError);
-        }
+        ensure(reader.u8()? == VERSION)?;
         let (applied, length) = (Sequence(reader.u64()?), reader.u64()?);
         let head = Digest::decode(&mut reader)?;
         let gateways = serials(&mut reader, limits::BFT_REPLICAS_MAX, |reader| {
@@ -210,9 +210,7 @@ fn serials<A: Ord>(
     for _ in 0..count {
         let author = author(reader)?;
         let (highest, executed) = (reader.u64()?, reader.u64()?);
-        if all.last_key_value().is_some_and(|(last, _)| *last >= author) {
-            return Err(DecodeError);
-        }
+        ensure(all.last_key_value().is_none_or(|(last, _)| *last < author))?;
         all.insert(author, Serials { highest, executed });
     }
     if count > count_max { Err(DecodeError) } else { Ok(all) }

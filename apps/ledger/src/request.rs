@@ -12,7 +12,7 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::{NodeId, limits};
 use bytes::Bytes;
 use crypto::{
@@ -128,9 +128,7 @@ impl Request {
             Author::Gateway(_) => limits::LEDGER_REQUEST_MAX_ENTRIES,
             Author::Client(_) => 1,
         };
-        if count == 0 || count > count_max {
-            return Err(DecodeError);
-        }
+        ensure(count != 0 && count <= count_max)?;
         let entry = |reader: &mut Reader<'_>| {
             reader.length_prefixed(limits::LEDGER_ENTRY_MAX_BYTES).map(|one| bytes.slice_ref(one))
         };

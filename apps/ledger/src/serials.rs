@@ -16,11 +16,13 @@ pub(crate) struct Serials {
 }
 
 /// Why a request with this serial is not executed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Stale {
     /// It was executed before.
+    #[error("an entry of this client with this sequence was appended before")]
     Repeated,
     /// It is 0, or too far below the highest serial, and therefore counts as executed.
+    #[error("the sequence is 0, or {SERIALS_TOLD_APART} or more below the client's highest")]
     Old,
 }
 

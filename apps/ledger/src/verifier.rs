@@ -6,7 +6,6 @@
 //! another node replaces missing blocks. Its certificate is verified, and the missing blocks are counted.
 
 use alloc::collections::BTreeMap;
-use core::fmt;
 
 use base::limits;
 use bft::{CertificateError, PhaseState, QuorumCertificate, Quorums, Sequence};
@@ -21,40 +20,34 @@ use crate::machine::Ledger;
 const STATES_REMEMBERED: usize = 8;
 
 /// What is wrong with a block.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Flaw {
     /// The record is damaged on the disk.
+    #[error("it is damaged on the disk")]
     Damaged,
     /// The record is malformed.
+    #[error("it is no record of the ledger")]
     Malformed,
     /// The block is out of order.
+    #[error("it is not the one that follows")]
     Order,
     /// The decision is invalid.
+    #[error(transparent)]
     Decision(DecisionError),
     /// The batch is marked as clean, but contains invalid requests.
+    #[error("its requests are said to be good, and are not")]
     Requests,
     /// The certificate of the state is invalid.
+    #[error("the state there: {0}")]
     Certificate(CertificateError),
     /// The state differs from the one that a quorum has signed.
+    #[error("the state there is not the one that a quorum has signed")]
     State,
 }
 
-impl fmt::Display for Flaw {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Flaw::Damaged => f.write_str("it is damaged on the disk"),
-            Flaw::Malformed => f.write_str("it is no record of the ledger"),
-            Flaw::Order => f.write_str("it is not the one that follows"),
-            Flaw::Decision(error) => error.fmt(f),
-            Flaw::Requests => f.write_str("its requests are said to be good, and are not"),
-            Flaw::Certificate(error) => write!(f, "the state there: {error}"),
-            Flaw::State => f.write_str("the state there is not the one that a quorum has signed"),
-        }
-    }
-}
-
 /// The first block that does not verify.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("block {block} does not verify: {flaw}")]
 pub struct Fault {
     /// Sequence number of the decision or checkpoint.
     pub block: Sequence,
@@ -63,14 +56,6 @@ pub struct Fault {
     /// What is wrong with it.
     pub flaw: Flaw,
 }
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "block {} does not verify: {}", self.block, self.flaw)
-    }
-}
-
-impl core::error::Error for Fault {}
 
 /// Verifies the records of an entry log, one after the other.
 #[derive(Clone, Debug)]

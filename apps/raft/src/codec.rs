@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::{LogIndex, Term, limits};
 use bytes::Bytes;
 
@@ -184,9 +184,7 @@ impl Message {
             }
             tag::REPAIR => {
                 let (from, to) = (read_index(&mut reader)?, read_index(&mut reader)?);
-                if from.0 == 0 || to < from {
-                    return Err(DecodeError);
-                }
+                ensure(from.0 != 0 && to >= from)?;
                 Message::Repair { term, from, to }
             }
             tag::REPAIRED => {
@@ -199,9 +197,7 @@ impl Message {
             }
             tag::RECALLED => {
                 let (meta, total_bytes, offset, bytes) = decode_part(&mut reader, bytes)?;
-                if meta.term != term {
-                    return Err(DecodeError);
-                }
+                ensure(meta.term == term)?;
                 Message::Recalled { meta, total_bytes, offset, bytes }
             }
             _ => return Err(DecodeError),
@@ -327,9 +323,7 @@ fn decode_part(
     let (total_bytes, offset) = (reader.u64()?, reader.u64()?);
     let part = bytes.slice_ref(reader.length_prefixed(limits::SNAPSHOT_PART_MAX_BYTES)?);
     let end = offset.checked_add(part.len() as u64).ok_or(DecodeError)?;
-    if part.is_empty() || end > total_bytes {
-        return Err(DecodeError);
-    }
+    ensure(!part.is_empty() && end <= total_bytes)?;
     Ok((Box::new(meta), total_bytes, offset, part))
 }
 
@@ -339,9 +333,7 @@ fn decode_entries(
     prev_index: LogIndex,
 ) -> Result<Vec<LogEntry>, DecodeError> {
     let count = usize::try_from(reader.u32()?).map_err(|_| DecodeError)?;
-    if count > limits::APPEND_BATCH_MAX_ENTRIES {
-        return Err(DecodeError);
-    }
+    ensure(count <= limits::APPEND_BATCH_MAX_ENTRIES)?;
     let mut entries = Vec::with_capacity(count);
     let mut index = prev_index;
     for _ in 0..count {

@@ -1,7 +1,6 @@
 //! Configuration of a member.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::{Duration, NodeId, limits};
 
@@ -131,40 +130,29 @@ impl Mutant {
 }
 
 /// Why a configuration is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The voters are not in strictly ascending order.
+    #[error("the voters are not in ascending order")]
     VotersNotAscending,
     /// This member is not a voter.
+    #[error("node {0} is not a voter")]
     NotAVoter(NodeId),
     /// There are more voters than a cluster may have.
+    #[error("{0} voters, at most {max} are supported", max = limits::CLUSTER_NODES_MAX)]
     TooManyVoters(usize),
     /// The timeouts are not heartbeat x 2 < shortest timeout < longest timeout < longest write, or the
     /// maximum clock drift is not below the shortest timeout.
+    #[error(
+        "timeouts must satisfy 0 < 2 * heartbeat < shortest election timeout < longest \
+         election timeout < longest disk write, and the clock drift for leases must be \
+         below the shortest election timeout"
+    )]
     Timing,
     /// A limit is zero.
+    #[error("size and count limits must not be zero")]
     ZeroLimit,
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ConfigError::VotersNotAscending => f.write_str("the voters are not in ascending order"),
-            ConfigError::NotAVoter(id) => write!(f, "node {id} is not a voter"),
-            ConfigError::TooManyVoters(count) => {
-                write!(f, "{count} voters, at most {} are supported", limits::CLUSTER_NODES_MAX)
-            }
-            ConfigError::Timing => f.write_str(
-                "timeouts must satisfy 0 < 2 * heartbeat < shortest election timeout < longest \
-                 election timeout < longest disk write, and the clock drift for leases must be \
-                 below the shortest election timeout",
-            ),
-            ConfigError::ZeroLimit => f.write_str("size and count limits must not be zero"),
-        }
-    }
-}
-
-impl core::error::Error for ConfigError {}
 
 impl Config {
     /// The default configuration of member `id` of a group of `voters`.

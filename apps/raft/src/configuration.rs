@@ -7,7 +7,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::{NodeId, limits};
 
 use crate::errors::ChangeError;
@@ -240,9 +240,7 @@ impl Configuration {
 
 fn decode_list(reader: &mut Reader<'_>, count_max: usize) -> Result<Vec<NodeId>, DecodeError> {
     let count = usize::from(reader.u16()?);
-    if count > count_max {
-        return Err(DecodeError);
-    }
+    ensure(count <= count_max)?;
     (0..count).map(|_| reader.node_id()).collect()
 }
 

@@ -5,182 +5,118 @@ use core::fmt;
 use base::{NodeId, limits};
 
 /// Why a proposal is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// This member is not the leader.
+    #[error(fmt = not_leader)]
     NotLeader {
         /// The leader, if it is known.
         leader: Option<NodeId>,
     },
     /// The command exceeds the maximum size.
+    #[error("the command is too large")]
     TooLarge,
     /// Too many proposals are not committed yet: retry later.
+    #[error("too many uncommitted commands; retry later")]
     Busy,
     /// The log on disk is full.
+    #[error("the log on disk is full; retry after the next snapshot")]
     LogFull,
     /// Leadership is being transferred: retry soon, at the next leader.
+    #[error("leadership is being transferred to node {to}; retry there")]
     Transferring {
         /// The next leader.
         to: NodeId,
     },
 }
 
-impl fmt::Display for ProposeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ProposeError::NotLeader { leader: Some(leader) } => {
-                write!(f, "not the leader, ask node {leader}")
-            }
-            ProposeError::NotLeader { leader: None } => {
-                f.write_str("no leader is known; retry after the election")
-            }
-            ProposeError::TooLarge => f.write_str("the command is too large"),
-            ProposeError::Busy => f.write_str("too many uncommitted commands; retry later"),
-            ProposeError::LogFull => {
-                f.write_str("the log on disk is full; retry after the next snapshot")
-            }
-            ProposeError::Transferring { to } => {
-                write!(f, "leadership is being transferred to node {to}; retry there")
-            }
-        }
-    }
-}
-
-impl core::error::Error for ProposeError {}
-
 /// Why a read is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReadError {
     /// No leader is known.
+    #[error("no leader is known; retry after the election")]
     NoLeader,
     /// Too many reads are pending.
+    #[error("too many pending reads; retry later")]
     Busy,
 }
 
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ReadError::NoLeader => "no leader is known; retry after the election",
-            ReadError::Busy => "too many pending reads; retry later",
-        })
-    }
-}
-
-impl core::error::Error for ReadError {}
-
 /// Why a membership change is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
     /// This member is not the leader.
+    #[error(fmt = not_leader)]
     NotLeader {
         /// The leader, if it is known.
         leader: Option<NodeId>,
     },
     /// Leadership is being transferred.
+    #[error("leadership is being transferred to node {to}; retry there")]
     Transferring {
         /// The next leader.
         to: NodeId,
     },
     /// The leader has not committed an entry in its term yet: retry soon.
+    #[error("the leader has not committed an entry in its term yet; retry soon")]
     TooEarly,
     /// Another change is in progress: retry soon.
+    #[error("another membership change is in progress; retry when it finishes")]
     InProgress,
     /// The change has no effect.
+    #[error("the change would have no effect")]
     Nothing,
     /// The node is not a member, or not of the kind that the change applies to.
+    #[error("node {0} is not a member that this change applies to")]
     Unknown(NodeId),
     /// The node is already a member.
+    #[error("node {0} is already a member")]
     AlreadyMember(NodeId),
     /// The node was removed from the group; IDs are not reused.
+    #[error("node {0} was removed, and its ID cannot be reused; choose another")]
     UsedBefore(NodeId),
     /// The learner lacks too many entries.
+    #[error("learner {0} has not caught up with the log; retry later")]
     NotCaughtUp(NodeId),
     /// The change would remove the last voter.
+    #[error("the last voter cannot be removed")]
     LastVoter,
     /// The group would exceed its maximum size.
+    #[error("a cluster has at most {} members", limits::CLUSTER_NODES_MAX)]
     TooMany,
     /// No quorum of the current voters, or none of the future ones, has answered the roll call yet.
+    #[error("too few voters answer to commit the change")]
     NoQuorum,
 }
 
-impl fmt::Display for ChangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ChangeError::NotLeader { leader: Some(leader) } => {
-                write!(f, "not the leader, ask node {leader}")
-            }
-            ChangeError::NotLeader { leader: None } => {
-                f.write_str("no leader is known; retry after the election")
-            }
-            ChangeError::Transferring { to } => {
-                write!(f, "leadership is being transferred to node {to}; retry there")
-            }
-            ChangeError::TooEarly => {
-                f.write_str("the leader has not committed an entry in its term yet; retry soon")
-            }
-            ChangeError::InProgress => {
-                f.write_str("another membership change is in progress; retry when it finishes")
-            }
-            ChangeError::Nothing => f.write_str("the change would have no effect"),
-            ChangeError::Unknown(id) => {
-                write!(f, "node {id} is not a member that this change applies to")
-            }
-            ChangeError::AlreadyMember(id) => write!(f, "node {id} is already a member"),
-            ChangeError::UsedBefore(id) => {
-                write!(f, "node {id} was removed, and its ID cannot be reused; choose another")
-            }
-            ChangeError::NotCaughtUp(id) => {
-                write!(f, "learner {id} has not caught up with the log; retry later")
-            }
-            ChangeError::NoQuorum => f.write_str("too few voters answer to commit the change"),
-            ChangeError::LastVoter => f.write_str("the last voter cannot be removed"),
-            ChangeError::TooMany => {
-                write!(f, "a cluster has at most {} members", limits::CLUSTER_NODES_MAX)
-            }
-        }
-    }
-}
-
-impl core::error::Error for ChangeError {}
-
 /// Why leadership is not transferred.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TransferError {
     /// This member is not the leader.
+    #[error(fmt = not_leader)]
     NotLeader {
         /// The leader, if it is known.
         leader: Option<NodeId>,
     },
     /// A transfer is already in progress.
+    #[error("a leadership transfer to node {to} is already in progress")]
     InProgress {
         /// Its target.
         to: NodeId,
     },
     /// The target is this node, which already leads.
+    #[error("this node is already the leader")]
     AlreadyLeads,
     /// The target is not a voter, so it cannot lead.
+    #[error("node {0} is not a voter")]
     NotAVoter(NodeId),
     /// No other voter has responded recently.
+    #[error("no other voter is reachable")]
     NobodyElse,
 }
 
-impl fmt::Display for TransferError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            TransferError::NotLeader { leader: Some(leader) } => {
-                write!(f, "not the leader, ask node {leader}")
-            }
-            TransferError::NotLeader { leader: None } => {
-                f.write_str("no leader is known; retry after the election")
-            }
-            TransferError::InProgress { to } => {
-                write!(f, "a leadership transfer to node {to} is already in progress")
-            }
-            TransferError::AlreadyLeads => f.write_str("this node is already the leader"),
-            TransferError::NotAVoter(id) => write!(f, "node {id} is not a voter"),
-            TransferError::NobodyElse => f.write_str("no other voter is reachable"),
-        }
+fn not_leader(leader: &Option<NodeId>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match leader {
+        Some(leader) => write!(f, "not the leader, ask node {leader}"),
+        None => f.write_str("no leader is known; retry after the election"),
     }
 }
-
-impl core::error::Error for TransferError {}

@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::{LogIndex, NodeId, Term, limits};
 use bytes::Bytes;
@@ -27,16 +26,9 @@ pub enum Payload {
 }
 
 /// The kind of payload is unknown, or the content does not match it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("an entry is of no known kind, or not what its kind says")]
 pub struct PayloadError;
-
-impl fmt::Display for PayloadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an entry is of no known kind, or not what its kind says")
-    }
-}
-
-impl core::error::Error for PayloadError {}
 
 impl Payload {
     /// The kind of a configuration, which has to be recognized when a log is read back.

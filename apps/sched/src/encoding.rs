@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::LogIndex;
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use crypto::Digest;
 
 /// The first byte of every command, snapshot and message.
@@ -38,10 +38,6 @@ pub(crate) fn decode<T: Codec>(bytes: &[u8]) -> Decoded<T> {
 /// The size of a value within another.
 pub(crate) fn encoded_bytes(value: &impl Codec) -> usize {
     encode(value).len() - size_of_val(&FORMAT)
-}
-
-pub(crate) fn ensure(condition: bool) -> Decoded<()> {
-    if condition { Ok(()) } else { Err(DecodeError) }
 }
 
 /// Encodes a struct as these fields in this order. Those after the semicolon are derived, and not stored.

@@ -35,7 +35,8 @@ pub mod status;
 mod tests;
 
 pub use agent::Event;
-pub use ids::{Epoch, Name, NodeKey, ReplicaId};
+pub use base::Name;
+pub use ids::{Epoch, NodeKey, ReplicaId};
 pub use output::{Output, Ticket};
 pub use resources::{GpuSet, Profile, ResourceRequirement};
 pub use scheduler::{Config, Scheduler};

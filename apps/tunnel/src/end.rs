@@ -2,7 +2,7 @@
 
 use alloc::collections::VecDeque;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits::TUNNEL_WINDOW_BYTES;
 use base::{Duration, Instant};
 
@@ -330,9 +330,7 @@ impl End {
         let (acknowledged, limit, received) = (reader.u64()?, reader.u64()?, reader.u64()?);
         let has_input_ended = reader.bool()?;
         let unacknowledged = reader.length_prefixed(TUNNEL_WINDOW_BYTES)?.to_vec().into();
-        if acknowledged.max(received) > OFFSET_MAX || received < u64::from(has_input_ended) {
-            return Err(DecodeError);
-        }
+        ensure(acknowledged.max(received) <= OFFSET_MAX && received >= u64::from(has_input_ended))?;
         let (sent, end) = (acknowledged, End::new(now));
         Ok(End {
             output,

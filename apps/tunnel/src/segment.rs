@@ -4,7 +4,7 @@
 //! segment   flags (u8), offset, acknowledgement (u64 each), window, length (u16 each), data
 //! ```
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits::TUNNEL_WINDOW_BYTES;
 
 const _: () = assert!(TUNNEL_WINDOW_BYTES <= u16::MAX as usize);
@@ -69,9 +69,7 @@ impl<'a> Segment<'a> {
     pub fn read(reader: &mut Reader<'a>) -> Result<Segment<'a>, DecodeError> {
         let (flags, offset, acknowledged) = (reader.u8()?, reader.u64()?, reader.u64()?);
         let (window, length) = (reader.u16()?, usize::from(reader.u16()?));
-        if flags > Flags::ALL || length.max(window.into()) > TUNNEL_WINDOW_BYTES {
-            return Err(DecodeError);
-        }
+        ensure(flags <= Flags::ALL && length.max(window.into()) <= TUNNEL_WINDOW_BYTES)?;
         Ok(Segment {
             flags: Flags(flags),
             offset,

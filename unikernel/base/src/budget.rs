@@ -5,7 +5,6 @@
 //! So an overloaded node reports an error instead of running out of memory.
 
 use alloc::sync::Arc;
-use core::fmt;
 use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// The memory budget of one component. Clones share it.
@@ -64,16 +63,9 @@ impl Faults {
 const NEVER: u64 = u64::MAX;
 
 /// The reservation does not fit the budget; nothing was reserved.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the memory budget of this component is exhausted")]
 pub struct OutOfBudget;
-
-impl fmt::Display for OutOfBudget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the memory budget of this component is exhausted")
-    }
-}
-
-impl core::error::Error for OutOfBudget {}
 
 /// Usage of a budget, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -4,21 +4,19 @@
 //! format, so that trailing bytes are rejected too.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use crate::{LogIndex, NodeId, Term};
 
 /// The bytes do not match the format. There is only one error, without details: malformed data is dropped.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("malformed data")]
 pub struct DecodeError;
 
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("malformed data")
-    }
+/// Rejects the data unless the condition holds.
+#[inline]
+pub fn ensure(condition: bool) -> Result<(), DecodeError> {
+    if condition { Ok(()) } else { Err(DecodeError) }
 }
-
-impl core::error::Error for DecodeError {}
 
 /// Reads values from the front of a byte slice.
 #[derive(Clone, Debug)]
@@ -124,9 +122,7 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn length_prefixed(&mut self, length_max: usize) -> Result<&'a [u8], DecodeError> {
         let length = usize::try_from(self.u32()?).map_err(|_| DecodeError)?;
-        if length > length_max {
-            return Err(DecodeError);
-        }
+        ensure(length <= length_max)?;
         self.bytes(length)
     }
 

@@ -39,16 +39,9 @@ impl fmt::Display for NodeId {
 }
 
 /// The text is not a node ID.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a node ID is an integer from 1 to {}", limits::NODE_ID_MAX)]
 pub struct ParseNodeIdError;
-
-impl fmt::Display for ParseNodeIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a node ID is an integer from 1 to {}", limits::NODE_ID_MAX)
-    }
-}
-
-impl core::error::Error for ParseNodeIdError {}
 
 impl FromStr for NodeId {
     type Err = ParseNodeIdError;

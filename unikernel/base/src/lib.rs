@@ -15,6 +15,7 @@ pub mod codec;
 mod id;
 mod id_map;
 pub mod limits;
+mod name;
 mod prng;
 mod time;
 
@@ -22,5 +23,6 @@ pub use backoff::Backoff;
 pub use budget::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
 pub use id::{ClusterId, LogIndex, NodeId, Term};
 pub use id_map::IdMap;
+pub use name::{Name, TextVisitor};
 pub use prng::Prng;
 pub use time::{Duration, Instant};

@@ -1,7 +1,5 @@
 //! What a caller asks for, gets and reports in one attempt.
 
-use core::fmt;
-
 use base::Instant;
 
 use crate::config::{Address, InstanceKey, Labels};
@@ -33,23 +31,14 @@ impl Choice<'_> {
 }
 
 /// Why no instance was chosen.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PickError {
     /// No instance with a weight above 0 has the metadata that was asked for.
+    #[error("no instance matches; register one with a weight above 0")]
     NoInstance,
     /// The service has its maximum number of requests in progress on this node.
+    #[error("too many requests are in progress; retry, or raise requests_max")]
     Overloaded,
-}
-
-impl fmt::Display for PickError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            PickError::NoInstance => "no instance matches; register one with a weight above 0",
-            PickError::Overloaded => {
-                "too many requests are in progress; retry, or raise requests_max"
-            }
-        })
-    }
 }
 
 /// What came of an attempt.

@@ -2,7 +2,6 @@
 
 use alloc::format;
 use alloc::string::String;
-use core::fmt;
 use core::ops::RangeInclusive;
 
 use serde::Serialize;
@@ -11,7 +10,8 @@ use serde::Serialize;
 pub(super) type Validity = Result<(), ConfigError>;
 
 /// Says which setting is wrong, and why.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, thiserror::Error)]
+#[error("{field}{}{problem}", if field.is_empty() { "" } else { ": " })]
 pub struct ConfigError {
     /// The path of the field, such as `rules[0].retries.max`. It is empty for the document as a whole.
     pub field: String,
@@ -35,17 +35,6 @@ impl ConfigError {
         ConfigError { field: format!("{parent}{dot}{}", self.field), problem: self.problem }
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.field.is_empty() {
-            write!(f, "{}: ", self.field)?;
-        }
-        f.write_str(&self.problem)
-    }
-}
-
-impl core::error::Error for ConfigError {}
 
 pub(super) fn require(condition: bool, field: &str, problem: &str) -> Validity {
     if condition { Ok(()) } else { Err(ConfigError::new(field, problem)) }

@@ -18,6 +18,7 @@ mod validate_route;
 mod validate_service;
 mod values;
 
+pub use base::Name;
 pub(crate) use compact::compact_field;
 pub use compact::to_tree;
 pub use error::ConfigError;
@@ -34,4 +35,4 @@ pub use service::{
     Breaker, HashTable, HealthCheck, HealthStatus, LoadBalancingPolicy, Protocol, RequestKey,
     ServiceInstance, TrafficPolicy,
 };
-pub use values::{Address, Labels, Name};
+pub use values::{Address, Labels};

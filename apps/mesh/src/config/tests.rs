@@ -63,6 +63,13 @@ fn the_compact_form_has_neither_nulls_nor_defaults() {
     assert_eq!(Manifest::default().to_json(), "{}");
 }
 
+/// Logs and snapshots contain this form, so its bytes must not change.
+#[test]
+fn the_stored_form_is_stable() {
+    let stored = parse(&everything()).unwrap().to_json();
+    assert_eq!(stored, include_str!("stored.json").trim_end());
+}
+
 #[test]
 fn an_empty_text_is_the_default_where_there_is_one() {
     assert_eq!(TrafficPolicy::parse(b" \n"), Ok(TrafficPolicy::default()));

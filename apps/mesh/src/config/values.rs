@@ -1,62 +1,20 @@
-//! Names, addresses and labels. They are valid by construction.
+//! Addresses and labels. They are valid by construction.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::borrow::Borrow;
 use core::fmt;
 use core::net::{Ipv4Addr, SocketAddrV4};
 use core::str::FromStr;
 
-use base::limits::{MESH_LIST_MAX, MESH_NAME_MAX_BYTES};
+use base::TextVisitor;
+use base::limits::MESH_LIST_MAX;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::parse::too_many;
-
-/// The name of a service, an instance, a rule, a zone or a region: a DNS label in lower case.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Name(Rc<str>);
-
-impl Name {
-    /// The name as text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// Its storage, which may be replaced by an equal string.
-    pub(crate) fn storage(&mut self) -> &mut Rc<str> {
-        &mut self.0
-    }
-}
-
-impl FromStr for Name {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Name, &'static str> {
-        let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-        let is_valid = (1..=MESH_NAME_MAX_BYTES).contains(&text.len())
-            && text.bytes().all(is_allowed)
-            && text.trim_matches('-') == text;
-        is_valid.then(|| Name(text.into())).ok_or(
-            "a name has 1 to 63 lower-case letters, digits and hyphens, and no hyphen at its ends",
-        )
-    }
-}
-
-impl Borrow<str> for Name {
-    fn borrow(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 /// The address of an instance: `IP:PORT`, or `host:PORT` for a program on the host's loopback interface.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -191,18 +149,6 @@ impl Labels {
     }
 }
 
-impl Serialize for Name {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&self.0)
-    }
-}
-
-impl<'de> Deserialize<'de> for Name {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Name, D::Error> {
-        deserializer.deserialize_str(TextVisitor(str::parse))
-    }
-}
-
 impl Serialize for Address {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
@@ -224,21 +170,6 @@ impl Serialize for Labels {
 impl<'de> Deserialize<'de> for Labels {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Labels, D::Error> {
         deserializer.deserialize_map(LabelsVisitor)
-    }
-}
-
-/// Parses a string while the deserializer is still at it, so that an error has the right position.
-struct TextVisitor<T>(fn(&str) -> Result<T, &'static str>);
-
-impl<T> Visitor<'_> for TextVisitor<T> {
-    type Value = T;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a string")
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
-        self.0(text).map_err(E::custom)
     }
 }
 

@@ -1,7 +1,6 @@
 //! What the detector and its caller tell each other.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::{Instant, NodeId};
 
@@ -12,30 +11,23 @@ use crate::config::{HealthStatus, InstanceKey, Name};
 pub struct Ticket(pub u32);
 
 /// Why a probe has failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Reason {
     /// The connection was refused or reset.
+    #[error("connection refused")]
     Refused,
     /// There was no answer in time.
+    #[error("timeout")]
     Timeout,
     /// The response had this status.
+    #[error("status {0}")]
     Status(u16),
     /// Another instance has answered.
+    #[error("another instance answered")]
     WrongIdentity,
     /// The response was malformed.
+    #[error("malformed response")]
     BadResponse,
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Reason::Refused => f.write_str("connection refused"),
-            Reason::Timeout => f.write_str("timeout"),
-            Reason::Status(status) => write!(f, "status {status}"),
-            Reason::WrongIdentity => f.write_str("another instance answered"),
-            Reason::BadResponse => f.write_str("malformed response"),
-        }
-    }
 }
 
 /// How a probe has ended.

@@ -9,6 +9,7 @@ use core::num::NonZeroU128;
 
 use base::codec::{DecodeError, Reader, Writer};
 use crypto::{Digest, Hasher};
+use hex::FromHex;
 
 const BYTES: usize = 16;
 
@@ -25,10 +26,7 @@ fn first_half(digest: Digest) -> [u8; BYTES] {
 }
 
 fn parse_hex(text: &[u8]) -> Option<u128> {
-    let digits = Some(text).filter(|it| it.len() == 2 * BYTES)?;
-    digits.iter().try_fold(0, |value, &digit| {
-        char::from(digit).to_digit(16).map(|digit| value << 4 | u128::from(digit))
-    })
+    FromHex::from_hex(text).ok().map(u128::from_be_bytes)
 }
 
 impl Token {

@@ -4,15 +4,15 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits::{
     MESH_EXPIRED_PER_COMMAND_MAX, MESH_INSTANCES_MAX, MESH_MANIFEST_MAX_BYTES,
     MESH_REASON_MAX_BYTES, MESH_ROUTES_MEMORY_MAX_BYTES, MESH_SERVICES_MAX,
 };
 
 use super::encoding::{
-    ensure, read_count, read_instance, read_name, read_phase, read_text, write_count,
-    write_instance, write_name, write_phase, write_text,
+    read_count, read_instance, read_name, read_phase, read_text, write_count, write_instance,
+    write_name, write_phase, write_text,
 };
 use super::{LeaseId, Refusal};
 use crate::config::{

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddrV4;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 
 use crate::config::{Address, Labels, Name, Phase, ServiceInstance};
 
@@ -115,9 +115,7 @@ pub(super) fn write_instance(writer: &mut Writer<'_>, instance: &ServiceInstance
 pub(super) fn read_instance(reader: &mut Reader<'_>) -> Result<ServiceInstance, DecodeError> {
     let default = ServiceInstance::at(read_address(reader)?);
     let bits = reader.u8()?;
-    if bits >= TTL << 1 {
-        return Err(DecodeError);
-    }
+    ensure(bits < TTL << 1)?;
     let has = |bit: u8| bits & bit != 0;
     Ok(ServiceInstance {
         address: default.address,
@@ -139,9 +137,4 @@ pub(super) fn write_count(writer: &mut Writer<'_>, count: usize) {
 
 pub(super) fn read_count(reader: &mut Reader<'_>, max: usize) -> Result<usize, DecodeError> {
     Some(reader.u16()?.into()).filter(|&count| count <= max).ok_or(DecodeError)
-}
-
-/// Rejects data unless the condition holds.
-pub(super) fn ensure(condition: bool) -> Result<(), DecodeError> {
-    condition.then_some(()).ok_or(DecodeError)
 }

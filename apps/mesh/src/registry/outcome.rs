@@ -1,7 +1,6 @@
 //! The results of commands, and their form on the way back to the node that proposed them.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 
@@ -33,7 +32,8 @@ pub enum Effect {
 }
 
 /// Why a command was refused. It has changed nothing.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{error}")]
 pub struct Refusal {
     /// The kind of reason.
     pub kind: RefusalKind,
@@ -69,14 +69,6 @@ impl From<DecodeError> for Refusal {
         Refusal::new(RefusalKind::Invalid, "", "the command is malformed")
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.error.fmt(f)
-    }
-}
-
-impl core::error::Error for Refusal {}
 
 /// In the order of their codes.
 const EFFECTS: [Effect; 4] = [Effect::Unchanged, Effect::Created, Effect::Updated, Effect::Deleted];

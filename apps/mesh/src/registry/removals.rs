@@ -6,7 +6,6 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::{CLUSTER_NODES_MAX, MESH_REMOVAL_TIMEOUT_MAX_MS, MESH_REMOVALS_MAX};
@@ -61,16 +60,9 @@ pub struct Stragglers {
 }
 
 /// [`MESH_REMOVALS_MAX`] removals are waiting on this node already.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("too many removals are waiting on this node; repeat the request before stopping anything")]
 pub struct TooManyRemovals;
-
-impl fmt::Display for TooManyRemovals {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("too many removals are waiting on this node; repeat the request before stopping anything")
-    }
-}
-
-impl core::error::Error for TooManyRemovals {}
 
 /// What [`Removals`] asks its node to do.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,12 +4,12 @@ use alloc::boxed::Box;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits::{MESH_REASON_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX};
 
 use super::encoding::{
-    ensure, instance_bytes, read_count, read_instance, read_name, read_phase, read_text,
-    text_bytes, write_count, write_instance, write_name, write_phase, write_text,
+    instance_bytes, read_count, read_instance, read_name, read_phase, read_text, text_bytes,
+    write_count, write_instance, write_name, write_phase, write_text,
 };
 use super::entry::{Entry, StoredRelease};
 use super::state::Counters;

@@ -10,26 +10,16 @@
 
 use alloc::borrow::Cow;
 use alloc::string::String;
-use core::fmt;
 
 /// Why a path is refused with 400.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadPath {
     /// It has a `#`, or a `%` without two hexadecimal digits.
+    #[error("the path has a '#' or a stray '%'; write them as %23 and %25")]
     Malformed,
     /// Its meaning depends on the server.
+    #[error("servers disagree about what this path means; write it without %2F, %5C, '\\' and ';'")]
     Ambiguous,
-}
-
-impl fmt::Display for BadPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            BadPath::Malformed => "the path has a '#' or a stray '%'; write them as %23 and %25",
-            BadPath::Ambiguous => {
-                "servers disagree about what this path means; write it without %2F, %5C, '\\' and ';'"
-            }
-        })
-    }
 }
 
 /// The byte that the escape at the start of `text` stands for.

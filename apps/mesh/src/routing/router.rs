@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::codec::DecodeError;
+use base::codec::{DecodeError, ensure};
 use base::{Instant, NodeId, Prng};
 use proxy::{AttemptKind, Failure, Fields, LocalResponse, Outcome, RequestHead};
 
@@ -195,9 +195,7 @@ impl Router {
         now: Instant,
     ) -> Result<(), DecodeError> {
         let (host, entries) = demand::decode(message)?;
-        if host != self.name.as_str() || entries.len() > DEMAND_RULES_MAX {
-            return Err(DecodeError);
-        }
+        ensure(host == self.name.as_str() && entries.len() <= DEMAND_RULES_MAX)?;
         for (rule, demand) in entries {
             if let Some(limiter) = self.state(rule).and_then(|state| state.limiter.as_mut()) {
                 limiter.handle_report(from, demand, now);

@@ -101,18 +101,23 @@ pub struct Standing {
 }
 
 /// Why a replica cannot migrate.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Immobility {
     /// It does not exist.
+    #[error("there is no such replica")]
     NoReplica,
     /// The wanted node has not joined.
+    #[error("node {node} has not joined the scheduler")]
     NoNode { node: NodeKey },
     /// For a reason that [`State::hindrance`] gives, or because it is on the wanted node already.
+    #[error("{problem}")]
     Hindered { problem: &'static str },
     /// The wanted node cannot take it.
+    #[error("node {node} {}", obstacle.phrases()[0])]
     Refused { node: NodeKey, obstacle: Obstacle },
     /// No other node can.
+    #[error("{pending}")]
     NoRoom { pending: Pending },
 }
 
@@ -298,19 +303,5 @@ impl fmt::Display for Prospect {
             separator = ",";
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for Immobility {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Immobility::NoReplica => f.write_str("there is no such replica"),
-            Immobility::NoNode { node } => write!(f, "node {node} has not joined the scheduler"),
-            Immobility::Hindered { problem } => f.write_str(problem),
-            Immobility::Refused { node, obstacle } => {
-                write!(f, "node {node} {}", obstacle.phrases()[0])
-            }
-            Immobility::NoRoom { pending } => pending.fmt(f),
-        }
     }
 }

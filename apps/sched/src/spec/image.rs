@@ -4,6 +4,7 @@ use core::fmt;
 use core::str::FromStr;
 
 use crypto::Digest;
+use hex::FromHex;
 
 use crate::Name;
 use crate::encoding::choice;
@@ -29,18 +30,10 @@ impl FromStr for ImageReference {
             None if text.starts_with("sha256:") => (None, text),
             None => return Ok(ImageReference::Named { name: text.parse()? }),
         };
-        let digest = digest.strip_prefix("sha256:").and_then(parse_digest);
-        let digest = digest.ok_or("a digest is sha256: and 64 hexadecimal digits")?;
+        let digest = digest.strip_prefix("sha256:").and_then(|it| FromHex::from_hex(it).ok());
+        let digest = digest.map(Digest).ok_or("a digest is sha256: and 64 hexadecimal digits")?;
         Ok(ImageReference::Pinned { name, digest })
     }
-}
-
-fn parse_digest(hex: &str) -> Option<Digest> {
-    let (mut bytes, mut digits) = ([0; 32], hex.chars().map(|digit| digit.to_digit(16)));
-    for byte in &mut bytes {
-        *byte = (digits.next()?? << 4 | digits.next()??) as u8;
-    }
-    digits.next().is_none().then_some(Digest(bytes))
 }
 
 impl fmt::Display for ImageReference {

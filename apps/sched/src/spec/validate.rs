@@ -2,7 +2,6 @@
 
 use alloc::format;
 use alloc::string::String;
-use core::fmt;
 
 use base::limits::{
     SCHED_AMOUNT_MAX, SCHED_BATCH_MAX, SCHED_CONSTRAINTS_MAX, SCHED_DURATION_MAX_MS,
@@ -28,7 +27,8 @@ const DEADLINE_MIN_MS: u32 = 100;
 const QUOTE_MAX_BYTES: usize = 256;
 
 /// Says which setting is wrong, and why.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{field}{}{problem}", if field.is_empty() { "" } else { ": " })]
 pub struct SpecError {
     /// The path of the field, such as `resources.cpu_millis`. It is empty for the document as a whole.
     pub field: String,
@@ -45,17 +45,6 @@ impl SpecError {
         SpecError { field, problem }
     }
 }
-
-impl fmt::Display for SpecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.field.as_str() {
-            "" => f.write_str(&self.problem),
-            field => write!(f, "{field}: {}", self.problem),
-        }
-    }
-}
-
-impl core::error::Error for SpecError {}
 
 impl Specification {
     /// Checks everything that does not depend on the state of the cluster.

@@ -1,7 +1,6 @@
 //! The results of commands, and their form on the way back to the node that proposed them.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 
@@ -46,7 +45,8 @@ choice!(Effect {
 });
 
 /// Why a command was refused. It has changed nothing.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{error}")]
 pub struct Refusal {
     /// The kind of reason.
     pub kind: RefusalKind,
@@ -84,14 +84,6 @@ impl From<SpecError> for Refusal {
         Refusal { kind: RefusalKind::Invalid, error }
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.error.fmt(f)
-    }
-}
-
-impl core::error::Error for Refusal {}
 
 impl Codec for Outcome {
     fn write(&self, writer: &mut Writer<'_>) {

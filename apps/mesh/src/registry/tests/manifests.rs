@@ -6,6 +6,14 @@ use super::{apply_manifest, manifest, name, put_instance, run};
 use crate::config::Phase;
 use crate::registry::{Command, Effect, Prune, RefusalKind, Registry};
 
+#[test]
+fn the_bytes_of_commands_and_snapshots_are_stable() {
+    let manifest = shop().to_manifest();
+    let command = Command::ApplyManifest { manifest, prune: Prune::Yes, expected_version: Some(1) };
+    let digest = crypto::Digest::of(&[command.encode(), shop().save()].concat()).to_string();
+    assert_eq!(digest, "92922a49e3b1b2198739372cb4b8b17f12b36ad15c33fe1e1b39d39adbd31c1b");
+}
+
 fn shop() -> Registry {
     let mut registry = Registry::new();
     let json = json!({
