@@ -14,6 +14,7 @@
 //! - [`Coordinator`] is the state of one node. It sends writes to the leader, retries them with the same
 //!   sequence number, proposes the writes of other nodes if this node is the leader, and requests read
 //!   indexes.
+//! - [`Proposals`] queues the commands and reads of state machines for it, and enforces their deadlines.
 //! - [`Clock`] is the time that entries carry, and a [`Timekeeper`] keeps it safe from faulty clocks.
 //! - [`Entry`] and [`Message`] define the formats of the log and of the network. A [`Draft`] is a command
 //!   that is encoded once for both.
@@ -30,10 +31,12 @@ mod coordinator;
 mod draft;
 mod entry;
 mod message;
+mod proposals;
 mod reads;
 mod relay;
 mod reply;
 mod session;
+mod settings;
 mod sorted;
 mod table;
 mod writes;
@@ -43,6 +46,8 @@ pub use coordinator::{Config, Coordinator, Counters, Output, Proposal, Ticket, W
 pub use draft::Draft;
 pub use entry::{Entry, Order, PREFIX_BYTES, Request, RequestId, Stamp, StateMachine};
 pub use message::{Message, ProposalError};
+pub use proposals::{Busy, Completion, Proposals};
 pub use reply::Reply;
 pub use session::{Session, Verdict};
+pub use settings::Settings;
 pub use table::{Fingerprint, Sessions};

@@ -1,8 +1,7 @@
 //! A map in a sorted queue, for few keys, or for keys that come and go mostly in ascending order.
 //!
 //! Sequence numbers do, and then it is faster than a B-tree. It also needs a tenth of the code, which the
-//! image contains once for each type of value. Unlike [`base::SortedMap`], it removes its first key in
-//! constant time.
+//! image contains once for each type of value. It removes its first key in constant time.
 
 use alloc::collections::VecDeque;
 

@@ -17,22 +17,16 @@ use kv::{Connection, KvService};
 use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, outside_mac};
 use net::host::{self, ConnectionId, HostStack};
 use pool::{Frame, Pool};
+use service::{Card, Definition, LocalStreams, StreamNews, Ticket};
 
-use crate::memory::MemoryPlan;
-use crate::output::Card;
-use crate::service::{Definition, LocalStreams, StreamNews, Ticket};
+use crate::memory::{ConnectionBudget, MemoryPlan};
 use crate::services::SERVICES;
-use crate::settings::{Outside, Settings};
+use crate::settings::{HTTP_PORT, Outside, RESP_PORT, Settings};
+use crate::statistics::ClientCounts;
 use crate::traffic::Origin;
 use crate::web::Gate;
-pub(crate) use admission::ConnectionBudget;
 use http::HttpClient;
 use pages::Pages;
-
-/// The TCP port for Redis clients.
-pub const RESP_PORT: u16 = 6379;
-/// The TCP port for HTTP clients.
-pub const HTTP_PORT: u16 = 80;
 
 /// The client connections of a node.
 #[derive(Debug)]
@@ -51,35 +45,14 @@ pub(crate) struct Clients {
     /// News for services about their connections.
     stream_news: Vec<(Place, &'static Definition, StreamNews)>,
     pages: Pages,
-    /// Connections between services, and the service that gets those to addresses with this first byte.
+    /// Connections between services.
     local: LocalStreams,
-    interceptor: Option<(u8, &'static Definition)>,
     budget: ConnectionBudget,
     /// Connections that exceeded the budget.
     rejected: u64,
     last_id: ClientId,
     /// The node is shutting down.
     is_draining: bool,
-}
-
-/// Statistics of client connections.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ClientCounts {
-    pub(crate) connections: usize,
-    /// Connections that the node has opened, which are not among those.
-    pub(crate) outgoing: usize,
-    /// The memory of the connections and their buffers.
-    pub(crate) connection_bytes: usize,
-    /// Connections that were closed because there were too many.
-    pub(crate) rejected: u64,
-    /// Size of unsent responses to HTTP clients.
-    pub(crate) http_bytes: usize,
-    /// Streams of events.
-    pub(crate) http_streams: usize,
-    pub(crate) http_answered: u64,
-    pub(crate) http_refused: u64,
-    /// The counters of the network stack on each card, if the node has that card.
-    pub(crate) stacks: [(Card, Option<host::Counters>); 2],
 }
 
 #[derive(Debug)]
@@ -134,7 +107,6 @@ impl Clients {
             connections: BTreeMap::new(),
             outgoing: 0,
             local: LocalStreams::default(),
-            interceptor: None,
             places: BTreeMap::new(),
             touched: BTreeSet::new(),
             stream_news: Vec::new(),
@@ -174,7 +146,7 @@ impl Clients {
     pub(crate) fn is_empty(&self) -> bool {
         self.connections.is_empty()
             && self.stream_news.is_empty()
-            && self.local.len() == 0
+            && self.local.count() == 0
             && self.touched.is_empty()
     }
 
@@ -224,7 +196,7 @@ impl Clients {
         let counters = |card| self.stack(card).map(HostStack::counters);
         ClientCounts {
             connections: self.accepted(),
-            outgoing: self.outgoing + self.local.len(),
+            outgoing: self.outgoing + self.local.count(),
             connection_bytes: self.connection_bytes(),
             rejected: self.rejected,
             http_bytes: self.pages.bytes + self.pages.watchers.bytes(),

@@ -6,15 +6,14 @@ use alloc::vec::Vec;
 use base::limits::FLOWS_LISTED;
 use bytes::Bytes;
 use kv::Reply;
+use service::{Definition, Request, Response, ShellCommand, parse};
 use shell::{Command, CommandTable, Report};
 
-use crate::journal::Journal;
-use crate::memory;
-use crate::node::View;
-use crate::service::{Definition, Request, Response, ShellCommand};
+use crate::reports::memory;
 use crate::services::SERVICES;
 use crate::traffic::views::FlowOrder;
-use crate::{traffic, views};
+use crate::view::View;
+use crate::{reports, traffic};
 
 /// A shell command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,7 +150,7 @@ pub(crate) enum Outcome {
 /// The name of a command's span, if it has one: `shell` and its first word.
 pub(crate) fn operation(id: CommandId) -> Option<String> {
     let path = match id {
-        CommandId::Service { service, row } => service.is_traced().then_some(row.path)?,
+        CommandId::Service { service, row } => (!service.exports_telemetry).then_some(row.path)?,
         CommandId::Net | CommandId::Netio(_) | CommandId::NetioShape => "netio",
         CommandId::Disk | CommandId::Log | CommandId::Memory => "node",
         CommandId::Reboot | CommandId::PowerOff => return None,
@@ -160,22 +159,17 @@ pub(crate) fn operation(id: CommandId) -> Option<String> {
 }
 
 /// Executes a command.
-pub(crate) fn execute(
-    id: CommandId,
-    arguments: Vec<Vec<u8>>,
-    view: &View<'_>,
-    journal: &Journal,
-) -> Outcome {
+pub(crate) fn execute(id: CommandId, arguments: Vec<Vec<u8>>, view: &View<'_>) -> Outcome {
     match (id, arguments.as_slice()) {
         (CommandId::Service { service, row }, _) if row.accepts(arguments.len()) => {
             let arguments = arguments.into_iter().map(Bytes::from).collect();
             Outcome::Request(service, Request { command: row.command, arguments })
         }
         (CommandId::Log, [count]) => match parse(count) {
-            Some(count) => listing(views::log(journal, count)),
+            Some(count) => listing(reports::log(view.log, count)),
             None => Outcome::Usage,
         },
-        (CommandId::Log, []) => listing(views::log(journal, LOG_LINES)),
+        (CommandId::Log, []) => listing(reports::log(view.log, LOG_LINES)),
         (CommandId::NetioShape, [class, rate]) => match (parse(class), rate.as_slice()) {
             (Some(class), b"off") => Outcome::Shape(class, None),
             (Some(class), rate) => match parse(rate) {
@@ -191,10 +185,10 @@ pub(crate) fn execute(
         (CommandId::Reboot, []) => Outcome::Reboot,
         (CommandId::PowerOff, []) => Outcome::PowerOff,
         (CommandId::Net, []) => {
-            record(views::network(view.links, view.packets, view.clients, view.now))
+            record(reports::network(view.links, view.packets, view.clients, view.now))
         }
         (CommandId::Memory, []) => record(memory::show(view)),
-        (CommandId::Disk, []) => record(views::disk(view.store)),
+        (CommandId::Disk, []) => record(reports::disk(view.store)),
         (CommandId::Netio(what), []) => netio(what, view),
     }
 }
@@ -235,11 +229,6 @@ fn listing(listing: shell::Listing) -> Outcome {
 
 fn record(record: shell::Record) -> Outcome {
     Outcome::Report(Report::Record(record))
-}
-
-/// Parses an argument.
-pub(crate) fn parse<T: core::str::FromStr>(word: &[u8]) -> Option<T> {
-    core::str::from_utf8(word).ok()?.parse().ok()
 }
 
 /// The output and the exit status of a command with this response.

@@ -11,8 +11,7 @@ use alloc::string::String;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
 use raft::{DamageStatus, Pace};
-
-use crate::members::Standing;
+use replica::members::Standing;
 
 /// Interval of observations, and of probes while the leader does not answer them.
 const OBSERVE_EVERY: Duration = Duration::from_millis(100);

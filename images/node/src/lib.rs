@@ -6,57 +6,54 @@
 //! simulator to simulated devices; it cannot tell the difference.
 //!
 //! A node starts by reading its disk. Until that is done, it does not respond to anybody; then it joins the
-//! cluster and opens its ports. Modules in reading order: [`Settings`], `node`, `service` (the interface of
-//! services, which are in `services`), `replica` (Raft, the log and the links), `state` (what the log is
-//! applied to), `clients` (TCP connections), `traffic` (queues of the network cards, flows, statistics),
-//! `web` and `metrics` (HTTP), `commands` and `views` (the shell), `raft_trace` (the Raft trace for external
-//! checkers), `telemetry` (distributed tracing).
+//! cluster and opens its ports.
+//!
+//! A module imports only those below it:
+//!
+//! | modules | responsibility |
+//! |---|---|
+//! | `node`, [`offline`] | the event loop; the same state machines for tools that read disks |
+//! | `clients` | TCP connections |
+//! | `web`, `commands` | HTTP routes and shell commands |
+//! | `metrics`, `reports`, `view` | what they show |
+//! | `traffic`, `state`, `health` | queues of the network cards; what the log is applied to; its progress |
+//! | `hardware`, `memory`, `settings` | what the node has, and how it divides that |
+//! | `services` | the list of services |
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
-pub mod admission;
-mod budget;
 mod clients;
 mod commands;
+mod hardware;
 mod health;
-mod journal;
 mod machines;
-pub mod members;
 mod memory;
 mod metrics;
 mod node;
 pub mod offline;
 mod output;
-mod raft_trace;
-mod replica;
-mod service;
+mod reports;
 mod services;
 mod settings;
 mod state;
-mod telemetry;
-mod traffic;
-mod views;
-mod web;
+mod statistics;
 #[cfg(test)]
-mod world;
+mod tests;
+mod traffic;
+mod view;
+mod web;
 
-pub use clients::{HTTP_PORT, RESP_PORT};
-pub use journal::{Journal, Level, Line};
-pub use mesh::MESH_PORT;
-pub use node::{FinishedSpans, Hardware, MachineReport, Node};
-pub use output::{Card, Output, RequestId, Stop};
-pub use replica::SnapshotCounts;
-pub use services::containers::ImageHardware;
-#[cfg(feature = "slicing")]
-pub use services::containers::slicing::{
-    ContainerMutant, Ending, FinalState, Slicer, SlicerReport,
-};
-pub use services::ledger::{Identity, IdentityError, LedgerHardware, Part, Region};
+pub use hardware::Hardware;
+pub use node::{FinishedSpans, Node};
+pub use output::{Output, RequestId};
+pub use replica::{Beginning, SnapshotCounts, admission, members};
+pub use service::{Card, Identity, Stop};
 pub use settings::{
-    Access, Beginning, Collector, Offer, Outside, Reads, Sampling, Settings, SettingsError,
-    Tracing, Urls, image_has_setting, settings_marker,
+    Access, HTTP_PORT, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls, image_has_setting,
+    settings_marker,
 };
-pub use telemetry::Instruments;
+pub use statistics::MachineReport;
+pub use telemetry::{Collector, Instruments, Sampling, Tracing};
 pub use traffic::CardReport;

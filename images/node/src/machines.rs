@@ -1,23 +1,11 @@
-//! IDs of the replicated state machines, which identify their entries in the log. An ID is never reused.
+//! Finds the state machine that an entry of the log is for.
 
 use bytes::Bytes;
 use raft::{Assembler, LogEntry, Payload, StateMachineId};
+use replica::SETTINGS;
 
 /// The key-value store. Entries in the format of the first release have no ID, and belong to it, too.
 pub(crate) const STORE: StateMachineId = StateMachineId(1);
-
-/// Settings that the whole cluster has agreed on.
-pub(crate) const SETTINGS: StateMachineId = StateMachineId(2);
-
-/// The registry of the service mesh.
-pub(crate) const MESH: StateMachineId = StateMachineId(3);
-
-/// Images, containers and their replicas.
-pub(crate) const SCHEDULE: StateMachineId = StateMachineId(4);
-
-/// The example in `services/visits`, which is not part of the image.
-#[cfg(any(test, feature = "example"))]
-pub(crate) const VISITS: StateMachineId = StateMachineId(0x7fff);
 
 /// The state machine that an applied entry is for, with the command that the entry completes.
 #[derive(Debug)]

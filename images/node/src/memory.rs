@@ -4,18 +4,19 @@
 //! of any additional memory. The store gets the rest, so a machine with twice the memory holds about twice
 //! the data.
 
+pub(crate) mod connections;
+
 use alloc::format;
 use alloc::string::String;
 
 use base::limits;
 use kv::machine::RESERVE_BYTES;
 use kv::service::ClientMemory;
-use shell::{Listing, Record, Value};
+use service::{Account, Definition, MemorySizes};
+use telemetry::TraceBudget;
 
-use crate::clients::ConnectionBudget;
-use crate::node::View;
-use crate::services::{containers, ledger, mesh};
-use crate::telemetry::TraceBudget;
+use crate::services::SERVICES;
+pub(crate) use connections::ConnectionBudget;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -62,14 +63,12 @@ pub(crate) struct MemoryPlan {
     pub(crate) connections: ConnectionBudget,
     /// Messages between nodes.
     pub(crate) links: usize,
-    /// The ledger.
-    pub(crate) ledger: usize,
-    /// The part of `ledger` for the tables of its keys; 0 if it has none.
+    /// The heap beyond that of a small machine.
+    extra: usize,
+    /// Tables that speed up checks of the founders' signatures; 0 if there are none.
     pub(crate) key_tables: usize,
-    /// Other services, and responses to HTTP clients.
+    /// Services without a budget of their own, and responses to HTTP clients.
     pub(crate) services: usize,
-    /// The buffers of the mesh's proxy. While the mesh is in use, they and its tables are part of `clients`.
-    pub(crate) proxy: usize,
     /// Spans, histograms and the flight recorder.
     pub(crate) tracing: TraceBudget,
 }
@@ -94,10 +93,10 @@ impl MemoryPlan {
                 LARGE_MIN + clients / CONNECTIONS_PER_LARGE,
             ),
             links: 2_560 * KIB + more / 64,
-            ledger: 1_280 * KIB + more / 64,
+            extra: more,
             key_tables: 0,
             services: 512 * KIB + more / 48,
-            proxy: MIB + more / 64,
+
             tracing: TraceBudget::new((1 + more / BYTES_PER_TRACE_SCALE).min(TRACE_SCALE_MAX)),
         };
         let rest = heap_bytes.saturating_sub(plan.sum() + NODE_BYTES);
@@ -113,7 +112,7 @@ impl MemoryPlan {
         Ok(plan)
     }
 
-    /// The same with so many more bytes for the tables of the ledger's keys, if the heap is large enough.
+    /// The same with so many more bytes for the tables of the founders' keys, if the heap is large enough.
     ///
     /// # Errors
     /// As for [`MemoryPlan::of`].
@@ -122,35 +121,31 @@ impl MemoryPlan {
         key_tables: usize,
     ) -> Result<MemoryPlan, String> {
         match MemoryPlan::of(heap_bytes.saturating_sub(key_tables)) {
-            Ok(plan) => Ok(MemoryPlan { key_tables, ledger: plan.ledger + key_tables, ..plan }),
+            Ok(plan) => Ok(MemoryPlan { key_tables, ..plan }),
             Err(_) => MemoryPlan::of(heap_bytes),
         }
     }
 
     fn sum(&self) -> usize {
-        let MemoryPlan {
-            store,
-            replies: _,
-            log,
-            snapshots,
-            clients,
-            connections,
-            links,
-            ledger,
-            key_tables: _,
-            services,
-            proxy: _,
-            tracing,
-        } = self;
-        store
-            + log
-            + snapshots
-            + clients
-            + connections.bytes
-            + links
-            + ledger
-            + services
-            + tracing.bytes()
+        let own: usize = SERVICES.iter().map(|service| self.own_bytes(service)).sum();
+        let clients = self.clients + self.connections.bytes;
+        let consensus = self.log + self.snapshots + self.links;
+        self.store + consensus + clients + own + self.services + self.tracing.bytes()
+    }
+
+    /// The budget that a service has to itself.
+    pub(crate) fn own_bytes(&self, service: &Definition) -> usize {
+        let Account::Own(_, bytes) = service.account else { return 0 };
+        bytes(self.extra) + if service.signs { self.key_tables } else { 0 }
+    }
+
+    pub(crate) fn sizes(&self) -> MemorySizes {
+        MemorySizes {
+            extra_bytes: self.extra,
+            data_bytes: self.data_bytes(),
+            reply_bytes: self.replies,
+            imported_span_bytes: self.tracing.imported_bytes,
+        }
     }
 
     /// Limits the memory of consensus to the budget of the log, and messages in flight to the budget of the
@@ -169,69 +164,6 @@ impl MemoryPlan {
     pub(crate) fn data_bytes(&self) -> usize {
         self.store.saturating_sub(self.replies + RESERVE_BYTES)
     }
-}
-
-/// The memory budget of a component, and its current usage, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Share {
-    pub(crate) component: &'static str,
-    pub(crate) budget: usize,
-    pub(crate) used: usize,
-}
-
-/// The service with a budget of its own.
-const LEDGER: &str = ledger::DEFINITION.name;
-/// The service that uses memory of the clients.
-const MESH: &str = mesh::DEFINITION.name;
-/// The service that uses memory of the store.
-const CONTAINERS: &str = containers::DEFINITION.name;
-
-/// Budget and usage of all components.
-pub(crate) fn shares(view: &View<'_>) -> [Share; 9] {
-    let plan = view.memory;
-    let share = |component, budget, used| Share { component, budget, used };
-    let log = view.raft.map_or(0, |raft| raft.status(view.now).cached_bytes);
-    let client_bytes = view.kv.map_or(0, |kv| kv.buffered_bytes + kv.write_bytes);
-    let connection_bytes = view.clients.connection_bytes;
-    let lent = view.data.lent_bytes();
-    let service_bytes = |is_it: fn(&str) -> bool| {
-        let all = view.services.running().filter(|(definition, _)| is_it(definition.name));
-        all.map(|(_, service)| service.memory_bytes()).sum::<usize>()
-    };
-    [
-        share("store", plan.store - lent, view.kv.map_or(0, |kv| kv.store_bytes)),
-        share("log", plan.log, log),
-        share("snapshots", plan.snapshots, view.snapshot_activity.waiting_bytes()),
-        share(
-            "clients",
-            plan.clients + plan.connections.bytes,
-            client_bytes + connection_bytes + service_bytes(|name| name == MESH),
-        ),
-        share("links", plan.links, view.links.map_or(0, |links| links.memory().used)),
-        share("ledger", plan.ledger, service_bytes(|name| name == LEDGER)),
-        share(
-            "services",
-            plan.services,
-            view.clients.http_bytes
-                + service_bytes(|name| ![LEDGER, MESH, CONTAINERS].contains(&name)),
-        ),
-        share("tracing", plan.tracing.bytes(), plan.tracing.bytes()),
-        share("containers", lent, service_bytes(|name| name == CONTAINERS)),
-    ]
-}
-
-/// `node memory`.
-pub(crate) fn show(view: &View<'_>) -> Record {
-    let mut components = Listing::new(&["component", "budget_bytes", "used_bytes"]);
-    for Share { component, budget, used } in shares(view) {
-        components.push([Value::text(component), budget.into(), used.into()]);
-    }
-    let machine = view.machine;
-    Record::default()
-        .with("heap_bytes", machine.heap_capacity_bytes)
-        .with("heap_used_bytes", machine.heap_bytes)
-        .with("heap_peak_bytes", machine.heap_peak_bytes)
-        .with("components", Value::Listing(components))
 }
 
 #[cfg(test)]

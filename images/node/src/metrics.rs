@@ -1,24 +1,31 @@
 //! The node's metrics in the text format of Prometheus (version 0.0.4), or as OpenMetrics.
 
-mod page;
+mod distributions;
+mod store;
 
 use alloc::string::String;
 
+use service::Card;
+use telemetry::{Format, Page, Seconds};
 use wire::FrameError;
 
 use crate::health::State;
-use crate::memory::{self, Share};
-use crate::node::View;
-use crate::output::Card;
+use crate::reports::cluster;
+use crate::reports::memory::{self, Share};
 use crate::traffic::views::{CARDS, CLASS_FIGURES, FIGURES, drops};
-pub(crate) use page::{Format, Page, Seconds};
+use crate::view::View;
+use distributions::{histogram, summary};
 
 /// All metrics as text.
 pub(crate) fn text(view: &View<'_>, format: Format) -> String {
     let mut page = Page::new(format);
     node(&mut page, view);
+    cluster::write_metrics(&mut page, view);
+    if let Some(status) = &view.kv {
+        store::write(&mut page, status);
+    }
     for (_, service) in view.services.running() {
-        service.write_metrics(&mut page, view);
+        service.write_metrics(&mut page, view.now);
     }
     disk(&mut page, view);
     network(&mut page, view);
@@ -57,12 +64,12 @@ fn node(page: &mut Page, view: &View<'_>) {
     let shares = memory::shares(view);
     let help = "Memory budget of each component.";
     page.metric("coterie_memory_budget_bytes", "gauge", help);
-    for Share { component, budget, .. } in shares {
+    for Share { component, budget, .. } in &shares {
         let component = alloc::format!("component=\"{component}\"");
         page.sample("coterie_memory_budget_bytes", &component, budget);
     }
     page.metric("coterie_memory_used_bytes", "gauge", "Memory in use by each component.");
-    for Share { component, used, .. } in shares {
+    for Share { component, used, .. } in &shares {
         let component = alloc::format!("component=\"{component}\"");
         page.sample("coterie_memory_used_bytes", &component, used);
     }
@@ -187,17 +194,17 @@ fn latencies(page: &mut Page, view: &View<'_>) {
         "histogram",
         "Duration of the turns of the event loop that handled frames.",
     );
-    page.histogram(metric, "", traffic.turns());
+    histogram(page, metric, "", traffic.turns());
     let metric = "coterie_netio_packet_seconds";
     page.metric(metric, "summary", "Processing time per frame.");
-    page.summary(metric, "", traffic.costs());
+    summary(page, metric, "", traffic.costs());
     let waits = || traffic.waits().map(|(card, waits)| (alloc::format!("card=\"{card}\""), waits));
     let metric = "coterie_netio_wait_seconds";
     page.metric(metric, "summary", "Queueing time before transmission.");
-    waits().for_each(|(card, waits)| page.summary(metric, &card, waits));
+    waits().for_each(|(card, waits)| summary(page, metric, &card, waits));
     let metric = "coterie_netio_queue_seconds";
     page.metric(metric, "histogram", "Queueing time before transmission.");
-    waits().for_each(|(card, waits)| page.histogram(metric, &card, waits));
+    waits().for_each(|(card, waits)| histogram(page, metric, &card, waits));
 }
 
 fn clients(page: &mut Page, view: &View<'_>) {

@@ -1,102 +1,72 @@
 //! The node: passes inputs to the services and their outputs to each other.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 
 use base::{Faults, Instant, Prng};
 use block::BlockCompletion;
 use kv::service::ClientId;
 use kv::{KvMachine, KvService};
-use pool::{Frame, Pool};
+use pool::Frame;
+use replica::admission::Permit;
+use replica::members::Founders;
+use replica::{Replica, Signed, SnapshotCounts};
+use service::{Card, Identity, RequestId, Service, Stop};
 use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
+use telemetry::{LogBuffer, Probe};
 
-use crate::admission::Permit;
 use crate::clients::Clients;
 use crate::commands::COMMANDS;
+use crate::hardware::Hardware;
 use crate::health::Monitor;
-use crate::journal::Journal;
 use crate::memory::MemoryPlan;
-use crate::output::{Card, Output, Stop};
-use crate::replica::{self, Replica, Signed, SnapshotCounts};
-use crate::service::{RequestId, Services};
-use crate::services::containers::ImageHardware;
-use crate::services::ledger::{LedgerHardware, Region};
+use crate::output::Output;
+use crate::services::{Services, VERSION};
 use crate::settings::Settings;
-use crate::state::State;
-use crate::telemetry::{Instruments, Probe};
+use crate::state::{CommandObserver, State, Validator};
+use crate::statistics::MachineReport;
 use crate::traffic::Traffic;
 
 mod administration;
 mod applying;
 mod cards;
+mod connections;
 mod console;
 mod dispatch;
 mod executing;
+mod health;
 mod held;
-mod leaving;
-mod lending;
-mod observing;
 mod proposals;
 mod requests;
-mod serving;
+mod shutdown;
 mod snapshots;
+mod store_memory;
 #[cfg(test)]
 mod tests;
 mod time;
+mod tracing;
 mod turn;
 mod view;
 mod waiting;
-mod watching;
 
 use applying::Incoming;
 use executing::Issuer;
 use held::Held;
-use leaving::Leaving;
-pub use observing::FinishedSpans;
+use shutdown::Leaving;
+pub use tracing::FinishedSpans;
 use turn::Pending;
 use view::About;
-pub use view::MachineReport;
-pub(crate) use view::View;
 use waiting::{Asker, Waiting};
-
-/// The resources of the machine.
-#[derive(Debug)]
-pub struct Hardware {
-    /// Frame buffers.
-    pub packets: Pool,
-    /// Disk buffers.
-    pub blocks: Pool,
-    /// Size of the disk.
-    pub disk_sectors: u64,
-    /// Size of the heap.
-    pub memory_bytes: usize,
-    /// The ledger's partitions if the disk has them, even if the node does not take part in the ledger.
-    pub region: Option<Region>,
-    /// What the node needs to take part in the ledger, if it does.
-    pub ledger: Option<LedgerHardware>,
-    /// Where the images of containers are stored, if the disk has room for them.
-    pub images: Option<ImageHardware>,
-    /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
-    pub has_continuous_clock: bool,
-    /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
-    pub entropy: u128,
-    /// What the machine offers for tracing, unless it is simulated.
-    pub instruments: Option<Instruments>,
-}
-
-impl Hardware {
-    /// The partitions that do not belong to the replicated log.
-    fn other_partitions(&self) -> alloc::vec::Vec<store::Partition> {
-        let ledger = self.region.iter().flat_map(|region| region.partitions());
-        ledger.chain(self.images.as_ref().map(|images| images.partition)).collect()
-    }
-}
 
 /// Error message for lease reads on a machine without a continuous clock.
 const CLOCK_MAY_STOP: &str = "coterie.reads=lease needs a clock that goes on while the machine is paused, \
     and this machine's is not known to: say coterie.reads=index, or coterie.clock=continuous if this \
     hypervisor never stops a guest's clock";
+
+const FOR_TESTS: &str =
+    "THIS IMAGE IS FOR TESTS: its shell makes the node lie ('bft adversary'). Do not use it.";
 
 /// A node of the cluster.
 #[derive(Debug)]
@@ -105,8 +75,11 @@ pub struct Node {
     replica: Replica,
     state: State,
     timekeeper: Timekeeper,
+    /// What services were last told by [`service::Event::Date`].
+    origin_unix_nanos: u64,
+    observer: CommandObserver,
     incoming: Incoming,
-    lending: lending::Lending,
+    lending: store_memory::Lending,
     faults: Faults,
     services: Services,
     /// Pending requests to the services.
@@ -115,7 +88,7 @@ pub struct Node {
     clients: Clients,
     traffic: Traffic,
     probe: Probe,
-    journal: Journal,
+    log: LogBuffer,
     monitor: Monitor,
     outputs: VecDeque<Output>,
     console: Console,
@@ -136,17 +109,6 @@ pub struct Node {
     kv_mutant: Option<kv::Mutant>,
 }
 
-/// Logs a warning that this image contains the adversary mode.
-#[cfg(feature = "adversary")]
-fn note_purpose(journal: &mut Journal, now: Instant) {
-    let text =
-        "THIS IMAGE IS FOR TESTS: its shell makes the node lie ('bft adversary'). Do not use it.";
-    journal.note(now, crate::journal::Level::Warn, "adversary", format_args!("{text}"));
-}
-
-#[cfg(not(feature = "adversary"))]
-fn note_purpose(_: &mut Journal, _: Instant) {}
-
 impl Node {
     /// Creates a node, which starts to read its disk. `seed` determines all randomness, and must differ
     /// between nodes and between starts. `raft` is the configuration of consensus, usually
@@ -164,7 +126,7 @@ impl Node {
         if raft.lease_reads && !(hardware.has_continuous_clock || settings.has_continuous_clock) {
             return Err(Stop::Settings(CLOCK_MAY_STOP.into()));
         }
-        let key_tables = hardware.ledger.as_ref().map_or(0, |it| it.identity.table_bytes());
+        let key_tables = hardware.identity.as_ref().map_or(0, Identity::table_bytes);
         let memory = MemoryPlan::with_key_tables(hardware.memory_bytes, key_tables)
             .map_err(Stop::Settings)?;
         memory.bound(&mut raft);
@@ -180,43 +142,61 @@ impl Node {
             wanted_kinds: &[raft::Payload::CONFIGURATION],
             may_format: settings.may_format,
             has_snapshots: true,
-            others: hardware.other_partitions(),
+            others: hardware.volumes.iter().map(|volume| volume.partition).collect(),
         };
         let store = Store::new(config, hardware.blocks.clone())
             .map_err(|error| Stop::Disk(alloc::format!("{error}")))?;
         raft.validate().map_err(|error| Stop::Settings(alloc::format!("{error}")))?;
         let faults = Faults::default();
-        let probe = Probe::new(&settings, &memory.tracing, hardware.instruments, !seed, now);
+        let probe = Probe::new(
+            (settings.cluster, settings.id),
+            &settings.tracing,
+            &memory.tracing,
+            hardware.instruments,
+            !seed,
+            settings.wall_ms,
+            now,
+        );
         let config = replica::Config {
             raft,
             beginning: settings.beginning.clone(),
-            founders: hardware.ledger.as_ref().map(|it| it.identity.founders()).unwrap_or_default(),
+            founders: Founders(
+                hardware.identity.as_ref().map(Identity::founders).unwrap_or_default(),
+            ),
             cluster: settings.cluster,
             seed: prng.next_u64(),
             nonce: u32::try_from(prng.between(1, u64::from(u32::MAX))).expect("it is below that"),
             patience: settings.patience,
             holds_formats: settings.holds_formats,
-            signed: if hardware.ledger.is_some() { Signed::Unknown } else { Signed::Known(None) },
+            signed: if hardware.identity.is_some() { Signed::Unknown } else { Signed::Known(None) },
             snapshot_entries,
             data_bytes: memory.data_bytes() as u64,
+            supported_settings: |data, snapshot| {
+                kv::machine::supported_settings(VERSION, data, snapshot)
+            },
+            new_validator: || Box::new(Validator::default()),
             mtu: settings.mtu.into(),
             links_bytes: memory.links,
             faults: faults.clone(),
             probe: probe.clone(),
         };
-        let mut journal = Journal::default();
-        note_purpose(&mut journal, now);
+        let mut log = LogBuffer::default();
+        if cfg!(feature = "adversary") {
+            log::warn!(logger: log.at(now), target: "adversary", "{FOR_TESTS}");
+        }
         let clients = Clients::new(&settings, &hardware.packets, &memory, prng.next_u64(), now);
         let prompt = alloc::format!("node{}> ", settings.id);
         let traffic = Traffic::new(settings.id, [prng.next_u64(), prng.next_u64()], now);
-        let services = Services::start(&settings, &mut hardware, &memory, &probe, &mut prng)?;
+        let services = hardware.start_services(&settings, &memory, &probe, &mut prng)?;
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
             replica: Replica::new(config, store, hardware.packets.clone(), now),
             state: State::new(machine),
             timekeeper: Timekeeper::new(settings.id, settings.wall_ms, now),
+            origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
+            observer: CommandObserver::new(probe.clone()),
             incoming: Incoming::default(),
-            lending: lending::Lending::default(),
+            lending: store_memory::Lending::default(),
             faults,
             services,
             waiting: Waiting::default(),
@@ -230,7 +210,7 @@ impl Node {
                 memory,
             },
             probe,
-            journal,
+            log,
             monitor: Monitor::default(),
             outputs: VecDeque::new(),
             executing: BTreeMap::new(),
@@ -264,18 +244,14 @@ impl Node {
         &self.faults
     }
 
-    /// Lets tests disturb the programs of containers.
-    #[cfg(feature = "slicing")]
-    pub fn slicer(&mut self) -> &mut crate::Slicer {
-        let service = self.services.get_mut(&crate::services::containers::DEFINITION);
-        service.and_then(|it| it.slicer()).expect("a service with a state machine always runs")
+    /// Lets tests see the running service of this type.
+    pub fn service<S: Service>(&self) -> Option<&S> {
+        self.services.downcast()
     }
 
-    /// Lets tests see where containers are.
-    #[cfg(feature = "slicing")]
-    pub fn scheduler(&self) -> &sched::Scheduler {
-        let scheduler = self.services.running().find_map(|(_, service)| service.scheduler());
-        scheduler.expect("a service with a state machine always runs")
+    /// Lets tests change it.
+    pub fn service_mut<S: Service>(&mut self) -> Option<&mut S> {
+        self.services.downcast_mut()
     }
 
     /// Handles a received frame.
@@ -388,8 +364,8 @@ impl Node {
     }
 
     /// The node's log.
-    pub fn journal(&self) -> &Journal {
-        &self.journal
+    pub fn log(&self) -> &LogBuffer {
+        &self.log
     }
 
     /// Number of malformed messages from peers.

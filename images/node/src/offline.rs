@@ -10,25 +10,18 @@ use kv::KvMachine;
 use kv::machine::{Outcome, RestoreError, Settings as Agreed, States};
 use pool::{PAGE_BYTES, Pool};
 use raft::{Assembler, LogEntry, StateMachineId};
+use service::Position;
+use telemetry::Probe;
 
-use crate::machines::{self, Addressee};
+use crate::hardware::Hardware;
+use crate::machines::Addressee;
 use crate::memory::MemoryPlan;
-use crate::node::Hardware;
-use crate::service::{Position, Services};
-pub use crate::services::ledger::{entry_proof, signed_record};
-use crate::services::{VERSION, containers};
+use crate::services::{Services, VERSION};
 use crate::settings::Settings;
-use crate::telemetry::Probe;
-
-/// The ID of the mesh's registry in [`States`].
-pub const REGISTRY: u16 = machines::MESH.0;
-/// The ID of the scheduler's state in [`States`].
-pub const SCHEDULE: u16 = machines::SCHEDULE.0;
-/// The first byte of the addresses of replicas.
-pub const REPLICA_NETWORK: u8 = containers::addresses::NETWORK;
 
 /// State machines do not depend on the node that runs them, so any node will do.
 const ANY_NODE: &str = "coterie.id=1 coterie.cluster=1 coterie.peers=1";
+const ANY_BLOCK_BYTES: usize = 64 * 1024;
 const ANY_HEAP_BYTES: usize = 32 << 20;
 
 /// How much data a node with this heap has room for, as [`KvMachine::memory_bytes`] counts it.
@@ -38,7 +31,7 @@ pub fn data_bytes_in_memory(heap_bytes: usize) -> u64 {
 
 /// The same for a disk whose snapshots can have this size.
 pub fn data_bytes_on_disk(snapshot_max_bytes: u64) -> u64 {
-    Agreed::possible(VERSION, u64::MAX, snapshot_max_bytes).store_bytes
+    kv::machine::supported_settings(VERSION, u64::MAX, snapshot_max_bytes).store_bytes
 }
 
 /// The store and the state machines of all services, which take a snapshot and entries as in a node.
@@ -59,22 +52,23 @@ impl Replay {
             .map_err(|error| format!("not enough memory for the store: {error}"))?;
         let settings = Settings::parse(ANY_NODE).map_err(|error| error.to_string())?;
         let memory = MemoryPlan::of(ANY_HEAP_BYTES)?;
+        let blocks = Pool::on_heap(1, ANY_BLOCK_BYTES);
         let mut hardware = Hardware {
-            packets: Pool::on_heap(1, PAGE_BYTES),
-            blocks: Pool::on_heap(1, blobs::BLOCK_BYTES),
-            disk_sectors: 0,
-            memory_bytes: ANY_HEAP_BYTES,
-            region: None,
-            ledger: None,
-            images: None,
-            has_continuous_clock: false,
-            entropy: 0,
-            instruments: None,
+            blocks,
+            ..Hardware::simulated(Pool::on_heap(1, PAGE_BYTES), 0, ANY_HEAP_BYTES)
         };
-        let probe = Probe::new(&settings, &memory.tracing, None, 0, Instant::ORIGIN);
-        let services =
-            Services::start(&settings, &mut hardware, &memory, &probe, &mut Prng::new(0))
-                .map_err(|stop| format!("{stop:?}"))?;
+        let probe = Probe::new(
+            (settings.cluster, settings.id),
+            &settings.tracing,
+            &memory.tracing,
+            None,
+            0,
+            0,
+            Instant::ORIGIN,
+        );
+        let services = hardware
+            .start_services(&settings, &memory, &probe, &mut Prng::new(0))
+            .map_err(|stop| format!("{stop:?}"))?;
         Ok(Replay { machine, services, assembler: Assembler::default() })
     }
 

@@ -1,37 +1,37 @@
-//! The list of services. Each has a folder and a name here.
+//! The list of services. No other file of the node names one that has a crate of its own.
+
+pub(crate) mod cluster;
+#[cfg(any(test, feature = "example"))]
+mod echo;
+pub(crate) mod keys;
+mod running;
+#[cfg(any(test, feature = "example"))]
+mod visits;
 
 use kv::command::Spec;
+use raft::StateMachineId;
+use service::{Definition, MachineDefinition};
 
-use crate::service::Definition;
+pub(crate) use running::Services;
 
-/// Declares the modules and lists their definitions.
-macro_rules! services {
-    ($($(#[$condition:meta])? $name:ident),* $(,)?) => {
-        $($(#[$condition])? pub(crate) mod $name;)*
-
-        /// All services, in the order in which they start.
-        pub(crate) const SERVICES: &[&Definition] =
-            &[$($(#[$condition])? &$name::DEFINITION),*];
-    };
-}
-
-services![
-    cluster,
-    keys,
-    ledger,
-    trace,
-    mesh,
-    containers,
+/// All services, in the order in which they start.
+pub(crate) const SERVICES: &[&Definition] = &[
+    &cluster::DEFINITION,
+    &keys::DEFINITION,
+    &ledger_service::DEFINITION,
+    &trace_service::DEFINITION,
+    &mesh_service::DEFINITION,
+    &containers_service::DEFINITION,
     #[cfg(any(test, feature = "example"))]
-    visits,
+    &visits::DEFINITION,
     #[cfg(any(test, feature = "example"))]
-    echo
+    &echo::DEFINITION,
 ];
 
 /// The version of the cluster that this image supports: the newest one that introduced a format, a message or
 /// a state machine.
 pub(crate) const VERSION: u32 = {
-    let (mut newest, mut service) = (crate::members::VERSION, 0);
+    let (mut newest, mut service) = (replica::members::VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest
@@ -59,6 +59,18 @@ pub(crate) fn of_redis(spec: &Spec) -> Option<&'static Definition> {
     SERVICES.iter().find(has_it).copied()
 }
 
+/// The service whose messages have this number.
+pub(crate) fn of_messages(id: wire::ServiceId) -> Option<&'static Definition> {
+    SERVICES.iter().copied().find(|service| service.messages == id)
+}
+
+/// The state machine with this ID, and the name of its service.
+pub(crate) fn of_machine(id: StateMachineId) -> Option<(&'static str, MachineDefinition)> {
+    SERVICES
+        .iter()
+        .find_map(|service| Some((service.name, service.machine.filter(|it| it.id == id)?)))
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::collections::BTreeSet;
@@ -66,7 +78,7 @@ mod tests {
     use base::limits;
 
     use super::*;
-    use crate::machines::SETTINGS;
+    use replica::SETTINGS;
 
     #[test]
     fn names_and_numbers_are_given_once() {
@@ -77,6 +89,7 @@ mod tests {
         let ids: BTreeSet<_> = machines.clone().map(|machine| machine.id.0).collect();
         assert_eq!(ids.len(), machines.count());
         assert!(ids.iter().all(|id| *id > SETTINGS.0) && ids.len() <= limits::SERVICES_MAX);
+        assert_eq!(SERVICES.iter().filter(|service| service.signs).count(), 1);
         let redis: BTreeSet<_> = REDIS.concat().iter().map(|spec| spec.name).collect();
         assert_eq!(redis.len(), REDIS.concat().len());
         assert!(redis.iter().all(|name| kv::command::find(name.as_bytes(), &[]).is_none()));

@@ -3,14 +3,25 @@
 //!
 //! It is restored from a snapshot while the disk is read, and takes commands after that.
 
+use base::LogIndex;
+use kv::machine::Restore;
+use service::{ErrorCode, Loan, ServiceError};
+use sessions::{Busy, Completion, Proposals, Ticket};
+mod observer;
+
 use base::Instant;
 use kv::machine::{RestoreError, Restored};
 use kv::service::Output;
 use kv::{KvMachine, KvService};
 
-use crate::service::Loan;
+pub(crate) use observer::CommandObserver;
 
-/// See the module documentation. Invariant: exactly one of `loading` and `serving` is set.
+const BUSY: ServiceError =
+    ServiceError::new(ErrorCode::Busy, "too many commands are in progress: try again later");
+const READING_DISK: ServiceError =
+    ServiceError::new(ErrorCode::Busy, "this node is still reading its disk");
+
+/// The state in either phase. Invariant: exactly one of `loading` and `serving` is set.
 #[derive(Debug)]
 pub(crate) struct State {
     loading: Option<KvMachine>,
@@ -64,6 +75,25 @@ impl State {
             .map(KvService::machine)
             .or(self.loading.as_ref())
             .expect("it is in one phase")
+    }
+
+    /// The version that the cluster has agreed on.
+    pub(crate) fn version(&self) -> u32 {
+        self.machine().settings().version
+    }
+
+    /// Submits a command or a read of a service.
+    pub(crate) fn submit(
+        &mut self,
+        now: Instant,
+        submit: impl FnOnce(&mut Proposals) -> Result<(), Busy>,
+    ) -> Result<(), ServiceError> {
+        self.serving_mut().ok_or(READING_DISK)?.propose(now, submit).map_err(|Busy| BUSY)
+    }
+
+    /// The next of them that has ended.
+    pub(crate) fn poll_completion(&mut self) -> Option<(Ticket<u64>, Completion)> {
+        self.serving_mut()?.proposals().poll_completion()
     }
 
     /// Handles deadlines; returns whether one has passed.
@@ -139,5 +169,19 @@ impl State {
     pub(crate) fn check_invariants(&self) {
         assert_ne!(self.loading.is_some(), self.serving.is_some());
         self.serving.iter().for_each(KvService::check_invariants);
+    }
+}
+
+/// Checks the snapshots that a leader sends.
+#[derive(Debug, Default)]
+pub(crate) struct Validator(Restore);
+
+impl replica::SnapshotValidator for Validator {
+    fn check(&mut self, bytes: &[u8]) -> bool {
+        self.0.check(bytes).is_ok()
+    }
+
+    fn finish(&self) -> Option<LogIndex> {
+        self.0.finish().ok().map(|(index, _)| index)
     }
 }

@@ -9,18 +9,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use net::http::{BodyRule, Request, Response};
+use service::{Definition, Route};
+use telemetry::{HTTP, ROUTINE_HTTP};
 
 use crate::health::{Health, State};
 use crate::metrics;
-use crate::node::View;
-use crate::service::{self, Definition, Route};
 use crate::services::SERVICES;
-use crate::telemetry::{HTTP, ROUTINE_HTTP};
+use crate::view::View;
 pub(crate) use gate::Gate;
 pub(crate) use watchers::{ReportId, Subject, Task, Watchers};
-
-/// The status by which a service asks for the next part of a body. It is not sent.
-pub(crate) const NEXT_PART: u16 = 100;
 
 /// A request to a service of the node.
 pub(crate) type ServiceRequest = (&'static Definition, service::Request);
@@ -39,10 +36,10 @@ pub(crate) enum Answer {
 }
 
 /// Handles the request of an HTTP client.
-pub(crate) fn answer(request: &Request, view: &View<'_>) -> Answer {
-    match view.gate().refusal(request) {
+pub(crate) fn answer(request: &Request, gate: &Gate, view: &View<'_>) -> Answer {
+    match gate.refusal(request) {
         Some(response) => Answer::Page(response),
-        None => route(request, &|| view.gate().has_token(request), view),
+        None => route(request, &|| gate.has_token(request), view),
     }
 }
 
@@ -112,7 +109,7 @@ pub(crate) fn body_rule(request: &Request) -> Option<BodyRule> {
 pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> {
     let (method, path, is_routine) = match find(request) {
         _ if request.part.is_some_and(|part| !part.is_last) => return None,
-        Ok(Handler::Service(service, ..)) if !service.is_traced() => return None,
+        Ok(Handler::Service(service, ..)) if service.exports_telemetry => return None,
         Ok(Handler::Service(_, route, _)) => {
             (route.method, route.path, route.method == "GET" && route.first_argument().is_none())
         }
@@ -239,7 +236,7 @@ fn liveness_page(_: &Request, view: &View<'_>) -> Response {
 /// Whether to send clients to the node.
 fn readiness_page(_: &Request, view: &View<'_>) -> Response {
     let mut health = view.health();
-    if view.is_leaving() {
+    if view.is_leaving {
         health.reason.get_or_insert_with(|| "this node is shutting down".into());
     }
     verdict(health.reason.is_none(), &health)
@@ -255,7 +252,7 @@ fn verdict(passes: bool, health: &Health) -> Response {
 }
 
 fn metrics_page(request: &Request, view: &View<'_>) -> Response {
-    let format = metrics::Format::accepted(&request.field("accept").unwrap_or_default());
+    let format = telemetry::Format::accepted(&request.field("accept").unwrap_or_default());
     let content = metrics::text(view, format).into_bytes();
     Response { status: 200, content_type: format.content_type(), content, fields: "".into() }
 }

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use bytes::Bytes;
 use ledger::{Archived, Author, Decision, Fault, Ledger, Request, Verifier};
-use node::offline::entry_proof;
+use ledger_service::entry_proof;
 use serde::{Deserialize, Serialize};
 
 use crate::archive::Records;

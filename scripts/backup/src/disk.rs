@@ -4,7 +4,7 @@ use anyhow::{Context, bail, ensure};
 use base::{ClusterId, LogIndex, NodeId, Term};
 use block::SECTOR_BYTES;
 use crypto::Digest;
-use node::Region;
+use ledger_service::Region;
 use node::offline::Replay;
 use raft::{LogEntry, Payload};
 use store::{Kind, Record, Recovered, Table};

@@ -8,8 +8,9 @@ use base::limits::SCHED_IMAGE_COPIES;
 use base::{ClusterId, LogIndex, NodeId, Term};
 use blobs::BLOCK_BYTES;
 use crypto::{Hasher, KEY_BYTES, Keyring, SigningKey};
+use ledger_service::Region;
+use node::Identity;
 use node::offline::data_bytes_on_disk;
-use node::{Identity, ImageHardware, Region};
 use pool::Pool;
 use raft::Configuration;
 use store::{Partition, SnapshotMeta};
@@ -55,9 +56,9 @@ impl Shape {
     }
 
     pub(crate) fn images(self) -> Option<Partition> {
-        let buffers = Pool::on_heap(1, BLOCK_BYTES);
-        let found = ImageHardware::find(&[], self.disk_sectors, self.region(), buffers);
-        found.filter(|_| self.has_images).map(|images| images.partition)
+        let ledger = Vec::from_iter(self.region().into_iter().flat_map(Region::partitions));
+        containers_service::find_partition(&[], self.disk_sectors, &ledger)
+            .filter(|_| self.has_images)
     }
 
     pub(crate) fn log_place(self, owner: (ClusterId, NodeId)) -> Place {

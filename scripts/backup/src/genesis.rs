@@ -9,7 +9,7 @@ use bft::{BftNode, Config, FaultBound, Message, Output, Record};
 use bytes::Bytes;
 use crypto::{KEY_BYTES, Keyring, SigningKey};
 use ledger::{Archived, Author, Decision, Request};
-use node::offline::signed_record;
+use ledger_service::signed_record;
 
 use crate::chain::{LINK_SERIAL, Link};
 

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use base::{ClusterId, Instant, LogIndex, NodeId, Term};
 use bytes::Bytes;
-use node::Part;
+use ledger_service::Part;
 use pool::Pool;
 use store::{
     Config, HardState, Output, Partition, Record, Recovered, SNAPSHOT_BLOCK_BYTES, SnapshotMeta,

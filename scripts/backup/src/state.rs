@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use anyhow::{Context, anyhow};
 use base::LogIndex;
 use bytes::Bytes;
+use containers_service::{REPLICA_NETWORK, SCHEDULE};
 use crypto::Digest;
 use kv::KvMachine;
 use kv::machine::{SnapshotPart, States};
 use mesh::registry::{Command, Registry};
-use node::offline::{REGISTRY, REPLICA_NETWORK, Replay, SCHEDULE};
+use mesh_service::REGISTRY;
+use node::offline::Replay;
 use sched::state::Capacities;
 use store::SNAPSHOT_BLOCK_BYTES;
 

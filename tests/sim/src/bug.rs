@@ -8,14 +8,14 @@ pub enum Bug {
     /// A bug in the key-value service.
     Kv(kv::Mutant),
     /// A bug in what runs containers.
-    Containers(node::ContainerMutant),
+    Containers(containers_service::slicing::ContainerMutant),
 }
 
 impl Bug {
     /// All bugs.
     pub fn all() -> impl Iterator<Item = Bug> {
         let raft = raft::Mutant::ALL.into_iter().map(Bug::Raft);
-        let containers = node::ContainerMutant::ALL.map(Bug::Containers);
+        let containers = containers_service::slicing::ContainerMutant::ALL.map(Bug::Containers);
         raft.chain(kv::Mutant::ALL.map(Bug::Kv)).chain(containers)
     }
 
@@ -50,7 +50,7 @@ impl Bug {
     }
 
     /// The bug, if it is in what runs containers.
-    pub fn of_containers(self) -> Option<node::ContainerMutant> {
+    pub fn of_containers(self) -> Option<containers_service::slicing::ContainerMutant> {
         match self {
             Bug::Containers(mutant) => Some(mutant),
             _ => None,

@@ -8,7 +8,7 @@ use base::{ClusterId, NodeId};
 use bytes::Bytes;
 use crypto::{KEY_BYTES, Keyring, SigningKey};
 use kv::Reply;
-use node::{Identity, LedgerHardware};
+use node::Identity;
 use pool::Pool;
 
 use crate::plan::node;
@@ -26,21 +26,15 @@ pub fn keys(cluster: ClusterId, members: u16) -> Keys {
     Keys { cluster, keyring }
 }
 
-/// The keys of a node, and its disk buffers.
-pub fn hardware(
-    id: NodeId,
-    cluster: ClusterId,
-    members: u16,
-    blocks: &[Pool; 2],
-) -> LedgerHardware {
+/// The keys of a node.
+pub fn identity(id: NodeId, cluster: ClusterId, members: u16) -> Identity {
     let mut file = secret(id).to_vec();
     file.extend(members.to_le_bytes());
     for member in (1..=members).map(node) {
         file.extend(member.get().to_le_bytes());
         file.extend(SigningKey::take(&mut secret(member)).verifying_key().to_bytes());
     }
-    let identity = Identity::take(id, cluster, &mut file).expect("the file is well-formed");
-    LedgerHardware { identity, blocks: blocks.clone() }
+    Identity::take(id, cluster, &mut file).expect("the file is well-formed")
 }
 
 /// Acknowledged entries by position.

@@ -1,8 +1,11 @@
 //! A simulated machine: its disk, which survives power failures, and its node, which does not.
 
 use base::{ClusterId, Instant, NodeId, Prng};
-use node::{Beginning, Hardware, ImageHardware, Node, Reads, Region, Sampling, Settings, Tracing};
+use containers_service::Containers;
+use ledger_service::Region;
+use node::{Beginning, Hardware, Node, Reads, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
+use store::Kind;
 
 use crate::bug::Bug;
 use crate::containers::http;
@@ -122,7 +125,7 @@ impl Machine {
             },
             beginning,
             cluster: plan.cluster,
-            image_blocks: Pool::on_heap(1, ImageHardware::BLOCK_BYTES),
+            image_blocks: Pool::on_heap(1, containers_service::DEFINITION.volumes[0].buffer_bytes),
             restores_every: plan.restores_every,
             tuning: plan.tuning,
             bug,
@@ -180,7 +183,7 @@ impl Machine {
             without_flush: false,
             reads: if self.tuning.lease_reads { Reads::Lease } else { Reads::Index },
             has_continuous_clock: false,
-            ledger: Some(self.ledger.is_some()),
+            signs: Some(self.ledger.is_some()),
             path: None,
             ring_size: base::limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
@@ -191,27 +194,28 @@ impl Machine {
             wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
         };
         let hardware = Hardware {
-            images: self.restores_every.and_then(|_| {
-                ImageHardware::find(&[], DISK_SECTORS, None, self.image_blocks.clone())
-            }),
+            volumes: Vec::new(),
             entropy: seed.into(),
             instruments: None,
             packets: self.packets.clone(),
             blocks: self.blocks.clone(),
             disk_sectors: self.disk.capacity_sectors(),
             memory_bytes: MEMORY_BYTES,
-            region: self.ledger.map(|_| Region::of(self.disk.capacity_sectors())),
-            ledger: self.ledger.map(|members| {
-                ledger::hardware(self.id, self.cluster, members, &self.ledger_blocks)
-            }),
+            identity: self.ledger.map(|members| ledger::identity(self.id, self.cluster, members)),
             has_continuous_clock: self.tuning.lease_reads,
         };
+        let ledger = [Kind::SIGNED, Kind::ENTRIES].into_iter().zip(self.ledger_blocks.clone());
+        let images = self.restores_every.map(|_| (Kind::IMAGES, self.image_blocks.clone()));
+        let hardware = hardware.with_volumes(&[], &Vec::from_iter(ledger.chain(images)));
         let now = self.local(now);
         let raft = self.raft_config(settings.consensus());
         let mut node =
             Node::new(settings, raft, hardware, seed, now).expect("the settings are good");
         if let Some(restores_every) = self.restores_every {
-            node.slicer().enable(!seed, restores_every);
+            node.service_mut::<Containers>()
+                .expect("it always runs")
+                .slicer()
+                .enable(!seed, restores_every);
         }
         self.node = Some(self.with_bug(node));
     }
@@ -232,7 +236,10 @@ impl Machine {
     #[cfg(feature = "mutants")]
     fn with_bug(&self, mut node: Node) -> Node {
         node.put_in(self.bug.and_then(Bug::of_kv));
-        node.slicer().put_in(self.bug.and_then(Bug::of_containers));
+        node.service_mut::<Containers>()
+            .expect("it always runs")
+            .slicer()
+            .put_in(self.bug.and_then(Bug::of_containers));
         node
     }
 

@@ -33,7 +33,7 @@ impl KvMachine {
 
     /// Maximum number of cells for the data.
     pub(super) fn data_cells_max(&self) -> usize {
-        self.settings.store_cells().min(self.ceiling)
+        (self.settings.store_bytes / CELL_BYTES as u64).min(self.ceiling as u64) as usize
     }
 
     /// Leaves this much memory to others, in place of the previous amount. [`tidy`](Self::tidy) returns it to

@@ -18,6 +18,7 @@
 
 mod answer;
 mod bits;
+mod capacity;
 mod cells;
 mod deadlines;
 mod edit;
@@ -30,7 +31,6 @@ mod lcs;
 mod lending;
 mod read;
 mod restore;
-mod settings;
 mod snapshot;
 mod table;
 mod transaction;
@@ -42,13 +42,14 @@ use alloc::vec::Vec;
 
 use base::{LogIndex, limits};
 use bytes::Bytes;
-pub use sessions::{Draft, Entry, Order, PREFIX_BYTES, Request, RequestId, Stamp};
+pub use sessions::{Draft, Entry, Order, PREFIX_BYTES, Request, RequestId, Settings, Stamp};
 use sessions::{Sessions, Verdict};
 
 use crate::Mutant;
 use crate::command::Write;
 use crate::resp::Reply;
 pub use answer::{Answer, Field, List, Pinned};
+pub use capacity::{VERSION, supported_settings};
 pub use cells::CELL_BYTES;
 use cells::CONTENT_BYTES;
 use events::Event;
@@ -56,7 +57,6 @@ pub(crate) use events::{EVENTS, Events};
 use history::History;
 use keyspace::{ENTRY_CELLS_MAX, Keyspace};
 pub use restore::{Restore, RestoreError};
-pub use settings::{Settings, VERSION};
 use snapshot::Snapshot;
 pub use snapshot::{SnapshotPart, States};
 pub(crate) use write::OUT_OF_MEMORY;

@@ -5,7 +5,6 @@
 //! validates a snapshot, without storing anything.
 
 use alloc::vec::Vec;
-use core::fmt;
 use core::hash::Hasher;
 
 use base::codec::{DecodeError, Reader};
@@ -14,11 +13,11 @@ use bytes::Bytes;
 use sessions::{Sessions, Stamp};
 use siphasher::sip::SipHasher24;
 
+use super::Settings;
 use super::cells::CELL_BYTES;
 use super::history::History;
 use super::item::{NewItem, item_cells};
 use super::keyspace::Keyspace;
-use super::settings::Settings;
 use super::snapshot::{
     CLOCK, CONFIGURATION, END, FIRST_RELEASE, HEAD, HISTORY, ITEM, OLD_ITEM, SECTION,
     SECTION_CLOCK, SECTION_MACHINES, SECTION_MEMBERS, SECTION_SESSIONS, SECTION_STORE, SESSION,
@@ -38,50 +37,34 @@ const _: () = assert!(WHOLE_RECORD_MAX_BYTES >= limits::CONFIGURATION_MAX_BYTES 
 const STATES_MAX_BYTES: usize = limits::SERVICES_MAX * limits::SERVICE_STATE_MAX_BYTES;
 
 /// Why a snapshot cannot be restored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The bytes do not match the format.
+    #[error("the snapshot is malformed")]
     Malformed,
     /// The format has another version.
+    #[error("the snapshot has format {0}, this image reads up to {VERSION}")]
     Version(u8),
     /// The cluster uses a later version than this image supports.
+    #[error(
+        "the cluster uses features of version {version}, which this image does not have: start this \
+                 node with an image that supports version {version}"
+    )]
     Unsupported {
         /// The version of the cluster.
         version: u32,
     },
     /// The data does not fit in the memory of this node.
+    #[error("the cluster has more data than the {value} MiB that this machine has memory for: give it more \
+                 memory", value = bytes_max >> 20)]
     TooLarge {
         /// The memory of this node for data, in bytes.
         bytes_max: u64,
     },
     /// The snapshot ends too early, or its totals do not match its content.
+    #[error("the snapshot is not whole")]
     Incomplete,
 }
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RestoreError::Malformed => f.write_str("the snapshot is malformed"),
-            RestoreError::Version(version) => {
-                write!(f, "the snapshot has format {version}, this image reads up to {VERSION}")
-            }
-            RestoreError::Unsupported { version } => write!(
-                f,
-                "the cluster uses features of version {version}, which this image does not have: start this \
-                 node with an image that supports version {version}"
-            ),
-            RestoreError::TooLarge { bytes_max } => write!(
-                f,
-                "the cluster has more data than the {} MiB that this machine has memory for: give it more \
-                 memory",
-                bytes_max >> 20
-            ),
-            RestoreError::Incomplete => f.write_str("the snapshot is not whole"),
-        }
-    }
-}
-
-impl core::error::Error for RestoreError {}
 
 impl From<DecodeError> for RestoreError {
     fn from(_: DecodeError) -> RestoreError {

@@ -7,11 +7,10 @@ use bytes::Bytes;
 
 use super::client::{Answerable, Origin, Phase, Slot, State};
 use super::{ClientId, KvService, Output, Question, SubmitError, Token};
-use crate::KvMachine;
-use crate::Mutant;
 use crate::command::{Command, CommandError, Local, Read, ServiceCommand, Write};
 use crate::machine::{Answer, Draft, OUT_OF_MEMORY};
 use crate::resp::Reply;
+use crate::{KvMachine, Mutant};
 
 /// The reply to a write that is certainly not in a log.
 pub(super) const NOT_EXECUTED: Reply =

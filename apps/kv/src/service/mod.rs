@@ -7,7 +7,7 @@
 //! **Without a majority**, a client gets an error within [`base::limits::KV_ANSWER_WITHIN_MS`]. For a write,
 //! the error says whether it may still be executed.
 //!
-//! **Other state machines** of the node share the log and the sessions: see [`KvService::submit_command`].
+//! **Other state machines** of the node share the log and the sessions: see [`KvService::proposals`].
 
 mod client;
 mod client_queue;
@@ -17,7 +17,6 @@ mod index;
 mod info;
 mod local;
 mod memory;
-mod named;
 mod notify;
 mod observer;
 mod pipelining;
@@ -33,13 +32,12 @@ pub mod versions;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::fmt;
 use core::net::SocketAddr;
 
 use base::{IdMap, Instant, LogIndex, NodeId};
 use bytes::Bytes;
-use sessions::Coordinator;
 pub use sessions::{Config, Proposal, ProposalError, WriteError};
+use sessions::{Coordinator, Proposals};
 
 use crate::KvMachine;
 use crate::command::{OtherTables, ServiceCommand};
@@ -50,8 +48,6 @@ use index::Index;
 pub use info::{InfoFacts, Role};
 pub use memory::ClientMemory;
 use memory::Memory;
-use named::Named;
-pub use named::{Completion, Ticket};
 use observer::Observation;
 pub use observer::{Observer, Token};
 use replicate::Stream;
@@ -151,24 +147,15 @@ impl Question {
 }
 
 /// Why a command was not accepted. Nothing has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SubmitError {
     /// The client does not exist, or was removed.
+    #[error("there is no such client")]
     UnknownClient,
     /// The client must wait: see [`KvService::wants_input`].
+    #[error("the client has too many unanswered commands")]
     NotNow,
 }
-
-impl fmt::Display for SubmitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SubmitError::UnknownClient => f.write_str("there is no such client"),
-            SubmitError::NotNow => f.write_str("the client has too many unanswered commands"),
-        }
-    }
-}
-
-impl core::error::Error for SubmitError {}
 
 /// The key-value service of one node.
 #[derive(Debug)]
@@ -176,7 +163,7 @@ pub struct KvService {
     machine: KvMachine,
     coordinator: Coordinator<Stream>,
     /// Commands and reads of other state machines.
-    named: Named,
+    proposals: Proposals,
     /// The commands of other services.
     other_commands: OtherTables,
     /// The latest time that was passed in.
@@ -235,7 +222,7 @@ impl KvService {
         KvService {
             machine,
             coordinator,
-            named: Named::default(),
+            proposals: Proposals::default(),
             other_commands: &[],
             now,
             started_at: now,
@@ -354,7 +341,7 @@ impl KvService {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let work_left = (!self.listed.is_empty()).then_some(self.now);
         let deadline = self.deadlines.first().map(|(at, _, _)| Instant::from_nanos(*at));
-        let (coordinator, named) = (self.coordinator.poll_timeout(), self.named.poll_timeout());
+        let (coordinator, named) = (self.coordinator.poll_timeout(), self.proposals.poll_timeout());
         let memory = self.memory.poll_timeout();
         Instant::earliest([work_left, deadline, coordinator, self.tick_at(), named, memory])
     }
@@ -415,7 +402,12 @@ impl KvService {
         self.answer_reads();
         // The first call completes pending writes, the second one starts new ones.
         self.drain_coordinator();
-        self.serve_named();
+        self.proposals.advance(
+            &mut self.coordinator,
+            replicate::foreign,
+            !self.machine.is_restoring(),
+            self.now,
+        );
         self.serve_clients();
         self.drain_coordinator();
         self.propose_tick();

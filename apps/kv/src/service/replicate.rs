@@ -2,13 +2,13 @@
 
 use base::{Instant, LogIndex, NodeId, Term};
 use bytes::Bytes;
-use sessions::{Clock, Message, StateMachine};
+use sessions::{Clock, Message, Proposals, StateMachine};
 
 use super::client_queue::{NOT_EXECUTED, UNKNOWN_OUTCOME};
 use super::index::Cursor;
-use super::{ClientId, KvService, Output, Proposal, ProposalError, WriteError, named};
+use super::{ClientId, KvService, Output, Proposal, ProposalError, WriteError};
 use crate::command::Write;
-use crate::machine::{Answer, Applied, Draft, Outcome, RequestId, Settings};
+use crate::machine::{Answer, Applied, Decision, Draft, Outcome, RequestId, Settings};
 use crate::resp::Reply;
 
 const LOG_FULL: Reply = Reply::error(
@@ -30,7 +30,7 @@ pub(super) enum Asker {
     /// A client's command.
     Client(ClientId, u64),
     /// Another state machine.
-    Named(named::Ticket),
+    Named(sessions::Ticket<u64>),
 }
 
 type Ticket = sessions::Ticket<Stream>;
@@ -40,17 +40,16 @@ fn ticket(client: ClientId, number: u64) -> Ticket {
     Ticket { stream: Stream(client.0 << 1), number }
 }
 
-impl From<named::Ticket> for Ticket {
-    fn from(named::Ticket { stream, number }: named::Ticket) -> Ticket {
-        Ticket { stream: Stream(stream << 1 | 1), number }
-    }
+/// The ticket of another state machine.
+pub(super) fn foreign(ticket: sessions::Ticket<u64>) -> Ticket {
+    Ticket { stream: Stream(ticket.stream << 1 | 1), number: ticket.number }
 }
 
 impl From<Ticket> for Asker {
     fn from(Ticket { stream: Stream(stream), number }: Ticket) -> Asker {
         match stream & 1 {
             0 => Asker::Client(ClientId(stream >> 1), number),
-            _ => Asker::Named(named::Ticket { stream: stream >> 1, number }),
+            _ => Asker::Named(sessions::Ticket { stream: stream >> 1, number }),
         }
     }
 }
@@ -118,7 +117,7 @@ impl KvService {
                 write.is_ok_and(|write| self.machine.refusal_of(&write).is_none())
             }
             Message::Request { machine: StateMachine::Named(prefix), .. } => {
-                self.named.has_machine(*prefix)
+                self.proposals.has_machine(*prefix)
             }
             Message::Refused { .. } => true,
         }
@@ -162,7 +161,7 @@ impl KvService {
     pub(super) fn handle_confirmed(&mut self, ticket: Ticket) {
         match Asker::from(ticket) {
             Asker::Client(client, number) => self.confirm(client, number),
-            Asker::Named(ticket) => self.named.confirm(ticket),
+            Asker::Named(ticket) => self.proposals.confirm(ticket),
         }
     }
 
@@ -221,6 +220,39 @@ impl KvService {
         self.settle_down(now);
     }
 
+    /// Applies the committed entry at `index`, which belongs to another state machine. `execute` gets the
+    /// time of the cluster's clock in milliseconds, `index` and the command. It is called once per command,
+    /// even if the log contains the command several times, and must have the same effect on every node.
+    ///
+    /// # Panics
+    /// If `index` is not greater than that of the last entry.
+    pub fn handle_applied_named<D: Into<Decision>>(
+        &mut self,
+        index: LogIndex,
+        payload: &Bytes,
+        now: Instant,
+        execute: impl FnOnce(u64, LogIndex, &Bytes) -> D,
+    ) {
+        self.now = self.now.max(now);
+        self.listen();
+        let applied = self.machine.apply_named(index, payload, execute);
+        self.take_applied(applied);
+        self.settle_down(now);
+    }
+
+    /// The commands and reads of other state machines. They share the coordinator, because a node has one
+    /// session. Submit them with [`Self::propose`].
+    pub fn proposals(&mut self) -> &mut Proposals {
+        &mut self.proposals
+    }
+
+    /// Lets another state machine submit commands or reads, and starts them.
+    pub fn propose<T>(&mut self, now: Instant, submit: impl FnOnce(&mut Proposals) -> T) -> T {
+        let result = submit(&mut self.proposals);
+        self.settle_down(now);
+        result
+    }
+
     /// Answers the client that waits for an applied entry.
     pub(super) fn take_applied(&mut self, Applied { request, mut outcome }: Applied) {
         self.coordinator.observe_clock(self.machine.sessions(), self.now);
@@ -254,7 +286,7 @@ impl KvService {
             }
             Asker::Named(ticket) => {
                 let reply = self.machine.resolve(answer);
-                self.named.complete(ticket, Ok(reply));
+                self.proposals.complete(ticket, Ok(reply));
             }
         }
         self.feed_starved();
@@ -273,7 +305,7 @@ impl KvService {
                 let reply = result.unwrap_or_else(explain);
                 self.answer(client, number, reply.into());
             }
-            Asker::Named(ticket) => self.named.complete(ticket, result),
+            Asker::Named(ticket) => self.proposals.complete(ticket, result),
         }
         self.feed_starved();
     }

@@ -7,7 +7,8 @@ use base::{Instant, NodeId, Term, limits};
 use bytes::Bytes;
 use kv::Reply;
 use kv::machine::Draft;
-use kv::service::{Completion, Config, KvService, Output, SubmitError, Ticket, WriteError};
+use kv::service::{Config, KvService, Output, WriteError};
+use sessions::{Busy, Completion, Ticket};
 
 fn led(count: u16) -> Cluster {
     let mut cluster = Cluster::new(count, 7);
@@ -15,21 +16,24 @@ fn led(count: u16) -> Cluster {
     cluster
 }
 
-fn ticket(number: u64) -> Ticket {
+fn ticket(number: u64) -> Ticket<u64> {
     Ticket { stream: 5, number }
 }
 
 impl Cluster {
-    fn append(&mut self, node: u16, number: u64) -> Result<(), SubmitError> {
+    fn append(&mut self, node: u16, number: u64) -> Result<(), Busy> {
         let (now, command) = (self.now, append(5, usize::try_from(number).unwrap()));
-        let result = self.node(node).service.submit_command(JOURNAL, ticket(number), command, now);
+        let result = self
+            .node(node)
+            .service
+            .propose(now, |log| log.submit_command(JOURNAL, ticket(number), command, now));
         self.drain();
         result
     }
 }
 
-fn done(number: u64, result: Result<Reply, WriteError>) -> Completion {
-    Completion::Command { ticket: ticket(number), result }
+fn done(number: u64, result: Result<Reply, WriteError>) -> (Ticket<u64>, Completion) {
+    (ticket(number), result.map_or_else(Completion::Failed, Completion::Delegated))
 }
 
 #[test]
@@ -43,11 +47,14 @@ fn every_node_takes_commands_and_reads() {
         cluster.run(10);
         assert_eq!(cluster.completions(node, 5), [done(number, Ok(Reply::Integer(number as i64)))]);
         let now = cluster.now;
-        assert_eq!(cluster.node(node).service.submit_read(ticket(9), now), Ok(()));
+        assert_eq!(
+            cluster.node(node).service.propose(now, |log| log.submit_read(ticket(9), now)),
+            Ok(())
+        );
         cluster.drain();
         assert_eq!(cluster.completions(node, 5), [], "a majority is asked first");
         cluster.run(10);
-        assert_eq!(cluster.completions(node, 5), [Completion::ReadReady { ticket: ticket(9) }]);
+        assert_eq!(cluster.completions(node, 5), [(ticket(9), Completion::Readable)]);
     }
     assert!((1..=3).all(|node| cluster.node(node).journal.list(5) == [1, 2, 3]));
     // Its commands are counted like all others, and the store still works.
@@ -86,16 +93,13 @@ fn without_a_majority_the_caller_hears_so_in_time() {
     cluster.connect(2, false);
     assert_eq!(cluster.append(2, 2), Ok(()));
     let now = cluster.now;
-    assert_eq!(cluster.node(2).service.submit_read(ticket(3), now), Ok(()));
+    assert_eq!(cluster.node(2).service.propose(now, |log| log.submit_read(ticket(3), now)), Ok(()));
     cluster.run(limits::KV_ANSWER_WITHIN_MS);
     let mut completions = cluster.completions(2, 5);
-    completions.sort_by_key(|completion| match completion {
-        Completion::Command { ticket, .. } => ticket.number,
-        _ => 3,
-    });
+    completions.sort_by_key(|(ticket, _)| ticket.number);
     let unknown = done(1, Err(WriteError::Unknown));
     let not_executed = done(2, Err(WriteError::NotExecuted));
-    assert_eq!(completions, [unknown, not_executed, Completion::ReadFailed { ticket: ticket(3) }]);
+    assert_eq!(completions, [unknown, not_executed, (ticket(3), Completion::ReadFailed)]);
     assert_eq!(cluster.node(2).service.poll_timeout(), None, "nothing is left to do");
 }
 
@@ -107,7 +111,7 @@ fn commands_wait_for_room_and_are_refused_when_too_many_do() {
     cluster.faults.commit_lag = 100;
     let taken = (0..).take_while(|number| cluster.append(1, *number).is_ok()).count();
     assert_eq!(taken, limits::KV_WRITES_IN_FLIGHT_MAX + limits::KV_PIPELINE_MAX);
-    assert_eq!(cluster.append(1, 0), Err(SubmitError::NotNow));
+    assert_eq!(cluster.append(1, 0), Err(Busy));
     cluster.faults.commit_lag = 0;
     cluster.run(20);
     assert_eq!(cluster.completions(1, 5).len(), taken);
@@ -116,7 +120,10 @@ fn commands_wait_for_room_and_are_refused_when_too_many_do() {
     let (now, command) = (cluster.now, vec![0; limits::KV_COMMAND_MAX_BYTES + 1]);
     let command = Draft::from(&command[..]);
     let service = &mut cluster.node(1).service;
-    assert_eq!(service.submit_command(JOURNAL, ticket(0), command, now), Ok(()));
+    assert_eq!(
+        service.propose(now, |log| log.submit_command(JOURNAL, ticket(0), command, now)),
+        Ok(())
+    );
     cluster.drain();
     assert_eq!(cluster.completions(1, 5), [done(0, Err(WriteError::TooLarge))]);
 }
@@ -127,7 +134,8 @@ fn commands_wait_for_room_and_are_refused_when_too_many_do() {
 fn a_request_for_an_unknown_state_machine_is_not_proposed() {
     let boot = |number: u16, prefix| {
         let config = Config { id: id(number), epoch: 1 };
-        let mut service = KvService::new(config, 0, Instant::ORIGIN).with_state_machine(prefix);
+        let mut service = KvService::new(config, 0, Instant::ORIGIN);
+        service.proposals().add_machine(prefix);
         let settings = kv::machine::Settings { version: 1, store_bytes: 16 << 20 };
         service.handle_settings(base::LogIndex(1), settings, Instant::ORIGIN);
         service.handle_leader(NodeId::new(1), Term(1), Instant::ORIGIN);
@@ -135,7 +143,11 @@ fn a_request_for_an_unknown_state_machine_is_not_proposed() {
     };
     let mut origin = boot(2, *b"othr");
     let command = Draft::from(&b"command"[..]);
-    origin.submit_command(*b"othr", ticket(1), command, Instant::ORIGIN).unwrap();
+    origin
+        .propose(Instant::ORIGIN, |log| {
+            log.submit_command(*b"othr", ticket(1), command, Instant::ORIGIN)
+        })
+        .unwrap();
     let Some(Output::Forward { bytes, .. }) = origin.poll_output() else { panic!("it is sent") };
     let bytes = Bytes::from(bytes);
 

@@ -4,8 +4,7 @@ use crate::harness::{Cluster, text};
 use base::{LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
-use kv::service::ClientId;
-use kv::service::versions;
+use kv::service::{ClientId, versions};
 use kv::{Command, Reply};
 
 const KEY: Bytes = Bytes::from_static(b"k");

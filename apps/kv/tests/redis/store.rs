@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base::{Instant, LogIndex, NodeId, Term};
 use kv::command::Write;
-use kv::machine::{Draft, Order, PREFIX_BYTES, RequestId, Settings, Stamp, VERSION};
+use kv::machine::{Draft, Order, PREFIX_BYTES, RequestId, Stamp, VERSION};
 use kv::service::{ClientId, Config, Output};
 use kv::{Connection, KvService};
 
@@ -27,7 +27,11 @@ impl Store {
     pub fn new() -> Store {
         let (id, now, started_ms) = (NodeId::new(1).unwrap(), Instant::ORIGIN, unix_ms());
         let mut service = KvService::new(Config { id, epoch: 2 }, started_ms, now);
-        service.handle_settings(LogIndex(1), Settings::possible(VERSION, 16 << 20, 64 << 20), now);
+        service.handle_settings(
+            LogIndex(1),
+            kv::machine::supported_settings(VERSION, 16 << 20, 64 << 20),
+            now,
+        );
         let order =
             Order { id: RequestId { origin: id, epoch: 1, sequence: 1 }, after: 0, low_water: 1 };
         let stamp =

@@ -16,7 +16,7 @@ use core::fmt::{Display, Write};
 use core::mem::ManuallyDrop;
 
 use base::limits::{RING_SIZE_MAX, packet_buffers};
-use node::{Hardware, Identity, ImageHardware, Instruments, LedgerHardware, Node, Region};
+use node::{Hardware, Identity, Instruments, Node};
 use node::{Settings, SettingsError, Stop};
 use platform::clock::{self, Clock};
 use platform::interrupts::Interrupts;
@@ -25,6 +25,7 @@ use platform::power::{self, Exit};
 use platform::serial::Serial;
 use platform::{backtrace, boot, entropy, firmware, memory};
 use pool::{PAGE_BYTES, Pool};
+use store::{Kind, Table};
 use virtio::transport::Transport;
 
 use block::{BlockDevice, BlockRequest, Operation, SECTOR_BYTES};
@@ -40,8 +41,6 @@ const BLOCK_BUFFER_BYTES: usize = 64 * 1024;
 /// returned their unused memory, their heap is below this size.
 const SMALL_BLOCK_BUFFERS: usize = 8;
 const SMALL_HEAP_BYTES: usize = 48 << 20;
-/// Number of buffers of the same size for each of the ledger's partitions.
-const LEDGER_BUFFERS: usize = 4;
 
 /// The firmware configuration file in which the hypervisor provides the node's keys. Hypervisors without
 /// such files pass them as the initial RAM disk.
@@ -79,37 +78,37 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
         region.map(|region| Pool::new(region, buffer_bytes))
     };
     let identity = identity(&settings);
-    let ledger_buffers = if identity.is_some() { LEDGER_BUFFERS } else { 1 };
+
     let is_small = platform::heap::capacity() < SMALL_HEAP_BYTES;
-    let (Some(packets), Some(blocks), Some(signed), Some(entries), Some(images)) = (
+    let (Some(packets), Some(blocks), Some(volumes)) = (
         // 512 packet buffers of one page each, and more for longer rings.
         pool(packet_buffers(settings.ring_size), PAGE_BYTES),
         pool(if is_small { SMALL_BLOCK_BUFFERS } else { BLOCK_BUFFERS }, BLOCK_BUFFER_BYTES),
-        pool(ledger_buffers, BLOCK_BUFFER_BYTES),
-        pool(ledger_buffers, BLOCK_BUFFER_BYTES),
-        pool(1, ImageHardware::BLOCK_BYTES),
+        Hardware::volume_buffers(identity.is_some())
+            .map(|it| Some((it.kind, pool(it.buffers, it.buffer_bytes)?)))
+            .collect::<Option<Vec<_>>>(),
     ) else {
         refuse(Exit::Device, &"the machine has too little memory: give it 32 MiB or more")
     };
-    let ledger = identity.map(|identity| (identity, [signed, entries]));
+
     match ConfigurationPorts::take() {
         Some(ports) => {
             let found = devices::on_pci(ports, &mut interrupts, &mut arena, &packets, &settings);
             memory::give_rest_to_heap(arena);
-            start(found, settings, (packets, blocks, images), ledger, clock)
+            start(found, settings, (packets, blocks, volumes), identity, clock)
         }
         None => {
             let line = boot::command_line().unwrap_or_default();
             let found = devices::on_board(line, &mut interrupts, &mut arena, &packets, &settings);
             memory::give_rest_to_heap(arena);
-            start(found, settings, (packets, blocks, images), ledger, clock)
+            start(found, settings, (packets, blocks, volumes), identity, clock)
         }
     }
 }
 
-/// The node's keys for the ledger, if it takes part in it.
+/// The node's keys, if it has and uses some.
 fn identity(settings: &Settings) -> Option<Identity> {
-    if settings.ledger == Some(false) {
+    if settings.signs == Some(false) {
         return None;
     }
     let mut file = [0; Identity::FILE_MAX_BYTES];
@@ -122,7 +121,7 @@ fn identity(settings: &Settings) -> Option<Identity> {
             let taken = Identity::take(settings.id, settings.cluster, &mut file[..length]);
             Some(taken.unwrap_or_else(|error| refuse(Exit::Settings, &error)))
         }
-        Ok(None) if settings.ledger == Some(true) => refuse(
+        Ok(None) if settings.signs == Some(true) => refuse(
             Exit::Settings,
             &"coterie.services names bft, and the hypervisor gives no keys for it",
         ),
@@ -136,8 +135,8 @@ fn identity(settings: &Settings) -> Option<Identity> {
 fn start<T: Transport>(
     found: Result<Devices<T>, DeviceError>,
     mut settings: Settings,
-    (packets, blocks, images): (Pool, Pool, Pool),
-    ledger: Option<(Identity, [Pool; 2])>,
+    (packets, blocks, volumes): (Pool, Pool, Vec<(Kind, Pool)>),
+    identity: Option<Identity>,
     clock: Clock,
 ) -> ! {
     let mut devices = found.unwrap_or_else(|error| refuse(Exit::Device, &error));
@@ -145,19 +144,19 @@ fn start<T: Transport>(
     let raft = settings.consensus();
     let all_sectors = devices.disk.capacity_sectors();
     let front = read_front(&mut devices.disk, &blocks);
-    let region = Region::find(&front, all_sectors, ledger.is_some());
+
     let hardware = Hardware {
-        ledger: ledger.map(|(identity, blocks)| LedgerHardware { identity, blocks }),
+        identity,
         packets,
         blocks,
         memory_bytes: platform::heap::capacity(),
-        images: ImageHardware::find(&front, all_sectors, region, images),
+        volumes: Vec::new(),
         disk_sectors: all_sectors,
-        region,
         has_continuous_clock: clock.is_continuous(),
         entropy: u128::from(entropy::random_u64()) << 64 | u128::from(entropy::random_u64()),
         instruments: Some(INSTRUMENTS),
     };
+    let hardware = hardware.with_volumes(&front, &volumes);
     let moment = Moment::new(clock, raft.lease_reads);
     let node = Node::new(settings, raft, hardware, entropy::random_u64(), clock.now());
     // The node is never dropped, because the machine stops with it: the code to free its memory would be a
@@ -178,7 +177,7 @@ fn start<T: Transport>(
 /// Reads the first sectors of the disk, which contain the partition table. This blocks, because nothing else
 /// is running yet.
 fn read_front(disk: &mut impl BlockDevice, blocks: &Pool) -> Vec<u8> {
-    let operation = Operation::Read { sector: 0, sectors: Region::FRONT_SECTORS };
+    let operation = Operation::Read { sector: 0, sectors: Table::FRONT_SECTORS as u32 };
     let request = BlockRequest { tag: 0, operation, buffer: blocks.allocate() };
     if disk.submit(request).is_err() {
         refuse(Exit::Device, &"the disk takes no requests");
@@ -190,7 +189,7 @@ fn read_front(disk: &mut impl BlockDevice, blocks: &Pool) -> Vec<u8> {
         }
     };
     match (ended.result, ended.buffer) {
-        (Ok(()), Some(buffer)) => buffer[..Region::FRONT_SECTORS as usize * SECTOR_BYTES].to_vec(),
+        (Ok(()), Some(buffer)) => buffer[..Table::FRONT_SECTORS as usize * SECTOR_BYTES].to_vec(),
         (Err(error), _) => refuse(Exit::Disk, &error),
         (Ok(()), None) => refuse(Exit::Disk, &"the disk has kept a buffer"),
     }

@@ -2,66 +2,15 @@
 
 use alloc::boxed::Box;
 
-use base::{Instant, limits};
+use base::Instant;
 use kv::{Connection, KvService};
-use net::host::{self, Capacity, LARGE_BUFFERS_BYTES};
+use net::host::Capacity;
 use net::http::Response;
+use service::StreamNews;
 
 use super::http::HttpClient;
 use super::{Client, Clients, HTTP_PORT, Place, RESP_PORT, stack_mut};
-use crate::service::StreamNews;
-
-/// Memory for an idle connection with small buffers: in the stack, here, and in the store.
-const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 800;
-/// The part of it for Redis and HTTP. Services count their own state of a connection themselves.
-const FRONT_BYTES: usize = 720;
-/// A node has one outgoing connection for this many clients.
-const CLIENTS_PER_OUTGOING: usize = 2;
-// If all connections belong to services, the memory suffices for all clients and all outgoing connections.
-const _: () = assert!(FRONT_BYTES * (CLIENTS_PER_OUTGOING + 1) > CONNECTION_BYTES);
-/// Memory for this many new connections is kept free, because taking buffers back takes a few turns.
-const HEADROOM: usize = 128;
-
-/// The limits for the connections on all cards. Memory that connections leave is used for larger buffers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ConnectionBudget {
-    /// Maximum number of clients that are served.
-    pub(crate) clients: usize,
-    /// The memory of all connections.
-    pub(crate) bytes: usize,
-}
-
-impl ConnectionBudget {
-    /// A budget for this many `clients`, of which at least `large` can have large buffers.
-    pub(crate) fn new(clients: usize, large: usize) -> ConnectionBudget {
-        let connections = clients + limits::CONNECTIONS_EXCESS_MAX;
-        let buffer_bytes = large * LARGE_BUFFERS_BYTES;
-        ConnectionBudget { clients, bytes: bytes_of(Capacity { connections, buffer_bytes }) }
-    }
-
-    /// Counts the memory that so many connections of services do not need as if the budget were larger.
-    fn with_savings(self, of_services: usize) -> ConnectionBudget {
-        let saved = of_services * FRONT_BYTES;
-        ConnectionBudget {
-            clients: self.clients + saved / CONNECTION_BYTES,
-            bytes: self.bytes + saved,
-        }
-    }
-
-    /// What all stacks together may have now.
-    fn capacity(self, usage: Capacity) -> Capacity {
-        let most = self.clients + limits::CONNECTIONS_EXCESS_MAX;
-        let reserved = most.min(usage.connections + HEADROOM);
-        let buffer_bytes = self.bytes - reserved * CONNECTION_BYTES;
-        let left = self.bytes.saturating_sub(buffer_bytes.max(usage.buffer_bytes));
-        Capacity { connections: most.min(left / CONNECTION_BYTES), buffer_bytes }
-    }
-}
-
-/// The memory of so many connections.
-fn bytes_of(usage: Capacity) -> usize {
-    usage.connections * CONNECTION_BYTES + usage.buffer_bytes
-}
+use crate::memory::connections::{CLIENTS_PER_OUTGOING, FRONT_BYTES, bytes_of};
 
 impl Clients {
     /// The memory of all connections and their buffers.
@@ -77,7 +26,7 @@ impl Clients {
     /// Whether a service may open a connection. They have a limit of their own, so that a proxy cannot use up
     /// the room for its clients.
     pub(super) fn may_connect(&self) -> bool {
-        self.outgoing + self.local.len() < self.budget.clients / CLIENTS_PER_OUTGOING
+        self.outgoing + self.local.count() < self.budget.clients / CLIENTS_PER_OUTGOING
             && self.has_memory()
     }
 
@@ -178,8 +127,10 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
+    use base::limits;
+
     use super::*;
-    use crate::world::{World, statuses};
+    use crate::tests::world::{World, statuses};
 
     #[test]
     fn clients_above_the_limit_are_told_so() {
@@ -244,26 +195,5 @@ mod tests {
         replies += &world.send_all(&busy, "").concat();
         assert_eq!(replies.matches("+OK\r\n").count(), 1_000);
         assert_eq!(world.metric("coterie_connections"), 1_001);
-    }
-
-    #[test]
-    fn connections_and_large_buffers_share_their_memory() {
-        let budget = ConnectionBudget::new(1_024, 40);
-        let of = |connections, large| Capacity {
-            connections,
-            buffer_bytes: large * LARGE_BUFFERS_BYTES,
-        };
-        let capacity = |connections, large| budget.capacity(of(connections, large));
-        for connections in 0..=1_088 {
-            assert!(bytes_of(capacity(connections, 0)) <= budget.bytes);
-            assert!(capacity(connections, 0).connections >= 1_088.min(connections + HEADROOM));
-        }
-        assert!(
-            capacity(100, 100).buffer_bytes >= 100 * LARGE_BUFFERS_BYTES,
-            "each of a few clients gets large buffers"
-        );
-        assert_eq!(capacity(1_024, 40), of(1_088, 40));
-        let stuck = of(capacity(1_000, 100).connections, 100);
-        assert!(bytes_of(stuck) <= budget.bytes, "buffers that cannot be taken back count");
     }
 }

@@ -13,10 +13,10 @@ use kv::KvService;
 use kv::service::ClientId;
 use net::host::{ConnectionId, HostStack};
 use net::http::{self, Parser, Request, Response, Selection};
+use service::RequestId;
 
 use super::Place;
 use super::pages::Pages;
-use crate::service::RequestId;
 use crate::web::{self, Gate};
 
 /// Approximate memory that the node, a service and the store need to track a request in progress.
@@ -95,10 +95,12 @@ impl HttpClient {
         if let Phase::Waiting(_, deferred) = self.phase { deferred } else { None }
     }
 
-    /// Responds to the waiting request. For a part of a body, [`web::NEXT_PART`] asks for the next one.
+    /// Responds to the waiting request. For a part of a body, [`service::NEXT_PART`] asks for the next one.
     pub(super) fn answer(&mut self, response: &mut Response) {
         let Phase::Waiting(request, _) = &self.phase else { return };
-        if let Some(parser) = self.suspended.take().filter(|_| response.status == web::NEXT_PART) {
+        if let Some(parser) =
+            self.suspended.take().filter(|_| response.status == service::NEXT_PART)
+        {
             self.phase = Phase::Receiving(*parser);
             return;
         }

@@ -10,10 +10,10 @@ use base::{Duration, Instant};
 use kv::KvService;
 use kv::service::ClientId;
 use net::http::{Request, Response};
+use service::RequestId;
 
 use super::http::HttpClient;
 use super::{Client, Clients, Place, stack_mut};
-use crate::service::RequestId;
 use crate::web::{Gate, Watchers};
 
 /// How long requests wait for other clients to read their responses.

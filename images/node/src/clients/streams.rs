@@ -5,13 +5,13 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use base::Instant;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
+use service::{
+    Card, Carrier, Definition, ErrorCode, Event, Outcome, ServiceError, Stream, StreamId,
+    StreamNews, Streams, Ticket,
+};
 
 use super::{Client, Clients, Place, stack_mut};
-use crate::output::Card;
-use crate::service::{
-    Carrier, Definition, ErrorCode, Outcome, ServiceError, Services, Stream, StreamId, StreamNews,
-    Streams, Ticket,
-};
+use crate::services::{SERVICES, Services};
 
 /// The address of a side of a connection within the node that needs none.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -44,8 +44,8 @@ impl Clients {
         if !self.may_connect() {
             return Err(ConnectError::TooMany);
         }
-        if let (IpAddr::V4(ip), Some((network, callee))) = (to.ip(), self.interceptor)
-            && ip.octets()[0] == network
+        if let IpAddr::V4(ip) = to.ip()
+            && let Some(callee) = SERVICES.iter().find(|it| it.network == Some(ip.octets()[0]))
         {
             return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));
         }
@@ -57,11 +57,6 @@ impl Clients {
             .insert((card, id), Client::Service { service, opening, is_outgoing: true });
         self.outgoing += 1;
         Ok(StreamId(card, id))
-    }
-
-    /// Connections to IPv4 addresses with this first byte lead to a service from now on.
-    pub(crate) fn intercept(&mut self, service: &'static Definition, network: u8) {
-        self.interceptor = Some((network, service));
     }
 
     /// Sets the ports of a service beyond those of its definition.
@@ -80,9 +75,7 @@ impl Clients {
         services: &mut Services,
         now: Instant,
     ) {
-        if let Some(running) = services.get_mut(service) {
-            running.handle_streams(&mut Lent { clients: self, service }, now);
-        }
+        services.notify(service.messages, Event::Relay(&mut Lent { clients: self, service }), now);
     }
 
     /// An outgoing connection is established.
@@ -124,26 +117,23 @@ impl Clients {
 fn tell(
     services: &mut Services,
     service: &'static Definition,
-    mut stream: Stream<'_>,
+    stream: Stream<'_>,
     news: StreamNews,
     now: Instant,
 ) {
-    match news {
+    let event = match news {
         StreamNews::Connected(ticket, result) => {
             let outcome = match result {
                 Ok(()) => Outcome::Connected(stream.id()),
                 Err(error) => Outcome::Failed(explain(error)),
             };
-            services.handle_outcome(service, ticket, outcome, now);
+            return services.handle_outcome(service, ticket, outcome, now);
         }
-        StreamNews::Accepted => {
-            if let Some(service) = services.get_mut(service) {
-                service.handle_accepted(&stream, now);
-            }
-        }
-        StreamNews::Ready => services.handle_stream(service, &mut stream, now),
-        StreamNews::Closed => services.handle_stream_closed(service, stream.id(), now),
-    }
+        StreamNews::Accepted => Event::Accepted(stream),
+        StreamNews::Ready => Event::Ready(stream),
+        StreamNews::Closed => Event::Closed(stream.id()),
+    };
+    services.notify(service.messages, event, now);
 }
 
 /// The connections of one service.

@@ -3,7 +3,8 @@
 use raft::{Download, Probes};
 
 use super::*;
-use crate::world::World;
+use crate::tests::world::World;
+use crate::view::HealthSource;
 
 /// The state that `/livez` names, and the status codes of `/healthz`, `/readyz` and `/livez`.
 fn pages(world: &mut World) -> String {

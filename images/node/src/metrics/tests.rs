@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use base::Duration;
 
 use super::*;
+use crate::tests::world::World;
 use crate::traffic::Latencies;
-use crate::world::World;
 
 fn page() -> String {
     let (header, page) = World::start().request("GET", "/metrics");
@@ -51,8 +51,8 @@ fn latencies_are_written_in_seconds() {
         latencies.record(span.as_nanos());
     }
     let mut page = Page::default();
-    page.histogram("a", "b=\"c\"", &latencies);
-    page.summary("d", "", &latencies);
+    super::histogram(&mut page, "a", "b=\"c\"", &latencies);
+    super::summary(&mut page, "d", "", &latencies);
     let expected = "a_bucket{b=\"c\",le=\"0.0001\"} 1\na_bucket{b=\"c\",le=\"0.0005\"} 1\n\
         a_bucket{b=\"c\",le=\"0.001\"} 1\na_bucket{b=\"c\",le=\"0.005\"} 1\n\
         a_bucket{b=\"c\",le=\"0.01\"} 2\na_bucket{b=\"c\",le=\"0.05\"} 2\n\

@@ -3,18 +3,24 @@
 use alloc::format;
 
 use base::{Instant, LogIndex, NodeId};
+use log::Level;
 use raft::{Change, ChangeError};
+use replica::members::RemovalError;
+use service::{ErrorCode, Request, RequestId, Response, ServiceError};
 
 use super::Node;
-use crate::journal::Level;
-use crate::members::RemovalError;
-use crate::service::{ErrorCode, Operation, RequestId, Response, ServiceError};
+use crate::reports::cluster::report;
+use crate::services::cluster::Operation;
 
 impl Node {
     /// Carries out an operation, and responds when it has finished or failed.
     #[inline(never)]
-    pub(super) fn administer(&mut self, id: RequestId, operation: Operation, now: Instant) {
+    pub(super) fn administer(&mut self, id: RequestId, request: Request, now: Instant) {
+        let Some(operation) = Operation::of(&request) else {
+            return self.respond(id, Response::Usage, now);
+        };
         let response = match operation {
+            Operation::Report => report(&request, &self.view(&self.clients.counts(), now)),
             Operation::Trace(is_on) => {
                 self.set_trace(is_on, now);
                 Response::Done(if is_on { "trace started" } else { "trace stopped" }.into())
@@ -23,9 +29,12 @@ impl Node {
                 true => Response::Done("this node no longer holds back new formats".into()),
                 false => Response::Declined("this node is still reading its disk".into()),
             },
-            Operation::Disconnect(is_disconnected, report) => {
+            Operation::Disconnect(is_disconnected) => {
                 self.disconnect(is_disconnected, now);
-                report(&self.view(&self.clients.counts(), now))
+                report(
+                    &Request { command: "links", ..request },
+                    &self.view(&self.clients.counts(), now),
+                )
             }
             Operation::Transfer(to) => match self.replica.hand_over(to, now) {
                 Ok(to) => Response::Done(format!("transferring leadership to node {to}").into()),
@@ -51,7 +60,7 @@ impl Node {
                 true => (Level::Warn, "disconnected: dropping all traffic with other nodes"),
                 false => (Level::Info, "connected to the other nodes again"),
             };
-            self.journal.note(now, level, "links", format_args!("{text}"));
+            log::log!(logger: self.log.at(now), target: "links", level, "{text}");
             self.clients.watchers().hurry(now);
         }
     }

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use kv::machine::{RestoreError, Restored, Settings, States};
 use kv::{KvMachine, KvService, Reply};
 use raft::{Assembler, LogEntry, StateMachineId};
+use replica::{Progress, Restoring, Then};
+use service::{Position, Stop};
 
 use super::Node;
 use crate::machines::Addressee;
-use crate::output::{Output, Stop};
-use crate::replica::{Progress, Restoring, Then};
-use crate::service::Position;
+use crate::output::Output;
 use crate::services::VERSION;
 
 /// Maximum number of entries that are applied at a time. Input and timeouts are handled in between.
@@ -71,7 +71,7 @@ impl Node {
         {
             let result = self.restore_part(&bytes, then, now);
             self.has_moved = true;
-            self.replica.handle_restored(result, now);
+            self.replica.handle_restored(result.map_err(explain), now);
             self.tell_agreed();
         }
         self.apply(now);
@@ -108,7 +108,7 @@ impl Node {
     /// The store has a snapshot's state: restores the state machines of the services, too.
     fn restore_services(&mut self, restored: Restored) -> Result<Progress, RestoreError> {
         let Restored { applied, states } = restored;
-        let version = self.state.machine().settings().version;
+        let version = self.state.version();
         if version > VERSION {
             return Err(RestoreError::Unsupported { version });
         }
@@ -233,5 +233,15 @@ impl Node {
     /// spans several entries is incomplete.
     pub(super) fn is_state_whole(&self) -> bool {
         self.incoming.assembler.is_idle()
+    }
+}
+
+fn explain(error: RestoreError) -> replica::RestoreError {
+    let reason = format!("{error}");
+    match error {
+        RestoreError::TooLarge { .. } | RestoreError::Unsupported { .. } => {
+            replica::RestoreError::Unsupported(reason)
+        }
+        _ => replica::RestoreError::Invalid(reason),
     }
 }

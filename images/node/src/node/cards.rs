@@ -1,9 +1,9 @@
 //! Flow control and statistics of the network cards.
 
 use base::{Duration, Instant};
+use service::Card;
 
 use super::Node;
-use crate::output::Card;
 use crate::traffic::CardReport;
 
 impl Node {

@@ -2,14 +2,14 @@
 
 use base::Instant;
 use net::http;
+use service::{Response, Stop};
 use shell::{Match, Report, Source};
 
 use super::{Asker, Node};
 use crate::clients::Place;
 use crate::commands::{self, COMMANDS, Outcome};
-use crate::output::{Output, Stop};
-use crate::service::Response;
-use crate::{telemetry, traffic};
+use crate::output::Output;
+use crate::traffic;
 
 /// Where a command line comes from, and its output goes.
 #[derive(Debug)]
@@ -54,28 +54,27 @@ impl Node {
             .map(|name| self.probe.get().start_request(&name, telemetry::SHELL, None));
         let span = span.unwrap_or_default();
         let counts = self.clients.counts();
-        let response =
-            match commands::execute(id, arguments, &self.view(&counts, now), &self.journal) {
-                Outcome::Report(report) => Response::Report(report),
-                Outcome::Usage => Response::Usage,
-                Outcome::Request(service, request) => {
-                    let asker = Asker::Console { command: id, terminal, is_json };
-                    return self.request(service, asker, span, request, now);
+        let response = match commands::execute(id, arguments, &self.view(&counts, now)) {
+            Outcome::Report(report) => Response::Report(report),
+            Outcome::Usage => Response::Usage,
+            Outcome::Request(service, request) => {
+                let asker = Asker::Console { command: id, terminal, is_json };
+                return self.request(service, asker, span, request, now);
+            }
+            Outcome::Shape(class, mbit) => match self.traffic.shape(class, mbit, now) {
+                Ok(class) if is_json => {
+                    Response::Report(Report::Record(traffic::views::shape(&self.traffic, class)))
                 }
-                Outcome::Shape(class, mbit) => match self.traffic.shape(class, mbit, now) {
-                    Ok(class) if is_json => Response::Report(Report::Record(
-                        traffic::views::shape(&self.traffic, class),
-                    )),
-                    Ok(_) => return self.answer_console(&terminal, span, "", 0),
-                    Err(error) => Response::Declined(error.into()),
-                },
-                Outcome::Reboot => {
-                    return self.leave(&terminal, "restarting\n", Stop::Restart, now);
-                }
-                Outcome::PowerOff => {
-                    return self.leave(&terminal, "stopping\n", Stop::PowerOff, now);
-                }
-            };
+                Ok(_) => return self.answer_console(&terminal, span, "", 0),
+                Err(error) => Response::Declined(error.into()),
+            },
+            Outcome::Reboot => {
+                return self.leave(&terminal, "restarting\n", Stop::Restart, now);
+            }
+            Outcome::PowerOff => {
+                return self.leave(&terminal, "stopping\n", Stop::PowerOff, now);
+            }
+        };
         let (text, status) = commands::show(id, response, is_json);
         self.answer_console(&terminal, span, &text, status);
     }
@@ -92,7 +91,7 @@ impl Node {
     }
 
     pub(super) fn show_console(&mut self) {
-        while let Some(line) = self.journal.next_unprinted() {
+        while let Some(line) = self.log.next_unprinted() {
             self.probe.get().log(line);
             self.console.print_log(&alloc::format!("{line}"));
         }

@@ -5,26 +5,26 @@ use alloc::vec::Vec;
 use base::{Instant, limits};
 use kv::KvService;
 use kv::command::ServiceCommand;
-use kv::service::{self, ClientMemory, Proposal, ProposalError};
+use kv::service::{ClientMemory, Config, Output as StoreOutput, Proposal, ProposalError};
 use raft::{NamedCommand, ProposeError};
+use replica::ReplicaOutput;
+use replica::admission::Permit;
+use service::{Event, Request, Stop};
 use sessions::ClockMessage;
 
 use super::executing::EVICTED;
 use super::{Asker, Node, time};
-use crate::journal::Level;
 use crate::machines::STORE;
 use crate::memory::MemoryPlan;
-use crate::output::{Output, Stop};
-use crate::replica::ReplicaOutput;
-use crate::service::Request;
+use crate::output::Output;
 use crate::services::{self, SERVICES};
 
 impl Node {
     #[inline(never)]
-    pub(super) fn take_from_state(&mut self, output: service::Output, now: Instant) {
+    pub(super) fn take_from_state(&mut self, output: StoreOutput, now: Instant) {
         self.has_moved = true;
         match output {
-            service::Output::Propose { payload, proposal, is_first_release, frees_memory } => {
+            StoreOutput::Propose { payload, proposal, is_first_release, frees_memory } => {
                 let proposed = match is_first_release {
                     _ if !frees_memory && self.replica.spares_log() => Err(ProposeError::LogFull),
                     true => self.replica.propose(payload),
@@ -38,7 +38,7 @@ impl Node {
                     (Err(error), _) => self.refuse_proposal(error, proposal, now),
                 }
             }
-            service::Output::Forward { to, mut bytes } => {
+            StoreOutput::Forward { to, mut bytes } => {
                 let trace = self.probe.get().forwarding(to, &mut bytes);
                 let write = sessions::Message::request_id(&bytes);
                 if !self.replica.send_kv(to, trace, bytes.into(), now)
@@ -48,15 +48,15 @@ impl Node {
                     self.refuse_proposal(ProposeError::Busy, Proposal::Request(id), now);
                 }
             }
-            service::Output::Broadcast { bytes } => self.replica.broadcast_kv(&bytes, now),
-            service::Output::ReadIndex { context } => {
+            StoreOutput::Broadcast { bytes } => self.replica.broadcast_kv(&bytes, now),
+            StoreOutput::ReadIndex { context } => {
                 if let (Err(_), Some(kv)) =
                     (self.replica.read_index(context, now), self.state.serving_mut())
                 {
                     kv.handle_read_failed(context, now);
                 }
             }
-            service::Output::Call { question, command } => {
+            StoreOutput::Call { question, command } => {
                 let ServiceCommand { spec, arguments } = command;
                 let request = Request { command: spec.name, arguments };
                 if let Some(service) = services::of_redis(spec) {
@@ -74,10 +74,10 @@ impl Node {
                     );
                 }
             }
-            service::Output::Reply { client, reply } => self.finish_executing(client, reply, now),
-            service::Output::Ready { client } => self.clients.ready(client),
-            service::Output::Close { client } => self.clients.close(client),
-            service::Output::Abort { client } => {
+            StoreOutput::Reply { client, reply } => self.finish_executing(client, reply, now),
+            StoreOutput::Ready { client } => self.clients.ready(client),
+            StoreOutput::Close { client } => self.clients.close(client),
+            StoreOutput::Abort { client } => {
                 self.clients.abort(client);
                 self.finish_executing(client, EVICTED, now);
             }
@@ -122,19 +122,24 @@ impl Node {
                     kv.handle_read_failed(context, now);
                 }
             }
-            ReplicaOutput::Permit(permit) => self.services.handle_permit(permit),
+            ReplicaOutput::Permit(Permit::Denied) => {
+                self.services.broadcast(&|| Event::Rejected, now)
+            }
+            ReplicaOutput::Permit(permit) => {
+                self.services.broadcast(&|| Event::Admitted(permit == Permit::Granted), now)
+            }
             ReplicaOutput::LeaderChanged => {
                 self.clients.watchers().hurry(now);
                 self.keep_time(now);
                 if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())
                 {
                     kv.handle_leader(member.raft.leader(), member.raft.term(), now);
-                    self.services.handle_leader(member.raft.leader(), now);
+                    self.services.broadcast(&|| Event::Leader(member.raft.leader()), now);
                 }
             }
             ReplicaOutput::Contacts(nodes) => {
                 self.probe.get().set_peers(&nodes);
-                self.services.handle_peers(&nodes, now);
+                self.services.broadcast(&|| Event::Peers(&nodes), now);
                 self.clients.set_peers(&Vec::from_iter(nodes));
             }
             ReplicaOutput::Message { from, content } => {
@@ -148,40 +153,38 @@ impl Node {
                 }
             }
             ReplicaOutput::ServiceMessage { to, from, content } => {
-                self.services.handle_message(to, from, content, now);
+                self.services.notify(to, Event::Message(from, content), now);
             }
-            ReplicaOutput::Unreachable(peer) => self.services.handle_peer_unreachable(peer, now),
+            ReplicaOutput::Unreachable(peer) => {
+                self.services.broadcast(&|| Event::Unreachable(peer), now)
+            }
             ReplicaOutput::Note(level, service, text) => {
-                self.journal.note(now, level, service, format_args!("{text}"));
+                log::log!(logger: self.log.at(now), target: service, level, "{text}");
             }
             ReplicaOutput::Trace(line) => self.console.print_log(&line),
             ReplicaOutput::RemovalEnded(node, result) => self.answer_removal(node, result, now),
             ReplicaOutput::Failed(reason) => {
-                self.journal.note(now, Level::Error, "disk", format_args!("{reason}"));
-                self.is_stopped = true;
-                self.outputs.push_back(Output::Stop(Stop::Disk(reason)));
+                self.fail("disk", &reason, Stop::Disk(reason.clone()), now)
             }
             ReplicaOutput::Refused(reason) => {
-                self.journal.note(now, Level::Error, "members", format_args!("{reason}"));
-                self.is_stopped = true;
-                self.outputs.push_back(Output::Stop(Stop::Settings(reason)));
+                self.fail("members", &reason, Stop::Settings(reason.clone()), now)
             }
             ReplicaOutput::Restart(reason) => {
-                self.journal.note(
-                    now,
-                    Level::Error,
-                    "disk",
-                    format_args!("{reason}: starting anew"),
-                );
-                self.is_stopped = true;
-                self.outputs.push_back(Output::Stop(Stop::Restart));
+                self.fail("disk", &(reason + ": starting anew"), Stop::Restart, now)
             }
         }
     }
 
+    #[cold]
+    fn fail(&mut self, component: &str, reason: &str, stop: Stop, now: Instant) {
+        log::error!(logger: self.log.at(now), target: component, "{reason}");
+        self.is_stopped = true;
+        self.outputs.push_back(Output::Stop(stop));
+    }
+
     /// The disk has been read and the data restored: starts the key-value service.
     fn begin_service(&mut self, epoch: u64, now: Instant) {
-        let config = service::Config { id: self.about.settings.id, epoch };
+        let config = Config { id: self.about.settings.id, epoch };
         self.probe.get().set_epoch(epoch);
         let wall_ms = self.timekeeper.wall_ms(now);
         let MemoryPlan { clients, replies: values, .. } = self.about.memory;
@@ -192,13 +195,15 @@ impl Node {
             let mut kv = KvService::with_machine(config, machine, memory, wall_ms, now)
                 .with_replayed(last.unwrap_or_default())
                 .with_prefix(NamedCommand::header(STORE))
-                .with_observer(alloc::boxed::Box::new(self.probe.clone()))
+                .with_observer(alloc::boxed::Box::new(self.observer.clone()))
                 .with_commands(&services::REDIS);
+            for machine in SERVICES.iter().filter_map(|service| service.machine) {
+                kv.proposals().add_machine(NamedCommand::header(machine.id));
+            }
             self.timekeeper.adopt(kv.clock_mut(), epoch, now);
             #[cfg(feature = "mutants")]
             let kv = kv.with(self.kv_mutant);
-            let machines = SERVICES.iter().filter_map(|service| service.machine);
-            machines.fold(kv, |kv, machine| kv.with_state_machine(NamedCommand::header(machine.id)))
+            kv
         });
         self.tell_agreed();
     }

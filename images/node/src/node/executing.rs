@@ -7,10 +7,10 @@ use bytes::Bytes;
 use kv::Reply;
 use kv::command::Command;
 use kv::service::{ClientId, Observer, Token};
+use service::{Definition, Outcome, RequestId, ServiceError, Ticket};
 
 use super::{Asker, Node};
 use crate::output::{self, Output};
-use crate::service::{Definition, Outcome, RequestId, ServiceError, Ticket};
 use crate::services;
 
 const READING_DISK: Reply = Reply::error("CLUSTERDOWN this node is still reading its disk");
@@ -38,7 +38,8 @@ impl Node {
         self.renew_facts(now);
         let client = self.open_client(now);
         let spec = words.first().and_then(|name| kv::command::find(name, &services::REDIS));
-        let token = spec.map_or(Token::NONE, |spec| self.probe.received(client, spec, &words[1..]));
+        let token =
+            spec.map_or(Token::NONE, |spec| self.observer.received(client, spec, &words[1..]));
         self.executing.insert(client, Issuer::Caller(token));
         match Command::parse_among(&words, &services::REDIS) {
             Ok(command) => self.submit(client, command, token, now),
@@ -101,8 +102,8 @@ impl Node {
         match self.stop_executing(client, now) {
             Some(Issuer::Caller(token)) => {
                 match &reply {
-                    Reply::Error(error) => self.probe.failed(token, LogIndex(0), error),
-                    _ => self.probe.succeeded(token, LogIndex(0)),
+                    Reply::Error(error) => self.observer.failed(token, LogIndex(0), error),
+                    _ => self.observer.succeeded(token, LogIndex(0)),
                 }
                 self.outputs.push_back(Output::Answer(output::RequestId(client.0), reply))
             }

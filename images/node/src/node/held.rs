@@ -6,8 +6,7 @@ use alloc::collections::VecDeque;
 
 use base::{Duration, Instant, limits};
 use bytes::Bytes;
-
-use crate::service::{Definition, MachineDefinition, Ticket};
+use service::{Definition, MachineDefinition, Ticket};
 
 /// Half of the time that a client waits for an answer.
 const HOLD_FOR: Duration = Duration::from_millis(1_500);
@@ -65,13 +64,13 @@ impl Held {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::{VERSION, mesh};
+    use crate::services::VERSION;
 
     const START: Instant = Instant::ORIGIN;
 
     fn command(number: usize, bytes: usize) -> HeldCommand {
         let (ticket, bytes) = (Ticket(number as u64), vec![0; bytes].into());
-        HeldCommand { service: &mesh::DEFINITION, ticket, bytes }
+        HeldCommand { service: &mesh_service::DEFINITION, ticket, bytes }
     }
 
     fn released(held: &mut Held, version: u32, now: Instant) -> Vec<u64> {

@@ -4,20 +4,14 @@ use core::net::SocketAddr;
 
 use base::Instant;
 use bytes::Bytes;
-use kv::service::{Completion, Ticket as Submitted, WriteError};
-use kv::{KvService, Reply};
 use raft::NamedCommand;
-use sessions::Draft;
+use service::{Definition, ErrorCode, Outcome, ServiceError, Ticket};
+use sessions::{Completion, Draft, WriteError};
 
 use super::Node;
 use super::held::HeldCommand;
-use crate::service::{Definition, ErrorCode, Outcome, ServiceError, Ticket};
 use crate::services::SERVICES;
 
-const BUSY: ServiceError =
-    ServiceError::new(ErrorCode::Busy, "too many commands are in progress: try again later");
-const READING_DISK: ServiceError =
-    ServiceError::new(ErrorCode::Busy, "this node is still reading its disk");
 const NOT_ALL: ServiceError = ServiceError::new(
     ErrorCode::Busy,
     "not all members of the cluster support this yet: try again when all run the new image",
@@ -35,12 +29,8 @@ impl Node {
         now: Instant,
     ) {
         let command = HeldCommand { service, ticket, bytes: command };
-        let unheld = match self.state.serving() {
-            Some(kv) if !command.is_enabled_by(kv.machine().settings().version) => {
-                self.held.push(command, now).err()
-            }
-            _ => Some(command),
-        };
+        let must_wait = self.state.is_serving() && !command.is_enabled_by(self.state.version());
+        let unheld = if must_wait { self.held.push(command, now).err() } else { Some(command) };
         if let Some(command) = unheld {
             self.submit_for(&command, now);
         }
@@ -48,24 +38,20 @@ impl Node {
 
     fn submit_for(&mut self, command: &HeldCommand, now: Instant) {
         let HeldCommand { service, ticket, ref bytes } = *command;
-        let submitted = match self.state.serving_mut() {
-            None => Err(READING_DISK),
-            Some(kv) if !command.is_enabled_by(kv.machine().settings().version) => Err(NOT_ALL),
-            Some(kv) => {
-                let prefix = NamedCommand::header(command.machine().id);
-                kv.submit_command(prefix, submitted(service, ticket), Draft::from(&bytes[..]), now)
-                    .map_err(|_| BUSY)
-            }
-        };
-        self.end_if_failed(service, ticket, submitted, now);
+        if self.state.is_serving() && !command.is_enabled_by(self.state.version()) {
+            return self.end_if_failed(service, ticket, Err(NOT_ALL), now);
+        }
+        let (prefix, draft) = (NamedCommand::header(command.machine().id), Draft::from(&bytes[..]));
+        let result = self
+            .state
+            .submit(now, |log| log.submit_command(prefix, submitted(service, ticket), draft, now));
+        self.end_if_failed(service, ticket, result, now);
     }
 
     /// Submits a linearizable read of a service's state machine.
     pub(super) fn read_for(&mut self, service: &'static Definition, ticket: Ticket, now: Instant) {
-        let submitted = match self.state.serving_mut() {
-            None => Err(READING_DISK),
-            Some(kv) => kv.submit_read(submitted(service, ticket), now).map_err(|_| BUSY),
-        };
+        let submitted =
+            self.state.submit(now, |log| log.submit_read(submitted(service, ticket), now));
         self.end_if_failed(service, ticket, submitted, now);
     }
 
@@ -79,7 +65,6 @@ impl Node {
         now: Instant,
     ) {
         let connecting = self.clients.connect(service, ticket, to);
-        self.has_moved = true;
         self.end_if_failed(service, ticket, connecting, now);
     }
 
@@ -98,15 +83,11 @@ impl Node {
     /// Submits the commands that need not be held any longer, and passes finished commands and reads to their
     /// services.
     pub(super) fn finish_proposals(&mut self, now: Instant) {
-        while let Some(command) = self.held.pop(self.state.machine().settings().version, now) {
+        while let Some(command) = self.held.pop(self.state.version(), now) {
             self.submit_for(&command, now);
         }
-        while let Some(completion) = self.state.serving_mut().and_then(KvService::poll_completion) {
-            let (ticket, outcome) = match completion {
-                Completion::Command { ticket, result } => (ticket, outcome_of(result)),
-                Completion::ReadReady { ticket } => (ticket, Outcome::Readable),
-                Completion::ReadFailed { ticket } => (ticket, Outcome::Failed(NO_MAJORITY)),
-            };
+        while let Some((ticket, completion)) = self.state.poll_completion() {
+            let outcome = outcome_of(completion);
             let place = usize::try_from(ticket.stream).expect("it is a place in a list");
             self.services.handle_outcome(SERVICES[place], Ticket(ticket.number), outcome, now);
         }
@@ -114,16 +95,18 @@ impl Node {
 }
 
 /// The ticket for the log, where the service's place in the list stands for it.
-fn submitted(service: &Definition, Ticket(number): Ticket) -> Submitted {
+fn submitted(service: &Definition, Ticket(number): Ticket) -> sessions::Ticket<u64> {
     let place = SERVICES.iter().position(|other| *other == service);
-    Submitted { stream: place.expect("a running service is in the list") as u64, number }
+    sessions::Ticket { stream: place.expect("a running service is in the list") as u64, number }
 }
 
-fn outcome_of(result: Result<Reply, WriteError>) -> Outcome {
-    let error = match result {
-        Ok(Reply::Bulk(result)) => return Outcome::Applied(result),
-        Ok(reply) => return super::executing::outcome_of(reply),
-        Err(error) => error,
+fn outcome_of(completion: Completion) -> Outcome {
+    let error = match completion {
+        Completion::Applied(result) => return Outcome::Applied(result),
+        Completion::Delegated(reply) => return super::executing::outcome_of(reply),
+        Completion::Readable => return Outcome::Readable,
+        Completion::ReadFailed => return Outcome::Failed(NO_MAJORITY),
+        Completion::Failed(error) => error,
     };
     let (code, text) = match error {
         WriteError::NotExecuted => {

@@ -1,14 +1,22 @@
 //! Requests from clients of all protocols to services, and the responses.
 
+use alloc::boxed::Box;
+use core::any::Any;
+
 use base::Instant;
+use replica::Replica;
+use service::{
+    Call, CollectMetrics, Definition, Delivery, Effect, ErrorCode, Event, Outcome, Owner, Request,
+    RequestId, Resource, Response, Service, StreamAction, Ticket,
+};
+use telemetry::Format;
 use trace::SpanHandle;
 use wire::Lane;
 
 use super::console::Terminal;
 use super::{Asker, Node};
 use crate::output::Output;
-use crate::replica::Replica;
-use crate::service::{Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response};
+use crate::services::{self, Services, cluster, keys};
 use crate::{commands, metrics};
 
 const NO_ANSWER: Response = Response::error(
@@ -27,8 +35,10 @@ impl Node {
         now: Instant,
     ) {
         let id = self.waiting.add(service, asker, span, now);
-        if !self.services.handle_request(service, id, request, now) {
-            self.respond(id, Response::error(ErrorCode::Absent, service.absence), now);
+        match self.services.get_mut(service) {
+            Some(running) => running.handle_request(id, request, now),
+            None if *service == cluster::DEFINITION => self.administer(id, request, now),
+            None => self.respond(id, Response::error(ErrorCode::Absent, service.absence), now),
         }
     }
 
@@ -36,70 +46,67 @@ impl Node {
     #[inline(never)]
     pub(super) fn carry_out(&mut self, service: &'static Definition, effect: Effect, now: Instant) {
         match effect {
-            Effect::Disk(request) => self.outputs.push_back(Output::Disk(request)),
-            Effect::Send { to, content } => {
-                let lane = Replica::lane_for(&content);
+            Effect::Respond(id, response) => self.respond(id, response, now),
+            Effect::Defer(id) => self.defer(id),
+            Effect::Send(to, delivery, content) => {
+                let lane = match delivery {
+                    Delivery::Prompt => Replica::lane_for(&content),
+                    Delivery::Ordered => Lane::Bulk,
+                    Delivery::Unthrottled => {
+                        return self.replica.send_datagram(service.messages, to, content);
+                    }
+                };
                 self.replica.send_for(service.messages, to, lane, content, now);
             }
-            Effect::SendInOrder { to, content } => {
-                self.replica.send_for(service.messages, to, Lane::Bulk, content, now);
-            }
-            #[cfg(feature = "adversary")]
-            Effect::SendUnbidden { to, content } => {
-                self.replica.send_datagram(service.messages, to, content);
-            }
-            Effect::Respond(id, response) => self.respond(id, response, now),
-            Effect::Inspect(id, request, inspect) => {
-                let response = inspect(&request, &self.view(&self.clients.counts(), now));
-                self.respond(id, response, now);
-            }
-            Effect::Administer(id, operation) => self.administer(id, operation, now),
-            Effect::Signed(signed) => self.replica.handle_signed(signed, now),
-            Effect::Defer(id) => self.defer(id),
-            Effect::Execute(id, command) => self.execute_for(id, *command, now),
-            Effect::ExecuteAlone(ticket, command) => {
+            Effect::Propose(ticket, command) => self.propose_for(service, ticket, command, now),
+            Effect::Read(ticket) => self.read_for(service, ticket, now),
+            Effect::Execute(Owner::Request(id), command) => self.execute_for(id, *command, now),
+            Effect::Execute(Owner::Service(ticket), command) => {
                 self.execute_alone(service, ticket, *command, now)
             }
-            Effect::Call { ticket, service: callee, request } => {
-                self.request(
-                    callee,
-                    Asker::Service(service, ticket),
-                    SpanHandle::NONE,
-                    request,
-                    now,
-                );
+            Effect::Call(ticket, call) => self.call(service, ticket, call, now),
+            Effect::Disk(request) => {
+                self.outputs.push_back(Output::Disk(Services::mark(service, request)))
             }
-            Effect::Propose { ticket, command } => self.propose_for(service, ticket, command, now),
-            Effect::Read(ticket) => self.read_for(service, ticket, now),
-            Effect::Connect { ticket, to } => self.connect_for(service, ticket, to, now),
-            Effect::Serve(stream) => {
-                self.clients.serve_stream(stream);
-                self.has_moved = true;
-            }
-            Effect::Relay => {
-                self.clients.lend_streams(service, &mut self.services, now);
-                self.has_moved = true;
-            }
-            Effect::Listen(ports) => self.clients.listen(service, &ports),
-            Effect::Borrow { bytes } => self.state.lend_client_memory(bytes),
-            Effect::BorrowFromStore(ticket, loan) => self.lend(service, ticket, loan, now),
-            Effect::Intercept(network) => self.clients.intercept(service, network),
-            Effect::Describe(id, subject) => {
-                if let Some(pending) = self.waiting.get_mut(id) {
-                    self.probe.get().describe(pending.span, subject);
+            Effect::Stream(action) => {
+                match action {
+                    StreamAction::Connect(ticket, to) => self.connect_for(service, ticket, to, now),
+                    StreamAction::Serve(stream) => self.clients.serve_stream(stream),
+                    StreamAction::Relay => {
+                        self.clients.lend_streams(service, &mut self.services, now)
+                    }
                 }
+                self.has_moved = true;
             }
-            Effect::Metrics(ticket) => {
-                let page = metrics::text(
-                    &self.view(&self.clients.counts(), now),
-                    metrics::Format::Prometheus,
-                );
-                self.services.handle_outcome(service, ticket, Outcome::Metrics(page), now);
+            Effect::Reserve(Resource::Ports(ports)) => self.clients.listen(service, &ports),
+            Effect::Reserve(Resource::ClientMemory(bytes)) => self.state.lend_client_memory(bytes),
+            Effect::Reserve(Resource::StoreMemory(ticket, loan)) => {
+                self.lend(service, ticket, loan, now)
             }
+            Effect::Signed(signed) => self.replica.handle_signed(signed, now),
             Effect::Log(level, text) => {
-                self.journal.note(now, level, service.name, format_args!("{text}"));
+                log::log!(logger: self.log.at(now), target: service.name, level, "{text}")
             }
         }
+    }
+
+    /// Passes on a call between services, which times out like a request.
+    #[cold]
+    fn call(
+        &mut self,
+        caller: &'static Definition,
+        ticket: Ticket,
+        call: Box<dyn Call>,
+        now: Instant,
+    ) {
+        if (&*call as &dyn Any).is::<CollectMetrics>() {
+            let page = metrics::text(&self.view(&self.clients.counts(), now), Format::Prometheus);
+            return self.services.handle_outcome(caller, ticket, Outcome::Metrics(page), now);
+        }
+        let callee =
+            services::of_messages(call.callee()).expect("services only call those in the list");
+        let id = self.waiting.add(callee, Asker::Service(caller, ticket), SpanHandle::NONE, now);
+        self.services.notify(callee.messages, Event::Call(id, call), now);
     }
 
     fn defer(&mut self, id: RequestId) {
@@ -125,7 +132,7 @@ impl Node {
     /// Ends a request without a response of its service.
     pub(super) fn cancel(&mut self, id: RequestId, now: Instant) {
         if let Some(pending) = self.waiting.get_mut(id) {
-            self.services.handle_cancel(pending.service, id);
+            self.services.notify(pending.service.messages, Event::Cancelled(id), now);
             self.respond(id, NO_ANSWER, now);
         }
     }
@@ -137,13 +144,27 @@ impl Node {
             self.stop_executing(client, now);
         }
         self.has_moved = true;
+        let response = match response {
+            Response::Traced(subject, response) => {
+                self.probe.get().describe(pending.span, subject);
+                *response
+            }
+            Response::StoredKeys(arguments) => {
+                keys::listing::page(&arguments, self.state.machine())
+            }
+            response => response,
+        };
         match (pending.asker, response, self.state.serving_mut()) {
             (Asker::Client(question), response, Some(kv)) => {
                 kv.handle_call_reply(question, response.into_redis(), now);
             }
             (Asker::Client(_), _, None) => {}
             (Asker::Service(service, ticket), response, _) => {
-                self.services.handle_outcome(service, ticket, Outcome::Answered(response), now);
+                let outcome = match response {
+                    Response::Error(error) => Outcome::Failed(error),
+                    _ => Outcome::Done,
+                };
+                self.services.handle_outcome(service, ticket, outcome, now);
             }
             (Asker::Page(place), Response::Stored(key), Some(kv))
                 if !kv.machine().is_restoring() =>

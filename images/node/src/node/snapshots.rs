@@ -5,7 +5,6 @@ use kv::KvService;
 use kv::machine::SnapshotPart;
 
 use super::Node;
-use crate::journal::Level;
 
 /// Number of bytes serialized at a time.
 const PART_BYTES: usize = store::SNAPSHOT_BLOCK_BYTES;
@@ -37,12 +36,7 @@ impl Node {
                     kv.begin_snapshot(&configuration, &states);
                 }
                 Err(error) => {
-                    self.journal.note(
-                        now,
-                        Level::Error,
-                        "disk",
-                        format_args!("no snapshot: {error}"),
-                    );
+                    log::error!(logger: self.log.at(now), target: "disk", "no snapshot: {error}");
                     self.replica.abandon_snapshot(now);
                 }
             }

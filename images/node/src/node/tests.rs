@@ -4,12 +4,13 @@ use base::{Duration, Instant};
 use kv::machine;
 use pool::{PAGE_BYTES, Pool};
 use raft::NamedCommand;
+use replica::SETTINGS;
+use service::Stop;
+use service::testing::Disk;
 
 use super::{Hardware, Node};
-use crate::machines::SETTINGS;
-use crate::output::{Output, Stop};
+use crate::output::Output;
 use crate::services::VERSION;
-use crate::services::ledger::tests::Disk;
 use crate::settings::Settings;
 
 /// 16 MiB.
@@ -25,7 +26,7 @@ impl Node {
         now: Instant,
     ) {
         self.probe.get().open_envelope(from, field, &mut content);
-        self.services.handle_message(crate::telemetry::MESSAGES, from, content, now);
+        self.services.notify(telemetry::MESSAGES, service::Event::Message(from, content), now);
     }
 }
 
@@ -38,18 +39,9 @@ fn start_in(peers: &str, settings: &str, has_continuous_clock: bool) -> Result<N
     let line =
         alloc::format!("coterie.id=1 coterie.cluster=1 coterie.peers={peers} coterie.format=yes ");
     let settings = Settings::parse(&(line + settings)).expect("the settings are good");
-    let hardware = Hardware {
-        images: None,
-        entropy: 1,
-        instruments: None,
-        packets: Pool::on_heap(8, PAGE_BYTES),
-        blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
-        disk_sectors: DISK_SECTORS,
-        memory_bytes: 48 << 20,
-        region: None,
-        ledger: None,
-        has_continuous_clock,
-    };
+    let packets = Pool::on_heap(8, PAGE_BYTES);
+    let hardware =
+        Hardware { has_continuous_clock, ..Hardware::simulated(packets, DISK_SECTORS, 48 << 20) };
     let raft = settings.consensus();
     Node::new(settings, raft, hardware, 1, Instant::ORIGIN)
 }

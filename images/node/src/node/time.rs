@@ -4,12 +4,13 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant, NodeId, limits};
 use kv::Mutant;
+use log::Level;
+use service::Event;
 use sessions::{ClockMessage, ClockOutput, Situation, Skew};
 use wire::ServiceId;
 
 use super::Node;
-use crate::journal::Level;
-use crate::views::clock_difference;
+use crate::reports::clock_difference;
 
 /// Identifies the messages of timekeepers.
 pub(super) const MESSAGES: ServiceId = ServiceId::new(8);
@@ -17,6 +18,8 @@ pub(super) const MESSAGES: ServiceId = ServiceId::new(8);
 const VERSION: u32 = 5;
 const _: () = assert!(VERSION <= crate::services::VERSION);
 
+/// Services are told of the date when what they know is further off than this.
+const DATE_ERROR_MAX_NANOS: u64 = 1_000_000_000;
 const JUMP_MIN: Duration = Duration::from_millis(limits::TIME_JUMP_MIN_MS);
 
 impl Node {
@@ -64,7 +67,7 @@ impl Node {
                 "timer fired {} ms late: the host is busy, the VM was paused, or its clock jumped",
                 late.as_millis()
             );
-            self.journal.note(now, Level::Warn, "node", text);
+            log::warn!(logger: self.log.at(now), target: "node", "{text}");
         }
     }
 
@@ -85,7 +88,7 @@ impl Node {
         if let Some(kv) = self.state.serving_mut()
             && let Some(since) = self.timekeeper.handle_time(kv.clock_mut(), now)
         {
-            self.services.handle_pause(since, now);
+            self.services.broadcast(&|| Event::Paused(since), now);
         }
     }
 
@@ -135,7 +138,12 @@ impl Node {
             }
             None => self.timekeeper.advance(clock, &situation, now),
         });
-        self.services.handle_date(kv.clock().unix_ms(now), now);
+        let origin =
+            kv.clock().unix_ms(now).saturating_mul(1_000_000).saturating_sub(now.as_nanos());
+        if origin.abs_diff(self.origin_unix_nanos) > DATE_ERROR_MAX_NANOS {
+            self.origin_unix_nanos = origin;
+            self.services.broadcast(&|| Event::Date(origin), now);
+        }
         while let Some(output) = self.timekeeper.poll_output() {
             self.take_from_timekeeper(output, now);
         }
@@ -143,7 +151,7 @@ impl Node {
 
     fn take_from_timekeeper(&mut self, output: ClockOutput, now: Instant) {
         let mut note = |level, text: core::fmt::Arguments<'_>| {
-            self.journal.note(now, level, "clock", text);
+            log::log!(logger: self.log.at(now), target: "clock", level, "{text}");
         };
         match output {
             ClockOutput::Send(to, message) => {

@@ -1,12 +1,11 @@
 //! One turn of the event loop: does everything that the inputs since the last one lead to.
 
 use base::Instant;
+use replica::{Budget, ReplicaOutput};
 
 use super::Node;
 use super::console::Terminal;
-use crate::budget::Budget;
 use crate::output::Output;
-use crate::replica::ReplicaOutput;
 
 /// The parts of a node that may have work to do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -81,7 +80,7 @@ impl Node {
         self.advance_snapshot(now);
         self.advance_state(now);
         self.hand_over_if_leaving(now);
-        let mut budget = Budget::new();
+        let mut budget = Budget::default();
         loop {
             while let Some(output) = self.state.poll_output() {
                 budget.spend();

@@ -1,25 +1,15 @@
-//! The state of a node as reports see it.
+//! Collects what reports and `INFO` show.
 
 use base::{Duration, Instant};
-use kv::KvMachine;
 use kv::service::{self, InfoFacts};
-use net::links::Links;
 use pool::Pool;
-use raft::{RaftNode, RaftState};
-use store::Store;
+use raft::RaftState;
 
 use super::Node;
-use crate::admission::Admission;
-use crate::clients::{ClientCounts, RESP_PORT};
-use crate::health::Health;
-use crate::journal::Journal;
-use crate::members::Members;
 use crate::memory::MemoryPlan;
-use crate::replica::{SnapshotCounts, Snapshots};
-use crate::service::Services;
-use crate::settings::Settings;
-use crate::traffic::Traffic;
-use crate::web::Gate;
+use crate::settings::{RESP_PORT, Settings};
+use crate::statistics::{ClientCounts, MachineReport};
+use crate::view::View;
 
 /// Maximum age of the data in `INFO` replies.
 const FACTS_EVERY: Duration = Duration::from_millis(100);
@@ -31,67 +21,6 @@ pub(super) struct About {
     pub(super) packets: Pool,
     pub(super) machine: MachineReport,
     pub(super) memory: MemoryPlan,
-}
-
-/// Statistics of the machine, for reports.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct MachineReport {
-    /// Heap memory in use.
-    pub heap_bytes: u64,
-    /// Highest heap usage so far.
-    pub heap_peak_bytes: u64,
-    /// Heap size.
-    pub heap_capacity_bytes: u64,
-    /// Number of interrupts from devices …
-    pub device_interrupts: u64,
-    /// … and from the timer.
-    pub timer_interrupts: u64,
-}
-
-/// A view of the node's state for reports.
-pub(crate) struct View<'a> {
-    pub(crate) settings: &'a Settings,
-    pub(crate) raft: Option<&'a RaftNode>,
-    pub(crate) links: Option<&'a Links>,
-    pub(crate) members: Option<&'a Members>,
-    pub(crate) admission: Option<&'a Admission>,
-    pub(crate) kv: Option<service::Status>,
-    /// The keys and values, as far as this node has applied the log.
-    pub(crate) data: &'a KvMachine,
-    /// The members whose wall clocks disagree with the majority.
-    pub(crate) skews: &'a [sessions::Skew],
-    pub(crate) services: &'a Services,
-    pub(crate) store: &'a Store,
-    pub(crate) clients: &'a ClientCounts,
-    pub(crate) packets: &'a Pool,
-    pub(crate) traffic: &'a Traffic,
-    pub(crate) snapshots: SnapshotCounts,
-    /// The snapshot operation in progress.
-    pub(crate) snapshot_activity: &'a Snapshots,
-    pub(crate) messages_refused: u64,
-    pub(crate) machine: MachineReport,
-    pub(crate) memory: &'a MemoryPlan,
-    pub(crate) now: Instant,
-    node: &'a Node,
-}
-
-impl View<'_> {
-    pub(crate) fn health(&self) -> Health {
-        self.node.health(self.now)
-    }
-
-    pub(crate) fn gate(&self) -> &Gate {
-        self.node.clients.gate()
-    }
-
-    pub(crate) fn journal(&self) -> &Journal {
-        &self.node.journal
-    }
-
-    /// Whether the node is shutting down.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.node.leaving.is_some()
-    }
 }
 
 impl Node {
@@ -118,7 +47,10 @@ impl Node {
             machine: about.machine,
             memory: &about.memory,
             now,
-            node: self,
+            urls: self.clients.gate().nodes(),
+            log: &self.log,
+            is_leaving: self.leaving.is_some(),
+            health: self,
         }
     }
 

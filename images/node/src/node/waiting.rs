@@ -4,12 +4,12 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use base::{Duration, Instant, limits};
 use kv::service::{ClientId, Question};
+use service::{Definition, RequestId, Ticket};
 use trace::SpanHandle;
 
 use super::console::Terminal;
 use crate::clients::Place;
 use crate::commands::CommandId;
-use crate::service::{Definition, RequestId, Ticket};
 use crate::web::ReportId;
 
 /// Maximum response time. The log gives up a little earlier, because it can say more about the outcome.

@@ -60,15 +60,6 @@ impl Urls {
     }
 }
 
-pub(super) fn parse_digest(text: &str) -> Option<Digest> {
-    let mut digest = Digest([0; 32]);
-    let is_hex = text.len() == 64 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-    for (index, byte) in digest.0.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * index..2 * index + 2)?, 16).ok()?;
-    }
-    is_hex.then_some(digest)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,11 +16,11 @@ fn the_least_that_a_node_must_be_told() {
     let founders = [1, 2, 3].map(|number| NodeId::new(number).unwrap());
     assert_eq!(settings.beginning, Beginning::Founds(founders.to_vec()));
     assert!(!settings.may_format, "an empty disk is one that has forgotten");
-    assert_eq!(settings.outside, Some(OUTSIDE_DEFAULT));
+    assert_eq!(settings.outside, Some(parser::OUTSIDE_DEFAULT));
     assert!(!settings.without_flush);
     assert_eq!((settings.reads, settings.has_continuous_clock), (Reads::Index, false));
     assert!(!settings.consensus().lease_reads);
-    assert_eq!(settings.ledger, None);
+    assert_eq!(settings.signs, None);
     assert_eq!(settings.ring_size, 256);
     assert_eq!(settings.mtu, 1500);
     for mtu in [1280, 1500] {
@@ -42,7 +42,7 @@ fn everything_that_a_node_can_be_told() {
     assert_eq!(settings.path, Some(ZeroCopyPath::Dpdk));
     assert_eq!(settings.ring_size, 1024);
     assert_eq!(settings.wall_ms, 1_795_516_884_046);
-    assert_eq!((settings.snapshot_entries, settings.ledger), (7, Some(true)));
+    assert_eq!((settings.snapshot_entries, settings.signs), (7, Some(true)));
     assert!(settings.has_continuous_clock && settings.consensus().lease_reads);
 }
 
@@ -118,7 +118,7 @@ fn resources_and_labels_for_containers() {
     assert_eq!(offer(""), Ok(Offer::default()));
     let all = "coterie.resources=gpu-model:t4,gpu:16,cpu:8000,bandwidth:5 coterie.zone=a \
         coterie.labels=rack:r1,disk:ssd,zone:a coterie.region=eu";
-    let profile = offer(all).unwrap().profile(1, 2);
+    let profile = containers_service::profile(&offer(all).unwrap(), 1, 2);
     assert_eq!((profile.capacity.amounts(), profile.capacity.gpus), ([8_000, 1, 2, 5], 16));
     assert_eq!(profile.gpu_model.unwrap().as_str(), "t4");
     let labels: Vec<_> =

@@ -16,10 +16,10 @@ use net::addresses::{cluster_mac, node_of_mac, outside_mac};
 use net::links::Urgency;
 use netio::{CardOffloads, Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket};
 use pool::Frame;
+use service::Card;
 
 pub(crate) use self::latencies::Latencies;
 pub(crate) use self::plan::Origin;
-use crate::output::Card;
 
 /// Minimum interval over which rates are measured.
 const RATE_OVER: Duration = Duration::from_millis(500);

@@ -22,7 +22,7 @@ use net::links::Urgency;
 use netio::limits::CLASSES;
 use netio::{Class, ClassConfig, FlowKey, Shape};
 
-use crate::clients::{HTTP_PORT, RESP_PORT};
+use crate::settings::{HTTP_PORT, RESP_PORT};
 
 /// The source of packets. Classes with the same origin share a queue limit; a full origin does not block
 /// others.

@@ -14,8 +14,7 @@ use pool::Pool;
 use shell::{Listing, Record, Value};
 
 use super::{Gate, Latencies, Traffic, plan};
-use crate::clients::ClientCounts;
-use crate::node::MachineReport;
+use crate::statistics::{ClientCounts, MachineReport};
 
 /// The name of a card's counter, and how to read it.
 pub(crate) type Figure = (&'static str, fn(&NetStatistics) -> u64);

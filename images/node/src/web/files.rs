@@ -6,7 +6,7 @@ use alloc::string::String;
 use base::NodeId;
 use net::http::{Request, Response, Selection};
 
-use crate::node::View;
+use crate::view::View;
 
 /// The folder of the files.
 pub(super) const FOLDER: &str = "/console/";
@@ -57,7 +57,7 @@ impl File {
 
 /// The URLs that the page may connect to, each after a space.
 fn reachable(view: &View<'_>) -> String {
-    let present = || view.gate().nodes().iter().map(|(node, _)| *node);
+    let present = || view.urls.iter().map(|(node, _)| *node);
     let retired = view.raft.and_then(|raft| raft.configuration().retired.iter().max().copied());
     let last = present().chain(retired).max().map_or(0, NodeId::get);
     let future = (last + 1..=last + FUTURE_NODES).filter_map(NodeId::new);

@@ -9,8 +9,8 @@ use shell::{Listing, Record, Report, Value};
 
 use super::watchers::Subject;
 use super::{Answer, Handler, Own, find};
-use crate::node::View;
-use crate::views;
+use crate::reports;
+use crate::view::View;
 
 /// Maximum number of reports that a stream watches …
 pub(super) const WATCHED_MAX: usize = 16;
@@ -22,7 +22,7 @@ const LOG_LINES: usize = 100;
 /// `GET /v1/console`: the nodes, and what the client may do.
 pub(super) fn console(has_token: bool, view: &View<'_>) -> Response {
     let mut nodes = Listing::new(&["id", "url"]);
-    for (id, url) in view.gate().nodes() {
+    for (id, url) in view.urls {
         nodes.push([id.get().into(), Value::text(url)]);
     }
     let access = &view.settings.access;
@@ -46,7 +46,7 @@ pub(super) fn log(request: &Request, view: &View<'_>) -> Response {
             _ => return Response::text(400, "the parameters are after=NUMBER and limit=NUMBER"),
         }
     }
-    Response::json(Report::Listing(views::numbered_log(view.journal(), after, limit)).to_json())
+    Response::json(Report::Listing(reports::numbered_log(view.log, after, limit)).to_json())
 }
 
 /// `GET /v1/events`: what the client wants to watch.

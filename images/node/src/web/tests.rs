@@ -6,8 +6,8 @@ mod console;
 use alloc::collections::BTreeSet;
 
 use super::*;
-use crate::clients::HTTP_PORT;
-use crate::world::{World, statuses};
+use crate::settings::HTTP_PORT;
+use crate::tests::world::{World, statuses};
 
 const TOKEN: &str = "0123456789abcdef";
 /// The header field of somebody who has the token.

@@ -254,7 +254,8 @@ impl<C> Stream<C> {
     /// Empty if the stream is up to date. The report goes to the end of the line, so that none starves.
     fn next_event(&mut self, reports: &[Report], now: Instant) -> Bytes {
         if core::mem::take(&mut self.wants_ping) {
-            return format!("event: ping\ndata: {{\"uptime_ms\":{}}}\n\n", now.as_millis()).into();
+            let data = serde_json::json!({ "uptime_ms": now.as_millis() });
+            return format!("event: ping\ndata: {data}\n\n").into();
         }
         for (place, (id, version)) in self.seen.iter_mut().enumerate() {
             if let Some(report) = reports.iter().find(|it| it.id == *id && it.version > *version) {

@@ -92,7 +92,7 @@ fn a_vote_without_a_decision_is_awaited() {
     let vote =
         bft::Record::Accepted { view: ViewNumber(0), sequence: Sequence(3), batch, signature };
     let mut disks = [disk(1, &log[..2]), disk(2, &log[..2]), disk(3, &log)];
-    fill(&mut disks[1], 2, 0, &[node::offline::signed_record(&vote)]);
+    fill(&mut disks[1], 2, 0, &[ledger_service::signed_record(&vote)]);
     let [one, two, three] = [1, 2, 3].map(|count| collect(&disks[..count], keys(OLD, 3)));
     assert!(one.wants(id(2)) && one.doubts()[0].contains("it takes 2"), "{:?}", one.doubts());
     assert_eq!(two.awaited_batch(), Some(3));

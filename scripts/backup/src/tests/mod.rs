@@ -8,10 +8,11 @@ use std::io::Cursor;
 
 use base::{ClusterId, LogIndex, NodeId, Term};
 use bytes::Bytes;
+use containers_service::SCHEDULE;
 use crypto::{Digest, Keyring, SigningKey};
 use kv::machine::{Entry, Request, RequestId, Settings, Stamp};
+use mesh_service::REGISTRY;
 use node::Identity;
-use node::offline::{REGISTRY, SCHEDULE};
 use raft::{NamedCommand, StateMachineId};
 use sched::state::Command as Scheduling;
 use sched::{NodeKey, Profile, ResourceRequirement};

@@ -9,7 +9,7 @@ use base::{ClusterId, Instant, LogIndex, NodeId};
 use bft::Sequence;
 use crypto::Digest;
 use ledger::Fault;
-use node::{Part, Region};
+use ledger_service::{Part, Region};
 use pool::Pool;
 use store::anatomy::{self, Owner};
 use store::{Config, Damage, Failure, Kind, Output, Record, Recovered, Store, Table};

@@ -37,7 +37,9 @@ fn check_place(package: &Package, findings: &mut Vec<Finding>) {
     }
     let folder = package.folder.rsplit('/').next().unwrap_or_default();
     let is_other = OTHER_NAMES.contains(&(package.folder.as_str(), package.name.as_str()));
-    if folder != package.name && !is_other {
+    // The plain name of a service belongs to its core in `apps`.
+    let suffix = if package.folder.starts_with("images/services/") { "-service" } else { "" };
+    if package.name.strip_suffix(suffix) != Some(folder) && !is_other {
         report(format!(
             "is called '{}': give the folder '{folder}' and the crate one name",
             package.name

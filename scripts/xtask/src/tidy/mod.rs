@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `tree`, `manifest`, `source` | what is in the repository? |
 //! | `layers` | does each crate lie in a layer, and name only crates of its own or an earlier one? |
+//! | `structure` | is the node free of cycles and of the names of services? is a crate too large? |
 //! | `outside` | who may name which crate that is not ours, and why? |
 //! | `safety` | where may `unsafe` be, and is it explained? what does without the standard library? |
 //! | `habits` | is the text as we write it? |
@@ -27,6 +28,7 @@ mod readme;
 mod reference;
 mod safety;
 mod source;
+mod structure;
 mod tree;
 
 use std::fmt;
@@ -70,6 +72,7 @@ fn check(tree: &Tree) -> anyhow::Result<Vec<Finding>> {
     let manifests = Manifests::read(tree)?;
     let mut findings = Vec::new();
     layers::check(&manifests, &mut findings);
+    structure::check(tree, &manifests, &mut findings);
     outside::check(&manifests, &mut findings);
     safety::check(tree, &manifests, &mut findings);
     habits::check(tree, &mut findings);

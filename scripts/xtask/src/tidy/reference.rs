@@ -20,36 +20,38 @@ struct Kind {
 const KINDS: &[Kind] = &[
     Kind {
         what: "setting",
-        places: &[("images/node/src/", "")],
+        places: &[("images/node/src/", ""), ("images/services/", "")],
         prefix: "coterie.",
         page: "docs/configuration.md",
     },
     Kind {
         what: "metric",
-        places: &[("images/node/src/", "")],
+        places: &[("images/node/src/", ""), ("images/services/", "")],
         prefix: "coterie_",
         page: "docs/http.md",
     },
-    Kind { what: "route", places: &[("images/node/src/", "")], prefix: "/", page: "docs/http.md" },
+    Kind {
+        what: "route",
+        places: &[("images/node/src/", ""), ("images/services/", "")],
+        prefix: "/",
+        page: "docs/http.md",
+    },
     Kind {
         what: "shell command",
-        places: &[("images/node/src/", "Command::new(")],
+        places: &[("images/node/src/", "Command::new("), ("images/services/", "Command::new(")],
         prefix: "",
         page: "docs/shell.md",
     },
     Kind {
         what: "Redis command",
-        places: &[
-            ("apps/kv/src/", "row(Name::"),
-            ("images/node/src/services/", "Spec::of_service("),
-        ],
+        places: &[("apps/kv/src/", "row(Name::"), ("images/", "Spec::of_service(")],
         prefix: "",
         page: "docs/redis.md",
     },
 ];
 
 /// The examples of `docs/adding-a-service.md`, which are not in the image.
-const EXAMPLES: [&str; 2] = ["services/visits/", "services/echo/"];
+const EXAMPLES: [&str; 2] = ["services/visits/", "services/echo"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for kind in KINDS {

@@ -109,9 +109,10 @@ fn character_length(rest: &str) -> Option<usize> {
 
 /// Where the tests in a source begin, as a line from 1 on; past its end if there are none.
 pub(super) fn tests_start(text: &str) -> usize {
-    let lines = || text.lines().zip(1..);
-    let start = lines().find(|(line, _)| *line == "#[cfg(test)]").map(|(_, number)| number);
-    start.unwrap_or(text.lines().count() + 1)
+    let mut pairs = text.lines().zip(text.lines().skip(1));
+    // A declaration such as `mod tests;` may be at the top.
+    let start = pairs.position(|(line, next)| line == "#[cfg(test)]" && !next.ends_with(';'));
+    start.unwrap_or(text.lines().count()) + 1
 }
 
 #[cfg(test)]

@@ -3,8 +3,13 @@
 use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
 use bytes::Bytes;
 use kv::machine::{Draft, PREFIX_BYTES, Settings};
-use kv::service::{ClientId, Config, KvService, Output, ProposalError, Ticket};
+use kv::service::ClientId;
+use kv::service::Config;
+use kv::service::KvService;
+use kv::service::Output;
+use kv::service::ProposalError;
 use kv::{Command, Reply};
+use sessions::Ticket;
 
 use crate::input::Input;
 
@@ -28,8 +33,8 @@ fn node(number: u16) -> NodeId {
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let now = Instant::from_millis(1);
-    let mut service = KvService::new(Config { id: node(1), epoch: 2 }, 1_700_000_000_000, now)
-        .with_state_machine(OTHER);
+    let mut service = KvService::new(Config { id: node(1), epoch: 2 }, 1_700_000_000_000, now);
+    service.proposals().add_machine(OTHER);
     service.open_internal(CLIENT, now);
     let mut world = World { service, now, index: LogIndex(0), is_full: false };
     for term in 1..STEPS_MAX as u64 {
@@ -59,8 +64,10 @@ impl World {
                 if choice >= 128 {
                     let (ticket, command) =
                         (Ticket { stream: 1, number: term }, Draft::from(&b"command"[..]));
-                    let _ = self.service.submit_command(OTHER, ticket, command, self.now);
-                    let _ = self.service.submit_read(ticket, self.now);
+                    let _ = self.service.propose(self.now, |log| {
+                        log.submit_command(OTHER, ticket, command, self.now)
+                    });
+                    let _ = self.service.propose(self.now, |log| log.submit_read(ticket, self.now));
                 }
             }
             2 => self.pass(Duration::from_millis(u64::from(input.u8()))),
@@ -145,7 +152,7 @@ impl World {
                 }
             }
         }
-        while self.service.poll_completion().is_some() {}
+        while self.service.proposals().poll_completion().is_some() {}
         self.service.check_invariants();
     }
 }

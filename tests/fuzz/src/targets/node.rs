@@ -60,18 +60,8 @@ impl World {
         let raft = settings.consensus();
         let packets = Pool::on_heap(PACKETS, PAGE_BYTES);
         let blocks = Pool::on_heap(BLOCKS, 4 * PAGE_BYTES);
-        let hardware = Hardware {
-            images: None,
-            entropy: 1,
-            instruments: None,
-            packets: packets.clone(),
-            blocks,
-            disk_sectors: SECTORS,
-            memory_bytes: MEMORY_BYTES,
-            region: None,
-            ledger: None,
-            has_continuous_clock: false,
-        };
+        let hardware =
+            Hardware { blocks, ..Hardware::simulated(packets.clone(), SECTORS, MEMORY_BYTES) };
         let now = Instant::from_millis(1);
         let node = Node::new(settings, raft, hardware, 1, now).expect("the settings work");
         let client = |port| Client { port, sequence: 1, acknowledged: 0, received: Vec::new() };

@@ -92,7 +92,7 @@ impl Host {
     /// If too many are in progress.
     pub fn call(&mut self, id: NodeId, request: &Request, now: Instant) -> Call {
         let Request { service, line, body } = request;
-        let port = if service.is_some() { node::MESH_PORT } else { node::HTTP_PORT };
+        let port = if service.is_some() { mesh::MESH_PORT } else { node::HTTP_PORT };
         let connection = self.connect(id, port);
         let (host, length) = (service.unwrap_or("node"), body.len());
         let head = format!(

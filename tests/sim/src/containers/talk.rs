@@ -61,7 +61,7 @@ impl Talk {
             anchor,
             sent: 0,
             echoed: 0,
-            connection: host.connect(anchor, node::MESH_PORT),
+            connection: host.connect(anchor, mesh::MESH_PORT),
             request: format!("CONNECT {name}:80 HTTP/1.1\r\nHost: {name}:80\r\n\r\n").into(),
             head: Vec::new(),
             began: now,

@@ -2,6 +2,7 @@
 
 use base::limits::SCHED_LEASE_MS;
 use base::{Duration, NodeId};
+use containers_service::Containers;
 use net::addresses::outside_mac;
 use node::Card;
 use serde_json::Value;
@@ -46,7 +47,9 @@ impl World {
 
     /// Checks the programs that have run or ended on a node, and its scheduler's state.
     pub(super) fn look_at_programs(&mut self, id: NodeId) {
-        let Some(report) = self.node_mut(id).map(|node| node.slicer().take_report()) else {
+        let Some(report) = self.node_mut(id).map(|node| {
+            node.service_mut::<Containers>().expect("it always runs").slicer().take_report()
+        }) else {
             return;
         };
         report.endings.iter().for_each(programs::check_ending);
@@ -60,9 +63,18 @@ impl World {
             self.react(Moment::Frozen, id);
         }
         let Some(node) = &self.machines[usize::from(id.get()) - 1].node else { return };
-        let failures = node.scheduler().status(self.now).counters.failures;
+        let failures = node
+            .service::<Containers>()
+            .expect("it always runs")
+            .scheduler()
+            .status(self.now)
+            .counters
+            .failures;
         assert!(failures == 0, "complete state: a program has failed on node {id}");
-        if let Some(moments) = self.placements.follow(node.scheduler().state(), &mut self.counts) {
+        if let Some(moments) = self.placements.follow(
+            node.service::<Containers>().expect("it always runs").scheduler().state(),
+            &mut self.counts,
+        ) {
             self.note_epochs();
             moments.into_iter().for_each(|(moment, id)| self.react(moment, id));
         }

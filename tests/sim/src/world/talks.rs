@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId};
+use containers_service::Containers;
 use sched::Epoch;
 use sched::state::Replica;
 
@@ -162,7 +163,12 @@ impl World {
 
     fn scars(&self, id: NodeId) -> Scars {
         let machine = self.machine(id);
-        let status = machine.node.as_ref()?.scheduler().status(machine.local(self.now));
+        let status = machine
+            .node
+            .as_ref()?
+            .service::<Containers>()?
+            .scheduler()
+            .status(machine.local(self.now));
         Some([machine.life, machine.leaps, status.counters.lapses])
     }
 

@@ -175,7 +175,7 @@ fn a_clock_that_catches_up_with_the_wall_clock() {
 /// prevent. So these runs have only long pauses.
 #[test]
 fn a_write_of_a_replica_whose_epoch_has_ended() {
-    let bug = Bug::Containers(node::ContainerMutant::WritesWithoutFence);
+    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::WritesWithoutFence);
     must_be_found_by(Profile::Containers, bug, "one owner", |plan| {
         (plan.nodes, plan.troubles) = (3, vec![(1, Trouble::OversleepWithWrites)]);
         (plan.trouble, plan.pause) = (Duration::from_secs(30), Duration::from_secs(8));
@@ -186,26 +186,26 @@ fn a_write_of_a_replica_whose_epoch_has_ended() {
 
 #[test]
 fn a_request_that_is_carried_out_again_after_a_restore() {
-    let bug = Bug::Containers(node::ContainerMutant::RepeatsRequests);
+    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::RepeatsRequests);
     must_be_found_in(Some(Profile::Containers), bug, "exactly once");
 }
 
 #[test]
 fn a_migration_that_is_committed_before_its_state_is_complete() {
-    let bug = Bug::Containers(node::ContainerMutant::CommitsEarly);
+    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::CommitsEarly);
     must_be_found_in(Some(Profile::Containers), bug, "complete state");
 }
 
 #[test]
 fn a_reset_of_a_tunnel_that_has_moved() {
-    let bug = Bug::Containers(node::ContainerMutant::ResetsAnyEpoch);
+    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::ResetsAnyEpoch);
     must_be_found_in(Some(Profile::Containers), bug, "cut without a fault");
 }
 
 /// The source must be cut off between its last part and the commit, which few of the profile's faults do.
 #[test]
 fn a_source_that_goes_on_without_asking_the_log() {
-    let bug = Bug::Containers(node::ContainerMutant::ThawsWithoutLog);
+    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::ThawsWithoutLog);
     must_be_found_by(Profile::Containers, bug, "one owner", |plan| {
         let (moment, delay_max) = (Moment::Frozen, Duration::from_millis(2));
         plan.reactions =

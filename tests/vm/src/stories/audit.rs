@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::Context;
-use node::Region;
+use ledger_service::Region;
 use serde_json::Value;
 use store::anatomy::Anatomy;
 

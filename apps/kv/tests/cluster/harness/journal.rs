@@ -9,7 +9,8 @@ use base::{LogIndex, Prng};
 use bytes::Bytes;
 use kv::Reply;
 use kv::machine::{Draft, PREFIX_BYTES};
-use kv::service::{Completion, Ticket, WriteError};
+use kv::service::WriteError;
+use sessions::{Completion, Ticket};
 
 use super::Cluster;
 use super::history::{Fate, Transport, check_history};
@@ -47,7 +48,7 @@ impl Journal {
     }
 
     /// Executes a read.
-    pub fn read(&self, ticket: Ticket) -> Vec<usize> {
+    pub fn read(&self, ticket: Ticket<u64>) -> Vec<usize> {
         self.list(ticket.stream % READERS).to_vec()
     }
 }
@@ -98,14 +99,20 @@ impl JournalClient {
             let ticket = Ticket { stream: self.stream, number: number as u64 };
             let service = &mut cluster.node(self.node).service;
             let command = append(self.stream, number);
-            service.submit_command(JOURNAL, ticket, command, now).expect("few commands wait");
+            service
+                .propose(now, |log| log.submit_command(JOURNAL, ticket, command, now))
+                .expect("few commands wait");
             self.fates.push(Fate::Unknown);
             self.waiting += 1;
         }
         if prng.chance(1, 6) {
             let (node, stream) = self.reader();
             let ticket = Ticket { stream, number: self.next_read };
-            cluster.node(node).service.submit_read(ticket, now).expect("few reads wait");
+            cluster
+                .node(node)
+                .service
+                .propose(now, |log| log.submit_read(ticket, now))
+                .expect("few reads wait");
             let is_acknowledged = |number: &usize| self.fates[*number] == Fate::Acknowledged;
             let known = (0..self.fates.len()).filter(is_acknowledged).collect();
             self.reads.insert(self.next_read, known);
@@ -116,29 +123,31 @@ impl JournalClient {
 
     /// Handles the results of commands and reads.
     pub fn hear(&mut self, cluster: &mut Cluster) {
-        for completion in cluster.completions(self.node, self.stream) {
-            let Completion::Command { ticket, result } = completion else { panic!("no read here") };
+        for (ticket, completion) in cluster.completions(self.node, self.stream) {
             self.waiting -= 1;
-            self.fates[usize::try_from(ticket.number).unwrap()] = match result {
-                Ok(Reply::Integer(_)) | Err(WriteError::ReplyLost) => Fate::Acknowledged,
-                Err(WriteError::NotExecuted) if self.transport == Transport::AtMostOnce => {
+            self.fates[usize::try_from(ticket.number).unwrap()] = match completion {
+                Completion::Delegated(Reply::Integer(_))
+                | Completion::Failed(WriteError::ReplyLost) => Fate::Acknowledged,
+                Completion::Failed(WriteError::NotExecuted)
+                    if self.transport == Transport::AtMostOnce =>
+                {
                     Fate::NotExecuted
                 }
-                Err(WriteError::NotExecuted | WriteError::Unknown) => Fate::Unknown,
+                Completion::Failed(WriteError::NotExecuted | WriteError::Unknown) => Fate::Unknown,
                 result => panic!("{result:?} is no answer"),
             };
         }
         let (node, stream) = self.reader();
-        for completion in cluster.completions(node, stream) {
+        for (ticket, completion) in cluster.completions(node, stream) {
             match completion {
-                Completion::ReadReady { ticket } => {
+                Completion::Readable => {
                     let seen = cluster.node(node).found.remove(&ticket).expect("it was read");
                     let known = &self.reads[&ticket.number];
                     let missing = known.iter().find(|number| !seen.contains(number));
                     assert_eq!(missing, None, "a read of {stream} sees what was acknowledged");
                 }
-                Completion::ReadFailed { .. } => {}
-                Completion::Command { .. } => panic!("it only reads"),
+                Completion::ReadFailed => {}
+                _ => panic!("it only reads"),
             }
         }
     }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use kv::command::{ServiceCommand, Spec};
 use kv::machine::{PREFIX_BYTES, Settings, SnapshotPart, States, VERSION};
 use kv::service::{
-    ClientId, ClientMemory, Completion, Config, KvService, Output, Proposal, ProposalError,
-    Question, Ticket,
+    ClientId, ClientMemory, Config, KvService, Output, Proposal, ProposalError, Question,
 };
 use kv::{Command, KvMachine, Reply};
+use sessions::{Completion, Ticket};
 
 use journal::{JOURNAL, Journal};
 
@@ -47,9 +47,9 @@ pub struct Node {
     /// The state of another state machine on the same log.
     pub journal: Journal,
     /// Results of the journal's commands and reads.
-    completions: Vec<Completion>,
+    completions: Vec<(Ticket<u64>, Completion)>,
     /// The list that each of the journal's reads returned.
-    pub found: BTreeMap<Ticket, Vec<usize>>,
+    pub found: BTreeMap<Ticket<u64>, Vec<usize>>,
     pub epoch: u64,
     /// Number of applied entries.
     pub applied: usize,
@@ -163,16 +163,17 @@ impl Cluster {
     fn boot(&mut self, id: NodeId, epoch: u64) -> Node {
         // The wall clocks of nodes differ by up to a minute.
         let wall_ms = 1_700_000_000_000 + self.prng.below(60_000);
+        let mut service = KvService::with_machine(
+            Config { id, epoch },
+            KvMachine::new(),
+            CLIENT_MEMORY,
+            wall_ms,
+            self.now,
+        )
+        .with_prefix(STORE);
+        service.proposals().add_machine(JOURNAL);
         Node {
-            service: KvService::with_machine(
-                Config { id, epoch },
-                KvMachine::new(),
-                CLIENT_MEMORY,
-                wall_ms,
-                self.now,
-            )
-            .with_prefix(STORE)
-            .with_state_machine(JOURNAL),
+            service,
             journal: Journal::default(),
             completions: Vec::new(),
             found: BTreeMap::new(),
@@ -194,13 +195,8 @@ impl Cluster {
     }
 
     /// Removes and returns the results for a stream of the journal.
-    pub fn completions(&mut self, number: u16, stream: u64) -> Vec<Completion> {
-        let is_wanted = |completion: &mut Completion| {
-            let (Completion::Command { ticket, .. }
-            | Completion::ReadReady { ticket }
-            | Completion::ReadFailed { ticket }) = completion;
-            ticket.stream == stream
-        };
+    pub fn completions(&mut self, number: u16, stream: u64) -> Vec<(Ticket<u64>, Completion)> {
+        let is_wanted = |(ticket, _): &mut (Ticket<u64>, _)| ticket.stream == stream;
         self.node(number).completions.extract_if(.., is_wanted).collect()
     }
 
@@ -370,8 +366,8 @@ impl Cluster {
                 self.handle(at, output);
             }
             let node = &mut self.nodes[at];
-            while let Some(completion) = node.service.poll_completion() {
-                if let Completion::ReadReady { ticket } = completion {
+            while let Some(completion) = node.service.proposals().poll_completion() {
+                if let (ticket, Completion::Readable) = completion {
                     node.found.insert(ticket, node.journal.read(ticket));
                 }
                 node.completions.push(completion);

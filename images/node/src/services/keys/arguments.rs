@@ -10,9 +10,7 @@ use base::{Duration, LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
 use net::http::{self, Request};
-
-use crate::commands::parse;
-use crate::service::{ErrorCode, ServiceError};
+use service::{ErrorCode, ServiceError, parse};
 
 type Arguments = Result<Vec<Bytes>, ServiceError>;
 

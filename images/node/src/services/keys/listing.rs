@@ -1,26 +1,26 @@
 //! Pages of the keys with a prefix.
 
 use base::limits;
+use bytes::Bytes;
 use kv::KvMachine;
+use service::Response;
 use shell::{Listing, Record, Report, Value};
 
 use super::arguments::number;
-use crate::node::View;
-use crate::service::{Request, Response};
 
 /// Approximate size of a key's JSON object, without the key.
 const ROW_BYTES: usize = 40;
 
 /// The response to `GET /v1/kv`.
-pub(super) fn page(request: &Request, view: &View<'_>) -> Response {
-    let [prefix, cursor, limit] = &request.arguments[..] else { return Response::Usage };
+pub(crate) fn page(arguments: &[Bytes], data: &KvMachine) -> Response {
+    let [prefix, cursor, limit] = arguments else { return Response::Usage };
     let limit = number("limit", limit, 1..=limits::PAGE_KEYS_MAX);
     match (number("cursor", cursor, 0..=u64::MAX), limit) {
         (Err(error), _) | (_, Err(error)) => Response::Error(error),
-        _ if view.data.is_restoring() => Response::RESTORING,
+        _ if data.is_restoring() => Response::RESTORING,
         (Ok(cursor), Ok(limit)) => {
             let limit = limit.unwrap_or(limits::PAGE_KEYS) as usize;
-            Response::Report(Report::Record(list(view.data, prefix, cursor.unwrap_or(0), limit)))
+            Response::Report(Report::Record(list(data, prefix, cursor.unwrap_or(0), limit)))
         }
     }
 }

@@ -1,8 +1,7 @@
 //! The key-value store for HTTP clients and the shell. Redis clients talk to `apps/kv` directly.
 
 mod arguments;
-mod listing;
-mod metrics;
+pub(crate) mod listing;
 #[cfg(test)]
 mod tests;
 
@@ -14,22 +13,15 @@ use bytes::Bytes;
 use kv::Reply;
 use kv::command::{Command, Read};
 use kv::service::versions;
-use wire::ServiceId;
-
-use crate::metrics::Page;
-use crate::node::View;
-use crate::service::{
-    Definition, Effect, ErrorCode, Outcome, Request, RequestId, Response, Route, Service,
-    ServiceError, ShellCommand, Ticket,
+use service::{
+    Definition, Effect, ErrorCode, Event, Outcome, Owner, Request, RequestId, Response, Route,
+    Service, ServiceError, ShellCommand, Ticket,
 };
+use telemetry::Page;
+use wire::ServiceId;
 
 /// Everything that leads to the service.
 pub(crate) const DEFINITION: Definition = Definition {
-    name: "kv",
-    messages: ServiceId::KV,
-    ports: &[],
-    machine: None,
-    redis: &[],
     shell: &[
         ShellCommand::new("kv get", "KEY", "get", "read a value"),
         ShellCommand::new("kv set", "KEY VALUE", "set", "write a value"),
@@ -40,8 +32,7 @@ pub(crate) const DEFINITION: Definition = Definition {
         Route::new("PUT", "/v1/kv/KEY", "put", arguments::of_put),
         Route::new("DELETE", "/v1/kv/KEY", "delete", arguments::of_delete),
     ],
-    absence: "",
-    start: |_| Ok(Some(Box::new(Keys::default()))),
+    ..Definition::new("kv", ServiceId::KV, |_| Ok(Some(Box::new(Keys::default()))))
 };
 
 const NO_KEY: Response = Response::Nothing("no such key");
@@ -123,11 +114,13 @@ impl Service for Keys {
             self.effects.push_back(Effect::Defer(id));
         }
         self.pending.insert(id, pending);
-        self.effects.push_back(Effect::Execute(id, Box::new(command)));
+        self.effects.push_back(Effect::Execute(Owner::Request(id), Box::new(command)));
     }
 
-    fn handle_cancel(&mut self, id: RequestId) {
-        self.end(id);
+    fn handle_event(&mut self, event: Event<'_>, _: Instant) {
+        if let Event::Cancelled(id) = event {
+            self.end(id);
+        }
     }
 
     fn handle_outcome(&mut self, Ticket(ticket): Ticket, outcome: Outcome, _: Instant) {
@@ -135,9 +128,7 @@ impl Service for Keys {
         let Some(pending) = self.end(id) else { return };
         let response = match (pending, outcome) {
             (_, Outcome::Failed(error)) => Response::Error(error),
-            (Pending::List(request), _) => {
-                return self.effects.push_back(Effect::Inspect(id, request, listing::page));
-            }
+            (Pending::List(request), _) => Response::StoredKeys(request.arguments),
             (Pending::Read { key, .. }, _) => Response::Stored(key),
             (Pending::Put, Outcome::Executed(Reply::Integer(version))) => {
                 Response::Version(version.cast_unsigned())
@@ -154,7 +145,7 @@ impl Service for Keys {
     fn handle_timeout(&mut self, now: Instant) {
         if let Some(due) = self.deadlines.first().copied().filter(|(until, _)| *until <= now) {
             self.deadlines.remove(&due);
-            self.effects.push_back(Effect::Execute(due.1, Box::new(CATCH_UP)));
+            self.effects.push_back(Effect::Execute(Owner::Request(due.1), Box::new(CATCH_UP)));
         }
     }
 
@@ -166,10 +157,7 @@ impl Service for Keys {
         self.effects.pop_front()
     }
 
-    fn write_metrics(&self, page: &mut Page, view: &View<'_>) {
-        if let Some(status) = &view.kv {
-            metrics::write(page, status);
-        }
+    fn write_metrics(&self, page: &mut Page, _: Instant) {
         page.gauge(
             "coterie_kv_long_polls",
             "HTTP requests that wait for a change.",

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use base::limits;
 
-use crate::clients::{HTTP_PORT, RESP_PORT};
-use crate::world::{World, statuses};
+use crate::settings::{HTTP_PORT, RESP_PORT};
+use crate::tests::world::{World, statuses};
 
 struct Answer {
     status: u16,

@@ -15,23 +15,21 @@ use base::codec::DecodeError;
 use base::{Instant, NodeId};
 use bytes::Bytes;
 use kv::command::Spec;
+use raft::StateMachineId;
+use service::{
+    Definition, Delivery, Effect, ErrorCode, Event, MachineDefinition, Outcome, Position, Request,
+    RequestId, Response, Route, Service, ShellCommand, StateMachine, Ticket,
+};
 use shell::{Record, Report};
+use telemetry::Page;
 use wire::ServiceId;
 
-use crate::machines::VISITS;
-use crate::metrics::Page;
-use crate::node::View;
-use crate::service::{
-    Definition, Effect, ErrorCode, MachineDefinition, Outcome, Position, Request, RequestId,
-    Response, Route, Service, ShellCommand, StateMachine, Ticket,
-};
+/// Identifies its entries in the log, and its state in snapshots.
+const MACHINE: StateMachineId = StateMachineId(0x7fff);
 
 /// Everything that leads to the service.
 pub(crate) const DEFINITION: Definition = Definition {
-    name: "visits",
-    messages: ServiceId::new(200),
-    ports: &[],
-    machine: Some(MachineDefinition { id: VISITS, since: 4 }),
+    machine: Some(MachineDefinition { id: MACHINE, since: 4, summary: "a visit is counted" }),
     redis: &[
         Spec::of_service("visits.add", 1, true, ("visits", "Count a visit")),
         Spec::of_service("visits.get", 1, false, ("visits", "Get the number of visits")),
@@ -39,10 +37,10 @@ pub(crate) const DEFINITION: Definition = Definition {
     shell: &[ShellCommand::new("visits show", "", "visits.show", "where visits were counted")],
     routes: &[Route::page("/v1/visits", "visits.show")],
     absence: "this node does not count visits",
-    start: |_| Ok(Some(Box::new(Visits::default()))),
+    ..Definition::new("visits", ServiceId::new(200), |_| Ok(Some(Box::new(Visits::default()))))
 };
 
-/// See the module.
+/// Counts visits.
 #[derive(Default)]
 struct Visits {
     total: Total,
@@ -77,7 +75,7 @@ impl Visits {
     fn note_added(&mut self) {
         self.here += 1;
         let content = Bytes::copy_from_slice(&self.here.to_le_bytes());
-        let send = |to: &NodeId| Effect::Send { to: *to, content: content.clone() };
+        let send = |to: &NodeId| Effect::Send(*to, Delivery::Prompt, content.clone());
         self.effects.extend(self.peers.iter().map(send));
     }
 
@@ -93,13 +91,25 @@ impl Visits {
 impl Service for Visits {
     fn handle_request(&mut self, id: RequestId, request: Request, _: Instant) {
         self.effects.push_back(match request.command {
-            "visits.add" => {
-                Effect::Propose { ticket: Wanted::Total.ticket(id), command: Bytes::new() }
-            }
+            "visits.add" => Effect::Propose(Wanted::Total.ticket(id), Bytes::new()),
             "visits.get" => Effect::Read(Wanted::Total.ticket(id)),
             "visits.show" => Effect::Read(Wanted::Details.ticket(id)),
             _ => Effect::Respond(id, Response::error(ErrorCode::Invalid, "unknown command")),
         });
+    }
+
+    fn handle_event(&mut self, event: Event<'_>, _: Instant) {
+        match event {
+            // Other nodes may send anything: what is not a number is ignored.
+            Event::Message(from, content) if let Ok(count) = number(&content) => {
+                _ = self.others.insert(from, count)
+            }
+            Event::Peers(peers) => {
+                self.peers.clone_from(peers);
+                self.others.retain(|node, _| peers.contains(node));
+            }
+            _ => {}
+        }
     }
 
     fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, _: Instant) {
@@ -117,18 +127,6 @@ impl Service for Visits {
         self.effects.push_back(Effect::Respond(id, response));
     }
 
-    fn handle_message(&mut self, from: NodeId, content: Bytes, _: Instant) {
-        // Other nodes may send anything: what is not a number is ignored.
-        if let Ok(count) = number(&content) {
-            self.others.insert(from, count);
-        }
-    }
-
-    fn handle_peers(&mut self, peers: &BTreeSet<NodeId>, _: Instant) {
-        self.peers.clone_from(peers);
-        self.others.retain(|node, _| peers.contains(node));
-    }
-
     fn poll_effect(&mut self, _: Instant) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -137,7 +135,7 @@ impl Service for Visits {
         Some(&mut self.total)
     }
 
-    fn write_metrics(&self, page: &mut Page, _: &View<'_>) {
+    fn write_metrics(&self, page: &mut Page, _: Instant) {
         page.counter("coterie_visits_total", "Visits counted by this node.", self.here);
     }
 }

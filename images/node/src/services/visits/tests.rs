@@ -3,6 +3,7 @@
 use alloc::string::String;
 
 use base::LogIndex;
+use service::Delivery;
 
 use super::*;
 
@@ -27,7 +28,7 @@ fn respond(visits: &mut Visits, ticket: Ticket, outcome: Outcome) -> Response {
 }
 
 fn add(visits: &mut Visits) -> Response {
-    let Effect::Propose { ticket, command } = ask(visits, "visits.add") else { panic!() };
+    let Effect::Propose(ticket, command) = ask(visits, "visits.add") else { panic!() };
     let result = visits.total.apply(&command, Position { index: LogIndex(1), clock_ms: 0 });
     respond(visits, ticket, Outcome::Applied(result))
 }
@@ -40,17 +41,17 @@ fn show(visits: &mut Visits) -> String {
 #[test]
 fn nodes_tell_each_other_what_they_have_counted() {
     let mut all = [Visits::default(), Visits::default()];
-    all[0].handle_peers(&BTreeSet::from([node(2)]), Instant::ORIGIN);
-    all[1].handle_peers(&BTreeSet::from([node(1)]), Instant::ORIGIN);
+    all[0].handle_event(Event::Peers(&BTreeSet::from([node(2)])), Instant::ORIGIN);
+    all[1].handle_event(Event::Peers(&BTreeSet::from([node(1)])), Instant::ORIGIN);
     assert_eq!([1, 2].map(|_| add(&mut all[0])), [1, 2].map(Response::Integer));
     while let Some(effect) = all[0].poll_effect(Instant::ORIGIN) {
-        let Effect::Send { to, content } = effect else { panic!("{effect:?}") };
+        let Effect::Send(to, Delivery::Prompt, content) = effect else { panic!("{effect:?}") };
         assert_eq!(to, node(2));
-        all[1].handle_message(node(1), content, Instant::ORIGIN);
+        all[1].handle_event(Event::Message(node(1), content), Instant::ORIGIN);
     }
-    all[1].handle_message(node(1), Bytes::from_static(b"nonsense!"), Instant::ORIGIN);
+    all[1].handle_event(Event::Message(node(1), Bytes::from_static(b"nonsense!")), Instant::ORIGIN);
     assert_eq!(show(&mut all[1]), "{\"total\":0,\"here\":0,\"elsewhere\":2}\n");
-    all[1].handle_peers(&BTreeSet::new(), Instant::ORIGIN);
+    all[1].handle_event(Event::Peers(&BTreeSet::new()), Instant::ORIGIN);
     assert_eq!(all[1].others.len(), 0, "a node that was removed does not count");
 }
 

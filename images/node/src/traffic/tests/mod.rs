@@ -15,8 +15,7 @@ use shell::Report;
 
 use super::views::{self, FIGURES, FlowOrder};
 use super::*;
-use crate::clients::ClientCounts;
-use crate::node::MachineReport;
+use crate::statistics::{ClientCounts, MachineReport};
 
 const NOW: Instant = Instant::ORIGIN;
 

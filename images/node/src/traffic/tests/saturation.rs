@@ -15,10 +15,10 @@ use net::addresses::node_of_mac;
 use net::links::{Config, Disposition, Links};
 use pool::{Frame, PAGE_BYTES, Pool};
 use raft::{Encoder, Message, Output, RaftNode, Restored};
+use service::Card;
 use wire::{Lane, ServiceId, TraceContext};
 
 use super::{id, reply};
-use crate::output::Card;
 use crate::traffic::{Origin, Traffic};
 
 const NODES: u16 = 3;

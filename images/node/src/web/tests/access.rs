@@ -1,10 +1,10 @@
 //! Tests of the token, of origins, and of the files of the console.
 
 use super::{BEARER, TOKEN, ask, with_token};
-use crate::clients::RESP_PORT;
+use crate::settings::RESP_PORT;
+use crate::tests::world::{World, statuses};
 use crate::web::files::FILES;
 use crate::web::routes;
-use crate::world::{World, statuses};
 
 const PAGE: &str = "Host: 127.0.0.1:8101\r\nOrigin: http://127.0.0.1:8101\r\n";
 const URLS: &str = "coterie.urls=http://127.0.0.1:{8100+id}";

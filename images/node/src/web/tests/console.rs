@@ -5,10 +5,10 @@ use net::host::ConnectionId;
 use serde_json::{Value, json};
 
 use super::{BEARER, ask, with_token};
-use crate::clients::{HTTP_PORT, RESP_PORT};
+use crate::settings::{HTTP_PORT, RESP_PORT};
+use crate::tests::world::{World, statuses};
 use crate::web::own::{TARGET_MAX_BYTES, WATCHED_MAX};
 use crate::web::watchers::STREAMS_MAX;
-use crate::world::{World, statuses};
 
 fn get(world: &mut World, path: &str) -> Value {
     serde_json::from_str(&ask(world, &format!("GET {path}"), "", "").2).expect(path)
@@ -214,7 +214,7 @@ fn disconnecting_also_drops_tcp_with_other_members() {
     assert_eq!(statuses(&world.send(connection, request)), ["200"]);
     assert_eq!(world.send(connection, "PUT /v1/links/disconnected HTTP/1.1\r\n\r\n"), "");
     assert_eq!(world.send(connection, "DELETE /v1/links/disconnected HTTP/1.1\r\n\r\n"), "");
-    assert!(world.node.journal().lines().all(|line| !line.text.starts_with("connected")));
+    assert!(world.node.log().lines().all(|line| !line.text.starts_with("connected")));
     let now = world.now();
     world.node.handle_console(b"links set up\n", now);
     world.pass_ms(3_000);

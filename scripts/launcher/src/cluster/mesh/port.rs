@@ -26,7 +26,7 @@ pub(in crate::cluster) fn wanted(base: u16, node: u16) -> u16 {
 /// The mesh port of a node of the cluster in the working directory, if it has one.
 pub(in crate::cluster) fn forward(description: &Description, node: u16) -> Option<Forward> {
     let host_port = description.mesh_port(node);
-    (!marker(node).exists()).then_some(Forward { host_port, node_port: node::MESH_PORT })
+    (!marker(node).exists()).then_some(Forward { host_port, node_port: mesh::MESH_PORT })
 }
 
 /// Whether no program listens on the mesh port of a node.

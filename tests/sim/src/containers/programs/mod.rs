@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use base::{Instant, Prng};
 use bytes::Bytes;
+use containers_service::slicing::{Ending, FinalState};
 use crypto::Digest;
-use node::{Ending, FinalState};
 use serde_json::{Value, json};
 
 /// The number of images of each program.

@@ -1,0 +1,111 @@
+//! What a machine gives to its node, and the node to its services.
+
+use alloc::vec::Vec;
+
+use base::Prng;
+use pool::{PAGE_BYTES, Pool};
+use service::{DiskLayout, Identity, Start, Stop, Volume, VolumeDefinition};
+use store::{Kind, Partition};
+use telemetry::{Instruments, Probe};
+
+use crate::memory::MemoryPlan;
+use crate::services::{SERVICES, Services};
+use crate::settings::Settings;
+
+/// The resources of the machine.
+#[derive(Debug)]
+pub struct Hardware {
+    /// Frame buffers.
+    pub packets: Pool,
+    /// Disk buffers.
+    pub blocks: Pool,
+    /// Size of the disk.
+    pub disk_sectors: u64,
+    /// Size of the heap.
+    pub memory_bytes: usize,
+    /// The partitions of services that the disk has, even of those that this node does not run.
+    pub volumes: Vec<Volume>,
+    /// Its keys, if it is a founder that was given some.
+    pub identity: Option<Identity>,
+    /// Whether the clock is known to keep running while the machine is paused, whatever the reason.
+    pub has_continuous_clock: bool,
+    /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
+    pub entropy: u128,
+    /// What the machine offers for tracing, unless it is simulated.
+    pub instruments: Option<Instruments>,
+}
+
+impl Hardware {
+    /// A machine without devices, keys or partitions for services, for tests and tools.
+    pub fn simulated(packets: Pool, disk_sectors: u64, memory_bytes: usize) -> Hardware {
+        Hardware {
+            packets,
+            blocks: Pool::on_heap(4, 4 * PAGE_BYTES),
+            disk_sectors,
+            memory_bytes,
+            volumes: Vec::new(),
+            identity: None,
+            has_continuous_clock: false,
+            entropy: 1,
+            instruments: None,
+        }
+    }
+
+    /// The disk buffers to allocate for services, before it is known which partitions the disk has.
+    pub fn volume_buffers(has_identity: bool) -> impl Iterator<Item = VolumeDefinition> {
+        SERVICES.iter().flat_map(move |service| {
+            let most = if service.signs && !has_identity { 1 } else { usize::MAX };
+            service
+                .volumes
+                .iter()
+                .map(move |it| VolumeDefinition { buffers: it.buffers.min(most), ..*it })
+        })
+    }
+
+    /// Finds the volumes of services, given the [`DiskLayout::front`] of the disk. Those without buffers are
+    /// left out.
+    pub fn with_volumes(mut self, front: &[u8], buffers: &[(Kind, Pool)]) -> Hardware {
+        let (sectors, has_identity) = (self.disk_sectors, self.identity.is_some());
+        let mut disk = DiskLayout { front, sectors, has_identity, partitions: Vec::new() };
+        SERVICES.iter().for_each(|service| (service.locate_volumes)(&mut disk));
+        let volume = |partition: Partition| {
+            let (_, blocks) = buffers.iter().find(|(kind, _)| *kind == partition.kind)?;
+            Some(Volume { partition, blocks: blocks.clone() })
+        };
+        self.volumes = disk.partitions.into_iter().filter_map(volume).collect();
+        self
+    }
+
+    /// Starts all services that this node should run.
+    pub(crate) fn start_services(
+        &mut self,
+        settings: &Settings,
+        memory: &MemoryPlan,
+        probe: &Probe,
+        prng: &mut Prng,
+    ) -> Result<Services, Stop> {
+        let mut identity = self.identity.take();
+        if memory.key_tables > 0 {
+            identity = identity.map(|it| Identity { keyring: it.keyring.with_tables(), ..it });
+        }
+        Services::start(settings.tracing.collector.is_some(), |service| {
+            (service.start)(Start {
+                id: settings.id,
+                cluster: settings.cluster,
+                region: settings.region.as_ref(),
+                zone: settings.zone.as_ref(),
+                offer: &settings.offer,
+                tracing: &settings.tracing,
+                wall_ms: settings.wall_ms,
+                identity: identity.take_if(|_| service.signs),
+                volumes: &self.volumes,
+                may_format: settings.may_format,
+                blocks: &self.blocks,
+                memory: memory.sizes(),
+                probe,
+                seed: prng.next_u64(),
+                entropy: self.entropy,
+            })
+        })
+    }
+}

@@ -1,0 +1,38 @@
+//! Latencies of the node as summaries and histograms.
+
+use alloc::string::String;
+use core::fmt::Display;
+
+use telemetry::{Page, Seconds};
+
+use crate::traffic::Latencies;
+
+/// Adds the samples of a summary: median, 99th percentile, sum and count.
+pub(super) fn summary(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
+    for (quantile, per_mille) in [("0.5", 500), ("0.99", 990)] {
+        let Some(nanos) = latencies.quantiles().percentile_ns(per_mille) else { continue };
+        page.sample(name, &with(labels, "quantile", quantile), Seconds(nanos));
+    }
+    totals(page, name, labels, latencies);
+}
+
+/// Adds the samples of a histogram: its buckets, sum and count.
+pub(super) fn histogram(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
+    let bucket = alloc::format!("{name}_bucket");
+    for (bound, count) in latencies.cumulative() {
+        page.sample(&bucket, &with(labels, "le", Seconds(bound)), count);
+    }
+    page.sample(&bucket, &with(labels, "le", "+Inf"), latencies.count());
+    totals(page, name, labels, latencies);
+}
+
+fn totals(page: &mut Page, name: &str, labels: &str, latencies: &Latencies) {
+    page.sample(&alloc::format!("{name}_sum"), labels, Seconds(latencies.sum_ns()));
+    page.sample(&alloc::format!("{name}_count"), labels, latencies.count());
+}
+
+/// Adds a label to others.
+fn with(labels: &str, name: &str, value: impl Display) -> String {
+    let separator = if labels.is_empty() { "" } else { "," };
+    alloc::format!("{labels}{separator}{name}=\"{value}\"")
+}

@@ -1,0 +1,86 @@
+//! Serves the TCP connections of clients.
+
+use base::Instant;
+use trace::SpanHandle;
+
+use super::console::Terminal;
+use super::{Asker, Node};
+use crate::web::{self, Answer};
+
+/// Maximum number of HTTP requests that are started at a time …
+const REQUESTS_AT_ONCE_MAX: usize = 16;
+/// … unless one has a response of this size, which takes a while to produce.
+const LONG_PAGE_BYTES: usize = 4 * 1024;
+
+impl Node {
+    /// Receives commands and requests, and sends replies and responses. Returns whether anything has
+    /// happened that may concern clients.
+    pub(super) fn serve_clients(&mut self, now: Instant) -> bool {
+        if self.has_moved && self.clients.is_empty() {
+            self.renew_facts(now);
+            self.has_moved = false;
+        }
+        // Most messages between nodes do not affect clients.
+        let has_news = self.has_moved || !self.clients.are_at_rest(now);
+        if has_news || self.clients.are_short_of_room() {
+            self.serve_connections(now);
+        }
+        has_news
+    }
+
+    #[inline(never)]
+    fn serve_connections(&mut self, now: Instant) {
+        self.renew_facts(now);
+        self.tell_stacks_of_room();
+        let Some(kv) = self.state.serving_mut() else { return };
+        self.has_moved = self.clients.work(kv, now);
+        self.clients.serve_streams(&mut self.services, now);
+        self.fetch_from_stacks(now);
+        while let Some(id) = self.clients.poll_abandoned() {
+            self.cancel(id, now);
+        }
+        self.start_http_requests(now);
+        if self.clients.are_events_due(now) {
+            self.serve_watchers(now);
+        }
+    }
+
+    /// Starts to render one watched report, so that other work gets its turn before the next.
+    #[cold]
+    fn serve_watchers(&mut self, now: Instant) {
+        let Some(kv) = self.state.serving_mut() else { return };
+        self.has_moved = true;
+        let Some((id, subject)) = self.clients.poll_report(kv, now) else { return };
+        match web::answer_watchers(&subject, &self.view(&self.clients.counts(), now)) {
+            Answer::Request((service, request)) => {
+                self.request(service, Asker::Watchers(id), SpanHandle::NONE, request, now)
+            }
+            Answer::Page(response) => self.clients.watchers().handle_report(id, &response, now),
+            Answer::Events(_) | Answer::Shell(_) => unreachable!("only reports are watched"),
+        }
+    }
+
+    fn start_http_requests(&mut self, now: Instant) {
+        for _ in 0..REQUESTS_AT_ONCE_MAX {
+            let Some(kv) = self.state.serving_mut() else { return };
+            let Some((place, request)) = self.clients.poll_request(kv, now) else { return };
+            self.has_moved = true;
+            let span = self.start_http_span(&request);
+            match web::answer(
+                &request,
+                self.clients.gate(),
+                &self.view(&self.clients.counts(), now),
+            ) {
+                Answer::Page(response) if response.content.len() >= LONG_PAGE_BYTES => {
+                    return self.answer_page(place, span, response);
+                }
+                Answer::Page(response) => self.answer_page(place, span, response),
+                Answer::Request((service, request)) => {
+                    self.request(service, Asker::Page(place), span, request, now)
+                }
+                Answer::Events(subjects) => self.clients.answer_with_events(place, subjects, now),
+                Answer::Shell(line) => return self.execute_line(Terminal::Http(place), &line, now),
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Tells the monitor of the node's health what happens.
+
+use base::Instant;
+use replica::Member;
+
+use super::Node;
+use crate::health::{Facts, Health};
+use crate::view::HealthSource;
+
+impl Node {
+    /// Lets the monitor observe the node. Returns whether that has caused an output.
+    pub(super) fn watch_health(&mut self, now: Instant) -> bool {
+        let Some(raft) = self.replica.member().map(|member| &member.raft) else { return false };
+        let is_alone = raft.configuration().voters.len() == 1;
+        let probes = self.monitor.is_due(raft.leader(), is_alone, now)
+            && self.health_facts(now).is_some_and(|facts| self.monitor.observe(facts, now));
+        if probes {
+            self.replica.probe_leader();
+        }
+        probes
+    }
+
+    #[inline(never)]
+    fn health_facts(&self, now: Instant) -> Option<Facts> {
+        let (member, snapshots) = (self.replica.member()?, self.replica.snapshots());
+        let (raft, machine) = (&member.raft, self.state.machine());
+        Some(Facts {
+            standing: member.members.standing(raft),
+            leader: raft.leader(),
+            is_leader: raft.is_leader(),
+            term: raft.term(),
+            last_index: raft.last_index(),
+            commit: raft.commit_index(),
+            applied: raft.last_applied(),
+            pace: raft.pace(now),
+            damage: raft.damage_status(),
+            lacks_memory: match machine.is_restoring() {
+                true => machine.is_short_by_lending(),
+                false => !machine.can_apply(),
+            },
+            is_taking_snapshot: snapshots.is_taking(),
+            snapshots_abandoned: snapshots.counts().abandoned,
+            restored_bytes: self.replica.restored_bytes(),
+        })
+    }
+}
+
+impl HealthSource for Node {
+    fn health(&self, now: Instant) -> Health {
+        let facts = self.health_facts(now);
+        let health = facts.map_or_else(Health::reading_disk, |it| self.monitor.health(&it));
+        let is_cut_off = |it: &Member| it.links.is_disconnected() && !it.raft.contacts().is_empty();
+        match self.replica.member() {
+            Some(member) if health.is_live && is_cut_off(member) => Health::disconnected(),
+            _ => health,
+        }
+    }
+}

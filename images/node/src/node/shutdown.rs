@@ -1,0 +1,95 @@
+//! Graceful shutdown: transfers leadership, so that no election timeout has to pass, and answers the writes
+//! that it has accepted.
+
+use base::{Duration, Instant};
+use kv::KvService;
+use service::Stop;
+
+use super::Node;
+use super::console::Terminal;
+use crate::output::Output;
+
+/// Maximum duration of a shutdown. After that, the other nodes have to notice that this one is gone; no
+/// acknowledged write is lost.
+const LEAVE_WITHIN: Duration = Duration::from_millis(500);
+
+/// A restart waits until no input has arrived on the console for this long. The reset would cut a line in
+/// two, and its end would be run as a command.
+const QUIET_FOR: Duration = Duration::from_millis(50);
+/// It waits at most this much longer than another shutdown.
+const QUIET_WITHIN: Duration = Duration::from_secs(10);
+
+/// A shutdown in progress.
+#[derive(Debug)]
+pub(super) struct Leaving {
+    stop: Stop,
+    until: Instant,
+    /// The node leads, and has nobody to hand over to.
+    keeps_leading: bool,
+    /// When the console will have been quiet for long enough.
+    quiet_at: Option<Instant>,
+}
+
+impl Leaving {
+    pub(super) fn until(&self) -> Instant {
+        self.quiet_at.unwrap_or(self.until)
+    }
+}
+
+impl Node {
+    /// Replies to the shutdown command, and starts to shut down.
+    pub(super) fn leave(&mut self, terminal: &Terminal, farewell: &str, stop: Stop, now: Instant) {
+        self.console.close();
+        self.print(terminal, farewell, 0);
+        if self.leaving.is_some() {
+            return;
+        }
+        self.clients.drain();
+        let successor = self.replica.hand_over(None, now);
+        if let Ok(to) = successor {
+            let text = format_args!("transferring leadership to node {to}");
+            log::info!(logger: self.log.at(now), target: "node", "{text}");
+        }
+        let keeps_leading = successor.is_err() && self.leads();
+        // A response over HTTP needs a moment to leave.
+        let quiet_at = matches!(terminal, Terminal::Http(_)).then(|| now + QUIET_FOR);
+        self.leaving = Some(Leaving { stop, until: now + LEAVE_WITHIN, keeps_leading, quiet_at });
+        self.put_off_restart(now);
+    }
+
+    /// Lets a restart wait for the end of the console's input.
+    pub(super) fn put_off_restart(&mut self, now: Instant) {
+        if let Some(leaving) = self.leaving.as_mut().filter(|it| it.stop == Stop::Restart) {
+            leaving.quiet_at = (now < leaving.until + QUIET_WITHIN).then(|| now + QUIET_FOR);
+        }
+    }
+
+    /// Transfers leadership if the node was elected during the shutdown.
+    pub(super) fn hand_over_if_leaving(&mut self, now: Instant) {
+        if self.leaving.is_some() && self.leads() {
+            // An error means that a transfer is impossible or already in progress.
+            let _ = self.replica.hand_over(None, now);
+        }
+    }
+
+    /// Stops the node once there is nothing left to wait for.
+    pub(super) fn stop_if_left(&mut self, now: Instant) {
+        let Some(leaving) = &mut self.leaving else { return };
+        leaving.quiet_at.take_if(|at| now >= *at);
+        let keeps_leading = leaving.keeps_leading;
+        if self.console.room() == 0 {
+            self.put_off_restart(now);
+        }
+        let is_busy = (self.leads() && !keeps_leading)
+            || self.state.serving().is_some_and(KvService::has_writes)
+            || self.clients.have_replies_in_flight();
+        let is_over = |it: &mut Leaving| it.quiet_at.is_none() && (!is_busy || now >= it.until);
+        let Some(leaving) = self.leaving.take_if(is_over) else { return };
+        self.is_stopped = true;
+        self.outputs.push_back(Output::Stop(leaving.stop));
+    }
+
+    fn leads(&self) -> bool {
+        self.replica.member().is_some_and(|member| member.raft.is_leader())
+    }
+}

@@ -1,0 +1,60 @@
+//! Shares the memory of the store with services.
+//!
+//! The log decides how much of it each gets: a service claims only what the data leaves, and the data grows
+//! only as far as services leave room. The store of a node then has to hand the memory over.
+
+use base::Instant;
+use service::{Definition, Loan, Outcome, Ticket};
+
+use super::Node;
+
+/// Between their commands, state machines are told when the size of the data has changed by so much.
+const NOTICEABLE_BYTES: u64 = 256 * 1024;
+
+/// What services know about the memory of the store.
+#[derive(Debug, Default)]
+pub(super) struct Lending {
+    /// Who waits for memory.
+    borrower: Option<(&'static Definition, Ticket)>,
+    told_bytes: u64,
+}
+
+impl Node {
+    /// A service wants this memory, in place of what it has.
+    pub(super) fn lend(
+        &mut self,
+        service: &'static Definition,
+        ticket: Ticket,
+        loan: Loan,
+        now: Instant,
+    ) {
+        self.state.lend_store_memory(loan);
+        self.lending.borrower = Some((service, ticket));
+        self.has_moved = true;
+        self.follow_loan(now);
+    }
+
+    /// Tells services that their memory is free, and how much the data takes.
+    pub(super) fn follow_loan(&mut self, now: Instant) {
+        let machine = self.state.machine();
+        if let Some((service, ticket)) = self.lending.borrower.take_if(|_| !machine.owes_memory()) {
+            self.services.handle_outcome(service, ticket, Outcome::Done, now);
+        }
+        let bytes = machine.memory_bytes() as u64;
+        if bytes.abs_diff(self.lending.told_bytes) >= NOTICEABLE_BYTES {
+            self.tell_store_bytes();
+        }
+    }
+
+    /// A state machine has changed: limits the data to what all of them leave.
+    pub(super) fn limit_store(&mut self) {
+        self.state.set_ceiling(self.services.store_bytes_max());
+        self.tell_store_bytes();
+    }
+
+    fn tell_store_bytes(&mut self) {
+        let bytes = self.state.machine().memory_bytes() as u64;
+        self.lending.told_bytes = bytes;
+        self.services.machines(u32::MAX).for_each(|(_, it)| it.handle_store_bytes(bytes));
+    }
+}

@@ -1,0 +1,101 @@
+//! Connects the node's event loop to its telemetry.
+
+use base::Instant;
+use bytes::Bytes;
+use service::Card;
+use trace::SpanHandle;
+
+use super::Node;
+use super::console::Terminal;
+use crate::clients::Place;
+use crate::web;
+
+/// The spans that a node has finished since it was last asked.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct FinishedSpans {
+    /// The spans.
+    pub batch: trace::Batch,
+    /// The number of all spans since the node started.
+    pub total: u64,
+    /// How many of them were overwritten before they were collected.
+    pub dropped: u64,
+}
+
+impl Node {
+    /// Takes the place of an exporter: returns the spans since the last call. The first call only starts
+    /// that.
+    pub fn collect_spans(&mut self) -> FinishedSpans {
+        let store = &mut self.probe.get().tracer.store;
+        store.enable_export();
+        let batch = store.take_queued(usize::MAX);
+        FinishedSpans { batch, total: store.added(), dropped: store.overwritten() }
+    }
+
+    /// The traces of which this node has spans in progress.
+    pub fn open_traces(&self) -> alloc::vec::Vec<trace::TraceId> {
+        self.probe.get().open_traces().collect()
+    }
+
+    /// Lets telemetry do its work after the replies of a turn, and sends its messages.
+    pub(super) fn observe_turn(&mut self, now: Instant) {
+        self.replica.observe_snapshots();
+        let mut telemetry = self.probe.get();
+        telemetry.may_send = self.state.version() >= telemetry::VERSION;
+        telemetry.end_turn();
+        while let Some((to, message)) = telemetry.poll_message() {
+            self.replica.broadcast_expendable(
+                telemetry::MESSAGES,
+                if to.is_some() { to.as_slice() } else { &telemetry.peers },
+                &Bytes::from(message),
+                now,
+            );
+        }
+        if let Some(request) = telemetry.poll_time_request()
+            && let Some(mut frame) = self.about.packets.allocate_frame()
+        {
+            frame.append(request.len()).copy_from_slice(&request);
+            self.traffic.send_of_stack(Card::Cluster, frame, now);
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn start_http_span(&mut self, request: &net::http::Request) -> SpanHandle {
+        let Some((name, template)) = web::operation(request) else { return SpanHandle::NONE };
+        let mut telemetry = self.probe.get();
+        let parent = telemetry.parent_in(&request.fields);
+        let span = telemetry.start_request(&name, template, parent.as_ref());
+        if let Some(method) =
+            ["GET", "HEAD", "POST", "PUT", "DELETE"].iter().find(|known| **known == request.method)
+        {
+            telemetry
+                .tracer
+                .annotate(span, trace::Annotation::Text(&"http.request.method", method));
+        }
+        span
+    }
+
+    /// Responds to an HTTP request, and ends its span.
+    pub(super) fn answer_page(
+        &mut self,
+        place: Place,
+        span: SpanHandle,
+        response: net::http::Response,
+    ) {
+        self.probe.get().end_http(span, response.status, &response.content);
+        self.clients.answer(place, response);
+    }
+
+    /// Responds to a shell command, and ends its span.
+    pub(super) fn answer_console(
+        &mut self,
+        terminal: &Terminal,
+        span: SpanHandle,
+        text: &str,
+        status: u8,
+    ) {
+        self.probe
+            .get()
+            .end_request(span, (status != 0).then(|| ("failed", text.trim_ascii_end())));
+        self.print(terminal, text, status);
+    }
+}

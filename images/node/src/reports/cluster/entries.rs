@@ -1,0 +1,120 @@
+//! `raft log`: the latest entries of the log, described in a few words. Values are never shown.
+
+use alloc::format;
+use alloc::string::String;
+
+use base::LogIndex;
+use bytes::Bytes;
+use kv::command::{Transfer, Write};
+use raft::{Payload, RaftNode};
+use replica::SETTINGS;
+use sessions::Entry;
+use shell::{Listing, Value};
+
+use crate::machines::STORE;
+use crate::services;
+
+/// The number of entries that are listed by default, and at most.
+pub(super) const LISTED: u64 = 20;
+pub(super) const LISTED_MAX: u64 = 100;
+/// Keys are cut to this many characters.
+const KEY_MAX: usize = 64;
+
+/// The last `count` entries, oldest first. They are decoded from Raft's cache, so writes do no work for this.
+pub(super) fn latest(raft: &RaftNode, count: u64) -> Listing {
+    let mut listing = Listing::new(&["index", "term", "kind", "is_committed", "bytes", "summary"]);
+    let last = raft.last_index().0;
+    let first = raft.first_index().0.max(last.saturating_sub(count) + 1);
+    for index in (first..=last).map(LogIndex) {
+        let (kind, bytes, summary) = match raft.entry_in_memory(index) {
+            Some(entry) => describe(&entry.payload),
+            None => ("unknown", None, "only on the disk".into()),
+        };
+        listing.push([
+            index.0.into(),
+            raft.term_at(index).map(|term| term.0).into(),
+            kind.into(),
+            (index <= raft.commit_index()).into(),
+            bytes.into(),
+            Value::Text(summary.into()),
+        ]);
+    }
+    listing
+}
+
+/// The kind of an entry, the size of its command, and what it does.
+fn describe(payload: &Payload) -> (&'static str, Option<usize>, String) {
+    let command = match payload {
+        Payload::Noop => return ("noop", None, "a leader begins its term".into()),
+        Payload::Configuration(members) => {
+            let voters: String = members.voters.iter().map(|id| format!(" {id}")).collect();
+            let learners: String =
+                members.learners.iter().map(|id| format!(", learner {id}")).collect();
+            return ("members", None, format!("voters{voters}{learners}"));
+        }
+        Payload::Command(content) => return ("store", Some(content.len()), of_store(content)),
+        Payload::Named(command) => command,
+    };
+    let (kind, purpose) = match command.machine() {
+        STORE => ("store", ""),
+        SETTINGS => ("settings", "the settings of the cluster change"),
+        id => services::of_machine(id)
+            .map_or(("unknown", "a command of another service"), |(name, machine)| {
+                (name, machine.summary)
+            }),
+    };
+    let (content, part) = (command.content(), command.part());
+    let summary = match command.machine() {
+        _ if part > 0 || command.goes_on() => {
+            format!("part {} of a large command", u32::from(part) + 1)
+        }
+        STORE => of_store(&content),
+        _ => purpose.into(),
+    };
+    (kind, Some(content.len()), summary)
+}
+
+fn of_store(content: &Bytes) -> String {
+    let write = match Entry::decode(content) {
+        Ok(Entry::Tick { .. }) => return "time passes".into(),
+        Ok(Entry::Request { request, .. }) => Write::decode(&request.command),
+        Err(error) => Err(error),
+    };
+    let Ok(write) = write else { return "malformed".into() };
+    let (name, key, count) = name_and_keys(&write);
+    let Some(key) = key.map(|key| String::from_utf8_lossy(key)) else { return name.into() };
+    // Control characters would reach the terminal of the shell.
+    let shown = key.chars().take(KEY_MAX).map(|it| if it.is_control() { '\u{fffd}' } else { it });
+    let cut = key.chars().nth(KEY_MAX).map(|_| '…');
+    let summary = format!("{name} {}", shown.chain(cut).collect::<String>());
+    if count > 1 { format!("{summary} and {} more", count - 1) } else { summary }
+}
+
+/// The Redis command that has this effect, its first key, and the number of its keys.
+fn name_and_keys(write: &Write) -> (&'static str, Option<&Bytes>, usize) {
+    let (name, key) = match write {
+        Write::Del(keys) => return ("DEL", keys.first(), keys.len()),
+        Write::MSet(pairs) => return ("MSET", pairs.first().map(|it| &it.0), pairs.len()),
+        Write::MSetNx(pairs) => return ("MSETNX", pairs.first().map(|it| &it.0), pairs.len()),
+        Write::Flush => return ("FLUSHALL", None, 0),
+        Write::Transaction(_) => return ("EXEC", None, 0),
+        Write::Notify(_) => return ("CONFIG SET notify-keyspace-events", None, 0),
+        Write::Set(set) => ("SET", &set.key),
+        Write::GetDel(key) => ("GETDEL", key),
+        Write::DelIf { key, .. } => ("DEL", key),
+        Write::Add { key, .. } => ("INCRBY", key),
+        Write::AddDecimal { key, .. } => ("INCRBYFLOAT", key),
+        Write::Append { key, .. } => ("APPEND", key),
+        Write::Expire { key, .. } => ("EXPIRE", key),
+        Write::ExpireAt { key, .. } => ("EXPIREAT", key),
+        Write::Persist(key) => ("PERSIST", key),
+        Write::GetEx { key, .. } => ("GETEX", key),
+        Write::Transfer { from, mode: Transfer::Copy | Transfer::CopyReplace, .. } => {
+            ("COPY", from)
+        }
+        Write::Transfer { from, .. } => ("RENAME", from),
+        Write::SetRange { key, .. } => ("SETRANGE", key),
+        Write::SetBit { key, .. } => ("SETBIT", key),
+    };
+    (name, Some(key), 1)
+}

@@ -1,0 +1,263 @@
+//! Reports about consensus and membership.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, NodeId};
+use net::addresses::cluster_ip;
+use net::links::Links;
+use raft::{
+    Configuration, DamageStatus, ElectionOutcome, PeerStatus, ProgressState, RaftNode, RaftState,
+};
+use replica::admission::{Admission, Permit};
+use replica::members::Members;
+use shell::{Listing, Record, Value};
+use wire::FrameError;
+
+use crate::view::View;
+
+/// `raft status`, and `/v1/raft/status`.
+pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &View<'_>) -> Record {
+    let (snapshots, health, now) = (view.snapshot_activity, view.health(), view.now);
+    let status = raft.status(now);
+    let mut peers =
+        Listing::new(&["id", "match_index", "next_index", "state", "in_flight", "silent_ms"]);
+    for id in raft.contacts() {
+        peers.push(peer(id, status.peers.iter().find(|peer| peer.id == id)));
+    }
+    Record::default()
+        .with("id", status.id.get())
+        .with("role", role(status.state))
+        .with("membership", members.standing(raft).name())
+        .with("health", health.state.name())
+        .with("health_reason", health.reason.map(Value::text))
+        .with("admission", view.admission.and_then(admission))
+        .with("joining", members.trouble(raft).map(Value::text))
+        .with("leader", status.leader.map(NodeId::get))
+        .with("term", status.term.0)
+        .with("vote", status.vote.map(NodeId::get))
+        .with("commit_index", status.commit_index.0.0)
+        .with("last_applied", status.last_applied.0.0)
+        .with("last_index", status.last_index.0)
+        .with("persisted_index", status.persisted_index.0)
+        .with("reads", if status.lease_reads { "lease" } else { "index" })
+        .with("damage", damage(&status.damage))
+        .with("same_number", same_number(links, now))
+        .with("snapshot", snapshots.activity().map(Value::text))
+        .with("peers", Value::Listing(peers))
+}
+
+/// `raft formats`.
+pub(super) fn formats(members: &Members) -> Record {
+    let formats = members.formats();
+    Record::default()
+        .with("enabled", formats.enabled)
+        .with("supported", formats.supported)
+        .with("is_holding", formats.is_holding)
+}
+
+/// Why this start does not take part in consensus; null if it does.
+fn admission(admission: &Admission) -> Option<Value> {
+    if let Some(verdict) = admission.verdict() {
+        return Some(Value::text(verdict));
+    }
+    let silent: Vec<String> = admission.silent().map(|id| id.to_string()).collect();
+    (admission.permit() == Permit::Pending).then(|| {
+        Value::text(format_args!(
+            "waiting for these members to check its disk: {}",
+            silent.join(", ")
+        ))
+    })
+}
+
+/// A description of damage to the log on this node; null if there is none.
+fn damage(status: &DamageStatus) -> Option<Value> {
+    let DamageStatus { entries, first, nowhere, state } = status;
+    if let Some(index) = state {
+        return Some(Value::text(format_args!(
+            "the snapshot of entry {index} is damaged here; requesting one from other nodes, until then this \
+             node has no data"
+        )));
+    }
+    match (nowhere, first) {
+        (Some(index), _) => Some(Value::text(format_args!(
+            "entry {index} is damaged here, and no other node has an intact copy: the log ends there"
+        ))),
+        (None, Some(index)) => Some(Value::text(format_args!(
+            "{entries} damaged, the first is entry {index}; requesting intact copies from other nodes"
+        ))),
+        (None, None) => None,
+    }
+}
+
+/// A description of node IDs that two machines use, as far as this node has noticed; null if there are none.
+fn same_number(links: &Links, now: Instant) -> Option<Value> {
+    if links.counters().refused[FrameError::Superseded as usize] > 0 {
+        return Some(Value::text(
+            "another machine uses this node's number, or this node's disk is an old copy",
+        ));
+    }
+    let mut twins = links.status(now).filter(|(_, link)| link.twins > 0);
+    let (peer, link) = twins.next()?;
+    Some(Value::text(format_args!(
+        "another machine has the number {peer}: {} of its frames were rejected",
+        link.twins
+    )))
+}
+
+fn role(state: RaftState) -> &'static str {
+    match state {
+        RaftState::Follower => "follower",
+        RaftState::Candidate => "candidate",
+        RaftState::Leader => "leader",
+    }
+}
+
+/// The leader's view of a follower; values that only the leader knows are null elsewhere.
+fn peer(id: NodeId, known: Option<&PeerStatus>) -> [Value; 6] {
+    let state = known.map(|peer| match peer.state {
+        ProgressState::Probe => "probe",
+        ProgressState::Replicate => "replicate",
+        ProgressState::Snapshot => "snapshot",
+    });
+    [
+        id.get().into(),
+        known.map(|peer| peer.match_index.0).into(),
+        known.map(|peer| peer.next_index.0).into(),
+        state.into(),
+        known.map(|peer| peer.in_flight).into(),
+        known.and_then(|peer| peer.silent).map(Duration::as_millis).into(),
+    ]
+}
+
+/// The role of a node in the configuration. In a joint configuration, some voters belong only to the incoming
+/// or only to the outgoing one.
+fn membership(id: NodeId, configuration: &Configuration) -> &'static str {
+    let is_incoming = configuration.voters.contains(&id);
+    let is_outgoing = configuration.voters_outgoing.contains(&id);
+    match (is_incoming, is_outgoing) {
+        (true, false) if configuration.is_joint() => "incoming",
+        (true, true | false) => "voter",
+        (false, true) => "outgoing",
+        (false, false) if configuration.learners.contains(&id) => "learner",
+        (false, false) => "retired",
+    }
+}
+
+/// `raft nodes`: the members of the cluster as far as this node knows, and retired node IDs.
+pub(super) fn nodes(raft: &RaftNode, links: &Links, now: Instant) -> Listing {
+    let status = raft.status(now);
+    let configuration = &status.configuration;
+    let mut nodes = Listing::new(&[
+        "id",
+        "address",
+        "membership",
+        "role",
+        "is_self",
+        "heard_ms_ago",
+        "match_index",
+    ]);
+    for id in configuration.members() {
+        let is_self = id == status.id;
+        let its_role = match status.leader {
+            _ if is_self => Some(role(status.state)),
+            Some(leader) if leader == id => Some("leader"),
+            Some(_) => Some("follower"),
+            None => None,
+        };
+        let link = links.status(now).find(|(peer, _)| *peer == id);
+        let silent = link.and_then(|(_, link)| link.silent).map(Duration::as_millis);
+        let known = status.peers.iter().find(|peer| peer.id == id);
+        let matched = match is_self {
+            true => Some(status.persisted_index.0),
+            false => known.map(|peer| peer.match_index.0),
+        };
+        nodes.push([
+            id.get().into(),
+            Value::text(cluster_ip(id)),
+            membership(id, configuration).into(),
+            its_role.into(),
+            is_self.into(),
+            silent.into(),
+            matched.into(),
+        ]);
+    }
+    for id in configuration.retired.iter().filter(|id| !configuration.contains(**id)) {
+        let (address, is_self) = (Value::text(cluster_ip(*id)), (*id == status.id).into());
+        let unknown = || Value::Null;
+        let is_committed = raft.final_configuration().retired.contains(id);
+        nodes.push([
+            id.get().into(),
+            address,
+            if is_committed { "retired" } else { "leaving" }.into(),
+            unknown(),
+            is_self,
+            unknown(),
+            unknown(),
+        ]);
+    }
+    nodes
+}
+
+/// `raft replication`: the progress of each follower, which only the leader knows.
+pub(super) fn replication(raft: &RaftNode, now: Instant) -> Listing {
+    let status = raft.status(now);
+    let mut followers = Listing::new(&[
+        "id",
+        "match_index",
+        "next_index",
+        "state",
+        "in_flight",
+        "silent_ms",
+        "behind",
+    ]);
+    for known in &status.peers {
+        let [id, matched, next, state, in_flight, silent] = peer(known.id, Some(known));
+        let behind = status.last_index.0.saturating_sub(known.match_index.0);
+        followers.push([id, matched, next, state, in_flight, silent, behind.into()]);
+    }
+    followers
+}
+
+/// `raft elections`, and `/v1/raft/elections`.
+pub(super) fn elections(raft: &RaftNode) -> Listing {
+    let mut elections =
+        Listing::new(&["term", "candidate", "outcome", "started_ms", "duration_ms", "votes"]);
+    for record in raft.elections() {
+        let outcome = match record.outcome {
+            ElectionOutcome::Open => "open",
+            ElectionOutcome::Won => "won",
+            ElectionOutcome::Lost => "lost",
+        };
+        let duration = record.ended.map(|ended| ended.since(record.started).as_millis());
+        elections.push([
+            record.term.0.into(),
+            record.candidate.get().into(),
+            outcome.into(),
+            record.started.as_millis().into(),
+            duration.into(),
+            record.votes.into(),
+        ]);
+    }
+    elections
+}
+
+/// `raft snapshots`: the latest snapshot, when the next one is due, and how full the log is.
+pub(super) fn snapshots(view: &View<'_>) -> Record {
+    let (disk, counts) = (view.store.status(), view.snapshots);
+    Record::default()
+        .with("snapshot_index", disk.snapshot_index.0)
+        .with("snapshot_bytes", disk.snapshot_bytes)
+        .with("snapshot_bytes_max", disk.snapshot_max_bytes)
+        .with("under_way", view.snapshot_activity.activity().map(Value::text))
+        .with("every_entries", view.settings.snapshot_entries)
+        .with("taken", counts.taken)
+        .with("abandoned", counts.abandoned)
+        .with("installed", counts.installed)
+        .with("last_took_ms", counts.last.map(Duration::as_millis))
+        .with("recovery_ms", counts.recovery.map(Duration::as_millis))
+        .with("first_index", disk.first_index.0)
+        .with("last_index", disk.durable_last.0)
+        .with("log_bytes_used", disk.body_bytes_used)
+        .with("log_bytes", disk.body_bytes)
+}

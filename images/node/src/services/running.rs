@@ -1,0 +1,289 @@
+//! The services running on a node.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::any::Any;
+use core::fmt;
+
+use base::codec::DecodeError;
+use base::{Instant, limits};
+use block::{BlockCompletion, BlockRequest};
+use bytes::Bytes;
+use kv::Reply;
+use kv::machine::{Decision, States};
+use raft::StateMachineId;
+use service::{
+    Definition, Effect, Event, MachineDefinition, Outcome, Position, Service, Started,
+    StateMachine, Stop, Ticket,
+};
+use wire::ServiceId;
+
+use crate::services::SERVICES;
+
+/// Where the tag of a disk request has the number of its service. The tags of the log are small.
+const TAG_SHIFT: u32 = 48;
+
+/// The running services, indexed as in [`SERVICES`].
+pub(crate) struct Services(Vec<Option<Running>>);
+
+/// A service, and whether it needs attention. Most turns of the event loop concern none of them, and under
+/// emulation, asking each in every turn costs as much as a heartbeat does.
+struct Running {
+    service: Box<dyn Service>,
+    /// Whether only its own inputs change its deadline.
+    may_sleep: bool,
+    /// Whether it may have effects, or another deadline: it has been called since it last had none.
+    is_awake: bool,
+    /// Its deadline, unless it is awake.
+    due: Option<Instant>,
+}
+
+impl Running {
+    fn wake(&mut self) -> &mut Box<dyn Service> {
+        self.is_awake = true;
+        &mut self.service
+    }
+
+    fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        let effect = self.service.poll_effect(now);
+        if effect.is_none() && self.may_sleep {
+            (self.is_awake, self.due) = (false, self.service.poll_timeout());
+        }
+        effect
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        if self.is_awake { self.service.poll_timeout() } else { self.due }
+    }
+}
+
+/// Only the names: the code that formats whole services would add 100 KB to the image.
+impl fmt::Debug for Services {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.running().map(|(definition, _)| definition.name)).finish()
+    }
+}
+
+impl Services {
+    /// Starts all services with this function.
+    ///
+    /// # Errors
+    /// If one cannot run with this configuration.
+    pub(crate) fn start(
+        has_collector: bool,
+        mut start: impl FnMut(&Definition) -> Started,
+    ) -> Result<Services, Stop> {
+        let run = |definition: &&Definition| {
+            let may_sleep = !(definition.exports_telemetry && has_collector);
+            Ok(start(definition)?.map(|service| Running {
+                service,
+                may_sleep,
+                is_awake: true,
+                due: None,
+            }))
+        };
+        SERVICES.iter().map(run).collect::<Result<_, _>>().map(Services)
+    }
+
+    /// The running service of this type.
+    pub(crate) fn downcast<S: Service>(&self) -> Option<&S> {
+        self.running().find_map(|(_, service)| (service as &dyn Any).downcast_ref())
+    }
+
+    /// The same, for changing it.
+    pub(crate) fn downcast_mut<S: Service>(&mut self) -> Option<&mut S> {
+        let found = self.0.iter_mut().flatten().find(|it| (&*it.service as &dyn Any).is::<S>())?;
+        (&mut **found.wake() as &mut dyn Any).downcast_mut()
+    }
+
+    /// The running services and their definitions.
+    pub(crate) fn running(&self) -> impl Iterator<Item = (&'static Definition, &dyn Service)> {
+        let all = SERVICES.iter().zip(&self.0);
+        all.filter_map(|(definition, service)| Some((*definition, &*service.as_ref()?.service)))
+    }
+
+    /// A service, if it runs here.
+    pub(crate) fn get_mut(&mut self, service: &Definition) -> Option<&mut Box<dyn Service>> {
+        self.find(|definition| definition == service)
+    }
+
+    fn find(&mut self, is_it: impl Fn(&Definition) -> bool) -> Option<&mut Box<dyn Service>> {
+        let place = SERVICES.iter().position(|definition| is_it(definition))?;
+        self.0[place].as_mut().map(Running::wake)
+    }
+
+    /// The services with a state machine that the cluster uses in this version.
+    pub(crate) fn machines(
+        &mut self,
+        version: u32,
+    ) -> impl Iterator<Item = (MachineDefinition, &mut dyn StateMachine)> {
+        SERVICES.iter().zip(&mut self.0).filter_map(move |(definition, service)| {
+            let machine = definition.machine.filter(|machine| machine.since <= version)?;
+            let service = service.as_mut().expect("a service with a state machine always runs");
+            Some((
+                machine,
+                service.wake().state_machine().expect("its definition says that it has one"),
+            ))
+        })
+    }
+
+    /// Applies a committed command; `None` if this image does not have the state machine.
+    pub(crate) fn apply(
+        &mut self,
+        id: StateMachineId,
+        command: &Bytes,
+        at: Position,
+        store_bytes: u64,
+    ) -> Option<Decision> {
+        let (_, machine) = self.machines(u32::MAX).find(|(machine, _)| machine.id == id)?;
+        if let Some(write) = machine.as_write(command) {
+            return Some(Decision::Write(write));
+        }
+        machine.handle_store_bytes(store_bytes);
+        Some(Reply::Bulk(machine.apply(command, at)).into())
+    }
+
+    /// The lowest limit that a state machine sets for the data of the store.
+    pub(crate) fn store_bytes_max(&mut self) -> u64 {
+        let limits = self.machines(u32::MAX).filter_map(|(_, machine)| machine.store_bytes_max());
+        limits.min().unwrap_or(u64::MAX)
+    }
+
+    /// The states of all state machines, for a snapshot in this version.
+    ///
+    /// # Errors
+    /// If a state is too large, so that no node could restore the snapshot.
+    pub(crate) fn save(&mut self, version: u32) -> Result<States, StateTooLarge> {
+        let states = self.machines(version).map(|(definition, machine)| {
+            check_size(definition.id, machine.save()).map(|state| (definition.id.0, state))
+        });
+        states.collect()
+    }
+
+    /// Replaces the states of all state machines. One that is not in the snapshot returns to its initial
+    /// state.
+    ///
+    /// # Errors
+    /// If a state is malformed, or belongs to an unknown state machine.
+    pub(crate) fn restore(&mut self, mut states: States) -> Result<(), DecodeError> {
+        for (definition, machine) in self.machines(u32::MAX) {
+            let place = states.iter().position(|(id, _)| *id == definition.id.0);
+            let state = place.map(|place| states.swap_remove(place).1).unwrap_or_default();
+            machine.restore(&state)?;
+        }
+        if states.is_empty() { Ok(()) } else { Err(DecodeError) }
+    }
+
+    /// Passes the outcome of an effect to its service.
+    pub(crate) fn handle_outcome(
+        &mut self,
+        service: &Definition,
+        ticket: Ticket,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        if let Some(service) = self.get_mut(service) {
+            service.handle_outcome(ticket, outcome, now);
+        }
+    }
+
+    /// Passes an event to the service with this number, or drops it if that does not run here.
+    pub(crate) fn notify(&mut self, to: ServiceId, event: Event<'_>, now: Instant) {
+        match (self.find(|definition| definition.messages == to), event) {
+            (Some(service), event) => service.handle_event(event, now),
+            (None, Event::Ready(mut stream)) => stream.abort(),
+            (None, _) => {}
+        }
+    }
+
+    /// Passes an event to all services.
+    #[cold]
+    pub(crate) fn broadcast<'a>(&mut self, event: &dyn Fn() -> Event<'a>, now: Instant) {
+        self.0.iter_mut().flatten().for_each(|it| it.wake().handle_event(event(), now));
+    }
+
+    /// Marks a disk request as one of this service.
+    pub(crate) fn mark(service: &Definition, request: BlockRequest) -> BlockRequest {
+        debug_assert_eq!((request.tag >> TAG_SHIFT) as u8, 0, "these bits belong to the node");
+        BlockRequest {
+            tag: request.tag | u64::from(service.messages.code()) << TAG_SHIFT,
+            ..request
+        }
+    }
+
+    /// Passes a disk completion to the service whose mark it has; returns it if it has none.
+    pub(crate) fn handle_completion(
+        &mut self,
+        mut completion: BlockCompletion,
+        now: Instant,
+    ) -> Result<(), BlockCompletion> {
+        let mark @ 1.. = (completion.tag >> TAG_SHIFT) as u8 else { return Err(completion) };
+        completion.tag ^= u64::from(mark) << TAG_SHIFT;
+        self.notify(ServiceId::new(mark), Event::Disk(completion), now);
+        Ok(())
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        let is_due = |it: &&mut Running| it.is_awake || it.due.is_some_and(|due| due <= now);
+        self.0.iter_mut().flatten().filter(is_due).for_each(|it| it.wake().handle_timeout(now));
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.0.iter().flatten().filter_map(Running::poll_timeout).min()
+    }
+
+    /// The next effect, and the service that requested it.
+    pub(crate) fn poll_effect(&mut self, now: Instant) -> Option<(&'static Definition, Effect)> {
+        let mut all = SERVICES.iter().zip(&mut self.0);
+        all.find_map(|(definition, service)| {
+            Some((*definition, service.as_mut().filter(|it| it.is_awake)?.poll_effect(now)?))
+        })
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        for (definition, it) in
+            SERVICES.iter().zip(&self.0).filter_map(|(it, running)| Some((it, running.as_ref()?)))
+        {
+            it.service.check_invariants();
+            assert_eq!(
+                it.poll_timeout(),
+                it.service.poll_timeout(),
+                "the deadline of {} is known",
+                definition.name
+            );
+        }
+    }
+}
+
+/// The state of a state machine exceeds [`limits::SERVICE_STATE_MAX_BYTES`], which is a bug of its service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the state of state machine {} has {bytes} bytes, more than {}", machine.0, limits::SERVICE_STATE_MAX_BYTES)]
+pub(crate) struct StateTooLarge {
+    machine: StateMachineId,
+    bytes: usize,
+}
+
+fn check_size(machine: StateMachineId, state: Bytes) -> Result<Bytes, StateTooLarge> {
+    match state.len() {
+        bytes if bytes > limits::SERVICE_STATE_MAX_BYTES => Err(StateTooLarge { machine, bytes }),
+        _ => Ok(state),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_that_could_not_be_restored_is_not_saved() {
+        const MOST: usize = limits::SERVICE_STATE_MAX_BYTES;
+        let saved =
+            |bytes| check_size(StateMachineId(9), vec![0; bytes].into()).map(|state| state.len());
+        assert_eq!(saved(MOST), Ok(MOST));
+        let error = saved(MOST + 1).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the state of state machine 9 has 393217 bytes, more than 393216"
+        );
+    }
+}

@@ -1,0 +1,238 @@
+//! Parses the kernel command line.
+
+use alloc::vec::Vec;
+use core::num::NonZeroU64;
+use core::str::FromStr;
+
+use base::{ClusterId, Duration, NodeId, limits};
+use netio::ZeroCopyPath;
+use replica::Beginning;
+use replica::admission::PATIENCE;
+use service::Offer;
+use telemetry::{Collector, Sampling, Tracing};
+use trace::otlp::Encoding;
+
+use super::{Access, Outside, Reads, Settings, SettingsError, Urls, names};
+use crate::services::SERVICES;
+
+/// The address that QEMU's user network assigns to its guest.
+pub(super) const OUTSIDE_DEFAULT: Outside =
+    Outside { address: [10, 0, 2, 15], prefix: 24, gateway: Some([10, 0, 2, 2]) };
+
+/// Keys of words that are no settings: Firecracker adds them, or its users do by habit.
+const MACHINE_KEYS: [&str; 8] =
+    ["virtio_mmio.device", "pci", "root", "ro", "rw", "console", "reboot", "panic"];
+
+/// The syntax of regions and zones.
+const NAME: &str = "a name of lower-case letters, digits and hyphens";
+const NODE: &str = "a node number from 1 to 254";
+const PEERS: &str = "different node numbers from 1 to 254, separated by commas";
+
+impl Settings {
+    /// Parses a kernel command line.
+    ///
+    /// # Errors
+    /// The first word that is wrong, or else what is missing or contradictory.
+    pub fn parse(command_line: &str) -> Result<Settings, SettingsError> {
+        let (mut found, mut seen) = (Found::default(), Vec::new());
+        let mut settings = Settings::defaults();
+        for word in command_line.split_ascii_whitespace() {
+            let pair = word.split_once('=');
+            if MACHINE_KEYS.contains(&pair.map_or(word, |(key, _)| key)) {
+                continue;
+            }
+            let Some((key, value)) = pair.filter(|(key, _)| names::is_known(key)) else {
+                return Err(SettingsError::Unknown(word.into()));
+            };
+            found
+                .take(&mut settings, key, value)
+                .map_err(|expected| SettingsError::Bad(word.into(), expected))?;
+            if seen.contains(&key) {
+                return Err(SettingsError::Twice(key.into()));
+            }
+            seen.push(key);
+        }
+        found.complete(settings)
+    }
+
+    /// The first three have no defaults, and are replaced.
+    fn defaults() -> Settings {
+        Settings {
+            id: NodeId::new(1).expect("it is a node's number"),
+            cluster: ClusterId(0),
+            beginning: Beginning::Founds(Vec::new()),
+            may_format: false,
+            outside: Some(OUTSIDE_DEFAULT),
+            without_flush: false,
+            reads: Reads::Index,
+            has_continuous_clock: false,
+            signs: None,
+            path: None,
+            ring_size: limits::RING_SIZE,
+            mtu: Settings::MTU_MAX,
+            snapshot_entries: limits::SNAPSHOT_ENTRIES,
+            patience: PATIENCE,
+            holds_formats: false,
+            wall_ms: 0,
+            tracing: Tracing::default(),
+            region: None,
+            zone: None,
+            offer: Offer::default(),
+            access: Access::default(),
+        }
+    }
+
+    /// Takes a setting that has a default. The error is what its value must be.
+    fn set(&mut self, key: &str, value: &str) -> Result<(), &'static str> {
+        let Settings { tracing, access, .. } = self;
+        // Of two words with "or" between them, whether it is the first.
+        let is_first = |words: &'static str| {
+            let position = words.split(" or ").position(|word| word == value);
+            position.map(|position| position == 0).ok_or(words)
+        };
+        match key {
+            "coterie.format" => self.may_format = is_first("yes or no")?,
+            "coterie.disk" => self.without_flush = !is_first("flush or noflush")?,
+            "coterie.clock" => self.has_continuous_clock = is_first("continuous or unknown")?,
+            "coterie.upgrade" => self.holds_formats = is_first("hold or auto")?,
+            "coterie.http" => access.is_closed = !is_first("open or token")?,
+            "coterie.reads" if is_first("index or lease")? => self.reads = Reads::Index,
+            "coterie.reads" => self.reads = Reads::Lease,
+            // Raft always runs, because its log contains the cluster's membership.
+            "coterie.services" => {
+                self.signs = Some(value == "bft,raft" || !is_first("raft or raft,bft")?)
+            }
+            "coterie.outside" => {
+                self.outside = parse_outside(value).ok_or("none or A.B.C.D/PREFIX[,GATEWAY]")?
+            }
+            "coterie.path" => {
+                self.path = Some(ZeroCopyPath::named(value).ok_or("kernel, userspace or dpdk")?)
+            }
+            "coterie.ring" => {
+                let size = value.parse().ok().filter(|size| limits::is_ring_size(*size));
+                self.ring_size = size.ok_or("a power of two up to 1024")?;
+            }
+            "coterie.mtu" => {
+                let is_valid = |mtu: &u16| (Settings::MTU_MIN..=Settings::MTU_MAX).contains(mtu);
+                self.mtu = value.parse().ok().filter(is_valid).ok_or("1280 to 1500 bytes")?;
+            }
+            "coterie.snapshot" => {
+                let entries: NonZeroU64 = parse(value, "a number of entries, at least 1")?;
+                self.snapshot_entries = entries.get();
+            }
+            "coterie.admission_ms" => {
+                let ms: u32 = parse(value, "a number of milliseconds")?;
+                self.patience = Duration::from_millis(ms.into());
+            }
+            "coterie.wall_ms" => {
+                self.wall_ms = parse(value, "a number of milliseconds since 1970")?
+            }
+            "coterie.trace" => tracing.sampling = Sampling::parse(value).ok_or(Sampling::SYNTAX)?,
+            "coterie.otlp" => {
+                tracing.collector = Some(Collector::parse(value).ok_or(Collector::SYNTAX)?)
+            }
+            "coterie.otlp_encoding" => {
+                let is_protobuf = is_first("protobuf or json")?;
+                tracing.encoding = if is_protobuf { Encoding::Protobuf } else { Encoding::Json };
+            }
+            "coterie.region" => self.region = Some(parse(value, NAME)?),
+            "coterie.zone" => self.zone = Some(parse(value, NAME)?),
+            "coterie.resources" => self.offer = Offer::parse(value).ok_or(Offer::RESOURCES)?,
+            "coterie.token_sha256" => {
+                access.token = Some(parse_digest(value).ok_or("64 hexadecimal digits")?)
+            }
+            "coterie.urls" => access.urls = Urls::parse(value).ok_or(Urls::SYNTAX)?,
+            _ => unreachable!("the list of names has no others"),
+        }
+        Ok(())
+    }
+}
+
+/// The settings that are required, or depend on others.
+#[derive(Default)]
+struct Found {
+    id: Option<NodeId>,
+    cluster: Option<ClusterId>,
+    peers: Option<Vec<NodeId>>,
+    join: Option<NodeId>,
+    labels: service::Labels,
+}
+
+impl Found {
+    fn take(&mut self, others: &mut Settings, key: &str, value: &str) -> Result<(), &'static str> {
+        match key {
+            "coterie.id" => self.id = Some(parse(value, NODE)?),
+            "coterie.cluster" => {
+                self.cluster = Some(parse_cluster(value).ok_or("up to 16 hexadecimal digits")?)
+            }
+            "coterie.peers" => self.peers = Some(parse_peers(value).ok_or(PEERS)?),
+            "coterie.join" => self.join = Some(parse(value, NODE)?),
+            "coterie.labels" => self.labels = Offer::parse_labels(value).ok_or(Offer::LABELS)?,
+            _ => others.set(key, value)?,
+        }
+        Ok(())
+    }
+
+    fn complete(self, others: Settings) -> Result<Settings, SettingsError> {
+        let id = self.id.ok_or(SettingsError::Missing("coterie.id"))?;
+        let cluster = self.cluster.ok_or(SettingsError::Missing("coterie.cluster"))?;
+        let beginning = match (self.peers, self.join) {
+            (Some(peers), None) if peers.len() > limits::CLUSTER_NODES_MAX => {
+                return Err(SettingsError::TooManyPeers(peers.len()));
+            }
+            (Some(peers), None) if !peers.contains(&id) => return Err(SettingsError::NotAPeer(id)),
+            (Some(peers), None) => Beginning::Founds(peers),
+            (None, Some(member)) if member == id => return Err(SettingsError::JoinsItself(id)),
+            (None, Some(member)) => Beginning::Joins(member),
+            (Some(_), Some(_)) | (None, None) => return Err(SettingsError::NoBeginning),
+        };
+        if others.access.is_closed && others.access.token.is_none() {
+            return Err(SettingsError::Missing("coterie.token_sha256"));
+        }
+        let locality = [("region", &others.region), ("zone", &others.zone)];
+        let offer = others.offer.labelled(self.labels, locality).map_err(SettingsError::Labels)?;
+        for service in SERVICES {
+            (service.check_offer)(&offer).map_err(SettingsError::Labels)?;
+        }
+        Ok(Settings { id, cluster, beginning, offer, ..others })
+    }
+}
+
+fn parse<T: FromStr>(value: &str, expected: &'static str) -> Result<T, &'static str> {
+    value.parse().map_err(|_| expected)
+}
+
+fn parse_digest(value: &str) -> Option<crypto::Digest> {
+    hex::FromHex::from_hex(value).ok().map(crypto::Digest)
+}
+
+fn parse_cluster(value: &str) -> Option<ClusterId> {
+    let is_hex = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hex.then(|| u64::from_str_radix(value, 16).ok().map(ClusterId)).flatten()
+}
+
+fn parse_peers(value: &str) -> Option<Vec<NodeId>> {
+    let mut peers =
+        value.split(',').map(|number| number.parse().ok()).collect::<Option<Vec<NodeId>>>()?;
+    let count = peers.len();
+    peers.sort_unstable();
+    peers.dedup();
+    (peers.len() == count).then_some(peers)
+}
+
+fn parse_outside(value: &str) -> Option<Option<Outside>> {
+    if value == "none" {
+        return Some(None);
+    }
+    let (network, gateway) = match value.split_once(',') {
+        Some((network, gateway)) => (network, Some(parse_address(gateway)?)),
+        None => (value, None),
+    };
+    let (address, prefix) = network.split_once('/')?;
+    let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32)?;
+    Some(Some(Outside { address: parse_address(address)?, prefix, gateway }))
+}
+
+fn parse_address(value: &str) -> Option<[u8; 4]> {
+    value.parse::<core::net::Ipv4Addr>().ok().map(|address| address.octets())
+}

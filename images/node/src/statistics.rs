@@ -1,0 +1,39 @@
+//! What the machine and the connections report about themselves.
+
+use net::host;
+use service::Card;
+
+/// Statistics of the machine, for reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MachineReport {
+    /// Heap memory in use.
+    pub heap_bytes: u64,
+    /// Highest heap usage so far.
+    pub heap_peak_bytes: u64,
+    /// Heap size.
+    pub heap_capacity_bytes: u64,
+    /// Number of interrupts from devices …
+    pub device_interrupts: u64,
+    /// … and from the timer.
+    pub timer_interrupts: u64,
+}
+
+/// Statistics of client connections.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientCounts {
+    pub(crate) connections: usize,
+    /// Connections that the node has opened, which are not among those.
+    pub(crate) outgoing: usize,
+    /// The memory of the connections and their buffers.
+    pub(crate) connection_bytes: usize,
+    /// Connections that were closed because there were too many.
+    pub(crate) rejected: u64,
+    /// Size of unsent responses to HTTP clients.
+    pub(crate) http_bytes: usize,
+    /// Streams of events.
+    pub(crate) http_streams: usize,
+    pub(crate) http_answered: u64,
+    pub(crate) http_refused: u64,
+    /// The counters of the network stack on each card, if the node has that card.
+    pub(crate) stacks: [(Card, Option<host::Counters>); 2],
+}

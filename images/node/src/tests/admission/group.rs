@@ -1,0 +1,131 @@
+//! Whole nodes with disks that can be copied, on a wire without delay.
+
+use alloc::collections::BTreeMap;
+
+use base::{Duration, Instant, NodeId};
+use bytes::Bytes;
+use kv::Reply;
+use net::addresses::node_of_mac;
+use pool::{PAGE_BYTES, Pool};
+use replica::admission::Permit;
+use service::testing::Disk;
+use service::{Card, Stop};
+
+use crate::node::Node;
+use crate::output::Output;
+use crate::tests::world::boot;
+
+/// The nodes 1, 2 and 3. Two groups that are treated alike behave alike.
+pub(super) struct Group {
+    pub(super) nodes: BTreeMap<u16, Node>,
+    pub(super) disks: BTreeMap<u16, Disk>,
+    /// Nodes whose frames are lost, in both directions.
+    pub(super) cut_off: Vec<u16>,
+    /// Why nodes have stopped.
+    pub(super) stops: Vec<(u16, Stop)>,
+    answer: Option<Reply>,
+    packets: Pool,
+    now: Instant,
+}
+
+impl Group {
+    pub(super) fn new() -> Group {
+        let (nodes, disks, cut_off, stops, answer) = Default::default();
+        let (packets, now) = (Pool::on_heap(512, PAGE_BYTES), Instant::from_millis(1));
+        let mut group = Group { nodes, disks, cut_off, stops, answer, packets, now };
+        (1..=3).for_each(|id| group.start(id));
+        group.pass_ms(1_500);
+        group
+    }
+
+    /// Starts a node, after a power failure if it runs.
+    pub(super) fn start(&mut self, id: u16) {
+        self.kill(id);
+        let settings = format!("coterie.id={id} coterie.peers=1,2,3");
+        self.nodes.insert(id, boot(&settings, false, &self.packets, self.now));
+    }
+
+    pub(super) fn kill(&mut self, id: u16) {
+        self.nodes.remove(&id);
+        self.disks.entry(id).or_default().crash();
+    }
+
+    /// Starts a node on a copy of this disk.
+    pub(super) fn start_on(&mut self, id: u16, disk: &Disk) {
+        self.disks.insert(id, disk.copy());
+        self.start(id);
+    }
+
+    pub(super) fn permit(&self, id: u16) -> Permit {
+        self.nodes[&id].permit()
+    }
+
+    pub(super) fn leader(&self) -> Option<u16> {
+        let leads = |node: &Node| node.raft().is_some_and(raft::RaftNode::is_leader);
+        self.nodes.iter().find(|(_, node)| leads(node)).map(|(id, _)| *id)
+    }
+
+    /// The leader, and the two others.
+    pub(super) fn roles(&self) -> [u16; 3] {
+        let leader = self.leader().expect("there is a leader");
+        [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+    }
+
+    /// Executes a command, and returns as soon as it is answered.
+    pub(super) fn execute(&mut self, id: u16, words: &[&'static str]) -> Reply {
+        let words = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
+        self.nodes.get_mut(&id).expect("it runs").execute(words, self.now);
+        for _ in 0..4_000 {
+            self.pass_ms(1);
+            if let Some(reply) = self.answer.take() {
+                return reply;
+            }
+        }
+        panic!("node {id} does not answer");
+    }
+
+    pub(super) fn pass_ms(&mut self, count: u64) {
+        for _ in 0..count {
+            self.now += Duration::from_millis(1);
+            for id in 1..=3 {
+                let frames = self.turn(id);
+                frames.iter().for_each(|frame| self.deliver(id, frame));
+            }
+        }
+        self.nodes.values().for_each(Node::check_invariants);
+    }
+
+    fn turn(&mut self, id: u16) -> Vec<Vec<u8>> {
+        let (mut frames, now) = (Vec::new(), self.now);
+        let (Some(node), Some(disk)) = (self.nodes.get_mut(&id), self.disks.get_mut(&id)) else {
+            return frames;
+        };
+        if node.poll_timeout(now).is_some_and(|at| at <= now) {
+            node.handle_timeout(now);
+        }
+        while let Some(output) = node.poll_output(now) {
+            match output {
+                Output::Disk(request) => {
+                    disk.requests.push_back(request);
+                    node.handle_completion(disk.finish().expect("there is a request"), now);
+                }
+                Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
+                Output::Answer(_, reply) => self.answer = Some(reply),
+                Output::Stop(stop) => self.stops.push((id, stop)),
+                Output::Transmit(..) | Output::Console(_) => {}
+            }
+        }
+        frames
+    }
+
+    fn deliver(&mut self, from: u16, bytes: &[u8]) {
+        let address = bytes.first_chunk().expect("a frame begins with its destination");
+        let to = node_of_mac(*address).map_or(0, NodeId::get);
+        let is_lost = self.cut_off.contains(&from) || self.cut_off.contains(&to);
+        if let Some(node) = self.nodes.get_mut(&to).filter(|_| !is_lost) {
+            let mut frame = self.packets.allocate_frame().expect("the pool suffices");
+            frame.append_copy(bytes);
+            node.handle_frame(Card::Cluster, frame, self.now);
+        }
+    }
+}

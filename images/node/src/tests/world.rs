@@ -1,0 +1,270 @@
+//! For tests: a whole node, or three, and clients over TCP.
+
+use base::{Duration, Instant, NodeId};
+use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, node_of_mac};
+use net::host::{Capacity, Config, ConnectionId, HostStack};
+use pool::{Frame, PAGE_BYTES, Pool};
+use service::Card;
+use service::testing::{Disk, id};
+
+use crate::hardware::Hardware;
+use crate::node::Node;
+use crate::output::Output;
+use crate::settings::{HTTP_PORT, Settings};
+
+/// The port on which the machine with the clients listens.
+pub(crate) const COLLECTOR_PORT: u16 = 4318;
+/// 128 MiB.
+const DISK_SECTORS: u64 = 256 * 1024;
+/// A response is complete when nothing has followed for this many milliseconds.
+const SILENCE_MS: usize = 100;
+
+/// Node 1, which usually leads alone, and a machine with clients that has the address of node 2.
+pub(crate) struct World {
+    pub(crate) node: Node,
+    disk: Disk,
+    /// The other nodes that are running.
+    others: Vec<(u16, Node, Disk)>,
+    packets: Pool,
+    pub(crate) machine: HostStack,
+    now: Instant,
+    /// Whether the frames of node 1 to other nodes are lost.
+    pub(crate) is_mute: bool,
+    /// Whether the disk of node 1 completes nothing.
+    pub(crate) is_disk_stalled: bool,
+}
+
+/// Boots a node with these settings, by default node 1 of a cluster of one.
+pub(crate) fn boot(settings: &str, has_containers: bool, packets: &Pool, now: Instant) -> Node {
+    let alone = if settings.contains("coterie.id=") { "" } else { "coterie.id=1 coterie.peers=1" };
+    let line = format!("{alone} coterie.cluster=1 coterie.format=yes");
+    let settings = Settings::parse(&format!("{line} {settings}")).expect("the settings are good");
+    // With containers, it has room for the largest image.
+    let disk_sectors = if has_containers { DISK_SECTORS / 4 * 5 } else { DISK_SECTORS };
+    let images = has_containers.then(|| (store::Kind::IMAGES, Pool::on_heap(1, 4 * PAGE_BYTES)));
+    let hardware = Hardware::simulated(packets.clone(), disk_sectors, 48 << 20)
+        .with_volumes(&[], images.as_slice());
+    let raft = settings.consensus();
+    let seed = now.as_millis() + (u64::from(settings.id.get() - 1) << 32);
+    Node::new(settings, raft, hardware, seed, now).expect("the settings work")
+}
+
+impl World {
+    pub(crate) fn start() -> World {
+        World::with("")
+    }
+
+    /// Starts the node with further settings.
+    pub(crate) fn with(settings: &str) -> World {
+        World::of(settings, false)
+    }
+
+    /// Starts a node that runs containers.
+    pub(crate) fn with_containers() -> World {
+        World::with_containers_and("")
+    }
+
+    /// The same with further settings.
+    pub(crate) fn with_containers_and(settings: &str) -> World {
+        World::of(settings, true)
+    }
+
+    /// Starts the nodes 1, 3 and 4, which run containers.
+    pub(crate) fn with_three_nodes() -> World {
+        let settings = |number| format!("coterie.id={number} coterie.peers=1,3,4");
+        let mut world = World::of(&settings(1), true);
+        for number in [3, 4] {
+            let node = boot(&settings(number), true, &world.packets, world.now);
+            world.others.push((number, node, Disk::default()));
+        }
+        world.pass_ms(1_500);
+        world
+    }
+
+    /// A node that is running.
+    pub(crate) fn node_mut(&mut self, number: u16) -> &mut Node {
+        let other = self.others.iter_mut().find(|(other, ..)| *other == number);
+        other.map_or(&mut self.node, |(_, node, _)| node)
+    }
+
+    /// The power of node 3 or 4 fails.
+    pub(crate) fn kill(&mut self, number: u16) {
+        self.others.retain(|(other, ..)| *other != number);
+    }
+
+    fn of(settings: &str, has_containers: bool) -> World {
+        let (packets, now) = (Pool::on_heap(4_096, PAGE_BYTES), Instant::from_millis(1));
+        let node = boot(settings, has_containers, &packets, now);
+        let config = Config {
+            mac: cluster_mac(id(2)),
+            address: cluster_ip(id(2)),
+            prefix: CLUSTER_PREFIX,
+            gateway: None,
+            ports: vec![COLLECTOR_PORT],
+            mtu: 1500,
+        };
+        let mut machine = HostStack::new(config, packets.clone(), 2, now);
+        machine.set_capacity(Capacity { connections: 5_000, buffer_bytes: 256 << 20 });
+        let (disk, others, is_mute, is_disk_stalled) = Default::default();
+        let mut world =
+            World { node, disk, others, packets, machine, now, is_mute, is_disk_stalled };
+        world.pass_ms(1_000);
+        world
+    }
+
+    /// The power of a node with containers fails, and it starts again.
+    pub(crate) fn restart(&mut self) {
+        self.disk.crash();
+        self.node = boot("", true, &self.packets, self.now);
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn copy(&self, frame: &[u8]) -> Frame {
+        let mut copy = self.packets.allocate_frame().expect("the pool suffices");
+        copy.append_copy(frame);
+        copy
+    }
+
+    /// A millisecond passes.
+    pub(crate) fn step(&mut self) {
+        self.now += Duration::from_millis(1);
+        let mut frames = Vec::new();
+        let others = self.others.iter_mut().map(|(_, node, disk)| (node, disk, false));
+        for (node, disk, is_first) in
+            [(&mut self.node, &mut self.disk, true)].into_iter().chain(others)
+        {
+            let is_stalled = is_first && self.is_disk_stalled;
+            while !is_stalled && let Some(completion) = disk.finish() {
+                node.handle_completion(completion, self.now);
+            }
+            node.handle_timeout(self.now);
+            while let Some(output) = node.poll_output(self.now) {
+                match output {
+                    Output::Disk(request) if is_stalled => disk.requests.push_back(request),
+                    Output::Disk(request) => {
+                        disk.requests.push_back(request);
+                        node.handle_completion(
+                            disk.finish().expect("there is a request"),
+                            self.now,
+                        );
+                    }
+                    Output::Transmit(_, frame)
+                        if is_first
+                            && self.is_mute
+                            && !frame.starts_with(&cluster_mac(id(2)).0) => {}
+                    Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
+                    _ => {}
+                }
+            }
+        }
+        frames.iter().for_each(|frame| self.deliver(frame));
+        self.machine.poll(self.now);
+        self.machine.set_room(|_| 32);
+        self.machine.flush(self.now);
+        while let Some(frame) = self.machine.poll_transmit() {
+            self.node.handle_frame(Card::Cluster, self.copy(&frame), self.now);
+        }
+        self.node.handle_turn(1, Duration::from_micros(100));
+    }
+
+    fn deliver(&mut self, bytes: &[u8]) {
+        let address = bytes.first_chunk().expect("a frame begins with its destination");
+        let (to, frame) = (node_of_mac(*address).map_or(2, NodeId::get), self.copy(bytes));
+        let other = self.others.iter_mut().find(|(number, ..)| *number == to);
+        match (to, other) {
+            (_, Some((_, node, _))) => node.handle_frame(Card::Cluster, frame, self.now),
+            (1, _) => self.node.handle_frame(Card::Cluster, frame, self.now),
+            (2, _) => self.machine.handle_frame(frame, self.now),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn pass_ms(&mut self, count: usize) {
+        (0..count).for_each(|_| self.step());
+        self.node.check_invariants();
+    }
+
+    /// Connects an HTTP client.
+    pub(crate) fn connect(&mut self) -> ConnectionId {
+        self.connect_many(HTTP_PORT, 1)[0]
+    }
+
+    /// Connects several clients at once.
+    pub(crate) fn connect_many(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
+        let connections = self.start_connecting(port, count);
+        self.pass_ms(10 + count / 4);
+        connections
+    }
+
+    /// The same, without waiting for the handshakes.
+    pub(crate) fn start_connecting(&mut self, port: u16, count: usize) -> Vec<ConnectionId> {
+        let address = (cluster_ip(id(1)), port).into();
+        (0..count).map(|_| self.machine.connect(address).expect("there is room")).collect()
+    }
+
+    /// Sends text on a connection. Returns everything that the node sends until it is silent.
+    pub(crate) fn send(&mut self, connection: ConnectionId, text: &str) -> String {
+        self.send_all(&[connection], text).remove(0)
+    }
+
+    /// Like [`World::send`], on several connections at once.
+    pub(crate) fn send_all(&mut self, connections: &[ConnectionId], text: &str) -> Vec<String> {
+        self.send_bytes(connections, text.as_bytes())
+    }
+
+    /// The same for a request that is not text.
+    pub(crate) fn send_bytes(&mut self, connections: &[ConnectionId], bytes: &[u8]) -> Vec<String> {
+        let mut clients = vec![(bytes, Vec::new()); connections.len()];
+        let mut silence = 0;
+        while silence < SILENCE_MS {
+            silence += 1;
+            for (connection, (unsent, received)) in connections.iter().zip(&mut clients) {
+                let (sent, before) = (self.machine.send(*connection, unsent), received.len());
+                *unsent = &unsent[sent..];
+                self.machine.receive(*connection, |bytes| {
+                    received.extend_from_slice(bytes);
+                    bytes.len()
+                });
+                if sent > 0 || received.len() > before {
+                    silence = 0;
+                }
+            }
+            self.step();
+        }
+        assert!(clients.iter().all(|(unsent, _)| unsent.is_empty()), "the node takes everything");
+        clients
+            .into_iter()
+            .map(|(_, bytes)| String::from_utf8(bytes).expect("it is text"))
+            .collect()
+    }
+
+    /// The value of a metric without labels.
+    pub(crate) fn metric(&mut self, name: &str) -> usize {
+        let (_, page) = self.request("GET", "/metrics");
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.and_then(|value| value.parse().ok()).expect("the metric is a number")
+    }
+
+    /// Sends a request on a new connection. Returns the header and the body of the response.
+    pub(crate) fn request(&mut self, method: &str, path: &str) -> (String, String) {
+        let connection = self.connect();
+        let response =
+            self.send(connection, &format!("{method} {path} HTTP/1.1\r\nHost: node\r\n\r\n"));
+        self.machine.abort(connection);
+        let (header, body) = response.split_once("\r\n\r\n").expect("a response has a header");
+        (header.into(), body.into())
+    }
+
+    /// Whether the node has closed its side of the connection.
+    pub(crate) fn is_closed(&self, connection: ConnectionId) -> bool {
+        self.machine.is_finished(connection)
+    }
+}
+
+/// The status codes of several responses.
+pub(crate) fn statuses(text: &str) -> Vec<&str> {
+    text.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]).collect()
+}

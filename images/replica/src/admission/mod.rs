@@ -1,0 +1,291 @@
+//! Admission: a node that has lost state must never vote, so each start is checked before it takes part.
+//!
+//! Every member keeps a [`Record`] of each peer on its disk: the peer's latest start, and what it has voted
+//! for, acknowledged and signed (`recording`). Every disk keeps a [`History`] of its own starts, and of what
+//! each of them has found. A node that starts is muted, and shows its history to all members (`greeting`).
+//! One whose record is not contained in it rejects the node, which notes that on its disk and stays muted for
+//! ever. Otherwise it takes part when all members have answered, or when it has waited long enough for those
+//! that do not. Each member ignores a start that it has not checked itself, so these still get their say.
+
+mod evidence;
+mod greeting;
+mod message;
+mod notes;
+mod recording;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant, NodeId};
+use net::links::Life;
+use raft::{Configuration, Promise};
+
+use evidence::UNREADABLE;
+pub use evidence::{History, Record, STARTS_MAX};
+use greeting::GREET_EVERY;
+pub use message::{Fingerprint, Greeting, Message};
+pub use notes::{Notes, Verdict};
+
+/// How long a start usually waits for members that do not answer.
+pub const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Whether a start may take part in consensus.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Permit {
+    /// Not yet.
+    Pending,
+    /// Yes.
+    Granted,
+    /// Never.
+    Denied,
+}
+
+/// Outputs of the admission service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Output {
+    /// Send this message.
+    Send(NodeId, Message),
+    /// Write these notes, at this time at the latest, and then call [`Admission::handle_durable`].
+    Keep(Vec<u8>, Instant),
+    /// Accept frames from this start of the peer only, or from any.
+    Expect(NodeId, Option<Life>),
+    /// The permit of this node has changed.
+    Permit(Permit),
+    /// An error for the node's log.
+    Error(String),
+    /// The node must stop for this reason, which is durable.
+    Stop(Verdict),
+}
+
+/// How far this start has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    /// It waits for the ledger's part of what it has found.
+    Reading,
+    /// It is being added to the history on the disk. Nobody may have a record of it before.
+    Writing,
+    /// It greets and answers.
+    Known,
+}
+
+/// A node that this one communicates with.
+#[derive(Clone, Copy, Debug, Default)]
+struct Contact {
+    /// Whether this start waits for its answer.
+    is_member: bool,
+    has_answered: bool,
+    /// Its last start that was greeted in return.
+    greeted_back: Option<Life>,
+    /// What it was last told about this node.
+    told: Option<Record>,
+    /// Its last start that was rejected here.
+    rejected: Option<Life>,
+}
+
+/// The admission service; see the module documentation.
+#[derive(Debug)]
+pub struct Admission {
+    notes: Notes,
+    /// This start, and how far it has come.
+    own: Record,
+    stage: Stage,
+    permit: Permit,
+    contacts: BTreeMap<NodeId, Contact>,
+    /// Rounds of greetings without news after which silent members count as unreachable. They are counted
+    /// rather than timed, so that a pause of the machine does not use them up.
+    patience: u64,
+    /// How many of them are left. They only count once another node was heard.
+    rounds_left: Option<u64>,
+    greet_at: Option<Instant>,
+    greet_every: Duration,
+    /// When to tell the next peer of this node's progress, and to write changed records.
+    record_at: Option<Instant>,
+    last_told: Option<NodeId>,
+    are_records_changed: bool,
+    /// Whether something waits for the notes to be durable.
+    awaits_disk: bool,
+    rejections: u64,
+    outputs: VecDeque<Output>,
+}
+
+impl Admission {
+    /// The service of a start that has found these notes and this promise on its disk. It waits for silent
+    /// members for `patience`. [`Admission::handle_signed`] must follow.
+    pub(crate) fn new(notes: Notes, life: Life, found: Promise, patience: Duration) -> Admission {
+        let permit = if notes.verdict.is_some() { Permit::Denied } else { Permit::Pending };
+        let mut admission = Admission {
+            notes,
+            own: Record { life, raft: found, signed: 0 },
+            stage: Stage::Reading,
+            permit,
+            contacts: BTreeMap::new(),
+            patience: patience.as_millis().div_ceil(GREET_EVERY.as_millis()),
+            rounds_left: None,
+            greet_at: None,
+            greet_every: GREET_EVERY,
+            record_at: None,
+            last_told: None,
+            are_records_changed: false,
+            awaits_disk: false,
+            rejections: 0,
+            outputs: VecDeque::from([Output::Permit(permit)]),
+        };
+        if let Some(verdict @ Verdict::Lost(..)) = admission.notes.verdict {
+            admission.outputs.push_back(Output::Error(alloc::format!("{verdict}")));
+        }
+        admission.expect_all();
+        admission
+    }
+
+    /// The ledger has this many durable records of what it has signed; `None` if it does not run here. The
+    /// first call tells what this start has found.
+    pub(crate) fn handle_signed(&mut self, signed: Option<u64>, now: Instant) {
+        if self.stage == Stage::Reading {
+            let start = Record { signed: signed.unwrap_or(UNREADABLE), ..self.own };
+            self.notes.history.push(start);
+            (self.own, self.stage) = (Record::of_start(start), Stage::Writing);
+            self.keep_now(now);
+        } else if let Some(signed) = signed {
+            self.own.signed = signed;
+            self.note_progress(now);
+        }
+    }
+
+    /// Whether [`Admission::handle_durable`] is awaited. Valid when there are no more outputs.
+    pub(crate) fn awaits_disk(&self) -> bool {
+        self.awaits_disk
+    }
+
+    /// The latest notes are durable.
+    pub(crate) fn handle_durable(&mut self, now: Instant) {
+        self.awaits_disk = false;
+        if let Some(verdict @ Verdict::Diverged(_)) = self.notes.verdict {
+            self.outputs.push_back(Output::Stop(verdict));
+        } else if self.stage == Stage::Writing {
+            self.stage = Stage::Known;
+            self.greet(false, now);
+        }
+    }
+
+    /// These are the other nodes that this one communicates with, and the members as far as it knows.
+    pub(crate) fn set_contacts(
+        &mut self,
+        contacts: &BTreeSet<NodeId>,
+        members: &Configuration,
+        now: Instant,
+    ) {
+        self.contacts.retain(|id, _| contacts.contains(id));
+        for id in contacts {
+            self.contacts.entry(*id).or_default().is_member = members.contains(*id);
+        }
+        self.forget_removed(members);
+        self.greet_soon(now);
+    }
+
+    /// The cluster has left the first release behind for good.
+    pub(crate) fn set_strict(&mut self, now: Instant) {
+        if !core::mem::replace(&mut self.notes.is_strict, true) {
+            self.expect_all();
+            self.are_records_changed = true;
+            self.note_progress(now);
+        }
+    }
+
+    /// Handles a message. Those that compare entries are for the caller.
+    pub(crate) fn handle_message(&mut self, from: NodeId, message: Message, now: Instant) {
+        match message {
+            _ if self.stage != Stage::Known => {}
+            Message::Greeting(greeting) => self.take_greeting(from, &greeting, now),
+            Message::Rejection { to, record } if to == self.own.life => {
+                self.take_rejection(from, record, now);
+            }
+            Message::Progress(record) => self.take_progress(from, record, now),
+            Message::Rejection { .. } | Message::Assumed(_) | Message::Differs(_) => {}
+        }
+    }
+
+    /// Rejects this node's disk for good, unless it is already.
+    pub(crate) fn condemn(&mut self, verdict: Verdict, now: Instant) {
+        if self.notes.verdict.is_some() {
+            return;
+        }
+        (self.notes.verdict, self.permit) = (Some(verdict), Permit::Denied);
+        self.outputs.push_back(Output::Permit(Permit::Denied));
+        self.keep_now(now);
+        if let Verdict::Lost(..) = verdict {
+            self.outputs.push_back(Output::Error(alloc::format!("{verdict}")));
+            // All members get the evidence, so that they reject another copy of the same disk as well.
+            self.contacts.values_mut().for_each(|contact| contact.has_answered = false);
+            self.greet(false, now);
+        }
+    }
+
+    /// Handles deadlines. `promise` is what Raft has made durable; `has_heard` is whether any frame of
+    /// another node has arrived in this start.
+    pub(crate) fn handle_timeout(&mut self, promise: Promise, has_heard: bool, now: Instant) {
+        if self.greet_at.is_some_and(|at| at <= now) {
+            self.greet(has_heard, now);
+        }
+        if self.record_at.is_some_and(|at| at <= now) {
+            self.own.raft = self.own.raft.join(promise);
+            self.record(now);
+        }
+    }
+
+    /// When to call [`Admission::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        Instant::earliest([self.greet_at, self.record_at])
+    }
+
+    /// The next output.
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Whether this start may take part.
+    pub fn permit(&self) -> Permit {
+        self.permit
+    }
+
+    /// Why this node is rejected, if it is.
+    pub fn verdict(&self) -> Option<Verdict> {
+        self.notes.verdict
+    }
+
+    /// The members that have not answered this start.
+    pub fn silent(&self) -> impl Iterator<Item = NodeId> {
+        let is_silent = |contact: &Contact| contact.is_member && !contact.has_answered;
+        self.contacts.iter().filter(move |(_, contact)| is_silent(contact)).map(|(id, _)| *id)
+    }
+
+    /// Whether the peer is known to understand the messages of this service.
+    pub(crate) fn is_understood_by(&self, peer: NodeId) -> bool {
+        self.notes.is_strict && self.notes.records.contains_key(&peer)
+    }
+
+    /// Number of starts of other nodes that were found to have lost state.
+    pub fn rejections(&self) -> u64 {
+        self.rejections
+    }
+
+    /// By how much all intervals are stretched. Each member has a message for every other one, so a large
+    /// cluster would be busy with little else.
+    fn pace(&self) -> u64 {
+        const MEMBERS_AT_FULL_PACE: usize = 8;
+        self.contacts.len().div_ceil(MEMBERS_AT_FULL_PACE).max(1) as u64
+    }
+
+    fn keep_now(&mut self, now: Instant) {
+        (self.awaits_disk, self.are_records_changed) = (true, false);
+        self.outputs.push_back(Output::Keep(self.notes.encode(), now));
+    }
+
+    fn expect_all(&mut self) {
+        for (id, record) in self.notes.records.iter().filter(|_| self.notes.is_strict) {
+            self.outputs.push_back(Output::Expect(*id, Some(record.life)));
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! What the log needs to know about its node.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use base::{ClusterId, Faults, LogIndex, NodeId};
+use telemetry::Probe;
+
+use crate::Signed;
+use crate::members::Founders;
+
+/// Configuration of a replica.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The configuration of consensus.
+    pub raft: raft::Config,
+    /// Whether the node founds the cluster or joins it.
+    pub beginning: Beginning,
+    /// The nodes that keep the ledger, if this one does.
+    pub founders: Founders,
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Determines all randomness.
+    pub seed: u64,
+    /// Distinguishes this start of the node from others for its peers; not 0.
+    pub nonce: u32,
+    /// How long a start waits for members that do not answer.
+    pub patience: base::Duration,
+    /// Whether it starts by holding back new formats.
+    pub holds_formats: bool,
+    /// What the ledger has found on the disk.
+    pub signed: Signed,
+    /// Number of entries between snapshots. If space is short, they are taken earlier.
+    pub snapshot_entries: u64,
+    /// Maximum size of the data in memory.
+    pub data_bytes: u64,
+    /// The settings that this node supports, given `data_bytes` and the maximum size of a snapshot in bytes.
+    pub supported_settings: fn(u64, u64) -> sessions::Settings,
+    /// Starts to check a snapshot from a leader.
+    pub new_validator: fn() -> Box<dyn SnapshotValidator>,
+    /// Maximum packet size on the cluster network.
+    pub mtu: usize,
+    /// Memory for messages between nodes.
+    pub links_bytes: usize,
+    /// Injects allocation failures in tests.
+    pub faults: Faults,
+    /// The node's telemetry.
+    pub probe: Probe,
+}
+
+/// How a node becomes a member. This only matters until its disk contains a configuration.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Beginning {
+    /// It is a founding member. Lists all of them in ascending order, including this node.
+    Founds(Vec<NodeId>),
+    /// It asks this member to be added to the cluster.
+    Joins(NodeId),
+}
+
+/// Parses a snapshot without restoring it, so that an invalid one does not replace the node's state.
+pub trait SnapshotValidator: core::fmt::Debug {
+    /// Takes the next part, and returns whether the snapshot is valid so far.
+    fn check(&mut self, bytes: &[u8]) -> bool;
+
+    /// The last entry that the snapshot includes; `None` if it is incomplete.
+    fn finish(&self) -> Option<LogIndex>;
+}

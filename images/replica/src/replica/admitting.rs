@@ -1,0 +1,78 @@
+//! Connects the admission service to the links, the store and Raft.
+
+use base::{Instant, NodeId};
+use log::Level;
+use wire::{Lane, ServiceId, TraceContext};
+
+use super::{Member, Replica, ReplicaOutput};
+use crate::admission::{Message, Output, Permit};
+
+/// What the ledger of this node has signed, as far as it has reported that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Signed {
+    /// It is reading its disk.
+    Unknown,
+    /// The number of durable records; `None` if the ledger does not run here.
+    Known(Option<u64>),
+}
+
+impl Replica {
+    /// See [`crate::admission::Admission::handle_signed`].
+    pub fn handle_signed(&mut self, signed: Option<u64>, now: Instant) {
+        match &mut self.member {
+            Some(member) => member.admission.handle_signed(signed, now),
+            None if self.config.signed == Signed::Unknown => {
+                self.config.signed = Signed::Known(signed)
+            }
+            None => {}
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn take_word_of_admission(&mut self, from: NodeId, content: &[u8], now: Instant) {
+        match (Message::decode(content), &mut self.member) {
+            (Ok(Message::Assumed(entry)), _) => self.compare_for(from, entry, now),
+            (Ok(Message::Differs(entry)), _) => self.take_difference(entry, now),
+            (Ok(message), Some(member)) => member.admission.handle_message(from, message, now),
+            (Ok(_), None) => {}
+            (Err(_), _) => self.messages_refused += 1,
+        }
+    }
+
+    /// Carries out an output of the admission service.
+    #[inline(never)]
+    pub(super) fn take_from_admission(&mut self, output: Output, now: Instant) {
+        let Some(member) = &mut self.member else { return };
+        match output {
+            Output::Send(to, message) => member.send_about_admission(to, &message, now),
+            Output::Keep(notes, due) => {
+                self.store.keep_notes(notes, due);
+                self.store.handle_timeout(now);
+            }
+            Output::Expect(peer, life) => member.links.expect(peer, life),
+            Output::Permit(permit) => {
+                member.links.set_muted(permit != Permit::Granted);
+                member.raft.set_suspended(permit != Permit::Granted, now);
+                member.members.set_rejected(permit == Permit::Denied);
+                self.outputs.push_back(ReplicaOutput::Permit(permit));
+                self.watch_leader();
+            }
+            Output::Error(text) => {
+                self.outputs.push_back(ReplicaOutput::Note(Level::Error, "members", text));
+            }
+            Output::Stop(verdict) => self.fail(alloc::format!("{verdict}")),
+        }
+    }
+}
+
+impl Member {
+    pub(super) fn send_about_admission(&mut self, to: NodeId, message: &Message, now: Instant) {
+        let (service, trace) = (ServiceId::ADMISSION, TraceContext::default());
+        let content = message.encode().into();
+        // Greetings are repeated, and the next progress includes this one.
+        let _ = match message.is_datagram() {
+            true => self.links.send_datagram(to, service, trace, content),
+            false => self.links.send(to, service, Lane::Urgent, trace, content, now),
+        };
+    }
+}

@@ -1,0 +1,101 @@
+//! Messages between the other services of the nodes, which share the replica's links.
+
+use alloc::vec::Vec;
+
+use base::{Instant, NodeId};
+use bytes::Bytes;
+use wire::{Lane, ServiceId, TraceContext};
+
+use super::Replica;
+
+/// Messages of services up to this size are urgent: votes, certificates and small proposals.
+const URGENT_MAX_BYTES: usize = 4 * 1024;
+
+/// Messages to a peer are dropped while more than this is queued for it, so that unresponsive peers do not
+/// use up the memory.
+const SERVICE_QUEUE_MAX_BYTES: usize = 256 * 1024;
+
+impl Replica {
+    /// Begins or ends dropping all traffic with other nodes. Returns whether that is a change.
+    pub fn set_disconnected(&mut self, is_disconnected: bool) -> bool {
+        let Some(member) = &mut self.member else { return false };
+        let is_change = member.links.is_disconnected() != is_disconnected;
+        member.links.set_disconnected(is_disconnected);
+        is_change
+    }
+
+    /// Sends a message to a peer's key-value service. Returns whether it was queued; it may still be lost.
+    pub fn send_kv(
+        &mut self,
+        to: NodeId,
+        trace: TraceContext,
+        content: Bytes,
+        now: Instant,
+    ) -> bool {
+        let Some(member) = &mut self.member else { return false };
+        member.links.send(to, ServiceId::KV, Lane::Bulk, trace, content, now).is_ok()
+    }
+
+    /// Sends a message to the key-value services of all other members. It may be lost.
+    pub fn broadcast_kv(&mut self, content: &Bytes, now: Instant) {
+        let Some(member) = &self.member else { return };
+        let (own, members) = (self.config.raft.id, member.raft.configuration().members());
+        let others: Vec<NodeId> = members.filter(|to| *to != own).collect();
+        for to in others {
+            self.send_kv(to, TraceContext::default(), content.clone(), now);
+        }
+    }
+
+    /// Sends a message behind the entries of the log, to those nodes whose link is not backed up.
+    pub fn broadcast_expendable(
+        &mut self,
+        service: ServiceId,
+        nodes: &[NodeId],
+        content: &Bytes,
+        now: Instant,
+    ) {
+        let Some(member) = &mut self.member else { return };
+        for &to in nodes {
+            if member.links.queued_bytes(to) <= SERVICE_QUEUE_MAX_BYTES {
+                let _ = member.links.send(
+                    to,
+                    service,
+                    Lane::Bulk,
+                    TraceContext::default(),
+                    content.clone(),
+                    now,
+                );
+            }
+        }
+    }
+
+    /// The lane for a message of a service that need not keep its order.
+    pub fn lane_for(content: &[u8]) -> Lane {
+        if content.len() <= URGENT_MAX_BYTES { Lane::Urgent } else { Lane::Bulk }
+    }
+
+    /// Sends a message to a service on another node. It may be lost.
+    pub fn send_for(
+        &mut self,
+        service: ServiceId,
+        to: NodeId,
+        lane: Lane,
+        content: Bytes,
+        now: Instant,
+    ) {
+        let Some(member) = &mut self.member else { return };
+        if member.links.queued_bytes(to) > SERVICE_QUEUE_MAX_BYTES {
+            return;
+        }
+        let trace = TraceContext::default();
+        // Services tolerate lost messages.
+        let _ = member.links.send(to, service, lane, trace, content, now);
+    }
+
+    /// Sends a message without acknowledgement or flow control, as fast as the card accepts it.
+    pub fn send_datagram(&mut self, service: ServiceId, to: NodeId, content: Bytes) {
+        let Some(member) = &mut self.member else { return };
+        // The excess is dropped.
+        let _ = member.links.send_datagram(to, service, TraceContext::default(), content);
+    }
+}

@@ -1,0 +1,140 @@
+//! Routes the messages of the links, and the outputs of Raft.
+
+use alloc::vec::Vec;
+
+use base::{Instant, NodeId};
+use log::Level;
+use net::links;
+use telemetry::{Activity, Step};
+use wire::{Lane, ServiceId};
+
+use super::tracing::Tracing;
+use super::{Member, Replica, ReplicaOutput};
+use crate::admission::Permit;
+
+impl Replica {
+    #[inline(never)]
+    pub(super) fn take_message(&mut self, message: links::Message, now: Instant) {
+        let links::Message { from, life, service, trace, mut content } = message;
+        let span = self.config.probe.get().open_envelope(from, trace, &mut content);
+        let is_denied = |member: &Member| member.admission.permit() == Permit::Denied;
+        match service {
+            ServiceId::ADMISSION => self.take_word_of_admission(from, &content, now),
+            _ if self.member.as_ref().is_some_and(is_denied) => {}
+            ServiceId::KV => {
+                self.member.iter_mut().for_each(|member| member.raft.note_waiting(from, now));
+                if let Some(span) = span {
+                    self.config.probe.get().forwarded(from, span, &content);
+                }
+                self.outputs.push_back(ReplicaOutput::Message { from, content });
+            }
+            ServiceId::MEMBERS => self.take_word_of_members(from, &content, now),
+            ServiceId::RAFT => match (raft::Message::decode(&content), &mut self.member) {
+                (Ok(_), Some(member)) if member.raft.is_stranger(from) => {
+                    member.raft.note_stranger();
+                    member.members.tell_removed(from);
+                }
+                (Ok(message), Some(member)) => {
+                    if let Tracing::On(transitions) = &mut self.tracing {
+                        transitions.received(from, &message, now);
+                    }
+                    self.config.probe.get().receiving(from, &message, span, &member.raft);
+                    if let Some(promise) = member.raft.promise_in(&message) {
+                        member.admission.observe((from, life), promise, now);
+                    }
+                    member.raft.handle_message(from, message, now);
+                    self.compare_assumed(now);
+                }
+                (Ok(_), None) => {}
+                (Err(_), _) => self.messages_refused += 1,
+            },
+            to => self.outputs.push_back(ReplicaOutput::ServiceMessage { to, from, content }),
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn take_from_raft(&mut self, output: raft::Output, now: Instant) {
+        // New members need a link before messages can be sent to them.
+        self.follow_configuration(now);
+        match output {
+            raft::Output::Send { to, message } => self.send(to, &message, now),
+            raft::Output::Persist(persist) => self.persist(persist),
+            raft::Output::Apply(entries) => {
+                // They have come instead of the snapshot that was being received.
+                self.end_live_restore();
+                self.outputs.push_back(ReplicaOutput::Apply(entries));
+            }
+            raft::Output::Fetch(request) => {
+                let (from, to) = (request.from, request.to);
+                let asked = self.store.read(request.id.0, from, to, request.max_bytes);
+                if let (Err(_), Some(member)) = (asked, &mut self.member) {
+                    member.raft.handle_fetched(request.id, Vec::new());
+                }
+            }
+            raft::Output::Repair(entry) => self.repair(entry, now),
+            raft::Output::FetchSnapshot { id, peer: _, offset, max_bytes } => {
+                self.fetch_snapshot(id, offset, max_bytes);
+            }
+            raft::Output::StoreSnapshot { meta, total_bytes, offset, bytes } => {
+                self.take_part(*meta, total_bytes, offset, bytes, now);
+            }
+            // Ignored: a snapshot is reported as installed only when the services have restored it.
+            raft::Output::RestoreState { .. } => {}
+            raft::Output::ReadReady { context, index } => {
+                self.config.probe.get().read_step(Step::ReadAnswered, self.config.raft.id, context);
+                self.outputs.push_back(ReplicaOutput::ReadReady { context, index });
+            }
+            raft::Output::ReadFailed { context } => {
+                self.outputs.push_back(ReplicaOutput::ReadFailed { context });
+            }
+            raft::Output::Event(raft::Event::Diverged { index }) => {
+                self.note_divergence(index, now)
+            }
+            raft::Output::Event(event) => {
+                if let (raft::Event::Standing { .. }, Some(Member { leader: None, .. })) =
+                    (event, &self.member)
+                {
+                    self.config.probe.get().begin(Activity::Election);
+                }
+                let text = alloc::format!("{event}");
+                self.outputs.push_back(ReplicaOutput::Note(Level::Info, "raft", text));
+            }
+        }
+        self.watch_leader();
+    }
+
+    pub(super) fn watch_leader(&mut self) {
+        if let Some(member) = &mut self.member
+            && member.leader != member.raft.leader()
+        {
+            member.leader = member.raft.leader();
+            if let Some(leader) = member.leader {
+                self.config.probe.get().leader_elected(leader, member.raft.term());
+            }
+            self.outputs.push_back(ReplicaOutput::LeaderChanged);
+        }
+    }
+
+    fn send(&mut self, to: NodeId, message: &raft::Message, now: Instant) {
+        let Some(member) = &mut self.member else { return };
+        if let Tracing::On(transitions) = &mut self.tracing {
+            transitions.sent(to, message, now);
+        }
+        let (trace, bytes) =
+            (self.config.probe.get().sending(to, message), member.encoder.encode(message));
+        // Raft tolerates lost messages.
+        let _ = match message {
+            // A lost heartbeat or probe is replaced by the next one, which contains the same information.
+            raft::Message::Heartbeat { .. }
+            | raft::Message::HeartbeatReply { .. }
+            | raft::Message::ReadIndex { context: raft::PROBE, .. }
+            | raft::Message::ReadIndexReply { context: raft::PROBE, .. } => {
+                member.links.send_datagram(to, ServiceId::RAFT, trace, bytes)
+            }
+            message => {
+                let lane = if message.is_urgent() { Lane::Urgent } else { Lane::Bulk };
+                member.links.send(to, ServiceId::RAFT, lane, trace, bytes, now)
+            }
+        };
+    }
+}

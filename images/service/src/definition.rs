@@ -1,0 +1,121 @@
+//! What a service declares, so that the node need not know it by name.
+
+use alloc::vec::Vec;
+
+use kv::command::Spec;
+use store::{Kind, Partition};
+use wire::ServiceId;
+
+use crate::{MachineDefinition, Offer, Route, ShellCommand, Start, Started};
+
+/// Static description of a service.
+#[derive(Debug)]
+pub struct Definition {
+    /// Its name in the log.
+    pub name: &'static str,
+    /// Identifies its messages. Numbers are never reused.
+    pub messages: ServiceId,
+    /// Starts the service; `None` if this node does not run it.
+    pub start: fn(Start<'_>) -> Started,
+    /// The error message on a node that does not run it.
+    pub absence: &'static str,
+    /// Its Redis commands. Their names are used as commands of the [`crate::Request`].
+    pub redis: &'static [Spec],
+    /// Its shell commands.
+    pub shell: &'static [ShellCommand],
+    /// Its HTTP routes.
+    pub routes: &'static [Route],
+    /// The TCP ports on which it listens, on both cards.
+    pub ports: &'static [u16],
+    /// Connections of other services to IPv4 addresses with this first byte stay in the node, and lead to this
+    /// service. It has to [accept](crate::Stream::accept) or refuse each within five seconds.
+    pub network: Option<u8>,
+    /// Its state machine on the replicated log. A service with one runs on every node.
+    pub machine: Option<MachineDefinition>,
+    /// The budget that its memory counts against.
+    pub account: Account,
+    /// The partitions that it uses, if the disk has them.
+    pub volumes: &'static [VolumeDefinition],
+    /// Adds those partitions to the layout of a disk.
+    pub locate_volumes: fn(&mut DiskLayout<'_>),
+    /// Checks the node's resources and labels. The error says what is wrong with the labels.
+    pub check_offer: fn(&Offer) -> Result<(), &'static str>,
+    /// Whether it gets the node's [`crate::Identity`]. Only one service can.
+    pub signs: bool,
+    /// Whether it shows and exports the node's telemetry. Then its requests get no spans, which would displace
+    /// others; and with a collector, its deadline may change without any input.
+    pub exports_telemetry: bool,
+}
+
+impl Definition {
+    /// A service that declares nothing else.
+    pub const fn new(
+        name: &'static str,
+        messages: ServiceId,
+        start: fn(Start<'_>) -> Started,
+    ) -> Definition {
+        Definition {
+            name,
+            messages,
+            start,
+            absence: "",
+            redis: &[],
+            shell: &[],
+            routes: &[],
+            ports: &[],
+            network: None,
+            machine: None,
+            account: Account::Shared,
+            volumes: &[],
+            locate_volumes: |_| (),
+            check_offer: |_| Ok(()),
+            signs: false,
+            exports_telemetry: false,
+        }
+    }
+}
+
+impl PartialEq for Definition {
+    fn eq(&self, other: &Definition) -> bool {
+        self.messages == other.messages
+    }
+}
+
+impl Eq for Definition {}
+
+/// A memory budget of the node. Names are those of components in `node memory`.
+#[derive(Clone, Copy, Debug)]
+pub enum Account {
+    /// The small budget that services share.
+    Shared,
+    /// That of clients: see [`crate::Resource::ClientMemory`].
+    Clients,
+    /// What the store has lent, under this name: see [`crate::Resource::StoreMemory`].
+    Store(&'static str),
+    /// One with this name, and its size in bytes as a function of [`crate::MemorySizes::extra_bytes`].
+    Own(&'static str, fn(usize) -> usize),
+}
+
+/// A partition of a service, and the disk buffers for it.
+#[derive(Clone, Copy, Debug)]
+pub struct VolumeDefinition {
+    /// Identifies it in the partition table.
+    pub kind: Kind,
+    /// The number of buffers.
+    pub buffers: usize,
+    /// The size of each.
+    pub buffer_bytes: usize,
+}
+
+/// A disk on which services look for their partitions, or place them if it is empty.
+#[derive(Debug)]
+pub struct DiskLayout<'a> {
+    /// Its first [`store::Table::FRONT_SECTORS`] sectors; they may be left out for an empty disk.
+    pub front: &'a [u8],
+    /// Its size.
+    pub sectors: u64,
+    /// Whether its node has an identity.
+    pub has_identity: bool,
+    /// The partitions of the services so far. The replicated log gets the rest.
+    pub partitions: Vec<Partition>,
+}

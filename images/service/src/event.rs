@@ -1,0 +1,49 @@
+//! What a node tells its services.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use core::any::Any;
+
+use base::{Instant, NodeId};
+use block::BlockCompletion;
+use bytes::Bytes;
+
+use crate::{RequestId, Stream, StreamId, Streams};
+
+/// Something that has happened, other than a request or the outcome of an effect.
+pub enum Event<'a> {
+    /// Another service has made a [`Call`](crate::Call). It is answered like a request, but the caller only
+    /// learns whether the response is an error.
+    Call(RequestId, Box<dyn Any>),
+    /// Nobody waits for the response to this request any more: it has timed out, or its client has left.
+    Cancelled(RequestId),
+    /// A message from the same service on this other node, which may be malicious.
+    Message(NodeId, Bytes),
+    /// A disk request of the service has ended.
+    Disk(BlockCompletion),
+    /// These are the other nodes of the cluster from now on.
+    Peers(&'a BTreeSet<NodeId>),
+    /// This node knows another leader, or none.
+    Leader(Option<NodeId>),
+    /// The network reports that this node is gone. The report may be wrong.
+    Unreachable(NodeId),
+    /// Whether this node may take part in consensus from now on. Unless it may, no message leaves or arrives.
+    Admitted(bool),
+    /// This node has lost state, and will never be admitted.
+    Rejected,
+    /// The time since this instant must not count against others: the node may have been paused, or its clock
+    /// may have jumped. This precedes all other calls at the current time.
+    Paused(Instant),
+    /// The date has changed by more than a second, in either direction: [`Instant::ORIGIN`] is now this many
+    /// nanoseconds after the beginning of 1970.
+    Date(u64),
+    /// A client has connected to a port of the service. [`Event::Ready`] follows.
+    Accepted(Stream<'a>),
+    /// A connection is established, has received data, or has room for more output. Data that is not received
+    /// now is offered again.
+    Ready(Stream<'a>),
+    /// A connection is closed.
+    Closed(StreamId),
+    /// All connections of the service, after [`StreamAction::Relay`](crate::StreamAction::Relay).
+    Relay(&'a mut dyn Streams),
+}

@@ -1,0 +1,89 @@
+//! The contract between a node and its services.
+//!
+//! A [`Service`] is a value without a clock, socket, disk, thread or randomness of its own: requests,
+//! [`Event`]s and the time go in, and [`Effect`]s come out, which can be carried out immediately. Each call
+//! does a bounded amount of work. The node knows a service only by its [`Definition`], which declares its
+//! commands, routes, memory, partitions and state machine.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod definition;
+mod effect;
+mod event;
+mod identity;
+mod local;
+mod offer;
+mod request;
+mod response;
+mod start;
+mod state_machine;
+mod stream;
+#[cfg(not(target_os = "none"))]
+pub mod testing;
+
+use core::any::Any;
+
+use base::Instant;
+use telemetry::Page;
+
+pub use definition::{Account, Definition, DiskLayout, VolumeDefinition};
+pub use effect::{
+    Call, CollectMetrics, Delivery, Effect, Loan, Outcome, Owner, Resource, StreamAction, Ticket,
+};
+pub use event::Event;
+pub use identity::{Identity, IdentityError};
+pub use local::LocalStreams;
+pub use offer::{Labels, Offer};
+pub use request::{NEXT_PART, Request, RequestId, Route, ShellCommand, parse};
+pub use response::{ErrorCode, Response, ServiceError};
+pub use start::{MemorySizes, Start, Started, Stop, Volume};
+pub use state_machine::{MachineDefinition, Position, StateMachine};
+pub use stream::{Card, Carrier, Stream, StreamId, StreamNews, Streams};
+
+/// Only tests check invariants. Without this, the image would contain the checks, as they are in a vtable.
+pub const CHECKS_INVARIANTS: bool = cfg!(not(target_os = "none"));
+
+/// A running service.
+pub trait Service: Any {
+    /// Handles a request from a client of this node. It must be answered by exactly one [`Effect::Respond`]
+    /// with this ID, now or later.
+    fn handle_request(&mut self, id: RequestId, request: Request, now: Instant);
+
+    /// Handles the outcome of an effect that has a ticket.
+    fn handle_outcome(&mut self, _ticket: Ticket, _outcome: Outcome, _now: Instant) {}
+
+    /// Handles anything else that happens. A service ignores the events that do not concern it.
+    fn handle_event(&mut self, event: Event<'_>, now: Instant);
+
+    /// Called when the deadline of [`Service::poll_timeout`] has passed, and possibly at other times.
+    fn handle_timeout(&mut self, _now: Instant) {}
+
+    /// When to call [`Service::handle_timeout`].
+    fn poll_timeout(&self) -> Option<Instant> {
+        None
+    }
+
+    /// The next effect. After the last one, the service is left alone until its deadline or its next input.
+    fn poll_effect(&mut self, now: Instant) -> Option<Effect>;
+
+    /// The service's state machine, if its definition names one.
+    fn state_machine(&mut self) -> Option<&mut dyn StateMachine> {
+        None
+    }
+
+    /// Adds the service's metrics to the page.
+    fn write_metrics(&self, _page: &mut Page, _now: Instant) {}
+
+    /// Memory usage in bytes.
+    fn memory_bytes(&self) -> usize {
+        0
+    }
+
+    /// Checks the invariants of the service, if [`CHECKS_INVARIANTS`] is set.
+    ///
+    /// # Panics
+    /// If an invariant is violated, which is a bug.
+    fn check_invariants(&self) {}
+}

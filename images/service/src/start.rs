@@ -1,0 +1,93 @@
+//! What a service gets when its node starts.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+
+use base::{ClusterId, Name, NodeId};
+use pool::Pool;
+use store::{Kind, Partition};
+use telemetry::{Probe, Tracing};
+
+use crate::{Identity, Offer, Service};
+
+/// The settings and the resources of a node, as far as they concern services.
+#[derive(Debug)]
+pub struct Start<'a> {
+    /// The node.
+    pub id: NodeId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its region.
+    pub region: Option<&'a Name>,
+    /// Its zone.
+    pub zone: Option<&'a Name>,
+    /// Its resources and labels.
+    pub offer: &'a Offer,
+    /// Its settings for sampling and export.
+    pub tracing: &'a Tracing,
+    /// The time at launch in milliseconds since 1970; 0 if unknown.
+    pub wall_ms: u64,
+    /// Its keys, if it has any and the service [signs](crate::Definition::signs).
+    pub identity: Option<Identity>,
+    /// The partitions of all services.
+    pub volumes: &'a [Volume],
+    /// Whether an empty partition may be formatted. Otherwise it has lost its data.
+    pub may_format: bool,
+    /// The node's own disk buffers.
+    pub blocks: &'a Pool,
+    /// How much memory there is.
+    pub memory: MemorySizes,
+    /// For spans beyond the one that the node makes of each request.
+    pub probe: &'a Probe,
+    /// Seed of all randomness in the service.
+    pub seed: u64,
+    /// Random bits for secrets. Unlike the seed, they cannot be worked out from what the node sends.
+    pub entropy: u128,
+}
+
+impl Start<'_> {
+    /// A partition, if the disk has it.
+    pub fn volume(&self, kind: Kind) -> Option<&Volume> {
+        self.volumes.iter().find(|volume| volume.partition.kind == kind)
+    }
+}
+
+/// A partition of the disk, with buffers of its own.
+#[derive(Clone, Debug)]
+pub struct Volume {
+    /// Where it is.
+    pub partition: Partition,
+    /// The buffers for its requests.
+    pub blocks: Pool,
+}
+
+/// The sizes by which services choose their limits.
+#[derive(Clone, Copy, Debug)]
+pub struct MemorySizes {
+    /// What the node has beyond a machine of 64 MiB.
+    pub extra_bytes: usize,
+    /// What the store has for data, and can lend.
+    pub data_bytes: usize,
+    /// The same for values that only replies need.
+    pub reply_bytes: usize,
+    /// For the spans of applications.
+    pub imported_span_bytes: usize,
+}
+
+/// The started service, or `None` if this node does not run it.
+pub type Started = Result<Option<Box<dyn Service>>, Stop>;
+
+/// Why a node stops.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Stop {
+    /// An operator has stopped the node.
+    PowerOff,
+    /// The node must restart, on request or to recover.
+    Restart,
+    /// The disk has failed, or its contents are damaged, for this reason.
+    Disk(String),
+    /// A device has failed, for this reason.
+    Device(String),
+    /// The configuration is invalid or unsuitable, for this reason.
+    Settings(String),
+}

@@ -1,0 +1,197 @@
+//! Connections of services: by TCP, or within the node.
+
+use core::net::SocketAddr;
+
+use net::host::{ConnectError, ConnectionId, HostStack};
+
+use super::{LocalStreams, Ticket};
+
+/// One of the node's network cards.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Card {
+    /// The card of the cluster network.
+    Cluster,
+    /// The card for clients.
+    Outside,
+}
+
+/// Identifies a connection of a service. IDs are never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct StreamId(pub Card, pub ConnectionId);
+
+impl StreamId {
+    /// The ID as a number.
+    pub fn to_number(self) -> u64 {
+        self.1.0 << 1 | u64::from(self.0 == Card::Outside)
+    }
+
+    /// The reverse.
+    pub fn from_number(number: u64) -> StreamId {
+        let card = if number & 1 == 0 { Card::Cluster } else { Card::Outside };
+        StreamId(card, ConnectionId(number >> 1))
+    }
+}
+
+/// News for a service about one of its connections.
+#[derive(Clone, Copy, Debug)]
+pub enum StreamNews {
+    /// A client has connected.
+    Accepted,
+    /// An outgoing connection is established, or has failed.
+    Connected(Ticket, Result<(), ConnectError>),
+    /// There is something to receive, or room to send.
+    Ready,
+    /// The connection is closed.
+    Closed,
+}
+
+impl StreamNews {
+    /// A connection is closed; one that was still being opened has failed.
+    pub fn of_closed(opening: Option<Ticket>) -> StreamNews {
+        match opening {
+            Some(ticket) => StreamNews::Connected(ticket, Err(ConnectError::Unreachable)),
+            None => StreamNews::Closed,
+        }
+    }
+}
+
+/// All connections of a service, lent to it.
+pub trait Streams {
+    /// One of them. If it is closed, its methods do nothing.
+    fn get(&mut self, id: StreamId) -> Stream<'_>;
+
+    /// Whether the peer has closed its side, and all of its data was received. A connection that was reset
+    /// has not finished.
+    fn is_finished(&self, id: StreamId) -> bool;
+
+    /// How many bytes to offer to [`Stream::send`].
+    fn portion(&self, id: StreamId) -> usize;
+
+    /// Opens a connection, unless there is no room or no route. The ticket of its outcome is the number of
+    /// its ID.
+    fn connect(&mut self, to: SocketAddr) -> Option<StreamId>;
+
+    /// The same for a connection to the service with this port on this node, which sees the address `from`.
+    fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId>;
+}
+
+/// What carries a connection.
+#[derive(Debug)]
+pub enum Carrier<'a> {
+    /// The network stack of a card.
+    Tcp(&'a mut HostStack),
+    /// Buffers within the node.
+    Local(&'a mut LocalStreams),
+}
+
+/// A connection, lent to its service.
+#[derive(Debug)]
+pub struct Stream<'a> {
+    id: StreamId,
+    carrier: Carrier<'a>,
+}
+
+impl<'a> Stream<'a> {
+    /// Lends a connection.
+    pub fn new(id: StreamId, carrier: Carrier<'a>) -> Stream<'a> {
+        Stream { id, carrier }
+    }
+
+    /// Its ID.
+    pub fn id(&self) -> StreamId {
+        self.id
+    }
+
+    /// The local port, and the address of the peer.
+    pub fn addresses(&self) -> Option<(u16, SocketAddr)> {
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.local_port(self.id.1).zip(stack.remote(self.id.1)),
+            Carrier::Local(all) => all.addresses(self.id).map(|[own, peer]| (own.port(), peer)),
+        }
+    }
+
+    /// The address for which it was [intercepted](crate::Definition::network).
+    pub fn destination(&self) -> Option<SocketAddr> {
+        let Carrier::Local(all) = &self.carrier else { return None };
+        all.addresses(self.id).map(|[own, _]| own)
+    }
+
+    /// Establishes a connection that was intercepted. To refuse it, [abort](Stream::abort) it.
+    pub fn accept(&mut self) {
+        if let Carrier::Local(all) = &mut self.carrier {
+            all.accept(self.id);
+        }
+    }
+
+    /// Stops offering the data that has been received so far again. Within the node, it never is.
+    pub fn dismiss_news(&mut self) {
+        if let Carrier::Tcp(stack) = &mut self.carrier {
+            stack.dismiss_news(self.id.1);
+        }
+    }
+
+    /// Passes received data to `take`, which returns how many bytes it has consumed. The buffer of TCP is a
+    /// ring, so there may be more data after that.
+    pub fn receive(&mut self, take: impl FnOnce(&[u8]) -> usize) {
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.receive(self.id.1, take),
+            Carrier::Local(all) => all.receive(self.id, take),
+        }
+    }
+
+    /// The number of bytes that can be received.
+    pub fn readable(&self) -> usize {
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.readable(self.id.1),
+            Carrier::Local(all) => all.readable(self.id),
+        }
+    }
+
+    /// About how many bytes [`Stream::send`] would take. Within the node, it is exact.
+    pub fn room(&self) -> usize {
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.send_portion(self.id.1),
+            Carrier::Local(all) => all.room(self.id),
+        }
+    }
+
+    /// Queues as much of `bytes` as fits, and returns the number of bytes.
+    pub fn send(&mut self, bytes: &[u8]) -> usize {
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.send(self.id.1, bytes),
+            Carrier::Local(all) => all.send(self.id, bytes),
+        }
+    }
+
+    /// Whether the peer has closed its side, and all of its data was received.
+    pub fn is_finished(&self) -> bool {
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.is_finished(self.id.1),
+            Carrier::Local(all) => all.is_finished(self.id),
+        }
+    }
+
+    /// Closes the connection after all queued data was acknowledged.
+    pub fn close(&mut self) {
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.close(self.id.1),
+            Carrier::Local(all) => all.close(self.id),
+        }
+    }
+
+    /// The same, but the connection stays until all of the peer's data was received.
+    pub fn half_close(&mut self) {
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.half_close(self.id.1),
+            Carrier::Local(all) => all.close(self.id),
+        }
+    }
+
+    /// Resets the connection.
+    pub fn abort(&mut self) {
+        match &mut self.carrier {
+            Carrier::Tcp(stack) => stack.abort(self.id.1),
+            Carrier::Local(all) => all.abort(self.id),
+        }
+    }
+}

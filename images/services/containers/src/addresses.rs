@@ -1,0 +1,40 @@
+//! The addresses of replicas. They belong to no node, so a replica keeps its own when it migrates.
+
+use core::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+
+use base::limits::SCHED_PORTS_MAX;
+use sched::Epoch;
+
+/// The first byte of the addresses of replicas. No network routes it (RFC 1112).
+pub const REPLICA_NETWORK: u8 = 240;
+/// So many bits of a replica's first epoch are in its IP address. The rest is in its ports.
+const IP_BITS: u32 = 24;
+const LISTENERS: u64 = SCHED_PORTS_MAX as u64;
+
+/// The address of a listener of the replica with this first epoch.
+pub(super) fn of(Epoch(origin): Epoch, listener: u8) -> SocketAddrV4 {
+    let [_, high, middle, low] = (origin as u32).to_be_bytes();
+    let port = 1 + (origin >> IP_BITS) * LISTENERS + u64::from(listener);
+    SocketAddrV4::new(Ipv4Addr::new(REPLICA_NETWORK, high, middle, low), port as u16)
+}
+
+/// The inverse of [`of`].
+pub(super) fn resolve(address: SocketAddr) -> Option<(Epoch, u8)> {
+    let SocketAddr::V4(address) = address else { return None };
+    let rest = u64::from(address.port().checked_sub(1)?);
+    let low = u64::from(address.ip().to_bits() % (1 << IP_BITS));
+    Some((Epoch((rest / LISTENERS) << IP_BITS | low), (rest % LISTENERS) as u8))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_names_one_listener_for_a_hundred_billion_placements() {
+        assert_eq!(of(Epoch(258), 1).to_string(), "240.0.1.2:2");
+        for origin in [1, (1 << IP_BITS) - 1, 1 << IP_BITS, 100_000_000_000].map(Epoch) {
+            assert!([0, 7].iter().all(|it| resolve(of(origin, *it).into()) == Some((origin, *it))));
+        }
+    }
+}

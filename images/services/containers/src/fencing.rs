@@ -1,0 +1,141 @@
+//! Keeps a replica whose epoch has ended from having any effect, even if it runs on because its node's clock
+//! has stood still.
+//!
+//! - A write to `/kv` goes through the log with its epoch, which is checked when the write is applied.
+//! - A read of `/kv` and a new stream to a service wait for a linearizable read that shows the epoch.
+//! - The anchors of [tunnels](super::tunnels) drop what an old epoch sends.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use base::codec::{DecodeError, Reader, Writer};
+use base::{Instant, limits};
+use bytes::Bytes;
+use kv::command::{Command, Write};
+use sched::{Epoch, Name, NodeKey};
+use service::{Effect, ErrorCode, Outcome, Owner, ServiceError};
+
+use super::outbox::{Awaited, Outbox};
+use super::runs::RunId;
+use super::{Containers, keys};
+
+/// The first byte of a command `node:2 epoch:8 write`. The scheduler's commands begin with their format.
+const WRITE: u8 = 0xff;
+/// Programs get a quarter of the writes that a node has in progress, so the scheduler's always find room.
+const WRITES_MAX: usize = limits::KV_WRITES_IN_FLIGHT_MAX / 4;
+const WRITES_MAX_BYTES: usize = limits::KV_WRITES_IN_FLIGHT_MAX_BYTES / 4;
+const DENIED: ServiceError = ServiceError::new(ErrorCode::Invalid, "the store does not take this");
+
+/// What a program has asked of the store.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Access {
+    pub(super) run: RunId,
+    pub(super) ticket: wasi::Ticket,
+    pub(super) operation: wasi::Operation,
+}
+
+#[derive(Default)]
+pub(super) struct Fences {
+    /// Writes that wait for room. A program has at most one.
+    writes: VecDeque<(Access, Vec<u8>)>,
+    /// The number of writes in progress, and their size.
+    writing: (usize, usize),
+    /// Streams that wait for a read, and their services.
+    opening: BTreeMap<(RunId, wasi::StreamId), Name>,
+}
+
+impl Fences {
+    /// Passes a request on. Returns the outcome if it is refused at once.
+    pub(super) fn access(
+        &mut self,
+        access: Access,
+        request: &wasi::Request,
+        (node, epoch): (NodeKey, Epoch),
+        outbox: &mut Outbox,
+    ) -> Option<Outcome> {
+        match keys::command(request) {
+            Some(Command::Write(write)) => {
+                let mut command = Vec::new();
+                Writer::new(&mut command).u8(WRITE).u16(node.0).u64(epoch.0);
+                write.encode(&mut command);
+                self.writes.push_back((access, command));
+                self.propose(outbox);
+            }
+            Some(read) => outbox.ask(Awaited::Read(access), |ticket| {
+                Effect::Execute(Owner::Service(ticket), Box::new(read))
+            }),
+            None => return Some(Outcome::Failed(DENIED)),
+        }
+        None
+    }
+
+    fn propose(&mut self, outbox: &mut Outbox) {
+        while self.writing.0 < WRITES_MAX
+            && self.writing.1 < WRITES_MAX_BYTES
+            && let Some((access, command)) = self.writes.pop_front()
+        {
+            self.writing = (self.writing.0 + 1, self.writing.1 + command.len());
+            outbox.propose(Awaited::Write(access, command.len()), command);
+        }
+    }
+
+    /// A write of this size has an outcome.
+    pub(super) fn handle_written(&mut self, bytes: usize, outbox: &mut Outbox) {
+        self.writing = (self.writing.0 - 1, self.writing.1 - bytes);
+        self.propose(outbox);
+    }
+
+    pub(super) fn open(&mut self, run: RunId, id: wasi::StreamId, to: Name, outbox: &mut Outbox) {
+        self.opening.insert((run, id), to);
+        outbox.ask(Awaited::Open(run, id), Effect::Read);
+    }
+
+    pub(super) fn handle_stream_closed(&mut self, run: RunId, stream: wasi::StreamId) {
+        self.opening.remove(&(run, stream));
+    }
+
+    /// A program has ended, and needs nothing any more.
+    pub(super) fn forget(&mut self, run: RunId) {
+        self.writes.retain(|(access, _)| access.run != run);
+    }
+}
+
+/// The write in a command, if its epoch is current. The scheduler refuses any other as malformed.
+pub(super) fn permitted_write(
+    is_owner: impl Fn(NodeKey, Epoch) -> bool,
+    command: &Bytes,
+) -> Result<Write, DecodeError> {
+    let mut reader = Reader::new(command);
+    let is_permitted =
+        reader.u8()? == WRITE && is_owner(NodeKey(reader.u16()?), Epoch(reader.u64()?));
+    if is_permitted { Write::decode(&command.slice_ref(reader.rest())) } else { Err(DecodeError) }
+}
+
+impl Containers {
+    /// Gives a program the outcome of its read or write.
+    pub(super) fn answer_access(&mut self, access: Access, outcome: Outcome, now: Instant) {
+        let Some(run) = self.runs.touch(access.run) else { return };
+        let is_owner = self.scheduler.state().is_owner(self.id.into(), run.order.epoch);
+        let outcome = match outcome {
+            Outcome::Executed(_) if is_owner => outcome,
+            Outcome::Failed(_) => outcome,
+            _ if is_owner => Outcome::Failed(DENIED),
+            // It is about to be stopped, and must not act on what it would learn.
+            _ => return,
+        };
+        keys::answer(&mut run.process, access.ticket, access.operation, &outcome, now);
+    }
+
+    /// Opens a stream to a service, if the read has succeeded and shows its program as the owner.
+    pub(super) fn finish_opening(&mut self, id: RunId, stream: wasi::StreamId, outcome: &Outcome) {
+        let service = self.fences.opening.remove(&(id, stream));
+        let Some((service, run)) = service.zip(self.runs.touch(id)) else { return };
+        let is_owner = self.scheduler.state().is_owner(self.id.into(), run.order.epoch);
+        if is_owner && *outcome == Outcome::Readable {
+            self.tunnels.calls.open(run.order.epoch, stream, service);
+        } else {
+            run.process.streams_mut().abort(stream);
+        }
+    }
+}

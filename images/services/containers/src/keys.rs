@@ -1,0 +1,71 @@
+//! Translates what programs do in `/kv` into commands of the store, and their replies back.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use base::Instant;
+use base::limits::WASI_LISTED_KEYS_MAX;
+use bytes::Bytes;
+use kv::Reply;
+use kv::command::Command;
+use service::{ErrorCode, Outcome};
+use wasi::{Operation, Process};
+
+/// `COUNT` is only a hint, so a page needs room for more.
+const SCAN_COUNT: usize = WASI_LISTED_KEYS_MAX / 4;
+
+/// `None` if the store would refuse it.
+pub(super) fn command(request: &wasi::Request) -> Option<Command> {
+    let (key, value) = (Bytes::from(request.key.clone()), Bytes::from(request.value.clone()));
+    let words: &[Bytes] = match request.operation {
+        Operation::Get => &["GET".into(), key],
+        Operation::Put => &["SET".into(), key, value],
+        Operation::Create => &["SET".into(), key, value, "NX".into()],
+        Operation::Append => &["APPEND".into(), key, value],
+        Operation::Overwrite(offset) => &["SETRANGE".into(), key, offset.to_string().into(), value],
+        Operation::Delete => &["DEL".into(), key],
+        Operation::List => {
+            let cursor = if key.is_empty() { "0".into() } else { key };
+            &["SCAN".into(), cursor, "COUNT".into(), SCAN_COUNT.to_string().into()]
+        }
+    };
+    Command::parse(words).ok()
+}
+
+pub(super) fn answer(
+    process: &mut Process,
+    ticket: wasi::Ticket,
+    operation: Operation,
+    outcome: &Outcome,
+    now: Instant,
+) {
+    let keys: Vec<&[u8]>;
+    let reply = match (outcome, operation) {
+        (Outcome::Executed(Reply::Bulk(value)), Operation::Get) => wasi::Reply::Value(value),
+        (Outcome::Executed(Reply::Nil), Operation::Create) => wasi::Reply::Exists,
+        (Outcome::Executed(Reply::Nil), _)
+        | (Outcome::Executed(Reply::Integer(0)), Operation::Delete) => wasi::Reply::Missing,
+        (Outcome::Executed(Reply::Array(page)), _) => match &page[..] {
+            [Reply::Bulk(cursor), Reply::Array(found)] => {
+                keys = found.iter().filter_map(bulk).collect();
+                wasi::Reply::Keys { keys: &keys, cursor: if cursor == "0" { &[] } else { cursor } }
+            }
+            _ => wasi::Reply::Unknown,
+        },
+        (Outcome::Executed(_), _) => wasi::Reply::Done,
+        (Outcome::Failed(error), _) => match error.code() {
+            ErrorCode::Full | ErrorCode::OutOfMemory => wasi::Reply::Full,
+            ErrorCode::Invalid => wasi::Reply::Denied,
+            _ => wasi::Reply::Unknown,
+        },
+        _ => wasi::Reply::Unknown,
+    };
+    if process.handle_reply(ticket, reply, now).is_err() {
+        // It must not wait for ever. If it does not wait at all, this fails too.
+        let _ = process.handle_reply(ticket, wasi::Reply::Unknown, now);
+    }
+}
+
+fn bulk(reply: &Reply) -> Option<&[u8]> {
+    if let Reply::Bulk(bytes) = reply { Some(bytes) } else { None }
+}

@@ -1,0 +1,464 @@
+//! Containers: the scheduler on the replicated log, images on the disk, and programs on this node.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod addresses;
+mod arguments;
+mod checks;
+mod definition;
+mod fencing;
+mod instances;
+mod keys;
+mod lifecycle;
+mod logs;
+mod memory;
+mod migration;
+mod outbox;
+mod partition;
+mod programs;
+mod requests;
+mod runs;
+#[cfg(feature = "slicing")]
+pub mod slicing;
+mod snapshots;
+mod spans;
+mod tunnels;
+mod uploads;
+mod views;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::codec::DecodeError;
+use base::{Instant, NodeId};
+use blobs::{Blobs, Store};
+use bytes::Bytes;
+use crypto::Digest;
+use kv::command::Write;
+use log::Level;
+use sched::state::{Capacities, encode_outcome};
+use sched::{Profile, ResourceRequirement, Scheduler};
+use service::{
+    Effect, Event, Offer, Outcome, Position, Request, RequestId, Response, Service, ServiceError,
+    Start, StateMachine, StreamAction, Ticket,
+};
+use telemetry::Page;
+
+pub use addresses::REPLICA_NETWORK;
+pub use definition::{DEFINITION, SCHEDULE};
+use fencing::Fences;
+use instances::{AtStake, Instances};
+use logs::{Excerpt, Logs};
+use memory::Memory;
+use migration::Migrations;
+use outbox::{Awaited, Outbox, Topic};
+pub use partition::find_partition;
+use programs::Programs;
+use requests::{DryRuns, Pending};
+use runs::{Order, Runs};
+use snapshots::Snapshots;
+use spans::Spans;
+use tunnels::Tunnels;
+use uploads::Uploads;
+
+/// The tag of its requests to the disk.
+const DISK_TAG: u64 = 1;
+
+/// The service.
+pub struct Containers {
+    id: NodeId,
+    has_partition: bool,
+    memory: Memory,
+    /// The other nodes of the cluster.
+    peers: Vec<NodeId>,
+    /// The leader, and what the scheduler was told about it.
+    leader: Option<NodeId>,
+    told_leader: Option<NodeId>,
+    is_disk_read: bool,
+    scheduler: Scheduler,
+    is_state_changed: bool,
+    /// When the proxy was told that the node is being drained.
+    draining_since: Option<Instant>,
+    endings: views::cluster::Endings,
+    blobs: Blobs,
+    uploads: Uploads,
+    programs: Programs,
+    /// Replicas that wait for their programs.
+    orders: VecDeque<Order>,
+    runs: Runs,
+    tunnels: Tunnels,
+    migrations: Migrations,
+    spans: Spans,
+    fences: Fences,
+    instances: Instances,
+    logs: Logs,
+    snapshots: Snapshots,
+    pending: BTreeMap<RequestId, Pending>,
+    dry_runs: DryRuns,
+    /// The next program's random bytes are derived from it.
+    secret: Digest,
+    /// The calendar time at which the node's clock began.
+    origin_unix_nanos: u64,
+    /// Whether running programs have yet to learn of a change to it.
+    is_date_changed: bool,
+    invalid_messages: u64,
+    outbox: Outbox,
+    #[cfg(feature = "slicing")]
+    slicer: slicing::Slicer,
+}
+
+impl Containers {
+    /// Lets tests disturb the programs.
+    #[cfg(feature = "slicing")]
+    pub fn slicer(&mut self) -> &mut slicing::Slicer {
+        &mut self.slicer
+    }
+
+    /// Where containers are.
+    pub fn scheduler(&self) -> &Scheduler {
+        &self.scheduler
+    }
+
+    fn new(start: &Start<'_>) -> Containers {
+        let Start { id, probe, seed, .. } = *start;
+        let (images, memory) = (start.volume(partition::VOLUME.kind), Memory::new(start.memory));
+        let Memory { program_bytes, log_bytes, .. } = memory;
+        let memory_bytes = images.map_or(0, |_| memory.shared_bytes);
+        let (first, sectors) =
+            images.map_or((0, 0), |it| (it.partition.first, it.partition.sectors));
+        let blocks = images.map_or(start.blocks, |images| &images.blocks).clone();
+        let store = Store::new(first, sectors, blocks, DISK_TAG);
+        let profile = profile(start.offer, memory_bytes, store.capacity_bytes()).into();
+        let config =
+            sched::Config { id: id.into(), boot: seed, profile, capacities: Capacities::NODE };
+
+        Containers {
+            id,
+            has_partition: images.is_some(),
+            memory,
+            peers: Vec::new(),
+            leader: None,
+            told_leader: None,
+            is_disk_read: false,
+            scheduler: Scheduler::new(config, seed),
+            is_state_changed: false,
+            draining_since: None,
+            endings: Default::default(),
+            blobs: Blobs::new(store),
+            uploads: Uploads::new(program_bytes),
+            programs: Programs::new(program_bytes),
+            orders: VecDeque::new(),
+            runs: Runs::new(),
+            tunnels: Tunnels::new(id, Spans::new(probe.clone()), seed),
+            migrations: Migrations::default(),
+            spans: Spans::new(probe.clone()),
+            fences: Fences::default(),
+            instances: Instances::default(),
+            logs: Logs::new(log_bytes),
+            snapshots: Snapshots::new(probe.clone(), seed),
+            pending: BTreeMap::new(),
+            dry_runs: DryRuns::default(),
+            secret: Digest::of(&[&b"containers"[..], &start.entropy.to_le_bytes()].concat()),
+            origin_unix_nanos: start.wall_ms.saturating_mul(1_000_000),
+            is_date_changed: false,
+            invalid_messages: 0,
+            outbox: Outbox::default(),
+            #[cfg(feature = "slicing")]
+            slicer: slicing::Slicer::default(),
+        }
+    }
+
+    /// Whether the cluster has ever had an image. Until then, the service costs no entry and no message.
+    fn is_in_use(&self) -> bool {
+        self.scheduler.state().index().0 > 0
+    }
+
+    /// The scheduler does nothing without a leader. It must know the images on the disk first.
+    fn tell_leader(&mut self) {
+        let leader = self.leader.filter(|_| self.is_disk_read && self.is_in_use());
+        if leader != core::mem::replace(&mut self.told_leader, leader) {
+            self.scheduler.handle_leader(leader.map(Into::into));
+        }
+    }
+
+    fn follow_state(&mut self, now: Instant) {
+        self.tell_leader();
+        self.conclude_uploads();
+        self.follow_drain(now);
+        self.endings.follow(self.scheduler.state());
+        let state = self.scheduler.state();
+        self.logs.prune(state, self.id.into());
+        self.tunnels.handle_state(&self.scheduler, now);
+        // Until then, a replica that starts again finds its program.
+        if state.room().host(self.id.into()).is_none_or(|host| host.seats.is_empty()) {
+            self.programs.prune();
+        }
+    }
+
+    fn can_begin_upload(&self) -> bool {
+        self.uploads.has_next() && self.snapshots.is_idle() && self.has_memory()
+    }
+
+    fn conclude(&mut self, id: RequestId, result: Result<(), ServiceError>) {
+        if let Err(error) = result {
+            self.outbox.respond(id, Response::Error(error));
+        }
+    }
+
+    fn take_from_blobs(&mut self, output: blobs::Output, now: Instant) {
+        match output {
+            blobs::Output::Disk(request) => self.outbox.effects.push_back(Effect::Disk(request)),
+            blobs::Output::Send(to, message) => self.outbox.send(to, Topic::Blobs, &message),
+            blobs::Output::Fetched(digest, result) => {
+                self.scheduler.handle_image(digest, result.is_ok(), now);
+                let text = result
+                    .err()
+                    .map(|error| format!("cannot fetch image sha256:{digest}: {error}"));
+                self.outbox.effects.extend(text.map(|text| Effect::Log(Level::Warn, text)));
+            }
+            blobs::Output::Damaged(digest) => _ = self.handle_damaged(digest, now),
+            blobs::Output::Store(blobs::Event::Opened) => {
+                self.blobs
+                    .store
+                    .digests()
+                    .for_each(|digest| self.scheduler.handle_image(digest, true, now));
+                self.is_disk_read = true;
+                self.tell_leader();
+            }
+            blobs::Output::Store(blobs::Event::Read(id, result)) => self.handle_block(id, result),
+            blobs::Output::Store(blobs::Event::Writable(_)) => self.uploads.handle_writable(),
+            blobs::Output::Store(blobs::Event::Written(id, result)) => {
+                let stored = self.uploads.handle_written(
+                    id,
+                    result,
+                    &mut self.blobs.store,
+                    &mut self.outbox,
+                );
+                if let (Some(stored), Ok(digest)) = (stored, result) {
+                    self.scheduler.handle_image(digest, true, now);
+                    self.name_image(stored, digest);
+                }
+            }
+        }
+    }
+
+    fn take_message(
+        &mut self,
+        from: NodeId,
+        content: &Bytes,
+        now: Instant,
+    ) -> Result<(), DecodeError> {
+        let topic = content.first().copied().and_then(Topic::of).ok_or(DecodeError)?;
+        let message = content.slice(1..);
+        match topic {
+            Topic::Scheduler => self.scheduler.handle_message(from.into(), &message, now),
+            Topic::Blobs => self.blobs.handle_message(from, &message, now)?,
+            Topic::Logs => self.handle_excerpt(from, Excerpt::decode(&message)?),
+            Topic::Tunnels => self.tunnels.handle_message(from, message),
+            Topic::Migration => self.handle_migration_message(from, &message, now)?,
+        }
+        Ok(())
+    }
+}
+
+/// What the node tells the scheduler, if it has so much memory and disk space for containers.
+pub fn profile(offer: &Offer, memory_bytes: u64, storage_bytes: u64) -> Profile {
+    let basics =
+        ResourceRequirement::new(offer.cpu_millis, memory_bytes, offer.bandwidth_bytes_per_second);
+    let capacity = ResourceRequirement { storage_bytes, gpus: offer.gpus, ..basics };
+    Profile { capacity, gpu_model: offer.gpu_model.clone(), labels: offer.labels.clone() }
+}
+
+impl Service for Containers {
+    fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
+        let result = self.begin_request(id, request, now);
+        self.conclude(id, result);
+    }
+
+    fn handle_event(&mut self, event: Event<'_>, now: Instant) {
+        match event {
+            Event::Cancelled(id) => {
+                self.pending.remove(&id);
+                self.dry_runs.cancel(id);
+                self.uploads.cancel(id, &mut self.blobs.store);
+            }
+            Event::Message(from, content) => {
+                self.invalid_messages += u64::from(self.take_message(from, &content, now).is_err())
+            }
+            Event::Disk(completion) => self.blobs.store.handle_completion(completion),
+            Event::Peers(peers) => {
+                self.peers = peers.iter().copied().collect();
+                let members = peers.iter().chain([&self.id]);
+                self.scheduler.handle_members(members.map(|id| (*id).into()).collect());
+            }
+            Event::Leader(leader) => {
+                self.leader = leader;
+                self.tell_leader();
+            }
+            Event::Unreachable(peer) => {
+                self.tunnels.handle_unreachable(peer, now);
+                self.give_up_migrations_to(peer, now);
+            }
+            Event::Paused(since) => self.scheduler.handle_pause(since, now),
+            Event::Date(origin) => (self.origin_unix_nanos, self.is_date_changed) = (origin, true),
+            Event::Accepted(stream) => {
+                let target = stream.destination().and_then(addresses::resolve);
+                self.tunnels.handle_accepted(stream.id(), target, &self.scheduler, now);
+            }
+            Event::Ready(stream) => self.tunnels.handle_ready(stream.id()),
+            Event::Closed(id) => self.tunnels.handle_closed(id),
+            Event::Relay(streams) => {
+                self.tunnels.work(streams, &mut self.runs, &self.scheduler, &mut self.outbox, now)
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.scheduler.handle_timeout(now);
+        self.blobs.handle_timeout(now);
+        self.answer_migrations(now);
+        self.advance_dry_run();
+        self.tunnels.handle_timeout(now);
+        self.instances.handle_timeout(&mut self.outbox, now);
+        if self.can_begin_upload() {
+            self.uploads.begin(&mut self.blobs.store, &mut self.outbox);
+        }
+        self.uploads.handle_timeout(&mut self.blobs.store, &mut self.outbox, now);
+        self.snapshots.handle_timeout(&mut self.runs, now);
+        self.advance_migrations(now);
+        self.start_next(now);
+        self.run_slice(now);
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        let has_work = self.can_start()
+            || self.can_begin_upload()
+            || self.dry_runs.has_work()
+            || !self.outbox.effects.is_empty();
+        Instant::earliest([
+            has_work.then_some(Instant::ORIGIN),
+            self.scheduler.poll_timeout(),
+            self.blobs.poll_timeout(),
+            self.answers_due(),
+            self.uploads.poll_timeout(),
+            self.snapshots.poll_timeout(),
+            self.runs.poll_timeout(),
+            self.tunnels.poll_timeout(),
+            self.migrations.poll_timeout(),
+            self.instances.poll_timeout(),
+        ])
+    }
+
+    fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        while self.outbox.effects.is_empty() {
+            if self.is_date_changed {
+                let unix_nanos = self.origin_unix_nanos.saturating_add(now.as_nanos());
+                self.is_date_changed = !self.runs.set_calendars(unix_nanos, now);
+            }
+            if let Some(output) = self.scheduler.poll_output(now) {
+                self.obey(output, now);
+            } else if let Some(output) = self.blobs.poll_output(now) {
+                self.take_from_blobs(output, now);
+            } else if core::mem::take(&mut self.is_state_changed) {
+                self.follow_state(now);
+            } else if !self.settle_next(now) && !self.borrow() {
+                return self.tunnels.has_work().then_some(Effect::Stream(StreamAction::Relay));
+            }
+        }
+        self.outbox.effects.pop_front()
+    }
+
+    fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Instant) {
+        match (self.outbox.take(ticket), outcome) {
+            // A connection to the proxy is established at once, or it has asked for another loan since.
+            (None, _) => {}
+            (Some(Awaited::Scheduler(ticket)), outcome) => {
+                self.scheduler.handle_outcome(ticket, !matches!(outcome, Outcome::Failed(_)), now);
+            }
+            (Some(Awaited::Request(id)), outcome) => {
+                let result = self.continue_request(id, outcome, now);
+                self.conclude(id, result);
+            }
+            (Some(Awaited::Read(access)), outcome) => self.answer_access(access, outcome, now),
+            (Some(Awaited::Write(access, bytes)), outcome) => {
+                self.fences.handle_written(bytes, &mut self.outbox);
+                self.answer_access(access, outcome, now);
+            }
+            (Some(Awaited::Open(id, stream)), outcome) => self.finish_opening(id, stream, &outcome),
+            (Some(Awaited::Loan), _) => self.memory.handle_lent(),
+            (Some(Awaited::Registration(listener)), outcome) => {
+                self.handle_registered(listener, outcome, now)
+            }
+            (Some(Awaited::Drain(id)), Outcome::Done) => self.handle_drained(id, now),
+            // A replica that does not drain is stopped when its time is up.
+            (Some(Awaited::Drain(_) | Awaited::Nothing), _) => {}
+        }
+    }
+
+    fn state_machine(&mut self) -> Option<&mut dyn StateMachine> {
+        Some(self)
+    }
+
+    fn write_metrics(&self, page: &mut Page, now: Instant) {
+        views::write_metrics(self, page, now);
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let replicas = self.runs.all().map(|run| run.memory_bytes() as usize);
+        self.programs.memory_bytes() + replicas.sum::<usize>()
+    }
+
+    fn check_invariants(&self) {
+        if !service::CHECKS_INVARIANTS {
+            return;
+        }
+        self.blobs.store.check_invariants();
+        // The simulator checks each state once, which takes much less time.
+        #[cfg(feature = "slicing")]
+        if self.slicer.is_enabled() {
+            return;
+        }
+        self.scheduler.check_invariants();
+    }
+}
+
+impl StateMachine for Containers {
+    fn apply(&mut self, command: &Bytes, at: Position) -> Bytes {
+        self.is_state_changed = true;
+        let leads = self.leader == Some(self.id);
+        let at_stake = leads.then(|| AtStake::of(self.scheduler.state(), command));
+        let outcome = self.scheduler.apply(command, at.index, at.clock_ms);
+        if let Some(at_stake) = at_stake {
+            at_stake.remove_lost(self.scheduler.state(), &mut self.outbox);
+        }
+        encode_outcome(&outcome).into()
+    }
+
+    fn as_write(&self, command: &Bytes) -> Option<Write> {
+        let is_owner = |node, epoch| self.scheduler.state().is_owner(node, epoch);
+        #[cfg(feature = "slicing")]
+        let is_owner = |node, epoch| is_owner(node, epoch) || self.slicer.ignores_epochs();
+        fencing::permitted_write(is_owner, command).ok()
+    }
+
+    fn handle_store_bytes(&mut self, bytes: u64) {
+        self.scheduler.handle_store_bytes(bytes.max(memory::DATA_MIN_BYTES));
+    }
+
+    fn store_bytes_max(&self) -> Option<u64> {
+        self.scheduler.state().store_bytes_max()
+    }
+
+    fn save(&self) -> Bytes {
+        self.scheduler.state().save().into()
+    }
+
+    fn restore(&mut self, state: &[u8]) -> Result<(), DecodeError> {
+        self.is_state_changed = true;
+        self.scheduler.restore(state)
+    }
+}

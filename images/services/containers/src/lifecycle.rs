@@ -1,0 +1,290 @@
+//! Does what the scheduler asks of this node, and tells it what becomes of the programs.
+
+use alloc::format;
+use alloc::string::String;
+
+use base::limits::CONTAINER_SLICE_FUEL;
+use base::{Duration, Instant, NodeId};
+use crypto::{Digest, Hasher};
+use log::Level;
+use sched::{Epoch, Event, Output};
+use service::{Effect, ErrorCode, Outcome};
+
+use super::fencing::Access;
+use super::instances::Listener;
+use super::outbox::{Awaited, Topic};
+use super::programs::Failure;
+use super::runs::{Order, RunId};
+use super::{Containers, instances, keys};
+
+/// How long the connections of a program that has ended may take to receive its last output.
+const LINGER: Duration = Duration::from_secs(2);
+
+impl Containers {
+    pub(super) fn obey(&mut self, output: Output, now: Instant) {
+        match output {
+            Output::Send { to, message } => {
+                NodeId::new(to.0)
+                    .into_iter()
+                    .for_each(|to| self.outbox.send(to, Topic::Scheduler, &message));
+            }
+            Output::Propose { ticket, command } => {
+                self.outbox.propose(Awaited::Scheduler(ticket), command)
+            }
+            Output::Read { ticket } => self.outbox.ask(Awaited::Scheduler(ticket), Effect::Read),
+            Output::Start { replica, epoch, origin, revision } => {
+                self.orders.push_back(Order { replica, epoch, origin, revision, source: None })
+            }
+            Output::Receive { replica, epoch, origin, revision, from } => {
+                let source = NodeId::new(from.0);
+                self.orders.extend(source.map(|_| Order {
+                    replica,
+                    epoch,
+                    origin,
+                    revision,
+                    source,
+                }));
+            }
+            Output::Resume { epoch } => self.resume(epoch, now),
+            Output::Emigrate { epoch, next, to } => {
+                self.emigrate(epoch, next, NodeId::new(to.0), now)
+            }
+            Output::Stay { epoch } => self.stay(epoch, now),
+            Output::Register { epoch, .. } => {
+                if let Some(run) = self.runs.touch_epoch(epoch) {
+                    self.instances.register(run, now);
+                }
+            }
+            Output::Drain { epoch, .. } => self.drain(epoch, now),
+            Output::Stop { epoch, .. } => {
+                self.orders.retain(|order| order.epoch != epoch);
+                self.forget_arrival(epoch);
+                self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id, now));
+            }
+            Output::FetchImage { digest, size_bytes, from } => match NodeId::new(from.0) {
+                Some(from) => self.blobs.fetch(digest, size_bytes, from, now),
+                None => self.scheduler.handle_image(digest, false, now),
+            },
+            Output::DeleteImage { digest } => self.blobs.store.remove(&digest),
+        }
+    }
+
+    /// Whether [`Containers::start_next`] would make progress.
+    pub(super) fn can_start(&self) -> bool {
+        self.programs.has_work() || self.can_take_order()
+    }
+
+    fn can_take_order(&self) -> bool {
+        !self.orders.is_empty() && !self.programs.is_loading() && self.has_memory()
+    }
+
+    /// Starts the next program, or does a part of loading it.
+    pub(super) fn start_next(&mut self, now: Instant) {
+        if let Some((digest, Err(failure))) = self.programs.work(&mut self.blobs.store) {
+            return self.handle_unloadable(digest, failure, now);
+        }
+        let can_take = self.can_take_order();
+        let Some(order) = self.orders.pop_front_if(|_| can_take) else { return };
+        let Some(program) = self.programs.get(&order.revision.digest) else {
+            self.programs.load(order.revision.digest);
+            return self.orders.push_front(order);
+        };
+        if let Some(source) = order.source {
+            return self.receive(order, source, program, now);
+        }
+        let mut hasher = Hasher::new();
+        hasher.update(b"container").update(&self.secret.0);
+        self.secret = Digest::of(&self.secret.0);
+        let (epoch, unix_nanos) =
+            (order.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
+        let seed = hasher.finish().0;
+        match self.runs.start(order.clone(), program, seed, unix_nanos, now) {
+            Ok(()) => self.scheduler.handle_event(epoch, Event::Started, now),
+            Err(reason) => self.fail_to_start(&order, &reason, now),
+        }
+    }
+
+    /// Drops this node's copy of an image, and returns what it has logged.
+    pub(super) fn handle_damaged(&mut self, digest: Digest, now: Instant) -> String {
+        self.blobs.store.remove(&digest);
+        self.scheduler.handle_image(digest, false, now);
+        let text = format!("the copy of image sha256:{digest} is damaged, and is fetched again");
+        self.outbox.effects.push_back(Effect::Log(Level::Warn, text.clone()));
+        text
+    }
+
+    fn handle_unloadable(&mut self, digest: Digest, failure: Failure, now: Instant) {
+        let reason = match failure {
+            Failure::Rejected(reason) => reason,
+            Failure::Damaged => self.handle_damaged(digest, now),
+        };
+        for order in core::mem::take(&mut self.orders) {
+            if order.revision.digest == digest {
+                self.fail_to_start(&order, &reason, now);
+            } else {
+                self.orders.push_back(order);
+            }
+        }
+    }
+
+    fn fail_to_start(&mut self, order: &Order, reason: &str, now: Instant) {
+        if order.source.is_some() {
+            return self.reject(&order.replica, order.epoch, reason, now);
+        }
+        self.logs.note(order.origin, &format!("cannot start: {reason}"));
+        self.scheduler.handle_event(order.epoch, Event::Trapped, now);
+    }
+
+    /// Lets the next program execute, if this node still owns it. If not, the scheduler is about to stop it.
+    pub(super) fn run_slice(&mut self, now: Instant) {
+        let Some((_, run)) = self.runs.next_turn(now) else { return };
+        if run.ending.is_none()
+            && run.paused_at.is_none()
+            && self.scheduler.may_run(run.order.epoch, now)
+        {
+            let fuel = CONTAINER_SLICE_FUEL;
+            #[cfg(feature = "slicing")]
+            let fuel = self.slicer.fuel(fuel, run.order.epoch);
+            run.process.run(fuel, now);
+            run.rests_until = (run.rest > Duration::ZERO).then(|| now + run.rest);
+            self.tunnels.outlets.handle_slice(run.order.epoch);
+        }
+    }
+
+    /// Takes the outputs of the next program to which something has happened. Returns whether there was one.
+    pub(super) fn settle_next(&mut self, now: Instant) -> bool {
+        let Some((id, run)) = self.runs.poll_touched() else { return false };
+        let Order { epoch, origin, .. } = run.order;
+        if run.is_frozen {
+            self.runs.schedule(id);
+            return true;
+        }
+        if run.paused_at.is_none()
+            && let Some(is_healthy) = run.check.advance(&run.order, run.process.streams_mut(), now)
+        {
+            let event = if is_healthy { Event::Healthy } else { Event::Unhealthy };
+            self.scheduler.handle_event(epoch, event, now);
+            self.instances.follow_check(run, &mut self.outbox, now);
+        }
+        while let (offset, bytes @ [_, ..]) = run.process.log().read(run.logged) {
+            self.logs.append(origin, offset - run.logged, bytes);
+            run.logged = offset + bytes.len() as u64;
+        }
+        self.take_outputs(id, now);
+        #[cfg(feature = "slicing")]
+        self.disturb(id, now);
+        let Some(run) = self.runs.get_mut(id) else { return true };
+        if let Some((event, text)) = run.poll_end() {
+            self.logs.note(origin, &text);
+            self.instances.remove(run, Awaited::Nothing, &mut self.outbox);
+            // A program that is over its memory must give it up at once.
+            let is_alive =
+                matches!(run.process.status(), wasi::Status::Runnable | wasi::Status::Waiting);
+            run.ending = Some((event, if is_alive { now } else { now + LINGER }));
+        }
+        match run.ending {
+            Some((event, until)) if until <= now || !self.tunnels.outlets.has_output_of(epoch) => {
+                self.discard(id, now);
+                self.scheduler.handle_event(epoch, event, now);
+            }
+            _ => self.runs.schedule(id),
+        }
+        true
+    }
+
+    fn drain(&mut self, epoch: Epoch, now: Instant) {
+        let mut awaited = 0;
+        if let Some(id) = self.runs.of_epoch(epoch)
+            && let Some(run) = self.runs.touch(id)
+        {
+            awaited = self.instances.remove(run, Awaited::Drain(id), &mut self.outbox);
+            (run.draining, run.check.is_withdrawn) = (awaited, false);
+        }
+        if awaited == 0 {
+            self.scheduler.handle_event(epoch, Event::Drained, now);
+        }
+    }
+
+    /// The mesh has answered a registration, or not.
+    pub(super) fn handle_registered(&mut self, listener: Listener, outcome: Outcome, now: Instant) {
+        match outcome {
+            Outcome::Done => {}
+            Outcome::Failed(error) if error.code() == ErrorCode::Full => {
+                if let Some(origin) = self.instances.handle_refusal(listener) {
+                    self.logs.note(
+                        origin,
+                        &format!("clients cannot reach this replica: {}", error.text()),
+                    );
+                }
+            }
+            _ => self.instances.handle_failure(listener, now),
+        }
+    }
+
+    /// All nodes have finished their requests to an instance of this run.
+    pub(super) fn handle_drained(&mut self, id: RunId, now: Instant) {
+        let Some(run) = self.runs.touch(id) else { return };
+        run.draining -= 1;
+        if run.draining == 0 {
+            self.scheduler.handle_event(run.order.epoch, Event::Drained, now);
+        }
+    }
+
+    fn discard(&mut self, id: RunId, now: Instant) {
+        let Some(run) = self.runs.remove(id) else { return };
+        let Order { replica, epoch, revision, .. } = &run.order;
+        // A frozen program may go on at another node, with its instances and connections.
+        if run.is_frozen {
+            self.instances.forget(&run);
+            self.tunnels.outlets.forget(*epoch);
+        } else {
+            self.instances.remove(&run, Awaited::Nothing, &mut self.outbox);
+            self.tunnels.outlets.end_all(*epoch);
+        }
+        self.end_departure(*epoch, now);
+        if self
+            .scheduler
+            .state()
+            .containers()
+            .get(&replica.container)
+            .is_none_or(|it| it.is_deleted)
+        {
+            instances::delete_services(
+                &replica.container,
+                &revision.template.ports,
+                &mut self.outbox,
+            );
+        }
+        self.tunnels.calls.cancel(*epoch, None);
+        self.fences.forget(id);
+        self.is_state_changed = true;
+    }
+
+    pub(super) fn take_outputs(&mut self, id: RunId, now: Instant) {
+        let Containers { runs, tunnels, fences, outbox, .. } = self;
+        let Some(run) = runs.get_mut(id) else { return };
+        let (process, owner) = (&mut run.process, (self.id.into(), run.order.epoch));
+        while let Some(output) = process.poll_output() {
+            match output {
+                wasi::Output::Open { stream, service } => match service.parse() {
+                    Ok(service) => fences.open(id, stream, service, outbox),
+                    Err(_) => process.streams_mut().abort(stream),
+                },
+                wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
+                    tunnels.outlets.handle_stream(owner.1, stream)
+                }
+                wasi::Output::Closed { stream, is_reset } => {
+                    fences.handle_stream_closed(id, stream);
+                    tunnels.calls.cancel(owner.1, Some(stream));
+                    tunnels.outlets.handle_closed(owner.1, stream, is_reset)
+                }
+                wasi::Output::Store { ticket, request } => {
+                    let access = Access { run: id, ticket, operation: request.operation };
+                    if let Some(outcome) = fences.access(access, request, owner, outbox) {
+                        keys::answer(process, ticket, access.operation, &outcome, now);
+                    }
+                }
+            }
+        }
+    }
+}

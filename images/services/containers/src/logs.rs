@@ -1,0 +1,149 @@
+//! The latest output of each replica of this node, across its restarts and migrations, and the messages that
+//! fetch it.
+//!
+//! A question is 0, the ID of its request, the replica's first epoch and an offset (u64 each). The answer is
+//! 1, the same with the offset of its first byte, and the bytes.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::codec::{DecodeError, Reader, Writer};
+use base::limits::CONTAINER_LOG_BYTES;
+use net::http;
+use sched::state::State;
+use sched::{Epoch, NodeKey};
+use service::{RequestId, Response};
+
+#[derive(Default)]
+pub(super) struct Log {
+    start: u64,
+    bytes: VecDeque<u8>,
+}
+
+pub(super) struct Logs {
+    /// By the first epochs of their replicas.
+    logs: BTreeMap<Epoch, Log>,
+    /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
+    count_max: usize,
+}
+
+/// A question, or with `bytes` its answer.
+pub(super) struct Excerpt {
+    pub(super) request: RequestId,
+    pub(super) epoch: Epoch,
+    pub(super) offset: u64,
+    pub(super) bytes: Option<Vec<u8>>,
+}
+
+impl Log {
+    /// The inverse of [`Logs::save`].
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Log, DecodeError> {
+        let start = reader.u64()?.min(u64::MAX / 2);
+        Ok(Log { start, bytes: reader.length_prefixed(CONTAINER_LOG_BYTES)?.to_vec().into() })
+    }
+}
+
+impl Logs {
+    pub(super) fn new(budget_bytes: usize) -> Logs {
+        Logs { logs: BTreeMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.logs.is_empty()
+    }
+
+    /// Appends output, behind so many bytes that were dropped.
+    pub(super) fn append(&mut self, epoch: Epoch, dropped: u64, bytes: &[u8]) {
+        let log = self.logs.entry(epoch).or_default();
+        let kept = &bytes[bytes.len().saturating_sub(CONTAINER_LOG_BYTES)..];
+        let dropped = dropped + (bytes.len() - kept.len()) as u64;
+        let room = if dropped > 0 { 0 } else { CONTAINER_LOG_BYTES - kept.len() };
+        let excess = log.bytes.len().saturating_sub(room);
+        log.bytes.drain(..excess);
+        log.start += excess as u64 + dropped;
+        let capacity = (log.bytes.len() + kept.len()).next_power_of_two();
+        log.bytes.reserve_exact(capacity - log.bytes.len());
+        log.bytes.extend(kept);
+    }
+
+    /// Appends a line of the node itself.
+    pub(super) fn note(&mut self, epoch: Epoch, text: &str) {
+        let last = self.logs.get(&epoch).and_then(|log| log.bytes.back());
+        let line_end = if last.is_some_and(|byte| *byte != b'\n') { "\n" } else { "" };
+        self.append(epoch, 0, format!("{line_end}coterie: {text}\n").as_bytes());
+    }
+
+    /// Appends the log of a replica, for a migration.
+    pub(super) fn save(&self, epoch: Epoch, writer: &mut Writer<'_>) {
+        let empty = Log::default();
+        let Log { start, bytes } = self.logs.get(&epoch).unwrap_or(&empty);
+        writer
+            .u64(*start)
+            .u32(bytes.len() as u32)
+            .bytes(bytes.as_slices().0)
+            .bytes(bytes.as_slices().1);
+    }
+
+    pub(super) fn put(&mut self, epoch: Epoch, log: Log) {
+        self.logs.insert(epoch, log);
+    }
+
+    /// Drops the logs of replicas that are no longer on this node, and the oldest of those that have ended.
+    pub(super) fn prune(&mut self, state: &State, node: NodeKey) {
+        if !self.logs.is_empty() {
+            let replicas = state.containers().values().flat_map(|it| it.replicas.values());
+            let (mut kept, mut ended) = (BTreeSet::new(), BTreeSet::new());
+            for replica in replicas
+                .filter(|replica| replica.node == node && self.logs.contains_key(&replica.origin))
+            {
+                if replica.phase.is_final() { &mut ended } else { &mut kept }
+                    .insert(replica.origin);
+            }
+            kept.extend(ended.into_iter().rev().take(self.count_max));
+            self.logs.retain(|epoch, _| kept.contains(epoch));
+        }
+    }
+
+    pub(super) fn answer(&self, question: &Excerpt) -> Excerpt {
+        let Some(log) = self.logs.get(&question.epoch) else {
+            return Excerpt { bytes: Some(Vec::new()), ..*question };
+        };
+        let offset = question.offset.clamp(log.start, log.start + log.bytes.len() as u64);
+        let bytes = log.bytes.range((offset - log.start) as usize..).copied().collect();
+        Excerpt { offset, bytes: Some(bytes), ..*question }
+    }
+}
+
+impl Excerpt {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut message = Vec::new();
+        let mut writer = Writer::new(&mut message);
+        writer.bool(self.bytes.is_some()).u64(self.request.0).u64(self.epoch.0).u64(self.offset);
+        writer.bytes(self.bytes.as_deref().unwrap_or_default());
+        message
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Result<Excerpt, DecodeError> {
+        let mut reader = Reader::new(message);
+        let (is_answer, request) = (reader.bool()?, RequestId(reader.u64()?));
+        let (epoch, offset) = (Epoch(reader.u64()?), reader.u64()?);
+        let bytes = is_answer.then(|| reader.rest().to_vec());
+        reader.finish().map(|()| Excerpt { request, epoch, offset, bytes })
+    }
+
+    /// The program chooses the bytes, so browsers must not guess their type.
+    pub(super) fn into_response(self) -> Response {
+        let Excerpt { epoch: Epoch(epoch), offset, bytes, .. } = self;
+        let fields = format!(
+            "Coterie-Epoch: {epoch}\r\nCoterie-Offset: {offset}\r\nX-Content-Type-Options: nosniff\r\n"
+        );
+        let (content, fields) = (bytes.unwrap_or_default(), fields.into());
+        Response::Http(Box::new(http::Response {
+            content,
+            fields,
+            ..http::Response::text(200, "")
+        }))
+    }
+}

@@ -1,0 +1,319 @@
+//! The source's side of a migration: rounds of chunks while the program runs, and the rest while it is
+//! paused.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::codec::Writer;
+use base::limits::{
+    MIGRATION_PAUSED_SILENCE_MAX_MS, MIGRATION_PREPARATION_MAX_MS, MIGRATION_ROUNDS_MAX,
+    MIGRATION_SILENCE_MAX_MS,
+};
+use base::{Duration, Instant, NodeId};
+use bytes::Bytes;
+use sched::Epoch;
+use sched::state::{Ending, Measurement};
+use service::{Delivery, Effect};
+use wasm::{CHUNK_BYTES, Chunks};
+
+use super::{CHUNKS, LAST_STATE, STATE, message};
+use crate::outbox::Outbox;
+use crate::runs::Run;
+use crate::spans::MigrationTimes;
+
+const PART_CHUNKS: usize = 8;
+const PART_BYTES: usize = PART_CHUNKS * (4 + CHUNK_BYTES);
+/// So many parts are under way. More would only make the log and the tunnels wait behind them.
+const WINDOW: usize = 3;
+/// Links lose messages only when they are reset or full.
+const REPEAT_AFTER: Duration = Duration::from_millis(250);
+
+/// The program is paused when the rest fits two parts, or this much if further rounds do not help.
+const REST_BYTES: u64 = 2 * (PART_CHUNKS * CHUNK_BYTES) as u64;
+const STUBBORN_REST_BYTES: u64 = 4 * REST_BYTES;
+/// A program that writes faster than its memory is copied rests after each slice. That doubles with each
+/// round, from the first of these to the second. Then it is paused anyway.
+const THROTTLE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(16)];
+/// How often it looks whether the store has answered a paused program.
+const STORE_POLL: Duration = Duration::from_millis(1);
+
+enum Stage {
+    /// The target is loading the image.
+    Preparing,
+    /// It waits for other departures.
+    Ready,
+    /// It sends these chunks, from this index on.
+    Round(Chunks, u32),
+    /// A pause would last until the parts that are under way have arrived, so it waits for them.
+    BetweenRounds,
+    /// A request to the store must not be repeated by the target, so it waits for the answer.
+    Settling {
+        look_at: Instant,
+    },
+    /// The program is frozen. So many bytes of its state are sent.
+    State(Vec<u8>, usize),
+    /// It waits for the log.
+    Sent,
+    Failed,
+}
+
+/// Whether a departure goes on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Going,
+    Failed(Ending),
+}
+
+pub(super) struct Departure {
+    /// The epochs of the replica here, and at the target.
+    pub(super) epoch: Epoch,
+    pub(super) next: Epoch,
+    pub(super) to: NodeId,
+    stage: Stage,
+    /// The parts that the target has not confirmed, and the number of those before them.
+    window: VecDeque<Bytes>,
+    confirmed: u32,
+    repeat_at: Instant,
+    give_up_at: Instant,
+    /// The size of the latest round.
+    round_bytes: u64,
+    rounds: u16,
+    sent_bytes: u64,
+    /// When the copy and the pause have begun, and when the target has taken over.
+    began_at: Option<Instant>,
+    paused_at: Option<Instant>,
+    ended_at: Option<Instant>,
+}
+
+impl Departure {
+    pub(super) fn new(epoch: Epoch, next: Epoch, to: NodeId, now: Instant) -> Departure {
+        Departure {
+            epoch,
+            next,
+            to,
+            stage: Stage::Preparing,
+            window: VecDeque::new(),
+            confirmed: 0,
+            repeat_at: now,
+            give_up_at: now + Duration::from_millis(MIGRATION_PREPARATION_MAX_MS),
+            round_bytes: 0,
+            rounds: 0,
+            sent_bytes: 0,
+            began_at: None,
+            paused_at: None,
+            ended_at: None,
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        matches!(self.stage, Stage::Ready)
+    }
+
+    pub(super) fn is_copying(&self) -> bool {
+        !matches!(self.stage, Stage::Preparing | Stage::Ready | Stage::Sent | Stage::Failed)
+    }
+
+    /// Whether [`Departure::send_part`] would make progress.
+    pub(super) fn can_send(&self) -> bool {
+        match self.stage {
+            Stage::Ready | Stage::Round(..) | Stage::State(..) => self.window.len() < WINDOW,
+            Stage::BetweenRounds => self.window.is_empty(),
+            Stage::Preparing | Stage::Settling { .. } | Stage::Sent | Stage::Failed => false,
+        }
+    }
+
+    /// The target has taken so many parts.
+    pub(super) fn handle_progress(&mut self, taken: u32, now: Instant) {
+        if matches!(self.stage, Stage::Preparing) {
+            self.stage = Stage::Ready;
+        }
+        let count = taken.wrapping_sub(self.confirmed) as usize;
+        // A target that hears nothing, or cannot commit, goes on reporting.
+        let is_idle = count == 0 && self.window.is_empty() && self.paused_at.is_none();
+        if is_idle || (1..=self.window.len()).contains(&count) {
+            self.window.drain(..count);
+            (self.confirmed, self.repeat_at) = (taken, now + REPEAT_AFTER);
+            self.give_up_at = now + self.patience();
+        }
+    }
+
+    fn patience(&self) -> Duration {
+        let is_paused = self.paused_at.is_some();
+        Duration::from_millis(if is_paused {
+            MIGRATION_PAUSED_SILENCE_MAX_MS
+        } else {
+            MIGRATION_SILENCE_MAX_MS
+        })
+    }
+
+    /// The target runs the program.
+    pub(super) fn handle_takeover(&mut self, now: Instant) {
+        self.ended_at.get_or_insert(now);
+    }
+
+    pub(super) fn give_up(&mut self, now: Instant) {
+        self.give_up_at = now;
+    }
+
+    fn is_over(&self) -> bool {
+        matches!(self.stage, Stage::Failed) || self.ended_at.is_some()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let look_at =
+            if let Stage::Settling { look_at } = self.stage { Some(look_at) } else { None };
+        let repeat_at = (!self.window.is_empty()).then_some(self.repeat_at);
+        Instant::earliest([Some(self.give_up_at), look_at, repeat_at]).filter(|_| !self.is_over())
+    }
+
+    pub(super) fn handle_timeout(&mut self, outbox: &mut Outbox, now: Instant) -> Progress {
+        if self.is_over() {
+            return Progress::Going;
+        }
+        if now >= self.give_up_at {
+            return self.fail(Ending::TimedOut);
+        }
+        if matches!(self.stage, Stage::Settling { look_at } if look_at <= now) {
+            self.stage = Stage::Round(Chunks::Changed, u32::MAX);
+        }
+        if !self.window.is_empty() && now >= self.repeat_at {
+            self.repeat_at = now + REPEAT_AFTER;
+            let parts = self.window.iter().cloned();
+            outbox
+                .effects
+                .extend(parts.map(|content| Effect::Send(self.to, Delivery::Ordered, content)));
+        }
+        Progress::Going
+    }
+
+    fn fail(&mut self, ending: Ending) -> Progress {
+        self.stage = Stage::Failed;
+        self.window.clear();
+        Progress::Failed(ending)
+    }
+
+    /// Sends the next part, or begins the next stage. `save` returns all of the program but its chunks.
+    pub(super) fn send_part(
+        &mut self,
+        run: &mut Run,
+        save: &dyn Fn(&mut Run) -> Option<Vec<u8>>,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) -> Progress {
+        if run.ending.is_some() {
+            return self.fail(Ending::ProgramEnded);
+        }
+        match self.stage {
+            Stage::Ready => {
+                let usage = run.process.usage();
+                self.began_at = Some(now);
+                self.begin_round(Chunks::All, usage.memory_bytes + usage.file_bytes);
+            }
+            Stage::BetweenRounds => self.decide(run, now),
+            _ => {}
+        }
+        if let Stage::Round(which, from) = self.stage
+            && !self.send_chunks(run, which, from, outbox, now)
+        {
+            if self.paused_at.is_none() {
+                self.stage = Stage::BetweenRounds;
+            } else if run.process.awaits_store() {
+                self.stage = Stage::Settling { look_at: now + STORE_POLL };
+            } else {
+                let Some(state) = save(run) else { return self.fail(Ending::Rejected) };
+                (run.is_frozen, self.stage) = (true, Stage::State(state, 0));
+            }
+        }
+        if self.window.len() < WINDOW {
+            self.send_state(outbox, now);
+        }
+        Progress::Going
+    }
+
+    fn begin_round(&mut self, which: Chunks, bytes: u64) {
+        (self.stage, self.round_bytes) = (Stage::Round(which, 0), bytes);
+        self.rounds += 1;
+    }
+
+    /// Begins another round, for which the program may be slowed down or paused.
+    fn decide(&mut self, run: &mut Run, now: Instant) {
+        let rest = run.process.changed_bytes();
+        let is_stubborn = 4 * rest > 3 * self.round_bytes;
+        let is_small = rest <= if is_stubborn { STUBBORN_REST_BYTES } else { REST_BYTES };
+        let is_hopeless =
+            (is_stubborn && run.rest >= THROTTLE[1]) || self.rounds >= MIGRATION_ROUNDS_MAX;
+        if is_small || is_hopeless {
+            (self.paused_at, run.paused_at) = (Some(now), Some(now));
+            self.give_up_at = now + self.patience();
+        } else if is_stubborn {
+            run.rest = run.rest.times(2).max(THROTTLE[0]);
+        }
+        self.begin_round(Chunks::Changed, rest);
+    }
+
+    /// Returns whether the round has further chunks.
+    fn send_chunks(
+        &mut self,
+        run: &mut Run,
+        which: Chunks,
+        mut from: u32,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) -> bool {
+        let (mut part, mut count) = (self.begin_part(CHUNKS, PART_BYTES), 0);
+        while count < PART_CHUNKS
+            && let Some((index, bytes)) = run.process.take_chunk(which, from)
+        {
+            Writer::new(&mut part).u32(index).bytes(bytes);
+            (from, count) = (index + 1, count + 1);
+        }
+        self.stage = Stage::Round(which, from);
+        if count > 0 {
+            self.send(part, outbox, now);
+        }
+        count == PART_CHUNKS
+    }
+
+    fn send_state(&mut self, outbox: &mut Outbox, now: Instant) {
+        let Stage::State(state, sent) = &self.stage else { return };
+        let piece = &state[*sent..state.len().min(sent + PART_BYTES)];
+        let (end, is_last) = (sent + piece.len(), sent + piece.len() == state.len());
+        let mut part = self.begin_part(if is_last { LAST_STATE } else { STATE }, piece.len());
+        part.extend_from_slice(piece);
+        match &mut self.stage {
+            Stage::State(_, sent) if !is_last => *sent = end,
+            stage => *stage = Stage::Sent,
+        }
+        self.send(part, outbox, now);
+    }
+
+    fn begin_part(&self, kind: u8, capacity: usize) -> Vec<u8> {
+        let mut part = message(kind, self.next, capacity);
+        Writer::new(&mut part).u32(self.confirmed.wrapping_add(self.window.len() as u32));
+        part
+    }
+
+    fn send(&mut self, part: Vec<u8>, outbox: &mut Outbox, now: Instant) {
+        if self.window.is_empty() {
+            self.repeat_at = now + REPEAT_AFTER;
+        }
+        self.sent_bytes += part.len() as u64;
+        let content = Bytes::from(part);
+        self.window.push_back(content.clone());
+        outbox.effects.push_back(Effect::Send(self.to, Delivery::Ordered, content));
+    }
+
+    /// `None` if the copy has not begun.
+    pub(super) fn measure(&self, now: Instant) -> Option<(MigrationTimes, Measurement)> {
+        let (began, ended) = (self.began_at?, self.ended_at.unwrap_or(now));
+        let micros =
+            |since: Instant| u32::try_from(ended.since(since).as_micros()).unwrap_or(u32::MAX);
+        let measurement = Measurement {
+            rounds: self.rounds,
+            sent_bytes: self.sent_bytes,
+            duration_us: micros(began),
+            pause_us: self.paused_at.map_or(0, micros),
+        };
+        Some((MigrationTimes { began, paused: self.paused_at, ended }, measurement))
+    }
+}

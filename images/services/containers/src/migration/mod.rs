@@ -1,0 +1,275 @@
+//! Copies running programs between nodes. The scheduler decides when, and who owns them.
+//!
+//! ```text
+//! message   kind (u8), the epoch of the migration (u64), and by kind:
+//!           chunks           their number in the series (u32), and each chunk's index (u32) and bytes
+//!           state, last one  the same number, and a piece of the state
+//!           progress         how many of those the target has taken (u32)
+//!           owner            the replica's first epoch (u64): the sender runs it from now on, or again
+//! ```
+
+mod arrival;
+mod departure;
+mod state;
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::codec::{DecodeError, Reader, Writer};
+use base::{Instant, NodeId};
+use log::Level;
+use sched::state::{Command, Ending};
+use sched::{Epoch, Event};
+use service::{Delivery, Effect};
+
+use super::Containers;
+use super::outbox::{Awaited, Topic};
+use super::runs::{Order, Run};
+use arrival::Arrival;
+use departure::{Departure, Progress};
+
+const CHUNKS: u8 = 0;
+const STATE: u8 = 1;
+const LAST_STATE: u8 = 2;
+const PROGRESS: u8 = 3;
+const OWNER: u8 = 4;
+
+/// The migrations from and to this node.
+#[derive(Default)]
+pub(super) struct Migrations {
+    departures: Vec<Departure>,
+    arrivals: Vec<Arrival>,
+}
+
+impl Migrations {
+    /// The memory that the programs which are arriving may use.
+    pub(super) fn reserved_bytes(&self) -> u64 {
+        self.arrivals.iter().map(|it| it.order.revision.template.resources.memory_bytes).sum()
+    }
+
+    pub(super) fn has_arrivals(&self) -> bool {
+        !self.arrivals.is_empty()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let sender = self.sender().map(|_| Instant::ORIGIN);
+        let departures = self.departures.iter().filter_map(Departure::poll_timeout);
+        departures.chain(self.arrivals.iter().map(Arrival::poll_timeout)).chain(sender).min()
+    }
+
+    /// The departure that has a part to send. They copy one after the other, so that each converges.
+    fn sender(&self) -> Option<usize> {
+        let copying = self.departures.iter().position(Departure::is_copying);
+        let place = copying.or_else(|| self.departures.iter().position(Departure::is_ready))?;
+        self.departures[place].can_send().then_some(place)
+    }
+}
+
+/// The start of a message.
+fn message(kind: u8, epoch: Epoch, capacity: usize) -> Vec<u8> {
+    let mut message = Vec::with_capacity(capacity + 16);
+    Writer::new(&mut message).u8(Topic::Migration as u8).u8(kind).u64(epoch.0);
+    message
+}
+
+impl Containers {
+    /// Begins to copy a program to another node, where it has the epoch `next`.
+    pub(super) fn emigrate(&mut self, epoch: Epoch, next: Epoch, to: Option<NodeId>, now: Instant) {
+        self.snapshots.give_up(epoch, &mut self.runs, now);
+        match self.runs.touch_epoch(epoch).zip(to) {
+            Some((run, to)) => {
+                run.is_leaving = true;
+                self.migrations.departures.push(Departure::new(epoch, next, to, now));
+            }
+            None => self.scheduler.handle_event(
+                epoch,
+                Event::MigrationFailed(Ending::ProgramEnded),
+                now,
+            ),
+        }
+    }
+
+    /// The log says that a migration from this node has failed.
+    pub(super) fn stay(&mut self, epoch: Epoch, now: Instant) {
+        self.end_departure(epoch, now);
+        let Some(run) = self.runs.touch_epoch(epoch) else { return };
+        run.is_leaving = false;
+        run.resume(now);
+        if core::mem::take(&mut run.is_frozen) {
+            let origin = run.order.origin;
+            self.tunnels.outlets.thaw(epoch, now);
+            self.announce(origin, epoch, now);
+        }
+    }
+
+    /// Forgets the migration of a program that stays or is gone, and reports how it went.
+    pub(super) fn end_departure(&mut self, epoch: Epoch, now: Instant) {
+        let departures = &mut self.migrations.departures;
+        let Some(place) = departures.iter().position(|it| it.epoch == epoch) else { return };
+        let departure = departures.remove(place);
+        let mut history = self.scheduler.state().history().iter();
+        let ending = history.find(|it| it.epoch == departure.next).map(|it| it.ending);
+        let Some((times, measurement)) = departure.measure(now) else { return };
+        self.spans.migration(
+            &times,
+            &measurement,
+            departure.to,
+            ending.unwrap_or(Ending::NodeLost),
+        );
+        if ending == Some(Ending::Moved) {
+            let command = Command::Measure { epoch: departure.next, measurement };
+            self.outbox.propose(Awaited::Nothing, command.encode());
+        }
+    }
+
+    /// Waits for the state of a program whose image is loaded.
+    pub(super) fn receive(
+        &mut self,
+        order: Order,
+        from: NodeId,
+        program: alloc::rc::Rc<wasi::Program>,
+        now: Instant,
+    ) {
+        let epoch = order.epoch;
+        match Arrival::new(order.clone(), from, program) {
+            Ok(arrival) => self.migrations.arrivals.push(arrival),
+            Err(reason) => self.reject(&order.replica, epoch, &reason, now),
+        }
+    }
+
+    /// This node cannot take a program.
+    pub(super) fn reject(
+        &mut self,
+        replica: &sched::ReplicaId,
+        epoch: Epoch,
+        reason: &str,
+        now: Instant,
+    ) {
+        let text = format!("replica {replica} cannot migrate to this node: {reason}");
+        self.outbox.effects.push_back(Effect::Log(Level::Warn, text));
+        self.forget_arrival(epoch);
+        self.scheduler.handle_event(epoch, Event::MigrationFailed(Ending::Rejected), now);
+    }
+
+    pub(super) fn forget_arrival(&mut self, epoch: Epoch) {
+        self.migrations.arrivals.retain(|it| it.order.epoch != epoch);
+    }
+
+    /// The log has given this node the program that it has received.
+    pub(super) fn resume(&mut self, epoch: Epoch, now: Instant) {
+        let arrivals = &mut self.migrations.arrivals;
+        let place = arrivals.iter().position(|it| it.order.epoch == epoch);
+        let Some((order, state)) = place.and_then(|at| arrivals.remove(at).into_state()) else {
+            return self.scheduler.handle_event(epoch, Event::Trapped, now);
+        };
+        let (origin, mut run) = (order.origin, Run::new(order, state.process, now));
+        run.process.handle_calendar(self.origin_unix_nanos.saturating_add(now.as_nanos()), now);
+        (run.check, run.logged) = (state.check, state.logged);
+        self.logs.put(origin, state.log);
+        self.tunnels.outlets.unpack(&run, state.outlets, now);
+        self.runs.add(run);
+        self.announce(origin, epoch, now);
+    }
+
+    /// Tells all nodes where a replica is, which they would learn later from the log.
+    fn announce(&mut self, origin: Epoch, epoch: Epoch, now: Instant) {
+        let mut content = message(OWNER, epoch, 0);
+        Writer::new(&mut content).u64(origin.0);
+        let content = bytes::Bytes::from(content);
+        for &to in &self.peers {
+            self.outbox.effects.push_back(Effect::Send(to, Delivery::Ordered, content.clone()));
+        }
+        self.tunnels.handle_owner(origin, self.id, epoch, now);
+    }
+
+    pub(super) fn handle_migration_message(
+        &mut self,
+        from: NodeId,
+        message: &[u8],
+        now: Instant,
+    ) -> Result<(), DecodeError> {
+        let mut reader = Reader::new(message);
+        let (kind, epoch) = (reader.u8()?, Epoch(reader.u64()?));
+        let mut departures = self.migrations.departures.iter_mut();
+        let departure = departures.find(|it| (it.next, it.to) == (epoch, from));
+        match kind {
+            CHUNKS | STATE | LAST_STATE => {
+                self.take_part(from, epoch, (kind, reader.u32()?), reader.rest(), now)
+            }
+            PROGRESS => {
+                let taken = reader.u32()?;
+                departure.into_iter().for_each(|it| it.handle_progress(taken, now));
+            }
+            OWNER => {
+                departure.into_iter().for_each(|it| it.handle_takeover(now));
+                self.tunnels.handle_owner(Epoch(reader.u64()?), from, epoch, now);
+            }
+            _ => return Err(DecodeError),
+        }
+        reader.finish()
+    }
+
+    fn take_part(
+        &mut self,
+        from: NodeId,
+        epoch: Epoch,
+        part: (u8, u32),
+        bytes: &[u8],
+        now: Instant,
+    ) {
+        let mut arrivals = self.migrations.arrivals.iter_mut();
+        let Some(arrival) = arrivals.find(|it| (it.order.epoch, it.from) == (epoch, from)) else {
+            return;
+        };
+        #[cfg(feature = "slicing")]
+        let bytes = &self.slicer.damage(bytes, part.0 == CHUNKS);
+        match arrival.handle_part(part, bytes, now) {
+            #[cfg(feature = "slicing")]
+            Ok(_) if self.slicer.commits_early() => {
+                self.scheduler.handle_event(epoch, Event::Received, now)
+            }
+            Ok(true) => self.scheduler.handle_event(epoch, Event::Received, now),
+            Ok(false) => {}
+            Err(reason) => {
+                let replica = arrival.order.replica.clone();
+                return self.reject(&replica, epoch, &reason, now);
+            }
+        }
+        arrival.report(&mut self.outbox, now);
+    }
+
+    /// A wrong report costs only another attempt.
+    pub(super) fn give_up_migrations_to(&mut self, peer: NodeId, now: Instant) {
+        let departures = self.migrations.departures.iter_mut().filter(|it| it.to == peer);
+        departures.for_each(|departure| departure.give_up(now));
+    }
+
+    /// Sends one part, so that other work gets its turn in between.
+    pub(super) fn advance_migrations(&mut self, now: Instant) {
+        let Containers { migrations, runs, logs, tunnels, outbox, scheduler, .. } = self;
+        let sender = migrations.sender();
+        for arrival in migrations.arrivals.iter_mut().filter(|it| it.poll_timeout() <= now) {
+            arrival.report(outbox, now);
+        }
+        for (place, departure) in migrations.departures.iter_mut().enumerate() {
+            let mut progress = departure.handle_timeout(outbox, now);
+            if sender == Some(place)
+                && progress == Progress::Going
+                && let Some(run) = runs.touch_epoch(departure.epoch)
+            {
+                let save = |run: &mut Run| state::save(run, logs, &tunnels.outlets, now);
+                progress = departure.send_part(run, &save, outbox, now);
+                #[cfg(feature = "slicing")]
+                self.slicer.note_part(run);
+            }
+            if let Progress::Failed(ending) = progress {
+                #[cfg(feature = "slicing")]
+                self.slicer.note_failure(runs.touch_epoch(departure.epoch));
+                // One that is frozen has to wait for the log: the target may be about to commit.
+                let run = runs.touch_epoch(departure.epoch).filter(|run| !run.is_frozen);
+                run.into_iter().for_each(|run| run.resume(now));
+                scheduler.handle_event(departure.epoch, Event::MigrationFailed(ending), now);
+            }
+        }
+    }
+}

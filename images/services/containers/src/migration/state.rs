@@ -1,0 +1,52 @@
+//! All of a program that is not memory, and what its node keeps for it.
+//!
+//! ```text
+//! state   the length of the process's record (u32) and the record, how much of its output was logged (u64),
+//!         the log, the health check, the outlets
+//! ```
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::Instant;
+use base::codec::{DecodeError, Reader, Writer};
+use wasi::{Process, Restorer};
+
+use crate::checks::Check;
+use crate::logs::{Log, Logs};
+use crate::runs::Run;
+use crate::tunnels::{Luggage, Outlets};
+
+/// A program that has arrived, and has not run here yet.
+pub(super) struct State {
+    pub(super) process: Process,
+    pub(super) logged: u64,
+    pub(super) log: Log,
+    pub(super) check: Check,
+    pub(super) outlets: Luggage,
+}
+
+/// `None` if the allocator has no room.
+pub(super) fn save(run: &mut Run, logs: &Logs, outlets: &Outlets, now: Instant) -> Option<Vec<u8>> {
+    let (record, mut state) = (run.process.save_state(now).ok()?, Vec::new());
+    let writer = &mut Writer::new(&mut state);
+    writer.length_prefixed(&record).u64(run.logged);
+    logs.save(run.order.origin, writer);
+    run.check.save(writer, run.paused_at.unwrap_or(now));
+    outlets.save(run.order.epoch, writer, now);
+    Some(state)
+}
+
+/// The inverse of [`save`], for a restorer that has all chunks.
+pub(super) fn load(restorer: Restorer, state: &[u8], now: Instant) -> Result<State, String> {
+    let malformed = |DecodeError| "its state is malformed";
+    let mut reader = Reader::new(state);
+    let record = reader.length_prefixed(state.len()).map_err(malformed)?;
+    let process = restorer.finish(record, now).map_err(|error| error.to_string())?;
+    let rest = move || {
+        let (logged, log) = (reader.u64()?, Log::read(&mut reader)?);
+        let (check, outlets) = (Check::read(&mut reader, now)?, Luggage::read(&mut reader, now)?);
+        reader.finish().map(|()| State { process, logged, log, check, outlets })
+    };
+    Ok(rest().map_err(malformed)?)
+}

@@ -1,0 +1,292 @@
+//! The requests of clients: changes go through the log, and queries wait until this node has caught up.
+
+mod changes;
+mod drain;
+mod dry_runs;
+mod migrate;
+
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::{Instant, NodeId};
+use bytes::Bytes;
+use crypto::Digest;
+use net::http;
+use sched::state::{self, Command, Refusal, RefusalKind, Upload};
+use sched::{Name, explain, status};
+use service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
+use shell::{Record, Report};
+
+use super::logs::Excerpt;
+use super::outbox::{Awaited, Topic};
+use super::uploads::Stored;
+use super::{Containers, arguments, views};
+pub(super) use dry_runs::DryRuns;
+
+const NO_CONTAINER: ServiceError = ServiceError::new(ErrorCode::Absent, "no such container");
+const NO_GROUP: ServiceError = ServiceError::new(ErrorCode::Absent, "no such group");
+const NO_REPLICA: ServiceError =
+    ServiceError::new(ErrorCode::Absent, "no such replica: it has no node yet, or does not exist");
+const TOO_SMALL: ServiceError = ServiceError::new(
+    ErrorCode::Full,
+    "this node has too little memory for containers: give it at least 40 MiB ('coterie up --memory')",
+);
+const NO_PARTITION: ServiceError = ServiceError::new(
+    ErrorCode::Full,
+    "this node's disk has no room for images yet: double its size ('coterie up --disk-size')",
+);
+const NO_BLOCK: ServiceError = ServiceError::new(
+    ErrorCode::Absent,
+    "this node has no copy of that image, or it has no such block",
+);
+const NOT_COPIED: Response = Response::error(
+    ErrorCode::Unknown,
+    "too few nodes have stored the image in time, or its name was changed meanwhile; see 'schedule status'",
+);
+
+/// What a request waits for.
+pub(super) enum Pending {
+    /// A read.
+    Query(Request),
+    /// The result of its command.
+    Change,
+    /// The same for an image, and then its copies.
+    Image { name: Name, digest: Digest, is_applied: bool },
+    /// The same for a migration, and then its end.
+    Migration(migrate::Wait),
+    /// The log from this node.
+    Log(NodeId),
+    /// This read of a block of an image.
+    Block(blobs::Id),
+}
+
+impl Containers {
+    pub(super) fn begin_request(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let Some(request) = arguments::of_shell(request) else {
+            self.outbox.respond(id, Response::Usage);
+            return Ok(());
+        };
+        match request.command {
+            "status" => {
+                let status = Report::Record(views::status(self, now));
+                self.outbox.respond(id, Response::Report(status));
+                return Ok(());
+            }
+            "image.put" if self.memory.shared_bytes == 0 => return Err(TOO_SMALL),
+            "image.put" if !self.has_partition => return Err(NO_PARTITION),
+            "image.put" => return self.uploads.handle_part(id, &request, &mut self.outbox),
+            "image.block" => return self.read_block(id, &request),
+            "snapshot" => {
+                let may_begin = self.uploads.is_idle();
+                let part =
+                    self.snapshots.handle_request(&request, &mut self.runs, may_begin, now)?;
+                self.outbox.respond(id, part);
+                return Ok(());
+            }
+            _ => {}
+        }
+        match changes::command(&request)? {
+            // A node that has not joined is a special case of draining, which only a read can tell.
+            Some(command)
+                if !arguments::is_dry_run(&request) && !request.command.starts_with("drain") =>
+            {
+                self.change(id, command);
+            }
+            _ => {
+                self.pending.insert(id, Pending::Query(request));
+                self.outbox.ask(Awaited::Request(id), Effect::Read);
+            }
+        }
+        Ok(())
+    }
+
+    /// An image is on this node's disk.
+    pub(super) fn name_image(&mut self, Stored { id, name, size_bytes }: Stored, digest: Digest) {
+        let command = Command::PutImage {
+            name: name.clone(),
+            digest,
+            size_bytes,
+            members: self.peers.len() as u16 + 1,
+        };
+        self.pending.insert(id, Pending::Image { name, digest, is_applied: false });
+        self.outbox.propose(Awaited::Request(id), command.encode());
+    }
+
+    pub(super) fn continue_request(
+        &mut self,
+        id: RequestId,
+        outcome: Outcome,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let response = match (self.pending.remove(&id), outcome) {
+            (None, _) => return Ok(()),
+            (_, Outcome::Failed(error)) => return Err(error),
+            (Some(Pending::Query(request)), _) => return self.handle_read(id, &request, now),
+            (Some(Pending::Migration(wait)), Outcome::Applied(result)) => {
+                self.pending.insert(id, Pending::Migration(wait.begun(effect_of(&result)?, now)));
+                self.outbox.effects.push_back(Effect::Defer(id));
+                return Ok(());
+            }
+            (Some(Pending::Image { name, digest, .. }), Outcome::Applied(result)) => {
+                effect_of(&result)?;
+                self.pending.insert(id, Pending::Image { name, digest, is_applied: true });
+                self.is_state_changed = true;
+                return Ok(());
+            }
+            (_, Outcome::Applied(result)) => report(changes::describe(effect_of(&result)?)),
+            _ => unreachable!("it has only asked for a read or a command"),
+        };
+        self.outbox.respond(id, response);
+        Ok(())
+    }
+
+    /// Responds to the uploads whose images have enough copies, or never will.
+    pub(super) fn conclude_uploads(&mut self) {
+        let (state, outbox) = (self.scheduler.state(), &mut self.outbox);
+        self.pending.retain(|id, pending| {
+            let Pending::Image { name, digest, is_applied: true } = pending else { return true };
+            let response = match state.upload(name.as_str(), *digest) {
+                Upload::Copying => return true,
+                Upload::Accepted => report(
+                    Record::default()
+                        .with("digest", shell::Value::text(format_args!("sha256:{digest}"))),
+                ),
+                Upload::Abandoned => NOT_COPIED,
+            };
+            outbox.respond(*id, response);
+            false
+        });
+    }
+
+    /// This node has caught up with the log.
+    fn handle_read(
+        &mut self,
+        id: RequestId,
+        request: &Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let response = match (request.command, changes::command(request)?) {
+            ("logs", _) => return self.read_log(id, request),
+            ("migrate", _) => return self.request_migration(id, request),
+            ("drain.get" | "drain.put" | "drain.delete", command) => {
+                return self.answer_drain(id, request, command, now);
+            }
+            (_, Some(_)) => {
+                self.queue_dry_run(id, request);
+                return Ok(());
+            }
+            (_, None) => self.query(request)?,
+        };
+        self.outbox.respond(id, response);
+        Ok(())
+    }
+
+    fn query(&self, request: &Request) -> Result<Response, ServiceError> {
+        let (state, name) = (self.scheduler.state(), arguments::optional_name(request)?);
+        Ok(report(match (request.command, name) {
+            ("container.get", name) => {
+                let container = name.and_then(|name| state.containers().get(&name));
+                return Ok(json(&container.ok_or(NO_CONTAINER)?.specification().to_json()));
+            }
+            ("group.get", name) => {
+                let group = name.and_then(|name| state.group(name.as_str()));
+                return Ok(json(&group.ok_or(NO_GROUP)?.to_json()));
+            }
+            ("settings.get", _) => return Ok(json(&state.settings().to_json())),
+            ("explain", name) => {
+                let found = name.and_then(|name| explain::container(state, name.as_str()));
+                views::explanations::container(&found.ok_or(NO_CONTAINER)?)
+            }
+            ("nodes", _) => views::nodes(state),
+            ("images", _) => views::images(state),
+            ("groups", _) => views::placement::groups(state),
+            ("migrations", _) => views::placement::migrations(state),
+            (_, Some(name)) => {
+                views::containers([status::container(state, name.as_str()).ok_or(NO_CONTAINER)?])
+            }
+            (_, None) => views::containers(status::containers(state)),
+        }))
+    }
+
+    fn read_block(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
+        let ([number], digest) = (arguments::numbers(request), arguments::digest(request)?);
+        let read = self.blobs.store.read(&digest, number.try_into().map_err(|_| NO_BLOCK)?);
+        self.pending.insert(id, Pending::Block(read.map_err(|_| NO_BLOCK)?));
+        Ok(())
+    }
+
+    /// A block of an image was read, for a client or for a program that is being loaded.
+    pub(super) fn handle_block(&mut self, read: blobs::Id, result: Result<Bytes, blobs::Error>) {
+        let mut all = self.pending.iter();
+        let Some((&id, _)) = all.find(|(_, it)| matches!(it, Pending::Block(own) if *own == read))
+        else {
+            return self.programs.handle_read(read, result);
+        };
+        self.pending.remove(&id);
+        let response = match result {
+            Ok(block) => binary(block.into(), String::new()),
+            Err(error) => Response::Error(ServiceError::of(ErrorCode::Unavailable, error)),
+        };
+        self.outbox.respond(id, response);
+    }
+
+    fn read_log(&mut self, id: RequestId, request: &Request) -> Result<(), ServiceError> {
+        let ([number, offset], name) = (arguments::numbers(request), arguments::name(request)?);
+        let container = self.scheduler.state().containers().get(&name).ok_or(NO_CONTAINER)?;
+        let found =
+            container.replicas.iter().find(|(own, _)| number == 0 || u64::from(**own) == number);
+        let (_, replica) = found.ok_or(NO_REPLICA)?;
+        let question = Excerpt { request: id, epoch: replica.origin, offset, bytes: None };
+        match NodeId::new(replica.node.0).filter(|owner| *owner != self.id) {
+            Some(owner) => {
+                self.pending.insert(id, Pending::Log(owner));
+                self.outbox.send(owner, Topic::Logs, &question.encode());
+            }
+            None => self.outbox.respond(id, self.logs.answer(&question).into_response()),
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_excerpt(&mut self, from: NodeId, excerpt: Excerpt) {
+        let id = excerpt.request;
+        if excerpt.bytes.is_none() {
+            self.outbox.send(from, Topic::Logs, &self.logs.answer(&excerpt).encode());
+        } else if matches!(self.pending.get(&id), Some(Pending::Log(owner)) if *owner == from) {
+            self.pending.remove(&id);
+            self.outbox.respond(id, excerpt.into_response());
+        }
+    }
+}
+
+/// A response with bytes, and with header fields that end in CRLF.
+pub(super) fn binary(content: Vec<u8>, fields: String) -> Response {
+    let (content_type, fields) = ("application/octet-stream", fields.into());
+    Response::Http(Box::new(http::Response { status: 200, content_type, content, fields }))
+}
+
+fn effect_of(result: &[u8]) -> Result<state::Effect, ServiceError> {
+    state::decode_outcome(result).expect("this node has encoded it").map_err(refused)
+}
+
+fn refused(refusal: Refusal) -> ServiceError {
+    let code = match refusal.kind {
+        RefusalKind::Invalid => ErrorCode::Invalid,
+        RefusalKind::Conflict => ErrorCode::Conflict,
+        RefusalKind::Full => ErrorCode::Full,
+    };
+    ServiceError::of(code, refusal)
+}
+
+fn report(record: Record) -> Response {
+    Response::Report(Report::Record(record))
+}
+
+fn json(value: &serde_json::Value) -> Response {
+    Response::Json(value.to_string().into())
+}

@@ -1,0 +1,109 @@
+//! What a command would lead to. That can take a second without KVM, so a turn of the event loop does one
+//! slice.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use sched::explain::Forecast;
+use sched::spec::ImageReference;
+use sched::state::{Command, State};
+use sched::{Name, Node};
+use service::{Effect, ErrorCode, Request, RequestId, ServiceError};
+
+use super::{changes, refused, report};
+use crate::arguments::{self, invalid};
+use crate::{Containers, views};
+
+const TOO_FEW_NODES: ServiceError = ServiceError::new(
+    ErrorCode::Conflict,
+    "too few nodes have joined the scheduler for a dry run; they do with the first image, group or setting",
+);
+
+/// Only the first has a copy of the state.
+#[derive(Default)]
+pub(crate) struct DryRuns {
+    queue: VecDeque<(RequestId, Request)>,
+    /// With the container that it puts.
+    current: Option<(Box<Forecast>, Option<Name>)>,
+}
+
+impl DryRuns {
+    pub(crate) fn has_work(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    pub(crate) fn cancel(&mut self, id: RequestId) {
+        if self.queue.front().is_some_and(|(first, _)| *first == id) {
+            self.current = None;
+        }
+        self.queue.retain(|(other, _)| *other != id);
+    }
+}
+
+impl Containers {
+    pub(super) fn queue_dry_run(&mut self, id: RequestId, request: &Request) {
+        self.dry_runs.queue.push_back((id, request.clone()));
+        self.outbox.effects.push_back(Effect::Defer(id));
+    }
+
+    pub(crate) fn advance_dry_run(&mut self) {
+        let (state, DryRuns { queue, current }) = (self.scheduler.state(), &mut self.dry_runs);
+        let Some((id, request)) = queue.front() else { return };
+        let result = match current.take_if(|(forecast, _)| !forecast.advance()) {
+            Some((forecast, subject)) => {
+                let run = forecast.finish();
+                let result = run.outcome.clone().map(changes::describe).map_err(refused);
+                result.map(|it| {
+                    report(views::explanations::dry_run(it, state, subject.as_ref(), &run))
+                })
+            }
+            None if current.is_some() => return,
+            None => match begin(state, request) {
+                Ok(begun) => return *current = Some(begun),
+                Err(error) => Err(error),
+            },
+        };
+        let id = *id;
+        queue.pop_front();
+        let result = result.map(|response| self.outbox.respond(id, response));
+        self.conclude(id, result);
+    }
+}
+
+fn begin(state: &State, request: &Request) -> Result<(Box<Forecast>, Option<Name>), ServiceError> {
+    let command =
+        changes::command(request)?.ok_or_else(|| invalid("this request changes nothing"))?;
+    let (copy, subject) = match (&command, arguments::numbers(request)) {
+        (Command::PutContainer { name, specification }, [_, bytes @ (1..)]) => {
+            (with_image(state, &specification.image, bytes)?, Some(name.clone()))
+        }
+        (Command::PutContainer { name, .. }, _) => (state.clone(), Some(name.clone())),
+        _ => (state.clone(), None),
+    };
+    Ok((Box::new(Forecast::new(copy, &command)), subject))
+}
+
+/// A copy of the state in which an image has been uploaded.
+fn with_image(state: &State, image: &ImageReference, bytes: u64) -> Result<State, ServiceError> {
+    let ImageReference::Pinned { name: Some(name), digest } = image.clone() else {
+        return Err(invalid("with image_bytes, the image must be NAME@sha256:HEX"));
+    };
+    let mut copy = state.clone();
+    let size_bytes = bytes.try_into().unwrap_or(u32::MAX);
+    copy.suppose(&Command::PutImage { name, digest, size_bytes, members: 1 }).map_err(refused)?;
+    for (&node, &Node { session, .. }) in state.nodes() {
+        if copy.resolve(image).is_none() {
+            let (view, images) = (copy.index(), [(digest, true)].into());
+            // That of a node that is down is refused.
+            _ = copy.suppose(&Command::Report {
+                node,
+                session,
+                view,
+                replicas: Vec::new(),
+                images,
+            });
+        }
+    }
+    copy.resolve(image).map(|_| copy).ok_or(TOO_FEW_NODES)
+}

@@ -1,0 +1,218 @@
+//! A request to migrate a replica, which is answered when the migration has ended.
+
+use base::{Duration, Instant};
+use sched::state::{self, Command, Ending, Measurement, Move, State};
+use sched::{Epoch, NodeKey, ReplicaId, explain};
+use service::{ErrorCode, Request, RequestId, Response, ServiceError};
+use shell::{Record, Value};
+
+use super::{NO_CONTAINER, NO_REPLICA, Pending, report};
+use crate::outbox::Awaited;
+use crate::{Containers, arguments};
+
+/// A node that is cut off would never learn the end.
+const ENDS_WITHIN: Duration = Duration::from_secs(120);
+/// The figures follow the commit, unless the source is lost.
+const MEASURED_WITHIN: Duration = Duration::from_secs(1);
+const UNKNOWN: Response = Response::error(
+    ErrorCode::Unknown,
+    "the migration has begun, but this node has not learnt its end; see 'schedule migration'",
+);
+
+/// What a request knows of its migration.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Wait {
+    /// Its epoch, and when to respond at the latest.
+    begun: Option<(Epoch, Instant)>,
+    has_moved: bool,
+}
+
+impl Wait {
+    pub(super) fn begun(self, effect: state::Effect, now: Instant) -> Wait {
+        let state::Effect::Migrating { epoch } = effect else {
+            unreachable!("it is that of Migrate")
+        };
+        Wait { begun: Some((epoch, now + ENDS_WITHIN)), ..self }
+    }
+
+    fn end<'a>(&self, state: &'a State) -> Option<&'a Move> {
+        let (epoch, _) = self.begun?;
+        state.history().iter().find(|it| it.epoch == epoch && it.to.is_some())
+    }
+
+    /// When to look at it again.
+    fn due(&self, state: &State) -> Option<Instant> {
+        let (epoch, deadline) = self.begun?;
+        let waits = match self.end(state) {
+            Some(end) => self.has_moved && end.measurement.is_none(),
+            None => state.nodes().values().any(|node| node.arrivals.contains_key(&epoch)),
+        };
+        Some(if waits { deadline } else { Instant::ORIGIN })
+    }
+
+    /// Returns the response, unless it goes on waiting.
+    fn advance(&mut self, state: &State, now: Instant) -> Option<Response> {
+        self.due(state).filter(|due| *due <= now)?;
+        let Some(end) = self.end(state) else { return Some(UNKNOWN) };
+        if end.ending == Ending::Moved && end.measurement.is_none() && !self.has_moved {
+            *self = Wait { begun: Some((end.epoch, now + MEASURED_WITHIN)), has_moved: true };
+            return None;
+        }
+        Some(describe(end))
+    }
+}
+
+impl Containers {
+    /// This node has caught up with the log.
+    pub(super) fn request_migration(
+        &mut self,
+        id: RequestId,
+        request: &Request,
+    ) -> Result<(), ServiceError> {
+        let ([is_dry_run, number, node], name) =
+            (arguments::numbers(request), arguments::name(request)?);
+        let state = self.scheduler.state();
+        let replicas = state.containers().get(&name).ok_or(NO_CONTAINER)?.replicas.iter();
+        let wanted = replicas.filter(|(own, _)| number == 0 || u64::from(**own) == number);
+        let target = (node > 0)
+            .then(|| node.try_into().map(NodeKey))
+            .transpose()
+            .map_err(|_| arguments::NO_NODE)?;
+        // Without a number, it is the first that can migrate there.
+        let rank = |it: &state::Replica| (state.hindrance(it).is_some(), Some(it.node) == target);
+        let (&number, found) = wanted.min_by_key(|(_, it)| rank(it)).ok_or(NO_REPLICA)?;
+        let replica = ReplicaId { container: name, number };
+        let to = explain::migration_target(state, &replica, target).map_err(|problem| {
+            ServiceError::of(
+                ErrorCode::Conflict,
+                format_args!("{replica} cannot migrate: {problem}"),
+            )
+        })?;
+        let heading = heading(&replica, found.node, to.node.into());
+        if is_dry_run == 1 {
+            self.outbox.respond(id, report(heading.with("result", "moved").with("dry_run", true)));
+        } else {
+            self.pending.insert(id, Pending::Migration(Wait::default()));
+            self.outbox.propose(Awaited::Request(id), Command::Migrate { replica, to }.encode());
+        }
+        Ok(())
+    }
+
+    /// When to call [`Containers::answer_migrations`].
+    pub(crate) fn answers_due(&self) -> Option<Instant> {
+        let due = |pending: &Pending| match pending {
+            Pending::Migration(wait) => wait.due(self.scheduler.state()),
+            _ => None,
+        };
+        self.pending.values().filter_map(due).min()
+    }
+
+    pub(crate) fn answer_migrations(&mut self, now: Instant) {
+        let (state, outbox) = (self.scheduler.state(), &mut self.outbox);
+        self.pending.retain(|id, pending| {
+            let Pending::Migration(wait) = pending else { return true };
+            wait.advance(state, now).map(|response| outbox.respond(*id, response)).is_none()
+        });
+    }
+}
+
+fn heading(replica: &ReplicaId, from: NodeKey, to: Option<NodeKey>) -> Record {
+    Record::default()
+        .with("replica", Value::text(replica))
+        .with("from", from.0)
+        .with("to", to.map(|it| it.0))
+}
+
+fn describe(Move { replica, from, to, ending, measurement, .. }: &Move) -> Response {
+    let figure = |of: fn(Measurement) -> u64| measurement.map(of);
+    let cause = match ending {
+        Ending::Moved => {
+            return report(
+                heading(replica, *from, *to)
+                    .with("result", ending.as_str())
+                    .with("rounds", figure(|it| it.rounds.into()))
+                    .with("sent_bytes", figure(|it| it.sent_bytes))
+                    .with("duration_us", figure(|it| it.duration_us.into()))
+                    .with("pause_us", figure(|it| it.pause_us.into())),
+            );
+        }
+        Ending::NodeLost => "one of the two nodes was lost",
+        Ending::ProgramEnded | Ending::Evicted => "its program has ended, or is no longer wanted",
+        Ending::TimedOut => "the target has not answered in time",
+        Ending::Rejected => "the target could not restore it, and its log says why",
+    };
+    let text =
+        format_args!("{replica} has not moved from node {from} ({}): {cause}", ending.as_str());
+    Response::Error(ServiceError::of(ErrorCode::Conflict, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use sched::packing::Rig;
+    use sched::{Profile, ResourceRequirement};
+
+    use super::*;
+
+    const START: Instant = Instant::from_millis(1);
+
+    /// A state in which `web/1` has begun to migrate from node 1 to node 2.
+    fn begin() -> (State, Wait, Epoch) {
+        let needs = ResourceRequirement::new(1, 1 << 20, 1);
+        let profile = Profile::of(ResourceRequirement { storage_bytes: 1 << 20, ..needs });
+        let (mut rig, container) = (Rig::new(vec![profile; 2], 1), "web".parse().unwrap());
+        rig.offer(&container, Rig::specification(needs)).unwrap();
+        rig.run(Duration::from_millis(1));
+        let (mut state, replica) = (rig.state().clone(), ReplicaId { container, number: 1 });
+        let to = explain::migration_target(&state, &replica, Some(NodeKey(2))).unwrap();
+        let wait =
+            Wait::default().begun(state.suppose(&Command::Migrate { replica, to }).unwrap(), START);
+        (state, wait, wait.begun.unwrap().0)
+    }
+
+    fn end(state: &mut State, epoch: Epoch, ending: Ending) {
+        let (node, endings) = (NodeKey(2), vec![(epoch, ending)]);
+        state
+            .suppose(&Command::Conclude { node, session: state.nodes()[&node].session, endings })
+            .unwrap();
+    }
+
+    fn text(response: Option<Response>) -> String {
+        let page = response.expect("it is time to respond").to_http();
+        format!("{} {}", page.status, str::from_utf8(&page.content).unwrap().trim_end())
+    }
+
+    #[test]
+    fn the_figures_are_waited_for_but_not_for_long() {
+        let (mut state, mut wait, epoch) = begin();
+        assert_eq!(wait.advance(&state, START), None);
+        end(&mut state, epoch, Ending::Moved);
+        assert_eq!(wait.advance(&state, START), None);
+        assert_eq!(wait.due(&state), Some(START + MEASURED_WITHIN));
+        assert!(
+            text(wait.clone().advance(&state, START + MEASURED_WITHIN))
+                .ends_with(r#""pause_us":null}"#)
+        );
+        let measurement = Measurement { rounds: 3, sent_bytes: 4, duration_us: 5, pause_us: 6 };
+        state.suppose(&Command::Measure { epoch, measurement }).unwrap();
+        let expected = r#"200 {"replica":"web/1","from":1,"to":2,"result":"moved","#.to_owned()
+            + r#""rounds":3,"sent_bytes":4,"duration_us":5,"pause_us":6}"#;
+        assert_eq!(text(wait.advance(&state, START)), expected);
+    }
+
+    #[test]
+    fn a_failure_is_told_from_an_unknown_end() {
+        let (mut state, mut wait, epoch) = begin();
+        assert!(
+            text(wait.advance(&state, START + ENDS_WITHIN))
+                .starts_with("503 the migration has begun")
+        );
+        end(&mut state, epoch, Ending::TimedOut);
+        assert!(
+            text(wait.advance(&state, START))
+                .starts_with("409 web/1 has not moved from node 1 (timed_out)")
+        );
+        // So many others have ended since that it is forgotten.
+        wait.begun = Some((Epoch(99), START + ENDS_WITHIN));
+        assert!(text(wait.advance(&state, START)).starts_with("503"));
+    }
+}

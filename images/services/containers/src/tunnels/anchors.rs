@@ -1,0 +1,271 @@
+//! The ends of tunnels that never move. Each joins a connection of this node's proxy to a replica's owner.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use base::limits::SCHED_MIGRATIONS_MAX;
+use base::{Instant, LogIndex, NodeId};
+use sched::Epoch;
+use sched::state::State;
+use service::{StreamId, Streams};
+use tunnel::{End, Fate};
+
+use super::SCAN_GAP;
+use super::post::{Buffered, Letter, Post};
+
+/// The owner of a replica, and its epoch there.
+pub(super) type Route = (NodeId, Epoch);
+
+struct Anchor {
+    /// The first epoch of its replica.
+    origin: Epoch,
+    listener: u8,
+    route: Route,
+    /// The last state in which the replica had an owner.
+    seen: LogIndex,
+    end: End,
+    opened: Instant,
+    counted_bytes: usize,
+    is_ready: bool,
+}
+
+pub(super) struct Anchors {
+    /// By the numbers of their connections.
+    anchors: BTreeMap<u64, Box<Anchor>>,
+    /// The number of a tunnel is this plus that of its connection.
+    first_number: u64,
+    /// Owners that have announced themselves before the log here has named them.
+    announced: BTreeMap<Epoch, Route>,
+    ready: Vec<u64>,
+    refused: Vec<StreamId>,
+    buffered: Buffered,
+    due: Option<Instant>,
+}
+
+impl Anchors {
+    pub(super) fn new(first_number: u64) -> Anchors {
+        let (anchors, announced, ready, refused, buffered, due) = Default::default();
+        Anchors { anchors, first_number, announced, ready, refused, buffered, due }
+    }
+
+    pub(super) fn count(&self, opened_by: Instant) -> usize {
+        self.anchors.values().filter(|anchor| anchor.opened <= opened_by).count()
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.ready.is_empty() || !self.refused.is_empty()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.due.filter(|_| !self.anchors.is_empty())
+    }
+
+    /// Opens a tunnel to a listener. The connection is accepted when the owner has answered, so the proxy
+    /// tries another instance if it does not.
+    pub(super) fn open(
+        &mut self,
+        id: StreamId,
+        to: Option<(Epoch, u8)>,
+        state: &State,
+        now: Instant,
+    ) {
+        let Some(((origin, listener), route)) = to.zip(to.and_then(|it| route_of(state, it.0)))
+        else {
+            return self.refused.push(id);
+        };
+        let route =
+            self.announced.get(&origin).copied().filter(|it| it.1 > route.1).unwrap_or(route);
+        self.insert(id, (origin, listener), route, state, End::open(now), now);
+    }
+
+    /// Adds the anchor of a connection that a program has opened, and returns the number of its tunnel.
+    pub(super) fn add(
+        &mut self,
+        id: StreamId,
+        origin: Epoch,
+        route: Route,
+        state: &State,
+        now: Instant,
+    ) -> u64 {
+        self.insert(id, (origin, 0), route, state, End::new(now), now);
+        self.first_number.wrapping_add(id.to_number())
+    }
+
+    fn insert(
+        &mut self,
+        id: StreamId,
+        to: (Epoch, u8),
+        route: Route,
+        state: &State,
+        end: End,
+        opened: Instant,
+    ) {
+        let ((origin, listener), seen) = (to, state.index());
+        let anchor =
+            Anchor { origin, listener, route, seen, end, opened, counted_bytes: 0, is_ready: true };
+        self.anchors.insert(id.to_number(), Box::new(anchor));
+        self.ready.push(id.to_number());
+    }
+
+    pub(super) fn handle_ready(&mut self, id: StreamId) {
+        self.touch(id.to_number());
+    }
+
+    pub(super) fn handle_closed(&mut self, id: StreamId) {
+        let Some(Anchor { end, .. }) = self.touch(id.to_number()) else { return };
+        // The proxy's end and the end of the connection come at once.
+        if end.has_input_ended() { end.close() } else { end.abort() }
+    }
+
+    fn touch(&mut self, key: u64) -> Option<&mut Anchor> {
+        let anchor = self.anchors.get_mut(&key)?;
+        if !core::mem::replace(&mut anchor.is_ready, true) {
+            self.ready.push(key);
+        }
+        Some(anchor)
+    }
+
+    /// Calls `change` for each anchor. It returns whether there is work for it.
+    fn visit(&mut self, change: &mut dyn FnMut(&mut Anchor) -> bool) {
+        for (key, anchor) in self.anchors.iter_mut() {
+            if change(anchor) && !core::mem::replace(&mut anchor.is_ready, true) {
+                self.ready.push(*key);
+            }
+        }
+    }
+
+    pub(super) fn reset(&mut self, opened_by: Instant) {
+        self.visit(&mut |anchor| {
+            (anchor.opened <= opened_by).then(|| anchor.end.abort()).is_some()
+        });
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        if self.due.take_if(|due| *due <= now).is_none() {
+            return;
+        }
+        let mut due = None;
+        self.visit(&mut |anchor| {
+            let at = anchor.end.poll_timeout();
+            due = Instant::earliest([due, (at > now).then(|| at.max(now + SCAN_GAP))]);
+            at <= now
+        });
+        self.due = due;
+    }
+
+    pub(super) fn suspect(&mut self, peer: NodeId, now: Instant) {
+        self.visit(&mut |anchor| {
+            (anchor.route.0 == peer).then(|| anchor.end.suspect(now)).is_some()
+        });
+    }
+
+    /// Follows migrations, and resets the tunnels to owners whose sessions have ended: they may still run.
+    pub(super) fn follow(&mut self, state: &State, now: Instant) {
+        self.announced
+            .retain(|origin, it| route_of(state, *origin).is_some_and(|own| own.1 < it.1));
+        self.visit(&mut |anchor| match route_of(state, anchor.origin) {
+            Some(route) => {
+                anchor.seen = state.index();
+                anchor.reroute(route, now)
+            }
+            // The last output of a replica that has ended may be under way.
+            None => {
+                let owner = state.nodes().get(&anchor.route.0.into());
+                let lasts = owner.is_some_and(|it| it.is_live && it.session <= anchor.seen);
+                (!lasts || anchor.end.is_opening()).then(|| anchor.end.abort()).is_some()
+            }
+        });
+    }
+
+    pub(super) fn redirect(&mut self, origin: Epoch, route: Route, now: Instant) {
+        let is_news = self.announced.get(&origin).is_none_or(|known| known.1 < route.1);
+        if is_news && self.announced.len() < 2 * SCHED_MIGRATIONS_MAX {
+            self.announced.insert(origin, route);
+        }
+        self.visit(&mut |anchor| {
+            // The owner has dropped what has reached it too early, or while the program was frozen.
+            let is_concerned = anchor.origin == origin && anchor.route.1 <= route.1;
+            if is_concerned {
+                anchor.route = route;
+                anchor.end.resynchronize(now);
+            }
+            is_concerned
+        });
+    }
+
+    /// Returns whether the tunnel exists.
+    pub(super) fn handle_letter(
+        &mut self,
+        from: NodeId,
+        letter: &Letter<'_>,
+        streams: &mut dyn Streams,
+        now: Instant,
+    ) -> bool {
+        let key = letter.number.wrapping_sub(self.first_number);
+        let Some(anchor) = self.touch(key) else { return false };
+        // Only the owner in the log uses a new epoch. A former owner may not know yet that it is one.
+        anchor.reroute((from, letter.epoch), now);
+        if anchor.route == (from, letter.epoch) {
+            let mut stream = streams.get(StreamId::from_number(key));
+            anchor.end.handle_segment(&letter.segment, &mut |bytes| stream.send(bytes), now);
+            if !anchor.end.is_opening() {
+                stream.accept();
+            }
+        }
+        true
+    }
+
+    pub(super) fn work(&mut self, streams: &mut dyn Streams, post: &mut Post, now: Instant) {
+        self.refused.drain(..).for_each(|id| streams.get(id).abort());
+        for key in core::mem::take(&mut self.ready) {
+            let Some(anchor) = self.anchors.get_mut(&key) else { continue };
+            let (end, mut stream) = (&mut anchor.end, streams.get(StreamId::from_number(key)));
+            anchor.is_ready = false;
+            end.handle_timeout(now);
+            stream.receive(|bytes| self.buffered.write(end, bytes));
+            if stream.is_finished() {
+                end.close();
+            }
+            if end.has_input_ended() {
+                stream.half_close();
+            }
+            end.set_room(stream.room());
+            let (number, (owner, epoch)) = (self.first_number.wrapping_add(key), anchor.route);
+            while let Some(segment) = end.poll_segment(now) {
+                post.send(
+                    owner,
+                    &Letter { number, epoch, listener: Some(anchor.listener), segment },
+                );
+            }
+            let (fate, at) = (end.fate(), end.poll_timeout());
+            let bytes = if fate.is_some() { 0 } else { end.buffered_bytes() };
+            self.buffered.update(&mut anchor.counted_bytes, bytes);
+            match fate {
+                None => self.due = Instant::earliest([self.due, Some(at)]),
+                Some(Fate::Closed) => _ = self.anchors.remove(&key),
+                Some(Fate::Aborted | Fate::Reset) => {
+                    stream.abort();
+                    self.anchors.remove(&key);
+                }
+            }
+        }
+    }
+}
+
+impl Anchor {
+    /// Returns whether the route is a later one than its own.
+    fn reroute(&mut self, route: Route, now: Instant) -> bool {
+        let is_later = route.1 > self.route.1;
+        if is_later {
+            self.route = route;
+            self.end.resynchronize(now);
+        }
+        is_later
+    }
+}
+
+fn route_of(state: &State, origin: Epoch) -> Option<Route> {
+    let replica = state.replica(state.origins().get(&origin)?)?;
+    NodeId::new(replica.node.0).filter(|_| !replica.phase.is_final()).zip(Some(replica.epoch))
+}

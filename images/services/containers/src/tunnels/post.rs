@@ -1,0 +1,111 @@
+//! Addresses segments, and collects those for one node in one message.
+//!
+//! ```text
+//! letter   the number of its tunnel and the replica's epoch (u64 each), the listener or 255 (u8), a segment
+//! ```
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+use base::NodeId;
+use base::codec::{DecodeError, Reader, Writer};
+use base::limits::SCHED_PORTS_MAX;
+use bytes::Bytes;
+use sched::Epoch;
+use service::{Delivery, Effect};
+use tunnel::{End, Flags, Segment};
+
+use crate::outbox::{Outbox, Topic};
+
+const TO_ANCHOR: u8 = u8::MAX;
+/// A message takes no further letters beyond this size.
+const MESSAGE_BYTES: usize = 16 * 1_024;
+/// While the ends of one kind hold more than this, each gets only a small buffer. That also keeps them from
+/// filling the queue of a link, which they share with the log.
+const BUFFERED_MAX_BYTES: usize = 96 * 1_024;
+const SMALL_BUFFER_BYTES: usize = 512;
+
+/// A segment with its address.
+pub(super) struct Letter<'a> {
+    /// Its anchor has chosen it.
+    pub(super) number: u64,
+    /// The one that the sender knows.
+    pub(super) epoch: Epoch,
+    /// Set if it goes to the outlet.
+    pub(super) listener: Option<u8>,
+    pub(super) segment: Segment<'a>,
+}
+
+impl<'a> Letter<'a> {
+    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Letter<'a>, DecodeError> {
+        let (number, epoch) = (reader.u64()?, Epoch(reader.u64()?));
+        let listener = Some(reader.u8()?).filter(|listener| *listener != TO_ANCHOR);
+        if listener.is_some_and(|listener| usize::from(listener) >= SCHED_PORTS_MAX) {
+            return Err(DecodeError);
+        }
+        Ok(Letter { number, epoch, listener, segment: Segment::read(reader)? })
+    }
+}
+
+pub(super) struct Post {
+    /// This node.
+    pub(super) id: NodeId,
+    messages: Vec<(NodeId, Vec<u8>)>,
+}
+
+impl Post {
+    pub(super) fn new(id: NodeId) -> Post {
+        Post { id, messages: Vec::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, letter: &Letter<'_>) {
+        let last = self.messages.iter().rposition(|(node, _)| *node == to);
+        let place =
+            last.filter(|at| self.messages[*at].1.len() < MESSAGE_BYTES).unwrap_or_else(|| {
+                self.messages.push((to, Vec::from([Topic::Tunnels as u8])));
+                self.messages.len() - 1
+            });
+        let writer = &mut Writer::new(&mut self.messages[place].1);
+        writer.u64(letter.number).u64(letter.epoch.0).u8(letter.listener.unwrap_or(TO_ANCHOR));
+        letter.segment.write(writer);
+    }
+
+    /// Answers a letter for a tunnel that does not exist.
+    pub(super) fn refuse(&mut self, to: NodeId, letter: &Letter<'_>) {
+        if !letter.segment.flags.has(Flags::RESET) {
+            let listener = letter.listener.is_none().then_some(0);
+            self.send(to, &Letter { listener, segment: Segment::RESET, ..*letter });
+        }
+    }
+
+    pub(super) fn flush(&mut self, inbox: &mut VecDeque<(NodeId, Bytes)>, outbox: &mut Outbox) {
+        for (to, message) in self.messages.drain(..) {
+            let content = Bytes::from(message);
+            if to == self.id {
+                inbox.push_back((to, content.slice(1..)));
+            } else {
+                outbox.effects.push_back(Effect::Send(to, Delivery::Ordered, content));
+            }
+        }
+    }
+}
+
+/// The output that the ends of one kind hold together.
+#[derive(Default)]
+pub(super) struct Buffered(usize);
+
+impl Buffered {
+    /// Gives an end as much of `bytes` as it may take, and returns the number of bytes.
+    pub(super) fn write(&self, end: &mut End, bytes: &[u8]) -> usize {
+        end.write(bytes, if self.0 < BUFFERED_MAX_BYTES { usize::MAX } else { SMALL_BUFFER_BYTES })
+    }
+
+    /// An end that was `counted` with so many bytes has `bytes` now.
+    pub(super) fn update(&mut self, counted: &mut usize, bytes: usize) {
+        self.0 = self.0 - core::mem::replace(counted, bytes) + bytes;
+    }
+}

@@ -1,0 +1,238 @@
+//! Receives images in parts: each is translated, to validate it, and written to the disk.
+//!
+//! Translating takes as much memory as running, so there is one upload at a time. Others wait.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::rc::Rc;
+
+use base::limits::UPLOAD_IDLE_MAX_MS;
+use base::{Duration, Instant};
+use blobs::Store;
+use bytes::{Buf, Bytes};
+use crypto::Digest;
+use net::http;
+use sched::Name;
+use service::{Effect, ErrorCode, NEXT_PART, Request, RequestId, Response, ServiceError};
+use wasm::Translator;
+
+use super::arguments::{self, invalid};
+use super::outbox::Outbox;
+
+const IDLE_MAX: Duration = Duration::from_millis(UPLOAD_IDLE_MAX_MS);
+const GIVEN_UP: ServiceError =
+    ServiceError::new(ErrorCode::Busy, "the upload has stalled, and was given up: send it again");
+
+/// An image that is on this node's disk, and the request that waits for it.
+pub(super) struct Stored {
+    pub(super) id: RequestId,
+    pub(super) name: Name,
+    pub(super) size_bytes: u32,
+}
+
+struct Part {
+    id: RequestId,
+    connection: u64,
+    name: Name,
+    untranslated: Bytes,
+    unwritten: Bytes,
+    is_last: bool,
+}
+
+enum Stage {
+    /// The client has until then to send the next part.
+    Receiving {
+        until: Instant,
+    },
+    Working {
+        part: Part,
+        is_blocked: bool,
+    },
+    Committing(Stored),
+}
+
+struct Upload {
+    connection: u64,
+    write: blobs::Id,
+    translator: Option<Box<Translator>>,
+    size_bytes: usize,
+    stage: Stage,
+}
+
+pub(super) struct Uploads {
+    limits: wasm::Limits,
+    current: Option<Upload>,
+    /// The first parts of others. Their memory is counted with their connections.
+    queue: VecDeque<Part>,
+}
+
+impl Uploads {
+    /// An image is rejected if it takes more than `translated_bytes` once it is translated.
+    pub(super) fn new(translated_bytes: usize) -> Uploads {
+        let limits = wasm::Limits { translated_bytes, ..wasm::Limits::default() };
+        Uploads { limits, current: None, queue: VecDeque::new() }
+    }
+
+    pub(super) fn handle_part(
+        &mut self,
+        id: RequestId,
+        request: &Request,
+        outbox: &mut Outbox,
+    ) -> Result<(), ServiceError> {
+        let ([connection, offset, is_last], bytes) =
+            (arguments::numbers(request), arguments::body(request));
+        let (name, is_last) = (arguments::name(request)?, is_last == 1);
+        let part =
+            Part { id, connection, name, untranslated: bytes.clone(), unwritten: bytes, is_last };
+        if offset == 0 {
+            self.queue.push_back(part);
+        } else {
+            let is_continued =
+                |it: &&mut Upload| (it.connection, it.size_bytes as u64) == (connection, offset);
+            self.current.as_mut().filter(is_continued).ok_or(GIVEN_UP)?.take(part);
+        }
+        outbox.effects.push_back(Effect::Defer(id));
+        Ok(())
+    }
+
+    /// The client of this request has left. An image that is complete is stored nevertheless.
+    pub(super) fn cancel(&mut self, id: RequestId, store: &mut Store) {
+        self.queue.retain(|part| part.id != id);
+        if matches!(&self.current, Some(Upload { stage: Stage::Working { part, .. }, .. }) if part.id == id)
+        {
+            self.give_up(store);
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.current.is_none() && self.queue.is_empty()
+    }
+
+    /// Whether the next upload can begin once there is memory for it.
+    pub(super) fn has_next(&self) -> bool {
+        self.current.is_none() && !self.queue.is_empty()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        match self.current.as_ref().map(|upload| &upload.stage) {
+            Some(Stage::Receiving { until }) => Some(*until),
+            Some(Stage::Working { is_blocked: false, .. }) => Some(Instant::ORIGIN),
+            _ => None,
+        }
+    }
+
+    /// Does a bounded amount of work.
+    pub(super) fn handle_timeout(&mut self, store: &mut Store, outbox: &mut Outbox, now: Instant) {
+        let Some(upload) = &mut self.current else { return };
+        let result = match &upload.stage {
+            Stage::Receiving { until } if *until <= now => Err(GIVEN_UP),
+            Stage::Working { is_blocked: false, .. } => upload.work(store, outbox, now),
+            _ => Ok(()),
+        };
+        if let Err(error) = result {
+            self.fail(error, store, outbox);
+        }
+    }
+
+    pub(super) fn handle_writable(&mut self) {
+        if let Some(Upload { stage: Stage::Working { is_blocked, .. }, .. }) = &mut self.current {
+            *is_blocked = false;
+        }
+    }
+
+    /// Returns the upload if it has succeeded.
+    pub(super) fn handle_written(
+        &mut self,
+        write: blobs::Id,
+        result: Result<Digest, blobs::Error>,
+        store: &mut Store,
+        outbox: &mut Outbox,
+    ) -> Option<Stored> {
+        self.current.as_ref().filter(|upload| upload.write == write)?;
+        if let Err(error) = result {
+            self.fail(not_stored(error), store, outbox);
+        }
+        match self.current.take()?.stage {
+            Stage::Committing(stored) => Some(stored),
+            _ => unreachable!("a write succeeds only after its commit"),
+        }
+    }
+
+    pub(super) fn begin(&mut self, store: &mut Store, outbox: &mut Outbox) {
+        let Some(part) = self.queue.pop_front() else { return };
+        match store.begin() {
+            Ok(write) => {
+                let translator = Some(Box::new(Translator::new(&self.limits)));
+                let (connection, stage) =
+                    (part.connection, Stage::Receiving { until: Instant::ORIGIN });
+                self.current
+                    .insert(Upload { connection, write, translator, size_bytes: 0, stage })
+                    .take(part);
+            }
+            Err(error) => outbox.respond(part.id, Response::Error(not_stored(error))),
+        }
+    }
+
+    fn fail(&mut self, error: ServiceError, store: &mut Store, outbox: &mut Outbox) {
+        if let Some(
+            Stage::Working { part: Part { id, .. }, .. } | Stage::Committing(Stored { id, .. }),
+        ) = self.give_up(store)
+        {
+            outbox.respond(id, Response::Error(error));
+        }
+    }
+
+    fn give_up(&mut self, store: &mut Store) -> Option<Stage> {
+        let upload = self.current.take()?;
+        store.abort(upload.write);
+        Some(upload.stage)
+    }
+}
+
+impl Upload {
+    fn take(&mut self, part: Part) {
+        self.size_bytes += part.unwritten.len();
+        self.stage = Stage::Working { part, is_blocked: false };
+    }
+
+    /// Translates a piece of the part, or else writes it, or else finishes it.
+    fn work(
+        &mut self,
+        store: &mut Store,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let (Stage::Working { part, is_blocked }, Some(translator)) =
+            (&mut self.stage, &mut self.translator)
+        else {
+            return Ok(());
+        };
+        if !part.untranslated.is_empty() {
+            part.untranslated.advance(translator.feed(&part.untranslated).map_err(invalid)?);
+        } else if !part.unwritten.is_empty() {
+            let count = store.write(self.write, &part.unwritten).map_err(not_stored)?;
+            part.unwritten.advance(count);
+            *is_blocked = count == 0;
+        } else if !part.is_last {
+            outbox.respond(part.id, Response::Http(Box::new(http::Response::text(NEXT_PART, ""))));
+            self.stage = Stage::Receiving { until: now + IDLE_MAX };
+        } else if let Some(translator) = self.translator.take() {
+            let module = Rc::new(translator.finish().map_err(invalid)?);
+            let digest = wasi::Program::new(module).map_err(invalid)?.module().digest();
+            store.commit(self.write, digest).map_err(not_stored)?;
+            let (id, name, size_bytes) = (part.id, part.name.clone(), self.size_bytes as u32);
+            self.stage = Stage::Committing(Stored { id, name, size_bytes });
+        }
+        Ok(())
+    }
+}
+
+fn not_stored(error: blobs::Error) -> ServiceError {
+    let (code, advice) = match error {
+        blobs::Error::Full => {
+            (ErrorCode::Full, "delete images, or create the cluster with larger disks")
+        }
+        _ => (ErrorCode::Busy, "try again, or use another node"),
+    };
+    ServiceError::of(code, format_args!("the image is not stored: {error}; {advice}"))
+}

@@ -1,0 +1,236 @@
+//! Reports and metrics about containers.
+
+pub(super) mod cluster;
+pub(super) mod explanations;
+pub(super) mod placement;
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::Instant;
+use sched::ReplicaId;
+use sched::resources::{BANDWIDTH, CPU, MEMORY, STORAGE};
+use sched::state::{Holding, State};
+use sched::status::ContainerStatus;
+use shell::{Listing, Record, Value};
+use telemetry::Page;
+
+use super::Containers;
+use super::runs::Run;
+
+/// A metric by replica has at most so many samples, or the page would not fit a small node.
+const SAMPLES_MAX: usize = 256;
+
+/// The name, the type and the help text of a metric, and how to get its value.
+type Metric = (&'static str, &'static str, &'static str, fn(&Run) -> u64);
+
+const OF_REPLICAS: [Metric; 5] = [
+    ("coterie_container_fuel_total", "counter", "Fuel that a replica has used.", |run| {
+        run.process.fuel_used()
+    }),
+    (
+        "coterie_container_memory_bytes",
+        "gauge",
+        "Memory that counts towards its limit.",
+        Run::memory_bytes,
+    ),
+    ("coterie_container_received_bytes_total", "counter", "Bytes from streams and keys.", |run| {
+        run.process.usage().bytes_in
+    }),
+    ("coterie_container_sent_bytes_total", "counter", "Bytes to streams and keys.", |run| {
+        run.process.usage().bytes_out
+    }),
+    (
+        "coterie_container_unsupported_calls_total",
+        "counter",
+        "Calls that returned ENOSYS.",
+        |run| run.process.usage().unsupported_calls,
+    ),
+];
+
+pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant) {
+    let counters = service.scheduler.status(now).counters;
+    page.counter("coterie_schedule_starts_total", "Programs that were started.", counters.starts);
+    page.counter(
+        "coterie_schedule_failures_total",
+        "Programs that have failed.",
+        counters.failures,
+    );
+    page.counter(
+        "coterie_schedule_lapses_total",
+        "Times that the lease has run out.",
+        counters.lapses,
+    );
+    if service.is_in_use() {
+        cluster::write_metrics(service.scheduler.state(), &service.endings, page);
+    }
+    write_restarts(service, page);
+    for (name, kind, help, value) in
+        OF_REPLICAS.iter().filter(|_| service.runs.all().next().is_some())
+    {
+        page.metric(name, kind, help);
+        for run in service.runs.all().take(SAMPLES_MAX) {
+            page.sample(name, &labels(&run.order.replica), value(run));
+        }
+    }
+}
+
+/// A replica that fails all the time rarely has a program, so this is taken from the log.
+fn write_restarts(service: &Containers, page: &mut Page) {
+    let (name, state) = ("coterie_container_restarts_total", service.scheduler.state());
+    let own = state.nodes().get(&service.id.into()).filter(|node| !node.replicas.is_empty());
+    let Some(own) = own else { return };
+    page.metric(name, "counter", "Times that this node has started a replica's program again.");
+    for id in own.replicas.values().take(SAMPLES_MAX) {
+        let replica =
+            state.containers().get(&id.container).and_then(|it| it.replicas.get(&id.number));
+        page.sample(name, &labels(id), replica.map_or(0, |it| u64::from(it.restarts)));
+    }
+}
+
+fn labels(replica: &ReplicaId) -> String {
+    format!(r#"container="{}",replica="{}""#, replica.container, replica.number)
+}
+
+pub(super) fn status(service: &Containers, now: Instant) -> Record {
+    let mut replicas = Listing::new(&[
+        "replica",
+        "fuel",
+        "memory_bytes",
+        "received_bytes",
+        "sent_bytes",
+        "unsupported_calls",
+    ]);
+    for run in service.runs.all() {
+        let [fuel, memory, received, sent, unsupported] =
+            OF_REPLICAS.map(|(.., value)| value(run).into());
+        replicas.push([Value::text(&run.order.replica), fuel, memory, received, sent, unsupported]);
+    }
+    let status = service.scheduler.status(now);
+    cluster::status(service.scheduler.state())
+        .with("controller", status.is_controller)
+        .with("joined", service.scheduler.state().nodes().contains_key(&service.id.into()))
+        .with("draining", service.draining_since.is_some())
+        .with("lease_left_ms", status.lease_left.as_millis())
+        .with("images", service.blobs.store.digests().count())
+        .with("disk_free_bytes", service.blobs.store.free_bytes())
+        .with("borrowed_bytes", service.memory.lent_bytes())
+        .with("program_bytes", service.programs.memory_bytes())
+        .with("connections", service.tunnels.outlets.len())
+        .with("starts", status.counters.starts)
+        .with("failures", status.counters.failures)
+        .with("lapses", status.counters.lapses)
+        .with(
+            "invalid_messages",
+            service.invalid_messages
+                + service.tunnels.malformed
+                + status.counters.malformed_messages,
+        )
+        .with("replicas", Value::Listing(replicas))
+}
+
+pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Record {
+    let mut containers =
+        Listing::new(&["name", "image", "revision", "condition", "ready", "wanted", "problem"]);
+    let mut replicas = Listing::new(&[
+        "replica",
+        "node",
+        "revision",
+        "phase",
+        "restarts",
+        "last_exit",
+        "gpus",
+        "moving_to",
+    ]);
+    for it in all {
+        containers.push([
+            Value::text(&it.name),
+            Value::text(&it.image),
+            it.revision.into(),
+            it.condition.as_str().into(),
+            it.ready.into(),
+            it.wanted.into(),
+            it.pending.map(Value::text).or(it.failure.map(Value::text)).into(),
+        ]);
+        for (id, replica) in it.replicas {
+            replicas.push([
+                Value::text(id),
+                replica.node.0.into(),
+                replica.revision.into(),
+                replica.phase.as_str().into(),
+                replica.restarts.into(),
+                replica.last_exit.map(Value::text).into(),
+                (replica.gpus.0 != 0).then(|| Value::text(replica.gpus)).into(),
+                replica.migration.map(|it| it.to.node.0).into(),
+            ]);
+        }
+    }
+    Record::default()
+        .with("containers", Value::Listing(containers))
+        .with("replicas", Value::Listing(replicas))
+}
+
+pub(super) fn nodes(state: &State) -> Record {
+    let mut nodes = Listing::new(&[
+        "node",
+        "live",
+        "replicas",
+        "cpu_millis",
+        "cpu_free_millis",
+        "memory_bytes",
+        "memory_free_bytes",
+        "storage_free_bytes",
+        "bandwidth_free",
+        "gpus",
+        "gpu_free_millis",
+        "gpu_model",
+        "draining",
+        "labels",
+    ]);
+    for ((key, node), host) in state.nodes().iter().zip(state.room().hosts()) {
+        let (capacity, free) = (host.capacity.amounts, state.room().free(host).amounts);
+        nodes.push([
+            key.0.into(),
+            node.is_live.into(),
+            node.replicas.len().into(),
+            capacity[CPU].into(),
+            free[CPU].into(),
+            capacity[MEMORY].into(),
+            free[MEMORY].into(),
+            free[STORAGE].into(),
+            free[BANDWIDTH].into(),
+            node.profile.capacity.gpus.into(),
+            state.room().free(host).gpu_millis().into(),
+            node.profile.gpu_model.as_ref().map(Value::text).into(),
+            node.is_cordoned.into(),
+            list(&mut node.profile.labels.iter().map(|(key, value)| format!("{key}:{value}"))),
+        ]);
+    }
+    Record::default().with("nodes", Value::Listing(nodes))
+}
+
+/// Words with commas between them, or null.
+fn list(words: &mut dyn Iterator<Item = String>) -> Value {
+    words.reduce(|all, word| all + "," + &word).map(Value::text).into()
+}
+
+pub(super) fn images(state: &State) -> Record {
+    let mut images = Listing::new(&["name", "digest", "size_bytes", "nodes"]);
+    for (digest, image) in state.images() {
+        let holders = image.holders.iter().filter(|(_, holding)| **holding == Holding::Held);
+        let nodes = holders.map(|(node, _)| node.to_string()).collect::<Vec<String>>().join(",");
+        let named = state.image_names().iter().filter(|(_, it)| it.current == Some(*digest));
+        let mut names: Vec<Value> = named.map(|(name, _)| Value::text(name)).collect();
+        names.resize(names.len().max(1), Value::Null);
+        for name in names {
+            images.push([
+                name,
+                Value::text(format_args!("sha256:{digest}")),
+                image.size_bytes.into(),
+                Value::text(&nodes),
+            ]);
+        }
+    }
+    Record::default().with("images", Value::Listing(images))
+}

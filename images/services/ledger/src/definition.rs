@@ -1,0 +1,111 @@
+//! The ledger's commands, HTTP routes and startup.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+use kv::command::Spec;
+use net::http;
+use service::{
+    Account, Definition, ErrorCode, Route, ServiceError, ShellCommand, Start, Started, Stop,
+    VolumeDefinition,
+};
+use store::Kind;
+use wire::ServiceId;
+
+use super::{LedgerService, Region};
+
+/// The ledger's service definition.
+pub const DEFINITION: Definition = Definition {
+    redis: &[
+        Spec::of_service("ledger.append", -2, true, ("ledger", "Append an entry to the ledger")),
+        Spec::of_service("ledger.get", 2, false, ("ledger", "Get the entry at a position")),
+        Spec::of_service("ledger.proof", 2, false, ("ledger", "Get an entry with its certificate")),
+    ],
+    shell: SHELL,
+    routes: &[
+        Route::page("/v1/ledger", "bft.status"),
+        Route::new("POST", "/v1/ledger", "ledger.append", entry),
+        Route::page("/v1/ledger/verify", "bft.verify"),
+        Route::new("POST", "/v1/ledger/verify", "bft.verify", |_, _| {
+            Ok(Vec::from(["again".into()]))
+        }),
+        Route::new("GET", "/v1/ledger/POSITION", "ledger.proof", |_, position| {
+            Ok(Vec::from([Bytes::copy_from_slice(position.as_bytes())]))
+        }),
+    ],
+    absence: "this node does not take part in the ledger: only founding nodes that were given keys do",
+    account: Account::Own("ledger", |extra_bytes| 1_280 * 1024 + extra_bytes / 64),
+    volumes: &[volume(Kind::SIGNED), volume(Kind::ENTRIES)],
+    locate_volumes: |disk| {
+        let region = Region::find(disk.front, disk.sectors, disk.has_identity);
+        disk.partitions.extend(region.into_iter().flat_map(Region::partitions));
+    },
+    signs: true,
+    ..Definition::new("bft", ServiceId::BFT, start)
+};
+
+const fn volume(kind: Kind) -> VolumeDefinition {
+    VolumeDefinition { kind, buffers: 4, buffer_bytes: 64 * 1024 }
+}
+
+const SHELL: &[ShellCommand] = &[
+    ShellCommand::new("bft status", "", "bft.status", "state of this node's ledger replica"),
+    ShellCommand::new("bft views", "", "bft.views", "current view and next primary"),
+    ShellCommand::new("bft consensus", "", "bft.consensus", "sequence numbers in progress"),
+    ShellCommand::new(
+        "bft checkpoints",
+        "",
+        "bft.checkpoints",
+        "checkpoints kept for other replicas",
+    ),
+    ShellCommand::new("bft verify", "[again]", "bft.verify", "verify the ledger on this disk"),
+    #[cfg(feature = "adversary")]
+    ShellCommand::new("bft adversary", "LIE|off", "bft.adversary", "make this node lie"),
+    ShellCommand::new("ledger append", "ENTRY", "ledger.append", "append an entry, for good"),
+    ShellCommand::new("ledger get", "POSITION", "ledger.get", "read an entry"),
+    ShellCommand::new(
+        "ledger proof",
+        "POSITION",
+        "ledger.proof",
+        "read an entry with its certificate",
+    ),
+];
+
+/// HTTP headers of an entry that its client has signed, in the order of the arguments.
+const SIGNED_FIELDS: [&str; 3] = ["coterie-client", "coterie-sequence", "coterie-signature"];
+
+/// The arguments of `ledger.append` from an HTTP request.
+fn entry(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
+    let error = |text| Err(ServiceError::new(ErrorCode::Invalid, text));
+    if request.content.is_empty() {
+        return error("the body of the request is the entry, and it is empty");
+    }
+    let field = |name: &str| request.fields.iter().find(|(field, _)| field == name);
+    let signed: Vec<_> = SIGNED_FIELDS.into_iter().filter_map(field).collect();
+    if !signed.is_empty() && signed.len() < SIGNED_FIELDS.len() {
+        return error(
+            "a signed entry needs Coterie-Client, Coterie-Sequence and Coterie-Signature",
+        );
+    }
+    let signed = signed.into_iter().map(|(_, value)| value.as_bytes());
+    Ok([&request.content[..]].into_iter().chain(signed).map(Bytes::copy_from_slice).collect())
+}
+
+/// The disk was partitioned without the ledger.
+const NO_PARTITION: &str = "the disk has no partition for the ledger";
+
+fn start(mut start: Start<'_>) -> Started {
+    let Some(identity) = start.identity.take() else { return Ok(None) };
+    let (Some(signed), Some(entries)) = (start.volume(Kind::SIGNED), start.volume(Kind::ENTRIES))
+    else {
+        return Err(Stop::Disk(NO_PARTITION.into()));
+    };
+    let region = Region { signed: signed.partition, entries: entries.partition };
+    let disk = (region, [signed.blocks.clone(), entries.blocks.clone()], start.may_format);
+    let service = LedgerService::new((start.id, start.cluster), identity, disk, start.seed);
+    let mut service = Box::new(service.map_err(Stop::Settings)?);
+    service.is_held = true;
+    service.observation.0 = Some(start.probe.clone());
+    Ok(Some(service))
+}

@@ -1,0 +1,131 @@
+//! Makes this node behave maliciously on command. Only exists in images built for tests.
+//!
+//! The replica itself stays honest. All its messages pass through [`bft::Adversary`], which replaces them
+//! with others. Floods are generated here, as fast as the links accept them.
+
+use alloc::collections::BTreeMap;
+
+use base::{Duration, Instant, NodeId, Prng};
+use bft::{Adversary, Lie, Message, Said};
+use bytes::Bytes;
+use crypto::{Keyring, SigningKey};
+use log::Level;
+use service::{Delivery, Effect, Response};
+use shell::Report;
+
+use super::LedgerService;
+
+/// Interval of flood bursts, and number of messages per peer in each: more than a link can carry in that
+/// time. The excess is dropped.
+const FLOOD_EVERY: Duration = Duration::from_millis(1);
+const FLOOD_MESSAGES: usize = 32;
+/// Half of the flood messages up to this size ignore the flow control of the link, because a malicious node
+/// does not respect its window either.
+const UNBIDDEN_MAX_BYTES: usize = 1024;
+/// Maximum number of delayed messages.
+const LATE_MAX: usize = 4096;
+
+/// State of the adversary mode.
+#[derive(Debug)]
+pub(super) struct Lying {
+    adversary: Adversary,
+    is_on: bool,
+    prng: Prng,
+    /// Delayed messages, by the time at which they are sent.
+    late: BTreeMap<(Instant, u64), (NodeId, Bytes)>,
+    next: u64,
+    flood_at: Option<Instant>,
+}
+
+impl Lying {
+    /// Creates the adversary, switched off.
+    pub(super) fn new((id, keyring): (NodeId, &Keyring), key: SigningKey, seed: u64) -> Lying {
+        // A node that is not a member is ignored by everybody, so its slot does not matter.
+        let slot = keyring.slot(id).unwrap_or_default();
+        Lying {
+            adversary: Adversary::new(Lie::Silent, slot, key, keyring.clone()),
+            is_on: false,
+            prng: Prng::new(!seed),
+            late: BTreeMap::new(),
+            next: 0,
+            flood_at: None,
+        }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    pub(super) fn hear(&mut self, content: &Bytes) {
+        if self.is_on {
+            self.adversary.hear(content, &mut self.prng);
+        }
+    }
+
+    /// When the next message is due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let late = self.late.first_key_value().map(|((at, _), _)| *at);
+        Instant::earliest([late, self.flood_at])
+    }
+}
+
+impl LedgerService {
+    /// Switches to a kind of misbehaviour, or back to honest behaviour.
+    pub(super) fn set_lie(&mut self, lie: Option<Lie>, now: Instant) -> Response {
+        self.lying.is_on = lie.is_some();
+        if let Some(lie) = lie {
+            self.lying.adversary.change(lie);
+        }
+        self.lying.flood_at = (lie == Some(Lie::Flood)).then_some(now);
+        let text = alloc::format!("lies: {}", lie.map_or("off", Lie::name));
+        self.note(Level::Warn, text.clone());
+        Response::Report(Report::Text(text))
+    }
+
+    /// Sends what the adversary substitutes for this message.
+    pub(super) fn lie(&mut self, to: NodeId, message: &Message, now: Instant) {
+        let Some(to) = self.keyring.slot(to) else { return };
+        let Lying { adversary, prng, .. } = &mut self.lying;
+        for said in adversary.tamper(to, message, prng) {
+            self.say(said, now);
+        }
+    }
+
+    /// Links authenticate the sender, so even a message that claims another sender arrives as this node's.
+    fn say(&mut self, said: Said, now: Instant) {
+        let Some(to) = self.keyring.member(said.to).filter(|to| *to != self.id) else { return };
+        if said.late == Duration::ZERO {
+            return self.outputs.push_back(Effect::Send(to, Delivery::Prompt, said.bytes));
+        }
+        if self.lying.late.len() < LATE_MAX {
+            self.lying.next += 1;
+            self.lying.late.insert((now + said.late, self.lying.next), (to, said.bytes));
+        }
+    }
+
+    /// Sends delayed messages that are due, and the next burst of a flood.
+    pub(super) fn lie_on(&mut self, now: Instant) {
+        while let Some(entry) = self.lying.late.first_entry().filter(|one| one.key().0 <= now) {
+            let (to, content) = entry.remove();
+            self.outputs.push_back(Effect::Send(to, Delivery::Prompt, content));
+        }
+        if self.lying.flood_at.is_none_or(|at| at > now) {
+            return;
+        }
+        self.lying.flood_at = Some(now + FLOOD_EVERY);
+        for to in 0..self.keyring.size() {
+            let Some(peer) = self.keyring.member(to).filter(|peer| *peer != self.id) else {
+                continue;
+            };
+            for at in 0..FLOOD_MESSAGES {
+                let Lying { adversary, prng, .. } = &mut self.lying;
+                let content = adversary.make_up(to, prng).bytes;
+                let is_unbidden = at % 2 == 0 && content.len() <= UNBIDDEN_MAX_BYTES;
+                self.outputs.push_back(match is_unbidden {
+                    true => Effect::Send(peer, Delivery::Unthrottled, content),
+                    false => Effect::Send(peer, Delivery::Prompt, content),
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The metrics of the ledger.
+
+use telemetry::Page;
+
+use super::LedgerService;
+
+/// Adds the ledger's metrics to the page.
+pub(super) fn write(service: &LedgerService, page: &mut Page) {
+    let is_on = u8::from(service.reason().is_none());
+    page.gauge("coterie_bft_is_on", "Whether the ledger replica is running.", is_on);
+    let (waiting, under_way) = service.depth();
+    let help = "Entries from clients of this node that are not appended yet.";
+    page.gauge("coterie_ledger_waiting", help, waiting + under_way);
+    let refused = service.messages_refused();
+    page.counter("coterie_bft_messages_refused_total", "Malformed messages.", refused);
+    let help = "Messages dropped because too many from their sender were queued.";
+    page.counter("coterie_bft_messages_dropped_total", help, service.messages_dropped());
+    let (Some(bft), Some(ledger)) = (service.bft(), service.ledger()) else { return };
+    page.gauge("coterie_ledger_entries", "Ledger entries.", ledger.length());
+    let status = bft.status();
+    let counters = status.counters;
+    page.gauge("coterie_bft_view", "Current view.", status.view);
+    page.gauge(
+        "coterie_bft_executed",
+        "Sequence number of the last executed batch.",
+        status.executed,
+    );
+    let help = "Batches decided on the fast path.";
+    page.counter("coterie_bft_decided_fast_total", help, counters.decided_fast);
+    page.gauge("coterie_bft_stable", "Sequence number of the stable checkpoint.", status.low);
+    let help =
+        "Whether this replica abstains from signing because its record of signatures is damaged.";
+    page.gauge("coterie_bft_is_abstaining", help, u8::from(status.is_abstaining));
+    page.counter("coterie_bft_signed_total", "Statements signed.", counters.signed);
+    page.counter("coterie_bft_verified_total", "Signatures verified.", counters.verified);
+    let help = "Invalid signatures received.";
+    page.counter("coterie_bft_bad_signatures_total", help, counters.bad_signatures);
+    page.counter("coterie_bft_views_left_total", "View changes started.", counters.views_left);
+    page.counter(
+        "coterie_bft_muted_total",
+        "Messages ignored from peers proven faulty.",
+        counters.muted,
+    );
+}

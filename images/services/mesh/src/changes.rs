@@ -1,0 +1,260 @@
+//! Requests that change the registry, or wait until removed instances may stop.
+
+use alloc::vec::Vec;
+
+use base::limits::{MESH_REMOVAL_TIMEOUT_DEFAULT_MS, MESH_REMOVAL_TIMEOUT_MAX_MS};
+use base::{Duration, Instant};
+use bytes::Bytes;
+use mesh::config::{Canary, Manifest, Name, Region, RouteTable};
+use mesh::registry::{
+    self, Command, Difference, Drain, Prune, Refusal, RefusalKind, Renewal, TooManyRemovals,
+    Verdict,
+};
+use mesh::{ServiceInstance, TrafficPolicy};
+use service::{Effect, ErrorCode, Outcome, Request, RequestId, ServiceError};
+
+use super::arguments::{Arguments, invalid};
+use super::receipt::Receipt;
+use super::{MeshService, ticket_of};
+
+pub(super) const DRAIN_DEFAULT: Duration = Duration::from_millis(MESH_REMOVAL_TIMEOUT_DEFAULT_MS);
+const DRAIN_MAX: Duration = Duration::from_millis(MESH_REMOVAL_TIMEOUT_MAX_MS);
+
+/// What a request waits for.
+pub(super) enum Change {
+    /// The result of its command.
+    Command,
+    /// The same; then the service, or its instance with this ID, is drained for at most this long.
+    Deletion(Name, Option<Name>, Duration),
+    /// A read; then all instances that were removed so far are drained for at most this long.
+    Removals(Duration),
+    /// The confirmations of all nodes.
+    Drain(Receipt),
+    /// The leader's answer to a renewal. If the lease has lapsed, this command registers it again.
+    Renewal(Vec<u8>),
+    /// A read, so that a manifest is compared with the current registry.
+    Comparison(Request),
+    /// The result of a manifest with these changes.
+    Manifest(Difference),
+}
+
+pub(super) fn is_change(command: &str) -> bool {
+    [".put", ".delete", ".start", ".await"].iter().any(|end| command.ends_with(end))
+}
+
+fn explain(refusal: Refusal) -> ServiceError {
+    let code = match refusal.kind {
+        RefusalKind::Invalid => ErrorCode::Invalid,
+        RefusalKind::Conflict => ErrorCode::Conflict,
+        RefusalKind::Full => ErrorCode::Full,
+    };
+    ServiceError::of(code, refusal)
+}
+
+/// The command of a request, and what follows it.
+fn parse(command: &str, arguments: Arguments<'_>) -> Result<(Command, Change), ServiceError> {
+    let (name, body) = (arguments.name()?, arguments.body());
+    let deletion =
+        |id| Ok(Change::Deletion(name.clone(), id, arguments.timeout(DRAIN_DEFAULT, DRAIN_MAX)?));
+    let change = match command {
+        "service.delete" => deletion(None)?,
+        "instance.delete" => deletion(Some(arguments.id()?))?,
+        _ => Change::Command,
+    };
+    let command = match command {
+        "service.put" => {
+            Command::PutService { name, policy: TrafficPolicy::parse(body).map_err(invalid)? }
+        }
+        "service.delete" => Command::DeleteService { name },
+        "instance.put" => {
+            let (id, instance) = (arguments.id()?, ServiceInstance::parse(body).map_err(invalid)?);
+            Command::PutInstance { service: name, id, instance }
+        }
+        "instance.delete" => Command::DeleteInstance { service: name, id: arguments.id()? },
+        "table.put" => Command::PutRoute { name, table: RouteTable::parse(body).map_err(invalid)? },
+        "table.delete" => Command::DeleteRoute { name },
+        "region.put" => Command::PutRegion { name, region: Region::parse(body).map_err(invalid)? },
+        "region.delete" => Command::DeleteRegion { name },
+        "canary.start" => {
+            Command::StartCanary { name, canary: Canary::parse(body).map_err(invalid)? }
+        }
+        _ => Command::DeleteCanary { name },
+    };
+    Ok((command, change))
+}
+
+impl MeshService {
+    pub(super) fn begin_change(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let arguments = Arguments::of(&request)?;
+        if request.command == "config.put" {
+            // A manifest takes several times its size while it is compared and applied.
+            if self
+                .changes
+                .values()
+                .any(|it| matches!(it, Change::Comparison(_) | Change::Manifest(_)))
+            {
+                return Err(ServiceError::new(
+                    ErrorCode::Busy,
+                    "another manifest is being applied: try again",
+                ));
+            }
+            self.effects.push_back(Effect::Read(ticket_of(id)));
+            self.changes.insert(id, Change::Comparison(request));
+            return Ok(());
+        }
+        if request.command == "removals.await" {
+            self.changes.insert(id, Change::Removals(arguments.timeout(DRAIN_DEFAULT, DRAIN_MAX)?));
+            self.effects.push_back(Effect::Read(ticket_of(id)));
+            return Ok(());
+        }
+        let (command, change) = parse(request.command, arguments)?;
+        self.submit(id, &command, change, now);
+        Ok(())
+    }
+
+    /// Proposes a command, unless it only renews a lease.
+    pub(super) fn submit(
+        &mut self,
+        id: RequestId,
+        command: &Command,
+        change: Change,
+        now: Instant,
+    ) {
+        if let Command::PutInstance { service, id: instance_id, instance } = command
+            && let Some(lease) =
+                self.mesh().registry().renewable(service.as_str(), instance_id.as_str(), instance)
+        {
+            self.changes.insert(id, Change::Renewal(command.encode()));
+            self.mesh_mut().renew(lease, id.0, now);
+        } else {
+            self.propose(id, command.encode(), change);
+        }
+    }
+
+    fn propose(&mut self, id: RequestId, command: Vec<u8>, change: Change) {
+        self.changes.insert(id, change);
+        let command = Bytes::from(command);
+        self.effects.push_back(Effect::Propose(ticket_of(id), command));
+    }
+
+    /// A read or a command of a request has ended.
+    pub(super) fn continue_change(
+        &mut self,
+        id: RequestId,
+        change: Change,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        if let Some(result) = self.advance_change(id, change, outcome, now).transpose() {
+            self.finish_change(id, result);
+        }
+    }
+
+    fn finish_change(&mut self, id: RequestId, result: Result<Receipt, ServiceError>) {
+        let is_call = self.calls.remove(&id);
+        self.conclude(id, result.map(|receipt| Some(receipt.to_response(is_call))));
+    }
+
+    fn advance_change(
+        &mut self,
+        id: RequestId,
+        change: Change,
+        outcome: Outcome,
+        now: Instant,
+    ) -> Result<Option<Receipt>, ServiceError> {
+        let result = match (outcome, &change) {
+            (Outcome::Failed(error), _) => return Err(error),
+            (Outcome::Applied(result), _) => {
+                registry::decode_result(&result).expect("this node has encoded it")
+            }
+            (_, Change::Comparison(request)) => return self.compare(id, Arguments::of(request)?),
+            (_, &Change::Removals(timeout)) => {
+                let version = self.mesh().registry().version();
+                let drain = Drain { version, service: None, id: None };
+                let started = self.drain(id, drain, timeout, Receipt::new(version, None), now);
+                return started.map_err(|error| ServiceError::of(ErrorCode::Busy, error));
+            }
+            _ => unreachable!("it has only asked for a read or a command"),
+        };
+        match (change, result) {
+            // The comparison has found no conflict, so the version is no longer the same.
+            (Change::Manifest(_), Err(Refusal { kind: RefusalKind::Conflict, .. })) => Err(
+                ServiceError::new(ErrorCode::Busy, "the registry has changed meanwhile: try again"),
+            ),
+            (_, Err(refusal)) => Err(explain(refusal)),
+            (Change::Deletion(service, instance, timeout), Ok(applied)) => {
+                let drain =
+                    Drain { version: applied.version, service: Some(service), id: instance };
+                let too_many =
+                    |error| ServiceError::of(ErrorCode::Busy, format_args!("deleted, but {error}"));
+                self.drain(id, drain, timeout, Receipt::of(&applied), now).map_err(too_many)
+            }
+            (Change::Manifest(changes), Ok(applied)) => {
+                Ok(Some(Receipt::of(&applied).with_difference(changes)))
+            }
+            (_, Ok(applied)) => Ok(Some(Receipt::of(&applied))),
+        }
+    }
+
+    /// Asks all nodes to confirm a removal. The response waits for that.
+    fn drain(
+        &mut self,
+        id: RequestId,
+        drain: Drain,
+        timeout: Duration,
+        receipt: Receipt,
+        now: Instant,
+    ) -> Result<Option<Receipt>, TooManyRemovals> {
+        self.mesh_mut().drain(drain, timeout, id.0, now)?;
+        self.changes.insert(id, Change::Drain(receipt));
+        self.effects.push_back(Effect::Defer(id));
+        Ok(None)
+    }
+
+    /// Finds out what a manifest changes, and applies it to exactly this version of the registry.
+    fn compare(
+        &mut self,
+        id: RequestId,
+        arguments: Arguments<'_>,
+    ) -> Result<Option<Receipt>, ServiceError> {
+        let prune = if arguments.flag("prune")? { Prune::Yes } else { Prune::No };
+        let (is_dry_run, registry) = (arguments.flag("dry_run")?, self.mesh().registry());
+        // That is what curl sends for a file that is missing.
+        if prune == Prune::Yes && arguments.body().trim_ascii().is_empty() {
+            return Err(invalid("the body is empty; to delete everything, send {}"));
+        }
+        let manifest = Manifest::parse(arguments.body()).map_err(invalid)?;
+        let (difference, version) =
+            (registry.diff(&manifest, prune).map_err(explain)?, registry.version());
+        if is_dry_run || difference.changes.is_empty() {
+            return Ok(Some(Receipt::new(version, Some("unchanged")).with_difference(difference)));
+        }
+        let command = Command::ApplyManifest { manifest, prune, expected_version: Some(version) };
+        self.propose(id, command.encode(), Change::Manifest(difference));
+        Ok(None)
+    }
+
+    pub(super) fn handle_renewed(&mut self, id: RequestId, renewal: Renewal) {
+        let Some(Change::Renewal(command)) = self.changes.remove(&id) else { return };
+        let result = match renewal {
+            Renewal::Renewed => Ok(Receipt::new(self.mesh().registry().version(), Some("renewed"))),
+            Renewal::Lapsed => return self.propose(id, command, Change::Command),
+            Renewal::Failed => Err(ServiceError::new(
+                ErrorCode::Unknown,
+                "no leader has answered: it may or may not be renewed",
+            )),
+        };
+        self.finish_change(id, result);
+    }
+
+    pub(super) fn handle_drained(&mut self, id: RequestId, verdict: Verdict) {
+        if let Some(Change::Drain(receipt)) = self.changes.remove(&id) {
+            self.finish_change(id, Ok(receipt.with_verdict(verdict)));
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! The service mesh: its registry on the replicated log, its proxy on the node's TCP stack, and its API.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod arguments;
+mod calls;
+mod changes;
+mod definition;
+mod documents;
+mod explain;
+mod freshness;
+mod metrics;
+mod network;
+mod queries;
+mod receipt;
+mod regions;
+mod spans;
+mod views;
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::codec::DecodeError;
+use base::{Duration, Instant};
+use bytes::Bytes;
+use log::Level;
+use mesh::balancer::Locality;
+use mesh::config::Name;
+use mesh::registry::encode_result;
+use mesh::{Output, ServiceMesh};
+use proxy::Proxy;
+use service::{
+    Delivery, Effect, Event, Outcome, Position, Request, RequestId, Resource, Response, Service,
+    ServiceError, Start, StateMachine, StreamAction, Streams, Ticket,
+};
+use telemetry::Page;
+
+pub use calls::Call;
+use changes::Change;
+pub use definition::{DEFINITION, REGISTRY};
+use freshness::Freshness;
+use network::{Tcp, proxy_id};
+use queries::Queries;
+use spans::Traced;
+
+/// The tickets of requests have this bit. Those without it are the numbers of connections.
+const OF_REQUEST: u64 = 1 << 63;
+/// The ticket of commands for which nobody waits …
+const UNAWAITED: Ticket = Ticket(u64::MAX);
+/// … and of the read by which the registry catches up.
+const CATCHING_UP: Ticket = Ticket(u64::MAX - 1);
+
+/// A line on the serial port takes milliseconds, and thousands of instances can fail at once.
+const LOG_LINES_PER_SECOND: u32 = 10;
+const SECOND: Duration = Duration::from_secs(1);
+
+fn ticket_of(id: RequestId) -> Ticket {
+    Ticket(OF_REQUEST | id.0)
+}
+
+struct MeshService {
+    director: Traced,
+    proxy: Proxy<Traced>,
+    proxy_budget_bytes: usize,
+    freshness: Freshness,
+    /// The version of the data plane, and since when it has that.
+    synchronized: (u64, Instant),
+    /// The requests that change the registry.
+    changes: BTreeMap<RequestId, Change>,
+    /// Those of them that are calls of other services.
+    calls: BTreeSet<RequestId>,
+    queries: Queries,
+    /// The ports of TCP services.
+    ports: Vec<u16>,
+    /// Whether anything has happened since all effects were taken. An unused mesh costs only this check.
+    is_stirred: bool,
+    /// Whether the proxy has had its share of this turn of the event loop.
+    has_relayed: bool,
+    is_relay_due: bool,
+    /// The result of [`Service::poll_timeout`].
+    due: Option<Instant>,
+    /// When to count the memory and allow log lines again.
+    second_ends: Instant,
+    log_lines: u32,
+    events_not_logged: u64,
+    invalid_messages: u64,
+    effects: VecDeque<Effect>,
+}
+
+impl MeshService {
+    fn new(start: &Start<'_>) -> MeshService {
+        let Start { id, region, zone, entropy, probe, memory, seed, .. } = *start;
+        let locality = Locality { node: id, region: region.cloned(), zone: zone.cloned() };
+        let proxy_budget_bytes = (1 << 20) + memory.extra_bytes / 64;
+        let config =
+            proxy::Config { memory_bytes: proxy_budget_bytes, via: format!("coterie-{id}") };
+        MeshService {
+            director: Traced::new(
+                ServiceMesh::new(locality, seed, entropy, Instant::ORIGIN),
+                probe.clone(),
+            ),
+            proxy: Proxy::new(config),
+            proxy_budget_bytes,
+            freshness: Freshness::Unknown,
+            synchronized: (0, Instant::ORIGIN),
+            changes: BTreeMap::new(),
+            calls: BTreeSet::new(),
+            queries: Queries::default(),
+            ports: Vec::new(),
+            is_stirred: false,
+            has_relayed: false,
+            is_relay_due: false,
+            due: None,
+            second_ends: Instant::ORIGIN,
+            log_lines: 0,
+            events_not_logged: 0,
+            invalid_messages: 0,
+            effects: VecDeque::new(),
+        }
+    }
+
+    fn mesh(&self) -> &ServiceMesh {
+        &self.director.mesh
+    }
+
+    fn mesh_mut(&mut self) -> &mut ServiceMesh {
+        self.is_stirred = true;
+        &mut self.director.mesh
+    }
+
+    fn proxy_mut(&mut self) -> &mut Proxy<Traced> {
+        (self.is_stirred, self.has_relayed) = (true, false);
+        &mut self.proxy
+    }
+
+    /// Responds to a request, unless its result is that it has to wait.
+    fn conclude(&mut self, id: RequestId, result: Result<Option<Response>, ServiceError>) {
+        if let Some(response) = result.transpose() {
+            self.effects.push_back(Effect::Respond(id, response.unwrap_or_else(Response::Error)));
+        }
+    }
+
+    fn take_output(&mut self, output: Output, now: Instant) {
+        match output {
+            Output::Send { to, message } => {
+                self.effects.push_back(Effect::Send(to, Delivery::Prompt, message.into()))
+            }
+            Output::Propose(command) => {
+                self.effects.push_back(Effect::Propose(UNAWAITED, command.into()));
+            }
+            Output::Probe { request, head, plan } => {
+                self.proxy_mut().start_local(Traced::untraced(*request), head, plan)
+            }
+            Output::Disconnect(address) => self.proxy_mut().close_idle(address.socket().into()),
+            Output::Synchronized => self.handle_synchronized(),
+            Output::Renewed { token, renewal } => self.handle_renewed(RequestId(token), renewal),
+            Output::Drained { token, verdict } => self.handle_drained(RequestId(token), verdict),
+            Output::Event(name, event) => self.log(&name, &event, now),
+        }
+    }
+
+    fn handle_synchronized(&mut self) {
+        if self.synchronized.0 != self.mesh().version() {
+            self.synchronized = (self.mesh().version(), self.director.probe.get().now());
+        }
+        let services = self.mesh().registry().services();
+        let ports: Vec<u16> = services.filter_map(|(_, service)| service.policy.port).collect();
+        if ports != self.ports {
+            self.ports.clone_from(&ports);
+            self.effects.push_back(Effect::Reserve(Resource::Ports(ports)));
+        }
+        self.borrow_memory();
+        self.queries.wake_watches(self.director.mesh.registry());
+    }
+
+    fn borrow_memory(&mut self) {
+        let is_used = self.mesh().registry().services().next().is_some()
+            || !self.mesh().federation().is_empty()
+            || self.proxy.status().client_connections > 0;
+        let bytes = self.mesh().memory_bytes() + if is_used { self.proxy_budget_bytes } else { 0 };
+        self.effects.push_back(Effect::Reserve(Resource::ClientMemory(bytes)));
+    }
+
+    fn log(&mut self, name: &Name, event: &mesh::Event, now: Instant) {
+        self.count_second(now);
+        if self.log_lines == LOG_LINES_PER_SECOND {
+            return self.events_not_logged += 1;
+        }
+        self.log_lines += 1;
+        let level = if event.is_warning() { Level::Warn } else { Level::Info };
+        self.effects.push_back(Effect::Log(level, format!("{name}: {event}")));
+    }
+
+    /// Does what is due once a second, while the mesh is active.
+    fn count_second(&mut self, now: Instant) {
+        if now >= self.second_ends {
+            (self.second_ends, self.log_lines) = (now + SECOND, 0);
+            self.borrow_memory();
+            if self.freshness.is_stale() && self.freshness.begin_read() {
+                self.effects.push_back(Effect::Read(CATCHING_UP));
+            }
+        }
+    }
+
+    /// The effect that lets the proxy work, or prepares that.
+    fn poll_relay(&mut self) -> Option<Effect> {
+        if self.freshness == Freshness::Synchronizing
+            && self.mesh().version() == self.mesh().registry().version()
+        {
+            self.freshness = Freshness::Fresh;
+        }
+        if self.has_relayed || !(self.proxy.has_work() || self.is_relay_due) {
+            return None;
+        }
+        if self.freshness.may_relay() {
+            return Some(Effect::Stream(StreamAction::Relay));
+        }
+        self.freshness.begin_read().then_some(Effect::Read(CATCHING_UP))
+    }
+
+    fn proxy_timeout(&self, now: Instant) -> Option<Instant> {
+        let due = if self.proxy.has_work() { Some(now) } else { self.proxy.poll_timeout() };
+        due.filter(|_| self.freshness.may_relay())
+    }
+
+    #[inline(never)]
+    fn next_effect(&mut self, now: Instant) -> Option<Effect> {
+        while self.effects.is_empty()
+            && let Some(output) = self.director.mesh.poll_output(now)
+        {
+            self.take_output(output, now);
+        }
+        if self.effects.is_empty() {
+            self.answer_next_query(now);
+        }
+        let effect = self.effects.pop_front().or_else(|| self.poll_relay());
+        if effect.is_none() {
+            let timeouts =
+                [self.mesh().poll_timeout(), self.queries.poll_timeout(), self.proxy_timeout(now)];
+            (self.is_stirred, self.due) = (false, Instant::earliest(timeouts));
+        }
+        effect
+    }
+
+    fn handle_cancel(&mut self, id: RequestId) {
+        self.queries.cancel(id);
+        self.calls.remove(&id);
+        if self.changes.remove(&id).is_some() {
+            self.mesh_mut().cancel_drain(id.0);
+        }
+    }
+}
+
+impl Service for MeshService {
+    fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
+        self.is_stirred = true;
+        let result = match request.command {
+            command if changes::is_change(command) => self.begin_change(id, request, now),
+            _ => self.begin_query(id, request, now),
+        };
+        self.conclude(id, result.map(|()| None));
+    }
+
+    fn handle_event(&mut self, event: Event<'_>, now: Instant) {
+        match event {
+            Event::Call(id, call) => {
+                self.handle_call(id, *call.downcast().expect("it has one type of call"), now)
+            }
+            Event::Cancelled(id) => self.handle_cancel(id),
+            Event::Message(from, content) => {
+                let result = self.mesh_mut().handle_message(from, &content, now);
+                self.invalid_messages += u64::from(result.is_err());
+            }
+            Event::Peers(peers) => self.mesh_mut().set_peers(peers, now),
+            Event::Leader(leader) => self.mesh_mut().handle_leader(leader, now),
+            Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
+            Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),
+            Event::Accepted(stream) if let Some((port, client)) = stream.addresses() => {
+                self.proxy_mut().handle_accepted(proxy_id(stream.id()), port, client, now);
+                self.count_second(now);
+            }
+            Event::Ready(mut stream) => {
+                stream.dismiss_news();
+                self.proxy_mut().handle_ready(proxy_id(stream.id()));
+            }
+            Event::Closed(id) => self.proxy_mut().handle_closed(proxy_id(id)),
+            Event::Relay(streams) => {
+                self.proxy.work(&mut Tcp(streams), &mut self.director, now);
+                (self.is_stirred, self.has_relayed, self.is_relay_due) = (true, true, false);
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        if self.due.is_some_and(|due| due <= now) {
+            self.is_relay_due |= self.proxy_mut().poll_timeout().is_some_and(|due| due <= now);
+            self.mesh_mut().handle_timeout(now);
+            self.queries.expire_watches(now);
+            self.count_second(now);
+        }
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        // The node may have stopped polling effects before the last input.
+        if self.is_stirred { Some(Instant::ORIGIN) } else { self.due }
+    }
+
+    fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
+        if self.is_stirred { self.next_effect(now) } else { None }
+    }
+
+    fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Instant) {
+        self.is_stirred = true;
+        match (ticket, outcome) {
+            (UNAWAITED, _) => {}
+            (CATCHING_UP, outcome) => {
+                let is_stale = outcome != Outcome::Readable;
+                self.freshness = if is_stale { Freshness::Stale } else { Freshness::Synchronizing };
+                self.mesh_mut().set_stale(is_stale);
+            }
+            (_, Outcome::Connected(id)) => self.proxy_mut().handle_connected(proxy_id(id)),
+            (Ticket(number @ ..OF_REQUEST), _) => {
+                self.proxy_mut().handle_closed(proxy::StreamId(number))
+            }
+            (Ticket(number), outcome) => {
+                let id = RequestId(number - OF_REQUEST);
+                if let Some(change) = self.changes.remove(&id) {
+                    return self.continue_change(id, change, outcome, now);
+                }
+                let result = self
+                    .queries
+                    .handle_read(id, outcome, self.director.mesh.registry())
+                    .map(|()| None);
+                self.conclude(id, result);
+            }
+        }
+    }
+
+    fn state_machine(&mut self) -> Option<&mut dyn StateMachine> {
+        Some(self)
+    }
+
+    fn write_metrics(&self, page: &mut Page, now: Instant) {
+        metrics::write(self, page, now);
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.mesh().memory_bytes() + self.proxy.memory_bytes()
+    }
+
+    fn check_invariants(&self) {
+        if !service::CHECKS_INVARIANTS {
+            return;
+        }
+        self.mesh().check_invariants();
+        self.proxy.check_invariants();
+    }
+}
+
+impl StateMachine for MeshService {
+    fn apply(&mut self, command: &Bytes, _: Position) -> Bytes {
+        encode_result(&self.mesh_mut().apply(command)).into()
+    }
+
+    fn save(&self) -> Bytes {
+        self.mesh().registry().save().into()
+    }
+
+    fn restore(&mut self, state: &[u8]) -> Result<(), DecodeError> {
+        self.mesh_mut().restore(state)
+    }
+}

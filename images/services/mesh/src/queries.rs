@@ -1,0 +1,178 @@
+//! Requests that read: at once, after the registry has caught up, or when it changes.
+
+use alloc::collections::VecDeque;
+
+use base::{Duration, Instant};
+use mesh::config::Name;
+use mesh::registry::Registry;
+use service::{Effect, Outcome, Request, RequestId, Response, ServiceError};
+use shell::Report;
+
+use super::arguments::{self, Arguments};
+use super::{MeshService, documents, explain, regions, ticket_of, views};
+
+const WATCH_DEFAULT: Duration = Duration::from_secs(60);
+const WATCH_MAX: Duration = Duration::from_secs(3_600);
+/// After a response, others have the node for at least as long as it took, and for this long. A change may
+/// end a thousand watches.
+const REST_MIN: Duration = Duration::from_micros(50);
+/// The machine may have been paused meanwhile.
+const REST_MAX: Duration = Duration::from_millis(200);
+
+struct Query {
+    id: RequestId,
+    request: Request,
+    name: Option<Name>,
+    /// For a long poll: the version that the client has, and until when it waits for a newer one.
+    watch: Option<(u64, Instant)>,
+}
+
+impl Query {
+    /// Whether it has to wait for a change.
+    fn is_unchanged(&self, registry: &Registry) -> bool {
+        let Some((seen, _)) = self.watch else { return false };
+        let version = match (&self.name, self.request.command) {
+            (None, _) => Some(registry.version()),
+            (Some(name), "service.get") => {
+                registry.service(name.as_str()).map(|service| service.version)
+            }
+            (_, "region.get") => Some(registry.version()),
+            (Some(name), _) => registry.route(name.as_str()).map(|route| route.version),
+        };
+        // Version 0 stands for something that does not exist.
+        version.map_or(seen == 0, |version| version <= seen)
+    }
+}
+
+/// A connection has one request at a time, which bounds all of these.
+#[derive(Default)]
+pub(super) struct Queries {
+    reading: VecDeque<Query>,
+    watching: VecDeque<Query>,
+    /// No watch ends before this.
+    expire_at: Option<Instant>,
+    ready: VecDeque<Query>,
+    resume_at: Instant,
+}
+
+impl Queries {
+    pub(super) fn cancel(&mut self, id: RequestId) {
+        for list in [&mut self.reading, &mut self.watching, &mut self.ready] {
+            list.retain(|query| query.id != id);
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        Instant::earliest([self.expire_at, self.ready.front().map(|_| self.resume_at)])
+    }
+
+    pub(super) fn handle_read(
+        &mut self,
+        id: RequestId,
+        outcome: Outcome,
+        registry: &Registry,
+    ) -> Result<(), ServiceError> {
+        let place = self.reading.iter().position(|query| query.id == id);
+        match (place.and_then(|place| self.reading.remove(place)), outcome) {
+            (Some(_), Outcome::Failed(error)) => return Err(error),
+            (Some(query), _) if query.is_unchanged(registry) => self.watch(query),
+            (query, _) => self.ready.extend(query),
+        }
+        Ok(())
+    }
+
+    fn watch(&mut self, query: Query) {
+        self.expire_at = Instant::earliest([self.expire_at, query.watch.map(|(_, until)| until)]);
+        self.watching.push_back(query);
+    }
+
+    pub(super) fn wake_watches(&mut self, registry: &Registry) {
+        self.sort_watches(&|query| query.is_unchanged(registry));
+    }
+
+    pub(super) fn expire_watches(&mut self, now: Instant) {
+        if self.expire_at.is_some_and(|at| at <= now) {
+            self.sort_watches(&|query| query.watch.is_some_and(|(_, until)| now < until));
+        }
+    }
+
+    fn sort_watches(&mut self, goes_on: &dyn Fn(&Query) -> bool) {
+        self.expire_at = None;
+        for query in core::mem::take(&mut self.watching) {
+            if goes_on(&query) {
+                self.watch(query);
+            } else {
+                self.ready.push_back(query);
+            }
+        }
+    }
+}
+
+impl MeshService {
+    pub(super) fn begin_query(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<(), ServiceError> {
+        let (mut name, mut watch) = (None, None);
+        if request.command != "explain" {
+            let arguments = Arguments::of(&request)?;
+            let until = now + arguments.timeout(WATCH_DEFAULT, WATCH_MAX)?;
+            watch = arguments.watched()?.map(|seen| (seen, until));
+            name = match request.command {
+                "status" | "services" | "health" | "routes" | "canaries" | "regions"
+                | "config.get" => arguments.optional_name()?,
+                _ => Some(arguments.name()?),
+            };
+        }
+        // Reports show what this node knows, which matters most when it has no majority.
+        let is_linearizable = request.command.ends_with(".get") || watch.is_some();
+        self.effects.extend(watch.map(|_| Effect::Defer(id)));
+        self.effects.extend(is_linearizable.then(|| Effect::Read(ticket_of(id))));
+        let list =
+            if is_linearizable { &mut self.queries.reading } else { &mut self.queries.ready };
+        list.push_back(Query { id, request, name, watch });
+        Ok(())
+    }
+
+    pub(super) fn answer_next_query(&mut self, now: Instant) {
+        let Some(query) = self.queries.ready.pop_front_if(|_| self.queries.resume_at <= now) else {
+            return;
+        };
+        let started = self.director.probe.get().now();
+        let result = self.answer(&query, now);
+        self.conclude(query.id, result.map(Some));
+        let done = self.director.probe.get().now();
+        self.queries.resume_at = done + done.since(started).clamp(REST_MIN, REST_MAX);
+    }
+
+    fn answer(&self, query: &Query, now: Instant) -> Result<Response, ServiceError> {
+        let (mesh, name) = (self.mesh(), query.name.as_ref());
+        let record = match (query.request.command, name) {
+            ("status", _) => views::status(self, now),
+            ("services", _) => views::services(mesh, now),
+            ("health", _) => views::health(mesh, name, now)?,
+            ("routes", _) => views::routes(mesh, name)?,
+            ("canaries", _) => return views::canaries(mesh, name, now),
+            ("regions", _) => regions::list(mesh, now),
+            ("explain", _) => {
+                let head = arguments::explained(&query.request.arguments)?;
+                explain::show(&self.director, &head, now)?
+            }
+            (command, Some(name)) => {
+                return match command {
+                    "service.get" => documents::service(mesh, name),
+                    "instance.get" => {
+                        documents::instance(mesh, name, &Arguments::of(&query.request)?.id()?)
+                    }
+                    "region.get" => regions::document(mesh, name, now),
+                    "table.get" => documents::table(mesh, name),
+                    _ => documents::canary(mesh, name, now).map(|it| Response::json(&it)),
+                };
+            }
+            (_, None) => return Ok(Response::Json(mesh.registry().to_manifest().to_json().into())),
+        };
+        Ok(Response::Report(Report::Record(record)))
+    }
+}

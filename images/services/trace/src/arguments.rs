@@ -1,0 +1,109 @@
+//! The arguments of requests. Query parameters become words of the form `KEY=VALUE`, as on the shell.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use base::Duration;
+use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_SEARCH_MAX, TRACE_TRIGGERS_PER_SECOND};
+use bytes::Bytes;
+use net::http;
+use service::{ErrorCode, Request, ServiceError, parse};
+use telemetry::{Sampling, decimal};
+use trace::{Filter, TraceId};
+
+use super::queries::{Format, Question, Topic};
+
+const LISTED_BY_DEFAULT: usize = 20;
+
+const INVALID_ID: ServiceError =
+    ServiceError::new(ErrorCode::Invalid, "a trace ID has 32 hexadecimal digits");
+const INVALID_FORMAT: ServiceError =
+    ServiceError::new(ErrorCode::Invalid, "the only parameter is format=json|text|otlp");
+const INVALID_FILTER: ServiceError = ServiceError::new(
+    ErrorCode::Invalid,
+    "the filters are service=NAME, operation=NAME, min_ms=NUMBER, error=true|false and limit=1..100",
+);
+
+/// The last segment of the path, if it is an argument, and the parameters.
+pub(super) fn of_query(request: &http::Request, segment: &str) -> Result<Vec<Bytes>, ServiceError> {
+    let mut words = Vec::new();
+    if !segment.is_empty() {
+        words.push(Bytes::copy_from_slice(segment.as_bytes()));
+    }
+    for (name, value) in request.parameters() {
+        words.push(alloc::format!("{name}={}", value.ok_or(INVALID_FILTER)?).into());
+    }
+    Ok(words)
+}
+
+pub(super) fn of_body(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
+    Ok(Vec::from([request.content.clone()]))
+}
+
+pub(super) fn sampling(word: &[u8]) -> Result<Sampling, ServiceError> {
+    let sampling = core::str::from_utf8(word.trim_ascii()).ok().and_then(Sampling::parse);
+    sampling.ok_or_else(|| {
+        ServiceError::of(ErrorCode::Invalid, format_args!("expected {}", Sampling::SYNTAX))
+    })
+}
+
+/// Which recorded requests to keep: those of a trace, or the newest ones.
+pub(super) fn recorded(word: Option<&Bytes>) -> Result<(Option<TraceId>, usize), ServiceError> {
+    let Some(word) = word else { return Ok((None, TRACE_TRIGGERS_PER_SECOND as usize)) };
+    match (trace_id(word), parse(word)) {
+        (Ok(id), _) => Ok((Some(id), TRACE_SEARCH_MAX)),
+        (_, Some(count @ 1..=TRACE_SEARCH_MAX)) => Ok((None, count)),
+        _ => Err(ServiceError::new(
+            ErrorCode::Invalid,
+            "expected a count from 1 to 100, or a trace ID",
+        )),
+    }
+}
+
+fn trace_id(word: &[u8]) -> Result<TraceId, ServiceError> {
+    TraceId::parse(&word.to_ascii_lowercase()).ok_or(INVALID_ID)
+}
+
+/// What a request wants to know from all nodes.
+pub(super) fn question(request: &Request) -> Result<Question, ServiceError> {
+    let mut filter = Filter::default();
+    let topic = match (request.command, &request.arguments[..]) {
+        ("latency", _) => Topic::Latency,
+        ("spans", words) => {
+            let mut limit = LISTED_BY_DEFAULT;
+            for word in words {
+                add_condition(&mut filter, &mut limit, word).ok_or(INVALID_FILTER)?;
+            }
+            Topic::List(limit)
+        }
+        (command, [id, parameters @ ..]) => {
+            filter.trace_id = Some(trace_id(id)?);
+            Topic::Trace(match (command, parameters.first().map(|word| &word[..])) {
+                _ if parameters.len() > 1 => return Err(INVALID_FORMAT),
+                ("show", _) => Format::Shell,
+                (_, None | Some(b"format=json")) => Format::Json,
+                (_, Some(b"format=text")) => Format::Text,
+                (_, Some(b"format=otlp")) => Format::Otlp,
+                _ => return Err(INVALID_FORMAT),
+            })
+        }
+        (_, []) => return Err(INVALID_ID),
+    };
+    Ok(Question { topic, filter })
+}
+
+fn add_condition(filter: &mut Filter, limit: &mut usize, word: &[u8]) -> Option<()> {
+    let (key, value) = core::str::from_utf8(word).ok()?.split_once('=')?;
+    match key {
+        _ if value.len() > TRACE_MESSAGE_MAX_BYTES => return None,
+        "service" => filter.service = String::from(value),
+        "operation" => filter.operation = String::from(value),
+        "min_ms" => filter.duration_min = Duration::from_nanos(decimal(value, 6)?),
+        "error" => filter.error = Some(value.parse().ok()?),
+        "limit" => {
+            *limit = value.parse().ok().filter(|limit| (1..=TRACE_SEARCH_MAX).contains(limit))?
+        }
+        _ => return None,
+    }
+    Some(())
+}

@@ -1,0 +1,219 @@
+//! Shows, imports and exports what `telemetry` has observed.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod arguments;
+mod export;
+mod import;
+mod metrics;
+mod queries;
+mod results;
+mod upload;
+mod views;
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+
+use base::codec::Reader;
+use base::limits::TRACE_IMPORT_MAX_BYTES;
+use base::{Instant, NodeId};
+use kv::command::Spec;
+use net::http::BodyRule;
+use service::{
+    Definition, Effect, Event, Outcome, Request, RequestId, Response, Route, Service, ServiceError,
+    ShellCommand, Start, Started, Ticket,
+};
+use shell::{Record, Report};
+use telemetry::{CONTEXT_COMMAND, Page, Probe};
+use trace::SpanStore;
+
+use export::Exporter;
+use queries::Queries;
+
+/// Everything that leads to the service.
+pub const DEFINITION: Definition = Definition {
+    redis: &[Spec::of_service(
+        "trace.context",
+        -2,
+        false,
+        ("trace", "Set the trace of the next command"),
+    )],
+    shell: &[
+        ShellCommand::new("trace status", "", "status", "what this node keeps, and for how long"),
+        ShellCommand::new("trace spans", "[KEY=VALUE]...", "spans", "latest traces of all nodes"),
+        ShellCommand::new("trace show", "ID", "show", "draw a trace"),
+        ShellCommand::new("trace keep", "[COUNT|ID]", "keep", "trace recent requests afterwards"),
+        ShellCommand::new("trace latency", "", "latency", "percentiles of all nodes, by operation"),
+        ShellCommand::new(
+            "trace sampling",
+            "[N/s|P%|off]",
+            "sampling",
+            "show or set this node's sampling",
+        ),
+        ShellCommand::new("trace export", "", "export", "state of the OTLP exporter"),
+    ],
+    routes: &[
+        Route::new("GET", "/v1/traces", "spans", arguments::of_query),
+        Route::new("GET", "/v1/traces/ID", "get", arguments::of_query),
+        Route::new("POST", "/v1/traces", "import", import::arguments)
+            .taking(BodyRule { max_bytes: TRACE_IMPORT_MAX_BYTES, is_in_parts: false }),
+        Route::page("/v1/tracing", "status"),
+        Route::page("/v1/tracing/latency", "latency"),
+        Route::page("/v1/tracing/export", "export"),
+        Route::page("/v1/tracing/sampling", "sampling"),
+        Route::new("PUT", "/v1/tracing/sampling", "sampling", arguments::of_body),
+    ],
+    exports_telemetry: true,
+    ..Definition::new("trace", telemetry::MESSAGES, start)
+};
+
+struct TraceService {
+    id: NodeId,
+    probe: Probe,
+    /// The spans of applications. They have a store of their own, so that they do not displace the node's.
+    imported: SpanStore,
+    /// Import requests and imported spans that were rejected, and malformed messages.
+    invalid_imports: u64,
+    invalid_spans: u64,
+    invalid_messages: u64,
+    imports: import::Imports,
+    queries: Queries,
+    exporter: Option<Exporter>,
+    effects: VecDeque<Effect>,
+}
+
+fn start(start: Start<'_>) -> Started {
+    let Start { id, tracing, probe, memory, seed, .. } = start;
+    let exporter = tracing.collector.clone().map(|to| Exporter::new(to, tracing.encoding, seed));
+    let mut imported = SpanStore::new(memory.imported_span_bytes);
+    if exporter.is_some() {
+        imported.enable_export();
+        probe.get().tracer.store.enable_export();
+    }
+    Ok(Some(Box::new(TraceService {
+        id,
+        probe: probe.clone(),
+        imported,
+        invalid_imports: 0,
+        invalid_spans: 0,
+        invalid_messages: 0,
+        imports: Default::default(),
+        queries: Queries::new(seed),
+        exporter,
+        effects: VecDeque::new(),
+    })))
+}
+
+impl TraceService {
+    /// The response to a request, unless it has to wait.
+    fn execute(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        now: Instant,
+    ) -> Result<Option<Response>, ServiceError> {
+        let report = |record: Record| Response::Report(Report::Record(record));
+        Ok(Some(match (request.command, &request.arguments[..]) {
+            // Telemetry has taken the context. An error would fail the client's pipeline.
+            (CONTEXT_COMMAND, arguments) => match telemetry::parse_context(arguments) {
+                Some(_) => Response::Done("".into()),
+                None => Response::Data("ignored: invalid traceparent".into()),
+            },
+            ("status", _) => report(self.show_status(now)),
+            ("export", _) => report(self.show_export(now)),
+            ("sampling", arguments) => {
+                if let [policy] = arguments {
+                    self.probe.get().set_sampling(arguments::sampling(policy)?);
+                }
+                report(views::sampling(&self.probe.get(), now))
+            }
+            ("keep", arguments) => {
+                let (trace_id, limit) = arguments::recorded(arguments.first())?;
+                views::kept(&self.probe.get().keep_recorded(trace_id, limit))
+            }
+            ("import", _) => {
+                self.imports.push(id, &request.arguments)?;
+                return Ok(None);
+            }
+            _ => {
+                self.ask(id, arguments::question(&request)?, now)?;
+                return Ok(None);
+            }
+        }))
+    }
+
+    fn handle_message(&mut self, from: NodeId, content: &[u8], now: Instant) {
+        let mut reader = Reader::new(content);
+        let result = reader.u8().and_then(|kind| match kind {
+            telemetry::KEEP => self.probe.get().handle_keep(reader),
+            _ => self.handle_query_message(from, kind, reader, now),
+        });
+        self.invalid_messages += u64::from(result.is_err());
+    }
+}
+
+impl Service for TraceService {
+    fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
+        if let Some(response) = self.execute(id, request, now).transpose() {
+            self.effects.push_back(Effect::Respond(id, response.unwrap_or_else(Response::Error)));
+        }
+    }
+
+    fn handle_event(&mut self, event: Event<'_>, now: Instant) {
+        match event {
+            Event::Cancelled(id) => {
+                self.queries.cancel(id);
+                self.imports.cancel(id);
+            }
+            Event::Message(from, content) => self.handle_message(from, &content, now),
+            Event::Ready(mut stream) if let Some(exporter) = &mut self.exporter => {
+                let unix_seconds = self.probe.get().tracer.clock.unix_nanos(now) / 1_000_000_000;
+                exporter.uploader.handle_stream(&mut stream, unix_seconds, now);
+            }
+            Event::Closed(id) if let Some(exporter) = &mut self.exporter => {
+                exporter.uploader.handle_closed(id, now)
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.advance_queries(now);
+        self.advance_imports(now);
+        self.advance_export(now);
+    }
+
+    fn poll_timeout(&self) -> Option<Instant> {
+        Instant::earliest([
+            self.queries.poll_timeout(),
+            self.imports.poll_timeout(),
+            self.export_due(),
+        ])
+    }
+
+    fn poll_effect(&mut self, _: Instant) -> Option<Effect> {
+        self.effects.pop_front().or_else(|| self.exporter.as_mut()?.uploader.effects.pop_front())
+    }
+
+    fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Instant) {
+        match (outcome, &mut self.exporter) {
+            (Outcome::Metrics(page), _) => self.export_metrics(&page, now),
+            (Outcome::Connected(id), Some(exporter)) => {
+                exporter.uploader.handle_connected(ticket, Some(id), now)
+            }
+            (_, Some(exporter)) => exporter.uploader.handle_connected(ticket, None, now),
+            (_, None) => {}
+        }
+    }
+
+    fn write_metrics(&self, page: &mut Page, now: Instant) {
+        metrics::write(self, page, now);
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.queries.bytes()
+            + self.exporter.as_ref().map_or(0, |exporter| exporter.uploader.bytes())
+    }
+}

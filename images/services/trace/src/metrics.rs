@@ -1,0 +1,84 @@
+//! The metrics of tracing.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use base::Instant;
+use telemetry::{Page, Seconds};
+use trace::otlp::Signal;
+use trace::{Histogram, Tracer};
+
+use super::TraceService;
+
+/// Name, errors and latencies of the operations that have had requests.
+pub(super) fn histograms(tracer: &Tracer) -> Vec<(&str, u64, &Histogram)> {
+    let mut all: Vec<(&str, u64, &Histogram)> = Vec::new();
+    for operation in tracer.operations() {
+        match &operation.histogram {
+            Some(histogram) => all.push((&operation.name, operation.errors, histogram)),
+            // The first one is "other".
+            None => all[0].1 += operation.errors,
+        }
+    }
+    all.retain(|(_, _, histogram)| histogram.buckets().next().is_some());
+    all
+}
+
+pub(super) fn write(service: &TraceService, page: &mut Page, now: Instant) {
+    page.metric("coterie_trace_problems_total", "counter", "What tracing has lost or ignored.");
+    for (reason, count) in service.problems() {
+        page.sample("coterie_trace_problems_total", &format!("reason=\"{reason}\""), count);
+    }
+    write_export(service, page);
+    let telemetry = service.probe.get();
+    page.counter(
+        "coterie_trace_spans_total",
+        "Spans of this node that were kept.",
+        telemetry.tracer.store.added(),
+    );
+    page.counter("coterie_trace_imported_spans_total", "Spans imported.", service.imported.added());
+    page.gauge("coterie_trace_live_spans", "Spans in progress.", telemetry.tracer.live());
+    let covered = Seconds(now.since(telemetry.recorded_since()).as_nanos());
+    page.gauge("coterie_trace_recorder_seconds", "Time that the flight recorder covers.", covered);
+    let operations = histograms(&telemetry.tracer);
+    page.metric("coterie_operation_errors_total", "counter", "Requests that have failed.");
+    for (name, errors, _) in &operations {
+        page.sample("coterie_operation_errors_total", &format!("operation=\"{name}\""), *errors);
+    }
+    page.metric("coterie_operation_seconds", "histogram", "Latency of requests.");
+    for (name, _, histogram) in operations {
+        page.histogram_with_exemplars(
+            "coterie_operation_seconds",
+            &format!("operation=\"{name}\""),
+            histogram,
+        );
+    }
+}
+
+fn write_export(service: &TraceService, page: &mut Page) {
+    page.metric(
+        "coterie_otlp_items_total",
+        "counter",
+        "Spans, data points and log lines, by their outcome.",
+    );
+    for signal in Signal::ALL {
+        let (counts, (_, full)) = (service.export_counts(signal), service.backlog(signal));
+        for (outcome, count) in [
+            ("sent", counts.exported),
+            ("queue_full", full),
+            ("rejected", counts.rejected),
+            ("unavailable", counts.unavailable),
+        ] {
+            page.sample(
+                "coterie_otlp_items_total",
+                &format!("signal=\"{}\",outcome=\"{outcome}\"", signal.name()),
+                count,
+            );
+        }
+    }
+    page.gauge(
+        "coterie_otlp_queued_spans",
+        "Spans that wait for the collector.",
+        service.backlog(Signal::Traces).0,
+    );
+}

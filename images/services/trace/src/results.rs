@@ -1,0 +1,272 @@
+//! Combines the answers of all nodes, and shows them.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use base::codec::{DecodeError, Reader};
+use base::limits::TRACE_MESSAGE_MAX_BYTES;
+use base::{Duration, NodeId};
+use service::{ErrorCode, Response, ServiceError};
+use shell::{Listing, Record, Report, Value};
+use trace::otlp::{self, Signal};
+use trace::{Histogram, LatencyBucket, Span, Trace, TraceId, printable};
+
+use super::queries::{Format, Topic};
+
+/// Further answers are left out when the spans of a trace, or the histograms, have this size.
+const SPANS_MAX_BYTES: usize = 96 * 1024;
+const HISTOGRAMS_MAX_BYTES: usize = 256 * 1024;
+/// Longer names of other programs are cut in lists.
+const NAME_COLUMNS: usize = 64;
+
+/// A line in the list of traces: the first matching span of a trace.
+struct Summary {
+    trace_id: TraceId,
+    start_unix_nanos: u64,
+    duration: Duration,
+    name: String,
+    service: String,
+    node: Option<NodeId>,
+    has_failed: bool,
+}
+
+pub(super) struct Results {
+    topic: Topic,
+    /// The nodes that have not answered.
+    pub(super) missing: Vec<NodeId>,
+    is_truncated: bool,
+    spans: Vec<u8>,
+    /// Newest first.
+    summaries: Vec<Summary>,
+    /// Name, errors and latencies of each operation, by name.
+    operations: Vec<(String, u64, Histogram)>,
+}
+
+impl Results {
+    pub(super) fn new(topic: Topic, missing: Vec<NodeId>) -> Results {
+        let (spans, summaries, operations) = Default::default();
+        Results { topic, missing, is_truncated: false, spans, summaries, operations }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.spans.capacity()
+            + self.operations.iter().map(|(name, _, it)| name.len() + it.bytes()).sum::<usize>()
+    }
+
+    /// Adds the answer of a node.
+    pub(super) fn add(&mut self, from: NodeId, mut answer: Reader<'_>) -> Result<(), DecodeError> {
+        self.is_truncated |= self.topic != Topic::Latency && answer.bool()?;
+        match self.topic {
+            Topic::Latency => self.merge_histograms(answer)?,
+            _ if self.spans.len() + answer.remaining() > SPANS_MAX_BYTES => {
+                self.is_truncated = true
+            }
+            Topic::List(limit) => {
+                Span::decode_all(answer.rest()).iter().for_each(|span| self.list(span, limit))
+            }
+            Topic::Trace(_) => {
+                let batch =
+                    Some(answer.rest()).filter(|batch| otlp::is_valid(batch)).ok_or(DecodeError)?;
+                self.spans.reserve_exact(batch.len());
+                self.spans.extend_from_slice(batch);
+            }
+        }
+        self.missing.retain(|node| *node != from);
+        Ok(())
+    }
+
+    fn merge_histograms(&mut self, mut answer: Reader<'_>) -> Result<(), DecodeError> {
+        while answer.remaining() > 0 && !self.is_truncated {
+            let name = printable(
+                &String::from_utf8_lossy(answer.length_prefixed(TRACE_MESSAGE_MAX_BYTES)?),
+                NAME_COLUMNS,
+            );
+            let (errors, histogram) = (answer.u64()?, Histogram::decode(&mut answer)?);
+            let place = self.operations.partition_point(|known| known.0 < name);
+            match self.operations.get_mut(place).filter(|known| known.0 == name) {
+                Some((_, all_errors, all)) => {
+                    *all_errors = all_errors.saturating_add(errors);
+                    all.merge(&histogram);
+                }
+                None => self.operations.insert(place, (name, errors, histogram)),
+            }
+            self.is_truncated = self.bytes() > HISTOGRAMS_MAX_BYTES;
+        }
+        Ok(())
+    }
+
+    fn list(&mut self, span: &Span<'_>, limit: usize) {
+        let Span { trace_id, start_unix_nanos, duration, .. } = *span;
+        match self.summaries.iter().position(|listed| listed.trace_id == trace_id) {
+            Some(place) if self.summaries[place].start_unix_nanos <= start_unix_nanos => return,
+            Some(place) => drop(self.summaries.remove(place)),
+            None => {}
+        }
+        let place =
+            self.summaries.partition_point(|listed| listed.start_unix_nanos >= start_unix_nanos);
+        let (name, service) =
+            (printable(span.name(), NAME_COLUMNS), printable(span.service(), NAME_COLUMNS));
+        let (node, has_failed) = (span.node(), span.error().is_some());
+        self.summaries.insert(
+            place,
+            Summary { trace_id, start_unix_nanos, duration, name, service, node, has_failed },
+        );
+        self.summaries.truncate(limit);
+    }
+
+    pub(super) fn response(&self, unix_nanos: u64) -> Response {
+        let (name, [for_people, for_programs]) = match self.topic {
+            Topic::Trace(format) => return self.show_trace(format),
+            Topic::List(_) => ("traces", self.show_list(unix_nanos)),
+            Topic::Latency => ("operations", self.show_latency()),
+        };
+        let record = Record::default()
+            .with(name, Value::Listing(for_programs))
+            .with("truncated", self.is_truncated);
+        let mut json = Report::Record(record).to_json();
+        json.insert_str(json.len() - 1, &format!(",\"missing_nodes\":[{}]", self.missing_list()));
+        Response::Document { text: Report::Listing(for_people).to_text() + &self.warnings(), json }
+    }
+
+    fn missing_list(&self) -> String {
+        self.missing.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
+    }
+
+    /// Lines about what the result lacks.
+    fn warnings(&self) -> String {
+        let truncated =
+            if self.is_truncated { "truncated: there is more than fits a response\n" } else { "" };
+        match self.missing[..] {
+            [] => truncated.into(),
+            _ => format!("missing: no answer from node {}\n{truncated}", self.missing_list()),
+        }
+    }
+
+    fn show_trace(&self, format: Format) -> Response {
+        let trace = Trace::assemble(&Span::decode_all(&self.spans));
+        let text = || format!("{trace}{}", self.warnings());
+        let json = || trace.to_json(&self.missing, self.is_truncated);
+        match format {
+            _ if trace.rows.is_empty() => {
+                let text = format!(
+                    "no such trace: it was not sampled, or is no longer kept\n{}",
+                    self.warnings()
+                );
+                Response::Error(ServiceError::of(ErrorCode::Absent, text.trim_ascii_end()))
+            }
+            Format::Shell => Response::Document { text: text(), json: json() },
+            Format::Json => Response::Json(json().into()),
+            Format::Text => Response::Done(String::from(text().trim_ascii_end()).into()),
+            Format::Otlp => Response::Json(otlp::to_json(Signal::Traces, &self.spans).into()),
+        }
+    }
+
+    fn show_list(&self, unix_nanos: u64) -> [Listing; 2] {
+        let mut short = Listing::new(&["trace", "operation", "node", "time", "age", ""]);
+        let mut full = Listing::new(&[
+            "trace_id",
+            "operation",
+            "service",
+            "node",
+            "duration_ns",
+            "age_ms",
+            "error",
+        ]);
+        for Summary { trace_id, start_unix_nanos, duration, name, service, node, has_failed } in
+            &self.summaries
+        {
+            let age = Duration::from_nanos(unix_nanos.saturating_sub(*start_unix_nanos));
+            let (node, flag) = (node.map(NodeId::get), if *has_failed { "!" } else { "" });
+            let (id, short_name) = (Value::text(trace_id), Value::text(printable(name, 18)));
+            short.push([
+                id.clone(),
+                short_name,
+                node.into(),
+                Value::text(duration),
+                Value::text(age),
+                flag.into(),
+            ]);
+            let (nanos, age) = (duration.as_nanos().into(), age.as_millis().into());
+            full.push([
+                id,
+                Value::text(name),
+                Value::text(service),
+                node.into(),
+                nanos,
+                age,
+                (*has_failed).into(),
+            ]);
+        }
+        [short, full]
+    }
+
+    fn show_latency(&self) -> [Listing; 2] {
+        let mut short = Listing::new(&["operation", "n", "errors", "p50", "p90", "p99", "p99.9"]);
+        let mut full = Listing::new(&[
+            "operation",
+            "n",
+            "errors",
+            "p50_ns",
+            "p90_ns",
+            "p99_ns",
+            "p999_ns",
+            "exemplar",
+            "buckets",
+        ]);
+        for (name, errors, histogram) in &self.operations {
+            let quantiles =
+                [500, 900, 990, 999].map(|rank| histogram.quantile(rank).unwrap_or_default());
+            let (count, errors) = (histogram.count(), *errors);
+            let [p50, p90, p99, p999] = quantiles.map(Value::text);
+            short.push([Value::text(name), count.into(), errors.into(), p50, p90, p99, p999]);
+            let [p50, p90, p99, p999] = quantiles.map(|latency| latency.as_nanos().into());
+            let slowest =
+                histogram.exemplars().last().map(|exemplar| Value::text(exemplar.trace_id));
+            full.push([
+                Value::text(name),
+                count.into(),
+                errors.into(),
+                p50,
+                p90,
+                p99,
+                p999,
+                slowest.into(),
+                Value::Listing(buckets(histogram)),
+            ]);
+        }
+        [short, full]
+    }
+}
+
+/// A histogram by powers of two, without the empty ones: `n` latencies are from half of `below_ns` up to it.
+fn buckets(histogram: &Histogram) -> Listing {
+    let bound = |bucket: &LatencyBucket| (bucket.high.as_nanos() + 1).next_power_of_two();
+    let (mut listing, mut fine) =
+        (Listing::new(&["below_ns", "n"]), histogram.buckets().peekable());
+    while let Some(first) = fine.next() {
+        let mut count = first.count;
+        while let Some(next) = fine.next_if(|next| bound(next) == bound(&first)) {
+            count = count.saturating_add(next.count);
+        }
+        listing.push([bound(&first).into(), count.into()]);
+    }
+    listing
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buckets_end_below_powers_of_two() {
+        let mut histogram = Histogram::default();
+        for nanos in [1_023, 1_024, 1_500, 2_047, 1_000_000] {
+            histogram.record(Duration::from_nanos(nanos), None);
+        }
+        assert_eq!(
+            Report::Listing(buckets(&histogram)).to_json(),
+            r#"[{"below_ns":1024,"n":1},{"below_ns":2048,"n":3},{"below_ns":1048576,"n":1}]"#
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! The node's modules form no cycle and know services only through their list, and no crate is too large.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Finding;
+use super::manifest::Manifests;
+use super::source::{code_lines, tests_start};
+use super::tree::{File, Tree};
+
+const NODE: &str = "images/node/src/";
+const SERVICE_LIST: &str = "images/node/src/services.rs";
+/// With comments and blank lines, and without tests.
+const CRATE_LINES_MAX: usize = 15_000;
+
+pub(super) fn check(tree: &Tree, manifests: &Manifests, findings: &mut Vec<Finding>) {
+    check_cycles(tree, findings);
+    for package in &manifests.packages {
+        let folder = format!("{}/src/", package.folder);
+        let lines: usize =
+            sources(tree, &folder).map(|(_, file)| tests_start(&file.text) - 1).sum();
+        if lines > CRATE_LINES_MAX {
+            let advice =
+                format!("has {lines} lines without tests, more than {CRATE_LINES_MAX}: split it");
+            findings.push(Finding::new(&package.manifest, 1, advice));
+        }
+        if folder.starts_with("images/services/") {
+            check_unnamed(tree, &package.name.replace('-', "_"), findings);
+        }
+    }
+}
+
+/// The files below a folder that are not tests, each with the rest of its path.
+fn sources<'a>(tree: &'a Tree, folder: &str) -> impl Iterator<Item = (&'a str, &'a File)> {
+    let below =
+        tree.files.iter().filter_map(move |file| Some((file.path.strip_prefix(folder)?, file)));
+    below.filter(|(path, file)| file.is_rust() && !path.contains("tests"))
+}
+
+fn code(file: &File) -> String {
+    let mut lines = code_lines(&file.text);
+    lines.truncate(tests_start(&file.text) - 1);
+    lines.join(" ")
+}
+
+fn check_unnamed(tree: &Tree, service: &str, findings: &mut Vec<Finding>) {
+    for (path, file) in sources(tree, "images/") {
+        let may = path.starts_with("services/") || file.path == SERVICE_LIST;
+        if !may && file.text.contains(service) && code(file).contains(service) {
+            let advice = format!("names '{service}': let its definition declare what is needed");
+            findings.push(Finding::new(&file.path, 1, advice));
+        }
+    }
+}
+
+fn first_word(text: &str) -> &str {
+    text.trim_start()
+        .split(|it: char| !it.is_alphanumeric() && it != '_')
+        .next()
+        .unwrap_or_default()
+}
+
+fn check_cycles(tree: &Tree, findings: &mut Vec<Finding>) {
+    let mut imports = BTreeMap::<&str, BTreeSet<String>>::new();
+    for (path, file) in sources(tree, NODE) {
+        let module = first_word(path);
+        for rest in code(file).split("crate::").skip(1) {
+            let list = rest.strip_prefix('{').and_then(|rest| rest.split(';').next());
+            let others = list.unwrap_or(first_word(rest)).split(',').map(first_word);
+            imports
+                .entry(module)
+                .or_default()
+                .extend(others.filter(|it| *it != module).map(String::from));
+        }
+    }
+    // A module in a cycle imports one, and is imported by one.
+    while let Some((&module, _)) = imports.iter().find(|(module, others)| {
+        !others.iter().any(|other| imports.contains_key(other.as_str()))
+            || !imports.values().any(|others| others.contains(**module))
+    }) {
+        imports.remove(module);
+    }
+    if !imports.is_empty() {
+        let advice =
+            format!("{:?} import each other: move what they share below them", imports.keys());
+        findings.push(Finding::new(&format!("{NODE}lib.rs"), 1, advice));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{assert_one, found};
+    use super::*;
+
+    #[test]
+    fn cycles_are_found_unless_only_tests_close_them() {
+        let with = |last| {
+            found(
+                &[
+                    ("images/node/src/a.rs", "use crate::{d, b};"),
+                    ("images/node/src/b/x.rs", "fn f() { crate::c::g() }"),
+                    ("images/node/src/c.rs", last),
+                ],
+                check,
+            )
+        };
+        assert_one(&with("use crate::a::A;"), "images/node/src/lib.rs:1", r#"["a", "b", "c"]"#);
+        assert!(with("#[cfg(test)]\nmod tests {\nuse crate::a::A;\n}").is_empty());
+    }
+
+    #[test]
+    fn a_service_is_small_and_only_in_the_list() {
+        let manifest = ("images/services/a/Cargo.toml", "[package]\nname = \"a-service\"");
+        let with = |path, text: &str| found(&[manifest, (path, text)], check);
+        assert!(with(SERVICE_LIST, "use a_service::A;").is_empty());
+        assert_one(
+            &with("images/node/src/b.rs", "use a_service::A;"),
+            "images/node/src/b.rs:1",
+            "names",
+        );
+        let long = |lines| with("images/services/a/src/lib.rs", &"\n".repeat(lines));
+        assert!(long(CRATE_LINES_MAX).is_empty());
+        assert_one(&long(CRATE_LINES_MAX + 1), "images/services/a/Cargo.toml:1", "split");
+    }
+}
