@@ -12,7 +12,7 @@ pub fn siphash(k0: u64, k1: u64, bytes: &[u8]) -> u64 {
 
 /// The position of a key in the order of `SCAN` and of snapshots: 63 bits, equal on all nodes of all
 /// versions.
-pub fn place_of(key: &[u8]) -> u64 {
+pub fn position_of(key: &[u8]) -> u64 {
     siphash(0, 0, key) >> 1
 }
 

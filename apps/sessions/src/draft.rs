@@ -27,8 +27,8 @@ impl Filler<'_> {
     #[inline]
     fn put<const N: usize>(&mut self, bytes: [u8; N]) -> &mut Self {
         let rest = core::mem::take(&mut self.0);
-        let (place, rest) = rest.split_at_mut(N);
-        place.copy_from_slice(&bytes);
+        let (index, rest) = rest.split_at_mut(N);
+        index.copy_from_slice(&bytes);
         self.0 = rest;
         self
     }

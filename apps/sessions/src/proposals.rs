@@ -101,8 +101,8 @@ impl Proposals {
 
     /// Removes a pending read. Returns whether it was still pending.
     fn end_read(&mut self, ticket: Ticket) -> bool {
-        let place = self.reads.iter().position(|(_, read)| *read == ticket);
-        place.is_some_and(|place| self.reads.remove(place).is_some())
+        let index = self.reads.iter().position(|(_, read)| *read == ticket);
+        index.is_some_and(|index| self.reads.remove(index).is_some())
     }
 
     fn pop_waiting(&mut self, is_next: impl FnOnce(&Waiting) -> bool) -> Option<Waiting> {

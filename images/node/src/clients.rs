@@ -35,15 +35,15 @@ pub(crate) struct Clients {
     stacks: Vec<(Card, HostStack)>,
     /// The ports of services.
     listeners: Vec<(u16, &'static Definition)>,
-    connections: BTreeMap<Place, Client>,
+    connections: BTreeMap<ConnectionKey, Client>,
     /// How many of them this node has opened.
     outgoing: usize,
     /// Those of Redis and HTTP clients.
-    places: BTreeMap<ClientId, Place>,
+    places: BTreeMap<ClientId, ConnectionKey>,
     /// Connections with new output.
-    touched: BTreeSet<Place>,
+    touched: BTreeSet<ConnectionKey>,
     /// News for services about their connections.
-    stream_news: Vec<(Place, &'static Definition, StreamNews)>,
+    stream_news: Vec<(ConnectionKey, &'static Definition, StreamNews)>,
     pages: Pages,
     /// Connections between services.
     local: LocalStreams,
@@ -68,7 +68,7 @@ enum Client {
 }
 
 /// Identifies the connection of a client.
-pub(crate) type Place = (Card, ConnectionId);
+pub(crate) type ConnectionKey = (Card, ConnectionId);
 
 impl Clients {
     /// Creates listening network stacks on the node's cards.
@@ -151,7 +151,7 @@ impl Clients {
     }
 
     /// Whether there has been no input from clients since the last [`Clients::work`], and no timeout is due.
-    pub(crate) fn are_at_rest(&self, now: Instant) -> bool {
+    pub(crate) fn are_idle(&self, now: Instant) -> bool {
         self.stacks.iter().all(|(_, stack)| stack.is_at_rest(now))
             && !self.local.has_news()
             && self.pages.poll_timeout().is_none_or(|at| now < at)
@@ -224,21 +224,21 @@ impl Clients {
             self.touched.extend(self.stacks[index].1.with_news().map(|id| (card, id)));
         }
         let mut has_commands = false;
-        for place in core::mem::take(&mut self.touched) {
-            let Some(stack) = stack_mut(&mut self.stacks, place.0) else { continue };
-            match self.connections.get_mut(&place) {
+        for socket in core::mem::take(&mut self.touched) {
+            let Some(stack) = stack_mut(&mut self.stacks, socket.0) else { continue };
+            match self.connections.get_mut(&socket) {
                 Some(Client::Resp(_, connection)) if self.is_draining => {
-                    redis::drain(stack, place.1, connection, kv, now);
+                    redis::drain(stack, socket.1, connection, kv, now);
                 }
                 Some(Client::Resp(_, connection)) => {
-                    has_commands |= redis::serve(stack, place.1, connection, kv, now);
+                    has_commands |= redis::serve(stack, socket.1, connection, kv, now);
                 }
-                Some(Client::Http(client)) => client.serve(place, stack, &mut self.pages, kv, now),
+                Some(Client::Http(client)) => client.serve(socket, stack, &mut self.pages, kv, now),
                 Some(Client::Service { service, .. }) => {
-                    self.stream_news.push((place, *service, StreamNews::Ready));
+                    self.stream_news.push((socket, *service, StreamNews::Ready));
                 }
                 // It was rejected.
-                None => stack.receive(place.1, <[u8]>::len),
+                None => stack.receive(socket.1, <[u8]>::len),
             }
         }
         self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
@@ -254,8 +254,9 @@ impl Clients {
 
     /// Whether a Redis or HTTP client has not acknowledged all that was sent to it.
     pub(crate) fn have_replies_in_flight(&self) -> bool {
-        let is_in_flight =
-            |(card, id): &Place| self.stack(*card).is_some_and(|it| it.unacknowledged(*id) > 0);
+        let is_in_flight = |(card, id): &ConnectionKey| {
+            self.stack(*card).is_some_and(|it| it.unacknowledged(*id) > 0)
+        };
         self.places.values().any(is_in_flight)
     }
 
@@ -286,9 +287,9 @@ impl Clients {
 
     /// Finds a client, and marks it to be served.
     fn client_mut(&mut self, client: ClientId) -> Option<&mut Client> {
-        let place = self.places.get(&client)?;
-        self.touched.insert(*place);
-        self.connections.get_mut(place)
+        let socket = self.places.get(&client)?;
+        self.touched.insert(*socket);
+        self.connections.get_mut(socket)
     }
 }
 

@@ -186,8 +186,8 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    /// Whether to observe in this turn. As long as all is well, few turns pay for that. A node that
-    /// `is_alone` has no heartbeats to cause further turns, so it makes up for a skipped one.
+    /// Whether to observe in this iteration. As long as all is well, few iterations pay for that. A node that
+    /// `is_alone` has no heartbeats to cause further iterations, so it makes up for a skipped one.
     pub(crate) fn is_due(&mut self, leader: Option<NodeId>, is_alone: bool, now: Instant) -> bool {
         self.is_timed |= is_alone;
         !self.is_connected
@@ -196,7 +196,7 @@ impl Monitor {
             || self.last.as_ref().is_none_or(|last| last.leader != leader)
     }
 
-    /// When the node needs a turn for the next observation.
+    /// When the node needs an iteration for the next observation.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.is_timed.then(|| self.observed + OBSERVE_EVERY)
     }

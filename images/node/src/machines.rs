@@ -9,7 +9,7 @@ pub(crate) const STORE: StateMachineId = StateMachineId(1);
 
 /// The state machine that an applied entry is for, with the command that the entry completes.
 #[derive(Debug)]
-pub(crate) enum Addressee {
+pub(crate) enum Destination {
     Store(Bytes),
     Settings(Bytes),
     Service(StateMachineId, Bytes),
@@ -17,18 +17,18 @@ pub(crate) enum Addressee {
     Nobody,
 }
 
-impl Addressee {
+impl Destination {
     /// Takes the next entry of the log.
     #[inline]
-    pub(crate) fn of(entry: LogEntry, assembler: &mut Assembler) -> Addressee {
+    pub(crate) fn of(entry: LogEntry, assembler: &mut Assembler) -> Destination {
         match (assembler.take(&entry), entry.payload) {
             (_, Payload::Command(command)) | (Some((STORE, command)), _) => {
-                Addressee::Store(command)
+                Destination::Store(command)
             }
-            (Some((SETTINGS, command)), _) => Addressee::Settings(command),
-            (Some((machine, command)), _) => Addressee::Service(machine, command),
+            (Some((SETTINGS, command)), _) => Destination::Settings(command),
+            (Some((machine, command)), _) => Destination::Service(machine, command),
             (None, Payload::Noop | Payload::Configuration(_) | Payload::Named(_)) => {
-                Addressee::Nobody
+                Destination::Nobody
             }
         }
     }

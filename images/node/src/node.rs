@@ -10,7 +10,7 @@ use kv::{KvMachine, KvService};
 use pool::Frame;
 use replica::admission::Permit;
 use replica::members::Founders;
-use replica::{Replica, Signed, SnapshotCounts};
+use replica::{ReplicatedLog, Signed, SnapshotCounts};
 use service::{Card, Identity, RequestId, Service, Stop};
 use sessions::Timekeeper;
 use shell::Console;
@@ -38,6 +38,7 @@ mod dispatch;
 mod executing;
 mod health;
 mod held;
+mod iteration;
 mod proposals;
 mod requests;
 mod shutdown;
@@ -47,18 +48,17 @@ mod store_memory;
 mod tests;
 mod time;
 mod tracing;
-mod turn;
 mod view;
 mod waiting;
 
 use applying::Incoming;
 use executing::Issuer;
 use held::Held;
+use iteration::Pending;
 use shutdown::Leaving;
 pub use tracing::FinishedSpans;
-use turn::Pending;
 use view::About;
-use waiting::{Asker, Waiting};
+use waiting::{Requester, Waiting};
 
 /// Error message for lease reads on a machine without a continuous clock.
 const CLOCK_MAY_STOP: &str = "coterie.reads=lease needs a clock that goes on while the machine is paused, \
@@ -72,7 +72,7 @@ const FOR_TESTS: &str =
 #[derive(Debug)]
 pub struct Node {
     about: About,
-    replica: Replica,
+    replica: ReplicatedLog,
     state: State,
     timekeeper: Timekeeper,
     /// What services were last told by [`service::Event::Date`].
@@ -190,7 +190,7 @@ impl Node {
         let services = hardware.start_services(&settings, &memory, &probe, &mut prng)?;
         Ok(Node {
             console: Console::new(prompt, |line| COMMANDS.complete(line)),
-            replica: Replica::new(config, store, hardware.packets.clone(), now),
+            replica: ReplicatedLog::new(config, store, hardware.packets.clone(), now),
             state: State::new(machine),
             timekeeper: Timekeeper::new(settings.id, settings.wall_ms, now),
             origin_unix_nanos: settings.wall_ms.saturating_mul(1_000_000),
@@ -263,7 +263,7 @@ impl Node {
         let Some(frame) = self.traffic.receive(card, frame, now) else { return };
         match card {
             Card::Cluster => {
-                self.pending = self.pending.max(Pending::Replica);
+                self.pending = self.pending.max(Pending::Log);
                 let Some(frame) = self.replica.handle_frame(frame, now) else { return };
                 match notice::time::parse_reply(&frame) {
                     Some(reply) => self.probe.get().handle_time_reply(reply),
@@ -286,7 +286,7 @@ impl Node {
             Ok(()) => self.pending = Pending::Anything,
             Err(completion) => {
                 self.replica.handle_completion(completion, now);
-                self.pending = self.pending.max(Pending::Replica);
+                self.pending = self.pending.max(Pending::Log);
             }
         }
     }

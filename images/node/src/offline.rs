@@ -14,7 +14,7 @@ use service::Position;
 use telemetry::Probe;
 
 use crate::hardware::Hardware;
-use crate::machines::Addressee;
+use crate::machines::Destination;
 use crate::memory::MemoryPlan;
 use crate::services::{Services, VERSION};
 use crate::settings::Settings;
@@ -111,11 +111,11 @@ impl Replay {
             return Err(format!("not enough memory for entry {}", entry.index));
         }
         let index = entry.index;
-        let outcome = match Addressee::of(entry, &mut self.assembler) {
-            Addressee::Store(command) => self.machine.apply(index, &command).outcome,
-            Addressee::Settings(command) => return self.apply_settings(index, &command),
-            Addressee::Service(id, command) => self.apply_named(index, id, &command)?,
-            Addressee::Nobody => {
+        let outcome = match Destination::of(entry, &mut self.assembler) {
+            Destination::Store(command) => self.machine.apply(index, &command).outcome,
+            Destination::Settings(command) => return self.apply_settings(index, &command),
+            Destination::Service(id, command) => self.apply_named(index, id, &command)?,
+            Destination::Nobody => {
                 self.machine.skip(index);
                 return Ok(());
             }

@@ -1,7 +1,7 @@
 //! A node's copy of the replicated log. Commands and snapshots are opaque here: it knows no state machine.
 //!
-//! [`Replica`] joins Raft, its store on the disk and the links to other nodes. [`members`] decides whose log
-//! it is, and [`admission`] keeps a node with an old copy of its disk out of it.
+//! [`ReplicatedLog`] joins Raft, its store on the disk and the links to other nodes. [`members`] decides
+//! whose log it is, and [`admission`] keeps a node with an old copy of its disk out of it.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
@@ -17,7 +17,7 @@ mod replica;
 pub use budget::Budget;
 pub use config::{Beginning, Config, SnapshotValidator};
 pub use replica::{
-    Member, Progress, Replica, ReplicaOutput, RestoreError, Restoring, Signed, SnapshotCounts,
+    LogOutput, Member, Progress, ReplicatedLog, RestoreError, Restoring, Signed, SnapshotCounts,
     Snapshots, Then,
 };
 

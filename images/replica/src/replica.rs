@@ -46,7 +46,7 @@ use tracing::Tracing;
 /// Outputs of the replica.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "each variant explains its fields")]
-pub enum ReplicaOutput {
+pub enum LogOutput {
     /// Submit this request to the disk.
     Disk(BlockRequest),
     /// The disk has been read. `epoch` is the number of starts of this node.
@@ -55,7 +55,7 @@ pub enum ReplicaOutput {
     Restore(Restoring),
     /// Abandon the snapshot that is being taken.
     SnapshotAbandoned,
-    /// Apply these committed entries, and then call [`Replica::applied`].
+    /// Apply these committed entries, and then call [`ReplicatedLog::applied`].
     Apply(Vec<LogEntry>),
     /// A read may be served once `index` has been applied.
     ReadReady { context: u64, index: LogIndex },
@@ -74,7 +74,7 @@ pub enum ReplicaOutput {
     /// The switch reports that this node is gone.
     Unreachable(NodeId),
     /// A message for the node's log.
-    Note(Level, &'static str, String),
+    Log(Level, &'static str, String),
     /// A line of the Raft trace.
     Trace(String),
     /// The result of a member's removal.
@@ -87,9 +87,9 @@ pub enum ReplicaOutput {
     Restart(String),
 }
 
-/// The replica; see the module documentation.
+/// The replica.
 #[derive(Debug)]
-pub struct Replica {
+pub struct ReplicatedLog {
     config: Config,
     packets: Pool,
     store: Store,
@@ -104,7 +104,7 @@ pub struct Replica {
     is_log_spared: bool,
     /// Number of bytes of the newest snapshot that the services have received.
     state_read: u64,
-    outputs: VecDeque<ReplicaOutput>,
+    outputs: VecDeque<LogOutput>,
     messages_refused: u64,
     tracing: Tracing,
     same_number: SameNumber,
@@ -128,11 +128,11 @@ pub struct Member {
     leader: Option<NodeId>,
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Creates the log, which starts to read its disk.
-    pub fn new(config: Config, store: Store, packets: Pool, started: Instant) -> Replica {
+    pub fn new(config: Config, store: Store, packets: Pool, started: Instant) -> ReplicatedLog {
         let outputs = VecDeque::new();
-        Replica {
+        ReplicatedLog {
             config,
             packets,
             store,
@@ -187,7 +187,7 @@ impl Replica {
             }
             Disposition::Unreachable(peer) => {
                 member.raft.handle_peer_unreachable(peer, now);
-                self.outputs.push_back(ReplicaOutput::Unreachable(peer));
+                self.outputs.push_back(LogOutput::Unreachable(peer));
                 None
             }
             Disposition::Taken | Disposition::Refused(_) => None,
@@ -297,14 +297,14 @@ impl Replica {
         if has_room_for_bulk { links.poll_transmit(now) } else { links.poll_urgent(now) }
     }
 
-    /// Whether a frame waits for a buffer or for room. Valid after [`Replica::poll_transmit`] has returned
-    /// `None`.
+    /// Whether a frame waits for a buffer or for room. Valid after [`ReplicatedLog::poll_transmit`] has
+    /// returned `None`.
     pub fn is_starved(&self) -> bool {
         self.member.as_ref().is_some_and(|member| member.links.is_starved())
     }
 
     /// The next output, after processing everything that happens within the replica.
-    pub fn poll_output(&mut self, now: Instant) -> Option<ReplicaOutput> {
+    pub fn poll_output(&mut self, now: Instant) -> Option<LogOutput> {
         let mut budget = Budget::default();
         loop {
             budget.spend();
@@ -348,7 +348,7 @@ impl Replica {
                 if request.operation == block::Operation::Flush {
                     self.config.probe.get().flushing();
                 }
-                self.outputs.push_back(ReplicaOutput::Disk(request));
+                self.outputs.push_back(LogOutput::Disk(request));
             }
             store::Output::Recovered(recovered) => self.load(recovered, now),
             store::Output::Persisted(ticket) => {
@@ -387,7 +387,7 @@ impl Replica {
 
     fn fail(&mut self, reason: String) {
         self.member = None;
-        self.outputs.push_back(ReplicaOutput::Failed(reason));
+        self.outputs.push_back(LogOutput::Failed(reason));
     }
 
     #[inline(never)]

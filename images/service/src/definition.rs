@@ -27,8 +27,8 @@ pub struct Definition {
     pub routes: &'static [Route],
     /// The TCP ports on which it listens, on both cards.
     pub ports: &'static [u16],
-    /// Connections of other services to IPv4 addresses with this first byte stay in the node, and lead to this
-    /// service. It has to [accept](crate::Stream::accept) or refuse each within five seconds.
+    /// Connections of other services to IPv4 addresses with this first byte stay in the node, and lead to
+    /// this service. It has to [accept](crate::Stream::accept) or refuse each within five seconds.
     pub network: Option<u8>,
     /// Its state machine on the replicated log. A service with one runs on every node.
     pub machine: Option<MachineDefinition>,
@@ -42,8 +42,8 @@ pub struct Definition {
     pub check_offer: fn(&Offer) -> Result<(), &'static str>,
     /// Whether it gets the node's [`crate::Identity`]. Only one service can.
     pub signs: bool,
-    /// Whether it shows and exports the node's telemetry. Then its requests get no spans, which would displace
-    /// others; and with a collector, its deadline may change without any input.
+    /// Whether it shows and exports the node's telemetry. Then its requests get no spans, which would
+    /// displace others; and with a collector, its deadline may change without any input.
     pub exports_telemetry: bool,
 }
 

@@ -26,7 +26,8 @@ pub enum Effect {
     /// Send this to the same service on another node. It may be lost.
     Send(NodeId, Delivery, Bytes),
     /// Append a command for the service's state machine to the replicated log. All nodes apply it, and the
-    /// outcome follows within three seconds. Commands of one node are executed in the order of their proposals.
+    /// outcome follows within three seconds. Commands of one node are executed in the order of their
+    /// proposals.
     Propose(Ticket, Bytes),
     /// Wait until the state machine on this node includes everything that was committed until now.
     Read(Ticket),

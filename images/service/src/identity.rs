@@ -17,7 +17,7 @@ pub struct Identity {
     pub keys: [SigningKey; 2],
     /// Signs false messages in adversary mode.
     #[cfg(feature = "adversary")]
-    pub liar_key: SigningKey,
+    pub adversary_key: SigningKey,
     /// The public keys of all founders.
     pub keyring: Keyring,
 }
@@ -73,7 +73,7 @@ impl Identity {
             file.split_first_chunk_mut::<KEY_BYTES>().ok_or(IdentityError::Malformed)?;
         let mut copy = *secret;
         #[cfg(feature = "adversary")]
-        let liar_key = SigningKey::take(&mut secret.clone());
+        let adversary_key = SigningKey::take(&mut secret.clone());
         let keys = [SigningKey::take(secret), SigningKey::take(&mut copy)];
         let listed = listed(rest).map_err(|DecodeError| IdentityError::Malformed)?;
         let admit = |(id, bytes): (NodeId, [u8; KEY_BYTES])| {
@@ -90,7 +90,7 @@ impl Identity {
         Ok(Identity {
             keys,
             #[cfg(feature = "adversary")]
-            liar_key,
+            adversary_key,
             keyring,
         })
     }

@@ -212,9 +212,9 @@ impl LocalStreams {
     fn remove(&mut self, number: u64) {
         let Some(pair) = self.pairs.remove(&number) else { return };
         let news = [StreamNews::of_closed(pair.opening), StreamNews::Closed];
-        for (place, side) in pair.sides.iter().enumerate() {
+        for (index, side) in pair.sides.iter().enumerate() {
             self.buffered_bytes -= side.input.len();
-            self.news.push((StreamId::local(number, place), side.service, news[place]));
+            self.news.push((StreamId::local(number, index), side.service, news[index]));
         }
     }
 }

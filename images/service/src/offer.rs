@@ -79,11 +79,11 @@ impl Offer {
     pub fn labelled(
         mut self,
         mut labels: Labels,
-        places: [(&str, &Option<Name>); 2],
+        locality: [(&str, &Option<Name>); 2],
     ) -> Result<Offer, &'static str> {
-        for (key, place) in places {
-            let Some(place) = place else { continue };
-            let label = (key.parse()?, place.clone());
+        for (key, name) in locality {
+            let Some(name) = name else { continue };
+            let label = (key.parse()?, name.clone());
             match labels.iter().find(|(own, _)| *own == label.0) {
                 Some(own) if *own == label => {}
                 Some(_) => return Err("it contradicts coterie.zone or coterie.region"),

@@ -13,7 +13,7 @@ use net::http;
 use serde_json::{Value, json};
 use shell::Report;
 
-/// The response to a request; see the module documentation.
+/// The response to a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "each variant explains its fields")]
 pub enum Response {

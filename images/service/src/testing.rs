@@ -73,10 +73,10 @@ impl Disk {
 
     /// Corrupts all sectors of a partition that contain these bytes, and returns their number.
     pub fn corrupt(&mut self, partition: Partition, bytes: &[u8]) -> usize {
-        let place =
+        let index =
             |sector: &[u8; SECTOR_BYTES]| sector.windows(bytes.len()).position(|at| at == bytes);
         let sectors = self.durable.range_mut(partition.first..partition.end());
-        let held = sectors.filter_map(|(_, sector)| Some((place(sector)?, sector)));
+        let held = sectors.filter_map(|(_, sector)| Some((index(sector)?, sector)));
         held.map(|(at, sector)| sector[at] ^= 1).count()
     }
 }

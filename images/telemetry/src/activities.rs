@@ -49,7 +49,7 @@ pub(super) struct Occurrence {
     span: SpanHandle,
     ids: Option<(TraceId, SpanId)>,
     started: Instant,
-    /// The turn in which it has ended.
+    /// The iteration in which it has ended.
     ended: Option<Instant>,
 }
 
@@ -67,22 +67,22 @@ pub struct Logs {
 impl Telemetry {
     /// Starts an activity, unless it is in progress. Returns its span.
     pub fn begin(&mut self, activity: Activity) -> Option<SpanContext> {
-        let place = activity as usize;
-        if self.activities[place].span == SpanHandle::NONE && self.is_on() {
-            let (name, _, attributes) = ACTIVITIES[place];
+        let index = activity as usize;
+        if self.activities[index].span == SpanHandle::NONE && self.is_on() {
+            let (name, _, attributes) = ACTIVITIES[index];
             let template =
                 Template { kind: SpanKind::Internal, interest: Interest::Rare, attributes };
             let span = self.start_request(name, template, None);
             let ids = self.tracer.context(span).map(|context| (context.trace_id, context.span_id));
-            self.activities[place] = Occurrence { span, ids, started: self.turn, ended: None };
+            self.activities[index] = Occurrence { span, ids, started: self.iteration, ended: None };
         }
-        self.tracer.context(self.activities[place].span)
+        self.tracer.context(self.activities[index].span)
     }
 
     /// Ends an activity that is in progress, with attributes or with the reason for its failure.
     pub fn finish(&mut self, activity: Activity, result: Result<&[Annotation], &str>) {
         let span = core::mem::take(&mut self.activities[activity as usize].span);
-        self.activities[activity as usize].ended.get_or_insert(self.turn);
+        self.activities[activity as usize].ended.get_or_insert(self.iteration);
         result
             .unwrap_or_default()
             .iter()
@@ -92,7 +92,7 @@ impl Telemetry {
 
     pub(super) fn expire_view_change(&mut self) {
         let Occurrence { span, started, .. } = self.activities[Activity::ViewChange as usize];
-        if span != SpanHandle::NONE && self.turn.since(started) >= VIEW_CHANGE_MAX {
+        if span != SpanHandle::NONE && self.iteration.since(started) >= VIEW_CHANGE_MAX {
             self.finish(Activity::ViewChange, Err("no quorum has followed yet"));
         }
     }

@@ -112,7 +112,7 @@ impl Telemetry {
             return false;
         }
         let proposed = proposal.and_then(|age| self.marks.get(age)).map(|mark| mark.at);
-        let (until, unanswered) = (self.turn + WATCH_FOR, [0; 4]);
+        let (until, unanswered) = (self.iteration + WATCH_FOR, [0; 4]);
         let mut watch = Watch {
             origin,
             entry,
@@ -159,7 +159,7 @@ impl Telemetry {
         }
         let may_go =
             |watch: &Watch| watch.is_applied || watch.proposed.is_none() || watch.entry.term < term;
-        let oldest = list.iter().position(may_go).and_then(|place| list.remove(place));
+        let oldest = list.iter().position(may_go).and_then(|position| list.remove(position));
         oldest.map(|oldest| self.abandon(oldest)).is_some()
     }
 
@@ -169,14 +169,16 @@ impl Telemetry {
         if self.watches.list.is_empty() {
             return;
         }
-        let (mut place, mut list) =
+        let (mut position, mut list) =
             (self.watches.place_of(mark.first), core::mem::take(&mut self.watches.list));
-        while let Some(watch) = list.get_mut(place).filter(|watch| mark.covers(watch.entry.index)) {
+        while let Some(watch) =
+            list.get_mut(position).filter(|watch| mark.covers(watch.entry.index))
+        {
             self.advance(watch, &mark);
             if watch.is_complete() {
-                list.remove(place);
+                list.remove(position);
             } else {
-                place += 1;
+                position += 1;
             }
         }
         self.watches.list = list;
@@ -241,7 +243,7 @@ impl Telemetry {
     }
 
     fn emit_commit(&mut self, watch: &mut Watch, end: Instant) {
-        (watch.committed, watch.until) = (Some(end), self.turn + STRAGGLERS_FOR);
+        (watch.committed, watch.until) = (Some(end), self.iteration + STRAGGLERS_FOR);
         let start = if let Some((Step::Durable, at)) = watch.disk { at } else { end };
         let span = watch.stage(Stage::Commit, self.id, start, end);
         if watch.proposed.is_some() {
@@ -305,14 +307,14 @@ impl Telemetry {
 
     /// Ends what has been followed for too long.
     pub(super) fn sweep(&mut self) {
-        if self.turn < self.watches.sweep_at {
+        if self.iteration < self.watches.sweep_at {
             return;
         }
-        self.watches.sweep_at = self.turn + SWEEP_EVERY;
+        self.watches.sweep_at = self.iteration + SWEEP_EVERY;
         self.expire_view_change();
         for _ in 0..self.watches.list.len() {
             match self.watches.list.pop_front() {
-                Some(watch) if watch.until <= self.turn => self.abandon(watch),
+                Some(watch) if watch.until <= self.iteration => self.abandon(watch),
                 Some(watch) => self.watches.list.push_back(watch),
                 None => {}
             }

@@ -26,7 +26,7 @@ impl Telemetry {
 
     /// The frame of the next request, if it is due.
     pub fn poll_time_request(&mut self) -> Option<[u8; notice::NOTICE_BYTES]> {
-        self.time_request_due().filter(|due| *due <= self.turn)?;
+        self.time_request_due().filter(|due| *due <= self.iteration)?;
         let (now, unanswered) = (self.now(), self.host_time.unanswered.min(DOUBLINGS_MAX));
         let due = now + ASK_EVERY.times(1 << unanswered);
         self.host_time = HostTime { asked: Some(now), due, unanswered: unanswered + 1 };

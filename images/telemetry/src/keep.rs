@@ -104,9 +104,9 @@ impl Telemetry {
         let (mut age, mut proposal) = (0, None);
         while let Some(mark) = self.marks.get(age) {
             if (mark.step, mark.peer) == (Step::Proposed, origin.node)
-                && let Some(place) = mark.place_of(key)
+                && let Some(slot) = mark.place_of(key)
             {
-                let entry = Entry { index: mark.first + place, term: mark.term };
+                let entry = Entry { index: mark.first + slot, term: mark.term };
                 if entry == executed {
                     proposal = Some(age);
                 } else {

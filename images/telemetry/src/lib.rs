@@ -60,7 +60,7 @@ pub const VERSION: u32 = 2;
 /// What a real machine offers for observing the node. No decision of consensus or of the store depends on it.
 #[derive(Clone, Copy, Debug)]
 pub struct Instruments {
-    /// Reads the node's clock. Without it, all events of one turn of the event loop have the same time.
+    /// Reads the node's clock. Without it, all events of one iteration of the event loop have the same time.
     pub clock: fn() -> Instant,
     /// Fills in the return addresses of the callers, innermost first, and returns their number.
     pub backtrace: fn(&mut [u64]) -> usize,
@@ -116,7 +116,7 @@ pub struct Counts {
     pub store_delay: base::Duration,
 }
 
-/// See the module documentation.
+/// The tracer of a node, and the observations from which spans are made.
 pub struct Telemetry {
     /// Samples and stores spans.
     pub tracer: Tracer,
@@ -133,8 +133,8 @@ pub struct Telemetry {
     epoch: u64,
     sampling: Sampling,
     instruments: Option<Instruments>,
-    /// The start of the current turn of the event loop.
-    pub turn: Instant,
+    /// The start of the current iteration of the event loop.
+    pub iteration: Instant,
     marks: Ring<Mark>,
     /// When a frame last had to wait for the card.
     last_queued: Instant,
@@ -145,7 +145,7 @@ pub struct Telemetry {
     sampled_writes: VecDeque<(u64, SpanHandle)>,
     /// For each of them, the bit of its sequence number modulo 64. It saves most searches.
     sampled_bits: u64,
-    /// Sampled writes that other nodes have forwarded in this turn, by their key.
+    /// Sampled writes that other nodes have forwarded in this iteration, by their key.
     forwarded: Vec<(u32, stages::Origin)>,
     watches: entries::Watches,
     decisions: decisions::Awaited,
@@ -191,7 +191,7 @@ impl Probe {
             epoch: 0,
             sampling,
             instruments,
-            turn: now,
+            iteration: now,
             marks: Ring::with_bytes(budget.marks_bytes),
             last_queued: Instant::ORIGIN,
             answered: [SpanHandle::NONE; requests::ANSWERED_MAX],
@@ -216,19 +216,20 @@ impl Probe {
 }
 
 impl Telemetry {
-    /// A turn of the event loop starts, or continues at a later time.
-    pub fn begin_turn(&mut self, now: Instant) {
-        self.turn = now;
+    /// An iteration of the event loop starts, or continues at a later time.
+    pub fn begin_iteration(&mut self, now: Instant) {
+        self.iteration = now;
     }
 
-    /// The replies of this turn are sent: ends their requests, and makes the spans of those that are kept.
-    pub fn end_turn(&mut self) {
+    /// The replies of this iteration are sent: ends their requests, and makes the spans of those that are
+    /// kept.
+    pub fn end_iteration(&mut self) {
         self.forwarded.clear();
         self.end_answered();
         self.sweep();
     }
 
-    /// When [`Telemetry::end_turn`] or [`Telemetry::poll_time_request`] has work to do.
+    /// When [`Telemetry::end_iteration`] or [`Telemetry::poll_time_request`] has work to do.
     pub fn poll_timeout(&self) -> Option<Instant> {
         Instant::earliest([self.watches.poll_timeout(), self.time_request_due()])
     }
@@ -275,6 +276,6 @@ impl Telemetry {
 
     /// The time, as precisely as it is known.
     pub fn now(&self) -> Instant {
-        self.instruments.map_or(self.turn, |instruments| (instruments.clock)())
+        self.instruments.map_or(self.iteration, |instruments| (instruments.clock)())
     }
 }

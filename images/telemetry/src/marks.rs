@@ -61,7 +61,7 @@ impl Mark {
 
     /// The place of a write in the run.
     pub(super) fn place_of(&self, key: u32) -> Option<u64> {
-        Some(key.wrapping_sub(self.key)).filter(|place| *place < self.count).map(u64::from)
+        Some(key.wrapping_sub(self.key)).filter(|position| *position < self.count).map(u64::from)
     }
 }
 
@@ -84,7 +84,7 @@ impl Telemetry {
         }
     }
 
-    /// Records a write, as part of the last mark if it continues its run in the same turn.
+    /// Records a write, as part of the last mark if it continues its run in the same iteration.
     #[inline(always)]
     pub(super) fn record_write(
         &mut self,
@@ -99,7 +99,7 @@ impl Telemetry {
                 if (last.step, last.peer) == (step, peer)
                     && last.key.wrapping_add(last.count) == key
                     && last.first + u64::from(last.count) == first
-                    && last.at >= self.turn =>
+                    && last.at >= self.iteration =>
             {
                 last.count += 1;
             }

@@ -39,7 +39,7 @@ impl Format {
     }
 }
 
-/// The metrics written so far; see the module documentation.
+/// The metrics written so far.
 #[derive(Debug, Default)]
 pub struct Page {
     text: String,

@@ -17,7 +17,7 @@ use super::keep::Work;
 use super::marks::{Mark, Step, key_of};
 use super::stages::{Origin, Stage, peer_attribute};
 
-/// If this many requests are answered in one turn, they end before their replies are sent, to free their
+/// If this many requests are answered in one iteration, they end before their replies are sent, to free their
 /// slots.
 pub(super) const ANSWERED_MAX: usize = 256;
 
@@ -42,7 +42,7 @@ pub fn decision(sequence: u64) -> Subject {
 }
 
 impl Telemetry {
-    /// Starts the span of a request that has arrived in this turn.
+    /// Starts the span of a request that has arrived in this iteration.
     pub fn start_request(
         &mut self,
         name: &str,
@@ -54,8 +54,8 @@ impl Telemetry {
         }
         let operation = self.tracer.operation(name, template);
         match parent {
-            Some(parent) => self.tracer.start_remote(operation, parent, self.turn),
-            None => self.start_root(operation, self.turn),
+            Some(parent) => self.tracer.start_remote(operation, parent, self.iteration),
+            None => self.start_root(operation, self.iteration),
         }
     }
 
@@ -90,7 +90,7 @@ impl Telemetry {
         }
     }
 
-    /// Notes a request that ends with this turn. Returns whether the list is full.
+    /// Notes a request that ends with this iteration. Returns whether the list is full.
     #[inline(always)]
     pub fn push_answered(&mut self, span: SpanHandle) -> bool {
         self.answered[self.answered_count % ANSWERED_MAX] = span;
@@ -120,8 +120,8 @@ impl Telemetry {
 
     /// Sets the work that a request has caused.
     pub fn describe(&mut self, span: SpanHandle, subject: Subject) {
-        if let Some((place, _)) = self.tracer.subject_mut(span) {
-            *place = subject;
+        if let Some((slot, _)) = self.tracer.subject_mut(span) {
+            *slot = subject;
         }
     }
 
@@ -187,7 +187,7 @@ impl Telemetry {
 
     /// Keeps the newest recorded requests, or those of one trace. Returns their traces.
     pub fn keep_recorded(&mut self, trace_id: Option<TraceId>, limit: usize) -> Vec<TraceId> {
-        let kept = self.tracer.keep_recorded(trace_id, limit, self.turn);
+        let kept = self.tracer.keep_recorded(trace_id, limit, self.iteration);
         kept.iter().inspect(|kept| self.expand(kept)).map(|kept| kept.context.trace_id).collect()
     }
 

@@ -26,7 +26,7 @@ pub enum Continuity {
     OtherRate,
 }
 
-/// See the module.
+/// The source that reveals a pause which the clock does not show.
 #[derive(Debug)]
 pub enum Witness {
     /// KVM rewrites its clock before a machine runs that was restored or migrated, or whose hypervisor has

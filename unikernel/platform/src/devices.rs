@@ -49,9 +49,9 @@ pub fn on_pci<E: From<DiscoveryError>>(
             Ok(device) => device,
             Err(error) => {
                 // It may not be needed. Errors on the serial port are ignored.
-                let place = found.device_function;
+                let index = found.device_function;
                 let _ =
-                    writeln!(Serial::new(), "coterie: the device at {place} is ignored: {error}");
+                    writeln!(Serial::new(), "coterie: the device at {index} is ignored: {error}");
                 continue;
             }
         };
@@ -110,11 +110,11 @@ pub fn on_board<E>(
     interrupts: &mut Interrupts,
     mut take: impl FnMut(DeviceType, MmioTransport<'static>) -> Result<(), E>,
 ) -> Result<(), E> {
-    for place in command_line.split_ascii_whitespace().filter_map(mmio::parse) {
-        let Some(base) = map_registers(place.base, MMIO_BYTES) else { continue };
+    for index in command_line.split_ascii_whitespace().filter_map(mmio::parse) {
+        let Some(base) = map_registers(index.base, MMIO_BYTES) else { continue };
         // SAFETY: the machine says that a device's registers are there, and they are mapped.
         let Ok((kind, transport)) = (unsafe { open_mmio(base) }) else { continue };
-        if interrupts.line(place.line).is_some() {
+        if interrupts.line(index.line).is_some() {
             take(kind, transport)?;
         }
     }

@@ -125,7 +125,7 @@ pub fn flush_translations() {
 }
 
 /// Makes QEMU's translator enlarge its TLB to 2,048 entries, by filling and flushing it three times. An idle
-/// node would never do that, and miss in every turn.
+/// node would never do that, and miss in every iteration.
 pub fn enlarge_translations() {
     unsafe extern "C" {
         static image_start: u8;

@@ -14,8 +14,8 @@ pub const WORD: &str = "virtio_mmio.device=";
 
 /// Parses a word of the command line; `None` if it does not describe a device.
 pub fn parse(word: &str) -> Option<MmioDevice> {
-    let (_size, place) = word.strip_prefix(WORD)?.split_once('@')?;
-    let (base, line) = place.split_once(':')?;
+    let (_size, index) = word.strip_prefix(WORD)?.split_once('@')?;
+    let (base, line) = index.split_once(':')?;
     let base = u64::from_str_radix(base.strip_prefix("0x")?, 16).ok()?;
     Some(MmioDevice { base, line: line.parse().ok().filter(|line| *line < 24)? })
 }

@@ -25,14 +25,14 @@ const NOBODY: u32 = u32::MAX;
 /// Work for a processor, which is passed its own [`Idle`].
 type Work = Box<dyn FnOnce(Idle) + Send>;
 
-struct Place {
+struct Mailbox {
     /// The APIC ID of the processor, once it waits for work.
     apic_id: AtomicU32,
     work: Mutex<Option<Work>>,
 }
 
-static PLACES: [Place; PROCESSORS_MAX] =
-    [const { Place { apic_id: AtomicU32::new(NOBODY), work: Mutex::new(None) } }; PROCESSORS_MAX];
+static MAILBOXES: [Mailbox; PROCESSORS_MAX] =
+    [const { Mailbox { apic_id: AtomicU32::new(NOBODY), work: Mutex::new(None) } }; PROCESSORS_MAX];
 
 /// The processors of the machine, including the first one. Processors beyond [`PROCESSORS_MAX`] stay halted.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ impl Processors {
     /// processor, after [`interrupts::Interrupts::install`].
     pub fn start() -> Processors {
         let all = hermit::syscalls::sys_get_processor_count();
-        PLACES[0].apic_id.store(apic::id().into(), Ordering::Release);
+        MAILBOXES[0].apic_id.store(apic::id().into(), Ordering::Release);
         for processor in 1..all {
             let selector = isize::try_from(processor).expect("the number of processors is small");
             // SAFETY: the kernel calls `serve` once, with that argument, on a stack of that size.
@@ -59,8 +59,8 @@ impl Processors {
             apic::send_to_others(VECTOR_KERNEL_WAKE);
         }
         let count = all.min(PROCESSORS_MAX);
-        for place in &PLACES[..count] {
-            while place.apic_id.load(Ordering::Acquire) == NOBODY {
+        for mailbox in &MAILBOXES[..count] {
+            while mailbox.apic_id.load(Ordering::Acquire) == NOBODY {
                 core::hint::spin_loop();
             }
         }
@@ -74,7 +74,7 @@ impl Processors {
 
     fn apic_id(self, processor: usize) -> u8 {
         // Interrupt messages have eight bits for the APIC ID, and `start` has checked it.
-        PLACES[processor].apic_id.load(Ordering::Relaxed) as u8
+        MAILBOXES[processor].apic_id.load(Ordering::Relaxed) as u8
     }
 
     /// The interrupt message with which a device interrupts a processor.
@@ -101,7 +101,7 @@ impl Processors {
     /// If there is no such processor, or it has not started its previous work yet.
     pub fn run(self, processor: usize, work: impl FnOnce(Idle) + Send + 'static) {
         assert!((1..self.count).contains(&processor), "no such processor");
-        let waiting = PLACES[processor].work.lock().replace(Box::new(work));
+        let waiting = MAILBOXES[processor].work.lock().replace(Box::new(work));
         assert!(waiting.is_none(), "the processor has not started its previous work");
         self.call(processor);
     }
@@ -110,14 +110,14 @@ impl Processors {
 /// The task of an additional processor.
 extern "C" fn serve(processor: usize) {
     interrupts::join();
-    let Some(place) = PLACES.get(processor) else {
+    let Some(mailbox) = MAILBOXES.get(processor) else {
         loop {
             instructions::hlt();
         }
     };
-    place.apic_id.store(apic::id().into(), Ordering::Release);
+    mailbox.apic_id.store(apic::id().into(), Ordering::Release);
     loop {
-        let work = place.work.lock().take();
+        let work = mailbox.work.lock().take();
         match work {
             Some(work) => work(Idle::on(processor, Clock::new())),
             // An interrupt that arrived in the meantime is pending, and ends the halt.

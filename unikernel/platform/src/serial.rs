@@ -56,7 +56,7 @@ pub struct Serial {
 
 impl Serial {
     /// Maximum number of attempts to write a final message: a blocked reader must not keep a node running.
-    const PATIENCE: usize = 100_000;
+    const ATTEMPTS_MAX: usize = 100_000;
 
     /// Access to COM1.
     pub fn new() -> Serial {
@@ -69,11 +69,11 @@ impl Serial {
     /// halting: the port only interrupts again after it was empty.
     pub fn read(&mut self, room: &mut [u8]) -> usize {
         let mut count = 0;
-        for place in room {
+        for index in room {
             let early = u8::try_from(EARLY.load(Ordering::Relaxed)).ok();
             let Some(byte) = early.or_else(|| self.port.try_receive().ok()) else { break };
             EARLY.store(NO_BYTE, Ordering::Relaxed);
-            *place = byte;
+            *index = byte;
             count += 1;
         }
         count
@@ -87,7 +87,7 @@ impl Serial {
     /// Writes all bytes, and waits if necessary; for messages before the main loop has started and after it
     /// has ended.
     pub fn write_all(&mut self, mut bytes: &[u8]) {
-        let mut patience = Serial::PATIENCE;
+        let mut patience = Serial::ATTEMPTS_MAX;
         while !bytes.is_empty() && patience > 0 {
             let count = self.write(bytes);
             bytes = &bytes[count..];

@@ -146,14 +146,14 @@ impl<I: Copy> CommandTable<I> {
             Some((before, partial)) => (before.trim(), partial),
             None => ("", line),
         };
-        let place = before.split(' ').filter(|word| !word.is_empty()).count();
+        let index = before.split(' ').filter(|word| !word.is_empty()).count();
         let follows = |command: &&Command<I>| {
-            command.path.split(' ').take(place).eq(before.split_ascii_whitespace())
+            command.path.split(' ').take(index).eq(before.split_ascii_whitespace())
         };
         let nexts = self.commands.iter().filter(follows);
         let mut words: Vec<_> =
-            nexts.filter_map(|command| command.path.split(' ').nth(place)).collect();
-        if place < 2 && (place == 0 || !words.is_empty()) {
+            nexts.filter_map(|command| command.path.split(' ').nth(index)).collect();
+        if index < 2 && (index == 0 || !words.is_empty()) {
             words.push("help");
         }
         words.retain(|word| word.starts_with(partial));
@@ -190,10 +190,10 @@ fn distance(left: &str, right: &str) -> usize {
     for (above, letter) in left.chars().enumerate() {
         let mut diagonal = row[0];
         row[0] = above + 1;
-        for place in 0..right.len() {
-            let changed = diagonal + usize::from(right[place] != letter);
-            diagonal = row[place + 1];
-            row[place + 1] = changed.min(row[place] + 1).min(diagonal + 1);
+        for index in 0..right.len() {
+            let changed = diagonal + usize::from(right[index] != letter);
+            diagonal = row[index + 1];
+            row[index + 1] = changed.min(row[index] + 1).min(diagonal + 1);
         }
     }
     row[right.len()]

@@ -62,7 +62,7 @@ pub struct Line {
 /// Returns the completions for the last word of a line.
 pub type Complete = fn(&str) -> Vec<&'static str>;
 
-/// See the module.
+/// Multiplexes a serial line between a person, programs and the log.
 #[derive(Debug)]
 pub struct Console {
     prompt: String,

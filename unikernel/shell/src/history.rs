@@ -33,12 +33,12 @@ impl History {
 
     /// Goes back to the previous line, if there is one. `current` is kept as the line being edited.
     pub fn older(&mut self, current: &str) -> Option<&str> {
-        let place = self.lines.len().checked_sub(self.back + 1)?;
+        let index = self.lines.len().checked_sub(self.back + 1)?;
         if self.back == 0 {
             self.draft = current.into();
         }
         self.back += 1;
-        self.lines.get(place).map(String::as_str)
+        self.lines.get(index).map(String::as_str)
     }
 
     /// Goes forward to the next line, if there is one; the last one is the line being edited.

@@ -15,8 +15,8 @@ pub struct Notifications(pub u16);
 
 #[inline(never)]
 fn bits_of(letter: u8) -> Option<u16> {
-    let place = LETTERS.iter().position(|known| *known == letter);
-    if letter == b'A' { Some(ALL) } else { place.map(|place| 1 << place) }
+    let index = LETTERS.iter().position(|known| *known == letter);
+    if letter == b'A' { Some(ALL) } else { index.map(|index| 1 << index) }
 }
 
 impl Notifications {

@@ -40,7 +40,7 @@ impl CellId {
         self.0.get()
     }
 
-    fn place(self) -> usize {
+    fn index(self) -> usize {
         self.0.get() as usize - 1
     }
 }
@@ -110,11 +110,11 @@ impl Cells {
     }
 
     fn cell(&self, id: CellId) -> &Cell {
-        &self.banks[id.place() >> BANK_BITS][id.place() % BANK_CELLS]
+        &self.banks[id.index() >> BANK_BITS][id.index() % BANK_CELLS]
     }
 
     fn cell_mut(&mut self, id: CellId) -> &mut Cell {
-        &mut self.banks[id.place() >> BANK_BITS][id.place() % BANK_CELLS]
+        &mut self.banks[id.index() >> BANK_BITS][id.index() % BANK_CELLS]
     }
 
     /// Reads four bytes of a cell, little-endian.

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use super::cells::{CellId, Cells};
 use super::item::NEVER;
-use crate::hash::place_of;
+use crate::hash::position_of;
 
 /// The tree of deadlines.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +24,7 @@ pub struct Deadlines {
 
 /// A position in the tree.
 #[derive(Clone, Copy, Debug)]
-enum Place {
+enum Edge {
     Root,
     Left(CellId),
     Right(CellId),
@@ -41,15 +41,15 @@ fn priority(item: CellId) -> u32 {
 
 fn compare(cells: &Cells, one: CellId, other: CellId) -> Ordering {
     let by_deadline = cells.deadline_ms(one).cmp(&cells.deadline_ms(other));
-    by_deadline.then_with(|| compare_places(cells, one, other))
+    by_deadline.then_with(|| compare_positions(cells, one, other))
 }
 
 /// Compares two items by the hashes of their keys, then by the keys.
-pub fn compare_places(cells: &Cells, one: CellId, other: CellId) -> Ordering {
+pub fn compare_positions(cells: &Cells, one: CellId, other: CellId) -> Ordering {
     cells.tag(one).cmp(&cells.tag(other)).then_with(|| {
         let key = |item| cells.key(item).flatten().copied().collect::<Vec<u8>>();
         let (one, other) = (key(one), key(other));
-        place_of(&one).cmp(&place_of(&other)).then_with(|| one.cmp(&other))
+        position_of(&one).cmp(&position_of(&other)).then_with(|| one.cmp(&other))
     })
 }
 
@@ -73,19 +73,19 @@ impl Deadlines {
         Some(first)
     }
 
-    fn at(&self, cells: &Cells, place: Place) -> Option<CellId> {
-        match place {
-            Place::Root => self.root,
-            Place::Left(parent) => cells.left(parent),
-            Place::Right(parent) => cells.right(parent),
+    fn at(&self, cells: &Cells, edge: Edge) -> Option<CellId> {
+        match edge {
+            Edge::Root => self.root,
+            Edge::Left(parent) => cells.left(parent),
+            Edge::Right(parent) => cells.right(parent),
         }
     }
 
-    fn put(&mut self, cells: &mut Cells, place: Place, item: Option<CellId>) {
-        match place {
-            Place::Root => self.root = item,
-            Place::Left(parent) => cells.set_left(parent, item),
-            Place::Right(parent) => cells.set_right(parent, item),
+    fn put(&mut self, cells: &mut Cells, edge: Edge, item: Option<CellId>) {
+        match edge {
+            Edge::Root => self.root = item,
+            Edge::Left(parent) => cells.set_left(parent, item),
+            Edge::Right(parent) => cells.set_right(parent, item),
         }
     }
 
@@ -95,31 +95,31 @@ impl Deadlines {
         debug_assert!(deadline_ms != NEVER, "only deadlines that come are noted");
         self.count += 1;
         self.earliest_ms = Some(self.earliest_ms.map_or(deadline_ms, |at| at.min(deadline_ms)));
-        let mut place = Place::Root;
-        while let Some(above) = self.at(cells, place)
+        let mut edge = Edge::Root;
+        while let Some(above) = self.at(cells, edge)
             && priority(above) > priority(item)
         {
-            place = match compare(cells, item, above) {
-                Ordering::Less => Place::Left(above),
-                Ordering::Equal | Ordering::Greater => Place::Right(above),
+            edge = match compare(cells, item, above) {
+                Ordering::Less => Edge::Left(above),
+                Ordering::Equal | Ordering::Greater => Edge::Right(above),
             };
         }
-        let below = self.at(cells, place);
-        self.put(cells, place, Some(item));
+        let below = self.at(cells, edge);
+        self.put(cells, edge, Some(item));
         self.split(cells, below, item);
     }
 
     /// Splits the tree `rest` into the left and right subtrees of `item`.
     fn split(&mut self, cells: &mut Cells, mut rest: Option<CellId>, item: CellId) {
-        let (mut left, mut right) = (Place::Left(item), Place::Right(item));
+        let (mut left, mut right) = (Edge::Left(item), Edge::Right(item));
         while let Some(top) = rest {
             if compare(cells, top, item) == Ordering::Less {
                 self.put(cells, left, Some(top));
-                left = Place::Right(top);
+                left = Edge::Right(top);
                 rest = cells.right(top);
             } else {
                 self.put(cells, right, Some(top));
-                right = Place::Left(top);
+                right = Edge::Left(top);
                 rest = cells.left(top);
             }
         }
@@ -132,43 +132,43 @@ impl Deadlines {
     /// # Panics
     /// If the item is not in the tree.
     pub fn remove(&mut self, cells: &mut Cells, item: CellId) {
-        let mut place = Place::Root;
+        let mut edge = Edge::Root;
         loop {
-            let above = self.at(cells, place).expect("an item with a deadline is in the tree");
+            let above = self.at(cells, edge).expect("an item with a deadline is in the tree");
             if above == item {
                 break;
             }
-            place = match compare(cells, item, above) {
-                Ordering::Less => Place::Left(above),
-                Ordering::Equal | Ordering::Greater => Place::Right(above),
+            edge = match compare(cells, item, above) {
+                Ordering::Less => Edge::Left(above),
+                Ordering::Equal | Ordering::Greater => Edge::Right(above),
             };
         }
         let (left, right) = (cells.left(item), cells.right(item));
-        self.merge(cells, place, left, right);
+        self.merge(cells, edge, left, right);
         self.count -= 1;
         if self.earliest_ms == Some(cells.deadline_ms(item)) {
             self.earliest_ms = self.first(cells).map(|first| cells.deadline_ms(first));
         }
     }
 
-    /// Merges two trees at `place`. All items of `left` must precede those of `right`.
+    /// Merges two trees at `edge`. All items of `left` must precede those of `right`.
     fn merge(
         &mut self,
         cells: &mut Cells,
-        mut place: Place,
+        mut edge: Edge,
         mut left: Option<CellId>,
         mut right: Option<CellId>,
     ) {
         while let (Some(one), Some(other)) = (left, right) {
             if priority(one) >= priority(other) {
-                self.put(cells, place, Some(one));
-                (place, left) = (Place::Right(one), cells.right(one));
+                self.put(cells, edge, Some(one));
+                (edge, left) = (Edge::Right(one), cells.right(one));
             } else {
-                self.put(cells, place, Some(other));
-                (place, right) = (Place::Left(other), cells.left(other));
+                self.put(cells, edge, Some(other));
+                (edge, right) = (Edge::Left(other), cells.left(other));
             }
         }
-        self.put(cells, place, left.or(right));
+        self.put(cells, edge, left.or(right));
     }
 
     /// Checks all invariants.

@@ -15,7 +15,7 @@ use super::deadlines::Deadlines;
 use super::item::{NEVER, NewItem, item_cells};
 use super::table::{Bucket, Table};
 use super::walk::{Flushed, Walk};
-use crate::hash::{place_of, siphash};
+use crate::hash::{position_of, siphash};
 
 /// The first release counts this many bytes per item in addition to its key and value.
 const FIRST_RELEASE_OVERHEAD_BYTES: usize = 320;
@@ -394,7 +394,7 @@ impl Keyspace {
 
 /// The upper half of a key's hash.
 pub fn tag_of(key: &[u8]) -> u32 {
-    (place_of(key) >> 31) as u32
+    (position_of(key) >> 31) as u32
 }
 
 /// The fingerprint of one item. It contains 63 bits of the key's hash instead of the key, which is enough to
@@ -402,5 +402,5 @@ pub fn tag_of(key: &[u8]) -> u32 {
 pub fn item_digest(cells: &Cells, item: CellId) -> u64 {
     let gather = |pieces: super::cells::Pieces<'_>| pieces.flatten().copied().collect::<Vec<u8>>();
     let (key, value) = (gather(cells.key(item)), gather(cells.value(item)));
-    siphash(place_of(&key), cells.deadline_ms(item), &value)
+    siphash(position_of(&key), cells.deadline_ms(item), &value)
 }

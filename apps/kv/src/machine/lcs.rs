@@ -37,8 +37,8 @@ fn matches(one: &[u8], other: &[u8]) -> Vec<Match> {
             if byte == other_byte {
                 lengths[j + 1] = diagonal + 1;
             } else if above > left {
-                let place = i * columns + j;
-                shortens_one[place / 8] |= 1 << (place % 8);
+                let index = i * columns + j;
+                shortens_one[index / 8] |= 1 << (index % 8);
             } else {
                 lengths[j + 1] = left;
             }
@@ -48,7 +48,7 @@ fn matches(one: &[u8], other: &[u8]) -> Vec<Match> {
     let mut matches: Vec<Match> = Vec::new();
     let (mut i, mut j) = (one.len(), columns);
     while i > 0 && j > 0 {
-        let place = (i - 1) * columns + j - 1;
+        let index = (i - 1) * columns + j - 1;
         if one[i - 1] == other[j - 1] {
             match matches.last_mut() {
                 Some(last) if last.starts == [i, j] => {
@@ -57,7 +57,7 @@ fn matches(one: &[u8], other: &[u8]) -> Vec<Match> {
                 Some(_) | None => matches.push(Match { starts: [i - 1, j - 1], length: 1 }),
             }
             (i, j) = (i - 1, j - 1);
-        } else if shortens_one[place / 8] >> (place % 8) & 1 == 1 {
+        } else if shortens_one[index / 8] >> (index % 8) & 1 == 1 {
             i -= 1;
         } else {
             j -= 1;

@@ -70,7 +70,7 @@ const DATA_MIN_BYTES: usize = limits::KV_FIRST_RELEASE_MAX_BYTES / CONTENT_BYTES
 const MEMORY_DEFAULT_BYTES: usize = 32 << 20;
 const _: () = assert!(MEMORY_DEFAULT_BYTES > DATA_MIN_BYTES + RESERVE_BYTES);
 /// Approximate number of items that a call of [`KvMachine::tidy`] frees.
-const TIDY_ITEMS: usize = 64;
+const RECLAIM_ITEMS: usize = 64;
 
 /// A snapshot that was restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -241,7 +241,7 @@ impl KvMachine {
 
     /// Frees some memory that is no longer needed, with a bounded amount of work.
     pub fn tidy(&mut self) {
-        self.keyspace.tidy(TIDY_ITEMS);
+        self.keyspace.tidy(RECLAIM_ITEMS);
         if self.keyspace.has_loan_to_settle() {
             self.keyspace.settle_loan();
         }
@@ -430,11 +430,6 @@ impl KvMachine {
     /// Memory in use for data, in bytes, including what is about to be freed.
     pub fn memory_used_bytes(&self) -> usize {
         self.keyspace.cells().used() * CELL_BYTES
-    }
-
-    /// Total memory for data, in bytes.
-    pub fn memory_total_bytes(&self) -> usize {
-        self.keyspace.cells().total() * CELL_BYTES
     }
 
     /// Memory of orphaned values, which only unsent replies need, in bytes.

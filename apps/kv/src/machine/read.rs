@@ -14,7 +14,7 @@ use super::cells::CellId;
 use super::item::NEVER;
 use crate::command::{ObjectField, Range, Read, Scan};
 use crate::glob::{Exhausted, Matcher};
-use crate::hash::place_of;
+use crate::hash::position_of;
 use crate::resp::Reply;
 
 /// `SCAN` stops after this many buckets, which takes about a millisecond, even if it has found few keys.
@@ -274,13 +274,13 @@ impl KvMachine {
     fn visit_from(&self, cursor: u64, visit: &mut dyn FnMut(CellId, &[u8]) -> bool) -> u64 {
         let table = self.keyspace.table();
         let (mut key, mut is_enough) = (Vec::new(), false);
-        let from = place_of_cursor(cursor);
+        let from = position_of_cursor(cursor);
         let first = table.bucket_of((from >> 31) as u32);
         let mut next = Some(first);
         while let Some(bucket) = next.and_then(|next| table.next_used(next)) {
             for item in self.items_in(bucket) {
                 self.keyspace.cells().copy_key(item, &mut key);
-                if bucket != first || place_of(&key) >= from {
+                if bucket != first || position_of(&key) >= from {
                     is_enough |= visit(item, &key);
                 }
             }
@@ -305,7 +305,7 @@ impl KvMachine {
 
 /// The 63-bit hash at which a cursor continues. The cursor may be one of this version or of the first
 /// release.
-fn place_of_cursor(cursor: u64) -> u64 {
+fn position_of_cursor(cursor: u64) -> u64 {
     let is_new = cursor >> CURSOR_BITS == 0 && cursor.is_multiple_of(1 << CURSOR_BELOW_TAG);
     if is_new { cursor << (63 - CURSOR_BITS) } else { cursor.min(u64::MAX >> 1) }
 }

@@ -24,7 +24,7 @@ use super::snapshot::{
     SETTINGS, STATE, States, VERSION,
 };
 use super::{KvMachine, Restored};
-use crate::hash::place_of;
+use crate::hash::position_of;
 
 /// Maximum length of a record, which is that of an item. The value of an item is processed in parts. Its
 /// header and key, and all other records, are buffered until they are complete.
@@ -312,17 +312,17 @@ impl Restore {
             return Err(RestoreError::Malformed);
         }
         let Ok(key) = reader.bytes(key_bytes) else { return Ok(None) };
-        let place = (place_of(key), key.to_vec());
-        if self.last.as_ref().is_some_and(|last| *last >= place) {
+        let index = (position_of(key), key.to_vec());
+        if self.last.as_ref().is_some_and(|last| *last >= index) {
             return Err(RestoreError::Malformed);
         }
-        let hasher = SipHasher24::new_with_keys(place.0, deadline_ms);
-        let tag = (place.0 >> 31) as u32;
+        let hasher = SipHasher24::new_with_keys(index.0, deadline_ms);
+        let tag = (index.0 >> 31) as u32;
         let new = NewItem { tag, key, value_bytes, deadline_ms, modified };
         if let Some(keyspace) = keyspace {
             begin_in(keyspace, new)?;
         }
-        self.last = Some(place);
+        self.last = Some(index);
         self.partial = Some(Partial { left: value_bytes, hasher });
         Ok(Some(reader.rest()))
     }

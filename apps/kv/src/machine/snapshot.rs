@@ -38,7 +38,7 @@ use siphasher::sip::SipHasher24;
 
 use super::KvMachine;
 use super::cells::{CellId, Cells};
-use crate::hash::place_of;
+use crate::hash::position_of;
 
 pub(super) const FIRST_RELEASE: u8 = 1;
 pub(super) const VERSION: u8 = 2;
@@ -221,8 +221,8 @@ impl Snapshot {
         let key_start = self.bytes.len();
         cells.key(item).for_each(|piece| self.bytes.extend_from_slice(piece));
         if is_first_release {
-            let place = place_of(&self.bytes[key_start..]);
-            self.fingerprint.item = SipHasher24::new_with_keys(place, deadline_ms);
+            let index = position_of(&self.bytes[key_start..]);
+            self.fingerprint.item = SipHasher24::new_with_keys(index, deadline_ms);
         }
         self.items += 1;
         self.item = Some((item, 0));

@@ -127,7 +127,7 @@ proptest! {
     #[test]
     fn damage_is_noticed(
         lines in prop::collection::vec(any_write(), 1..20),
-        place in any::<prop::sample::Index>(),
+        index in any::<prop::sample::Index>(),
         bit in 0..8u8,
         cut in any::<prop::sample::Index>(),
         nonsense in prop::collection::vec(any::<u8>(), 0..200),
@@ -139,7 +139,7 @@ proptest! {
         bench.machine.begin_snapshot(MEMBERS, &others(&bench));
         let bytes = rest_of(&mut bench.machine, 1000);
         let mut changed = bytes.clone();
-        changed[place.index(bytes.len())] ^= 1 << bit;
+        changed[index.index(bytes.len())] ^= 1 << bit;
         // The fingerprint does not cover replies and the index, and later formats have no fingerprint,
         // because the disk has checksums.
         if let Ok(machine) = restore(&changed, 64) {

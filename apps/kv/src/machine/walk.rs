@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::LogIndex;
 
 use super::cells::CellId;
-use super::deadlines::compare_places;
+use super::deadlines::compare_positions;
 use super::keyspace::{ENTRY_CELLS_MAX, Keyspace};
 use super::table::{Bucket, Table};
 
@@ -118,7 +118,7 @@ impl Keyspace {
             let is_seen = |item: &CellId| cells.modified(*item) <= walk.last;
             // A bucket has few items, and the library's sort takes 7 KiB of the image.
             for item in table.items(cells, bucket).filter(is_seen) {
-                let is_later = |other: &CellId| compare_places(cells, *other, item).is_gt();
+                let is_later = |other: &CellId| compare_positions(cells, *other, item).is_gt();
                 walk.waiting.insert(walk.waiting.partition_point(is_later), item);
             }
         }

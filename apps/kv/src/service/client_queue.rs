@@ -307,12 +307,12 @@ impl KvService {
                 }
             }
             State::WriteToStart(draft) => {
-                let (place, kib) = ((client, number), (draft.length() / 1024) as u16);
+                let (index, kib) = ((client, number), (draft.length() / 1024) as u16);
                 self.has_reads_before_writes |= known.weight.reads > 0;
                 self.deadlines.remove(&(deadline.as_nanos(), client, number));
                 let before = self.set_state(client, number, State::Writing { kib });
                 if let Some(State::WriteToStart(draft)) = before {
-                    let sequence = self.start_write(place, draft, deadline);
+                    let sequence = self.start_write(index, draft, deadline);
                     self.observation
                         .tell(token, |observer| observer.write_started(token, sequence));
                 }

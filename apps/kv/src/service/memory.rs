@@ -10,7 +10,7 @@ use base::{Duration, Instant, limits};
 use super::client::{Client, Origin, Phase, Slot, State, Weight};
 use super::{ClientId, KvService, Output};
 use crate::command::Read;
-use crate::hash::place_of;
+use crate::hash::position_of;
 use crate::resp::Reply;
 
 const IDLE_MAX: Duration = Duration::from_millis(limits::KV_CLIENT_IDLE_MS);
@@ -243,7 +243,7 @@ impl KvService {
             self.deadlines.remove(&(slot.deadline.as_nanos(), client, number));
             self.cancel_read(client, number);
             if let State::Confirmed(Read::Changed(key, _)) = &slot.state {
-                self.waiting.remove(&(place_of(key), client, number));
+                self.waiting.remove(&(position_of(key), client, number));
             }
             if let State::Answered(answer) | State::Switched(_, answer) = slot.state {
                 self.machine.release(answer);

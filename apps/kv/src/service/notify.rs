@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::KvService;
 use super::index::Cursor;
-use crate::hash::place_of;
+use crate::hash::position_of;
 use crate::machine::{Answer, EVENTS, Events, Outcome};
 use crate::resp::Reply;
 
@@ -24,7 +24,7 @@ impl KvService {
             self.wake(Cursor::all());
         }
         for (key, mut bits) in events.keys() {
-            self.wake(Cursor::at(place_of(key)));
+            self.wake(Cursor::at(position_of(key)));
             while publishes && bits != 0 {
                 self.publish_event(key, EVENTS[bits.trailing_zeros() as usize]);
                 bits &= bits - 1;

@@ -10,7 +10,7 @@ use sessions::Entry;
 
 use super::client::State;
 use super::client_queue::NOT_READ;
-use super::replicate::Asker;
+use super::replicate::Requester;
 use super::{ClientId, KvService};
 use crate::command::Read;
 
@@ -31,8 +31,8 @@ impl KvService {
         }
         self.has_reads_before_writes = self.coordinator.writes() > 0;
         let Ok(Entry::Request { request, .. }) = Entry::decode(payload) else { return };
-        let Some(Asker::Client(client, write)) =
-            self.coordinator.ticket_of(request.id).map(Asker::from)
+        let Some(Requester::Client(client, write)) =
+            self.coordinator.ticket_of(request.id).map(Requester::from)
         else {
             return;
         };

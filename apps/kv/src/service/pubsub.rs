@@ -13,7 +13,7 @@ use super::subscriptions::PATTERNS;
 use super::{ClientId, KvService, Output};
 use crate::command::{Command, Local, Message, lower};
 use crate::glob::Matcher;
-use crate::hash::place_of;
+use crate::hash::position_of;
 use crate::resp::{Protocol, Reply};
 
 /// The first byte of a message between nodes. Those of `sessions` begin with other numbers.
@@ -65,7 +65,7 @@ impl KvService {
 
     /// Sends a message to the subscribers on this node. Returns their number.
     pub(super) fn deliver(&mut self, channel: &Bytes, text: &Bytes) -> usize {
-        let mut receivers = self.deliver_at(place_of(channel), None, channel, text);
+        let mut receivers = self.deliver_at(position_of(channel), None, channel, text);
         let mut matcher = Matcher::new(limits::KV_PATTERN_STEPS_MAX);
         let mut patterns = Cursor::between((PATTERNS, ClientId(0), 0), u64::MAX);
         while let Some(entry) = patterns.next(&self.subscribers) {

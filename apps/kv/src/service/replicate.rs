@@ -26,7 +26,7 @@ const REPLY_LOST: Reply = Reply::error(
 pub(super) struct Stream(u64);
 
 /// What waits for a write or a read.
-pub(super) enum Asker {
+pub(super) enum Requester {
     /// A client's command.
     Client(ClientId, u64),
     /// Another state machine.
@@ -45,11 +45,11 @@ pub(super) fn foreign(ticket: sessions::Ticket<u64>) -> Ticket {
     Ticket { stream: Stream(ticket.stream << 1 | 1), number: ticket.number }
 }
 
-impl From<Ticket> for Asker {
-    fn from(Ticket { stream: Stream(stream), number }: Ticket) -> Asker {
+impl From<Ticket> for Requester {
+    fn from(Ticket { stream: Stream(stream), number }: Ticket) -> Requester {
         match stream & 1 {
-            0 => Asker::Client(ClientId(stream >> 1), number),
-            _ => Asker::Named(sessions::Ticket { stream: stream >> 1, number }),
+            0 => Requester::Client(ClientId(stream >> 1), number),
+            _ => Requester::Named(sessions::Ticket { stream: stream >> 1, number }),
         }
     }
 }
@@ -159,9 +159,9 @@ impl KvService {
     /// Handles a read for which this node's state is recent enough.
     #[inline(never)]
     pub(super) fn handle_confirmed(&mut self, ticket: Ticket) {
-        match Asker::from(ticket) {
-            Asker::Client(client, number) => self.confirm(client, number),
-            Asker::Named(ticket) => self.proposals.confirm(ticket),
+        match Requester::from(ticket) {
+            Requester::Client(client, number) => self.confirm(client, number),
+            Requester::Named(ticket) => self.proposals.confirm(ticket),
         }
     }
 
@@ -280,11 +280,11 @@ impl KvService {
         let Some(ticket) = self.coordinator.handle_settled(id) else {
             return self.machine.release(answer);
         };
-        match Asker::from(ticket) {
-            Asker::Client(client, number) => {
+        match Requester::from(ticket) {
+            Requester::Client(client, number) => {
                 self.answer_from(self.machine.applied(), client, number, answer);
             }
-            Asker::Named(ticket) => {
+            Requester::Named(ticket) => {
                 let reply = self.machine.resolve(answer);
                 self.proposals.complete(ticket, Ok(reply));
             }
@@ -294,8 +294,8 @@ impl KvService {
 
     /// Reports the result of a write that the coordinator has completed. Another write may start then.
     fn conclude(&mut self, ticket: Ticket, result: Result<Reply, WriteError>) {
-        match Asker::from(ticket) {
-            Asker::Client(client, number) => {
+        match Requester::from(ticket) {
+            Requester::Client(client, number) => {
                 match result {
                     Ok(_) | Err(WriteError::ReplyLost) => self.fail_reads_before(client, number),
                     // The reads behind it could not tell whether they have missed it.
@@ -305,7 +305,7 @@ impl KvService {
                 let reply = result.unwrap_or_else(explain);
                 self.answer(client, number, reply.into());
             }
-            Asker::Named(ticket) => self.proposals.complete(ticket, result),
+            Requester::Named(ticket) => self.proposals.complete(ticket, result),
         }
         self.feed_starved();
     }

@@ -11,7 +11,7 @@ use super::index::{Cursor, Entry};
 use super::{ClientId, KvService};
 use crate::command::{PubSub, Subscription};
 use crate::glob::Matcher;
-use crate::hash::place_of;
+use crate::hash::position_of;
 use crate::resp::Reply;
 
 /// The first position of patterns in the index. Hashes have 63 bits, so all channels precede it.
@@ -64,14 +64,14 @@ impl KvService {
             if at > 0 {
                 self.push(id, reply);
             }
-            let position = place_of(name) + if is_pattern { PATTERNS } else { 0 };
+            let position = position_of(name) + if is_pattern { PATTERNS } else { 0 };
             let next = Cursor::between((position, id, 0), position).next(&self.subscribers);
             match (next.filter(|entry| entry.1 == id), is_added) {
                 // Copied, so that the name does not keep the whole command in memory.
                 (None, true) => {
                     self.add_topic(id, Topic { name: Bytes::copy_from_slice(name), position })
                 }
-                (Some((_, _, place)), false) => self.remove_topic(id, place as usize),
+                (Some((_, _, slot)), false) => self.remove_topic(id, slot as usize),
                 (None, false) | (Some(_), true) => {}
             }
             reply = confirm(Reply::Bulk(name.clone()), self.client(id).topics.len());
@@ -86,22 +86,22 @@ impl KvService {
     fn add_topic(&mut self, id: ClientId, topic: Topic) {
         self.topics[usize::from(topic.is_pattern())] += usize::from(self.has_no_subscriber(&topic));
         self.keep(id, 0, topic.size_bytes());
-        let place = self.client(id).topics.len() as u64;
-        self.subscribers.insert((topic.position, id, place));
+        let slot = self.client(id).topics.len() as u64;
+        self.subscribers.insert((topic.position, id, slot));
         self.client(id).topics.push(topic);
     }
 
-    fn remove_topic(&mut self, id: ClientId, place: usize) {
+    fn remove_topic(&mut self, id: ClientId, slot: usize) {
         let topics = &mut self.client(id).topics;
-        let topic = topics.swap_remove(place);
-        let (moved, last) = (topics.get(place).map(|moved| moved.position), topics.len());
+        let topic = topics.swap_remove(slot);
+        let (moved, last) = (topics.get(slot).map(|moved| moved.position), topics.len());
         if 4 * last <= topics.capacity() {
             topics.shrink_to_fit();
         }
-        self.subscribers.remove(&(topic.position, id, place as u64));
+        self.subscribers.remove(&(topic.position, id, slot as u64));
         if let Some(position) = moved {
             self.subscribers.remove(&(position, id, last as u64));
-            self.subscribers.insert((position, id, place as u64));
+            self.subscribers.insert((position, id, slot as u64));
         }
         self.topics[usize::from(topic.is_pattern())] -= usize::from(self.has_no_subscriber(&topic));
         self.keep(id, topic.size_bytes(), 0);
@@ -109,15 +109,15 @@ impl KvService {
 
     /// Removes all subscriptions of a client, without telling it.
     pub(super) fn unsubscribe_all(&mut self, id: ClientId) {
-        for place in (0..self.clients.get(&id).map_or(0, |client| client.topics.len())).rev() {
-            self.remove_topic(id, place);
+        for slot in (0..self.clients.get(&id).map_or(0, |client| client.topics.len())).rev() {
+            self.remove_topic(id, slot);
         }
     }
 
     /// The name of the topic of an entry in the index.
     #[inline(never)]
-    pub(super) fn topic_of(&self, (_, id, place): Entry) -> &Bytes {
-        &self.clients[&id].topics[place as usize].name
+    pub(super) fn topic_of(&self, (_, id, slot): Entry) -> &Bytes {
+        &self.clients[&id].topics[slot as usize].name
     }
 
     /// `PUBSUB`: the subscriptions on this node.
@@ -137,7 +137,7 @@ impl KvService {
             }
             PubSub::Subscribers(names) => {
                 for name in names {
-                    let mut cursor = Cursor::at(place_of(name));
+                    let mut cursor = Cursor::at(position_of(name));
                     let count = core::iter::from_fn(|| cursor.next(&self.subscribers)).count();
                     replies.push(Reply::Bulk(name.clone()));
                     replies.push(Reply::count(count));
@@ -152,8 +152,8 @@ impl KvService {
         let topics: usize = self.clients.values().map(|client| client.topics.len()).sum();
         assert_eq!(self.subscribers.len(), topics, "the index has every subscription");
         let (mut distinct, mut last) = ([0; 2], None);
-        for (position, id, place) in &self.subscribers {
-            let topic = &self.clients[id].topics[*place as usize];
+        for (position, id, slot) in &self.subscribers {
+            let topic = &self.clients[id].topics[*slot as usize];
             assert_eq!(topic.position, *position, "the index knows the place of each topic");
             distinct[usize::from(topic.is_pattern())] +=
                 usize::from(last.replace(position) != Some(position));

@@ -25,7 +25,7 @@ use super::index::{Cursor, Index};
 use super::{ClientId, KvService};
 use crate::KvMachine;
 use crate::command::{Command, Expiry, Read, Set, SetAnswer, SetCondition, Write};
-use crate::hash::place_of;
+use crate::hash::position_of;
 
 /// Sets a key if the condition holds, for example [`SetCondition::Version`]. The reply is the new version as
 /// an integer, or nil if the condition does not hold.
@@ -64,7 +64,7 @@ impl Client {
         else {
             return false;
         };
-        let entry = (place_of(key), id, self.first_slot);
+        let entry = (position_of(key), id, self.first_slot);
         let waits = machine.version(key) == *version;
         if waits {
             waiting.insert(entry);

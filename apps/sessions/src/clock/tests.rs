@@ -6,7 +6,7 @@ use super::witnesses::Witnesses;
 use super::*;
 
 const PAUSE: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_millis(250);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 const WALL_MS: u64 = 1_700_000_000_000;
 const NODES: [NodeId; 3] = [node(1), node(2), node(3)];
 
@@ -56,15 +56,15 @@ fn report(term: u64, unix_ms: u64) -> ClockMessage {
 #[test]
 fn a_tick_waits_for_its_deadline_and_for_what_is_under_way() {
     let mut clock = Clock::new(1_000, at(0));
-    assert_eq!(clock.tick_at(1_100, PAUSE, PATIENCE), Some(at(100)));
+    assert_eq!(clock.tick_at(1_100, PAUSE, ANSWER_TIMEOUT), Some(at(100)));
     clock.stamp(at(90));
-    assert_eq!(clock.tick_at(1_100, PAUSE, PATIENCE), Some(at(110)));
+    assert_eq!(clock.tick_at(1_100, PAUSE, ANSWER_TIMEOUT), Some(at(110)));
     assert_eq!((clock.stamp(at(120)), clock.stamp(at(120 - 5))), (1_120, 1_120));
-    assert_eq!(clock.tick_at(1_100, PAUSE, PATIENCE), Some(at(365)));
+    assert_eq!(clock.tick_at(1_100, PAUSE, ANSWER_TIMEOUT), Some(at(365)));
     clock.handle_leader(true);
-    assert_eq!(clock.tick_at(1_100, PAUSE, PATIENCE), Some(at(100)));
+    assert_eq!(clock.tick_at(1_100, PAUSE, ANSWER_TIMEOUT), Some(at(100)));
     clock.run_for(ms(99), at(0));
-    assert_eq!(clock.tick_at(1_100, PAUSE, PATIENCE), None, "it stops before");
+    assert_eq!(clock.tick_at(1_100, PAUSE, ANSWER_TIMEOUT), None, "it stops before");
 }
 
 #[test]

@@ -92,7 +92,7 @@ struct Leadership {
     reports: usize,
 }
 
-/// See the module documentation.
+/// Steers a node's copy of the cluster's clock.
 #[derive(Debug)]
 pub struct Timekeeper {
     id: NodeId,
@@ -181,7 +181,8 @@ impl Timekeeper {
         }
     }
 
-    /// Whether [`advance`](Self::advance) has work to do. Ask in every turn, and before entries are applied.
+    /// Whether [`advance`](Self::advance) has work to do. Ask in every iteration, and before entries are
+    /// applied.
     #[inline]
     pub fn is_due(&self, leader: Option<NodeId>, term: Term, now: Instant) -> bool {
         now >= self.due || self.known != (leader, term)

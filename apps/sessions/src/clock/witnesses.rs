@@ -102,8 +102,8 @@ impl Witnesses {
             false => (witness.confirmed - ran).as_nanos(),
         });
         let credits = sorted(credits);
-        let place = credits.len().checked_sub(voters.len() / 2 + 1);
-        place.map_or(Duration::ZERO, |place| Duration::from_nanos(credits[place]))
+        let index = credits.len().checked_sub(voters.len() / 2 + 1);
+        index.map_or(Duration::ZERO, |index| Duration::from_nanos(credits[index]))
     }
 
     /// The median of the voters' wall clocks, if a majority has reported. If several of them could be the

@@ -128,7 +128,7 @@ impl<'a, T: Transport> Finder<'a, T> {
 
     fn take_card(&mut self, transport: T) -> Result<(), DeviceError> {
         let kind = card_kind(&transport);
-        let (name, place, queue_size_max, receive_buffers) = match kind {
+        let (name, index, queue_size_max, receive_buffers) = match kind {
             Some(MAC_CLUSTER) => {
                 let size = self.settings.ring_size;
                 ("card of the cluster", &mut self.cluster, size, cluster_receive_buffers(size))
@@ -148,7 +148,7 @@ impl<'a, T: Transport> Finder<'a, T> {
         if [first, second] != MAC_PREFIX || kind > MAC_OUTSIDE {
             return Err(DeviceError::Stranger(card.mac()));
         }
-        match place.replace(card) {
+        match index.replace(card) {
             None => Ok(()),
             Some(_) => Err(DeviceError::Twice(name)),
         }

@@ -1,8 +1,8 @@
 //! The time at which input is handled.
 //!
-//! Usually that is the start of the turn. With leases it is not good enough: the machine may be stopped at
-//! any instruction, and find a read in its ring that was sent after another leader's write. So the clock and
-//! its witness are consulted after each input has arrived, and before the node sees it.
+//! Usually that is the start of the iteration. With leases it is not good enough: the machine may be stopped
+//! at any instruction, and find a read in its ring that was sent after another leader's write. So the clock
+//! and its witness are consulted after each input has arrived, and before the node sees it.
 
 use core::fmt::Write;
 
@@ -12,7 +12,7 @@ use platform::clock::Clock;
 use platform::continuity::{Continuity, Witness};
 use platform::serial::Serial;
 
-/// See the module.
+/// Reads the clock for the node, and tells it of pauses first.
 pub struct Moment {
     /// The latest time that the node was told.
     pub now: Instant,

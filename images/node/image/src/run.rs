@@ -20,14 +20,14 @@ use crate::devices::Devices;
 use crate::moment::Moment;
 use crate::terminal::Terminal;
 
-/// Maximum number of frames received from a card per turn.
+/// Maximum number of frames received from a card per iteration.
 const BURST: usize = 32;
-/// The same for frames of other nodes. It is never reduced: on a busy host every turn is long, and a leader
-/// that reads fewer answers per turn than it sends heartbeats falls further and further behind.
+/// The same for frames of other nodes. It is never reduced: on a busy host every iteration is long, and a
+/// leader that reads fewer answers per iteration than it sends heartbeats falls further and further behind.
 const PEER_FRAMES_MAX: usize = 4 * CLUSTER_NODES_MAX;
-/// A turn that takes longer than this is cut short, and fewer frames are received in the next one. So long
-/// replies and expensive commands do not delay heartbeats.
-const TURN_MAX: Duration = Duration::from_millis(10);
+/// An iteration that takes longer than this is cut short, and fewer frames are received in the next one. So
+/// long replies and expensive commands do not delay heartbeats.
+const ITERATION_MAX: Duration = Duration::from_millis(10);
 /// The time is checked after this many outputs.
 const OUTPUTS_PER_CHECK: usize = 32;
 /// Interval at which devices are checked for faults, and cards for the state of their link, if they do not
@@ -35,8 +35,8 @@ const OUTPUTS_PER_CHECK: usize = 32;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The check may wait this long for another reason to wake up.
 const CHECK_SLACK: Duration = Duration::from_millis(100);
-/// With more turns than this between two checks, the node is under load.
-const BUSY_TURNS: u32 = 500;
+/// With more iterations than this between two checks, the node is under load.
+const BUSY_ITERATIONS: u32 = 500;
 
 /// Output that the devices have not accepted yet.
 #[derive(Default)]
@@ -80,7 +80,7 @@ pub fn run<T: Transport>(
             node.handle_timeout(now);
         }
         tell_room(&mut node, &mut devices, &waiting);
-        let is_late = || clock.now().since(began) > TURN_MAX;
+        let is_late = || clock.now().since(began) > ITERATION_MAX;
         if let Some(stop) = take_output(&mut node, &mut waiting, &mut terminal, is_late, now) {
             terminal.finish();
             return stop;
@@ -88,7 +88,7 @@ pub fn run<T: Transport>(
         let sent = give_output(&node, &mut devices, &mut waiting);
         let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(began);
-        burst = if took > TURN_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
+        burst = if took > ITERATION_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
         node.handle_turn((received + sent) as u64, took);
         if now >= check_at || changes != interrupts::changes() || is_changed(&devices) {
             check_at = now + CHECK_EVERY;
@@ -98,13 +98,13 @@ pub fn run<T: Transport>(
             }
             tell_of_machine(&mut node);
             tell_of_cards(&mut node, &devices, now);
-            if turns > BUSY_TURNS {
+            if turns > BUSY_ITERATIONS {
                 memory::flush_translations();
             }
             turns = 0;
         }
         due = node.poll_timeout(now);
-        if took > TURN_MAX || has_console_work || has_input(&devices) {
+        if took > ITERATION_MAX || has_console_work || has_input(&devices) {
             continue;
         }
         let console_at = terminal.poll_timeout(now);
@@ -178,7 +178,7 @@ fn take_input<T: Transport>(
     frames
 }
 
-/// Lets the node work until it rests or the turn `is_late`, and queues all that it has produced by then.
+/// Lets the node work until it rests or the iteration `is_late`, and queues all that it has produced by then.
 /// Returns why it stops, if it does.
 fn take_output(
     node: &mut Node,

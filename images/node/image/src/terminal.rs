@@ -10,14 +10,14 @@ use node::Node;
 use platform::interrupts;
 use platform::serial::Serial;
 
-/// Maximum number of bytes that are received per turn …
+/// Maximum number of bytes that are received per iteration …
 const RECEIVED_MAX: usize = 64;
 /// … and that are sent: each one is an exit to the hypervisor.
 const SENT_MAX: usize = 256;
 /// Delay before the next attempt to send.
 const SEND_AGAIN_AFTER: Duration = Duration::from_millis(1);
 
-/// See the module.
+/// The serial port, and the output that waits for it.
 pub struct Terminal {
     serial: Serial,
     received: [u8; RECEIVED_MAX],
@@ -64,7 +64,7 @@ impl Terminal {
         self.unsent.extend(bytes);
     }
 
-    /// Sends some output. Returns whether the console needs another turn right away.
+    /// Sends some output. Returns whether the console needs another iteration right away.
     pub fn send(&mut self, node: &mut Node) -> bool {
         if !self.unsent.is_empty() {
             let (first, _) = self.unsent.as_slices();

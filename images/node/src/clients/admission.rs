@@ -9,7 +9,7 @@ use net::http::Response;
 use service::StreamNews;
 
 use super::http::HttpClient;
-use super::{Client, Clients, HTTP_PORT, Place, RESP_PORT, stack_mut};
+use super::{Client, Clients, ConnectionKey, HTTP_PORT, RESP_PORT, stack_mut};
 use crate::memory::connections::{CLIENTS_PER_OUTGOING, FRONT_BYTES, bytes_of};
 
 impl Clients {
@@ -64,33 +64,39 @@ impl Clients {
 
     /// A client has connected to this port.
     #[inline(never)]
-    pub(super) fn accept(&mut self, place: Place, port: u16, kv: &mut KvService, now: Instant) {
+    pub(super) fn accept(
+        &mut self,
+        socket: ConnectionKey,
+        port: u16,
+        kv: &mut KvService,
+        now: Instant,
+    ) {
         // A service may have given up its port during the handshake.
         let listener = self.listener(port);
         let is_served = matches!(port, RESP_PORT | HTTP_PORT) || listener.is_some();
         let has_room = self.accepted() < self.budget.clients && self.has_memory();
         if !is_served || !has_room {
-            return self.reject(place, port);
+            return self.reject(socket, port);
         }
-        let stack = stack_mut(&mut self.stacks, place.0);
-        let Some(address) = stack.and_then(|stack| stack.remote(place.1)) else { return };
+        let stack = stack_mut(&mut self.stacks, socket.0);
+        let Some(address) = stack.and_then(|stack| stack.remote(socket.1)) else { return };
         let client = if let Some(service) = listener {
-            self.stream_news.push((place, service, StreamNews::Accepted));
-            self.touched.insert(place);
+            self.stream_news.push((socket, service, StreamNews::Accepted));
+            self.touched.insert(socket);
             Client::Service { service, opening: None, is_outgoing: false }
         } else {
             let id = self.next_id();
-            self.places.insert(id, place);
+            self.places.insert(id, socket);
             match port {
                 HTTP_PORT => Client::Http(Box::new(HttpClient::open(id, kv, now))),
                 _ => Client::Resp(id, Box::new(Connection::open(id, address, kv, now))),
             }
         };
-        self.connections.insert(place, client);
+        self.connections.insert(socket, client);
     }
 
     /// Tells a client in its protocol that there are too many.
-    fn reject(&mut self, (card, id): Place, port: u16) {
+    fn reject(&mut self, (card, id): ConnectionKey, port: u16) {
         let Some(stack) = stack_mut(&mut self.stacks, card) else { return };
         self.rejected += 1;
         match port {
@@ -105,8 +111,8 @@ impl Clients {
     }
 
     /// A connection is closed.
-    pub(super) fn forget(&mut self, place: Place, kv: &mut KvService, now: Instant) {
-        match self.connections.remove(&place) {
+    pub(super) fn forget(&mut self, socket: ConnectionKey, kv: &mut KvService, now: Instant) {
+        match self.connections.remove(&socket) {
             Some(Client::Resp(client, connection)) => {
                 self.places.remove(&client);
                 connection.close(kv, now);
@@ -114,11 +120,11 @@ impl Clients {
             Some(Client::Http(client)) => {
                 self.places.remove(&client.account());
                 kv.close(client.account(), now);
-                self.pages.forget(place, &client);
+                self.pages.forget(socket, &client);
             }
             Some(Client::Service { service, opening, is_outgoing }) => {
                 self.outgoing -= usize::from(is_outgoing);
-                self.stream_news.push((place, service, StreamNews::of_closed(opening)));
+                self.stream_news.push((socket, service, StreamNews::of_closed(opening)));
             }
             None => {}
         }

@@ -6,12 +6,12 @@ use base::Instant;
 use kv::KvService;
 use net::http::Response;
 
-use super::{Clients, Place, stack_mut};
+use super::{Clients, ConnectionKey, stack_mut};
 use crate::web::{ReportId, Subject, Task, Watchers};
 
 impl Clients {
     /// The streams, and the reports that they watch.
-    pub(crate) fn watchers(&mut self) -> &mut Watchers<Place> {
+    pub(crate) fn watchers(&mut self) -> &mut Watchers<ConnectionKey> {
         &mut self.pages.watchers
     }
 
@@ -19,17 +19,17 @@ impl Clients {
     #[inline(never)]
     pub(crate) fn answer_with_events(
         &mut self,
-        place: Place,
+        socket: ConnectionKey,
         subjects: Vec<Subject>,
         now: Instant,
     ) {
-        match self.pages.watchers.open(place, subjects, now) {
-            Ok(()) => self.answer_with(place, &mut |client| client.begin_events()),
-            Err(text) => return self.answer(place, Response::text(503, &text)),
+        match self.pages.watchers.open(socket, subjects, now) {
+            Ok(()) => self.answer_with(socket, &mut |client| client.begin_events()),
+            Err(text) => return self.answer(socket, Response::text(503, &text)),
         }
         // The response to `HEAD` ends with its header.
-        if !self.http_mut(place).is_some_and(|client| client.has_events()) {
-            self.pages.watchers.close(place);
+        if !self.http_mut(socket).is_some_and(|client| client.has_events()) {
+            self.pages.watchers.close(socket);
         }
     }
 
@@ -48,10 +48,10 @@ impl Clients {
             match self.pages.watchers.poll_task(now)? {
                 Task::Render(id, subject) => return Some((id, subject)),
                 Task::Write(places) => self.touched.extend(places),
-                Task::Drop(place) => {
+                Task::Drop(socket) => {
                     self.pages.refused += 1;
-                    self.forget(place, kv, now);
-                    stack_mut(&mut self.stacks, place.0)?.abort(place.1);
+                    self.forget(socket, kv, now);
+                    stack_mut(&mut self.stacks, socket.0)?.abort(socket.1);
                 }
             }
         }

@@ -15,7 +15,7 @@ use net::host::{ConnectionId, HostStack};
 use net::http::{self, Parser, Request, Response, Selection};
 use service::RequestId;
 
-use super::Place;
+use super::ConnectionKey;
 use super::pages::Pages;
 use crate::web::{self, Gate};
 
@@ -150,17 +150,17 @@ impl HttpClient {
     #[inline(never)]
     pub(super) fn serve(
         &mut self,
-        place: Place,
+        socket: ConnectionKey,
         stack: &mut HostStack,
         pages: &mut Pages,
         kv: &mut KvService,
         now: Instant,
     ) {
-        let id = place.1;
+        let id = socket.1;
         pages.bytes -= self.output_bytes();
         self.send(stack, id, kv, now);
         if matches!(self.phase, Phase::Receiving(_)) {
-            self.receive(place, stack, pages, kv, now);
+            self.receive(socket, stack, pages, kv, now);
             self.answer_expectation(pages);
             self.send(stack, id, kv, now);
         }
@@ -180,11 +180,11 @@ impl HttpClient {
                     stack.receive(id, <[u8]>::len);
                 }
                 if stack.is_finished(id) {
-                    pages.watchers.close(place);
+                    pages.watchers.close(socket);
                     stack.close(id);
                 } else if self.output.is_empty() {
                     kv.handle_input_buffered(self.account, 0, now);
-                    pages.watchers.write(place, now, &mut |bytes| stack.send(id, bytes));
+                    pages.watchers.write(socket, now, &mut |bytes| stack.send(id, bytes));
                 }
             }
             // A client that gives up a long poll looks like one that has only closed its own side.
@@ -221,18 +221,18 @@ impl HttpClient {
     /// Takes bytes from the receive buffer, at most up to the end of a request.
     fn receive(
         &mut self,
-        place: Place,
+        socket: ConnectionKey,
         stack: &mut HostStack,
         pages: &mut Pages,
         kv: &mut KvService,
         now: Instant,
     ) {
         while let Phase::Receiving(parser) = &mut self.phase
-            && stack.readable(place.1) > 0
+            && stack.readable(socket.1) > 0
             && kv.may_buffer(self.account, parser.bytes())
         {
             let (before, mut result) = (parser.bytes(), Ok((0, None)));
-            stack.receive(place.1, |bytes| {
+            stack.receive(socket.1, |bytes| {
                 result = parser.receive(bytes);
                 result.as_ref().map_or(bytes.len(), |(taken, _)| *taken)
             });
@@ -245,7 +245,7 @@ impl HttpClient {
                         self.suspended = (!part.is_last).then(|| Box::new(core::mem::take(parser)));
                     }
                     self.phase = Phase::Queued(request);
-                    pages.queue.push_back(place);
+                    pages.queue.push_back(socket);
                     before + taken + PENDING_BYTES
                 }
                 Err(error) => {

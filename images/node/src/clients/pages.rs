@@ -13,7 +13,7 @@ use net::http::{Request, Response};
 use service::RequestId;
 
 use super::http::HttpClient;
-use super::{Client, Clients, Place, stack_mut};
+use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::web::{Gate, Watchers};
 
 /// How long requests wait for other clients to read their responses.
@@ -27,9 +27,9 @@ const CLIENT_GONE: u16 = 499;
 #[derive(Debug)]
 pub(super) struct Pages {
     pub(super) gate: Gate,
-    pub(super) watchers: Watchers<Place>,
+    pub(super) watchers: Watchers<ConnectionKey>,
     /// Clients with a complete request.
-    pub(super) queue: VecDeque<Place>,
+    pub(super) queue: VecDeque<ConnectionKey>,
     /// Deferred requests whose client is gone.
     abandoned: Vec<RequestId>,
     /// Unsent output, and its limit.
@@ -62,14 +62,14 @@ impl Pages {
     }
 
     /// A client is gone.
-    pub(super) fn forget(&mut self, place: Place, client: &HttpClient) {
+    pub(super) fn forget(&mut self, socket: ConnectionKey, client: &HttpClient) {
         self.bytes -= client.output_bytes();
         self.abandoned.extend(client.deferred());
         if client.has_events() {
-            self.watchers.close(place);
+            self.watchers.close(socket);
         }
         if client.is_queued() {
-            self.queue.retain(|other| *other != place);
+            self.queue.retain(|other| *other != socket);
         }
     }
 }
@@ -80,7 +80,7 @@ impl Clients {
         &mut self,
         kv: &mut KvService,
         now: Instant,
-    ) -> Option<(Place, Request)> {
+    ) -> Option<(ConnectionKey, Request)> {
         while self.pages.bytes > self.pages.bytes_max / 2 && !self.pages.queue.is_empty() {
             if now < *self.pages.evict_at.get_or_insert(now + STALL_MAX) {
                 return None;
@@ -89,25 +89,25 @@ impl Clients {
         }
         // Once the time is over, those in the queue do not wait again.
         self.pages.evict_at.take_if(|at| now < *at || self.pages.queue.is_empty());
-        let place = self.pages.queue.pop_front()?;
-        let Client::Http(client) = self.connections.get_mut(&place)? else { return None };
-        Some((place, client.take_request(&self.pages.gate)?))
+        let socket = self.pages.queue.pop_front()?;
+        let Client::Http(client) = self.connections.get_mut(&socket)? else { return None };
+        Some((socket, client.take_request(&self.pages.gate)?))
     }
 
     #[inline(never)]
     fn evict_largest(&mut self, kv: &mut KvService, now: Instant) -> Option<()> {
-        let (&place, _) = self.connections.iter().max_by_key(|(_, client)| match client {
+        let (&socket, _) = self.connections.iter().max_by_key(|(_, client)| match client {
             Client::Http(client) => client.output_bytes(),
             Client::Resp(..) | Client::Service { .. } => 0,
         })?;
         self.pages.refused += 1;
-        self.forget(place, kv, now);
-        stack_mut(&mut self.stacks, place.0)?.abort(place.1);
+        self.forget(socket, kv, now);
+        stack_mut(&mut self.stacks, socket.0)?.abort(socket.1);
         Some(())
     }
 
     /// Sends the response to an HTTP client, if it is still connected.
-    pub(crate) fn answer(&mut self, place: Place, mut response: Response) {
+    pub(crate) fn answer(&mut self, socket: ConnectionKey, mut response: Response) {
         // Services answer some requests later, many at once.
         let room =
             self.pages.bytes_max.saturating_sub(self.pages.bytes + self.pages.watchers.bytes());
@@ -115,30 +115,39 @@ impl Clients {
             response =
                 Response::text(503, "too many responses are waiting to be read: try again later");
         }
-        self.answer_with(place, &mut |client| client.answer(&mut response));
+        self.answer_with(socket, &mut |client| client.answer(&mut response));
     }
 
     /// Sends the value of a key to an HTTP client, directly from the store. Returns the status code.
-    pub(crate) fn answer_stored(&mut self, place: Place, key: &[u8], kv: &mut KvService) -> u16 {
+    pub(crate) fn answer_stored(
+        &mut self,
+        socket: ConnectionKey,
+        key: &[u8],
+        kv: &mut KvService,
+    ) -> u16 {
         let mut status = CLIENT_GONE;
-        self.answer_with(place, &mut |client| {
+        self.answer_with(socket, &mut |client| {
             status = client.answer_stored(key, kv).unwrap_or(CLIENT_GONE)
         });
         status
     }
 
-    pub(super) fn answer_with(&mut self, place: Place, answer: &mut dyn FnMut(&mut HttpClient)) {
-        let Some(client) = self.http_mut(place) else { return };
+    pub(super) fn answer_with(
+        &mut self,
+        socket: ConnectionKey,
+        answer: &mut dyn FnMut(&mut HttpClient),
+    ) {
+        let Some(client) = self.http_mut(socket) else { return };
         let before = client.output_bytes();
         answer(client);
         self.pages.bytes += client.output_bytes() - before;
         self.pages.answered += 1;
-        self.touched.insert(place);
+        self.touched.insert(socket);
     }
 
     /// The request of an HTTP client may take long: [`Clients::poll_abandoned`] reports if the client leaves.
-    pub(crate) fn defer(&mut self, place: Place, id: RequestId) {
-        match self.http_mut(place) {
+    pub(crate) fn defer(&mut self, socket: ConnectionKey, id: RequestId) {
+        match self.http_mut(socket) {
             Some(client) => client.defer(id),
             None => self.pages.abandoned.push(id),
         }
@@ -150,12 +159,12 @@ impl Clients {
     }
 
     /// The client of the store to which the memory of an HTTP connection is charged.
-    pub(crate) fn account(&mut self, place: Place) -> Option<ClientId> {
-        self.http_mut(place).map(|client| client.account())
+    pub(crate) fn account(&mut self, socket: ConnectionKey) -> Option<ClientId> {
+        self.http_mut(socket).map(|client| client.account())
     }
 
-    pub(super) fn http_mut(&mut self, place: Place) -> Option<&mut HttpClient> {
-        match self.connections.get_mut(&place)? {
+    pub(super) fn http_mut(&mut self, socket: ConnectionKey) -> Option<&mut HttpClient> {
+        match self.connections.get_mut(&socket)? {
             Client::Http(client) => Some(client),
             Client::Resp(..) | Client::Service { .. } => None,
         }

@@ -10,7 +10,7 @@ use service::{
     StreamNews, Streams, Ticket,
 };
 
-use super::{Client, Clients, Place, stack_mut};
+use super::{Client, Clients, ConnectionKey, stack_mut};
 use crate::services::{SERVICES, Services};
 
 /// The address of a side of a connection within the node that needs none.
@@ -79,11 +79,11 @@ impl Clients {
     }
 
     /// An outgoing connection is established.
-    pub(super) fn note_connected(&mut self, place: Place) {
-        if let Some(Client::Service { service, opening, .. }) = self.connections.get_mut(&place)
+    pub(super) fn note_connected(&mut self, socket: ConnectionKey) {
+        if let Some(Client::Service { service, opening, .. }) = self.connections.get_mut(&socket)
             && let Some(ticket) = opening.take()
         {
-            self.stream_news.push((place, *service, StreamNews::Connected(ticket, Ok(()))));
+            self.stream_news.push((socket, *service, StreamNews::Connected(ticket, Ok(()))));
         }
     }
 

@@ -11,7 +11,7 @@ pub(crate) const FRONT_BYTES: usize = 720;
 pub(crate) const CLIENTS_PER_OUTGOING: usize = 2;
 // If all connections belong to services, the memory suffices for all clients and all outgoing connections.
 const _: () = assert!(FRONT_BYTES * (CLIENTS_PER_OUTGOING + 1) > CONNECTION_BYTES);
-/// Memory for this many new connections is kept free, because taking buffers back takes a few turns.
+/// Memory for this many new connections is kept free, because taking buffers back takes a few iterations.
 const HEADROOM: usize = 128;
 
 /// The limits for the connections on all cards. Memory that connections leave is used for larger buffers.

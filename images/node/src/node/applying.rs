@@ -15,7 +15,7 @@ use replica::{Progress, Restoring, Then};
 use service::{Position, Stop};
 
 use super::Node;
-use crate::machines::Addressee;
+use crate::machines::Destination;
 use crate::output::Output;
 use crate::services::VERSION;
 
@@ -172,11 +172,13 @@ impl Node {
     fn apply_entry(&mut self, entry: LogEntry, now: Instant) {
         let Some(kv) = self.state.serving_mut() else { return };
         let index = entry.index;
-        match Addressee::of(entry, &mut self.incoming.assembler) {
-            Addressee::Store(command) => kv.handle_applied(index, &command, now),
-            Addressee::Settings(command) => self.apply_settings(index, &command, now),
-            Addressee::Service(machine, command) => self.apply_named(index, machine, &command, now),
-            Addressee::Nobody => kv.handle_skipped(index, now),
+        match Destination::of(entry, &mut self.incoming.assembler) {
+            Destination::Store(command) => kv.handle_applied(index, &command, now),
+            Destination::Settings(command) => self.apply_settings(index, &command, now),
+            Destination::Service(machine, command) => {
+                self.apply_named(index, machine, &command, now)
+            }
+            Destination::Nobody => kv.handle_skipped(index, now),
         }
     }
 

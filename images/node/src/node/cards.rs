@@ -28,8 +28,8 @@ impl Node {
         self.traffic.handle_card(card, report, now);
     }
 
-    /// Records how many frames a turn of the event loop has processed, and how long it took. Long turns are
-    /// a sign of overload.
+    /// Records how many frames an iteration of the event loop has processed, and how long it took. Long
+    /// iterations are a sign of overload.
     pub fn handle_turn(&mut self, frames: u64, span: Duration) {
         self.replica.note_delay(span, self.called);
         self.traffic.handle_turn(frames, span);

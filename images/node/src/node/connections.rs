@@ -4,7 +4,7 @@ use base::Instant;
 use trace::SpanHandle;
 
 use super::console::Terminal;
-use super::{Asker, Node};
+use super::{Node, Requester};
 use crate::web::{self, Answer};
 
 /// Maximum number of HTTP requests that are started at a time …
@@ -21,7 +21,7 @@ impl Node {
             self.has_moved = false;
         }
         // Most messages between nodes do not affect clients.
-        let has_news = self.has_moved || !self.clients.are_at_rest(now);
+        let has_news = self.has_moved || !self.clients.are_idle(now);
         if has_news || self.clients.are_short_of_room() {
             self.serve_connections(now);
         }
@@ -53,7 +53,7 @@ impl Node {
         let Some((id, subject)) = self.clients.poll_report(kv, now) else { return };
         match web::answer_watchers(&subject, &self.view(&self.clients.counts(), now)) {
             Answer::Request((service, request)) => {
-                self.request(service, Asker::Watchers(id), SpanHandle::NONE, request, now)
+                self.request(service, Requester::Watchers(id), SpanHandle::NONE, request, now)
             }
             Answer::Page(response) => self.clients.watchers().handle_report(id, &response, now),
             Answer::Events(_) | Answer::Shell(_) => unreachable!("only reports are watched"),
@@ -63,7 +63,7 @@ impl Node {
     fn start_http_requests(&mut self, now: Instant) {
         for _ in 0..REQUESTS_AT_ONCE_MAX {
             let Some(kv) = self.state.serving_mut() else { return };
-            let Some((place, request)) = self.clients.poll_request(kv, now) else { return };
+            let Some((socket, request)) = self.clients.poll_request(kv, now) else { return };
             self.has_moved = true;
             let span = self.start_http_span(&request);
             match web::answer(
@@ -72,14 +72,16 @@ impl Node {
                 &self.view(&self.clients.counts(), now),
             ) {
                 Answer::Page(response) if response.content.len() >= LONG_PAGE_BYTES => {
-                    return self.answer_page(place, span, response);
+                    return self.answer_page(socket, span, response);
                 }
-                Answer::Page(response) => self.answer_page(place, span, response),
+                Answer::Page(response) => self.answer_page(socket, span, response),
                 Answer::Request((service, request)) => {
-                    self.request(service, Asker::Page(place), span, request, now)
+                    self.request(service, Requester::Page(socket), span, request, now)
                 }
-                Answer::Events(subjects) => self.clients.answer_with_events(place, subjects, now),
-                Answer::Shell(line) => return self.execute_line(Terminal::Http(place), &line, now),
+                Answer::Events(subjects) => self.clients.answer_with_events(socket, subjects, now),
+                Answer::Shell(line) => {
+                    return self.execute_line(Terminal::Http(socket), &line, now);
+                }
             }
         }
     }

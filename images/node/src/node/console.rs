@@ -5,8 +5,8 @@ use net::http;
 use service::{Response, Stop};
 use shell::{Match, Report, Source};
 
-use super::{Asker, Node};
-use crate::clients::Place;
+use super::{Node, Requester};
+use crate::clients::ConnectionKey;
 use crate::commands::{self, COMMANDS, Outcome};
 use crate::output::Output;
 use crate::traffic;
@@ -15,7 +15,7 @@ use crate::traffic;
 #[derive(Debug)]
 pub(super) enum Terminal {
     Serial(Source),
-    Http(Place),
+    Http(ConnectionKey),
 }
 
 impl Node {
@@ -58,8 +58,8 @@ impl Node {
             Outcome::Report(report) => Response::Report(report),
             Outcome::Usage => Response::Usage,
             Outcome::Request(service, request) => {
-                let asker = Asker::Console { command: id, terminal, is_json };
-                return self.request(service, asker, span, request, now);
+                let requester = Requester::Console { command: id, terminal, is_json };
+                return self.request(service, requester, span, request, now);
             }
             Outcome::Shape(class, mbit) => match self.traffic.shape(class, mbit, now) {
                 Ok(class) if is_json => {
@@ -83,9 +83,9 @@ impl Node {
     pub(super) fn print(&mut self, terminal: &Terminal, text: &str, status: u8) {
         match terminal {
             Terminal::Serial(source) => self.console.answer(source, text, status),
-            Terminal::Http(place) => {
+            Terminal::Http(socket) => {
                 let empty = http::Response::text(if status == 0 { 200 } else { 400 }, "");
-                self.clients.answer(*place, http::Response { content: text.into(), ..empty });
+                self.clients.answer(*socket, http::Response { content: text.into(), ..empty });
             }
         }
     }

@@ -7,13 +7,13 @@ use kv::KvService;
 use kv::command::ServiceCommand;
 use kv::service::{ClientMemory, Config, Output as StoreOutput, Proposal, ProposalError};
 use raft::{NamedCommand, ProposeError};
-use replica::ReplicaOutput;
+use replica::LogOutput;
 use replica::admission::Permit;
 use service::{Event, Request, Stop};
 use sessions::ClockMessage;
 
 use super::executing::EVICTED;
-use super::{Asker, Node, time};
+use super::{Node, Requester, time};
 use crate::machines::STORE;
 use crate::memory::MemoryPlan;
 use crate::output::Output;
@@ -67,7 +67,7 @@ impl Node {
                         .unwrap_or_default();
                     self.request(
                         service,
-                        Asker::Client(question),
+                        Requester::Client(question),
                         trace::SpanHandle(token.0),
                         request,
                         now,
@@ -96,39 +96,37 @@ impl Node {
         }
     }
 
-    pub(super) fn take_from_replica(&mut self, output: ReplicaOutput, now: Instant) {
+    pub(super) fn take_from_replica(&mut self, output: LogOutput, now: Instant) {
         // These two are frequent, and concern no client.
         self.has_moved |= !matches!(
             output,
-            ReplicaOutput::Disk(_) | ReplicaOutput::ServiceMessage { to: time::MESSAGES, .. }
+            LogOutput::Disk(_) | LogOutput::ServiceMessage { to: time::MESSAGES, .. }
         );
         match output {
-            ReplicaOutput::Disk(request) => self.outputs.push_back(Output::Disk(request)),
-            ReplicaOutput::Ready { epoch } => self.begin_service(epoch, now),
-            ReplicaOutput::Restore(restoring) => self.restore(restoring),
-            ReplicaOutput::SnapshotAbandoned => {
+            LogOutput::Disk(request) => self.outputs.push_back(Output::Disk(request)),
+            LogOutput::Ready { epoch } => self.begin_service(epoch, now),
+            LogOutput::Restore(restoring) => self.restore(restoring),
+            LogOutput::SnapshotAbandoned => {
                 if let Some(kv) = self.state.serving_mut() {
                     kv.abandon_snapshot();
                 }
             }
-            ReplicaOutput::Apply(entries) => self.take_committed(entries, now),
-            ReplicaOutput::ReadReady { context, index } => {
+            LogOutput::Apply(entries) => self.take_committed(entries, now),
+            LogOutput::ReadReady { context, index } => {
                 if let Some(kv) = self.state.serving_mut() {
                     kv.handle_read_ready(context, index, now);
                 }
             }
-            ReplicaOutput::ReadFailed { context } => {
+            LogOutput::ReadFailed { context } => {
                 if let Some(kv) = self.state.serving_mut() {
                     kv.handle_read_failed(context, now);
                 }
             }
-            ReplicaOutput::Permit(Permit::Denied) => {
-                self.services.broadcast(&|| Event::Rejected, now)
-            }
-            ReplicaOutput::Permit(permit) => {
+            LogOutput::Permit(Permit::Denied) => self.services.broadcast(&|| Event::Rejected, now),
+            LogOutput::Permit(permit) => {
                 self.services.broadcast(&|| Event::Admitted(permit == Permit::Granted), now)
             }
-            ReplicaOutput::LeaderChanged => {
+            LogOutput::LeaderChanged => {
                 self.clients.watchers().hurry(now);
                 self.keep_time(now);
                 if let (Some(kv), Some(member)) = (self.state.serving_mut(), self.replica.member())
@@ -137,39 +135,39 @@ impl Node {
                     self.services.broadcast(&|| Event::Leader(member.raft.leader()), now);
                 }
             }
-            ReplicaOutput::Contacts(nodes) => {
+            LogOutput::Contacts(nodes) => {
                 self.probe.get().set_peers(&nodes);
                 self.services.broadcast(&|| Event::Peers(&nodes), now);
                 self.clients.set_peers(&Vec::from_iter(nodes));
             }
-            ReplicaOutput::Message { from, content } => {
+            LogOutput::Message { from, content } => {
                 if let Some(kv) = self.state.serving_mut() {
                     kv.handle_forward(from, &content, now);
                 }
             }
-            ReplicaOutput::ServiceMessage { to: time::MESSAGES, from, content } => {
+            LogOutput::ServiceMessage { to: time::MESSAGES, from, content } => {
                 if let Ok(message) = ClockMessage::decode(&content) {
                     self.advance_time(Some((from, message)), now);
                 }
             }
-            ReplicaOutput::ServiceMessage { to, from, content } => {
+            LogOutput::ServiceMessage { to, from, content } => {
                 self.services.notify(to, Event::Message(from, content), now);
             }
-            ReplicaOutput::Unreachable(peer) => {
+            LogOutput::Unreachable(peer) => {
                 self.services.broadcast(&|| Event::Unreachable(peer), now)
             }
-            ReplicaOutput::Note(level, service, text) => {
+            LogOutput::Log(level, service, text) => {
                 log::log!(logger: self.log.at(now), target: service, level, "{text}");
             }
-            ReplicaOutput::Trace(line) => self.console.print_log(&line),
-            ReplicaOutput::RemovalEnded(node, result) => self.answer_removal(node, result, now),
-            ReplicaOutput::Failed(reason) => {
+            LogOutput::Trace(line) => self.console.print_log(&line),
+            LogOutput::RemovalEnded(node, result) => self.answer_removal(node, result, now),
+            LogOutput::Failed(reason) => {
                 self.fail("disk", &reason, Stop::Disk(reason.clone()), now)
             }
-            ReplicaOutput::Refused(reason) => {
+            LogOutput::Refused(reason) => {
                 self.fail("members", &reason, Stop::Settings(reason.clone()), now)
             }
-            ReplicaOutput::Restart(reason) => {
+            LogOutput::Restart(reason) => {
                 self.fail("disk", &(reason + ": starting anew"), Stop::Restart, now)
             }
         }

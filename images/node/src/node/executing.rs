@@ -9,7 +9,7 @@ use kv::command::Command;
 use kv::service::{ClientId, Observer, Token};
 use service::{Definition, Outcome, RequestId, ServiceError, Ticket};
 
-use super::{Asker, Node};
+use super::{Node, Requester};
 use crate::output::{self, Output};
 use crate::services;
 
@@ -53,8 +53,8 @@ impl Node {
         let Some(pending) = self.waiting.get_mut(id) else { return };
         let token = Token(pending.span.0);
         // The memory of the body passes to the write, without a moment in which another client could take it.
-        let account = match (&pending.asker, &command) {
-            (Asker::Page(place), Command::Write(_)) => self.clients.account(*place),
+        let account = match (&pending.requester, &command) {
+            (Requester::Page(socket), Command::Write(_)) => self.clients.account(*socket),
             _ => None,
         };
         let client = account.unwrap_or_else(|| self.open_client(now));

@@ -52,8 +52,8 @@ impl Held {
 
     /// The oldest command that the cluster's version enables, or that has waited long enough.
     pub(super) fn pop(&mut self, version: u32, now: Instant) -> Option<HeldCommand> {
-        let place = self.0.iter().position(|(end, it)| *end <= now || it.is_enabled_by(version))?;
-        self.0.remove(place).map(|(_, command)| command)
+        let index = self.0.iter().position(|(end, it)| *end <= now || it.is_enabled_by(version))?;
+        self.0.remove(index).map(|(_, command)| command)
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {

@@ -88,16 +88,16 @@ impl Node {
         }
         while let Some((ticket, completion)) = self.state.poll_completion() {
             let outcome = outcome_of(completion);
-            let place = usize::try_from(ticket.stream).expect("it is a place in a list");
-            self.services.handle_outcome(SERVICES[place], Ticket(ticket.number), outcome, now);
+            let index = usize::try_from(ticket.stream).expect("it is a place in a list");
+            self.services.handle_outcome(SERVICES[index], Ticket(ticket.number), outcome, now);
         }
     }
 }
 
 /// The ticket for the log, where the service's place in the list stands for it.
 fn submitted(service: &Definition, Ticket(number): Ticket) -> sessions::Ticket<u64> {
-    let place = SERVICES.iter().position(|other| *other == service);
-    sessions::Ticket { stream: place.expect("a running service is in the list") as u64, number }
+    let index = SERVICES.iter().position(|other| *other == service);
+    sessions::Ticket { stream: index.expect("a running service is in the list") as u64, number }
 }
 
 fn outcome_of(completion: Completion) -> Outcome {

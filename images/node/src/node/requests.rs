@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use core::any::Any;
 
 use base::Instant;
-use replica::Replica;
+use replica::ReplicatedLog;
 use service::{
     Call, CollectMetrics, Definition, Delivery, Effect, ErrorCode, Event, Outcome, Owner, Request,
     RequestId, Resource, Response, Service, StreamAction, Ticket,
@@ -14,7 +14,7 @@ use trace::SpanHandle;
 use wire::Lane;
 
 use super::console::Terminal;
-use super::{Asker, Node};
+use super::{Node, Requester};
 use crate::output::Output;
 use crate::services::{self, Services, cluster, keys};
 use crate::{commands, metrics};
@@ -25,16 +25,16 @@ const NO_ANSWER: Response = Response::error(
 );
 
 impl Node {
-    /// Passes a request to a service; the response goes to `asker`.
+    /// Passes a request to a service; the response goes to `requester`.
     pub(super) fn request(
         &mut self,
         service: &'static Definition,
-        asker: Asker,
+        requester: Requester,
         span: SpanHandle,
         request: Request,
         now: Instant,
     ) {
-        let id = self.waiting.add(service, asker, span, now);
+        let id = self.waiting.add(service, requester, span, now);
         match self.services.get_mut(service) {
             Some(running) => running.handle_request(id, request, now),
             None if *service == cluster::DEFINITION => self.administer(id, request, now),
@@ -50,7 +50,7 @@ impl Node {
             Effect::Defer(id) => self.defer(id),
             Effect::Send(to, delivery, content) => {
                 let lane = match delivery {
-                    Delivery::Prompt => Replica::lane_for(&content),
+                    Delivery::Prompt => ReplicatedLog::lane_for(&content),
                     Delivery::Ordered => Lane::Bulk,
                     Delivery::Unthrottled => {
                         return self.replica.send_datagram(service.messages, to, content);
@@ -105,16 +105,20 @@ impl Node {
         }
         let callee =
             services::of_messages(call.callee()).expect("services only call those in the list");
-        let id = self.waiting.add(callee, Asker::Service(caller, ticket), SpanHandle::NONE, now);
+        let id =
+            self.waiting.add(callee, Requester::Service(caller, ticket), SpanHandle::NONE, now);
         self.services.notify(callee.messages, Event::Call(id, call), now);
     }
 
     fn defer(&mut self, id: RequestId) {
-        match self.waiting.get_mut(id).map(|pending| &pending.asker) {
+        match self.waiting.get_mut(id).map(|pending| &pending.requester) {
             // Nobody would cancel it.
-            Some(Asker::Watchers(_)) => return,
-            Some(Asker::Page(place) | Asker::Console { terminal: Terminal::Http(place), .. }) => {
-                self.clients.defer(*place, id);
+            Some(Requester::Watchers(_)) => return,
+            Some(
+                Requester::Page(socket)
+                | Requester::Console { terminal: Terminal::Http(socket), .. },
+            ) => {
+                self.clients.defer(*socket, id);
                 self.has_moved = true;
             }
             _ => {}
@@ -154,28 +158,28 @@ impl Node {
             }
             response => response,
         };
-        match (pending.asker, response, self.state.serving_mut()) {
-            (Asker::Client(question), response, Some(kv)) => {
+        match (pending.requester, response, self.state.serving_mut()) {
+            (Requester::Client(question), response, Some(kv)) => {
                 kv.handle_call_reply(question, response.into_redis(), now);
             }
-            (Asker::Client(_), _, None) => {}
-            (Asker::Service(service, ticket), response, _) => {
+            (Requester::Client(_), _, None) => {}
+            (Requester::Service(service, ticket), response, _) => {
                 let outcome = match response {
                     Response::Error(error) => Outcome::Failed(error),
                     _ => Outcome::Done,
                 };
                 self.services.handle_outcome(service, ticket, outcome, now);
             }
-            (Asker::Page(place), Response::Stored(key), Some(kv))
+            (Requester::Page(socket), Response::Stored(key), Some(kv))
                 if !kv.machine().is_restoring() =>
             {
-                let status = self.clients.answer_stored(place, &key, kv);
+                let status = self.clients.answer_stored(socket, &key, kv);
                 self.probe.get().end_http(pending.span, status, &[]);
             }
-            (Asker::Page(place), response, _) => {
-                self.answer_page(place, pending.span, response.to_http())
+            (Requester::Page(socket), response, _) => {
+                self.answer_page(socket, pending.span, response.to_http())
             }
-            (Asker::Watchers(report), response, _) => {
+            (Requester::Watchers(report), response, _) => {
                 let response = match response {
                     // Only its type matters: values are not JSON.
                     Response::Stored(_) => net::http::Response::text(200, ""),
@@ -183,7 +187,7 @@ impl Node {
                 };
                 self.clients.watchers().handle_report(report, &response, now);
             }
-            (Asker::Console { command, terminal, is_json }, response, _) => {
+            (Requester::Console { command, terminal, is_json }, response, _) => {
                 let (text, status) = commands::show(command, response, is_json);
                 self.answer_console(&terminal, pending.span, &text, status);
             }

@@ -47,7 +47,7 @@ impl Node {
     /// Records the time of a call. If it is much later than the node's next deadline, the state of the
     /// cluster may have changed without this node.
     pub(super) fn note_time(&mut self, now: Instant) {
-        self.probe.get().begin_turn(now);
+        self.probe.get().begin_iteration(now);
         let before = core::mem::replace(&mut self.called, now);
         if now.since(before) > JUMP_MIN {
             self.check_lateness(before, now);

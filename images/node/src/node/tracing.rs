@@ -7,7 +7,7 @@ use trace::SpanHandle;
 
 use super::Node;
 use super::console::Terminal;
-use crate::clients::Place;
+use crate::clients::ConnectionKey;
 use crate::web;
 
 /// The spans that a node has finished since it was last asked.
@@ -36,12 +36,12 @@ impl Node {
         self.probe.get().open_traces().collect()
     }
 
-    /// Lets telemetry do its work after the replies of a turn, and sends its messages.
-    pub(super) fn observe_turn(&mut self, now: Instant) {
+    /// Lets telemetry do its work after the replies of an iteration, and sends its messages.
+    pub(super) fn observe_iteration(&mut self, now: Instant) {
         self.replica.observe_snapshots();
         let mut telemetry = self.probe.get();
         telemetry.may_send = self.state.version() >= telemetry::VERSION;
-        telemetry.end_turn();
+        telemetry.end_iteration();
         while let Some((to, message)) = telemetry.poll_message() {
             self.replica.broadcast_expendable(
                 telemetry::MESSAGES,
@@ -77,12 +77,12 @@ impl Node {
     /// Responds to an HTTP request, and ends its span.
     pub(super) fn answer_page(
         &mut self,
-        place: Place,
+        socket: ConnectionKey,
         span: SpanHandle,
         response: net::http::Response,
     ) {
         self.probe.get().end_http(span, response.status, &response.content);
-        self.clients.answer(place, response);
+        self.clients.answer(socket, response);
     }
 
     /// Responds to a shell command, and ends its span.

@@ -8,7 +8,7 @@ use service::{Definition, RequestId, Ticket};
 use trace::SpanHandle;
 
 use super::console::Terminal;
-use crate::clients::Place;
+use crate::clients::ConnectionKey;
 use crate::commands::CommandId;
 use crate::web::ReportId;
 
@@ -17,9 +17,9 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(limits::KV_ANSWER_WITHIN_M
 
 /// The client of a request.
 #[derive(Debug)]
-pub(super) enum Asker {
+pub(super) enum Requester {
     /// An HTTP client.
-    Page(Place),
+    Page(ConnectionKey),
     /// The streams of events that watch this report.
     Watchers(ReportId),
     /// The shell: the command, where it was entered, and whether to reply in JSON.
@@ -34,7 +34,7 @@ pub(super) enum Asker {
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) service: &'static Definition,
-    pub(super) asker: Asker,
+    pub(super) requester: Requester,
     pub(super) span: SpanHandle,
     /// The client of the store that executes a command for it.
     pub(super) executor: Option<ClientId>,
@@ -57,14 +57,14 @@ impl Waiting {
     pub(super) fn add(
         &mut self,
         service: &'static Definition,
-        asker: Asker,
+        requester: Requester,
         span: SpanHandle,
         now: Instant,
     ) -> RequestId {
         let id = RequestId(self.first + self.queue.len() as u64);
         self.queue.push_back(Some(Pending {
             service,
-            asker,
+            requester,
             span,
             executor: None,
             deadline: now + ANSWER_WITHIN,
@@ -115,13 +115,13 @@ mod tests {
         let start = Instant::from_millis(1);
         let question = |number| Question::new(ClientId(1), number);
         let is_of = |pending: Option<Pending>, number| {
-            let asker = pending.map(|pending| pending.asker);
-            matches!(asker, Some(Asker::Client(it)) if it == question(number))
+            let requester = pending.map(|pending| pending.requester);
+            matches!(requester, Some(Requester::Client(it)) if it == question(number))
         };
         let ids = [1, 2, 3].map(|number| {
             waiting.add(
                 SERVICES[0],
-                Asker::Client(question(number)),
+                Requester::Client(question(number)),
                 SpanHandle::NONE,
                 start + Duration::from_millis(number),
             )

@@ -26,8 +26,8 @@ const TAG_SHIFT: u32 = 48;
 /// The running services, indexed as in [`SERVICES`].
 pub(crate) struct Services(Vec<Option<Running>>);
 
-/// A service, and whether it needs attention. Most turns of the event loop concern none of them, and under
-/// emulation, asking each in every turn costs as much as a heartbeat does.
+/// A service, and whether it needs attention. Most iterations of the event loop concern none of them, and
+/// under emulation, asking each in every iteration costs as much as a heartbeat does.
 struct Running {
     service: Box<dyn Service>,
     /// Whether only its own inputs change its deadline.
@@ -108,8 +108,8 @@ impl Services {
     }
 
     fn find(&mut self, is_it: impl Fn(&Definition) -> bool) -> Option<&mut Box<dyn Service>> {
-        let place = SERVICES.iter().position(|definition| is_it(definition))?;
-        self.0[place].as_mut().map(Running::wake)
+        let index = SERVICES.iter().position(|definition| is_it(definition))?;
+        self.0[index].as_mut().map(Running::wake)
     }
 
     /// The services with a state machine that the cluster uses in this version.
@@ -167,8 +167,8 @@ impl Services {
     /// If a state is malformed, or belongs to an unknown state machine.
     pub(crate) fn restore(&mut self, mut states: States) -> Result<(), DecodeError> {
         for (definition, machine) in self.machines(u32::MAX) {
-            let place = states.iter().position(|(id, _)| *id == definition.id.0);
-            let state = place.map(|place| states.swap_remove(place).1).unwrap_or_default();
+            let index = states.iter().position(|(id, _)| *id == definition.id.0);
+            let state = index.map(|index| states.swap_remove(index).1).unwrap_or_default();
             machine.restore(&state)?;
         }
         if states.is_empty() { Ok(()) } else { Err(DecodeError) }

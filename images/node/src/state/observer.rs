@@ -41,16 +41,16 @@ impl Commands {
         if spec.name == "multi" {
             return SpanHandle::NONE;
         }
-        let place = self.contexts.iter().position(|(other, _)| *other == client);
-        let parent = place.map(|place| self.contexts.remove(place).1);
+        let index = self.contexts.iter().position(|(other, _)| *other == client);
+        let parent = index.map(|index| self.contexts.remove(index).1);
         if spec.name == CONTEXT_COMMAND {
             self.set_context(telemetry, client, arguments);
             return SpanHandle::NONE;
         }
         let known = &mut self.operations;
-        let place =
+        let index =
             known.iter().position(|(other, _)| core::ptr::eq(*other, spec)).unwrap_or(known.len());
-        if place == known.len() {
+        if index == known.len() {
             let interest =
                 if ROUTINE.contains(&spec.name) { Interest::Routine } else { Interest::Normal };
             known.push((
@@ -60,11 +60,11 @@ impl Commands {
                     .operation(&spec.name.to_ascii_uppercase(), Template { interest, ..REDIS }),
             ));
         }
-        let operation = known[place].1;
-        known.swap(place, place / 2);
+        let operation = known[index].1;
+        known.swap(index, index / 2);
         match parent {
-            Some(parent) => telemetry.tracer.start_remote(operation, &parent, telemetry.turn),
-            None => telemetry.start_root(operation, telemetry.turn),
+            Some(parent) => telemetry.tracer.start_remote(operation, &parent, telemetry.iteration),
+            None => telemetry.start_root(operation, telemetry.iteration),
         }
     }
 
@@ -112,7 +112,7 @@ impl Observer for CommandObserver {
         let span = match operations.first() {
             _ if !telemetry.is_on() => SpanHandle::NONE,
             Some(&(first, operation)) if core::ptr::eq(first, spec) && contexts.is_empty() => {
-                telemetry.tracer.start_root(operation, || telemetry.turn)
+                telemetry.tracer.start_root(operation, || telemetry.iteration)
             }
             _ => commands.start_command(telemetry, client, spec, arguments),
         };

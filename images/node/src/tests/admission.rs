@@ -2,9 +2,8 @@
 
 mod group;
 
-use base::{LogIndex, Term};
 use kv::Reply;
-use replica::admission::{PATIENCE, Permit, STARTS_MAX};
+use replica::admission::{Permit, STARTS_MAX};
 use service::Stop;
 use service::testing::Disk;
 

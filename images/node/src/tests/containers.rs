@@ -64,7 +64,7 @@ fn padded(mut binary: Vec<u8>, size: usize) -> Vec<u8> {
     let length = size - binary.len() - 5;
     binary.push(0);
     binary.extend(
-        (0..4).map(|place| (length >> (7 * place)) as u8 & 0x7f | u8::from(place < 3) << 7),
+        (0..4).map(|index| (length >> (7 * index)) as u8 & 0x7f | u8::from(index < 3) << 7),
     );
     binary.resize(size, 0);
     binary

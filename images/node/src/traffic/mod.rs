@@ -70,9 +70,9 @@ pub(crate) struct Traffic {
     flows: FlowTable,
     /// Processing time per frame.
     costs: Latencies,
-    /// Durations of the turns of the event loop.
+    /// Durations of the iterations of the event loop.
     turns: Latencies,
-    /// The total of all turns, including those without frames.
+    /// The total of all iterations, including those without frames.
     pub(crate) busy: Duration,
     /// If the last frame was of the log's class and had to wait: its recipient, and when it was queued.
     delay: Option<(NodeId, Instant)>,
@@ -210,7 +210,7 @@ impl Traffic {
         gate.card = Some(report);
     }
 
-    /// Records how many frames a turn of the event loop has processed, and how long it took.
+    /// Records how many frames an iteration of the event loop has processed, and how long it took.
     pub(crate) fn handle_turn(&mut self, frames: u64, span: Duration) {
         self.busy = self.busy + span;
         if let Some(each) = span.as_nanos().checked_div(frames) {

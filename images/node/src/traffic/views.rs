@@ -90,7 +90,7 @@ impl Traffic {
         &self.costs
     }
 
-    /// Durations of the turns of the event loop that handled frames.
+    /// Durations of the iterations of the event loop that handled frames.
     pub(crate) fn turns(&self) -> &Latencies {
         &self.turns
     }

@@ -257,10 +257,10 @@ impl<C> Stream<C> {
             let data = serde_json::json!({ "uptime_ms": now.as_millis() });
             return format!("event: ping\ndata: {data}\n\n").into();
         }
-        for (place, (id, version)) in self.seen.iter_mut().enumerate() {
+        for (index, (id, version)) in self.seen.iter_mut().enumerate() {
             if let Some(report) = reports.iter().find(|it| it.id == *id && it.version > *version) {
                 *version = report.version;
-                self.seen[place..].rotate_left(1);
+                self.seen[index..].rotate_left(1);
                 return report.event.clone();
             }
         }

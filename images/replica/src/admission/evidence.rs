@@ -77,7 +77,7 @@ impl History {
     pub fn contains(&self, record: Record) -> bool {
         let is_forgotten = self.0.first().is_some_and(|first| first.life.epoch > record.life.epoch);
         let later = match self.0.iter().position(|start| start.life == record.life) {
-            Some(place) => &self.0[place + 1..],
+            Some(position) => &self.0[position + 1..],
             None if is_forgotten => &self.0[..],
             None => return false,
         };

@@ -85,7 +85,7 @@ struct Contact {
     rejected: Option<Life>,
 }
 
-/// The admission service; see the module documentation.
+/// The admission service.
 #[derive(Debug)]
 pub struct Admission {
     notes: Notes,

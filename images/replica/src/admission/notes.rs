@@ -55,7 +55,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// See the module documentation.
+/// This node's starts, and how far its peers have come.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Notes {
     /// Whether no member can return to the first release, which does not ask for admission.

@@ -24,7 +24,7 @@ struct Waiting {
     until: Instant,
 }
 
-/// See the module documentation.
+/// The requests for changes that a leader is deciding on.
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
     waiting: Vec<Waiting>,
@@ -49,14 +49,14 @@ impl Decisions {
         }
         let is_repeated = |waiting: &&mut Waiting| match (waiting.request.wish, request.wish) {
             // Each request to join has another number.
-            (Wish::Join(_), Wish::Join(_)) => waiting.request.asker == request.asker,
+            (Wish::Join(_), Wish::Join(_)) => waiting.request.requester == request.requester,
             _ => waiting.request == request,
         };
         if let Some(waiting) = self.waiting.iter_mut().find(is_repeated) {
             (waiting.from, waiting.request) = (from, request);
             return None;
         }
-        self.waiting.retain(|waiting| waiting.request.asker != request.asker);
+        self.waiting.retain(|waiting| waiting.request.requester != request.requester);
         let has_room = self.waiting.len() < WAITING_MAX;
         let Some(call) = has_room.then(|| raft.call_roll()).flatten() else {
             return Some(Verdict::NotYet(Delay::LeaderBusy));
@@ -73,7 +73,7 @@ impl Decisions {
         raft: &mut RaftNode,
         now: Instant,
     ) -> Option<(NodeId, Request, Verdict)> {
-        let (place, verdict) = self.waiting.iter().enumerate().find_map(|(place, waiting)| {
+        let (index, verdict) = self.waiting.iter().enumerate().find_map(|(index, waiting)| {
             // Old answers prove nothing, so a leader that was suspended must ask again.
             let is_stale = now > waiting.until + ANSWER_WITHIN;
             let verdict = match is_stale {
@@ -82,9 +82,9 @@ impl Decisions {
             };
             let may_pass =
                 matches!(verdict, Verdict::NotYet(Delay::NoQuorum | Delay::NoLedgerQuorum));
-            (!may_pass || now >= waiting.until).then_some((place, verdict))
+            (!may_pass || now >= waiting.until).then_some((index, verdict))
         })?;
-        let Waiting { from, request, .. } = self.waiting.remove(place);
+        let Waiting { from, request, .. } = self.waiting.remove(index);
         self.has_acted = true;
         Some((from, request, verdict))
     }
@@ -118,7 +118,7 @@ impl Decisions {
 
 /// The verdict on a request that leads to no change.
 fn settled(request: Request, raft: &RaftNode) -> Option<Verdict> {
-    let (current, node) = (raft.configuration(), request.asker);
+    let (current, node) = (raft.configuration(), request.requester);
     let last = match request.wish {
         Wish::Remove(node, _) => {
             return current.retired.contains(&node).then_some(Verdict::Accepted);
@@ -144,7 +144,7 @@ fn decide(request: Request, call: RollCall, founders: &Founders, raft: &mut Raft
         return verdict;
     }
     let (change, terms) = match request.wish {
-        Wish::Join(_) => (Change::AddLearner(request.asker), Terms::default()),
+        Wish::Join(_) => (Change::AddLearner(request.requester), Terms::default()),
         Wish::Remove(node, terms) => (Change::Remove(node), terms),
     };
     if let Err(error) = raft.check_change(call, &[change]) {

@@ -29,7 +29,7 @@ pub(super) struct Joining {
     /// Whether the last member that was asked knows no leader. It may have been removed from the cluster.
     is_other_better: bool,
     /// Why the node has not been admitted yet.
-    trouble: Option<String>,
+    problem: Option<String>,
 }
 
 impl Joining {
@@ -43,7 +43,7 @@ impl Joining {
             ask_at: now,
             unanswered: 0,
             is_other_better: false,
-            trouble: None,
+            problem: None,
         }
     }
 
@@ -65,9 +65,9 @@ impl Joining {
         self.ask_at
     }
 
-    pub(super) fn trouble(&self) -> String {
+    pub(super) fn problem(&self) -> String {
         let waits = || format!("node {} is asked", self.asked);
-        self.trouble.clone().unwrap_or_else(waits)
+        self.problem.clone().unwrap_or_else(waits)
     }
 
     /// Starts a request with this ID. Returns the member to ask, and a message for the log. If the last one
@@ -80,7 +80,7 @@ impl Joining {
         }
         (self.number, self.ask_at) = (number, now + ASK_EVERY);
         self.unanswered += 1;
-        let news = (self.unanswered > UNANSWERED_MAX).then(|| self.note(self.silence())).flatten();
+        let news = (self.unanswered > UNANSWERED_MAX).then(|| self.log(self.silence())).flatten();
         (self.asked, news)
     }
 
@@ -106,10 +106,10 @@ impl Joining {
         self.learn_contacts(from, members);
         match verdict {
             Verdict::Accepted => {
-                self.note(String::from("accepted by the leader; receiving the log"))
+                self.log(String::from("accepted by the leader; receiving the log"))
             }
-            Verdict::NotYet(delay) => self.note(format!("not yet: {delay}")),
-            Verdict::Refused(reason) => self.note(format!("refused: {reason}")),
+            Verdict::NotYet(delay) => self.log(format!("not yet: {delay}")),
+            Verdict::Refused(reason) => self.log(format!("refused: {reason}")),
         }
     }
 
@@ -131,9 +131,9 @@ impl Joining {
     }
 
     /// Stores the current status; returns it if it is new.
-    fn note(&mut self, text: String) -> Option<String> {
-        let is_news = self.trouble.as_ref() != Some(&text);
-        self.trouble = Some(text.clone());
+    fn log(&mut self, text: String) -> Option<String> {
+        let is_news = self.problem.as_ref() != Some(&text);
+        self.problem = Some(text.clone());
         is_news.then_some(text)
     }
 }

@@ -18,7 +18,7 @@ pub enum Message {
     /// The reply to a request. It returns on the path of the request.
     Answer {
         /// The node that made the request.
-        asker: NodeId,
+        requester: NodeId,
         /// The ID of the request.
         number: u64,
         /// The result.
@@ -40,7 +40,7 @@ pub enum Message {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Request {
     /// The node that makes the request.
-    pub asker: NodeId,
+    pub requester: NodeId,
     /// ID of the request, chosen by that node.
     pub number: u64,
     /// The requested change.
@@ -190,31 +190,31 @@ impl Message {
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         let mut writer = Writer::new(bytes);
         match self {
-            Message::Ask(Request { asker, number, wish }) => {
+            Message::Ask(Request { requester, number, wish }) => {
                 writer.u8(match wish {
                     Wish::Join(_) => ASK_JOIN,
                     Wish::Remove(_, terms) if TERMS.contains(terms) => ASK_REMOVE_ON_TERMS,
                     Wish::Remove(..) => ASK_REMOVE,
                 });
-                writer.node_id(*asker);
+                writer.node_id(*requester);
                 writer.u64(*number);
                 match wish {
                     Wish::Join(last) => writer.log_index(*last),
                     Wish::Remove(node, _) => writer.node_id(*node),
                 };
                 if let Wish::Remove(_, terms) = wish
-                    && let Some(place) = TERMS.iter().position(|known| known == terms)
+                    && let Some(index) = TERMS.iter().position(|known| known == terms)
                 {
-                    writer.u8(place as u8);
+                    writer.u8(index as u8);
                 }
             }
-            Message::Answer { asker, number, verdict, members } => {
+            Message::Answer { requester, number, verdict, members } => {
                 writer.u8(match verdict {
                     Verdict::Accepted => ACCEPTED,
                     Verdict::NotYet(_) => NOT_YET,
                     Verdict::Refused(_) => REFUSED,
                 });
-                writer.node_id(*asker);
+                writer.node_id(*requester);
                 writer.u64(*number);
                 match verdict {
                     Verdict::Accepted => {}
@@ -246,23 +246,23 @@ impl Message {
         let kind = reader.u8()?;
         let message = match kind {
             ASK_JOIN | ASK_REMOVE | ASK_REMOVE_ON_TERMS => {
-                let (asker, number) = (reader.node_id()?, reader.u64()?);
+                let (requester, number) = (reader.node_id()?, reader.u64()?);
                 let wish = match kind {
                     ASK_JOIN => Wish::Join(reader.log_index()?),
                     ASK_REMOVE => Wish::Remove(reader.node_id()?, Terms::default()),
                     _ => Wish::Remove(reader.node_id()?, pick(&TERMS, reader.u8()?)?),
                 };
-                Message::Ask(Request { asker, number, wish })
+                Message::Ask(Request { requester, number, wish })
             }
             ACCEPTED | NOT_YET | REFUSED => {
-                let (asker, number) = (reader.node_id()?, reader.u64()?);
+                let (requester, number) = (reader.node_id()?, reader.u64()?);
                 let verdict = match kind {
                     ACCEPTED => Verdict::Accepted,
                     NOT_YET => Verdict::NotYet(pick(&DELAYS, reader.u8()?)?),
                     _ => Verdict::Refused(pick(&REASONS, reader.u8()?)?),
                 };
                 let members = decode_members(&mut reader)?;
-                Message::Answer { asker, number, verdict, members }
+                Message::Answer { requester, number, verdict, members }
             }
             REMOVED => Message::Removed,
             FOUNDERS => Message::Founders(decode_members(&mut reader)?),
@@ -292,8 +292,8 @@ fn decode_members(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
     if members.is_sorted_by(|a, b| a < b) { Ok(members) } else { Err(DecodeError) }
 }
 
-fn pick<T: Copy>(all: &[T], place: u8) -> Result<T, DecodeError> {
-    all.get(usize::from(place)).copied().ok_or(DecodeError)
+fn pick<T: Copy>(all: &[T], index: u8) -> Result<T, DecodeError> {
+    all.get(usize::from(index)).copied().ok_or(DecodeError)
 }
 
 #[cfg(test)]
@@ -325,15 +325,13 @@ mod tests {
         ];
         let members = || prop::collection::btree_set(node(), 0..=limits::CLUSTER_NODES_MAX);
         prop_oneof![
-            (node(), any::<u64>(), wish).prop_map(|(asker, number, wish)| Message::Ask(Request {
-                asker,
-                number,
-                wish
-            })),
+            (node(), any::<u64>(), wish).prop_map(|(requester, number, wish)| Message::Ask(
+                Request { requester, number, wish }
+            )),
             (node(), any::<u64>(), verdict(), members()).prop_map(
-                |(asker, number, verdict, members)| {
+                |(requester, number, verdict, members)| {
                     let members = members.into_iter().collect();
-                    Message::Answer { asker, number, verdict, members }
+                    Message::Answer { requester, number, verdict, members }
                 }
             ),
             Just(Message::Removed),
@@ -373,8 +371,8 @@ mod tests {
     fn hostile_bytes_are_refused() {
         let of = |verdict, members| {
             let mut bytes = Vec::new();
-            let asker = NodeId::new(4).unwrap();
-            Message::Answer { asker, number: 1, verdict, members }.encode(&mut bytes);
+            let requester = NodeId::new(4).unwrap();
+            Message::Answer { requester, number: 1, verdict, members }.encode(&mut bytes);
             bytes
         };
         let members: Vec<NodeId> =
@@ -386,8 +384,8 @@ mod tests {
         let twice = [1, 1].map(|number| NodeId::new(number).unwrap());
         assert!(Message::decode(&of(Verdict::Accepted, twice.to_vec())).is_err(), "out of order");
         let mut reason = of(Verdict::Refused(Reason::Ledger), Vec::new());
-        let place = reason.len() - 3;
-        reason[place] += 1;
+        let index = reason.len() - 3;
+        reason[index] += 1;
         assert!(Message::decode(&reason).is_err(), "no such reason");
     }
 }

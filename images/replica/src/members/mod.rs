@@ -74,12 +74,12 @@ pub(crate) enum Output {
     /// The result of a removal that was requested at this node.
     RemovalEnded { node: NodeId, result: Result<(), RemovalError> },
     /// A message for the node's log.
-    Note(Level, String),
+    Log(Level, String),
     /// This node can never become a member, for this reason.
     Stop(String),
 }
 
-/// The membership service; see the module documentation.
+/// The membership service.
 #[derive(Debug)]
 pub struct Members {
     id: NodeId,
@@ -162,10 +162,10 @@ impl Members {
     }
 
     /// A description of why this node is not a member yet.
-    pub fn trouble(&self, raft: &RaftNode) -> Option<String> {
+    pub fn problem(&self, raft: &RaftNode) -> Option<String> {
         let joining = self.joining.as_ref()?;
         match self.standing(raft) {
-            Standing::Joining => Some(joining.trouble()),
+            Standing::Joining => Some(joining.problem()),
             Standing::Voter | Standing::Learner | Standing::Removed | Standing::Rejected => None,
         }
     }
@@ -224,14 +224,14 @@ impl Members {
     ) {
         match message {
             Message::Ask(request) => self.take_request(from, request, raft, now),
-            Message::Answer { asker, number, verdict, members } if asker == self.id => {
+            Message::Answer { requester, number, verdict, members } if requester == self.id => {
                 self.take_answer(from, number, (verdict, members), raft, now);
             }
-            Message::Answer { asker, .. } => {
+            Message::Answer { requester, .. } => {
                 // The request was forwarded by this node. Its sender is a member, or a node that wants to
                 // join.
                 if raft.configuration().contains(from) {
-                    self.outputs.push_back(Output::Send { to: asker, message });
+                    self.outputs.push_back(Output::Send { to: requester, message });
                 }
             }
             Message::Removed => self.is_told_removed |= raft.configuration().contains(from),
@@ -260,10 +260,10 @@ impl Members {
     /// Handles a request for a change, which only the leader can decide.
     fn take_request(&mut self, from: NodeId, request: Request, raft: &mut RaftNode, now: Instant) {
         let is_member = |id: NodeId, raft: &RaftNode| raft.configuration().contains(id);
-        let is_own = from == request.asker;
+        let is_own = from == request.requester;
         let may_ask = match request.wish {
             Wish::Join(_) => true,
-            Wish::Remove(..) => is_member(request.asker, raft),
+            Wish::Remove(..) => is_member(request.requester, raft),
         };
         if !may_ask || (!is_own && !is_member(from, raft)) {
             return;
@@ -288,7 +288,7 @@ impl Members {
         raft: &RaftNode,
         now: Instant,
     ) {
-        let Request { asker, number, .. } = request;
+        let Request { requester, number, .. } = request;
         let members = raft.configuration().members().collect();
         if to == self.id {
             return self.take_answer(to, number, (verdict, members), raft, now);
@@ -299,7 +299,7 @@ impl Members {
             }
             verdict => verdict,
         };
-        let message = Message::Answer { asker, number, verdict, members };
+        let message = Message::Answer { requester, number, verdict, members };
         self.outputs.push_back(Output::Send { to, message });
     }
 
@@ -334,7 +334,7 @@ impl Members {
             verdict => {
                 let news = joining.take_verdict(from, verdict, members, now);
                 if let Some(text) = news.filter(|_| is_outside) {
-                    self.outputs.push_back(Output::Note(Level::Warn, text));
+                    self.outputs.push_back(Output::Log(Level::Warn, text));
                 }
             }
         }
@@ -377,10 +377,10 @@ impl Members {
         joining.learn_of(raft.configuration().members());
         let (to, news) = joining.ask(number, now);
         let wish = Wish::Join(raft.last_index());
-        let message = Message::Ask(Request { asker: self.id, number, wish });
+        let message = Message::Ask(Request { requester: self.id, number, wish });
         self.outputs.push_back(Output::Send { to, message });
         if let Some(text) = news {
-            self.outputs.push_back(Output::Note(Level::Warn, text));
+            self.outputs.push_back(Output::Log(Level::Warn, text));
         }
     }
 
@@ -442,7 +442,7 @@ impl Members {
         if !self.is_removal_noted && self.standing(raft) == Standing::Removed {
             self.is_removal_noted = true;
             let text = "this node was removed from the cluster";
-            self.outputs.push_back(Output::Note(Level::Warn, text.into()));
+            self.outputs.push_back(Output::Log(Level::Warn, text.into()));
         }
         self.decisions.take_has_acted()
     }

@@ -11,7 +11,7 @@ use base::{Duration, Instant, NodeId, limits};
 use super::message::{Delay, Reason, Request, Terms, Verdict, Wish};
 
 const ASK_EVERY: Duration = Duration::from_millis(limits::MEMBERS_ASK_EVERY_MS);
-const PATIENCE: Duration = Duration::from_millis(limits::MEMBERS_ANSWER_WITHIN_MS);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(limits::MEMBERS_ANSWER_WITHIN_MS);
 
 /// Why a member was not removed, or may not have been.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,7 +92,7 @@ impl Removal {
             true => Phase::DryRun(RemovalError::NotYet(Delay::NoLeader)),
             false => Phase::Direct { has_asked: false },
         };
-        Removal { node, abandons_ledger, number, phase, ask_at: now, give_up: now + PATIENCE }
+        Removal { node, abandons_ledger, number, phase, ask_at: now, give_up: now + ANSWER_TIMEOUT }
     }
 
     pub(super) fn node(&self) -> NodeId {
@@ -107,7 +107,7 @@ impl Removal {
     /// The request to send to the leader, if one is due and there is a leader.
     pub(super) fn ask(
         &mut self,
-        asker: NodeId,
+        requester: NodeId,
         leader: Option<NodeId>,
         now: Instant,
     ) -> Option<(NodeId, Request)> {
@@ -118,12 +118,12 @@ impl Removal {
         let no_leader = RemovalError::NotYet(Delay::NoLeader);
         let mut terms = Terms { is_dry_run: false, abandons_ledger: self.abandons_ledger };
         match &mut self.phase {
-            Phase::Direct { has_asked: false } if leader == Some(asker) => {
+            Phase::Direct { has_asked: false } if leader == Some(requester) => {
                 (self.phase, terms.is_dry_run) = (Phase::DryRun(no_leader), true);
             }
             Phase::Direct { has_asked } => {
                 *has_asked |= leader.is_some();
-                terms.abandons_ledger &= leader == Some(asker);
+                terms.abandons_ledger &= leader == Some(requester);
             }
             Phase::DryRun(last) => {
                 terms.is_dry_run = true;
@@ -136,7 +136,7 @@ impl Removal {
             Phase::Real => {}
         }
         let wish = Wish::Remove(self.node, terms);
-        Some((leader?, Request { asker, number: self.number(), wish }))
+        Some((leader?, Request { requester, number: self.number(), wish }))
     }
 
     /// When the next action is due.

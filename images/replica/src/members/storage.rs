@@ -23,7 +23,7 @@ const LATER: Duration = Duration::from_secs(30);
 /// Interval after which a proposal that has not taken effect is repeated.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// See the module documentation.
+/// What each member can store, and what the cluster has agreed on.
 #[derive(Debug)]
 pub(super) struct Storage {
     id: NodeId,

@@ -73,8 +73,8 @@ impl At {
         self.settle();
     }
 
-    fn ask(&mut self, from: u16, asker: u16, wish: Wish) {
-        let request = Request { asker: node(asker), number: 9, wish };
+    fn ask(&mut self, from: u16, requester: u16, wish: Wish) {
+        let request = Request { requester: node(requester), number: 9, wish };
         self.hear(from, Message::Ask(request));
     }
 
@@ -167,7 +167,7 @@ fn strangers_remove_nobody_and_speak_for_nobody() {
     assert_eq!(at.raft.configuration().learners, [node(2)]);
     let verdict = Verdict::NotYet(Delay::NoLeader);
     let members = Vec::new();
-    at.hear(9, Message::Answer { asker: node(2), number: 1, verdict, members });
+    at.hear(9, Message::Answer { requester: node(2), number: 1, verdict, members });
     assert_eq!(at.sent(), []);
 }
 
@@ -180,13 +180,14 @@ fn who_does_not_lead_passes_a_question_on_once_and_the_answer_back() {
     let beat = raft::Message::Heartbeat { term, commit: LogIndex(0), round: 1 };
     at.raft.handle_message(node(2), beat, at.now);
     at.ask(4, 4, EMPTY);
-    let request = Request { asker: node(4), number: 9, wish: EMPTY };
+    let request = Request { requester: node(4), number: 9, wish: EMPTY };
     let told = (2, Message::Storage(STORAGE));
     assert_eq!(at.sent(), [(2, Message::Ask(request)), told]);
     at.ask(3, 4, EMPTY);
     assert_eq!(at.verdict(), Verdict::NotYet(Delay::NoLeader), "it has come a way already");
     let members = [1, 2, 3, 4].map(node).to_vec();
-    let answer = Message::Answer { asker: node(4), number: 9, verdict: Verdict::Accepted, members };
+    let answer =
+        Message::Answer { requester: node(4), number: 9, verdict: Verdict::Accepted, members };
     at.hear(2, answer.clone());
     assert_eq!(at.sent(), [(4, answer)]);
 }
@@ -204,7 +205,7 @@ fn who_joins_asks_until_somebody_answers() {
     let number = at.members.next_number;
     let members = [1, 2, 3, 4].map(node).to_vec();
     let answer = |number, verdict| Message::Answer {
-        asker: node(4),
+        requester: node(4),
         number,
         verdict,
         members: members.clone(),
@@ -233,20 +234,20 @@ fn who_is_refused_says_why_once_and_stops_if_its_number_is_gone() {
         let number = at.members.next_number;
         let verdict = Verdict::Refused(reason);
         let members = Vec::new();
-        at.hear(2, Message::Answer { asker: node(4), number, verdict, members });
-        let trouble = at.members.trouble(&at.raft).unwrap_or_default();
+        at.hear(2, Message::Answer { requester: node(4), number, verdict, members });
+        let problem = at.members.problem(&at.raft).unwrap_or_default();
         let mut said = Vec::new();
         while let Some(output) = at.members.poll_output() {
             match output {
-                Output::Note(_, text) => said.push(text),
+                Output::Log(_, text) => said.push(text),
                 Output::Stop(text) => said.push(format!("stop: {text}")),
                 Output::Send { .. } | Output::Agree(_) | Output::RemovalEnded { .. } => {}
             }
         }
-        (said, trouble)
+        (said, problem)
     };
-    let (first, trouble) = said(Reason::Full);
-    assert!(first.len() == 1 && first[0].contains("the maximum") && trouble == first[0]);
+    let (first, problem) = said(Reason::Full);
+    assert!(first.len() == 1 && first[0].contains("the maximum") && problem == first[0]);
     assert!(said(Reason::Full).0.is_empty());
     assert!(said(Reason::InUse).0[0].contains("a member has this number"));
     assert!(said(Reason::Retired).0[0].starts_with("stop: node 4 cannot join"));

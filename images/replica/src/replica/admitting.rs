@@ -4,7 +4,7 @@ use base::{Instant, NodeId};
 use log::Level;
 use wire::{Lane, ServiceId, TraceContext};
 
-use super::{Member, Replica, ReplicaOutput};
+use super::{LogOutput, Member, ReplicatedLog};
 use crate::admission::{Message, Output, Permit};
 
 /// What the ledger of this node has signed, as far as it has reported that.
@@ -16,7 +16,7 @@ pub enum Signed {
     Known(Option<u64>),
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// See [`crate::admission::Admission::handle_signed`].
     pub fn handle_signed(&mut self, signed: Option<u64>, now: Instant) {
         match &mut self.member {
@@ -29,7 +29,7 @@ impl Replica {
     }
 
     #[inline(never)]
-    pub(super) fn take_word_of_admission(&mut self, from: NodeId, content: &[u8], now: Instant) {
+    pub(super) fn handle_admission_message(&mut self, from: NodeId, content: &[u8], now: Instant) {
         match (Message::decode(content), &mut self.member) {
             (Ok(Message::Assumed(entry)), _) => self.compare_for(from, entry, now),
             (Ok(Message::Differs(entry)), _) => self.take_difference(entry, now),
@@ -54,11 +54,11 @@ impl Replica {
                 member.links.set_muted(permit != Permit::Granted);
                 member.raft.set_suspended(permit != Permit::Granted, now);
                 member.members.set_rejected(permit == Permit::Denied);
-                self.outputs.push_back(ReplicaOutput::Permit(permit));
+                self.outputs.push_back(LogOutput::Permit(permit));
                 self.watch_leader();
             }
             Output::Error(text) => {
-                self.outputs.push_back(ReplicaOutput::Note(Level::Error, "members", text));
+                self.outputs.push_back(LogOutput::Log(Level::Error, "members", text));
             }
             Output::Stop(verdict) => self.fail(alloc::format!("{verdict}")),
         }

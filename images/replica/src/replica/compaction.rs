@@ -2,7 +2,7 @@
 
 use base::{Instant, LogIndex};
 
-use super::Replica;
+use super::ReplicatedLog;
 
 /// A snapshot is due when one Nth of the log's capacity has been written since the last one.
 const ROOM_SHARE: u64 = 4;
@@ -14,7 +14,7 @@ const LOG_PER_SNAPSHOT: u64 = 2;
 /// backup for it.
 const TIGHT_SHARE: u64 = 2;
 
-impl Replica {
+impl ReplicatedLog {
     /// Whether to take a snapshot of the state at `applied` now. `state_bytes` is its approximate size.
     pub fn wants_snapshot(&self, applied: LogIndex, state_bytes: u64, now: Instant) -> bool {
         let Some(member) = &self.member else { return false };

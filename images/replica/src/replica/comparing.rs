@@ -11,7 +11,7 @@ use base::checksum::Crc32c;
 use base::{Instant, LogIndex, NodeId};
 use store::Record;
 
-use super::Replica;
+use super::ReplicatedLog;
 use super::logging::record_of;
 use crate::admission::{Fingerprint, Message, Verdict};
 
@@ -35,7 +35,7 @@ fn fingerprint(record: &Record) -> Fingerprint {
     Fingerprint { index: record.index, term: record.term, checksum: checksum.finish() }
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Starts a comparison if Raft has taken another entry on trust.
     pub(super) fn compare_assumed(&mut self, now: Instant) {
         let Some(member) = &self.member else { return };
@@ -64,9 +64,9 @@ impl Replica {
     /// Handles an entry that was read, unless it is gone or damaged. Returns false if the read was for
     /// something else.
     pub(super) fn take_compared(&mut self, id: u64, record: Option<&Record>, now: Instant) -> bool {
-        let Ok(asker) = u16::try_from(id.wrapping_sub(QUESTIONS)) else { return false };
+        let Ok(requester) = u16::try_from(id.wrapping_sub(QUESTIONS)) else { return false };
         let (Some(member), own) = (&mut self.member, record.map(fingerprint)) else { return true };
-        let Some(peer) = NodeId::new(asker) else {
+        let Some(peer) = NodeId::new(requester) else {
             self.comparing.is_reading = false;
             let leader = member.raft.leader().filter(|it| member.admission.is_understood_by(*it));
             if let (Some(leader), Some(own)) = (leader, own) {

@@ -13,7 +13,7 @@ use raft::{Configuration, Encoder, Payload, RaftNode, Restored, SnapshotMeta, Te
 use store::{Damage, Record, Recovered};
 
 use super::restoring::{QUESTION, Restoring};
-use super::{Member, Replica, ReplicaOutput, Signed};
+use super::{LogOutput, Member, ReplicatedLog, Signed};
 use crate::admission::{Admission, Notes};
 use crate::members::Members;
 
@@ -33,7 +33,7 @@ pub(super) struct Loading {
     pub(super) damaged: Vec<Damage>,
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// The store has been recovered.
     #[inline(never)]
     pub(super) fn load(&mut self, recovered: Recovered, now: Instant) {
@@ -59,21 +59,21 @@ impl Replica {
         let Ok(older) = older else {
             // The position of the snapshot and the log after it are intact, so only the state is missing.
             let text = format!("{damage}: another node is asked for one");
-            self.outputs.push_back(ReplicaOutput::Note(Level::Error, "disk", text));
+            self.outputs.push_back(LogOutput::Log(Level::Error, "disk", text));
             loading.lacks_state = true;
-            self.outputs.push_back(ReplicaOutput::Restore(Restoring::Nothing));
+            self.outputs.push_back(LogOutput::Restore(Restoring::Nothing));
             self.store.doubt_snapshot();
             return self.load_configurations(now);
         };
         let covered = older.as_ref().map_or(LogIndex(0), |stored| stored.meta.index);
         let text = format!("{damage}: going on from entry {covered}");
-        self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
+        self.outputs.push_back(LogOutput::Log(Level::Warn, "disk", text));
         loading.wanted = wanted_behind(&loading.recovered, covered);
         loading.recovered.snapshot = older;
         if loading.recovered.snapshot.is_some() {
             self.begin_restoring();
         } else {
-            self.outputs.push_back(ReplicaOutput::Restore(Restoring::Nothing));
+            self.outputs.push_back(LogOutput::Restore(Restoring::Nothing));
             self.load_configurations(now);
         }
     }
@@ -196,7 +196,7 @@ impl Replica {
                     Some(Member { raft, links, members, admission, linked, encoder, leader });
                 self.note_room();
                 let epoch = recovered.epoch;
-                self.outputs.push_back(ReplicaOutput::Ready { epoch });
+                self.outputs.push_back(LogOutput::Ready { epoch });
                 self.follow_configuration(now);
             }
             Err(error) => self.fail(format!("{error}")),
@@ -210,14 +210,14 @@ impl Replica {
         } else {
             format!("start {epoch}: log up to {last_index}, term {}", recovered.hard_state.term)
         };
-        self.outputs.push_back(ReplicaOutput::Note(Level::Info, "disk", text));
+        self.outputs.push_back(LogOutput::Log(Level::Info, "disk", text));
         if *torn > 0 {
             let text = format!("dropped {torn} entries of a torn write: never acknowledged");
-            self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
+            self.outputs.push_back(LogOutput::Log(Level::Warn, "disk", text));
         }
         if *repaired > 0 {
             let text = format!("repaired {repaired} headers from their copies");
-            self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
+            self.outputs.push_back(LogOutput::Log(Level::Warn, "disk", text));
         }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft::{LogEntry, ProposeError};
 use store::Record;
 
-use super::Replica;
+use super::ReplicatedLog;
 
 /// The log counts as full when less space than this is left, because peers may have that much in flight to
 /// this node …
@@ -22,7 +22,7 @@ const ROOM_SPARED: u64 = 2;
 /// Approximate overhead of a record on the disk.
 const RECORD_BYTES: usize = 64;
 
-impl Replica {
+impl ReplicatedLog {
     /// Appends a command in the format of the first release.
     ///
     /// # Errors
@@ -34,7 +34,7 @@ impl Replica {
         }
     }
 
-    /// Like [`Replica::propose`], for a command that starts with the header of its state machine.
+    /// Like [`ReplicatedLog::propose`], for a command that starts with the header of its state machine.
     pub fn propose_named(&mut self, command: Bytes) -> Result<(LogIndex, Term), ProposeError> {
         match &mut self.member {
             Some(member) => member.raft.propose_named(command),

@@ -7,11 +7,11 @@ use raft::{Change, ChangeError};
 use sessions::Settings;
 use wire::{ServiceId, TraceContext};
 
-use super::{Member, Replica, ReplicaOutput};
+use super::{LogOutput, Member, ReplicatedLog};
 use crate::SETTINGS;
 use crate::members::{Message, Output, RemovalError};
 
-impl Replica {
+impl ReplicatedLog {
     /// See [`raft::RaftNode::forget_lease`].
     pub fn forget_lease(&mut self) {
         if let Some(member) = &mut self.member {
@@ -41,7 +41,7 @@ impl Replica {
     }
 
     #[inline(never)]
-    pub(super) fn take_word_of_members(&mut self, from: NodeId, content: &[u8], now: Instant) {
+    pub(super) fn handle_members_message(&mut self, from: NodeId, content: &[u8], now: Instant) {
         match (Message::decode(content), &mut self.member) {
             (Ok(message), Some(member)) => {
                 member.members.handle_message(from, message, &mut member.raft, now);
@@ -65,12 +65,12 @@ impl Replica {
                     let _ = member.raft.propose_for(SETTINGS, &settings.encode());
                 }
                 Output::RemovalEnded { node, result } => {
-                    self.outputs.push_back(ReplicaOutput::RemovalEnded(node, result));
+                    self.outputs.push_back(LogOutput::RemovalEnded(node, result));
                 }
-                Output::Note(level, text) => {
-                    self.outputs.push_back(ReplicaOutput::Note(level, "members", text));
+                Output::Log(level, text) => {
+                    self.outputs.push_back(LogOutput::Log(level, "members", text));
                 }
-                Output::Stop(reason) => self.outputs.push_back(ReplicaOutput::Refused(reason)),
+                Output::Stop(reason) => self.outputs.push_back(LogOutput::Refused(reason)),
             }
         }
         has_moved
@@ -110,7 +110,7 @@ impl Replica {
         contacts.extend(member.members.contacts(&member.raft));
         member.links.set_peers(&contacts, now);
         member.admission.set_contacts(&contacts, member.raft.configuration(), now);
-        self.outputs.push_back(ReplicaOutput::Contacts(contacts));
+        self.outputs.push_back(LogOutput::Contacts(contacts));
     }
 }
 

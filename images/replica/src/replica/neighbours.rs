@@ -6,7 +6,7 @@ use base::{Instant, NodeId};
 use bytes::Bytes;
 use wire::{Lane, ServiceId, TraceContext};
 
-use super::Replica;
+use super::ReplicatedLog;
 
 /// Messages of services up to this size are urgent: votes, certificates and small proposals.
 const URGENT_MAX_BYTES: usize = 4 * 1024;
@@ -15,7 +15,7 @@ const URGENT_MAX_BYTES: usize = 4 * 1024;
 /// use up the memory.
 const SERVICE_QUEUE_MAX_BYTES: usize = 256 * 1024;
 
-impl Replica {
+impl ReplicatedLog {
     /// Begins or ends dropping all traffic with other nodes. Returns whether that is a change.
     pub fn set_disconnected(&mut self, is_disconnected: bool) -> bool {
         let Some(member) = &mut self.member else { return false };

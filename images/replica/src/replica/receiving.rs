@@ -14,7 +14,7 @@ use store::SnapshotError;
 use super::loading::stored_meta_of;
 use super::restoring::{Progress, Restoring, Then};
 use super::snapshots::{Activity, Snapshots, Step};
-use super::{Replica, ReplicaOutput};
+use super::{LogOutput, ReplicatedLog};
 use crate::SnapshotValidator;
 
 /// A snapshot that is being received.
@@ -55,7 +55,7 @@ impl Snapshots {
     }
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Handles a part of a leader's snapshot.
     #[inline(never)]
     pub(super) fn take_part(
@@ -81,7 +81,7 @@ impl Replica {
                     let is_last = end == receiving.total_bytes;
                     let then = if is_last { Then::Check } else { Then::Continue };
                     let part = Restoring::Part(bytes.clone(), then);
-                    self.outputs.push_back(ReplicaOutput::Restore(part));
+                    self.outputs.push_back(LogOutput::Restore(part));
                     true
                 }
             };
@@ -100,7 +100,7 @@ impl Replica {
         self.abandon_snapshot(now);
         let is_empty = self.member.as_ref().is_some_and(|it| it.raft.commit_index() == LogIndex(0));
         let validation = if is_empty {
-            self.outputs.push_back(ReplicaOutput::Restore(Restoring::Begin));
+            self.outputs.push_back(LogOutput::Restore(Restoring::Begin));
             Validation::Live { ends: VecDeque::new(), restored_bytes: 0, index: None }
         } else {
             self.end_live_restore();
@@ -187,7 +187,7 @@ impl Replica {
     /// Drops the snapshot that is being received, and what the services have restored of it.
     pub(super) fn drop_received(&mut self) {
         if self.snapshots.is_receiving_live() {
-            self.outputs.push_back(ReplicaOutput::Restore(Restoring::Nothing));
+            self.outputs.push_back(LogOutput::Restore(Restoring::Nothing));
         }
         self.snapshots.activity = Activity::Idle;
         let _ = self.store.abandon_snapshot();

@@ -9,7 +9,7 @@ use raft::LogEntry;
 use store::{Damage, SNAPSHOT_BLOCK_BYTES};
 
 use super::logging::record_of;
-use super::{Replica, ReplicaOutput};
+use super::{LogOutput, ReplicatedLog};
 
 /// Progress of the scrubber.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Scrubber {
     }
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Verifies the next part of the log if it is due, then the snapshot, and then starts again.
     pub(super) fn scrub(&mut self, now: Instant) {
         if now < self.scrubber.due || self.scrubber.is_under_way || self.member.is_none() {
@@ -77,7 +77,7 @@ impl Replica {
     #[inline(never)]
     pub(super) fn take_damage(&mut self, damage: Damage, now: Instant) {
         let text = alloc::format!("{damage}");
-        self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
+        self.outputs.push_back(LogOutput::Log(Level::Warn, "disk", text));
         if let Some(loading) = &mut self.loading {
             loading.damaged.push(damage);
         } else {

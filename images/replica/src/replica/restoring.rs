@@ -11,13 +11,13 @@ use base::{Instant, LogIndex};
 use bytes::Bytes;
 use store::SNAPSHOT_BLOCK_BYTES;
 
-use super::{Replica, ReplicaOutput};
+use super::{LogOutput, ReplicatedLog};
 
 /// ID of these reads from the snapshot. Raft's IDs count up from 1.
 pub(super) const QUESTION: u64 = u64::MAX;
 
-/// A step in restoring the services. After each part, [`Replica::handle_restored`] must be called with the
-/// result.
+/// A step in restoring the services. After each part, [`ReplicatedLog::handle_restored`] must be called with
+/// the result.
 #[derive(Debug)]
 pub enum Restoring {
     /// Replace the whole state with a snapshot. Restarts a restore that is already in progress.
@@ -59,10 +59,10 @@ pub enum RestoreError {
     Invalid(String),
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Starts to restore the services from the newest snapshot.
     pub(super) fn begin_restoring(&mut self) {
-        self.outputs.push_back(ReplicaOutput::Restore(Restoring::Begin));
+        self.outputs.push_back(LogOutput::Restore(Restoring::Begin));
         self.read_state_from(0);
     }
 
@@ -79,7 +79,7 @@ impl Replica {
         }
         self.state_read = end;
         let then = if end == total { Then::Finish } else { Then::Continue };
-        self.outputs.push_back(ReplicaOutput::Restore(Restoring::Part(bytes.clone(), then)));
+        self.outputs.push_back(LogOutput::Restore(Restoring::Part(bytes.clone(), then)));
         true
     }
 
@@ -98,7 +98,7 @@ impl Replica {
             Ok(progress) => self.note_restored_live(progress),
             Err(RestoreError::Unsupported(reason)) => {
                 self.member = None;
-                self.outputs.push_back(ReplicaOutput::Refused(reason));
+                self.outputs.push_back(LogOutput::Refused(reason));
             }
             Err(_) if self.snapshots.is_receiving_live() => self.refuse_live(),
             Err(RestoreError::Invalid(reason)) => self.fail(reason),

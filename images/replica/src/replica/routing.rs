@@ -9,26 +9,26 @@ use telemetry::{Activity, Step};
 use wire::{Lane, ServiceId};
 
 use super::tracing::Tracing;
-use super::{Member, Replica, ReplicaOutput};
+use super::{LogOutput, Member, ReplicatedLog};
 use crate::admission::Permit;
 
-impl Replica {
+impl ReplicatedLog {
     #[inline(never)]
     pub(super) fn take_message(&mut self, message: links::Message, now: Instant) {
         let links::Message { from, life, service, trace, mut content } = message;
         let span = self.config.probe.get().open_envelope(from, trace, &mut content);
         let is_denied = |member: &Member| member.admission.permit() == Permit::Denied;
         match service {
-            ServiceId::ADMISSION => self.take_word_of_admission(from, &content, now),
+            ServiceId::ADMISSION => self.handle_admission_message(from, &content, now),
             _ if self.member.as_ref().is_some_and(is_denied) => {}
             ServiceId::KV => {
                 self.member.iter_mut().for_each(|member| member.raft.note_waiting(from, now));
                 if let Some(span) = span {
                     self.config.probe.get().forwarded(from, span, &content);
                 }
-                self.outputs.push_back(ReplicaOutput::Message { from, content });
+                self.outputs.push_back(LogOutput::Message { from, content });
             }
-            ServiceId::MEMBERS => self.take_word_of_members(from, &content, now),
+            ServiceId::MEMBERS => self.handle_members_message(from, &content, now),
             ServiceId::RAFT => match (raft::Message::decode(&content), &mut self.member) {
                 (Ok(_), Some(member)) if member.raft.is_stranger(from) => {
                     member.raft.note_stranger();
@@ -48,7 +48,7 @@ impl Replica {
                 (Ok(_), None) => {}
                 (Err(_), _) => self.messages_refused += 1,
             },
-            to => self.outputs.push_back(ReplicaOutput::ServiceMessage { to, from, content }),
+            to => self.outputs.push_back(LogOutput::ServiceMessage { to, from, content }),
         }
     }
 
@@ -62,7 +62,7 @@ impl Replica {
             raft::Output::Apply(entries) => {
                 // They have come instead of the snapshot that was being received.
                 self.end_live_restore();
-                self.outputs.push_back(ReplicaOutput::Apply(entries));
+                self.outputs.push_back(LogOutput::Apply(entries));
             }
             raft::Output::Fetch(request) => {
                 let (from, to) = (request.from, request.to);
@@ -82,10 +82,10 @@ impl Replica {
             raft::Output::RestoreState { .. } => {}
             raft::Output::ReadReady { context, index } => {
                 self.config.probe.get().read_step(Step::ReadAnswered, self.config.raft.id, context);
-                self.outputs.push_back(ReplicaOutput::ReadReady { context, index });
+                self.outputs.push_back(LogOutput::ReadReady { context, index });
             }
             raft::Output::ReadFailed { context } => {
-                self.outputs.push_back(ReplicaOutput::ReadFailed { context });
+                self.outputs.push_back(LogOutput::ReadFailed { context });
             }
             raft::Output::Event(raft::Event::Diverged { index }) => {
                 self.note_divergence(index, now)
@@ -97,7 +97,7 @@ impl Replica {
                     self.config.probe.get().begin(Activity::Election);
                 }
                 let text = alloc::format!("{event}");
-                self.outputs.push_back(ReplicaOutput::Note(Level::Info, "raft", text));
+                self.outputs.push_back(LogOutput::Log(Level::Info, "raft", text));
             }
         }
         self.watch_leader();
@@ -111,7 +111,7 @@ impl Replica {
             if let Some(leader) = member.leader {
                 self.config.probe.get().leader_elected(leader, member.raft.term());
             }
-            self.outputs.push_back(ReplicaOutput::LeaderChanged);
+            self.outputs.push_back(LogOutput::LeaderChanged);
         }
     }
 

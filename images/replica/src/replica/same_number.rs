@@ -8,7 +8,7 @@ use alloc::string::String;
 use base::{Instant, NodeId};
 use log::Level;
 
-use super::{Replica, ReplicaOutput};
+use super::{LogOutput, ReplicatedLog};
 
 /// What has been logged.
 #[derive(Debug, Default)]
@@ -17,14 +17,14 @@ pub(super) struct SameNumber {
     twins: BTreeSet<NodeId>,
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Peers address a later start of this node, or another machine with its ID, so both sides reject frames.
     pub(super) fn note_superseded(&mut self) {
         if !self.same_number.is_superseded {
             self.same_number.is_superseded = true;
             let text = "peers know another start of this node: another machine has its number, or its \
                         disk is an old copy";
-            self.outputs.push_back(ReplicaOutput::Note(Level::Error, "net", String::from(text)));
+            self.outputs.push_back(LogOutput::Log(Level::Error, "net", String::from(text)));
         }
     }
 
@@ -37,7 +37,7 @@ impl Replica {
                 let text = format!(
                     "another machine has the number {peer} and the same start count: its frames are rejected"
                 );
-                self.outputs.push_back(ReplicaOutput::Note(Level::Error, "net", text));
+                self.outputs.push_back(LogOutput::Log(Level::Error, "net", text));
             }
         }
     }

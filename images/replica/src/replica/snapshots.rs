@@ -20,7 +20,7 @@ use store::SnapshotError;
 use super::loading::{meta_of, stored_meta_of};
 use super::receiving::Receiving;
 use super::restoring::{QUESTION, Restoring, Then};
-use super::{Replica, ReplicaOutput};
+use super::{LogOutput, ReplicatedLog};
 
 /// Delay after a failed snapshot.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -162,7 +162,7 @@ impl Snapshots {
     }
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// The snapshot operation in progress, and statistics.
     pub fn snapshots(&self) -> &Snapshots {
         &self.snapshots
@@ -238,7 +238,7 @@ impl Replica {
             }
             Err(error) => {
                 let text = format!("snapshot abandoned: {error}");
-                self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
+                self.outputs.push_back(LogOutput::Log(Level::Warn, "disk", text));
                 self.abandon_snapshot(now);
             }
         }
@@ -262,7 +262,7 @@ impl Replica {
             self.snapshots.activity = Activity::Idle;
             self.snapshots.counts.abandoned += 1;
             self.snapshots.retry_at = now + RETRY_AFTER;
-            self.outputs.push_back(ReplicaOutput::SnapshotAbandoned);
+            self.outputs.push_back(LogOutput::SnapshotAbandoned);
         }
     }
 
@@ -346,7 +346,7 @@ impl Replica {
     fn restore_installed(&mut self, is_live: bool) {
         if is_live {
             let end = Restoring::Part(Bytes::new(), Then::Finish);
-            self.outputs.push_back(ReplicaOutput::Restore(end));
+            self.outputs.push_back(LogOutput::Restore(end));
         } else {
             self.begin_restoring();
         }
@@ -389,9 +389,9 @@ impl Replica {
         if id == QUESTION {
             // After a restart, the node recovers without it.
             self.member = None;
-            return self.outputs.push_back(ReplicaOutput::Restart(text));
+            return self.outputs.push_back(LogOutput::Restart(text));
         }
-        self.outputs.push_back(ReplicaOutput::Note(Level::Warn, "disk", text));
+        self.outputs.push_back(LogOutput::Log(Level::Warn, "disk", text));
         self.scrubber.note_snapshot(id, 0, 0);
         // The state is still in memory, so a new snapshot is taken. Until then the previous one is used.
         self.snapshots.is_damaged = true;

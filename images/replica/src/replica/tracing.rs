@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use base::Instant;
 
-use super::{Replica, ReplicaOutput};
+use super::{LogOutput, ReplicatedLog};
 use crate::raft_trace::Transitions;
 
 /// Whether the trace is on.
@@ -17,7 +17,7 @@ pub enum Tracing {
     On(Box<Transitions>),
 }
 
-impl Replica {
+impl ReplicatedLog {
     /// Starts or stops the trace.
     pub fn set_trace(&mut self, is_on: bool, now: Instant) {
         self.tracing = match (&self.member, is_on) {
@@ -44,7 +44,7 @@ impl Replica {
     pub(super) fn take_trace(&mut self) {
         if let Tracing::On(transitions) = &mut self.tracing {
             let lines = core::iter::from_fn(|| transitions.poll_line());
-            self.outputs.extend(lines.map(ReplicaOutput::Trace));
+            self.outputs.extend(lines.map(LogOutput::Trace));
         }
     }
 }

@@ -125,13 +125,13 @@ fn with_parameters(
 ) -> Result<Vec<Bytes>, ServiceError> {
     let mut found = alloc::vec![None; known.len()];
     for (key, value) in request.parameters() {
-        let place = known.iter().position(|it| it.split('=').next() == Some(key));
+        let index = known.iter().position(|it| it.split('=').next() == Some(key));
         let number =
-            place.zip(value).and_then(|(place, value)| match known[place].ends_with("true") {
+            index.zip(value).and_then(|(index, value)| match known[index].ends_with("true") {
                 true => value.parse::<bool>().ok().map(u64::from),
                 false => value.parse().ok().filter(|number| *number > 0),
             });
-        if place.zip(number).is_none_or(|(place, number)| found[place].replace(number).is_some()) {
+        if index.zip(number).is_none_or(|(index, number)| found[index].replace(number).is_some()) {
             return Err(invalid(format_args!(
                 "the parameters are {}, each at most once",
                 known.join(", ")
@@ -204,8 +204,8 @@ pub(super) fn body(request: &Request) -> Bytes {
 }
 
 pub(super) fn numbers<const COUNT: usize>(request: &Request) -> [u64; COUNT] {
-    let word = |place: usize| request.arguments.get(2 + place)?[..].try_into().ok();
-    core::array::from_fn(|place| word(place).map_or(0, u64::from_le_bytes))
+    let word = |index: usize| request.arguments.get(2 + index)?[..].try_into().ok();
+    core::array::from_fn(|index| word(index).map_or(0, u64::from_le_bytes))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use base::codec::{DecodeError, Reader, Writer};
 use base::{Duration, Instant};
 use wasi::{Refusal, StreamId, Streams};
 
-use super::runs::Order;
+use super::runs::Assignment;
 
 /// The length of `HTTP/1.1 200`.
 const STATUS_END: usize = 12;
@@ -33,8 +33,8 @@ impl Check {
         Check { stream: None, due: now, has_passed: false, failures: 0, is_withdrawn: false }
     }
 
-    pub(super) fn poll_timeout(&self, order: &Order) -> Option<Instant> {
-        order.revision.template.check.as_ref().map(|_| self.due)
+    pub(super) fn poll_timeout(&self, assignment: &Assignment) -> Option<Instant> {
+        assignment.revision.template.check.as_ref().map(|_| self.due)
     }
 
     /// Whether the program has failed so often that it should get no clients.
@@ -69,17 +69,17 @@ impl Check {
     /// Does what is possible now. Returns whether the program is healthy, if a check has ended.
     pub(super) fn advance(
         &mut self,
-        order: &Order,
+        assignment: &Assignment,
         streams: &mut Streams,
         now: Instant,
     ) -> Option<bool> {
-        let settings = order.revision.template.check.as_ref()?;
+        let settings = assignment.revision.template.check.as_ref()?;
         let verdict = match &self.stream {
             Some(_) => Some(self.receive(streams, now)?),
             None if now < self.due => return None,
             None => match (streams.connect(0), &settings.path) {
                 (Ok(stream), Some(path)) => {
-                    let host = &order.replica.container;
+                    let host = &assignment.replica.container;
                     let request =
                         format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
                     streams.send(stream, request.as_bytes());

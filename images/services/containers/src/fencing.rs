@@ -3,7 +3,7 @@
 //!
 //! - A write to `/kv` goes through the log with its epoch, which is checked when the write is applied.
 //! - A read of `/kv` and a new stream to a service wait for a linearizable read that shows the epoch.
-//! - The anchors of [tunnels](super::tunnels) drop what an old epoch sends.
+//! - The client ends of [tunnels](super::tunnels) drop what an old epoch sends.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -116,7 +116,7 @@ impl Containers {
     /// Gives a program the outcome of its read or write.
     pub(super) fn answer_access(&mut self, access: Access, outcome: Outcome, now: Instant) {
         let Some(run) = self.runs.touch(access.run) else { return };
-        let is_owner = self.scheduler.state().is_owner(self.id.into(), run.order.epoch);
+        let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
         let outcome = match outcome {
             Outcome::Executed(_) if is_owner => outcome,
             Outcome::Failed(_) => outcome,
@@ -131,9 +131,9 @@ impl Containers {
     pub(super) fn finish_opening(&mut self, id: RunId, stream: wasi::StreamId, outcome: &Outcome) {
         let service = self.fences.opening.remove(&(id, stream));
         let Some((service, run)) = service.zip(self.runs.touch(id)) else { return };
-        let is_owner = self.scheduler.state().is_owner(self.id.into(), run.order.epoch);
+        let is_owner = self.scheduler.state().is_owner(self.id.into(), run.assignment.epoch);
         if is_owner && *outcome == Outcome::Readable {
-            self.tunnels.calls.open(run.order.epoch, stream, service);
+            self.tunnels.calls.open(run.assignment.epoch, stream, service);
         } else {
             run.process.streams_mut().abort(stream);
         }

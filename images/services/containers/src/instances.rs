@@ -12,7 +12,7 @@ use sched::{Epoch, Name, ReplicaId};
 
 use super::addresses;
 use super::outbox::{Awaited, Outbox};
-use super::runs::{Order, Run};
+use super::runs::{Assignment, RunningReplica};
 
 const TTL_SECONDS: u32 = 15;
 const RENEW_AFTER: Duration = Duration::from_secs(TTL_SECONDS as u64 / 3);
@@ -39,8 +39,8 @@ pub(super) struct Instances {
 }
 
 impl Instances {
-    pub(super) fn register(&mut self, run: &Run, now: Instant) {
-        let Order { replica, epoch, origin, revision, .. } = &run.order;
+    pub(super) fn register(&mut self, run: &RunningReplica, now: Instant) {
+        let Assignment { replica, epoch, origin, revision, .. } = &run.assignment;
         for (number, service) in services(&replica.container, &revision.template.ports) {
             let (id, origin) = (instance_id(replica, *origin), *origin);
             self.take((*epoch, number));
@@ -59,18 +59,23 @@ impl Instances {
     }
 
     /// Stops renewing the instances of a run, and returns them.
-    fn take_all(&mut self, run: &Run) -> Vec<Instance> {
-        let numbers = 0..run.order.revision.template.ports.len() as u8;
-        numbers.filter_map(|number| self.take((run.order.epoch, number))).collect()
+    fn take_all(&mut self, run: &RunningReplica) -> Vec<Instance> {
+        let numbers = 0..run.assignment.revision.template.ports.len() as u8;
+        numbers.filter_map(|number| self.take((run.assignment.epoch, number))).collect()
     }
 
     /// Leaves the instances of a run to its next owner.
-    pub(super) fn forget(&mut self, run: &Run) {
+    pub(super) fn forget(&mut self, run: &RunningReplica) {
         self.take_all(run);
     }
 
     /// Removes the instances of a run, and returns how many outcomes follow.
-    pub(super) fn remove(&mut self, run: &Run, awaited: Awaited, outbox: &mut Outbox) -> usize {
+    pub(super) fn remove(
+        &mut self,
+        run: &RunningReplica,
+        awaited: Awaited,
+        outbox: &mut Outbox,
+    ) -> usize {
         let instances = self.take_all(run);
         for Instance { service, id, .. } in &instances {
             outbox.call(awaited, Call::Drain((service.clone(), id.clone())));
@@ -79,7 +84,12 @@ impl Instances {
     }
 
     /// Removes the instances of a run that keeps failing its check, and registers them when it passes again.
-    pub(super) fn follow_check(&mut self, run: &mut Run, outbox: &mut Outbox, now: Instant) {
+    pub(super) fn follow_check(
+        &mut self,
+        run: &mut RunningReplica,
+        outbox: &mut Outbox,
+        now: Instant,
+    ) {
         if run.check.keeps_failing() {
             run.check.is_withdrawn |= self.remove(run, Awaited::Nothing, outbox) > 0;
         } else if core::mem::take(&mut run.check.is_withdrawn) && run.ending.is_none() {
@@ -129,10 +139,10 @@ fn instance_id(replica: &ReplicaId, origin: Epoch) -> Name {
 ///
 /// Their owners cannot remove their instances. Until the TTL does, a node that has just started would spend
 /// the tries of its first requests on them.
-pub(super) struct AtStake(Vec<(ReplicaId, Epoch, Rc<Revision>)>);
+pub(super) struct AffectedReplicas(Vec<(ReplicaId, Epoch, Rc<Revision>)>);
 
-impl AtStake {
-    pub(super) fn of(state: &State, command: &[u8]) -> AtStake {
+impl AffectedReplicas {
+    pub(super) fn of(state: &State, command: &[u8]) -> AffectedReplicas {
         let nodes = match Command::decode(command) {
             Ok(Command::Join { node, .. }) => Vec::from([node]),
             Ok(Command::Expire { sessions, .. }) => {
@@ -147,7 +157,7 @@ impl AtStake {
             let origin = state.replica(&seat.id).map(|replica| replica.origin);
             replicas.extend(origin.map(|origin| (seat.id.clone(), origin, seat.revision.clone())));
         }
-        AtStake(replicas)
+        AffectedReplicas(replicas)
     }
 
     /// Removes the instances of those that the state after the command lacks.

@@ -50,7 +50,7 @@ use telemetry::Page;
 pub use addresses::REPLICA_NETWORK;
 pub use definition::{DEFINITION, SCHEDULE};
 use fencing::Fences;
-use instances::{AtStake, Instances};
+use instances::{AffectedReplicas, Instances};
 use logs::{Excerpt, Logs};
 use memory::Memory;
 use migration::Migrations;
@@ -58,7 +58,7 @@ use outbox::{Awaited, Outbox, Topic};
 pub use partition::find_partition;
 use programs::Programs;
 use requests::{DryRuns, Pending};
-use runs::{Order, Runs};
+use runs::{Assignment, RunningReplicas};
 use snapshots::Snapshots;
 use spans::Spans;
 use tunnels::Tunnels;
@@ -82,13 +82,13 @@ pub struct Containers {
     is_state_changed: bool,
     /// When the proxy was told that the node is being drained.
     draining_since: Option<Instant>,
-    endings: views::cluster::Endings,
+    endings: views::cluster::MigrationCounts,
     blobs: Blobs,
     uploads: Uploads,
     programs: Programs,
     /// Replicas that wait for their programs.
-    orders: VecDeque<Order>,
-    runs: Runs,
+    assignments: VecDeque<Assignment>,
+    runs: RunningReplicas,
     tunnels: Tunnels,
     migrations: Migrations,
     spans: Spans,
@@ -150,8 +150,8 @@ impl Containers {
             blobs: Blobs::new(store),
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
-            orders: VecDeque::new(),
-            runs: Runs::new(),
+            assignments: VecDeque::new(),
+            runs: RunningReplicas::new(),
             tunnels: Tunnels::new(id, Spans::new(probe.clone()), seed),
             migrations: Migrations::default(),
             spans: Spans::new(probe.clone()),
@@ -430,10 +430,10 @@ impl StateMachine for Containers {
     fn apply(&mut self, command: &Bytes, at: Position) -> Bytes {
         self.is_state_changed = true;
         let leads = self.leader == Some(self.id);
-        let at_stake = leads.then(|| AtStake::of(self.scheduler.state(), command));
+        let affected = leads.then(|| AffectedReplicas::of(self.scheduler.state(), command));
         let outcome = self.scheduler.apply(command, at.index, at.clock_ms);
-        if let Some(at_stake) = at_stake {
-            at_stake.remove_lost(self.scheduler.state(), &mut self.outbox);
+        if let Some(affected) = affected {
+            affected.remove_lost(self.scheduler.state(), &mut self.outbox);
         }
         encode_outcome(&outcome).into()
     }

@@ -14,7 +14,7 @@ use super::fencing::Access;
 use super::instances::Listener;
 use super::outbox::{Awaited, Topic};
 use super::programs::Failure;
-use super::runs::{Order, RunId};
+use super::runs::{Assignment, RunId};
 use super::{Containers, instances, keys};
 
 /// How long the connections of a program that has ended may take to receive its last output.
@@ -32,12 +32,12 @@ impl Containers {
                 self.outbox.propose(Awaited::Scheduler(ticket), command)
             }
             Output::Read { ticket } => self.outbox.ask(Awaited::Scheduler(ticket), Effect::Read),
-            Output::Start { replica, epoch, origin, revision } => {
-                self.orders.push_back(Order { replica, epoch, origin, revision, source: None })
-            }
+            Output::Start { replica, epoch, origin, revision } => self
+                .assignments
+                .push_back(Assignment { replica, epoch, origin, revision, source: None }),
             Output::Receive { replica, epoch, origin, revision, from } => {
                 let source = NodeId::new(from.0);
-                self.orders.extend(source.map(|_| Order {
+                self.assignments.extend(source.map(|_| Assignment {
                     replica,
                     epoch,
                     origin,
@@ -57,7 +57,7 @@ impl Containers {
             }
             Output::Drain { epoch, .. } => self.drain(epoch, now),
             Output::Stop { epoch, .. } => {
-                self.orders.retain(|order| order.epoch != epoch);
+                self.assignments.retain(|assignment| assignment.epoch != epoch);
                 self.forget_arrival(epoch);
                 self.runs.of_epoch(epoch).into_iter().for_each(|id| self.discard(id, now));
             }
@@ -71,11 +71,11 @@ impl Containers {
 
     /// Whether [`Containers::start_next`] would make progress.
     pub(super) fn can_start(&self) -> bool {
-        self.programs.has_work() || self.can_take_order()
+        self.programs.has_work() || self.can_take_assignment()
     }
 
-    fn can_take_order(&self) -> bool {
-        !self.orders.is_empty() && !self.programs.is_loading() && self.has_memory()
+    fn can_take_assignment(&self) -> bool {
+        !self.assignments.is_empty() && !self.programs.is_loading() && self.has_memory()
     }
 
     /// Starts the next program, or does a part of loading it.
@@ -83,24 +83,24 @@ impl Containers {
         if let Some((digest, Err(failure))) = self.programs.work(&mut self.blobs.store) {
             return self.handle_unloadable(digest, failure, now);
         }
-        let can_take = self.can_take_order();
-        let Some(order) = self.orders.pop_front_if(|_| can_take) else { return };
-        let Some(program) = self.programs.get(&order.revision.digest) else {
-            self.programs.load(order.revision.digest);
-            return self.orders.push_front(order);
+        let can_take = self.can_take_assignment();
+        let Some(assignment) = self.assignments.pop_front_if(|_| can_take) else { return };
+        let Some(program) = self.programs.get(&assignment.revision.digest) else {
+            self.programs.load(assignment.revision.digest);
+            return self.assignments.push_front(assignment);
         };
-        if let Some(source) = order.source {
-            return self.receive(order, source, program, now);
+        if let Some(source) = assignment.source {
+            return self.receive(assignment, source, program, now);
         }
         let mut hasher = Hasher::new();
         hasher.update(b"container").update(&self.secret.0);
         self.secret = Digest::of(&self.secret.0);
         let (epoch, unix_nanos) =
-            (order.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
+            (assignment.epoch, self.origin_unix_nanos.saturating_add(now.as_nanos()));
         let seed = hasher.finish().0;
-        match self.runs.start(order.clone(), program, seed, unix_nanos, now) {
+        match self.runs.start(assignment.clone(), program, seed, unix_nanos, now) {
             Ok(()) => self.scheduler.handle_event(epoch, Event::Started, now),
-            Err(reason) => self.fail_to_start(&order, &reason, now),
+            Err(reason) => self.fail_to_start(&assignment, &reason, now),
         }
     }
 
@@ -118,21 +118,21 @@ impl Containers {
             Failure::Rejected(reason) => reason,
             Failure::Damaged => self.handle_damaged(digest, now),
         };
-        for order in core::mem::take(&mut self.orders) {
-            if order.revision.digest == digest {
-                self.fail_to_start(&order, &reason, now);
+        for assignment in core::mem::take(&mut self.assignments) {
+            if assignment.revision.digest == digest {
+                self.fail_to_start(&assignment, &reason, now);
             } else {
-                self.orders.push_back(order);
+                self.assignments.push_back(assignment);
             }
         }
     }
 
-    fn fail_to_start(&mut self, order: &Order, reason: &str, now: Instant) {
-        if order.source.is_some() {
-            return self.reject(&order.replica, order.epoch, reason, now);
+    fn fail_to_start(&mut self, assignment: &Assignment, reason: &str, now: Instant) {
+        if assignment.source.is_some() {
+            return self.reject(&assignment.replica, assignment.epoch, reason, now);
         }
-        self.logs.note(order.origin, &format!("cannot start: {reason}"));
-        self.scheduler.handle_event(order.epoch, Event::Trapped, now);
+        self.logs.log(assignment.origin, &format!("cannot start: {reason}"));
+        self.scheduler.handle_event(assignment.epoch, Event::Trapped, now);
     }
 
     /// Lets the next program execute, if this node still owns it. If not, the scheduler is about to stop it.
@@ -140,27 +140,28 @@ impl Containers {
         let Some((_, run)) = self.runs.next_turn(now) else { return };
         if run.ending.is_none()
             && run.paused_at.is_none()
-            && self.scheduler.may_run(run.order.epoch, now)
+            && self.scheduler.may_run(run.assignment.epoch, now)
         {
             let fuel = CONTAINER_SLICE_FUEL;
             #[cfg(feature = "slicing")]
-            let fuel = self.slicer.fuel(fuel, run.order.epoch);
+            let fuel = self.slicer.fuel(fuel, run.assignment.epoch);
             run.process.run(fuel, now);
             run.rests_until = (run.rest > Duration::ZERO).then(|| now + run.rest);
-            self.tunnels.outlets.handle_slice(run.order.epoch);
+            self.tunnels.program_ends.handle_slice(run.assignment.epoch);
         }
     }
 
     /// Takes the outputs of the next program to which something has happened. Returns whether there was one.
     pub(super) fn settle_next(&mut self, now: Instant) -> bool {
         let Some((id, run)) = self.runs.poll_touched() else { return false };
-        let Order { epoch, origin, .. } = run.order;
+        let Assignment { epoch, origin, .. } = run.assignment;
         if run.is_frozen {
             self.runs.schedule(id);
             return true;
         }
         if run.paused_at.is_none()
-            && let Some(is_healthy) = run.check.advance(&run.order, run.process.streams_mut(), now)
+            && let Some(is_healthy) =
+                run.check.advance(&run.assignment, run.process.streams_mut(), now)
         {
             let event = if is_healthy { Event::Healthy } else { Event::Unhealthy };
             self.scheduler.handle_event(epoch, event, now);
@@ -175,7 +176,7 @@ impl Containers {
         self.disturb(id, now);
         let Some(run) = self.runs.get_mut(id) else { return true };
         if let Some((event, text)) = run.poll_end() {
-            self.logs.note(origin, &text);
+            self.logs.log(origin, &text);
             self.instances.remove(run, Awaited::Nothing, &mut self.outbox);
             // A program that is over its memory must give it up at once.
             let is_alive =
@@ -183,7 +184,9 @@ impl Containers {
             run.ending = Some((event, if is_alive { now } else { now + LINGER }));
         }
         match run.ending {
-            Some((event, until)) if until <= now || !self.tunnels.outlets.has_output_of(epoch) => {
+            Some((event, until))
+                if until <= now || !self.tunnels.program_ends.has_output_of(epoch) =>
+            {
                 self.discard(id, now);
                 self.scheduler.handle_event(epoch, event, now);
             }
@@ -211,7 +214,7 @@ impl Containers {
             Outcome::Done => {}
             Outcome::Failed(error) if error.code() == ErrorCode::Full => {
                 if let Some(origin) = self.instances.handle_refusal(listener) {
-                    self.logs.note(
+                    self.logs.log(
                         origin,
                         &format!("clients cannot reach this replica: {}", error.text()),
                     );
@@ -226,20 +229,20 @@ impl Containers {
         let Some(run) = self.runs.touch(id) else { return };
         run.draining -= 1;
         if run.draining == 0 {
-            self.scheduler.handle_event(run.order.epoch, Event::Drained, now);
+            self.scheduler.handle_event(run.assignment.epoch, Event::Drained, now);
         }
     }
 
     fn discard(&mut self, id: RunId, now: Instant) {
         let Some(run) = self.runs.remove(id) else { return };
-        let Order { replica, epoch, revision, .. } = &run.order;
+        let Assignment { replica, epoch, revision, .. } = &run.assignment;
         // A frozen program may go on at another node, with its instances and connections.
         if run.is_frozen {
             self.instances.forget(&run);
-            self.tunnels.outlets.forget(*epoch);
+            self.tunnels.program_ends.forget(*epoch);
         } else {
             self.instances.remove(&run, Awaited::Nothing, &mut self.outbox);
-            self.tunnels.outlets.end_all(*epoch);
+            self.tunnels.program_ends.end_all(*epoch);
         }
         self.end_departure(*epoch, now);
         if self
@@ -263,7 +266,7 @@ impl Containers {
     pub(super) fn take_outputs(&mut self, id: RunId, now: Instant) {
         let Containers { runs, tunnels, fences, outbox, .. } = self;
         let Some(run) = runs.get_mut(id) else { return };
-        let (process, owner) = (&mut run.process, (self.id.into(), run.order.epoch));
+        let (process, owner) = (&mut run.process, (self.id.into(), run.assignment.epoch));
         while let Some(output) = process.poll_output() {
             match output {
                 wasi::Output::Open { stream, service } => match service.parse() {
@@ -271,12 +274,12 @@ impl Containers {
                     Err(_) => process.streams_mut().abort(stream),
                 },
                 wasi::Output::Readable(stream) | wasi::Output::Writable(stream) => {
-                    tunnels.outlets.handle_stream(owner.1, stream)
+                    tunnels.program_ends.handle_stream(owner.1, stream)
                 }
                 wasi::Output::Closed { stream, is_reset } => {
                     fences.handle_stream_closed(id, stream);
                     tunnels.calls.cancel(owner.1, Some(stream));
-                    tunnels.outlets.handle_closed(owner.1, stream, is_reset)
+                    tunnels.program_ends.handle_closed(owner.1, stream, is_reset)
                 }
                 wasi::Output::Store { ticket, request } => {
                     let access = Access { run: id, ticket, operation: request.operation };

@@ -69,7 +69,7 @@ impl Logs {
     }
 
     /// Appends a line of the node itself.
-    pub(super) fn note(&mut self, epoch: Epoch, text: &str) {
+    pub(super) fn log(&mut self, epoch: Epoch, text: &str) {
         let last = self.logs.get(&epoch).and_then(|log| log.bytes.back());
         let line_end = if last.is_some_and(|byte| *byte != b'\n') { "\n" } else { "" };
         self.append(epoch, 0, format!("{line_end}coterie: {text}\n").as_bytes());

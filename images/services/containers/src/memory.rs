@@ -51,19 +51,20 @@ impl Containers {
     /// Replicas count as long as they are here, whatever the state says: it may be behind.
     fn needs(&self) -> Loan {
         let Memory { program_bytes, log_bytes, .. } = self.memory;
-        let ordered = self.orders.iter().map(|it| it.revision.template.resources.memory_bytes);
+        let assigned =
+            self.assignments.iter().map(|it| it.revision.template.resources.memory_bytes);
         let has_programs =
-            !self.orders.is_empty() || !self.runs.is_empty() || self.migrations.has_arrivals();
+            !self.assignments.is_empty() || !self.runs.is_empty() || self.migrations.has_arrivals();
         let parts = [
             (!self.scheduler.state().containers().is_empty(), STATE_BYTES),
-            (!self.orders.is_empty() || !self.programs.is_empty(), program_bytes),
+            (!self.assignments.is_empty() || !self.programs.is_empty(), program_bytes),
             (has_programs || !self.logs.is_empty(), log_bytes),
             (!self.uploads.is_idle() || !self.snapshots.is_idle(), program_bytes),
         ];
         Loan {
             data_bytes: (self.runs.reserved_bytes()
                 + self.migrations.reserved_bytes()
-                + ordered.sum::<u64>()) as usize,
+                + assigned.sum::<u64>()) as usize,
             reply_bytes: parts.iter().map(|(is_used, bytes)| usize::from(*is_used) * bytes).sum(),
         }
     }

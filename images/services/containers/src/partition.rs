@@ -11,8 +11,8 @@ const ALIGNMENT_SECTORS: u64 = 8;
 pub(crate) const VOLUME: VolumeDefinition =
     VolumeDefinition { kind: Kind::IMAGES, buffers: 1, buffer_bytes: blobs::BLOCK_BYTES };
 
-/// Finds the partition for images, given the first bytes and the size of the disk, and the partitions of other
-/// services. A disk gets one when it is formatted or grows; until then the result is `None`.
+/// Finds the partition for images, given the first bytes and the size of the disk, and the partitions of
+/// other services. A disk gets one when it is formatted or grows; until then the result is `None`.
 pub fn find_partition(front: &[u8], disk_sectors: u64, others: &[Partition]) -> Option<Partition> {
     let before = |end: u64| {
         let first = (end - disk_sectors / DISK_PART).next_multiple_of(ALIGNMENT_SECTORS);

@@ -1,4 +1,4 @@
-//! The programs that run on this node. They take turns, one slice for each turn of the event loop.
+//! The programs that run on this node. They take turns, one slice for each iteration of the event loop.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -28,7 +28,7 @@ pub(super) struct RunId(u64);
 
 /// What the scheduler wants started.
 #[derive(Clone)]
-pub(super) struct Order {
+pub(super) struct Assignment {
     pub(super) replica: ReplicaId,
     pub(super) epoch: Epoch,
     /// The replica's first epoch.
@@ -38,8 +38,8 @@ pub(super) struct Order {
     pub(super) source: Option<NodeId>,
 }
 
-pub(super) struct Run {
-    pub(super) order: Order,
+pub(super) struct RunningReplica {
+    pub(super) assignment: Assignment,
     pub(super) process: Process,
     pub(super) check: Check,
     /// How much of its output was copied to the replica's log.
@@ -60,10 +60,10 @@ pub(super) struct Run {
     due: Option<Instant>,
 }
 
-impl Run {
-    pub(super) fn new(order: Order, process: Process, now: Instant) -> Run {
-        Run {
-            order,
+impl RunningReplica {
+    pub(super) fn new(assignment: Assignment, process: Process, now: Instant) -> RunningReplica {
+        RunningReplica {
+            assignment,
             process,
             check: Check::new(now),
             logged: 0,
@@ -90,7 +90,7 @@ impl Run {
     /// The memory that counts towards its limit.
     pub(super) fn memory_bytes(&self) -> u64 {
         let usage = self.process.usage();
-        let stack_bytes = self.order.revision.template.resources.memory_bytes / STACK_PART;
+        let stack_bytes = self.assignment.revision.template.resources.memory_bytes / STACK_PART;
         usage.memory_bytes
             + usage.table_bytes
             + usage.file_bytes
@@ -101,7 +101,7 @@ impl Run {
 
     /// If it has just ended: how, and the same for its log.
     pub(super) fn poll_end(&self) -> Option<(Event, String)> {
-        let limit = self.order.revision.template.resources.memory_bytes;
+        let limit = self.assignment.revision.template.resources.memory_bytes;
         let mut text = match self.process.status() {
             _ if self.ending.is_some() => return None,
             Status::Exited(code) => {
@@ -123,8 +123,8 @@ impl Run {
     }
 }
 
-pub(super) struct Runs {
-    runs: BTreeMap<RunId, Run>,
+pub(super) struct RunningReplicas {
+    runs: BTreeMap<RunId, RunningReplica>,
     by_epoch: BTreeMap<Epoch, RunId>,
     /// Invariant: the memory that all runs may use.
     reserved_bytes: u64,
@@ -135,9 +135,9 @@ pub(super) struct Runs {
     touched: BTreeSet<RunId>,
 }
 
-impl Runs {
-    pub(super) fn new() -> Runs {
-        Runs {
+impl RunningReplicas {
+    pub(super) fn new() -> RunningReplicas {
+        RunningReplicas {
             runs: BTreeMap::new(),
             by_epoch: BTreeMap::new(),
             reserved_bytes: 0,
@@ -151,14 +151,14 @@ impl Runs {
     /// Starts a program. Its random bytes are as secret as `seed`.
     pub(super) fn start(
         &mut self,
-        order: Order,
+        assignment: Assignment,
         program: Rc<Program>,
         seed: [u8; 32],
         unix_nanos: u64,
         now: Instant,
     ) -> Result<(), String> {
-        let template = &order.revision.template;
-        let mut arguments = Vec::from([order.replica.container.as_str()]);
+        let template = &assignment.revision.template;
+        let mut arguments = Vec::from([assignment.replica.container.as_str()]);
         arguments.extend(template.arguments.iter().map(String::as_str));
         let variables: Vec<String> =
             template.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -173,22 +173,22 @@ impl Runs {
         };
         let process =
             Process::new(program, &config, seed, now).map_err(|error| error.to_string())?;
-        self.add(Run::new(order, process, now));
+        self.add(RunningReplica::new(assignment, process, now));
         Ok(())
     }
 
-    pub(super) fn add(&mut self, run: Run) {
-        self.reserved_bytes += run.order.revision.template.resources.memory_bytes;
+    pub(super) fn add(&mut self, run: RunningReplica) {
+        self.reserved_bytes += run.assignment.revision.template.resources.memory_bytes;
         self.last_id.0 += 1;
-        self.by_epoch.insert(run.order.epoch, self.last_id);
+        self.by_epoch.insert(run.assignment.epoch, self.last_id);
         self.runs.insert(self.last_id, run);
         self.touched.insert(self.last_id);
     }
 
-    pub(super) fn remove(&mut self, id: RunId) -> Option<Run> {
+    pub(super) fn remove(&mut self, id: RunId) -> Option<RunningReplica> {
         let run = self.runs.remove(&id)?;
-        self.by_epoch.remove(&run.order.epoch);
-        self.reserved_bytes -= run.order.revision.template.resources.memory_bytes;
+        self.by_epoch.remove(&run.assignment.epoch);
+        self.reserved_bytes -= run.assignment.revision.template.resources.memory_bytes;
         if let Some(due) = run.due {
             self.timers.remove(&(due, id));
         }
@@ -212,12 +212,12 @@ impl Runs {
         self.of_epoch(epoch).is_some_and(|id| !self.runs[&id].is_frozen)
     }
 
-    /// The same as [`Runs::touch`], by the epoch.
-    pub(super) fn touch_epoch(&mut self, epoch: Epoch) -> Option<&mut Run> {
+    /// The same as [`RunningReplicas::touch`], by the epoch.
+    pub(super) fn touch_epoch(&mut self, epoch: Epoch) -> Option<&mut RunningReplica> {
         self.touch(self.of_epoch(epoch)?)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Run> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &RunningReplica> {
         self.runs.values()
     }
 
@@ -236,19 +236,20 @@ impl Runs {
     }
 
     /// A run whose outputs are being taken.
-    pub(super) fn get_mut(&mut self, id: RunId) -> Option<&mut Run> {
+    pub(super) fn get_mut(&mut self, id: RunId) -> Option<&mut RunningReplica> {
         self.runs.get_mut(&id)
     }
 
-    /// A run that is about to be changed. [`Runs::poll_touched`] reports it.
-    pub(super) fn touch(&mut self, id: RunId) -> Option<&mut Run> {
+    /// A run that is about to be changed. [`RunningReplicas::poll_touched`] reports it.
+    pub(super) fn touch(&mut self, id: RunId) -> Option<&mut RunningReplica> {
         let run = self.runs.get_mut(&id)?;
         self.touched.insert(id);
         Some(run)
     }
 
-    /// The next run that was changed. Its outputs must be taken, and then [`Runs::schedule`] called.
-    pub(super) fn poll_touched(&mut self) -> Option<(RunId, &mut Run)> {
+    /// The next run that was changed. Its outputs must be taken, and then [`RunningReplicas::schedule`]
+    /// called.
+    pub(super) fn poll_touched(&mut self) -> Option<(RunId, &mut RunningReplica)> {
         let id = core::iter::from_fn(|| self.touched.pop_first())
             .find(|id| self.runs.contains_key(id))?;
         Some((id, self.runs.get_mut(&id)?))
@@ -267,9 +268,10 @@ impl Runs {
             Some((_, until)) => Some(until),
             None if !may_run => None,
             None if run.rests_until.is_some() => run.rests_until,
-            None => {
-                Instant::earliest([run.process.poll_timeout(), run.check.poll_timeout(&run.order)])
-            }
+            None => Instant::earliest([
+                run.process.poll_timeout(),
+                run.check.poll_timeout(&run.assignment),
+            ]),
         };
         if let Some(before) = core::mem::replace(&mut run.due, due) {
             self.timers.remove(&(before, id));
@@ -283,7 +285,7 @@ impl Runs {
     }
 
     /// The run whose turn it is. Those whose time has come join the queue.
-    pub(super) fn next_turn(&mut self, now: Instant) -> Option<(RunId, &mut Run)> {
+    pub(super) fn next_turn(&mut self, now: Instant) -> Option<(RunId, &mut RunningReplica)> {
         while let Some(&(_, id)) = self.timers.first().filter(|(due, _)| *due <= now) {
             self.timers.pop_first();
             let run = self.runs.get_mut(&id).expect("a timer ends with its run");

@@ -11,7 +11,7 @@ use sched::Epoch;
 use wasi::{Output, Process, Status};
 
 use super::Containers;
-use super::runs::{Run, RunId, limits_of};
+use super::runs::{RunId, RunningReplica, limits_of};
 
 /// The age at which states are compared. By then every allowance of fuel and bandwidth is full again.
 const COMPARED_AT: Duration = Duration::from_secs(3_600);
@@ -25,7 +25,7 @@ const DAMAGES_EVERY: u64 = 50;
 /// Disturbs the programs of a node, once it is [enabled](Slicer::enable).
 #[derive(Debug, Default)]
 pub struct Slicer {
-    /// Its random numbers, and in one of how many turns a program is restored.
+    /// Its random numbers, and in one of how many iterations a program is restored.
     chance: Option<(Prng, u64)>,
     report: SlicerReport,
     mutant: Option<ContainerMutant>,
@@ -172,24 +172,24 @@ impl Slicer {
     }
 
     /// A part of this program's migration was sent.
-    pub(super) fn note_part(&mut self, run: &Run) {
+    pub(super) fn note_part(&mut self, run: &RunningReplica) {
         self.report.has_frozen |= run.is_frozen;
     }
 
     /// The source gives up the migration of this program.
-    pub(super) fn note_failure(&self, run: Option<&mut Run>) {
+    pub(super) fn note_failure(&self, run: Option<&mut RunningReplica>) {
         if let (Some(run), Some(ContainerMutant::ThawsWithoutLog)) = (run, self.mutant) {
             run.is_frozen = false;
         }
     }
 
-    fn note_ending(&mut self, run: &mut Run, now: Instant) {
+    fn note_ending(&mut self, run: &mut RunningReplica, now: Instant) {
         if let Status::Exited(_) | Status::Trapped(_) = run.process.status()
             && self.chance.is_some()
         {
             self.report.endings.push(Ending {
-                container: run.order.replica.container.as_str().into(),
-                image: run.order.revision.digest,
+                container: run.assignment.replica.container.as_str().into(),
+                image: run.assignment.revision.digest,
                 seed: wasi::testing::seed(&run.process),
                 state: FinalState::of(copy(run, now)),
             });
@@ -222,7 +222,7 @@ impl Containers {
                 Output::Store { .. } => slicer.report.restores_in_requests += 1,
                 Output::Open { .. } => slicer.report.restores_in_opens += 1,
                 Output::Readable(stream) | Output::Writable(stream) => {
-                    tunnels.outlets.handle_stream(run.order.epoch, stream)
+                    tunnels.program_ends.handle_stream(run.assignment.epoch, stream)
                 }
                 Output::Closed { .. } => panic!("snapshots: only the copy has {output:?}"),
             }
@@ -231,8 +231,8 @@ impl Containers {
 }
 
 /// A process that is restored from a snapshot of this one.
-fn copy(run: &mut Run, now: Instant) -> Process {
-    let limits = limits_of(&run.order.revision.template.resources);
+fn copy(run: &mut RunningReplica, now: Instant) -> Process {
+    let limits = limits_of(&run.assignment.revision.template.resources);
     let mut copy = wasi::testing::migrate(&mut run.process, limits, now);
     assert_eq!(copy.digest(now), run.process.digest(now), "snapshots: the copy has another state");
     copy

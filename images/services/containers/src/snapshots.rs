@@ -15,7 +15,7 @@ use wasi::Capture;
 
 use super::arguments;
 use super::requests::binary;
-use super::runs::{Run, RunId, Runs};
+use super::runs::{RunId, RunningReplica, RunningReplicas};
 
 const IDLE_MAX: Duration = Duration::from_millis(CONTAINER_SNAPSHOT_IDLE_MAX_MS);
 
@@ -43,7 +43,7 @@ pub(super) struct Snapshots {
     current: Option<Snapshot>,
     /// Names the next part. It is never used again, so a client notices if it has missed one.
     next: u64,
-    /// For a clock that advances within a turn.
+    /// For a clock that advances within an iteration.
     probe: Probe,
 }
 
@@ -60,22 +60,22 @@ impl Snapshots {
     pub(super) fn handle_request(
         &mut self,
         request: &Request,
-        runs: &mut Runs,
+        runs: &mut RunningReplicas,
         may_begin: bool,
         now: Instant,
     ) -> Result<Response, ServiceError> {
         let ([number, next], name) = (arguments::numbers(request), arguments::name(request)?);
         if next == 0 {
             let wanted = runs.all().filter(|run| {
-                let replica = &run.order.replica;
+                let replica = &run.assignment.replica;
                 replica.container == name && (number == 0 || number == u64::from(replica.number))
             });
-            let run = wanted.min_by_key(|run| run.order.replica.number).ok_or(NOT_HERE)?;
+            let run = wanted.min_by_key(|run| run.assignment.replica.number).ok_or(NOT_HERE)?;
             if !(may_begin && self.is_idle()) || run.is_leaving {
                 return Err(BUSY);
             }
             let capture = Capture::new(&run.process);
-            let run = runs.of_epoch(run.order.epoch).ok_or(NOT_HERE)?;
+            let run = runs.of_epoch(run.assignment.epoch).ok_or(NOT_HERE)?;
             self.current = Some(Snapshot { run, capture, until: now });
         } else if next != self.next {
             return Err(GIVEN_UP);
@@ -89,7 +89,7 @@ impl Snapshots {
     fn take_part(
         &mut self,
         mut snapshot: Snapshot,
-        run: &mut Run,
+        run: &mut RunningReplica,
         now: Instant,
     ) -> Result<Response, ServiceError> {
         let capture = &mut snapshot.capture;
@@ -97,7 +97,7 @@ impl Snapshots {
         let paused_at = run.paused_at.unwrap_or(paused_at);
         let part = capture.next_part(&mut run.process, now);
         let part = part.map_err(|error| ServiceError::of(ErrorCode::OutOfMemory, error))?;
-        let mut fields = format!("Coterie-Image: sha256:{}\r\n", run.order.revision.digest);
+        let mut fields = format!("Coterie-Image: sha256:{}\r\n", run.assignment.revision.digest);
         if capture.needs_pause() {
             run.paused_at = Some(paused_at);
         } else if capture.has_state() && !had_state {
@@ -116,7 +116,7 @@ impl Snapshots {
     }
 
     /// A migration needs the marks of changed chunks.
-    pub(super) fn give_up(&mut self, epoch: Epoch, runs: &mut Runs, now: Instant) {
+    pub(super) fn give_up(&mut self, epoch: Epoch, runs: &mut RunningReplicas, now: Instant) {
         if self.current.take_if(|snapshot| Some(snapshot.run) == runs.of_epoch(epoch)).is_some() {
             runs.touch_epoch(epoch).into_iter().for_each(|run| run.resume(now));
         }
@@ -126,7 +126,7 @@ impl Snapshots {
         self.current.as_ref().map(|snapshot| snapshot.until)
     }
 
-    pub(super) fn handle_timeout(&mut self, runs: &mut Runs, now: Instant) {
+    pub(super) fn handle_timeout(&mut self, runs: &mut RunningReplicas, now: Instant) {
         let stalled = self.current.take_if(|snapshot| snapshot.until <= now);
         if let Some(run) = stalled.and_then(|snapshot| runs.touch(snapshot.run)) {
             run.resume(now);

@@ -12,7 +12,7 @@ use sched::state::{self, Measurement};
 use telemetry::Probe;
 use trace::{Annotation, Interest, OperationId, Relation, SpanError, SpanKind, Template};
 
-use super::runs::Order;
+use super::runs::Assignment;
 
 /// So many containers have an operation of their own, as in the mesh.
 const OPERATIONS_MAX: usize = 16;
@@ -40,7 +40,7 @@ pub(super) struct Opening {
 
 /// How a connection has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum CloseReason {
     Closed,
     /// By the client, which is no error of the program.
     Reset,
@@ -60,8 +60,8 @@ impl Spans {
     }
 
     /// A connection that has arrived at this time is offered to a replica.
-    pub(super) fn open(&mut self, order: &Order, at: Instant) -> Option<Opening> {
-        let replica = &order.replica;
+    pub(super) fn open(&mut self, assignment: &Assignment, at: Instant) -> Option<Opening> {
+        let replica = &assignment.replica;
         let (mut telemetry, name) = (self.probe.get(), &replica.container);
         if !telemetry.is_on() {
             return None;
@@ -74,23 +74,33 @@ impl Spans {
             let number = Annotation::Integer(&"container.replica", replica.number.into());
             (format!("container {name}"), number)
         } else {
-            ("container".into(), Annotation::Integer(&"container.origin", order.origin.0 as i64))
+            (
+                "container".into(),
+                Annotation::Integer(&"container.origin", assignment.origin.0 as i64),
+            )
         };
         Some(Opening { operation: telemetry.tracer.operation(&name, CONNECTION), replica, at })
     }
 
     /// It has carried so many bytes to the program, and from it.
-    pub(super) fn end(&mut self, opening: Opening, (received, sent): (u64, u64), ending: Ending) {
+    pub(super) fn end(
+        &mut self,
+        opening: Opening,
+        (received, sent): (u64, u64),
+        reason: CloseReason,
+    ) {
         let mut telemetry = self.probe.get();
         if !telemetry.is_on() {
             return;
         }
-        let (outcome, error): (trace::Name, _) = match ending {
-            Ending::Closed => (&"closed", None),
-            Ending::Reset => (&"reset", None),
-            Ending::Aborted => (&"aborted", Some("the program has trapped, or left input unread")),
-            Ending::Refused => (&"refused", Some("the program has closed its listener")),
-            Ending::Stopped => (&"stopped", Some("the replica was stopped")),
+        let (outcome, error): (trace::Name, _) = match reason {
+            CloseReason::Closed => (&"closed", None),
+            CloseReason::Reset => (&"reset", None),
+            CloseReason::Aborted => {
+                (&"aborted", Some("the program has trapped, or left input unread"))
+            }
+            CloseReason::Refused => (&"refused", Some("the program has closed its listener")),
+            CloseReason::Stopped => (&"stopped", Some("the replica was stopped")),
         };
         let (now, tracer) = (telemetry.now(), &mut telemetry.tracer);
         let span = tracer.start_root(opening.operation, || opening.at);

@@ -17,13 +17,13 @@ use shell::{Listing, Record, Value};
 use telemetry::Page;
 
 use super::Containers;
-use super::runs::Run;
+use super::runs::RunningReplica;
 
 /// A metric by replica has at most so many samples, or the page would not fit a small node.
 const SAMPLES_MAX: usize = 256;
 
 /// The name, the type and the help text of a metric, and how to get its value.
-type Metric = (&'static str, &'static str, &'static str, fn(&Run) -> u64);
+type Metric = (&'static str, &'static str, &'static str, fn(&RunningReplica) -> u64);
 
 const OF_REPLICAS: [Metric; 5] = [
     ("coterie_container_fuel_total", "counter", "Fuel that a replica has used.", |run| {
@@ -33,7 +33,7 @@ const OF_REPLICAS: [Metric; 5] = [
         "coterie_container_memory_bytes",
         "gauge",
         "Memory that counts towards its limit.",
-        Run::memory_bytes,
+        RunningReplica::memory_bytes,
     ),
     ("coterie_container_received_bytes_total", "counter", "Bytes from streams and keys.", |run| {
         run.process.usage().bytes_in
@@ -71,7 +71,7 @@ pub(super) fn write_metrics(service: &Containers, page: &mut Page, now: Instant)
     {
         page.metric(name, kind, help);
         for run in service.runs.all().take(SAMPLES_MAX) {
-            page.sample(name, &labels(&run.order.replica), value(run));
+            page.sample(name, &labels(&run.assignment.replica), value(run));
         }
     }
 }
@@ -105,7 +105,14 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
     for run in service.runs.all() {
         let [fuel, memory, received, sent, unsupported] =
             OF_REPLICAS.map(|(.., value)| value(run).into());
-        replicas.push([Value::text(&run.order.replica), fuel, memory, received, sent, unsupported]);
+        replicas.push([
+            Value::text(&run.assignment.replica),
+            fuel,
+            memory,
+            received,
+            sent,
+            unsupported,
+        ]);
     }
     let status = service.scheduler.status(now);
     cluster::status(service.scheduler.state())
@@ -117,7 +124,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
         .with("disk_free_bytes", service.blobs.store.free_bytes())
         .with("borrowed_bytes", service.memory.lent_bytes())
         .with("program_bytes", service.programs.memory_bytes())
-        .with("connections", service.tunnels.outlets.len())
+        .with("connections", service.tunnels.program_ends.len())
         .with("starts", status.counters.starts)
         .with("failures", status.counters.failures)
         .with("lapses", status.counters.lapses)

@@ -37,12 +37,12 @@ const NO_ENTRY: Response = Response::Nothing("there is no entry at this position
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     next: u64,
-    waiting: BTreeMap<u64, (Asker, Wanted)>,
+    waiting: BTreeMap<u64, (Requester, Wanted)>,
 }
 
 /// Who requested an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Asker {
+pub(super) enum Requester {
     Client(RequestId),
     /// Another node, with its request number.
     Node(NodeId, u64),
@@ -63,7 +63,7 @@ impl LedgerService {
             Command::Show(view) => Some(self.show_view(view)),
             Command::Verify { is_anew } => Some(self.verify(is_anew, now)),
             #[cfg(feature = "adversary")]
-            Command::Lie(lie) => Some(self.set_lie(lie, now)),
+            Command::Lie(lie) => Some(self.set_behaviour(lie, now)),
             _ if self.reason.is_some() => Some(self.refusal()),
             Command::Append(entry) => self.accept(|gateway, _| gateway.append(id, entry)),
             Command::AppendSigned(signed) => {
@@ -125,7 +125,7 @@ impl LedgerService {
             return Some(NO_ENTRY);
         }
         match replica.history.find(position) {
-            Some(run) => self.look_in(Asker::Client(id), (position, with_proof), run),
+            Some(run) => self.look_in(Requester::Client(id), (position, with_proof), run),
             None => self.seek(id, (position, with_proof), now),
         }
     }
@@ -133,7 +133,7 @@ impl LedgerService {
     /// Looks up an entry in its record; returns the response immediately if the disk need not be read.
     pub(super) fn look_in(
         &mut self,
-        asker: Asker,
+        requester: Requester,
         (position, with_proof): (u64, bool),
         run: Run,
     ) -> Option<Response> {
@@ -147,14 +147,14 @@ impl LedgerService {
         if self.entries.store.read(asked.next, run.record, run.record, 1).is_err() {
             return Some(DAMAGED);
         }
-        asked.waiting.insert(asked.next, (asker, wanted));
+        asked.waiting.insert(asked.next, (requester, wanted));
         None
     }
 
     /// Responds with a record that was read; there is none if it is damaged.
     pub(super) fn answer_from(&mut self, id: u64, records: Vec<Record>) {
         let Some(replica) = &mut self.replica else { return };
-        let Some((asker, wanted)) = replica.asked.waiting.remove(&id) else { return };
+        let Some((requester, wanted)) = replica.asked.waiting.remove(&id) else { return };
         let archived = records
             .into_iter()
             .find_map(|record| Archived::decode(record.kind, &record.payload).ok());
@@ -162,12 +162,12 @@ impl LedgerService {
             Some(Archived::Decision { decision, .. }) => self.show(wanted, &decision),
             Some(Archived::Checkpoint(_) | Archived::State { .. }) | None => None,
         };
-        self.tell(asker, shown.unwrap_or(DAMAGED));
+        self.tell(requester, shown.unwrap_or(DAMAGED));
     }
 
     fn show(&self, wanted: Wanted, decision: &Decision) -> Option<Response> {
         let Wanted { position, run, with_proof } = wanted;
-        let sealed = decision.batch.requests().get(run.place)?;
+        let sealed = decision.batch.requests().get(run.index)?;
         let request = Request::read(sealed).ok()?;
         let at = usize::try_from(position - run.first).ok()?;
         let entry = request.entries.get(at)?.clone();
@@ -175,10 +175,10 @@ impl LedgerService {
             return Some(Response::Data(entry));
         }
         let mut head = run.head;
-        for (place, entry) in request.entries.iter().enumerate().take(at + 1).skip(1) {
-            head = chain(head, run.first + place as u64, request.author, entry);
+        for (index, entry) in request.entries.iter().enumerate().take(at + 1).skip(1) {
+            head = chain(head, run.first + index as u64, request.author, entry);
         }
-        let text = entry_proof(&self.keyring, decision, (run.place, at), (position, head))?;
+        let text = entry_proof(&self.keyring, decision, (run.index, at), (position, head))?;
         Some(Response::Json(text.into()))
     }
 }

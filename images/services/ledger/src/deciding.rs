@@ -41,7 +41,7 @@ impl LedgerService {
         self.observation.output(&output);
         match output {
             #[cfg(feature = "adversary")]
-            Output::Send { to, message } if self.lying.is_on() => self.lie(to, &message, now),
+            Output::Send { to, message } if self.byzantine.is_on() => self.lie(to, &message, now),
             Output::Send { to, message } => {
                 let content = self.encode(message);
                 self.outputs.push_back(Effect::Send(to, Delivery::Prompt, content));
@@ -107,7 +107,7 @@ impl LedgerService {
         let mut encoded = Vec::new();
         for record in persist.records.into_iter().filter(is_needed) {
             let (kind, bytes) = encode(&record);
-            replica.signing.note(record, bytes.len());
+            replica.signing.log(record, bytes.len());
             encoded.push((kind, bytes));
         }
         if !encoded.is_empty() && self.signed.append(encoded).is_err() {
@@ -163,7 +163,7 @@ impl LedgerService {
         let lost = replica.gateway.forget_all();
         let told = lost.map(|id| Effect::Respond(id, UNKNOWN_OUTCOME));
         self.outputs.extend(told);
-        self.note(Level::Error, format!("{reason}: this node only serves existing entries"));
+        self.log(Level::Error, format!("{reason}: this node only serves existing entries"));
     }
 
     fn execute(&mut self, sequence: Sequence, batch: Batch, certificate: Arc<QuorumCertificate>) {
@@ -180,7 +180,7 @@ impl LedgerService {
         let Some(record) = self.archive(&archived) else { return };
         let Some(replica) = &mut self.replica else { return };
         for executed in all_executed {
-            replica.history.note(&executed, record);
+            replica.history.log(&executed, record);
             for receipt in replica.gateway.handle_executed(&executed) {
                 let values = Vec::from([
                     Response::Integer(receipt.position.cast_signed()),
@@ -288,6 +288,6 @@ impl LedgerService {
                 Level::Info
             }
         };
-        self.note(level, format!("{event}"));
+        self.log(level, format!("{event}"));
     }
 }

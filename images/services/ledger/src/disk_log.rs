@@ -17,7 +17,7 @@ const TERM: Term = Term(1);
 /// Maximum overhead of a record: a header, and partially used sectors at both ends.
 const RECORD_MAX_BYTES: u64 = 64 + 2 * block::SECTOR_BYTES as u64;
 
-/// See the module documentation.
+/// An append-only log on a partition.
 #[derive(Debug)]
 pub(super) struct Log {
     part: Part,

@@ -18,7 +18,7 @@ pub(super) struct Run {
     pub(super) count: u64,
     /// The record, and the request's index in the batch.
     pub(super) record: LogIndex,
-    pub(super) place: usize,
+    pub(super) index: usize,
     /// The head of the hash chain after the first entry.
     pub(super) head: Digest,
 }
@@ -35,12 +35,12 @@ pub(super) struct History {
 
 impl History {
     /// Adds a request that was executed, from the decision in this record.
-    pub(super) fn note(&mut self, executed: &Executed, record: LogIndex) {
+    pub(super) fn log(&mut self, executed: &Executed, record: LogIndex) {
         let Some(head) = executed.heads.first().copied() else { return };
-        let (first, place) = (executed.first, executed.place);
+        let (first, index) = (executed.first, executed.place);
         let end = self.runs.last().map(|run| run.first + run.count);
         self.gaps.extend(end.filter(|end| *end < first).map(|end| end..first));
-        self.runs.push(Run { first, count: executed.heads.len() as u64, record, place, head });
+        self.runs.push(Run { first, count: executed.heads.len() as u64, record, index, head });
     }
 
     /// Keeps a decision in memory while its record is being written.
@@ -59,7 +59,7 @@ impl History {
 
     /// The positions that are on this node's disk, such as `1-3 9-12`.
     pub(super) fn durable(&self) -> String {
-        let is_durable = |run: &Run| self.recent.get(&run.record).is_none();
+        let is_durable = |run: &Run| !self.recent.contains_key(&run.record);
         let runs = &self.runs[..self.runs.partition_point(is_durable)];
         let Some(end) = runs.last().map(|run| run.first + run.count) else { return String::new() };
         let gaps = self.gaps.iter().take_while(|gap| gap.end < end);
@@ -94,7 +94,7 @@ mod tests {
             let author = ledger::Author::Gateway(NodeId::new(1).unwrap());
             let heads = alloc::vec![Digest::default(); count];
             let executed = Executed { author, serial: 1, place: 0, first, heads };
-            history.note(&executed, LogIndex(record));
+            history.log(&executed, LogIndex(record));
         }
         let found = |position| history.find(position).map(|run| (run.first, run.record.0));
         let all: Vec<_> = (0..14).map(found).collect();

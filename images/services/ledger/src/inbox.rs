@@ -1,8 +1,8 @@
 //! Queues of messages from other replicas.
 //!
-//! Each turn of the event loop verifies only a few signatures, so that other services can run. Messages that
-//! arrive faster are queued per peer and served round-robin: a peer that floods only fills its own queue, and
-//! delays each message of another peer by at most one of its own.
+//! Each iteration of the event loop verifies only a few signatures, so that other services can run. Messages
+//! that arrive faster are queued per peer and served round-robin: a peer that floods only fills its own
+//! queue, and delays each message of another peer by at most one of its own.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::ops::Bound;
@@ -10,7 +10,7 @@ use core::ops::Bound;
 use base::{NodeId, limits};
 use bytes::Bytes;
 
-/// The queues of all peers; see the module documentation.
+/// The queues of all peers.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     queues: BTreeMap<NodeId, Queue>,

@@ -22,6 +22,8 @@
 extern crate alloc;
 
 mod answers;
+#[cfg(feature = "adversary")]
+mod byzantine;
 mod command;
 mod deciding;
 mod definition;
@@ -29,14 +31,12 @@ mod disk_log;
 mod history;
 mod inbox;
 mod loading;
-#[cfg(feature = "adversary")]
-mod lying;
 mod metrics;
-mod observing;
 mod proof;
 mod region;
 mod remote_entries;
 mod signing;
+mod spans;
 #[cfg(test)]
 mod tests;
 mod verifying;
@@ -89,7 +89,7 @@ const ROOM_PER_MEMBER_BYTES: u64 =
 /// On a small disk, the reserved space is at most one Nth of it.
 const ROOM_MIN_SHARE: u64 = 8;
 
-/// The ledger service of a node; see the module documentation.
+/// The ledger service of a node.
 #[derive(Debug)]
 pub(crate) struct LedgerService {
     id: NodeId,
@@ -113,8 +113,8 @@ pub(crate) struct LedgerService {
     /// The last message that was sent, and its encoding.
     encoded: Option<(Message, Bytes)>,
     #[cfg(feature = "adversary")]
-    lying: lying::Lying,
-    observation: observing::Observation,
+    byzantine: byzantine::Byzantine,
+    observation: spans::Observation,
     outputs: VecDeque<Effect>,
 }
 
@@ -163,7 +163,7 @@ impl Participant {
         if self.bft.knows_request(&request) {
             return true;
         }
-        let asker = match ledger::Request::read(&request).map(|request| request.author) {
+        let requester = match ledger::Request::read(&request).map(|request| request.author) {
             Ok(Author::Gateway(gateway)) => gateway,
             Ok(Author::Client(_)) => from,
             Err(_) => {
@@ -172,13 +172,13 @@ impl Participant {
             }
         };
         // Nor is it verified if there is no room for it.
-        if !self.bft.has_room_for(asker) {
+        if !self.bft.has_room_for(requester) {
             return false;
         }
         let is_good = ledger::Request::open(&request, keyring).is_some();
         self.bft.note_verified(from, is_good);
         if is_good {
-            self.bft.handle_request_of(asker, from, request, now);
+            self.bft.handle_request_of(requester, from, request, now);
         }
         is_good
     }
@@ -208,7 +208,8 @@ impl LedgerService {
         seed: u64,
     ) -> Result<LedgerService, String> {
         #[cfg(feature = "adversary")]
-        let lying = lying::Lying::new((id, &identity.keyring), identity.liar_key, seed);
+        let byzantine =
+            byzantine::Byzantine::new((id, &identity.keyring), identity.adversary_key, seed);
         let Identity { keys, keyring, .. } = identity;
         let quorums = Quorums::of(keyring.size(), FaultBound::Quarter);
         let quorums = quorums.map_err(|error| format!("{error}"))?;
@@ -232,7 +233,7 @@ impl LedgerService {
             remote_entries: RemoteEntries::default(),
             encoded: None,
             #[cfg(feature = "adversary")]
-            lying,
+            byzantine,
             observation: Default::default(),
             outputs: VecDeque::new(),
         })
@@ -264,8 +265,8 @@ impl LedgerService {
         self.replica.as_ref().map_or((0, 0), |replica| replica.gateway.depth())
     }
 
-    /// Processes the next queued message, if the budget of this turn allows another signature check. Returns
-    /// false if it does not, or if the queue is empty.
+    /// Processes the next queued message, if the budget of this iteration allows another signature check.
+    /// Returns false if it does not, or if the queue is empty.
     fn look_at_next(&mut self, now: Instant) -> bool {
         let Some(replica) = self.replica.as_mut().filter(|replica| replica.full.is_none()) else {
             return false;
@@ -304,7 +305,7 @@ impl LedgerService {
             }
             store::Output::Persisted(ticket) => self.note_signed_durable(ticket, now),
             store::Output::Read(_, records) => self.load_records(records, now),
-            other => self.take_trouble(other),
+            other => self.handle_store_error(other),
         }
     }
 
@@ -323,13 +324,13 @@ impl LedgerService {
             }
             store::Output::Read(verifying::QUESTION, records) => self.take_verified(records, now),
             store::Output::Read(id, records) => self.answer_from(id, records),
-            other => self.take_trouble(other),
+            other => self.handle_store_error(other),
         }
     }
 
-    fn take_trouble(&mut self, output: store::Output) {
+    fn handle_store_error(&mut self, output: store::Output) {
         match output {
-            store::Output::Damaged(damage) => self.note(Level::Error, format!("{damage}")),
+            store::Output::Damaged(damage) => self.log(Level::Error, format!("{damage}")),
             store::Output::Failed(failure) => self.stop(format!("{failure}")),
             // There are no snapshots, and records are not repaired.
             store::Output::Request(_)
@@ -357,7 +358,7 @@ impl LedgerService {
             && let Err(error) = self.signed.store.compact(first)
         {
             // Nothing is lost: compaction is tried again when more records are obsolete.
-            self.note(Level::Warn, format!("the signature log could not be compacted: {error:?}"));
+            self.log(Level::Warn, format!("the signature log could not be compacted: {error:?}"));
         }
     }
 
@@ -375,13 +376,13 @@ impl LedgerService {
 
     /// Disables the ledger on this node. Pending requests time out.
     fn stop(&mut self, reason: String) {
-        self.note(Level::Error, format!("{reason}: the ledger is disabled on this node"));
+        self.log(Level::Error, format!("{reason}: the ledger is disabled on this node"));
         (self.replica, self.loading, self.keys) = (None, None, None);
         self.reason = Some(reason);
         self.outputs.push_back(Effect::Signed(None));
     }
 
-    fn note(&mut self, level: Level, text: String) {
+    fn log(&mut self, level: Level, text: String) {
         self.outputs.push_back(Effect::Log(level, text));
     }
 
@@ -393,7 +394,7 @@ impl LedgerService {
             return; // So is whoever is no member.
         }
         #[cfg(feature = "adversary")]
-        self.lying.hear(&content);
+        self.byzantine.hear(&content);
         self.inbox.push(from, content);
     }
 
@@ -439,7 +440,7 @@ impl Service for LedgerService {
         self.signed.store.handle_timeout(now);
         self.entries.store.handle_timeout(now);
         #[cfg(feature = "adversary")]
-        self.lie_on(now);
+        self.send_due_forgeries(now);
         self.verify_on(now);
         self.seek_on(now);
         if let Some(replica) = &mut self.replica
@@ -454,7 +455,7 @@ impl Service for LedgerService {
         let replica = self.replica.as_ref().filter(|replica| replica.full.is_none());
         let bft = replica.and_then(|replica| replica.bft.poll_timeout());
         #[cfg(feature = "adversary")]
-        let bft = Instant::earliest([bft, self.lying.deadline()]);
+        let bft = Instant::earliest([bft, self.byzantine.deadline()]);
         let stores = [&self.signed, &self.entries].map(|log| log.store.poll_timeout());
         let others = [self.verification_due(), self.remote_entries.deadline()];
         Instant::earliest([Instant::earliest(stores), bft, Instant::earliest(others)])

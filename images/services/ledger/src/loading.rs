@@ -64,7 +64,7 @@ impl LedgerService {
             copies: BTreeMap::new(),
         });
         if is_fresh {
-            self.note(Level::Info, "formatted an empty ledger partition".into());
+            self.log(Level::Info, "formatted an empty ledger partition".into());
         }
         self.read_on(now);
     }
@@ -128,7 +128,7 @@ impl LedgerService {
         }
         let view = bft.status().view;
         let text = format!("{} entries in {applied} batches, view {view}", ledger.length());
-        self.note(Level::Info, text);
+        self.log(Level::Info, text);
         self.replica = Some(Participant {
             bft,
             ledger,
@@ -171,7 +171,7 @@ impl Loading {
         match record.kind {
             kind::SIGNED => {
                 let length = record.payload.len();
-                self.signing.note(bft::Record::decode(&record.payload).ok()?, length);
+                self.signing.log(bft::Record::decode(&record.payload).ok()?, length);
             }
             // Earlier damage is obsolete, too.
             kind::AGAIN => (self.signing, self.is_damaged) = (Signing::default(), false),
@@ -210,7 +210,7 @@ impl Loading {
             false => self.ledger.apply(number, &decision.batch),
         };
         for executed in executed {
-            self.history.note(&executed, record);
+            self.history.log(&executed, record);
         }
         if number.0.is_multiple_of(base::limits::BFT_CHECKPOINT_EVERY) {
             self.copies.insert(number, self.ledger.snapshot());

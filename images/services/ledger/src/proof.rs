@@ -12,14 +12,14 @@ use serde_json::json;
 /// An entry with everything needed to verify it, except the public keys of the group: the request contains
 /// the entry, the batch contains the digest of the request, and a quorum certificate covers the batch.
 ///
-/// It is entry `at` of the request at `place` of the batch; `None` if there is none.
+/// It is entry `at` of the request at `index` of the batch; `None` if there is none.
 pub fn entry_proof(
     keyring: &Keyring,
     decision: &Decision,
-    (place, at): (usize, usize),
+    (index, at): (usize, usize),
     (position, head): (u64, Digest),
 ) -> Option<String> {
-    let sealed = decision.batch.requests().get(place)?;
+    let sealed = decision.batch.requests().get(index)?;
     let request = Request::read(sealed).ok()?;
     let entry = request.entries.get(at)?;
     let certificate = &decision.certificate;
@@ -41,7 +41,7 @@ pub fn entry_proof(
         "request": hex::encode(sealed),
         "batch": {
             "number": certificate.sequence.0,
-            "place": place,
+            "place": index,
             "requests": digests.map(|digest| format!("{digest}")).collect::<Vec<_>>(),
             "digest": format!("{}", decision.batch.digest()),
         },

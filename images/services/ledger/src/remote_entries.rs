@@ -18,7 +18,7 @@ use bytes::Bytes;
 use service::{Delivery, Effect, RequestId, Response};
 
 use super::LedgerService;
-use super::answers::{Asker, NOT_HERE};
+use super::answers::{NOT_HERE, Requester};
 
 const REQUEST: u8 = 0x80;
 const REPLY: u8 = 0x81;
@@ -185,25 +185,25 @@ impl LedgerService {
             return;
         }
         // The reply is the same whether the entry does not exist yet or is missing on this node.
-        let asker = Asker::Node(from, number);
+        let requester = Requester::Node(from, number);
         let response = match replica.history.find(position) {
-            Some(run) => self.look_in(asker, (position, with_proof), run),
+            Some(run) => self.look_in(requester, (position, with_proof), run),
             None => Some(NOT_HERE),
         };
         if let Some(response) = response {
-            self.tell(asker, response);
+            self.tell(requester, response);
         }
     }
 
     /// Responds to a client or another node.
-    pub(super) fn tell(&mut self, asker: Asker, response: Response) {
-        self.outputs.push_back(match (asker, response) {
-            (Asker::Client(id), response) => Effect::Respond(id, response),
-            (Asker::Node(to, number), Response::Data(text) | Response::Json(text)) => {
+    pub(super) fn tell(&mut self, requester: Requester, response: Response) {
+        self.outputs.push_back(match (requester, response) {
+            (Requester::Client(id), response) => Effect::Respond(id, response),
+            (Requester::Node(to, number), Response::Data(text) | Response::Json(text)) => {
                 let content = EntryMessage::Reply { number, text: Some(text) }.encode();
                 Effect::Send(to, Delivery::Prompt, content)
             }
-            (Asker::Node(to, number), _) => Effect::Send(
+            (Requester::Node(to, number), _) => Effect::Send(
                 to,
                 Delivery::Prompt,
                 EntryMessage::Reply { number, text: None }.encode(),

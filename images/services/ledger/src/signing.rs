@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::kind;
 
-/// The live records; see the module documentation.
+/// The live records.
 #[derive(Debug, Default)]
 pub(super) struct Signing {
     /// In log order, each with its size.
@@ -28,7 +28,7 @@ pub(super) struct Signing {
 
 impl Signing {
     /// Adds a record of this size, and removes those that it makes obsolete.
-    pub(super) fn note(&mut self, record: Record, length: usize) {
+    pub(super) fn log(&mut self, record: Record, length: usize) {
         match &record {
             Record::Stable(proof) if !self.is_changing => {
                 let low = proof.sequence;

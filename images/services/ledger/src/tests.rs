@@ -102,8 +102,8 @@ impl World {
     /// Runs for this many milliseconds.
     fn run(&mut self, millis: u64) {
         for _ in 0..millis {
-            for place in 0..4 {
-                self.step(place);
+            for index in 0..4 {
+                self.step(index);
             }
             let due: Vec<_> = self.wires.drain(..).collect();
             for (from, to, content) in due {
@@ -117,21 +117,21 @@ impl World {
         }
     }
 
-    /// Runs a node until it has nothing left to do now; each turn verifies only a few signatures.
-    fn step(&mut self, place: usize) {
-        self.turn(place);
+    /// Runs a node until it has nothing left to do now; each iteration verifies only a few signatures.
+    fn step(&mut self, index: usize) {
+        self.turn(index);
         let is_due = |world: &World| {
-            let due = world.nodes[place].as_ref().and_then(LedgerService::poll_timeout);
+            let due = world.nodes[index].as_ref().and_then(LedgerService::poll_timeout);
             due.is_some_and(|at| at <= world.now)
         };
         while is_due(self) {
-            self.turn(place);
+            self.turn(index);
         }
     }
 
-    fn turn(&mut self, place: usize) {
-        let (now, from) = (self.now, place as u16 + 1);
-        let Some(service) = &mut self.nodes[place] else { return };
+    fn turn(&mut self, index: usize) {
+        let (now, from) = (self.now, index as u16 + 1);
+        let Some(service) = &mut self.nodes[index] else { return };
         if service.poll_timeout().is_some_and(|at| at <= now) {
             service.handle_timeout(now);
         }
@@ -139,7 +139,7 @@ impl World {
             while let Some(output) = service.poll_effect(now) {
                 service.check_invariants();
                 match output {
-                    Effect::Disk(request) => self.disks[place].requests.push_back(request),
+                    Effect::Disk(request) => self.disks[index].requests.push_back(request),
                     Effect::Send(to, Delivery::Prompt, content) => {
                         *self.sent.entry((from, to.get())).or_default() += 1;
                         self.wires.push_back((from, to.get(), content));
@@ -160,7 +160,7 @@ impl World {
             if self.prng.chance(1, 4) {
                 return;
             }
-            let Some(completion) = self.disks[place].finish() else { return };
+            let Some(completion) = self.disks[index].finish() else { return };
             assert!(service.handle_completion(completion, now).is_ok(), "it is the ledger's");
         }
     }
@@ -232,8 +232,8 @@ fn a_node_with_a_damaged_record_abstains() {
     }
     world.run(100);
     let [signed, _] = Region::of(SECTORS).partitions();
-    let spoil = |disk: &mut Disk| disk.corrupt(signed, b"an entry, number 2") > 0;
-    let node = (2..=4).find(|node| spoil(&mut world.disks[usize::from(*node) - 1])).unwrap();
+    let corrupt = |disk: &mut Disk| disk.corrupt(signed, b"an entry, number 2") > 0;
+    let node = (2..=4).find(|node| corrupt(&mut world.disks[usize::from(*node) - 1])).unwrap();
     world.crash(node);
     world.start(node, false);
     world.run(300);
@@ -241,7 +241,7 @@ fn a_node_with_a_damaged_record_abstains() {
     assert!(is_abstaining(&world));
     assert!(format!("{:?}", world.of(node).show_status()).contains("abstaining"));
     let name = format!("{node}: ");
-    assert!(world.notes.iter().any(|note| note.starts_with(&name) && note.contains("damaged")));
+    assert!(world.notes.iter().any(|log| log.starts_with(&name) && log.contains("damaged")));
     let other = if node == 2 { 3 } else { 2 };
     for at in 0..6 {
         world.answer(other, Command::Append(Bytes::from(format!("a later entry, number {at}"))));
@@ -370,7 +370,7 @@ fn a_node_that_lies_is_outvoted_and_named() {
         for liar in [1, 3] {
             let mut world = World::new(6);
             let now = world.now;
-            world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_lie(Some(lie), now);
+            world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(Some(lie), now);
             let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
             for at in 0..18 {
                 // A node that makes no progress is avoided for a while. Then it gets another chance to
@@ -380,7 +380,7 @@ fn a_node_that_lies_is_outvoted_and_named() {
                 world.answer(honest[at % 3], Command::Append(entry));
             }
             let now = world.now;
-            world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_lie(None, now);
+            world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(None, now);
             world.run(2_000);
             let head = |node: &u16| world.of(*node).ledger().map(|one| (one.length(), one.head()));
             let heads: Vec<_> = honest.iter().map(head).collect();

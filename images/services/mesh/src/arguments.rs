@@ -47,7 +47,7 @@ pub(super) fn of_explain(request: &http::Request, _: &str) -> Result<Vec<Bytes>,
 
 /// The request that `mesh explain` asks about.
 pub(super) fn explained(words: &[Bytes]) -> Result<RequestHead, ServiceError> {
-    let text = |place: usize| words.get(place).and_then(|word| str::from_utf8(word).ok());
+    let text = |index: usize| words.get(index).and_then(|word| str::from_utf8(word).ok());
     let method = text(0).filter(|method| Fields::is_name(method.as_bytes()));
     let method = method.ok_or_else(|| invalid("expected a method such as GET"))?;
     let url = text(1).filter(|url| !url.is_empty() && url.bytes().all(|it| it.is_ascii_graphic()));
@@ -63,8 +63,8 @@ pub(super) fn explained(words: &[Bytes]) -> Result<RequestHead, ServiceError> {
         target: String::from(if target.starts_with('/') { "" } else { "/" }) + target,
         fields: Fields::default(),
     };
-    for place in 2..words.len() {
-        let field = text(place).and_then(|field| field.split_once(':'));
+    for index in 2..words.len() {
+        let field = text(index).and_then(|field| field.split_once(':'));
         match field
             .filter(|it| Fields::is_name(it.0.as_bytes()) && Fields::is_value(it.1.as_bytes()))
         {
@@ -101,12 +101,12 @@ impl<'a> Arguments<'a> {
         })
     }
 
-    fn word(self, place: usize) -> &'a [u8] {
-        self.0.get(place).map_or(&[], |word| word)
+    fn word(self, index: usize) -> &'a [u8] {
+        self.0.get(index).map_or(&[], |word| word)
     }
 
-    fn parse_name(self, place: usize, field: &str) -> Result<Name, ServiceError> {
-        let parsed = String::from_utf8_lossy(self.word(place)).parse();
+    fn parse_name(self, index: usize, field: &str) -> Result<Name, ServiceError> {
+        let parsed = String::from_utf8_lossy(self.word(index)).parse();
         parsed.map_err(|problem| invalid(format_args!("{field}: {problem}")))
     }
 

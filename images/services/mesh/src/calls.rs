@@ -36,7 +36,7 @@ impl service::Call for Call {
 
 impl MeshService {
     pub(crate) fn handle_call(&mut self, request: RequestId, call: Call, now: Instant) {
-        self.is_stirred = true;
+        self.is_dirty = true;
         let mut change = Change::Command;
         let command = match call {
             Call::Register((service, id), address, ttl_seconds) => {

@@ -76,8 +76,8 @@ struct MeshService {
     /// The ports of TCP services.
     ports: Vec<u16>,
     /// Whether anything has happened since all effects were taken. An unused mesh costs only this check.
-    is_stirred: bool,
-    /// Whether the proxy has had its share of this turn of the event loop.
+    is_dirty: bool,
+    /// Whether the proxy has had its share of this iteration of the event loop.
     has_relayed: bool,
     is_relay_due: bool,
     /// The result of [`Service::poll_timeout`].
@@ -110,7 +110,7 @@ impl MeshService {
             calls: BTreeSet::new(),
             queries: Queries::default(),
             ports: Vec::new(),
-            is_stirred: false,
+            is_dirty: false,
             has_relayed: false,
             is_relay_due: false,
             due: None,
@@ -127,12 +127,12 @@ impl MeshService {
     }
 
     fn mesh_mut(&mut self) -> &mut ServiceMesh {
-        self.is_stirred = true;
+        self.is_dirty = true;
         &mut self.director.mesh
     }
 
     fn proxy_mut(&mut self) -> &mut Proxy<Traced> {
-        (self.is_stirred, self.has_relayed) = (true, false);
+        (self.is_dirty, self.has_relayed) = (true, false);
         &mut self.proxy
     }
 
@@ -240,7 +240,7 @@ impl MeshService {
         if effect.is_none() {
             let timeouts =
                 [self.mesh().poll_timeout(), self.queries.poll_timeout(), self.proxy_timeout(now)];
-            (self.is_stirred, self.due) = (false, Instant::earliest(timeouts));
+            (self.is_dirty, self.due) = (false, Instant::earliest(timeouts));
         }
         effect
     }
@@ -256,7 +256,7 @@ impl MeshService {
 
 impl Service for MeshService {
     fn handle_request(&mut self, id: RequestId, request: Request, now: Instant) {
-        self.is_stirred = true;
+        self.is_dirty = true;
         let result = match request.command {
             command if changes::is_change(command) => self.begin_change(id, request, now),
             _ => self.begin_query(id, request, now),
@@ -289,7 +289,7 @@ impl Service for MeshService {
             Event::Closed(id) => self.proxy_mut().handle_closed(proxy_id(id)),
             Event::Relay(streams) => {
                 self.proxy.work(&mut Tcp(streams), &mut self.director, now);
-                (self.is_stirred, self.has_relayed, self.is_relay_due) = (true, true, false);
+                (self.is_dirty, self.has_relayed, self.is_relay_due) = (true, true, false);
             }
             _ => {}
         }
@@ -306,15 +306,15 @@ impl Service for MeshService {
 
     fn poll_timeout(&self) -> Option<Instant> {
         // The node may have stopped polling effects before the last input.
-        if self.is_stirred { Some(Instant::ORIGIN) } else { self.due }
+        if self.is_dirty { Some(Instant::ORIGIN) } else { self.due }
     }
 
     fn poll_effect(&mut self, now: Instant) -> Option<Effect> {
-        if self.is_stirred { self.next_effect(now) } else { None }
+        if self.is_dirty { self.next_effect(now) } else { None }
     }
 
     fn handle_outcome(&mut self, ticket: Ticket, outcome: Outcome, now: Instant) {
-        self.is_stirred = true;
+        self.is_dirty = true;
         match (ticket, outcome) {
             (UNAWAITED, _) => {}
             (CATCHING_UP, outcome) => {

@@ -72,8 +72,8 @@ impl Queries {
         outcome: Outcome,
         registry: &Registry,
     ) -> Result<(), ServiceError> {
-        let place = self.reading.iter().position(|query| query.id == id);
-        match (place.and_then(|place| self.reading.remove(place)), outcome) {
+        let index = self.reading.iter().position(|query| query.id == id);
+        match (index.and_then(|index| self.reading.remove(index)), outcome) {
             (Some(_), Outcome::Failed(error)) => return Err(error),
             (Some(query), _) if query.is_unchanged(registry) => self.watch(query),
             (query, _) => self.ready.extend(query),

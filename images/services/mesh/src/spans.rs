@@ -312,10 +312,10 @@ impl Director for Traced {
 
 /// An attribute needs a reference to the name.
 static FAILURES: [&str; Failure::ALL.len()] = {
-    let (mut names, mut place) = ([""; Failure::ALL.len()], 0);
-    while place < names.len() {
-        names[place] = Failure::ALL[place].name();
-        place += 1;
+    let (mut names, mut index) = ([""; Failure::ALL.len()], 0);
+    while index < names.len() {
+        names[index] = Failure::ALL[index].name();
+        index += 1;
     }
     names
 };

@@ -23,7 +23,7 @@ const REST_FACTOR: u64 = 3;
 /// The machine may have been paused meanwhile.
 const REST_MAX: base::Duration = base::Duration::from_millis(500);
 
-/// Each step passes over the whole body, so each has its own turn of the event loop.
+/// Each step passes over the whole body, so each has its own iteration of the event loop.
 enum Step {
     /// With the content coding.
     Decompress(Bytes),

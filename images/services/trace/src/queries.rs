@@ -22,9 +22,9 @@ const LATENCY: u8 = 3;
 const ANSWER: u8 = 4;
 
 /// How long a node has to answer …
-const PATIENCE: Duration = Duration::from_millis(750);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(750);
 /// … unless it has not answered the last question either.
-const SHORT_PATIENCE: Duration = Duration::from_millis(100);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 const WAITING_MAX: usize = 64;
 /// The most that a node sends from each of its two stores.
 const ANSWER_MAX_BYTES: usize = 40 * 1024;
@@ -81,7 +81,8 @@ impl Queries {
         let Some(active) = &self.active else {
             return self.waiting.front().map(|_| Instant::ORIGIN);
         };
-        let patience = |node| if self.silent.contains(node) { SHORT_PATIENCE } else { PATIENCE };
+        let patience =
+            |node| if self.silent.contains(node) { SHORT_TIMEOUT } else { ANSWER_TIMEOUT };
         Some(active.started + active.results.missing.iter().map(patience).max().unwrap_or_default())
     }
 

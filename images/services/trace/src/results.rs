@@ -83,13 +83,13 @@ impl Results {
                 NAME_COLUMNS,
             );
             let (errors, histogram) = (answer.u64()?, Histogram::decode(&mut answer)?);
-            let place = self.operations.partition_point(|known| known.0 < name);
-            match self.operations.get_mut(place).filter(|known| known.0 == name) {
+            let index = self.operations.partition_point(|known| known.0 < name);
+            match self.operations.get_mut(index).filter(|known| known.0 == name) {
                 Some((_, all_errors, all)) => {
                     *all_errors = all_errors.saturating_add(errors);
                     all.merge(&histogram);
                 }
-                None => self.operations.insert(place, (name, errors, histogram)),
+                None => self.operations.insert(index, (name, errors, histogram)),
             }
             self.is_truncated = self.bytes() > HISTOGRAMS_MAX_BYTES;
         }
@@ -99,17 +99,17 @@ impl Results {
     fn list(&mut self, span: &Span<'_>, limit: usize) {
         let Span { trace_id, start_unix_nanos, duration, .. } = *span;
         match self.summaries.iter().position(|listed| listed.trace_id == trace_id) {
-            Some(place) if self.summaries[place].start_unix_nanos <= start_unix_nanos => return,
-            Some(place) => drop(self.summaries.remove(place)),
+            Some(index) if self.summaries[index].start_unix_nanos <= start_unix_nanos => return,
+            Some(index) => drop(self.summaries.remove(index)),
             None => {}
         }
-        let place =
+        let index =
             self.summaries.partition_point(|listed| listed.start_unix_nanos >= start_unix_nanos);
         let (name, service) =
             (printable(span.name(), NAME_COLUMNS), printable(span.service(), NAME_COLUMNS));
         let (node, has_failed) = (span.node(), span.error().is_some());
         self.summaries.insert(
-            place,
+            index,
             Summary { trace_id, start_unix_nanos, duration, name, service, node, has_failed },
         );
         self.summaries.truncate(limit);

@@ -86,8 +86,8 @@ impl<'a> DeviceTree<'a> {
             NAMES.len() as u32,
             (names_start - STRUCTURE_START) as u32,
         ];
-        for (place, word) in self.bytes.chunks_exact_mut(4).zip(header) {
-            place.copy_from_slice(&word.to_be_bytes());
+        for (index, word) in self.bytes.chunks_exact_mut(4).zip(header) {
+            index.copy_from_slice(&word.to_be_bytes());
         }
     }
 

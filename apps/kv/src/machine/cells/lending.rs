@@ -96,7 +96,7 @@ impl Cells {
     pub fn is_in_the_way(&self, first: CellId) -> bool {
         let Some(Clearance { first_bank, .. }) = self.clearance else { return false };
         let mut chain = core::iter::successors(Some(first), |cell| self.next(*cell));
-        chain.any(|cell| cell.place() >> BANK_BITS >= first_bank)
+        chain.any(|cell| cell.index() >> BANK_BITS >= first_bank)
     }
 
     /// Whether nothing is left in the banks that are being cleared.
@@ -168,7 +168,7 @@ impl Cells {
     /// Adds a cell to the free list, unless its bank is being cleared.
     fn put_away(&mut self, cell: CellId) {
         let clearance = self.clearance.as_mut();
-        let next = match clearance.filter(|it| cell.place() >> BANK_BITS >= it.first_bank) {
+        let next = match clearance.filter(|it| cell.index() >> BANK_BITS >= it.first_bank) {
             Some(Clearance { left, sorted_out, .. }) => {
                 *left -= 1;
                 let last = sorted_out.map_or(cell, |(_, last)| last);

@@ -32,7 +32,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("health", health.state.name())
         .with("health_reason", health.reason.map(Value::text))
         .with("admission", view.admission.and_then(admission))
-        .with("joining", members.trouble(raft).map(Value::text))
+        .with("joining", members.problem(raft).map(Value::text))
         .with("leader", status.leader.map(NodeId::get))
         .with("term", status.term.0)
         .with("vote", status.vote.map(NodeId::get))

@@ -64,7 +64,7 @@ fn with_key(request: &Request, key: &str, names: &[&str]) -> Arguments {
 fn parameters(request: &Request, names: &[&str]) -> Arguments {
     let mut values = vec![Bytes::new(); names.len()];
     for (name, value) in request.parameters() {
-        let Some(place) = names.iter().position(|known| *known == name) else {
+        let Some(index) = names.iter().position(|known| *known == name) else {
             let known = if names.is_empty() { "none".into() } else { names.join(", ") };
             return Err(invalid(format_args!("unknown query parameter; supported here: {known}")));
         };
@@ -72,7 +72,7 @@ fn parameters(request: &Request, names: &[&str]) -> Arguments {
         let value = value.filter(|value| !value.is_empty() || matches!(name, "prefix" | "cursor"));
         let value = value
             .ok_or_else(|| invalid(format_args!("{name} is empty or has an invalid escape")))?;
-        values[place] = value.into();
+        values[index] = value.into();
     }
     Ok(values)
 }

@@ -25,10 +25,10 @@ fn message(prng: &mut Prng) -> Bytes {
     } else {
         trace::Filter::default().encode(writer.u16(number(prng) as u16));
     }
-    let place = prng.below(bytes.len() as u64) as usize;
+    let index = prng.below(bytes.len() as u64) as usize;
     match prng.below(4) {
-        0 => bytes.truncate(place),
-        1 => bytes[place] = number(prng) as u8,
+        0 => bytes.truncate(index),
+        1 => bytes[index] = number(prng) as u8,
         _ => {}
     }
     bytes.into()

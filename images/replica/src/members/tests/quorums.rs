@@ -34,13 +34,13 @@ impl Group {
 
     /// Lets 10 ms pass. Only the first `alert` nodes notice timeouts of consensus.
     fn step(&mut self, alert: usize) {
-        for (place, at) in self.nodes.iter_mut().enumerate() {
+        for (index, at) in self.nodes.iter_mut().enumerate() {
             at.pass(Duration::from_millis(10));
-            if place < alert {
+            if index < alert {
                 at.raft.handle_timeout(at.now);
             }
         }
-        while (0..self.nodes.len()).filter(|place| self.deliver(*place)).count() > 0 {}
+        while (0..self.nodes.len()).filter(|index| self.deliver(*index)).count() > 0 {}
     }
 
     fn run(&mut self, millis: u64) {
@@ -48,8 +48,8 @@ impl Group {
     }
 
     /// Carries out the outputs of a node, and returns whether there were any.
-    fn deliver(&mut self, place: usize) -> bool {
-        let at = &mut self.nodes[place];
+    fn deliver(&mut self, index: usize) -> bool {
+        let at = &mut self.nodes[index];
         let (from, now) = (at.members.id, at.now);
         let arrives = |to: NodeId| [from, to].iter().all(|id| !self.cut_off.contains(&id.get()));
         let has_acted = at.members.look(&mut at.raft, now);
@@ -63,7 +63,7 @@ impl Group {
                     }
                     Some(raft::Output::Send { to, message }) if arrives(to) => {
                         let is_beat = matches!(message, raft::Message::Heartbeat { .. });
-                        if is_beat || place != 0 || !self.loses_entries {
+                        if is_beat || index != 0 || !self.loses_entries {
                             self.nodes[usize::from(to.get()) - 1]
                                 .raft
                                 .handle_message(from, message, now);
@@ -120,9 +120,9 @@ fn nor_does_it_admit_anybody() {
     let mut group = Group::new(3, &[], VERSION);
     group.cut_off = vec![2, 3];
     let at = &mut group.nodes[0];
-    for asker in 4..=4 + decisions::WAITING_MAX as u16 {
+    for requester in 4..=4 + decisions::WAITING_MAX as u16 {
         assert_eq!(at.sent(), [], "it waits for the roll call");
-        at.ask(asker, asker, EMPTY);
+        at.ask(requester, requester, EMPTY);
     }
     assert_eq!(at.verdict(), Verdict::NotYet(Delay::LeaderBusy), "one too many");
     at.pass(decisions::ANSWER_WITHIN);

@@ -14,7 +14,7 @@ use wasm::CHUNK_BYTES;
 use super::state::{self, State};
 use super::{CHUNKS, LAST_STATE, PROGRESS, message};
 use crate::outbox::Outbox;
-use crate::runs::{Order, limits_of};
+use crate::runs::{Assignment, limits_of};
 
 /// It reports at least this often, so that the source knows that it is still there.
 const REPORT_EVERY: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 const STATE_EXCESS_MAX_BYTES: u64 = 1 << 20;
 
 pub(super) struct Arrival {
-    pub(super) order: Order,
+    pub(super) assignment: Assignment,
     pub(super) from: NodeId,
     /// Until the state is complete.
     restorer: Option<Box<Restorer>>,
@@ -34,12 +34,16 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    pub(super) fn new(order: Order, from: NodeId, program: Rc<Program>) -> Result<Arrival, String> {
-        let limits = limits_of(&order.revision.template.resources);
+    pub(super) fn new(
+        assignment: Assignment,
+        from: NodeId,
+        program: Rc<Program>,
+    ) -> Result<Arrival, String> {
+        let limits = limits_of(&assignment.revision.template.resources);
         let restorer = Restorer::new(program, limits).map_err(|error| error.to_string())?;
         let (pieces, state, taken, report_at) = Default::default();
         Ok(Arrival {
-            order,
+            assignment,
             from,
             restorer: Some(Box::new(restorer)),
             pieces,
@@ -71,7 +75,7 @@ impl Arrival {
             return Ok(false);
         }
         let max_bytes =
-            self.order.revision.template.resources.memory_bytes + STATE_EXCESS_MAX_BYTES;
+            self.assignment.revision.template.resources.memory_bytes + STATE_EXCESS_MAX_BYTES;
         if (self.pieces.len() + bytes.len()) as u64 > max_bytes
             || self.pieces.try_reserve(bytes.len()).is_err()
         {
@@ -91,14 +95,14 @@ impl Arrival {
 
     /// Tells the source how far it is. The first report says that it is ready.
     pub(super) fn report(&mut self, outbox: &mut Outbox, now: Instant) {
-        let mut content = message(PROGRESS, self.order.epoch, 0);
+        let mut content = message(PROGRESS, self.assignment.epoch, 0);
         Writer::new(&mut content).u32(self.taken);
         outbox.effects.push_back(Effect::Send(self.from, Delivery::Prompt, content.into()));
         self.report_at = now + REPORT_EVERY;
     }
 
     /// `None` if it is not complete.
-    pub(super) fn into_state(self) -> Option<(Order, State)> {
-        Some((self.order, *self.state?))
+    pub(super) fn into_state(self) -> Option<(Assignment, State)> {
+        Some((self.assignment, *self.state?))
     }
 }

@@ -18,7 +18,7 @@ use wasm::{CHUNK_BYTES, Chunks};
 
 use super::{CHUNKS, LAST_STATE, STATE, message};
 use crate::outbox::Outbox;
-use crate::runs::Run;
+use crate::runs::RunningReplica;
 use crate::spans::MigrationTimes;
 
 const PART_CHUNKS: usize = 8;
@@ -195,8 +195,8 @@ impl Departure {
     /// Sends the next part, or begins the next stage. `save` returns all of the program but its chunks.
     pub(super) fn send_part(
         &mut self,
-        run: &mut Run,
-        save: &dyn Fn(&mut Run) -> Option<Vec<u8>>,
+        run: &mut RunningReplica,
+        save: &dyn Fn(&mut RunningReplica) -> Option<Vec<u8>>,
         outbox: &mut Outbox,
         now: Instant,
     ) -> Progress {
@@ -236,7 +236,7 @@ impl Departure {
     }
 
     /// Begins another round, for which the program may be slowed down or paused.
-    fn decide(&mut self, run: &mut Run, now: Instant) {
+    fn decide(&mut self, run: &mut RunningReplica, now: Instant) {
         let rest = run.process.changed_bytes();
         let is_stubborn = 4 * rest > 3 * self.round_bytes;
         let is_small = rest <= if is_stubborn { STUBBORN_REST_BYTES } else { REST_BYTES };
@@ -254,7 +254,7 @@ impl Departure {
     /// Returns whether the round has further chunks.
     fn send_chunks(
         &mut self,
-        run: &mut Run,
+        run: &mut RunningReplica,
         which: Chunks,
         mut from: u32,
         outbox: &mut Outbox,

@@ -24,7 +24,7 @@ use service::{Delivery, Effect};
 
 use super::Containers;
 use super::outbox::{Awaited, Topic};
-use super::runs::{Order, Run};
+use super::runs::{Assignment, RunningReplica};
 use arrival::Arrival;
 use departure::{Departure, Progress};
 
@@ -44,7 +44,7 @@ pub(super) struct Migrations {
 impl Migrations {
     /// The memory that the programs which are arriving may use.
     pub(super) fn reserved_bytes(&self) -> u64 {
-        self.arrivals.iter().map(|it| it.order.revision.template.resources.memory_bytes).sum()
+        self.arrivals.iter().map(|it| it.assignment.revision.template.resources.memory_bytes).sum()
     }
 
     pub(super) fn has_arrivals(&self) -> bool {
@@ -60,8 +60,8 @@ impl Migrations {
     /// The departure that has a part to send. They copy one after the other, so that each converges.
     fn sender(&self) -> Option<usize> {
         let copying = self.departures.iter().position(Departure::is_copying);
-        let place = copying.or_else(|| self.departures.iter().position(Departure::is_ready))?;
-        self.departures[place].can_send().then_some(place)
+        let index = copying.or_else(|| self.departures.iter().position(Departure::is_ready))?;
+        self.departures[index].can_send().then_some(index)
     }
 }
 
@@ -96,8 +96,8 @@ impl Containers {
         run.is_leaving = false;
         run.resume(now);
         if core::mem::take(&mut run.is_frozen) {
-            let origin = run.order.origin;
-            self.tunnels.outlets.thaw(epoch, now);
+            let origin = run.assignment.origin;
+            self.tunnels.program_ends.thaw(epoch, now);
             self.announce(origin, epoch, now);
         }
     }
@@ -105,8 +105,8 @@ impl Containers {
     /// Forgets the migration of a program that stays or is gone, and reports how it went.
     pub(super) fn end_departure(&mut self, epoch: Epoch, now: Instant) {
         let departures = &mut self.migrations.departures;
-        let Some(place) = departures.iter().position(|it| it.epoch == epoch) else { return };
-        let departure = departures.remove(place);
+        let Some(index) = departures.iter().position(|it| it.epoch == epoch) else { return };
+        let departure = departures.remove(index);
         let mut history = self.scheduler.state().history().iter();
         let ending = history.find(|it| it.epoch == departure.next).map(|it| it.ending);
         let Some((times, measurement)) = departure.measure(now) else { return };
@@ -125,15 +125,15 @@ impl Containers {
     /// Waits for the state of a program whose image is loaded.
     pub(super) fn receive(
         &mut self,
-        order: Order,
+        assignment: Assignment,
         from: NodeId,
         program: alloc::rc::Rc<wasi::Program>,
         now: Instant,
     ) {
-        let epoch = order.epoch;
-        match Arrival::new(order.clone(), from, program) {
+        let epoch = assignment.epoch;
+        match Arrival::new(assignment.clone(), from, program) {
             Ok(arrival) => self.migrations.arrivals.push(arrival),
-            Err(reason) => self.reject(&order.replica, epoch, &reason, now),
+            Err(reason) => self.reject(&assignment.replica, epoch, &reason, now),
         }
     }
 
@@ -152,21 +152,23 @@ impl Containers {
     }
 
     pub(super) fn forget_arrival(&mut self, epoch: Epoch) {
-        self.migrations.arrivals.retain(|it| it.order.epoch != epoch);
+        self.migrations.arrivals.retain(|it| it.assignment.epoch != epoch);
     }
 
     /// The log has given this node the program that it has received.
     pub(super) fn resume(&mut self, epoch: Epoch, now: Instant) {
         let arrivals = &mut self.migrations.arrivals;
-        let place = arrivals.iter().position(|it| it.order.epoch == epoch);
-        let Some((order, state)) = place.and_then(|at| arrivals.remove(at).into_state()) else {
+        let index = arrivals.iter().position(|it| it.assignment.epoch == epoch);
+        let Some((assignment, state)) = index.and_then(|at| arrivals.remove(at).into_state())
+        else {
             return self.scheduler.handle_event(epoch, Event::Trapped, now);
         };
-        let (origin, mut run) = (order.origin, Run::new(order, state.process, now));
+        let (origin, mut run) =
+            (assignment.origin, RunningReplica::new(assignment, state.process, now));
         run.process.handle_calendar(self.origin_unix_nanos.saturating_add(now.as_nanos()), now);
         (run.check, run.logged) = (state.check, state.logged);
         self.logs.put(origin, state.log);
-        self.tunnels.outlets.unpack(&run, state.outlets, now);
+        self.tunnels.program_ends.unpack(&run, state.program_ends, now);
         self.runs.add(run);
         self.announce(origin, epoch, now);
     }
@@ -218,7 +220,8 @@ impl Containers {
         now: Instant,
     ) {
         let mut arrivals = self.migrations.arrivals.iter_mut();
-        let Some(arrival) = arrivals.find(|it| (it.order.epoch, it.from) == (epoch, from)) else {
+        let Some(arrival) = arrivals.find(|it| (it.assignment.epoch, it.from) == (epoch, from))
+        else {
             return;
         };
         #[cfg(feature = "slicing")]
@@ -231,7 +234,7 @@ impl Containers {
             Ok(true) => self.scheduler.handle_event(epoch, Event::Received, now),
             Ok(false) => {}
             Err(reason) => {
-                let replica = arrival.order.replica.clone();
+                let replica = arrival.assignment.replica.clone();
                 return self.reject(&replica, epoch, &reason, now);
             }
         }
@@ -251,13 +254,14 @@ impl Containers {
         for arrival in migrations.arrivals.iter_mut().filter(|it| it.poll_timeout() <= now) {
             arrival.report(outbox, now);
         }
-        for (place, departure) in migrations.departures.iter_mut().enumerate() {
+        for (index, departure) in migrations.departures.iter_mut().enumerate() {
             let mut progress = departure.handle_timeout(outbox, now);
-            if sender == Some(place)
+            if sender == Some(index)
                 && progress == Progress::Going
                 && let Some(run) = runs.touch_epoch(departure.epoch)
             {
-                let save = |run: &mut Run| state::save(run, logs, &tunnels.outlets, now);
+                let save =
+                    |run: &mut RunningReplica| state::save(run, logs, &tunnels.program_ends, now);
                 progress = departure.send_part(run, &save, outbox, now);
                 #[cfg(feature = "slicing")]
                 self.slicer.note_part(run);

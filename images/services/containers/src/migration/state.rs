@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! state   the length of the process's record (u32) and the record, how much of its output was logged (u64),
-//!         the log, the health check, the outlets
+//!         the log, the health check, the program ends
 //! ```
 
 use alloc::string::{String, ToString};
@@ -14,8 +14,8 @@ use wasi::{Process, Restorer};
 
 use crate::checks::Check;
 use crate::logs::{Log, Logs};
-use crate::runs::Run;
-use crate::tunnels::{Luggage, Outlets};
+use crate::runs::RunningReplica;
+use crate::tunnels::{MovedEnds, ProgramEnds};
 
 /// A program that has arrived, and has not run here yet.
 pub(super) struct State {
@@ -23,17 +23,22 @@ pub(super) struct State {
     pub(super) logged: u64,
     pub(super) log: Log,
     pub(super) check: Check,
-    pub(super) outlets: Luggage,
+    pub(super) program_ends: MovedEnds,
 }
 
 /// `None` if the allocator has no room.
-pub(super) fn save(run: &mut Run, logs: &Logs, outlets: &Outlets, now: Instant) -> Option<Vec<u8>> {
+pub(super) fn save(
+    run: &mut RunningReplica,
+    logs: &Logs,
+    program_ends: &ProgramEnds,
+    now: Instant,
+) -> Option<Vec<u8>> {
     let (record, mut state) = (run.process.save_state(now).ok()?, Vec::new());
     let writer = &mut Writer::new(&mut state);
     writer.length_prefixed(&record).u64(run.logged);
-    logs.save(run.order.origin, writer);
+    logs.save(run.assignment.origin, writer);
     run.check.save(writer, run.paused_at.unwrap_or(now));
-    outlets.save(run.order.epoch, writer, now);
+    program_ends.save(run.assignment.epoch, writer, now);
     Some(state)
 }
 
@@ -45,8 +50,9 @@ pub(super) fn load(restorer: Restorer, state: &[u8], now: Instant) -> Result<Sta
     let process = restorer.finish(record, now).map_err(|error| error.to_string())?;
     let rest = move || {
         let (logged, log) = (reader.u64()?, Log::read(&mut reader)?);
-        let (check, outlets) = (Check::read(&mut reader, now)?, Luggage::read(&mut reader, now)?);
-        reader.finish().map(|()| State { process, logged, log, check, outlets })
+        let (check, program_ends) =
+            (Check::read(&mut reader, now)?, MovedEnds::read(&mut reader, now)?);
+        reader.finish().map(|()| State { process, logged, log, check, program_ends })
     };
     Ok(rest().map_err(malformed)?)
 }

@@ -42,7 +42,7 @@ impl Containers {
                 views::placement::drain(
                     state,
                     node,
-                    is_own.then(|| self.tunnels.anchors(opened_by)),
+                    is_own.then(|| self.tunnels.client_ends(opened_by)),
                 )
                 .ok_or(NOT_JOINED)?,
             ),
@@ -57,7 +57,7 @@ impl Containers {
             }
             Some(command) => {
                 if closes == 1 {
-                    self.tunnels.reset_anchors(opened_by);
+                    self.tunnels.reset_client_ends(opened_by);
                 }
                 self.change(id, command);
                 return Ok(());

@@ -1,5 +1,5 @@
-//! What a command would lead to. That can take a second without KVM, so a turn of the event loop does one
-//! slice.
+//! What a command would lead to. That can take a second without KVM, so an iteration of the event loop does
+//! one slice.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

@@ -7,7 +7,7 @@ use sched::{Epoch, Name};
 use service::{Stream, StreamId, Streams};
 
 use crate::addresses;
-use crate::runs::{Run, Runs};
+use crate::runs::{RunningReplica, RunningReplicas};
 
 const ACCEPTED: &[u8] = b"HTTP/1.1 200";
 const HEAD_END: &[u8] = b"\r\n\r\n";
@@ -58,17 +58,17 @@ impl Calls {
     pub(super) fn poll_answered<'a>(
         &mut self,
         streams: &mut dyn Streams,
-        runs: &'a mut Runs,
-    ) -> Option<(StreamId, &'a Run, wasi::StreamId)> {
-        while let Some(place) = self.0.iter().position(|call| call.is_ready) {
-            let call = &mut self.0[place];
+        runs: &'a mut RunningReplicas,
+    ) -> Option<(StreamId, &'a RunningReplica, wasi::StreamId)> {
+        while let Some(index) = self.0.iter().position(|call| call.is_ready) {
+            let call = &mut self.0[index];
             call.is_ready = false;
             let run = runs.touch_epoch(call.epoch).filter(|_| call.stream.is_some());
             let Some(is_accepted) = run.map_or(Some(false), |run| call.advance(run, streams))
             else {
                 continue;
             };
-            let Call { epoch, stream, connection, .. } = self.0.remove(place);
+            let Call { epoch, stream, connection, .. } = self.0.remove(index);
             if let (true, Some(id), Some(stream)) = (is_accepted, connection, stream) {
                 let run = runs.touch_epoch(epoch)?;
                 run.process.streams_mut().handle_connected(stream);
@@ -85,11 +85,11 @@ impl Calls {
 
 impl Call {
     /// Returns whether the proxy has accepted it, once that is known.
-    fn advance(&mut self, run: &Run, streams: &mut dyn Streams) -> Option<bool> {
+    fn advance(&mut self, run: &RunningReplica, streams: &mut dyn Streams) -> Option<bool> {
         if let Some(id) = self.connection {
             return if self.is_closed { Some(false) } else { read_answer(streams.get(id)) };
         }
-        let (from, service) = (addresses::of(run.order.origin, 0), &self.service);
+        let (from, service) = (addresses::of(run.assignment.origin, 0), &self.service);
         self.connection = streams.connect_locally(from.into(), mesh::MESH_PORT);
         let Some(id) = self.connection else { return Some(false) };
         // It fits the smallest buffer, and so does the head of an answer that accepts it.

@@ -14,12 +14,12 @@ const RESULTS: [Ending; 5] =
 
 /// Counts how migrations and evictions have ended. The state only remembers the latest.
 #[derive(Default)]
-pub(crate) struct Endings {
+pub(crate) struct MigrationCounts {
     counts: [u64; RESULTS.len() + 1],
     latest: Option<(Epoch, Ending)>,
 }
 
-impl Endings {
+impl MigrationCounts {
     pub(crate) fn follow(&mut self, state: &State) {
         let all = state.history().iter().rev().map(|it| (it.epoch, it.ending));
         for (_, ending) in all.clone().take_while(|it| Some(*it) != self.latest) {
@@ -68,7 +68,7 @@ pub(super) fn status(state: &State) -> Record {
         .with("pause_max_us", pauses.map(|[_, longest]| longest))
 }
 
-pub(super) fn write_metrics(state: &State, endings: &Endings, page: &mut Page) {
+pub(super) fn write_metrics(state: &State, endings: &MigrationCounts, page: &mut Page) {
     let name = "coterie_schedule_migrations_total";
     page.metric(name, "counter", "Migrations in the cluster that have ended.");
     for ending in RESULTS {

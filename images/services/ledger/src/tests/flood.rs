@@ -5,7 +5,7 @@ use bft::Lie;
 use super::*;
 
 /// A replica that does not become primary during the test, and the primary.
-const LIAR: u16 = 4;
+const ADVERSARY: u16 = 4;
 const PRIMARY: u16 = 1;
 const ENTRIES: u64 = 20;
 
@@ -13,7 +13,7 @@ const ENTRIES: u64 = 20;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Cost {
     verified: u64,
-    to_liar: u64,
+    to_adversary: u64,
     millis: u64,
     /// The view at the end.
     view: u64,
@@ -25,7 +25,7 @@ fn appending(liar: u16, lie: Option<Lie>) -> Cost {
     let mut world = World::new(3);
     let now = world.now;
     let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
-    world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_lie(lie, now);
+    world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(lie, now);
     let begun: Vec<Cost> = honest.iter().map(|node| cost(&world, *node, liar)).collect();
     for at in 0..ENTRIES {
         let node = honest[at as usize % honest.len()];
@@ -39,7 +39,7 @@ fn appending(liar: u16, lie: Option<Lie>) -> Cost {
     };
     Cost {
         verified: most(|cost| cost.verified).unwrap(),
-        to_liar: most(|cost| cost.to_liar).unwrap(),
+        to_adversary: most(|cost| cost.to_adversary).unwrap(),
         millis: world.now.since(now).as_millis(),
         view: ended[0].view,
     }
@@ -47,15 +47,15 @@ fn appending(liar: u16, lie: Option<Lie>) -> Cost {
 
 fn cost(world: &World, node: u16, liar: u16) -> Cost {
     let status = world.of(node).bft().unwrap().status();
-    let to_liar = world.sent.get(&(node, liar)).copied().unwrap_or_default();
-    Cost { verified: status.counters.verified, to_liar, millis: 0, view: status.view.0 }
+    let to_adversary = world.sent.get(&(node, liar)).copied().unwrap_or_default();
+    Cost { verified: status.counters.verified, to_adversary, millis: 0, view: status.view.0 }
 }
 
 /// Checks the documented bounds: per interval, one peer can cause only a limited number of useless signature
 /// checks and replies, and decisions are not delayed.
 #[test]
 fn a_flood_costs_no_more_than_it_may() {
-    let (calm, flooded) = (appending(LIAR, None), appending(LIAR, Some(Lie::Flood)));
+    let (calm, flooded) = (appending(ADVERSARY, None), appending(ADVERSARY, Some(Lie::Flood)));
     assert!(flooded.verified > calm.verified, "there was a flood: {flooded:?} and {calm:?}");
     let spans = flooded.millis / limits::BFT_ALLOWANCE_EVERY_MS + 1;
     // The last message before the peer is muted may contain a certificate, and so may the last reply.
@@ -64,7 +64,10 @@ fn a_flood_costs_no_more_than_it_may() {
         + limits::BFT_REPLICAS_MAX as u64;
     assert!(flooded.verified <= calm.verified + spans * in_vain, "{flooded:?} and {calm:?}");
     let answers = u64::from(limits::BFT_ANSWERS_MAX) + limits::BFT_FETCH_BATCHES_MAX as u64 + 1;
-    assert!(flooded.to_liar <= calm.to_liar + spans * answers, "{flooded:?} and {calm:?}");
+    assert!(
+        flooded.to_adversary <= calm.to_adversary + spans * answers,
+        "{flooded:?} and {calm:?}"
+    );
     assert!(flooded.millis <= calm.millis + calm.millis / 4, "{flooded:?} and {calm:?}");
 }
 

@@ -13,14 +13,14 @@ use tunnel::{End, Fate, Flags};
 use wasi::Refusal;
 
 use super::SCAN_GAP;
-use super::post::{Buffered, Letter, Post};
-use crate::runs::{Run, Runs};
-use crate::spans::{Ending, Opening, Spans};
+use super::batcher::{Buffered, Letter, SegmentBatcher};
+use crate::runs::{RunningReplica, RunningReplicas};
+use crate::spans::{CloseReason, Opening, Spans};
 
 /// A connection without data reaches the program after this time. The mesh's checks are gone by then.
 const SILENT_FOR: Duration = Duration::from_millis(100);
 
-/// The node of a tunnel's anchor, and its number there.
+/// The node of a tunnel's client end, and its number there.
 type Key = (NodeId, u64);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,11 +30,11 @@ enum Stage {
     /// … or for room there.
     Queued(u8),
     Joined(wasi::StreamId),
-    /// The program is done with it, but the anchor is not.
+    /// The program is done with it, but the client end is not.
     Lingering,
 }
 
-struct Outlet {
+struct ProgramEnd {
     epoch: Epoch,
     stage: Stage,
     end: End,
@@ -45,11 +45,11 @@ struct Outlet {
     is_ready: bool,
 }
 
-/// The outlets of a program that is migrating to this node, each with whether it has had a span.
-pub(crate) struct Luggage(Vec<(Key, Outlet, bool)>);
+/// The program ends of a program that is migrating to this node, each with whether it has had a span.
+pub(crate) struct MovedEnds(Vec<(Key, ProgramEnd, bool)>);
 
-pub(crate) struct Outlets {
-    outlets: BTreeMap<Key, Box<Outlet>>,
+pub(crate) struct ProgramEnds {
+    program_ends: BTreeMap<Key, Box<ProgramEnd>>,
     by_stream: BTreeMap<(Epoch, wasi::StreamId), Key>,
     /// Those that wait for room at a listener, in the order of their arrival.
     queue: Vec<(Epoch, u8, Key)>,
@@ -60,17 +60,17 @@ pub(crate) struct Outlets {
 }
 
 /// What the rest of the service tells about programs.
-impl Outlets {
+impl ProgramEnds {
     /// The number of connections to the programs of this node.
     pub(crate) fn len(&self) -> usize {
-        self.outlets.len()
+        self.program_ends.len()
     }
 
     /// Whether a program has output that its tunnels have yet to take.
     pub(crate) fn has_output_of(&self, epoch: Epoch) -> bool {
         let mut keys =
             self.by_stream.range((epoch, wasi::StreamId(0))..=(epoch, wasi::StreamId(u64::MAX)));
-        keys.any(|(_, key)| !self.outlets[key].end.has_output_ended())
+        keys.any(|(_, key)| !self.program_ends[key].end.has_output_ended())
     }
 
     /// A stream of a program has output, or room for input.
@@ -83,15 +83,15 @@ impl Outlets {
     /// A stream of a program is gone, after all of its output was taken.
     pub(crate) fn handle_closed(&mut self, epoch: Epoch, stream: wasi::StreamId, is_reset: bool) {
         if let Some(&key) = self.by_stream.get(&(epoch, stream)) {
-            self.detach(key, if is_reset { Ending::Aborted } else { Ending::Closed });
+            self.detach(key, if is_reset { CloseReason::Aborted } else { CloseReason::Closed });
         }
     }
 
     /// A program has executed, so its listeners may have room.
     pub(crate) fn handle_slice(&mut self, epoch: Epoch) {
         let mut tried = [false; SCHED_PORTS_MAX];
-        for place in 0..self.queue.len() {
-            let (of, listener, key) = self.queue[place];
+        for index in 0..self.queue.len() {
+            let (of, listener, key) = self.queue[index];
             if of == epoch && !core::mem::replace(&mut tried[usize::from(listener)], true) {
                 self.touch(key);
             }
@@ -101,63 +101,72 @@ impl Outlets {
     /// Ends the connections of a program that is gone. Those that it has closed keep their output.
     pub(crate) fn end_all(&mut self, epoch: Epoch) {
         for key in self.keys_of(epoch) {
-            let is_closed = self.outlets[&key].end.has_output_ended();
-            if self.outlets[&key].stage != Stage::Lingering {
-                self.detach(key, if is_closed { Ending::Closed } else { Ending::Stopped });
+            let is_closed = self.program_ends[&key].end.has_output_ended();
+            if self.program_ends[&key].stage != Stage::Lingering {
+                self.detach(
+                    key,
+                    if is_closed { CloseReason::Closed } else { CloseReason::Stopped },
+                );
             }
         }
     }
 
-    /// Drops the outlets of a frozen program without a word, because they may live on at another node.
+    /// Drops the program ends of a frozen program without a word, because they may live on at another node.
     pub(crate) fn forget(&mut self, epoch: Epoch) {
         self.keys_of(epoch).into_iter().for_each(|key| self.remove(key));
     }
 
-    /// A frozen program goes on, so its outlets make up for what they have missed.
+    /// A frozen program goes on, so its program ends make up for what they have missed.
     pub(crate) fn thaw(&mut self, epoch: Epoch, now: Instant) {
         for key in self.keys_of(epoch) {
-            self.touch(key).into_iter().for_each(|outlet| outlet.end.resynchronize(now));
+            self.touch(key).into_iter().for_each(|program_end| program_end.end.resynchronize(now));
         }
     }
 
-    /// Appends the outlets of a program, which is frozen from now on.
+    /// Appends the program ends of a program, which is frozen from now on.
     pub(crate) fn save(&self, epoch: Epoch, writer: &mut Writer<'_>, now: Instant) {
         let keys = self.keys_of(epoch);
         writer.u32(keys.len() as u32);
         for key in keys {
-            let outlet = &self.outlets[&key];
-            writer.node_id(key.0).u64(key.1).u64(now.since(outlet.since).as_nanos());
-            match outlet.stage {
+            let program_end = &self.program_ends[&key];
+            writer.node_id(key.0).u64(key.1).u64(now.since(program_end.since).as_nanos());
+            match program_end.stage {
                 Stage::Silent(listener) => writer.u8(0).u64(listener.into()),
                 Stage::Queued(listener) => writer.u8(1).u64(listener.into()),
                 Stage::Joined(stream) => writer.u8(2).u64(stream.0),
                 Stage::Lingering => writer.u8(3).u64(0),
             };
-            outlet.end.save(writer.bool(outlet.span.is_some()));
+            program_end.end.save(writer.bool(program_end.span.is_some()));
         }
     }
 
-    /// Adds the outlets of a program that has arrived.
-    pub(crate) fn unpack(&mut self, run: &Run, Luggage(outlets): Luggage, now: Instant) {
-        for (key, mut outlet, has_span) in outlets {
+    /// Adds the program ends of a program that has arrived.
+    pub(crate) fn unpack(
+        &mut self,
+        run: &RunningReplica,
+        MovedEnds(program_ends): MovedEnds,
+        now: Instant,
+    ) {
+        for (key, mut program_end, has_span) in program_ends {
             self.remove(key);
-            outlet.epoch = run.order.epoch;
-            outlet.span = has_span.then(|| self.spans.open(&run.order, outlet.since)).flatten();
-            outlet.end.resynchronize(now);
-            self.insert(key, outlet);
+            program_end.epoch = run.assignment.epoch;
+            program_end.span =
+                has_span.then(|| self.spans.open(&run.assignment, program_end.since)).flatten();
+            program_end.end.resynchronize(now);
+            self.insert(key, program_end);
         }
     }
 
     fn keys_of(&self, epoch: Epoch) -> Vec<Key> {
-        self.outlets.iter().filter(|(_, it)| it.epoch == epoch).map(|(key, _)| *key).collect()
+        self.program_ends.iter().filter(|(_, it)| it.epoch == epoch).map(|(key, _)| *key).collect()
     }
 }
 
 /// The side of the tunnels.
-impl Outlets {
-    pub(super) fn new(spans: Spans) -> Outlets {
-        let (outlets, by_stream, queue, ready, buffered, due) = Default::default();
-        Outlets { outlets, by_stream, queue, ready, buffered, due, spans }
+impl ProgramEnds {
+    pub(super) fn new(spans: Spans) -> ProgramEnds {
+        let (program_ends, by_stream, queue, ready, buffered, due) = Default::default();
+        ProgramEnds { program_ends, by_stream, queue, ready, buffered, due, spans }
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -165,50 +174,50 @@ impl Outlets {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.due.filter(|_| !self.outlets.is_empty())
+        self.due.filter(|_| !self.program_ends.is_empty())
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         if self.due.take_if(|due| *due <= now).is_none() {
             return;
         }
-        for (key, outlet) in self.outlets.iter_mut() {
-            let at = outlet.poll_timeout();
+        for (key, program_end) in self.program_ends.iter_mut() {
+            let at = program_end.poll_timeout();
             if at > now {
                 self.due = Instant::earliest([self.due, Some(at.max(now + SCAN_GAP))]);
-            } else if !core::mem::replace(&mut outlet.is_ready, true) {
+            } else if !core::mem::replace(&mut program_end.is_ready, true) {
                 self.ready.push(*key);
             }
         }
     }
 
     pub(super) fn suspect(&mut self, peer: NodeId, now: Instant) {
-        let outlets = self.outlets.range_mut((peer, 0)..=(peer, u64::MAX));
-        outlets.for_each(|(_, outlet)| outlet.end.suspect(now));
+        let program_ends = self.program_ends.range_mut((peer, 0)..=(peer, u64::MAX));
+        program_ends.for_each(|(_, program_end)| program_end.end.suspect(now));
         self.due = Some(now);
     }
 
-    /// Adds the outlet of a stream that a program has opened.
+    /// Adds the program end of a stream that a program has opened.
     pub(super) fn add(&mut self, key: Key, epoch: Epoch, stream: wasi::StreamId, now: Instant) {
-        self.insert(key, Outlet::new(epoch, Stage::Joined(stream), End::new(now), now));
+        self.insert(key, ProgramEnd::new(epoch, Stage::Joined(stream), End::new(now), now));
     }
 
-    fn insert(&mut self, key: Key, outlet: Outlet) {
-        match outlet.stage {
-            Stage::Joined(stream) => _ = self.by_stream.insert((outlet.epoch, stream), key),
-            Stage::Queued(listener) => self.queue.push((outlet.epoch, listener, key)),
+    fn insert(&mut self, key: Key, program_end: ProgramEnd) {
+        match program_end.stage {
+            Stage::Joined(stream) => _ = self.by_stream.insert((program_end.epoch, stream), key),
+            Stage::Queued(listener) => self.queue.push((program_end.epoch, listener, key)),
             Stage::Silent(_) | Stage::Lingering => {}
         }
-        self.outlets.insert(key, Box::new(outlet));
+        self.program_ends.insert(key, Box::new(program_end));
         self.touch(key);
     }
 
-    fn touch(&mut self, key: Key) -> Option<&mut Outlet> {
-        let outlet = self.outlets.get_mut(&key)?;
-        if !core::mem::replace(&mut outlet.is_ready, true) {
+    fn touch(&mut self, key: Key) -> Option<&mut ProgramEnd> {
+        let program_end = self.program_ends.get_mut(&key)?;
+        if !core::mem::replace(&mut program_end.is_ready, true) {
             self.ready.push(key);
         }
-        Some(outlet)
+        Some(program_end)
     }
 
     /// Returns whether the tunnel exists.
@@ -216,21 +225,23 @@ impl Outlets {
         &mut self,
         from: NodeId,
         letter: &Letter<'_>,
-        runs: &mut Runs,
+        runs: &mut RunningReplicas,
         now: Instant,
     ) -> bool {
         let key = (from, letter.number);
         if let Some(listener) = letter.listener.filter(|_| letter.segment.flags.has(Flags::OPEN))
-            && !self.outlets.contains_key(&key)
-            && self.outlets.len() < TUNNELS_MAX
+            && !self.program_ends.contains_key(&key)
+            && self.program_ends.len() < TUNNELS_MAX
             && runs.is_awake(letter.epoch)
         {
             self.insert(
                 key,
-                Outlet::new(letter.epoch, Stage::Silent(listener), End::new(now), now),
+                ProgramEnd::new(letter.epoch, Stage::Silent(listener), End::new(now), now),
             );
         }
-        let Some(epoch) = self.touch(key).map(|outlet| outlet.epoch) else { return false };
+        let Some(epoch) = self.touch(key).map(|program_end| program_end.epoch) else {
+            return false;
+        };
         let mut run = runs.touch_epoch(epoch);
         if run.as_ref().is_some_and(|run| run.is_frozen) {
             return true;
@@ -238,40 +249,48 @@ impl Outlets {
         if let Some(run) = run.as_deref_mut().filter(|_| !letter.segment.data.is_empty()) {
             self.offer(key, run);
         }
-        let Some(outlet) = self.outlets.get_mut(&key) else { return true };
-        let stage = outlet.stage;
+        let Some(program_end) = self.program_ends.get_mut(&key) else { return true };
+        let stage = program_end.stage;
         let mut take = |bytes: &[u8]| match (stage, &mut run) {
             (Stage::Joined(stream), Some(run)) => run.process.streams_mut().send(stream, bytes),
             (Stage::Lingering, _) => bytes.len(),
             _ => 0,
         };
-        outlet.end.handle_segment(&letter.segment, &mut take, now);
+        program_end.end.handle_segment(&letter.segment, &mut take, now);
         true
     }
 
-    pub(super) fn work(&mut self, runs: &mut Runs, post: &mut Post, now: Instant) {
+    pub(super) fn work(
+        &mut self,
+        runs: &mut RunningReplicas,
+        batcher: &mut SegmentBatcher,
+        now: Instant,
+    ) {
         for key in core::mem::take(&mut self.ready) {
-            let Some(epoch) = self.outlets.get(&key).map(|outlet| outlet.epoch) else { continue };
+            let Some(epoch) = self.program_ends.get(&key).map(|program_end| program_end.epoch)
+            else {
+                continue;
+            };
             let mut run = runs.touch_epoch(epoch);
             if !run.as_ref().is_some_and(|run| run.is_frozen) {
                 run.iter_mut().for_each(|run| self.pump(key, run, now));
-                self.send(key, run, post, now);
+                self.send(key, run, batcher, now);
             }
-            self.outlets.entry(key).and_modify(|outlet| outlet.is_ready = false);
+            self.program_ends.entry(key).and_modify(|program_end| program_end.is_ready = false);
         }
     }
 
     /// Offers a connection to its listener, unless that has happened.
-    fn offer(&mut self, key: Key, run: &mut Run) {
-        let Some(outlet) = self.outlets.get_mut(&key) else { return };
-        let (Stage::Silent(listener) | Stage::Queued(listener)) = outlet.stage else { return };
-        let (epoch, was_queued) = (outlet.epoch, outlet.stage == Stage::Queued(listener));
+    fn offer(&mut self, key: Key, run: &mut RunningReplica) {
+        let Some(program_end) = self.program_ends.get_mut(&key) else { return };
+        let (Stage::Silent(listener) | Stage::Queued(listener)) = program_end.stage else { return };
+        let (epoch, was_queued) = (program_end.epoch, program_end.stage == Stage::Queued(listener));
         if !was_queued {
-            outlet.span = self.spans.open(&run.order, outlet.since);
+            program_end.span = self.spans.open(&run.assignment, program_end.since);
         }
         match run.process.streams_mut().connect(listener.into()) {
             Ok(stream) => {
-                outlet.stage = Stage::Joined(stream);
+                program_end.stage = Stage::Joined(stream);
                 self.by_stream.insert((epoch, stream), key);
                 if was_queued {
                     self.queue.retain(|(.., other)| *other != key);
@@ -280,27 +299,27 @@ impl Outlets {
             }
             Err(Refusal::Full) if was_queued => {}
             Err(Refusal::Full) => {
-                outlet.stage = Stage::Queued(listener);
+                program_end.stage = Stage::Queued(listener);
                 self.queue.push((epoch, listener, key));
             }
-            Err(Refusal::NotListening) => self.detach(key, Ending::Refused),
+            Err(Refusal::NotListening) => self.detach(key, CloseReason::Refused),
         }
     }
 
     /// Moves output and the ends of both directions between a tunnel and its program.
-    fn pump(&mut self, key: Key, run: &mut Run, now: Instant) {
-        let Outlet { stage, ref end, since, .. } = *self.outlets[&key];
+    fn pump(&mut self, key: Key, run: &mut RunningReplica, now: Instant) {
+        let ProgramEnd { stage, ref end, since, .. } = *self.program_ends[&key];
         match stage {
             _ if end.fate().is_some() => {}
             Stage::Silent(_) | Stage::Queued(_) if end.has_input_ended() => {
-                self.detach(key, Ending::Closed);
+                self.detach(key, CloseReason::Closed);
             }
             Stage::Silent(_) if now < since + SILENT_FOR => {}
             _ => self.offer(key, run),
         }
-        let Some(outlet) = self.outlets.get_mut(&key) else { return };
-        let (end, streams) = (&mut outlet.end, run.process.streams_mut());
-        let room = match outlet.stage {
+        let Some(program_end) = self.program_ends.get_mut(&key) else { return };
+        let (end, streams) = (&mut program_end.end, run.process.streams_mut());
+        let room = match program_end.stage {
             Stage::Joined(stream) => {
                 streams.receive(stream, &mut |bytes| self.buffered.write(end, bytes));
                 if streams.is_finished(stream) {
@@ -320,45 +339,52 @@ impl Outlets {
         end.set_room(room);
     }
 
-    /// Sends what an outlet has to say, and removes it if that was its last word.
-    fn send(&mut self, key: Key, run: Option<&mut Run>, post: &mut Post, now: Instant) {
-        let Some(outlet) = self.outlets.get_mut(&key) else { return };
-        if outlet.stage == Stage::Lingering {
-            outlet.end.set_room(CONTAINER_STREAM_BUFFER_BYTES);
+    /// Sends what a program end has to say, and removes it if that was its last word.
+    fn send(
+        &mut self,
+        key: Key,
+        run: Option<&mut RunningReplica>,
+        batcher: &mut SegmentBatcher,
+        now: Instant,
+    ) {
+        let Some(program_end) = self.program_ends.get_mut(&key) else { return };
+        if program_end.stage == Stage::Lingering {
+            program_end.end.set_room(CONTAINER_STREAM_BUFFER_BYTES);
         }
-        outlet.end.handle_timeout(now);
-        while let Some(segment) = outlet.end.poll_segment(now) {
-            post.send(
+        program_end.end.handle_timeout(now);
+        while let Some(segment) = program_end.end.poll_segment(now) {
+            batcher.send(
                 key.0,
-                &Letter { number: key.1, epoch: outlet.epoch, listener: None, segment },
+                &Letter { number: key.1, epoch: program_end.epoch, listener: None, segment },
             );
         }
-        self.buffered.update(&mut outlet.counted_bytes, outlet.end.buffered_bytes());
-        let Some(fate) = outlet.end.fate() else {
-            return self.due = Instant::earliest([self.due, Some(outlet.poll_timeout())]);
+        self.buffered.update(&mut program_end.counted_bytes, program_end.end.buffered_bytes());
+        let Some(fate) = program_end.end.fate() else {
+            return self.due = Instant::earliest([self.due, Some(program_end.poll_timeout())]);
         };
-        let is_closed = fate == Fate::Closed || outlet.end.has_output_ended();
-        if let (Stage::Joined(stream), Some(run)) = (outlet.stage, run) {
+        let is_closed = fate == Fate::Closed || program_end.end.has_output_ended();
+        if let (Stage::Joined(stream), Some(run)) = (program_end.stage, run) {
             let streams = run.process.streams_mut();
             if fate == Fate::Closed { streams.close(stream) } else { streams.abort(stream) }
         }
-        self.detach(key, if is_closed { Ending::Closed } else { Ending::Reset });
+        self.detach(key, if is_closed { CloseReason::Closed } else { CloseReason::Reset });
         self.remove(key);
     }
 
-    /// Parts a tunnel from its program. It lingers until the anchor has its output.
-    fn detach(&mut self, key: Key, ending: Ending) {
+    /// Parts a tunnel from its program. It lingers until the client end has its output.
+    fn detach(&mut self, key: Key, reason: CloseReason) {
         self.unlist(key);
-        let Some(outlet) = self.touch(key) else { return };
-        outlet.stage = Stage::Lingering;
-        if ending == Ending::Closed {
-            outlet.end.close()
+        let Some(program_end) = self.touch(key) else { return };
+        program_end.stage = Stage::Lingering;
+        if reason == CloseReason::Closed {
+            program_end.end.close()
         } else {
-            outlet.end.abort_after_output()
+            program_end.end.abort_after_output()
         }
-        let (span, traffic, epoch) = (outlet.span.take(), outlet.end.traffic(), outlet.epoch);
+        let (span, traffic, epoch) =
+            (program_end.span.take(), program_end.end.traffic(), program_end.epoch);
         if let Some(opening) = span {
-            self.spans.end(opening, traffic, ending);
+            self.spans.end(opening, traffic, reason);
         }
         // Another connection may take its place.
         self.handle_slice(epoch);
@@ -366,13 +392,14 @@ impl Outlets {
 
     fn remove(&mut self, key: Key) {
         self.unlist(key);
-        if let Some(mut outlet) = self.outlets.remove(&key) {
-            self.buffered.update(&mut outlet.counted_bytes, 0);
+        if let Some(mut program_end) = self.program_ends.remove(&key) {
+            self.buffered.update(&mut program_end.counted_bytes, 0);
         }
     }
 
     fn unlist(&mut self, key: Key) {
-        match self.outlets.get(&key).map(|outlet| (outlet.epoch, outlet.stage)) {
+        match self.program_ends.get(&key).map(|program_end| (program_end.epoch, program_end.stage))
+        {
             Some((epoch, Stage::Joined(stream))) => _ = self.by_stream.remove(&(epoch, stream)),
             Some((_, Stage::Queued(_))) => self.queue.retain(|(.., other)| *other != key),
             _ => {}
@@ -380,9 +407,9 @@ impl Outlets {
     }
 }
 
-impl Outlet {
-    fn new(epoch: Epoch, stage: Stage, end: End, since: Instant) -> Outlet {
-        Outlet { epoch, stage, end, since, span: None, counted_bytes: 0, is_ready: false }
+impl ProgramEnd {
+    fn new(epoch: Epoch, stage: Stage, end: End, since: Instant) -> ProgramEnd {
+        ProgramEnd { epoch, stage, end, since, span: None, counted_bytes: 0, is_ready: false }
     }
 
     fn poll_timeout(&self) -> Instant {
@@ -393,10 +420,10 @@ impl Outlet {
     }
 }
 
-impl Luggage {
-    /// The inverse of [`Outlets::save`].
-    pub(crate) fn read(reader: &mut Reader<'_>, now: Instant) -> Result<Luggage, DecodeError> {
-        let mut outlets: Vec<(Key, Outlet, bool)> = Vec::new();
+impl MovedEnds {
+    /// The inverse of [`ProgramEnds::save`].
+    pub(crate) fn read(reader: &mut Reader<'_>, now: Instant) -> Result<MovedEnds, DecodeError> {
+        let mut program_ends: Vec<(Key, ProgramEnd, bool)> = Vec::new();
         for _ in 0..reader.u32()? {
             let (key, age_nanos) = ((reader.node_id()?, reader.u64()?), reader.u64()?);
             let stage = match (reader.u8()?, reader.u64()?) {
@@ -408,8 +435,8 @@ impl Luggage {
             };
             let since = Instant::from_nanos(now.as_nanos().saturating_sub(age_nanos));
             let (has_span, end) = (reader.bool()?, End::load(reader, now)?);
-            outlets.push((key, Outlet::new(Epoch(0), stage, end, since), has_span));
+            program_ends.push((key, ProgramEnd::new(Epoch(0), stage, end, since), has_span));
         }
-        Ok(Luggage(outlets))
+        Ok(MovedEnds(program_ends))
     }
 }

@@ -21,13 +21,13 @@ const FLOOD_EVERY: Duration = Duration::from_millis(1);
 const FLOOD_MESSAGES: usize = 32;
 /// Half of the flood messages up to this size ignore the flow control of the link, because a malicious node
 /// does not respect its window either.
-const UNBIDDEN_MAX_BYTES: usize = 1024;
+const UNTHROTTLED_MAX_BYTES: usize = 1024;
 /// Maximum number of delayed messages.
 const LATE_MAX: usize = 4096;
 
 /// State of the adversary mode.
 #[derive(Debug)]
-pub(super) struct Lying {
+pub(super) struct Byzantine {
     adversary: Adversary,
     is_on: bool,
     prng: Prng,
@@ -37,12 +37,12 @@ pub(super) struct Lying {
     flood_at: Option<Instant>,
 }
 
-impl Lying {
+impl Byzantine {
     /// Creates the adversary, switched off.
-    pub(super) fn new((id, keyring): (NodeId, &Keyring), key: SigningKey, seed: u64) -> Lying {
+    pub(super) fn new((id, keyring): (NodeId, &Keyring), key: SigningKey, seed: u64) -> Byzantine {
         // A node that is not a member is ignored by everybody, so its slot does not matter.
         let slot = keyring.slot(id).unwrap_or_default();
-        Lying {
+        Byzantine {
             adversary: Adversary::new(Lie::Silent, slot, key, keyring.clone()),
             is_on: false,
             prng: Prng::new(!seed),
@@ -71,21 +71,21 @@ impl Lying {
 
 impl LedgerService {
     /// Switches to a kind of misbehaviour, or back to honest behaviour.
-    pub(super) fn set_lie(&mut self, lie: Option<Lie>, now: Instant) -> Response {
-        self.lying.is_on = lie.is_some();
+    pub(super) fn set_behaviour(&mut self, lie: Option<Lie>, now: Instant) -> Response {
+        self.byzantine.is_on = lie.is_some();
         if let Some(lie) = lie {
-            self.lying.adversary.change(lie);
+            self.byzantine.adversary.change(lie);
         }
-        self.lying.flood_at = (lie == Some(Lie::Flood)).then_some(now);
+        self.byzantine.flood_at = (lie == Some(Lie::Flood)).then_some(now);
         let text = alloc::format!("lies: {}", lie.map_or("off", Lie::name));
-        self.note(Level::Warn, text.clone());
+        self.log(Level::Warn, text.clone());
         Response::Report(Report::Text(text))
     }
 
     /// Sends what the adversary substitutes for this message.
     pub(super) fn lie(&mut self, to: NodeId, message: &Message, now: Instant) {
         let Some(to) = self.keyring.slot(to) else { return };
-        let Lying { adversary, prng, .. } = &mut self.lying;
+        let Byzantine { adversary, prng, .. } = &mut self.byzantine;
         for said in adversary.tamper(to, message, prng) {
             self.say(said, now);
         }
@@ -97,31 +97,31 @@ impl LedgerService {
         if said.late == Duration::ZERO {
             return self.outputs.push_back(Effect::Send(to, Delivery::Prompt, said.bytes));
         }
-        if self.lying.late.len() < LATE_MAX {
-            self.lying.next += 1;
-            self.lying.late.insert((now + said.late, self.lying.next), (to, said.bytes));
+        if self.byzantine.late.len() < LATE_MAX {
+            self.byzantine.next += 1;
+            self.byzantine.late.insert((now + said.late, self.byzantine.next), (to, said.bytes));
         }
     }
 
     /// Sends delayed messages that are due, and the next burst of a flood.
-    pub(super) fn lie_on(&mut self, now: Instant) {
-        while let Some(entry) = self.lying.late.first_entry().filter(|one| one.key().0 <= now) {
+    pub(super) fn send_due_forgeries(&mut self, now: Instant) {
+        while let Some(entry) = self.byzantine.late.first_entry().filter(|one| one.key().0 <= now) {
             let (to, content) = entry.remove();
             self.outputs.push_back(Effect::Send(to, Delivery::Prompt, content));
         }
-        if self.lying.flood_at.is_none_or(|at| at > now) {
+        if self.byzantine.flood_at.is_none_or(|at| at > now) {
             return;
         }
-        self.lying.flood_at = Some(now + FLOOD_EVERY);
+        self.byzantine.flood_at = Some(now + FLOOD_EVERY);
         for to in 0..self.keyring.size() {
             let Some(peer) = self.keyring.member(to).filter(|peer| *peer != self.id) else {
                 continue;
             };
             for at in 0..FLOOD_MESSAGES {
-                let Lying { adversary, prng, .. } = &mut self.lying;
+                let Byzantine { adversary, prng, .. } = &mut self.byzantine;
                 let content = adversary.make_up(to, prng).bytes;
-                let is_unbidden = at % 2 == 0 && content.len() <= UNBIDDEN_MAX_BYTES;
-                self.outputs.push_back(match is_unbidden {
+                let is_unthrottled = at % 2 == 0 && content.len() <= UNTHROTTLED_MAX_BYTES;
+                self.outputs.push_back(match is_unthrottled {
                     true => Effect::Send(peer, Delivery::Unthrottled, content),
                     false => Effect::Send(peer, Delivery::Prompt, content),
                 });

@@ -17,7 +17,7 @@ use tunnel::{End, Flags, Segment};
 
 use crate::outbox::{Outbox, Topic};
 
-const TO_ANCHOR: u8 = u8::MAX;
+const TO_CLIENT_END: u8 = u8::MAX;
 /// A message takes no further letters beyond this size.
 const MESSAGE_BYTES: usize = 16 * 1_024;
 /// While the ends of one kind hold more than this, each gets only a small buffer. That also keeps them from
@@ -27,11 +27,11 @@ const SMALL_BUFFER_BYTES: usize = 512;
 
 /// A segment with its address.
 pub(super) struct Letter<'a> {
-    /// Its anchor has chosen it.
+    /// Its client end has chosen it.
     pub(super) number: u64,
     /// The one that the sender knows.
     pub(super) epoch: Epoch,
-    /// Set if it goes to the outlet.
+    /// Set if it goes to the program end.
     pub(super) listener: Option<u8>,
     pub(super) segment: Segment<'a>,
 }
@@ -39,7 +39,7 @@ pub(super) struct Letter<'a> {
 impl<'a> Letter<'a> {
     pub(super) fn read(reader: &mut Reader<'a>) -> Result<Letter<'a>, DecodeError> {
         let (number, epoch) = (reader.u64()?, Epoch(reader.u64()?));
-        let listener = Some(reader.u8()?).filter(|listener| *listener != TO_ANCHOR);
+        let listener = Some(reader.u8()?).filter(|listener| *listener != TO_CLIENT_END);
         if listener.is_some_and(|listener| usize::from(listener) >= SCHED_PORTS_MAX) {
             return Err(DecodeError);
         }
@@ -47,15 +47,15 @@ impl<'a> Letter<'a> {
     }
 }
 
-pub(super) struct Post {
+pub(super) struct SegmentBatcher {
     /// This node.
     pub(super) id: NodeId,
     messages: Vec<(NodeId, Vec<u8>)>,
 }
 
-impl Post {
-    pub(super) fn new(id: NodeId) -> Post {
-        Post { id, messages: Vec::new() }
+impl SegmentBatcher {
+    pub(super) fn new(id: NodeId) -> SegmentBatcher {
+        SegmentBatcher { id, messages: Vec::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -64,13 +64,13 @@ impl Post {
 
     pub(super) fn send(&mut self, to: NodeId, letter: &Letter<'_>) {
         let last = self.messages.iter().rposition(|(node, _)| *node == to);
-        let place =
+        let index =
             last.filter(|at| self.messages[*at].1.len() < MESSAGE_BYTES).unwrap_or_else(|| {
                 self.messages.push((to, Vec::from([Topic::Tunnels as u8])));
                 self.messages.len() - 1
             });
-        let writer = &mut Writer::new(&mut self.messages[place].1);
-        writer.u64(letter.number).u64(letter.epoch.0).u8(letter.listener.unwrap_or(TO_ANCHOR));
+        let writer = &mut Writer::new(&mut self.messages[index].1);
+        writer.u64(letter.number).u64(letter.epoch.0).u8(letter.listener.unwrap_or(TO_CLIENT_END));
         letter.segment.write(writer);
     }
 

@@ -12,12 +12,12 @@ use service::{StreamId, Streams};
 use tunnel::{End, Fate};
 
 use super::SCAN_GAP;
-use super::post::{Buffered, Letter, Post};
+use super::batcher::{Buffered, Letter, SegmentBatcher};
 
 /// The owner of a replica, and its epoch there.
 pub(super) type Route = (NodeId, Epoch);
 
-struct Anchor {
+struct ClientEnd {
     /// The first epoch of its replica.
     origin: Epoch,
     listener: u8,
@@ -30,9 +30,9 @@ struct Anchor {
     is_ready: bool,
 }
 
-pub(super) struct Anchors {
+pub(super) struct ClientEnds {
     /// By the numbers of their connections.
-    anchors: BTreeMap<u64, Box<Anchor>>,
+    client_ends: BTreeMap<u64, Box<ClientEnd>>,
     /// The number of a tunnel is this plus that of its connection.
     first_number: u64,
     /// Owners that have announced themselves before the log here has named them.
@@ -43,14 +43,14 @@ pub(super) struct Anchors {
     due: Option<Instant>,
 }
 
-impl Anchors {
-    pub(super) fn new(first_number: u64) -> Anchors {
-        let (anchors, announced, ready, refused, buffered, due) = Default::default();
-        Anchors { anchors, first_number, announced, ready, refused, buffered, due }
+impl ClientEnds {
+    pub(super) fn new(first_number: u64) -> ClientEnds {
+        let (client_ends, announced, ready, refused, buffered, due) = Default::default();
+        ClientEnds { client_ends, first_number, announced, ready, refused, buffered, due }
     }
 
     pub(super) fn count(&self, opened_by: Instant) -> usize {
-        self.anchors.values().filter(|anchor| anchor.opened <= opened_by).count()
+        self.client_ends.values().filter(|client_end| client_end.opened <= opened_by).count()
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -58,7 +58,7 @@ impl Anchors {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.due.filter(|_| !self.anchors.is_empty())
+        self.due.filter(|_| !self.client_ends.is_empty())
     }
 
     /// Opens a tunnel to a listener. The connection is accepted when the owner has answered, so the proxy
@@ -79,7 +79,7 @@ impl Anchors {
         self.insert(id, (origin, listener), route, state, End::open(now), now);
     }
 
-    /// Adds the anchor of a connection that a program has opened, and returns the number of its tunnel.
+    /// Adds the client end of a connection that a program has opened, and returns the number of its tunnel.
     pub(super) fn add(
         &mut self,
         id: StreamId,
@@ -102,9 +102,17 @@ impl Anchors {
         opened: Instant,
     ) {
         let ((origin, listener), seen) = (to, state.index());
-        let anchor =
-            Anchor { origin, listener, route, seen, end, opened, counted_bytes: 0, is_ready: true };
-        self.anchors.insert(id.to_number(), Box::new(anchor));
+        let client_end = ClientEnd {
+            origin,
+            listener,
+            route,
+            seen,
+            end,
+            opened,
+            counted_bytes: 0,
+            is_ready: true,
+        };
+        self.client_ends.insert(id.to_number(), Box::new(client_end));
         self.ready.push(id.to_number());
     }
 
@@ -113,31 +121,31 @@ impl Anchors {
     }
 
     pub(super) fn handle_closed(&mut self, id: StreamId) {
-        let Some(Anchor { end, .. }) = self.touch(id.to_number()) else { return };
+        let Some(ClientEnd { end, .. }) = self.touch(id.to_number()) else { return };
         // The proxy's end and the end of the connection come at once.
         if end.has_input_ended() { end.close() } else { end.abort() }
     }
 
-    fn touch(&mut self, key: u64) -> Option<&mut Anchor> {
-        let anchor = self.anchors.get_mut(&key)?;
-        if !core::mem::replace(&mut anchor.is_ready, true) {
+    fn touch(&mut self, key: u64) -> Option<&mut ClientEnd> {
+        let client_end = self.client_ends.get_mut(&key)?;
+        if !core::mem::replace(&mut client_end.is_ready, true) {
             self.ready.push(key);
         }
-        Some(anchor)
+        Some(client_end)
     }
 
-    /// Calls `change` for each anchor. It returns whether there is work for it.
-    fn visit(&mut self, change: &mut dyn FnMut(&mut Anchor) -> bool) {
-        for (key, anchor) in self.anchors.iter_mut() {
-            if change(anchor) && !core::mem::replace(&mut anchor.is_ready, true) {
+    /// Calls `change` for each client end. It returns whether there is work for it.
+    fn visit(&mut self, change: &mut dyn FnMut(&mut ClientEnd) -> bool) {
+        for (key, client_end) in self.client_ends.iter_mut() {
+            if change(client_end) && !core::mem::replace(&mut client_end.is_ready, true) {
                 self.ready.push(*key);
             }
         }
     }
 
     pub(super) fn reset(&mut self, opened_by: Instant) {
-        self.visit(&mut |anchor| {
-            (anchor.opened <= opened_by).then(|| anchor.end.abort()).is_some()
+        self.visit(&mut |client_end| {
+            (client_end.opened <= opened_by).then(|| client_end.end.abort()).is_some()
         });
     }
 
@@ -146,8 +154,8 @@ impl Anchors {
             return;
         }
         let mut due = None;
-        self.visit(&mut |anchor| {
-            let at = anchor.end.poll_timeout();
+        self.visit(&mut |client_end| {
+            let at = client_end.end.poll_timeout();
             due = Instant::earliest([due, (at > now).then(|| at.max(now + SCAN_GAP))]);
             at <= now
         });
@@ -155,8 +163,8 @@ impl Anchors {
     }
 
     pub(super) fn suspect(&mut self, peer: NodeId, now: Instant) {
-        self.visit(&mut |anchor| {
-            (anchor.route.0 == peer).then(|| anchor.end.suspect(now)).is_some()
+        self.visit(&mut |client_end| {
+            (client_end.route.0 == peer).then(|| client_end.end.suspect(now)).is_some()
         });
     }
 
@@ -164,16 +172,16 @@ impl Anchors {
     pub(super) fn follow(&mut self, state: &State, now: Instant) {
         self.announced
             .retain(|origin, it| route_of(state, *origin).is_some_and(|own| own.1 < it.1));
-        self.visit(&mut |anchor| match route_of(state, anchor.origin) {
+        self.visit(&mut |client_end| match route_of(state, client_end.origin) {
             Some(route) => {
-                anchor.seen = state.index();
-                anchor.reroute(route, now)
+                client_end.seen = state.index();
+                client_end.reroute(route, now)
             }
             // The last output of a replica that has ended may be under way.
             None => {
-                let owner = state.nodes().get(&anchor.route.0.into());
-                let lasts = owner.is_some_and(|it| it.is_live && it.session <= anchor.seen);
-                (!lasts || anchor.end.is_opening()).then(|| anchor.end.abort()).is_some()
+                let owner = state.nodes().get(&client_end.route.0.into());
+                let lasts = owner.is_some_and(|it| it.is_live && it.session <= client_end.seen);
+                (!lasts || client_end.end.is_opening()).then(|| client_end.end.abort()).is_some()
             }
         });
     }
@@ -183,12 +191,12 @@ impl Anchors {
         if is_news && self.announced.len() < 2 * SCHED_MIGRATIONS_MAX {
             self.announced.insert(origin, route);
         }
-        self.visit(&mut |anchor| {
+        self.visit(&mut |client_end| {
             // The owner has dropped what has reached it too early, or while the program was frozen.
-            let is_concerned = anchor.origin == origin && anchor.route.1 <= route.1;
+            let is_concerned = client_end.origin == origin && client_end.route.1 <= route.1;
             if is_concerned {
-                anchor.route = route;
-                anchor.end.resynchronize(now);
+                client_end.route = route;
+                client_end.end.resynchronize(now);
             }
             is_concerned
         });
@@ -203,25 +211,30 @@ impl Anchors {
         now: Instant,
     ) -> bool {
         let key = letter.number.wrapping_sub(self.first_number);
-        let Some(anchor) = self.touch(key) else { return false };
+        let Some(client_end) = self.touch(key) else { return false };
         // Only the owner in the log uses a new epoch. A former owner may not know yet that it is one.
-        anchor.reroute((from, letter.epoch), now);
-        if anchor.route == (from, letter.epoch) {
+        client_end.reroute((from, letter.epoch), now);
+        if client_end.route == (from, letter.epoch) {
             let mut stream = streams.get(StreamId::from_number(key));
-            anchor.end.handle_segment(&letter.segment, &mut |bytes| stream.send(bytes), now);
-            if !anchor.end.is_opening() {
+            client_end.end.handle_segment(&letter.segment, &mut |bytes| stream.send(bytes), now);
+            if !client_end.end.is_opening() {
                 stream.accept();
             }
         }
         true
     }
 
-    pub(super) fn work(&mut self, streams: &mut dyn Streams, post: &mut Post, now: Instant) {
+    pub(super) fn work(
+        &mut self,
+        streams: &mut dyn Streams,
+        batcher: &mut SegmentBatcher,
+        now: Instant,
+    ) {
         self.refused.drain(..).for_each(|id| streams.get(id).abort());
         for key in core::mem::take(&mut self.ready) {
-            let Some(anchor) = self.anchors.get_mut(&key) else { continue };
-            let (end, mut stream) = (&mut anchor.end, streams.get(StreamId::from_number(key)));
-            anchor.is_ready = false;
+            let Some(client_end) = self.client_ends.get_mut(&key) else { continue };
+            let (end, mut stream) = (&mut client_end.end, streams.get(StreamId::from_number(key)));
+            client_end.is_ready = false;
             end.handle_timeout(now);
             stream.receive(|bytes| self.buffered.write(end, bytes));
             if stream.is_finished() {
@@ -231,29 +244,29 @@ impl Anchors {
                 stream.half_close();
             }
             end.set_room(stream.room());
-            let (number, (owner, epoch)) = (self.first_number.wrapping_add(key), anchor.route);
+            let (number, (owner, epoch)) = (self.first_number.wrapping_add(key), client_end.route);
             while let Some(segment) = end.poll_segment(now) {
-                post.send(
+                batcher.send(
                     owner,
-                    &Letter { number, epoch, listener: Some(anchor.listener), segment },
+                    &Letter { number, epoch, listener: Some(client_end.listener), segment },
                 );
             }
             let (fate, at) = (end.fate(), end.poll_timeout());
             let bytes = if fate.is_some() { 0 } else { end.buffered_bytes() };
-            self.buffered.update(&mut anchor.counted_bytes, bytes);
+            self.buffered.update(&mut client_end.counted_bytes, bytes);
             match fate {
                 None => self.due = Instant::earliest([self.due, Some(at)]),
-                Some(Fate::Closed) => _ = self.anchors.remove(&key),
+                Some(Fate::Closed) => _ = self.client_ends.remove(&key),
                 Some(Fate::Aborted | Fate::Reset) => {
                     stream.abort();
-                    self.anchors.remove(&key);
+                    self.client_ends.remove(&key);
                 }
             }
         }
     }
 }
 
-impl Anchor {
+impl ClientEnd {
     /// Returns whether the route is a later one than its own.
     fn reroute(&mut self, route: Route, now: Instant) -> bool {
         let is_later = route.1 > self.route.1;

@@ -1,7 +1,7 @@
-//! One turn of the event loop: does everything that the inputs since the last one lead to.
+//! One iteration of the event loop: does everything that the inputs since the last one lead to.
 
 use base::Instant;
-use replica::{Budget, ReplicaOutput};
+use replica::{Budget, LogOutput};
 
 use super::Node;
 use super::console::Terminal;
@@ -11,7 +11,7 @@ use crate::output::Output;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Pending {
     Nothing,
-    Replica,
+    Log,
     Anything,
 }
 
@@ -24,14 +24,14 @@ impl Node {
         }
         let is_done = self.is_stopped
             || self.pending == Pending::Nothing
-            || self.pending == Pending::Replica && self.work_in_replica(now);
+            || self.pending == Pending::Log && self.work_in_replica(now);
         if !is_done {
             self.work(now);
         }
         self.next_output(now)
     }
 
-    /// The next output that needs no further work. A caller that cuts a turn short takes these first: a
+    /// The next output that needs no further work. A caller that cuts an iteration short takes these first: a
     /// leader's appends would otherwise wait until it has read the answers to the heartbeats before them.
     pub fn next_output(&mut self, now: Instant) -> Option<Output> {
         if let Some(output) = self.outputs.pop_front() {
@@ -58,14 +58,14 @@ impl Node {
             return false;
         }
         while let Some(output) = self.replica.poll_output(now) {
-            let ReplicaOutput::Disk(request) = output else {
+            let LogOutput::Disk(request) = output else {
                 self.keep_time(now);
                 self.take_from_replica(output, now);
                 return false;
             };
             self.outputs.push_back(Output::Disk(request));
         }
-        self.observe_turn(now);
+        self.observe_iteration(now);
         self.fetch_from_links(now);
         self.pending = Pending::Nothing;
         !self.replica.is_starved() && !self.replica.wants_snapshot_part()
@@ -74,7 +74,7 @@ impl Node {
     /// Processes all pending inputs: passes the outputs of each service to the next, until none has any left.
     #[inline(never)]
     fn work(&mut self, now: Instant) {
-        self.probe.get().begin_turn(now);
+        self.probe.get().begin_iteration(now);
         self.keep_time(now);
         self.serve_clients(now);
         self.advance_snapshot(now);
@@ -97,7 +97,7 @@ impl Node {
             }
         }
         let is_idle = !self.serve_clients(now);
-        self.observe_turn(now);
+        self.observe_iteration(now);
         self.fetch_from_links(now);
         let is_settled = is_idle
             && !self.has_moved
