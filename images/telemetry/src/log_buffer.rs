@@ -41,7 +41,7 @@ impl fmt::Display for Line {
 }
 
 /// The last lines, some of which the console has not printed yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct LogBuffer {
     lines: VecDeque<Line>,
     /// Number of lines that the console has not printed yet. Invariant: at most `lines.len()`.
@@ -50,12 +50,18 @@ pub struct LogBuffer {
     forgotten: u64,
 }
 
+impl Default for LogBuffer {
+    fn default() -> LogBuffer {
+        // The macros apply the global filter to every logger.
+        log::set_max_level(log::max_level().max(LevelFilter::Info));
+        LogBuffer { lines: VecDeque::new(), unprinted: 0, forgotten: 0 }
+    }
+}
+
 impl LogBuffer {
     /// A logger that appends lines with this time, as in `info!(logger: log.at(now), target: "raft", …)`.
     /// It is not the global one, because a simulation has several nodes.
     pub fn at(&mut self, now: Instant) -> impl Log {
-        // The macros apply the global filter to every logger.
-        log::set_max_level(log::max_level().max(LevelFilter::Info));
         Logger(Mutex::new(self), now)
     }
 
