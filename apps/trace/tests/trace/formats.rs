@@ -138,3 +138,44 @@ egg                            farm       10 ns         |#                     |
 ";
     assert_eq!(Trace::assemble(&Span::decode_all(&batch)).to_string(), expected);
 }
+
+/// A span with an event, and with attributes of all kinds, whose keys repeat.
+fn annotated_batch() -> Vec<u8> {
+    let mut span = span(1, 2, "a\"b", 1_000, 2_234);
+    let values = [
+        json!({"stringValue": "x"}),
+        json!({"intValue": "-5"}),
+        json!({"doubleValue": 2}),
+        json!({"doubleValue": "-Infinity"}),
+        json!({"boolValue": true}),
+        json!({"arrayValue": {"values": [{"intValue": "1"}]}}),
+    ];
+    span["attributes"] = values.iter().map(|value| json!({"key": "k", "value": value})).collect();
+    span["events"] = json!([{"name": "e", "timeUnixNano": "1007"}]);
+    batch("shop", &[span])
+}
+
+#[test]
+fn plain_json_has_a_fixed_form() {
+    let expected = r#"{"trace_id":"abababababababababababababababab","start_unix_ns":"1000",
+        "duration_ns":1234,"clock_error_ns":0,"truncated":true,"missing_nodes":[3],"spans":[{
+        "span_id":"0000000000000001","parent_id":"0000000000000002","name":"a\"b","service":"shop",
+        "node":null,"depth":0,"start_ns":0,"duration_ns":1234,"threshold":null,"error":null,
+        "follows_from":false,"parent_missing":true,"moved_ns":0,"attributes":{"k":"x","k":-5,"k":2.0,
+        "k":"-Infinity","k":true,"k":{"arrayValue":{"values":[{"intValue":"1"}]}}},
+        "events":[{"name":"e","time_ns":7,"attributes":{}}]}]}"#;
+    let missing = [base::NodeId::new(3).unwrap()];
+    let json = Trace::assemble(&Span::decode_all(&annotated_batch())).to_json(&missing, true);
+    assert_eq!(json, expected.replace([' ', '\n'], ""));
+}
+
+#[test]
+fn perfetto_gets_slices_and_the_names_of_processes() {
+    let expected = json!({"traceEvents": [
+        {"ph": "X", "pid": 1, "tid": 2, "ts": 0.0, "dur": 1.234, "name": "a\"b", "cat": "ab".repeat(16),
+         "args": {"k": {"arrayValue": {"values": [{"intValue": "1"}]}}}},
+        {"ph": "M", "name": "process_name", "pid": 1, "args": {"name": "shop"}},
+    ]});
+    let json = trace::to_perfetto(Span::decode_all(&annotated_batch()));
+    assert_eq!(json.parse::<Value>().unwrap(), expected);
+}
