@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 
 use base::limits::PROXY_HOPS_MAX;
+use http1::text::{Digits, members, split_at_byte};
+use http1::{Request, Version};
 
 use crate::Failure;
-use crate::message::{Request, Version};
-use crate::text::{Digits, members, split_at_byte};
 
 /// How the pseudonyms of all nodes begin.
 const PSEUDONYM_PREFIX: &[u8] = b"coterie";

@@ -11,8 +11,6 @@ mod connections;
 mod director;
 mod engine;
 mod forwarded;
-mod head;
-mod http1;
 pub mod http2;
 mod local;
 mod memory;
@@ -24,7 +22,6 @@ mod slab;
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod text;
 mod tls;
 
 pub use director::{
@@ -32,5 +29,5 @@ pub use director::{
     Target, Wire,
 };
 pub use engine::{Config, Proxy, Status};
-pub use head::{Fields, RequestHead, ResponseHead};
+pub use http1::{Fields, RequestHead, ResponseHead};
 pub use network::{Network, StreamId};

@@ -3,8 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::message::{Framing, Invalid, Response, status_allows_body};
-use crate::text::Digits;
+use http1::text::Digits;
+use http1::{Framing, Invalid, Response, status_allows_body};
+
 use crate::{Failure, Fields, LocalResponse, RequestHead, ResponseHead};
 
 /// How a client expects to be told about a failure.

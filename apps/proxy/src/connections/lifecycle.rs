@@ -7,11 +7,11 @@ use base::limits::{
     PROXY_ADMISSION_WAIT_MS, PROXY_CLIENT_IDLE_MS, PROXY_CLIENTS_MAX, PROXY_HEAD_TIMEOUT_MS,
     PROXY_INSTANCE_IDLE_MS, PROXY_LINGER_MS, PROXY_PORTION_MAX_BYTES,
 };
+use http1::Invalid;
 
 use super::multiplexed::Multiplexed;
 use super::serial::{Opening, PREFACE_HEAD};
 use super::{Arrival, Connection, Connections, Demand, Io, Link, Peer, Phase};
-use crate::message::Invalid;
 use crate::schedule::{NEVER, Task};
 use crate::tls::{self, Hello};
 use crate::{PortUse, http2};

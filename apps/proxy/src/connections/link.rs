@@ -6,11 +6,12 @@
 use alloc::vec::Vec;
 
 use base::limits::PROXY_CLIENT_IDLE_MS;
+use http1::Response;
 
 use super::{Connection, Connections, Io, Peer, Phase};
 use crate::Fields;
 use crate::http2::ErrorCode;
-use crate::message::{Broken, Head, Piece, Response};
+use crate::message::{Broken, Head, Piece};
 use crate::schedule::Task;
 
 /// A connection, or a stream of one, that an exchange uses until [`Connections::release`].

@@ -21,9 +21,9 @@ use core::net::SocketAddr;
 
 use base::limits::PROXY_HEAD_TIMEOUT_MS;
 use base::{Duration, Instant};
+use http1::{Invalid, Request};
 
 use crate::memory::{Account, MODEST_BYTES, Memory};
-use crate::message::{Invalid, Request};
 use crate::schedule::{Schedule, Task};
 use crate::slab::Slab;
 use crate::{Network, StreamId, Target, http2};

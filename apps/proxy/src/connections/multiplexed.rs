@@ -5,13 +5,12 @@ use alloc::vec::Vec;
 
 use base::limits::{PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES, PROXY_SLOW_CLIENT_MS};
 use base::{Duration, Instant};
+use http1::{Framing, Request, Response, Version, status_allows_body};
 
 use super::Io;
 use super::socket::Socket;
 use crate::http2::{self, Body, ErrorCode, Event};
-use crate::message::{
-    Broken, Framing, Head, Piece, Request, Response, Version, status_allows_body,
-};
+use crate::message::{Broken, Head, Piece};
 use crate::schedule::{NEVER, Task};
 use crate::{Fields, RequestHead};
 

@@ -3,11 +3,11 @@
 use alloc::vec::Vec;
 
 use base::limits::PROXY_HEAD_MAX_BYTES;
+use http1::{Decoder, Encoder, Invalid, LineEnd, Persistence, Request, Response, Role, Version};
 
 use super::Io;
 use super::socket::Socket;
-use crate::http1::{self, Decoder, Encoder, Persistence};
-use crate::message::{Broken, Head, Invalid, Piece, Request, Response, Version};
+use crate::message::{Broken, Head, Piece};
 use crate::tls::{self, Hello};
 use crate::{Fields, Network, http2};
 
@@ -97,7 +97,7 @@ impl Serial {
             }
             self.may_be_stale = false;
             let allowed = &bytes[..bytes.len().min(PROXY_HEAD_MAX_BYTES - self.input.len())];
-            match http1::find_block_end(&self.input, allowed) {
+            match http1::find_block_end(&self.input, allowed, LineEnd::CrLf) {
                 Ok(Some(end)) => {
                     if self.has_input() {
                         self.input.extend_from_slice(&bytes[..end]);
@@ -165,8 +165,10 @@ impl Serial {
         network: &mut dyn Network,
     ) -> Result<Option<Response>, Broken> {
         let mut parsed = None;
-        self.read_block(socket, network, &mut |block| parsed = Some(http1::parse_response(block)))
-            .map_err(|_| Broken::Malformed)?;
+        self.read_block(socket, network, &mut |block| {
+            parsed = Some(http1::parse_response(block, Role::Proxy))
+        })
+        .map_err(|_| Broken::Malformed)?;
         let Some(parsed) = parsed else {
             return if socket.is_at_end(network) { Err(self.loss()) } else { Ok(None) };
         };
@@ -198,7 +200,8 @@ impl Serial {
             return Ok(None);
         }
         if self.decoder.wants_bytes() {
-            socket.receive(network, &mut |bytes| self.decoder.decode(bytes, out, limit));
+            socket
+                .receive(network, &mut |bytes| self.decoder.decode(bytes, out, limit, Role::Proxy));
         }
         if self.decoder == Decoder::Trailers {
             let mut trailers = None;

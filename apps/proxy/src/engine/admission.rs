@@ -5,13 +5,14 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use base::limits::PROXY_PORTION_MAX_BYTES;
+use http1::Request;
 
 use super::Engine;
 use super::exchange::{Exchange, Kind, Mirrors};
 use super::upload::Upload;
 use crate::connections::{Arrival, Demand, Link, Priority, Release};
 use crate::local::{self, Style};
-use crate::message::{Head, Piece, Request};
+use crate::message::{Head, Piece};
 use crate::{Director, Failure, Fields, LocalResponse, Outcome, Plan, Routing, forwarded};
 
 impl<D: Director> Engine<'_, D> {

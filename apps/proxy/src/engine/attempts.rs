@@ -6,13 +6,14 @@ use base::Duration;
 use base::limits::{
     PROXY_HOLD_MS, PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES, PROXY_QUEUE_RETRY_MS,
 };
+use http1::{Response, Version};
 
 use super::Engine;
 use super::exchange::{Attempt, Exchange, HEDGE, Kind, MAIN, Sent, Stage};
 use super::progress::{End, Step};
 use super::upload::Upload;
 use crate::connections::{Access, Grant, Priority, Release, Reuse};
-use crate::message::{Broken, Head, Piece, Response, Version};
+use crate::message::{Broken, Head, Piece};
 use crate::schedule::{NEVER, Task};
 use crate::{AttemptKind, AttemptOutcome, Director, Failure, Plan, ResponseHead, Target, Wire};
 

@@ -4,12 +4,12 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::{Duration, Instant};
+use http1::{Request, Response};
 
 use super::upload::Upload;
 use crate::connections::{Access, Link, Priority};
 use crate::local::Style;
 use crate::memory::Account;
-use crate::message::{Request, Response};
 use crate::schedule::{NEVER, Task};
 use crate::{Director, Plan, Target};
 

@@ -3,13 +3,14 @@
 use alloc::boxed::Box;
 
 use base::limits::PROXY_HALF_CLOSED_MAX;
+use http1::{Response, Version};
 
 use super::Engine;
 use super::exchange::{Exchange, HEDGE, Kind, MAIN, Presence, Sent, Stage};
 use crate::connections::Release;
 use crate::local::{self, Style};
 use crate::memory::MODEST_BYTES;
-use crate::message::{Head, Piece, Response, Version};
+use crate::message::{Head, Piece};
 use crate::{AttemptKind, AttemptOutcome, Director, Failure, Outcome, ResponseHead};
 
 /// A client that moves this much is not slow, and its waiting time starts anew.

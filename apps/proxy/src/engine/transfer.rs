@@ -4,13 +4,14 @@
 //! slows down its sender.
 
 use base::limits::{PROXY_PORTION_MAX_BYTES, PROXY_REPLAY_MAX_BYTES};
+use http1::text::parse_decimal;
+use http1::{Request, Response, Version, status_allows_body};
 
 use super::Engine;
 use super::exchange::{Exchange, Kind, MAIN, Sent, Stage};
 use super::progress::{End, Step};
 use crate::local::Style;
-use crate::message::{Broken, Head, Piece, Request, Response, Version, status_allows_body};
-use crate::text::parse_decimal;
+use crate::message::{Broken, Head, Piece};
 use crate::{AttemptOutcome, Director, Failure, Fields, Wire};
 
 impl<D: Director> Engine<'_, D> {

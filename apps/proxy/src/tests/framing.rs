@@ -6,7 +6,6 @@ use super::relay::client_hello;
 use super::{Bench, GET, OK, POST};
 use crate::Failure;
 use crate::testing::PeerState;
-use crate::text::find_byte;
 
 const CHUNKED: &str = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
 
@@ -134,15 +133,5 @@ fn damaged_and_truncated_messages_leave_nothing_behind() {
             bench.read_bytes(server);
             bench.pump(server, &damage(responses[seed as usize % 2].as_bytes(), prng), client);
         }
-    }
-}
-
-#[test]
-fn the_fast_search_finds_the_first_byte() {
-    let mut prng = Prng::new(1);
-    for _ in 0..5_000 {
-        let bytes: Vec<u8> = (0..prng.below(30)).map(|_| prng.next_u64() as u8 & 0x87).collect();
-        let wanted = prng.next_u64() as u8 & 0x87;
-        assert_eq!(find_byte(&bytes, wanted), bytes.iter().position(|byte| *byte == wanted));
     }
 }

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::Instant;
+use http1::{Decoder, Encoder, Framing, LineEnd, Request, Response, Role, Version};
 
-use crate::http1::{self, Decoder, Encoder};
 use crate::http2::{self, Body, ErrorCode, Event};
-use crate::message::{Framing, Request, Response, Version};
 use crate::testing::MemoryNetwork;
 use crate::{Fields, RequestHead, ResponseHead, StreamId};
 
@@ -182,14 +181,14 @@ impl Http1Peer {
     }
 
     fn take_block(&mut self) -> Option<Vec<u8>> {
-        let end = http1::find_block_end(&[], &self.input).unwrap()?;
+        let end = http1::find_block_end(&[], &self.input, LineEnd::CrLf).unwrap()?;
         Some(self.input.drain(..end).collect())
     }
 
     fn parse(&mut self) -> Option<()> {
         if self.arriving.is_none() {
             let block = self.take_block()?;
-            self.arriving = Some(match http1::parse_response(&block) {
+            self.arriving = Some(match http1::parse_response(&block, Role::Proxy) {
                 Some((response, decoder, _)) => {
                     (Message::from_response(response.head, response.framing.length), decoder)
                 }
@@ -203,7 +202,7 @@ impl Http1Peer {
             });
         }
         let (message, decoder) = self.arriving.as_mut()?;
-        self.input.drain(..decoder.decode(&self.input, &mut message.body, usize::MAX));
+        self.input.drain(..decoder.decode(&self.input, &mut message.body, usize::MAX, Role::Proxy));
         let trailers = match decoder {
             Decoder::Done => Fields::default(),
             Decoder::Trailers => http1::parse_trailers(&self.take_block()?).unwrap(),

@@ -32,7 +32,7 @@ fn fill(mut message: Message, number: u64, prng: &mut Prng) -> Message {
 
 /// Checks that a message is intact, and returns its number.
 fn check(message: &Message) -> u64 {
-    let number = crate::text::parse_decimal(message.head.fields.get("number").unwrap()).unwrap();
+    let number = http1::text::parse_decimal(message.head.fields.get("number").unwrap()).unwrap();
     assert!(message.body == body(number), "the body of {number} is damaged");
     assert_eq!(message.head.fields.get("trailer").is_some(), message.trailers.get("sum").is_some());
     number

@@ -26,7 +26,7 @@ pub use response::{CONTINUE, Response, events_header};
 /// Baggage alone may have 8 KiB.
 const HEAD_MAX_BYTES: usize = 16 * 1024;
 /// Maximum number of header fields.
-const FIELDS_MAX: usize = 64;
+const FIELDS_MAX: usize = http1::ENDPOINT_FIELDS_MAX;
 /// Maximum size of a request body, except for `PUT` and for routes with a [`BodyRule`].
 pub const CONTENT_MAX_BYTES: usize = 64 * 1024;
 /// Maximum size of the body of a `PUT`, which stores a value.

@@ -2,11 +2,10 @@
 
 use alloc::vec::Vec;
 
-use super::head::{self, Body, Head};
-use super::{BodyPart, BodyRule, HEAD_MAX_BYTES, PART_BYTES, Request, RequestError};
+use http1::text::find_byte;
+use http1::{Decoder, LineEnd, RequestLine, Role};
 
-/// Maximum length of the line in front of a chunk, which may have extensions.
-pub(super) const CHUNK_LINE_MAX_BYTES: usize = 1024;
+use super::{BodyPart, BodyRule, HEAD_MAX_BYTES, PART_BYTES, Request, RequestError, head};
 
 /// Finds the rule for the body of a request, if its route has one.
 pub(super) type Rules = fn(&Request) -> Option<BodyRule>;
@@ -19,7 +18,7 @@ pub(super) type Rules = fn(&Request) -> Option<BodyRule>;
 pub struct Parser {
     rules: Rules,
     part: Part,
-    /// The header or trailer received so far, or the line in front of a chunk.
+    /// The header or trailer received so far.
     lines: Vec<u8>,
     /// Size of the header, once it is complete.
     head_bytes: usize,
@@ -39,13 +38,7 @@ pub struct Parser {
 enum Part {
     RequestLine,
     Fields,
-    /// The rest of the body, which is not empty.
-    Content(usize),
-    ChunkSize,
-    /// The rest of a chunk, which is not empty.
-    Chunk(usize),
-    ChunkEnd,
-    Trailer,
+    Body(Decoder),
 }
 
 impl Default for Parser {
@@ -78,23 +71,28 @@ impl Parser {
     pub fn receive(&mut self, bytes: &[u8]) -> Result<(usize, Option<Request>), RequestError> {
         let mut taken = 0;
         while taken < bytes.len() {
-            let (count, next) = self.advance(&bytes[taken..])?;
-            taken += count;
-            match next {
-                Some(part) => self.part = part,
-                None => {
-                    let Parser { request, rule, content, offset, .. } =
-                        core::mem::replace(self, Parser::new(self.rules));
-                    let part = BodyPart { connection: 0, offset, is_last: true };
-                    let part = rule.is_in_parts.then_some(part);
-                    return Ok((taken, Some(Request { content: content.into(), part, ..request })));
-                }
+            let rest = &bytes[taken..];
+            taken += match self.part {
+                Part::RequestLine => self.take_request_line(rest)?,
+                Part::Fields => self.take_fields(rest)?,
+                Part::Body(Decoder::Trailers) => self.take_trailers(rest)?,
+                Part::Body(decoder) => self.take_body(decoder, rest)?,
+            };
+            if let Part::Body(Decoder::Done) = self.part {
+                return Ok((taken, Some(self.finish())));
             }
             if self.content.len() == PART_BYTES && self.rule.is_in_parts {
                 return Ok((taken, Some(self.take_part())));
             }
         }
         Ok((taken, None))
+    }
+
+    fn finish(&mut self) -> Request {
+        let Parser { request, rule, content, offset, .. } =
+            core::mem::replace(self, Parser::new(self.rules));
+        let part = rule.is_in_parts.then_some(BodyPart { connection: 0, offset, is_last: true });
+        Request { content: content.into(), part, ..request }
     }
 
     /// If the response to a part is final, the rest of the body is unread, so the connection has to end.
@@ -121,134 +119,90 @@ impl Parser {
         core::mem::take(&mut self.expects_continue).then_some(&self.request)
     }
 
-    /// Takes bytes of the current part. Returns how many, and the part that follows them; `None` at the end
-    /// of the request.
-    fn advance(&mut self, bytes: &[u8]) -> Result<(usize, Option<Part>), RequestError> {
-        match self.part {
-            Part::RequestLine | Part::Fields => return self.take_head(bytes),
-            // The client does not wait.
-            _ => self.expects_continue = false,
-        }
-        let (Part::Content(left) | Part::Chunk(left)) = self.part else {
-            return self.take_framing(bytes);
-        };
-        let room = if self.rule.is_in_parts { PART_BYTES - self.content.len() } else { left };
-        let (count, is_chunk) =
-            (left.min(room).min(bytes.len()), matches!(self.part, Part::Chunk(_)));
-        if count > self.content.spare_capacity_mut().len() {
-            // Doubling would take up to twice the memory that is accounted for.
-            self.content.reserve_exact(count.max(self.content.len() / 8));
-        }
-        self.content.extend_from_slice(&bytes[..count]);
-        let next = match (left - count, is_chunk) {
-            (0, true) => Some(Part::ChunkEnd),
-            (0, false) => None,
-            (left, true) => Some(Part::Chunk(left)),
-            (left, false) => Some(Part::Content(left)),
-        };
-        Ok((count, next))
-    }
-
-    fn take_head(&mut self, bytes: &[u8]) -> Result<(usize, Option<Part>), RequestError> {
+    fn take_request_line(&mut self, bytes: &[u8]) -> Result<usize, RequestError> {
         // Clients of other protocols, such as TLS, may wait for an answer before they end a line.
-        let is_start = self.lines.is_empty() && !matches!(bytes[0], b'\r' | b'\n');
-        if is_start && !bytes[0].is_ascii_graphic() {
+        if self.lines.is_empty() && !matches!(bytes[0], b'\r' | b'\n' | b'!'..=b'~') {
             return Err(RequestError::Malformed);
         }
-        let (count, has_line) =
-            self.take_line(bytes, HEAD_MAX_BYTES).ok_or(RequestError::HeadTooLong)?;
-        if !has_line {
-            return Ok((count, Some(self.part)));
-        }
-        let is_blank = matches!(self.last_line(), b"\r\n" | b"\n");
-        let next = match self.part {
+        let count = find_byte(bytes, b'\n').map_or(bytes.len(), |end| end + 1);
+        self.buffer(&bytes[..count])?;
+        match &self.lines[..] {
             // Empty lines in front of a request are ignored (RFC 9112, section 2.2).
-            Part::RequestLine if is_blank => {
-                self.lines.clear();
-                Part::RequestLine
-            }
-            Part::Fields if is_blank => {
-                let head = head::parse(&self.lines, self.rules)?.ok_or(RequestError::Malformed)?;
-                return Ok((count, self.begin_body(head)));
-            }
+            b"\r\n" | b"\n" => self.lines.clear(),
             // What is not HTTP is refused without waiting for an empty line.
-            Part::RequestLine => head::parse(&self.lines, self.rules).map(|_| Part::Fields)?,
-            _ => Part::Fields,
-        };
-        Ok((count, Some(next)))
+            mut line @ [.., b'\n'] => {
+                RequestLine::take(&mut line, Role::Endpoint)?;
+                self.part = Part::Fields;
+            }
+            _ => {}
+        }
+        Ok(count)
     }
 
-    fn begin_body(&mut self, head: Head) -> Option<Part> {
+    fn take_fields(&mut self, bytes: &[u8]) -> Result<usize, RequestError> {
+        let Some(count) = self.take_block(bytes, LineEnd::Any)? else { return Ok(bytes.len()) };
+        let head = head::parse(&self.lines, self.rules)?;
         self.head_bytes = core::mem::take(&mut self.lines).len();
         (self.request, self.rule) = (head.request, head.rule);
-        let next = match head.body {
-            Body::Length(0) => return None,
-            Body::Length(length) => Part::Content(length),
-            Body::Chunked => Part::ChunkSize,
-        };
+        self.continue_body(head.decoder)?;
         self.expects_continue = head.expects_continue;
-        Some(next)
+        Ok(count)
     }
 
-    /// Takes bytes of a chunked body that are not content (RFC 9112, section 7.1).
-    fn take_framing(&mut self, bytes: &[u8]) -> Result<(usize, Option<Part>), RequestError> {
-        let is_trailer = matches!(self.part, Part::Trailer);
-        let (max, error) = if is_trailer {
-            (HEAD_MAX_BYTES, RequestError::HeadTooLong)
-        } else {
-            (CHUNK_LINE_MAX_BYTES, RequestError::Chunk)
-        };
-        let (count, has_line) = self.take_line(bytes, max).ok_or(error)?;
-        if !has_line {
-            return Ok((count, Some(self.part)));
+    /// Takes either data or one byte of framing, so that parts and errors come in the order of the stream.
+    fn take_body(&mut self, mut decoder: Decoder, bytes: &[u8]) -> Result<usize, RequestError> {
+        // The client does not wait.
+        self.expects_continue = false;
+        let room = if self.rule.is_in_parts { PART_BYTES - self.content.len() } else { usize::MAX };
+        let data_bytes = decoder.announced_bytes().min(room.min(bytes.len()) as u64) as usize;
+        if data_bytes > self.content.spare_capacity_mut().len() {
+            // Doubling would take up to twice the memory that is accounted for.
+            self.content.reserve_exact(data_bytes.max(self.content.len() / 8));
         }
-        let line = self.last_line().strip_suffix(b"\r\n").ok_or(RequestError::Chunk)?;
-        let next = match self.part {
-            Part::Trailer if line.is_empty() => return Ok((count, None)),
-            // Trailers are ignored, but a line of the next request is not one.
-            Part::Trailer if line.contains(&b':') => return Ok((count, Some(Part::Trailer))),
-            Part::ChunkEnd if line.is_empty() => Part::ChunkSize,
-            Part::ChunkSize => match chunk_size(line).ok_or(RequestError::Chunk)? {
-                0 => Part::Trailer,
-                size if size > self.rule.max_bytes - self.offset - self.content.len() => {
-                    return Err(RequestError::ContentTooLong(self.rule.max_bytes));
-                }
-                size => Part::Chunk(size),
-            },
-            _ => return Err(RequestError::Chunk),
-        };
-        self.lines.clear();
-        Ok((count, Some(next)))
+        let next = &bytes[..data_bytes.max(1)];
+        let count = decoder.decode(next, &mut self.content, usize::MAX, Role::Endpoint);
+        self.continue_body(decoder)?;
+        Ok(count)
     }
 
-    /// Moves bytes to `lines`, up to the end of a line. Returns how many, and whether the line is complete;
-    /// `None` if `lines` would be longer than `max`.
-    fn take_line(&mut self, bytes: &[u8], max: usize) -> Option<(usize, bool)> {
-        let end = bytes.iter().position(|byte| *byte == b'\n');
-        let count = end.map_or(bytes.len(), |end| end + 1);
-        if count > max - self.lines.len() {
-            return None;
+    /// Refuses a body as soon as it announces more than its rule allows.
+    fn continue_body(&mut self, decoder: Decoder) -> Result<(), RequestError> {
+        let allowed_bytes = self.rule.max_bytes - self.offset - self.content.len();
+        if decoder.announced_bytes() > allowed_bytes as u64 {
+            return Err(RequestError::ContentTooLong(self.rule.max_bytes));
         }
-        self.lines.extend_from_slice(&bytes[..count]);
-        Some((count, end.is_some()))
+        self.part = Part::Body(decoder);
+        if decoder == Decoder::Invalid { Err(RequestError::Chunk) } else { Ok(()) }
     }
 
-    /// The last line, which is complete.
-    fn last_line(&self) -> &[u8] {
-        let before = &self.lines[..self.lines.len() - 1];
-        let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        &self.lines[start..]
+    fn take_trailers(&mut self, bytes: &[u8]) -> Result<usize, RequestError> {
+        let Some(count) = self.take_block(bytes, LineEnd::CrLf)? else { return Ok(bytes.len()) };
+        // Trailers are ignored, but a line of the next request is not one.
+        let mut block = &self.lines[..];
+        if core::iter::from_fn(|| http1::take_line(&mut block)).any(|line| !line.contains(&b':')) {
+            return Err(RequestError::Chunk);
+        }
+        self.part = Part::Body(Decoder::Done);
+        Ok(count)
     }
-}
 
-/// The size in front of a chunk; `None` if the line is malformed. Extensions are ignored.
-fn chunk_size(line: &[u8]) -> Option<usize> {
-    let is_text = |byte: &u8| !byte.is_ascii_control() || *byte == b'\t';
-    let digits = line.split(|byte| *byte == b';').next()?.trim_ascii_end();
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_hexdigit) || !line.iter().all(is_text) {
-        return None;
+    /// Buffers bytes up to the end of a block of lines. Returns how many if it ends in them.
+    fn take_block(
+        &mut self,
+        bytes: &[u8],
+        line_end: LineEnd,
+    ) -> Result<Option<usize>, RequestError> {
+        let allowed = &bytes[..bytes.len().min(HEAD_MAX_BYTES - self.lines.len())];
+        let end = http1::find_block_end(&self.lines, allowed, line_end)?;
+        self.buffer(&bytes[..end.unwrap_or(bytes.len())])?;
+        Ok(end)
     }
-    let digits = core::str::from_utf8(digits).ok()?;
-    // Digits alone are only invalid if the number is too large.
-    Some(usize::from_str_radix(digits, 16).unwrap_or(usize::MAX))
+
+    fn buffer(&mut self, bytes: &[u8]) -> Result<(), RequestError> {
+        if bytes.len() > HEAD_MAX_BYTES - self.lines.len() {
+            return Err(RequestError::HeadTooLong);
+        }
+        self.lines.extend_from_slice(bytes);
+        Ok(())
+    }
 }

@@ -4,10 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
-use httparse::Status;
-
-use super::FIELDS_MAX;
-use super::head::{Body, Fields};
+use http1::{Decoder, LineEnd, Persistence, ResponseHead, Role};
 
 /// A response need not be read beyond this size.
 pub const REPLY_MAX_BYTES: usize = 16 * 1024;
@@ -39,68 +36,39 @@ impl Reply {
     ) -> Result<Option<Reply>, DecodeError> {
         let is_full = bytes.len() >= REPLY_MAX_BYTES;
         loop {
-            let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
-            let mut head = httparse::Response::new(&mut fields);
-            match head.parse(bytes) {
-                Ok(Status::Complete(length)) => bytes = &bytes[length..],
-                Ok(Status::Partial) if !is_full => return Ok(None),
-                _ => return Err(DecodeError),
-            }
+            bytes = bytes.trim_ascii_start();
+            let Some(block) = take_block(&mut bytes) else {
+                let may_be_http = bytes.iter().zip(b"HTTP/1.").all(|(byte, wanted)| byte == wanted);
+                return if may_be_http && !is_full { Ok(None) } else { Err(DecodeError) };
+            };
+            let (response, mut decoder, persistence) =
+                http1::parse_response(block, Role::Endpoint).ok_or(DecodeError)?;
             // Interim responses are skipped.
-            let Some(status @ 200..) = head.code else { continue };
-            let fields = Fields(head.headers);
-            let (body, rest) = body(status, &fields, bytes)?;
-            let text = |name| {
-                String::from_utf8_lossy(fields.values(name).next().unwrap_or_default()).into_owned()
+            let ResponseHead { status: status @ 200.., fields } = response.head else { continue };
+            let mut body = Vec::new();
+            bytes = &bytes[decoder.decode(bytes, &mut body, usize::MAX, Role::Endpoint)..];
+            let is_complete = match decoder {
+                Decoder::Invalid => return Err(DecodeError),
+                Decoder::Trailers => take_block(&mut bytes).is_some(),
+                _ => decoder == Decoder::Done,
             };
+            let text = |name| String::from_utf8_lossy(fields.get(name).unwrap_or_default());
             let (wait, now) = (text("retry-after"), date(&text("date")).unwrap_or(unix_seconds));
-            let reply = Reply {
-                status,
-                content_type: text("content-type"),
-                retry_after_seconds: wait
-                    .parse()
-                    .unwrap_or(date(&wait).unwrap_or(0).saturating_sub(now)),
-                body,
-                keep_alive: rest == Some(0)
-                    && !is_closed
-                    && head.version == Some(1)
-                    && !fields.lists("connection", "close"),
-            };
-            return Ok((rest.is_some() || is_closed || is_full).then_some(reply));
+            let retry_after_seconds =
+                wait.parse().unwrap_or(date(&wait).unwrap_or(0).saturating_sub(now));
+            let persists = persistence == Persistence::KeepAlive && block.starts_with(b"HTTP/1.1");
+            let keep_alive = persists && is_complete && bytes.is_empty() && !is_closed;
+            let content_type = text("content-type").into_owned();
+            let reply = Reply { status, content_type, retry_after_seconds, body, keep_alive };
+            return Ok((is_complete || is_closed || is_full).then_some(reply));
         }
     }
 }
 
-/// The body so far and, if it is complete, the number of bytes after it.
-fn body(
-    status: u16,
-    fields: &Fields<'_>,
-    mut bytes: &[u8],
-) -> Result<(Vec<u8>, Option<usize>), DecodeError> {
-    let mut body = Vec::new();
-    match fields.body(false, usize::MAX).map_err(|_| DecodeError)? {
-        _ if matches!(status, 204 | 304) => Ok((body, Some(bytes.len()))),
-        Body::Length(_) if fields.values("content-length").next().is_none() => {
-            Ok((bytes.into(), None))
-        }
-        Body::Length(length) => {
-            Ok((bytes[..length.min(bytes.len())].into(), bytes.len().checked_sub(length)))
-        }
-        Body::Chunked => {
-            while let Status::Complete((start, size)) =
-                httparse::parse_chunk_size(bytes).map_err(|_| DecodeError)?
-                && let Some((chunk, [_, _, rest @ ..])) =
-                    bytes[start..].split_at_checked(size as usize)
-            {
-                if size == 0 {
-                    return Ok((body, Some(rest.len())));
-                }
-                body.extend_from_slice(chunk);
-                bytes = rest;
-            }
-            Ok((body, None))
-        }
-    }
+/// Takes a head or trailers off the front, if they are complete.
+fn take_block<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let end = http1::find_block_end(&[], bytes, LineEnd::Any).ok()??;
+    bytes.split_off(..end)
 }
 
 /// The seconds since 1970 of a date such as `Fri, 25 Dec 2026 11:00:00 GMT`, up to the year 2099.

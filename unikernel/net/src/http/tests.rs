@@ -3,9 +3,9 @@
 use base::Prng;
 use proptest::prelude::*;
 
-use super::parser::CHUNK_LINE_MAX_BYTES;
 use super::*;
 
+const CHUNK_LINE_MAX_BYTES: usize = 1024;
 const GOOD: &[u8] = b"POST /v1/x?y=1 HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhelloGET";
 
 /// Parses requests that arrive in pieces, whose lengths `length` returns, until there is an error.
@@ -171,6 +171,12 @@ fn nonsense_is_refused_with_its_status() {
     assert_eq!(status("POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n"), 400);
     assert_eq!(status([b"GET /".to_vec(), vec![b'a'; HEAD_MAX_BYTES]].concat()), 431);
     assert_eq!(status(post(&["A: b"; FIELDS_MAX].join("\r\n"), "")), 431);
+}
+
+#[test]
+fn syntax_that_the_proxy_refuses_is_tolerated() {
+    assert_eq!(parse("\nGET / HTTP/1.1\nHost: a b\n\n").field("host").unwrap(), "a b");
+    assert_eq!(parse(chunked("00000000000000001 \r\na\r\n0\r\n\r\n")).content, "a");
 }
 
 #[test]

@@ -4,11 +4,12 @@ use alloc::vec::Vec;
 
 use base::limits::PROXY_CHUNK_EXTENSION_MAX_BYTES;
 
-use crate::message::Framing;
+use crate::{Framing, Role};
 
 /// What comes next in a body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Decoder {
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Decoder {
     /// Nothing: it is complete.
     Done,
     /// This many bytes.
@@ -16,7 +17,7 @@ pub(crate) enum Decoder {
     /// Everything until the peer closes.
     UntilClose,
     /// The size of a chunk, of which some digits were read.
-    ChunkSize { size: u64, digits: u8 },
+    ChunkSize { size: u64, digits: u16 },
     /// Spaces between the size and an extension.
     ChunkSpace { size: u64, skipped: u16 },
     /// Extensions, which are dropped.
@@ -39,7 +40,8 @@ impl Decoder {
     const NEXT_CHUNK: Decoder = Decoder::ChunkSize { size: 0, digits: 0 };
 
     /// The start of a body, which is chunked unless it has a length.
-    pub(crate) fn new(framing: Framing) -> Decoder {
+    #[inline]
+    pub fn new(framing: Framing) -> Decoder {
         match framing {
             Framing { has_body: false, .. } | Framing { length: Some(0), .. } => Decoder::Done,
             Framing { length: Some(length), .. } => Decoder::Length(length),
@@ -47,19 +49,27 @@ impl Decoder {
         }
     }
 
-    pub(crate) fn wants_bytes(self) -> bool {
+    /// Whether [`Decoder::decode`] can consume more.
+    #[inline]
+    pub fn wants_bytes(self) -> bool {
         !matches!(self, Decoder::Done | Decoder::Trailers | Decoder::Invalid)
     }
 
+    /// How many bytes of data are known to come next.
+    pub fn announced_bytes(self) -> u64 {
+        if let Decoder::Length(bytes) | Decoder::ChunkData(bytes) = self { bytes } else { 0 }
+    }
+
     /// Appends the data in `bytes` to `out` until that has `limit` bytes. Returns how many it has consumed.
-    pub(crate) fn decode(&mut self, bytes: &[u8], out: &mut Vec<u8>, limit: usize) -> usize {
+    #[inline]
+    pub fn decode(&mut self, bytes: &[u8], out: &mut Vec<u8>, limit: usize, role: Role) -> usize {
         let mut rest = bytes;
         while self.wants_bytes() && !rest.is_empty() {
             let available = match *self {
                 Decoder::Length(remaining) | Decoder::ChunkData(remaining) => remaining,
                 Decoder::UntilClose => u64::MAX,
                 _ => {
-                    *self = self.after_framing(rest[0]);
+                    *self = self.after_framing(rest[0], role);
                     rest = &rest[1..];
                     continue;
                 }
@@ -81,20 +91,29 @@ impl Decoder {
         bytes.len() - rest.len()
     }
 
-    fn after_framing(self, byte: u8) -> Decoder {
+    #[inline]
+    fn after_framing(self, byte: u8, role: Role) -> Decoder {
         use Decoder::{ChunkEnd, ChunkExtension, ChunkLineFeed, ChunkSize, ChunkSpace, ChunkStart};
         let can_skip = |skipped: u16| usize::from(skipped) < PROXY_CHUNK_EXTENSION_MAX_BYTES;
-        if let (ChunkSize { size, digits: digits @ ..16 }, Some(digit)) =
-            (self, char::from(byte).to_digit(16))
+        // For an endpoint, the limit applies to the whole line, with its digits and CR LF.
+        let counted = |digits: u16| if role == Role::Endpoint { digits + 2 } else { 0 };
+        if let (ChunkSize { size, digits }, Some(digit)) = (self, char::from(byte).to_digit(16))
+            && (digits < 16 || role == Role::Endpoint && can_skip(counted(digits)))
         {
-            return ChunkSize { size: size << 4 | u64::from(digit), digits: digits + 1 };
+            let size = size.saturating_mul(16) | u64::from(digit);
+            return ChunkSize { size, digits: digits + 1 };
         }
         match (self, byte) {
             (ChunkSize { size, digits: 1.. } | ChunkExtension { size, .. }, b'\r') => {
                 ChunkStart(size)
             }
-            (ChunkSize { size, digits: 1.. }, b';') => ChunkExtension { size, skipped: 1 },
-            (ChunkSize { size, digits: 1.. }, b' ' | b'\t') => ChunkSpace { size, skipped: 1 },
+            (ChunkSpace { size, .. }, b'\r') if role == Role::Endpoint => ChunkStart(size),
+            (ChunkSize { size, digits: digits @ 1.. }, b';') => {
+                ChunkExtension { size, skipped: counted(digits) + 1 }
+            }
+            (ChunkSize { size, digits: digits @ 1.. }, b' ' | b'\t') => {
+                ChunkSpace { size, skipped: counted(digits) + 1 }
+            }
             (ChunkSpace { size, skipped }, b' ' | b'\t') if can_skip(skipped) => {
                 ChunkSpace { size, skipped: skipped + 1 }
             }

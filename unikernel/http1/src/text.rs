@@ -1,7 +1,8 @@
 //! Searching, reading and writing the text of heads, without the cost of `core::fmt`.
 
 /// The position of the first `wanted`. It looks at eight bytes at a time.
-pub(crate) fn find_byte(bytes: &[u8], wanted: u8) -> Option<usize> {
+#[inline]
+pub fn find_byte(bytes: &[u8], wanted: u8) -> Option<usize> {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     let (words, rest) = bytes.as_chunks::<8>();
     for (index, word) in words.iter().enumerate() {
@@ -16,17 +17,20 @@ pub(crate) fn find_byte(bytes: &[u8], wanted: u8) -> Option<usize> {
 }
 
 /// What precedes and what follows the first `separator`.
-pub(crate) fn split_at_byte(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
+#[inline]
+pub fn split_at_byte(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
     find_byte(bytes, separator).map(|position| (&bytes[..position], &bytes[position + 1..]))
 }
 
 /// The members of a list that is separated by commas.
-pub(crate) fn members(list: &[u8]) -> impl Iterator<Item = &[u8]> {
+#[inline]
+pub fn members(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     list.split(|byte| *byte == b',').map(<[u8]>::trim_ascii).filter(|member| !member.is_empty())
 }
 
 /// Reads a number that consists of decimal digits only.
-pub(crate) fn parse_decimal(digits: &[u8]) -> Option<u64> {
+#[inline]
+pub fn parse_decimal(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() {
         return None;
     }
@@ -36,20 +40,25 @@ pub(crate) fn parse_decimal(digits: &[u8]) -> Option<u64> {
 }
 
 /// The digits of a number.
-pub(crate) struct Digits {
+pub struct Digits {
     buffer: [u8; 20],
     start: usize,
 }
 
 impl Digits {
-    pub(crate) fn decimal(number: u64) -> Digits {
+    /// In base 10.
+    #[inline]
+    pub fn decimal(number: u64) -> Digits {
         Digits::new(number, 10)
     }
 
-    pub(crate) fn hexadecimal(number: u64) -> Digits {
+    /// In base 16, in lower case.
+    #[inline]
+    pub fn hexadecimal(number: u64) -> Digits {
         Digits::new(number, 16)
     }
 
+    #[inline]
     fn new(mut number: u64, radix: u64) -> Digits {
         let mut digits = Digits { buffer: [0; 20], start: 20 };
         loop {
@@ -62,7 +71,27 @@ impl Digits {
         }
     }
 
-    pub(crate) fn as_bytes(&self) -> &[u8] {
+    /// The digits in ASCII, without leading zeros.
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
         &self.buffer[self.start..]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::Prng;
+
+    use super::find_byte;
+
+    #[test]
+    fn the_fast_search_finds_the_first_byte() {
+        let mut prng = Prng::new(1);
+        for _ in 0..5_000 {
+            let bytes: Vec<u8> =
+                (0..prng.below(30)).map(|_| prng.next_u64() as u8 & 0x87).collect();
+            let wanted = prng.next_u64() as u8 & 0x87;
+            assert_eq!(find_byte(&bytes, wanted), bytes.iter().position(|byte| *byte == wanted));
+        }
     }
 }

@@ -2,16 +2,15 @@
 
 use alloc::vec::Vec;
 
-use super::Persistence;
-use crate::Fields;
-use crate::message::{Framing, Request, Response, Version};
 use crate::text::Digits;
+use crate::{Fields, Framing, Persistence, Request, Response, Version};
 
 /// How the end of a body is marked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Encoder {
+pub enum Encoder {
     /// By its length. Trailer fields are dropped.
     Length,
+    /// By an empty chunk.
     Chunked,
     /// By closing the connection.
     UntilClose,
@@ -19,7 +18,8 @@ pub(crate) enum Encoder {
 
 impl Encoder {
     /// The encoder for a peer that speaks this version.
-    pub(crate) fn new(framing: Framing, version: Version) -> Encoder {
+    #[inline]
+    pub fn new(framing: Framing, version: Version) -> Encoder {
         match (framing, version) {
             (Framing { has_body: false, .. } | Framing { length: Some(_), .. }, _) => {
                 Encoder::Length
@@ -29,7 +29,9 @@ impl Encoder {
         }
     }
 
-    pub(crate) fn write(self, data: &[u8], end: Option<&Fields>, out: &mut Vec<u8>) {
+    /// Appends data and, given the trailer fields, the end of the body.
+    #[inline]
+    pub fn write(self, data: &[u8], end: Option<&Fields>, out: &mut Vec<u8>) {
         if self != Encoder::Chunked {
             return out.extend_from_slice(data);
         }
@@ -45,12 +47,14 @@ impl Encoder {
     }
 }
 
+#[inline]
 fn write_all(parts: &[&[u8]], out: &mut Vec<u8>) {
     for part in parts {
         out.extend_from_slice(part);
     }
 }
 
+#[inline]
 fn write_framing(framing: Framing, encoder: Encoder, out: &mut Vec<u8>) {
     if let Some(length) = framing.length {
         write_all(&[b"content-length: ", Digits::decimal(length).as_bytes(), b"\r\n"], out);
@@ -59,13 +63,16 @@ fn write_framing(framing: Framing, encoder: Encoder, out: &mut Vec<u8>) {
     }
 }
 
+#[inline]
 fn write_upgrade(protocols: Option<&[u8]>, out: &mut Vec<u8>) {
     if let Some(protocols) = protocols {
         write_all(&[b"connection: upgrade\r\nupgrade: ", protocols, b"\r\n"], out);
     }
 }
 
-pub(crate) fn write_request(request: &Request, encoder: Encoder, out: &mut Vec<u8>) {
+/// Writes the head of a request.
+#[inline]
+pub fn write_request(request: &Request, encoder: Encoder, out: &mut Vec<u8>) {
     let head = &request.head;
     write_all(&[head.method.as_bytes(), b" ", head.target.as_bytes(), b" HTTP/1.1\r\nhost: "], out);
     write_all(&[head.authority.as_bytes(), b"\r\n", head.fields.as_lines()], out);
@@ -78,7 +85,8 @@ pub(crate) fn write_request(request: &Request, encoder: Encoder, out: &mut Vec<u
 }
 
 /// Writes the head of a response. `announced` is for the field `Connection`.
-pub(crate) fn write_response(
+#[inline]
+pub fn write_response(
     response: &Response,
     encoder: Encoder,
     announced: Option<Persistence>,

@@ -1,0 +1,86 @@
+//! Heads together with their framing, in any version of HTTP.
+
+use alloc::boxed::Box;
+
+use crate::{RequestHead, ResponseHead};
+
+/// What a head says about its body.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Framing {
+    /// The value of `Content-Length`. A response to `HEAD` has one without having a body.
+    pub length: Option<u64>,
+    /// Whether a body follows the head.
+    pub has_body: bool,
+}
+
+/// The version of HTTP in which a message has arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Version {
+    /// HTTP/1.0.
+    Http10,
+    /// HTTP/1.1.
+    #[default]
+    Http11,
+    /// HTTP/2.
+    Http2,
+}
+
+/// The head of a request, and the meaning of its hop-by-hop fields.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// The start line and the end-to-end fields.
+    pub head: RequestHead,
+    /// How its body is delimited.
+    pub framing: Framing,
+    /// The version that the client speaks.
+    pub version: Version,
+    /// The protocols that the client wants to switch to.
+    pub upgrade: Option<Box<[u8]>>,
+    /// Whether it has `TE: trailers`, which gRPC servers insist on.
+    pub accepts_trailers: bool,
+}
+
+impl Request {
+    /// The size of its allocations.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        let RequestHead { method, authority, target, fields } = &self.head;
+        let upgrade_bytes = self.upgrade.as_ref().map_or(0, |upgrade| upgrade.len());
+        method.capacity()
+            + authority.capacity()
+            + target.capacity()
+            + fields.memory_bytes()
+            + upgrade_bytes
+    }
+}
+
+/// The head of a response, and the meaning of its hop-by-hop fields.
+#[derive(Debug, Default)]
+pub struct Response {
+    /// The start line and the end-to-end fields.
+    pub head: ResponseHead,
+    /// How its body is delimited.
+    pub framing: Framing,
+    /// The protocol that the server has switched to.
+    pub upgrade: Option<Box<[u8]>>,
+}
+
+/// Whether a response may have a body, unless it answers `HEAD`.
+#[inline]
+pub fn status_allows_body(status: u16) -> bool {
+    status >= 200 && status != 204 && status != 304
+}
+
+/// Whether this may be a host with an optional port. User information is refused (RFC 9110, section 4.2.4).
+#[inline]
+pub fn is_authority(authority: &[u8]) -> bool {
+    authority
+        .iter()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".:-_[]~%!$&'()*+;=".contains(byte))
+}
+
+/// Whether this may stand between the spaces of a request line.
+#[inline]
+pub fn is_target(target: &[u8]) -> bool {
+    !target.is_empty() && target.iter().all(|byte| *byte > b' ' && *byte != 0x7f)
+}
