@@ -1,7 +1,6 @@
-//! Latency histograms with a bounded relative error.
+//! The latency histograms of operations, with exemplars.
 //!
-//! The buckets are log-linear, as in HdrHistogram: each power of two is divided into 64 equal parts, so the
-//! middle of a bucket is within 0.8 % of all its values. (The crate `hdrhistogram` needs `std`.) All
+//! Each power of two has 64 buckets, so the middle of a bucket is within 0.8 % of all its values. All
 //! histograms have the same buckets, so merging them loses nothing.
 
 use alloc::boxed::Box;
@@ -13,7 +12,10 @@ use base::limits::TRACE_LATENCY_MAX_NANOS;
 use crate::TraceId;
 
 const PARTS: usize = 64;
-const BUCKETS: usize = bucket_of(Duration::from_nanos(TRACE_LATENCY_MAX_NANOS)) + 1;
+const OCTAVES: usize = (TRACE_LATENCY_MAX_NANOS / PARTS as u64).ilog2() as usize + 2;
+const _: () = assert!(Counts::MAX == TRACE_LATENCY_MAX_NANOS);
+
+type Counts = histogram::Histogram<LazyOctave, OCTAVES>;
 
 /// A range of latencies, and how often they occurred.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,17 +45,35 @@ struct Octave {
     exemplar: Option<Exemplar>,
 }
 
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct LazyOctave(Option<Box<Octave>>);
+
+impl histogram::Octave for LazyOctave {
+    const PARTS: usize = PARTS;
+
+    #[inline(always)]
+    fn add(&mut self, part: usize, more: u64) {
+        let count = &mut self.0.get_or_insert_with(new_octave).counts[part];
+        *count = count.saturating_add(more);
+    }
+
+    fn counts(&self) -> impl Iterator<Item = u64> {
+        self.0.as_ref().map_or(&[][..], |octave| &octave.counts).iter().copied()
+    }
+}
+
 /// The latencies of one operation. It allocates 544 bytes when a power of two first occurs. Counts saturate,
 /// because those of other nodes can be arbitrary.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Histogram {
-    octaves: Box<[Option<Box<Octave>>; BUCKETS / PARTS]>,
+    counts: Box<Counts>,
     sum_nanos: u128,
 }
 
 impl Default for Histogram {
     fn default() -> Histogram {
-        Histogram { octaves: Box::new([const { None }; BUCKETS / PARTS]), sum_nanos: 0 }
+        let counts = Box::new(histogram::Histogram([const { LazyOctave(None) }; OCTAVES]));
+        Histogram { counts, sum_nanos: 0 }
     }
 }
 
@@ -72,7 +92,7 @@ impl Histogram {
 
     #[inline(always)]
     pub(crate) fn record_times(&mut self, latency: Duration, times: u64) {
-        self.add(bucket_of(latency), times);
+        self.counts.record(latency.as_nanos(), times);
         self.sum_nanos =
             self.sum_nanos.wrapping_add(u128::from(latency.as_nanos()) * u128::from(times));
     }
@@ -81,23 +101,16 @@ impl Histogram {
     pub(crate) fn record_all(&mut self, latencies: &[Duration]) -> u128 {
         let mut sum_nanos = 0;
         for latency in latencies {
-            self.add(bucket_of(*latency), 1);
+            self.counts.record(latency.as_nanos(), 1);
             sum_nanos += u128::from(latency.as_nanos());
         }
         self.sum_nanos = self.sum_nanos.wrapping_add(sum_nanos);
         sum_nanos
     }
 
-    #[inline(always)]
-    fn add(&mut self, bucket: usize, more: u64) {
-        let count =
-            &mut self.octaves[bucket / PARTS].get_or_insert_with(new_octave).counts[bucket % PARTS];
-        *count = count.saturating_add(more);
-    }
-
     /// Adds the latencies of another histogram.
     pub fn merge(&mut self, other: &Histogram) {
-        other.buckets().for_each(|bucket| self.add(bucket_of(bucket.low), bucket.count));
+        other.counts.buckets().for_each(|bucket| self.counts.record(bucket.low, bucket.count));
         self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
         other.exemplars().for_each(|exemplar| self.keep(exemplar));
     }
@@ -109,13 +122,13 @@ impl Histogram {
 
     /// The number of latencies below a bound, which must be a power of two in nanoseconds.
     pub fn count_below(&self, bound: Duration) -> u64 {
-        let octaves = self.octaves.iter().take((bucket_of(bound) + 1) / PARTS).flatten();
-        octaves.flat_map(|octave| &octave.counts).copied().fold(0, u64::saturating_add)
+        self.counts.count_below(bound.as_nanos())
     }
 
     /// Its memory in bytes.
     pub fn bytes(&self) -> usize {
-        size_of_val(&*self.octaves) + self.octaves.iter().flatten().count() * size_of::<Octave>()
+        let octaves = self.counts.0.iter().filter(|octave| octave.0.is_some());
+        size_of::<Counts>() + octaves.count() * size_of::<Octave>()
     }
 
     /// The exact sum of all latencies in nanoseconds.
@@ -126,45 +139,29 @@ impl Histogram {
     /// The latency that this many thousandths of all do not exceed (nearest rank): 999 gives p99.9. `None` if
     /// the histogram is empty.
     pub fn quantile(&self, thousandths: u16) -> Option<Duration> {
-        let rank = (u128::from(self.count()) * u128::from(thousandths.min(1_000))).div_ceil(1_000);
-        let mut seen = 0;
-        let bucket = self.buckets().find(|bucket| {
-            seen += u128::from(bucket.count);
-            seen >= rank
-        })?;
-        Some(Duration::from_nanos(bucket.low.as_nanos().midpoint(bucket.high.as_nanos())))
+        let bucket = self.counts.quantile(thousandths.into())?;
+        Some(Duration::from_nanos(bucket.low.midpoint(bucket.high)))
     }
 
     /// The buckets that are not empty, in ascending order.
     pub fn buckets(&self) -> impl Iterator<Item = LatencyBucket> {
-        let mut next = 0;
-        core::iter::from_fn(move || self.next_bucket(&mut next))
-    }
-
-    /// The first bucket from `next` on that is not empty; advances `next` past it.
-    #[inline(never)]
-    fn next_bucket(&self, next: &mut usize) -> Option<LatencyBucket> {
-        loop {
-            let (index, octave) = (*next, self.octaves.get(*next / PARTS)?);
-            *next += if octave.is_some() { 1 } else { PARTS };
-            if let Some(count @ 1..) = octave.as_ref().map(|octave| octave.counts[index % PARTS]) {
-                let [low, high] =
-                    [start_nanos(index), start_nanos(index + 1) - 1].map(Duration::from_nanos);
-                return Some(LatencyBucket { low, high, count });
-            }
-        }
+        self.counts.buckets().map(|bucket| LatencyBucket {
+            low: Duration::from_nanos(bucket.low),
+            high: Duration::from_nanos(bucket.high),
+            count: bucket.count,
+        })
     }
 
     /// The exemplars, in ascending order of latency.
     pub fn exemplars(&self) -> impl Iterator<Item = Exemplar> {
-        self.octaves.iter().filter_map(|octave| octave.as_ref()?.exemplar)
+        self.counts.0.iter().filter_map(|octave| octave.0.as_ref()?.exemplar)
     }
 
     /// Encodes the histogram for another node. Empty buckets take no space.
     pub fn encode(&self, writer: &mut Writer<'_>) {
         writer.u128(self.sum_nanos).u16(self.buckets().count() as u16);
-        for bucket in self.buckets() {
-            writer.u16(bucket_of(bucket.low) as u16).u64(bucket.count);
+        for bucket in self.counts.buckets() {
+            writer.u16(Counts::index(bucket.low) as u16).u64(bucket.count);
         }
         writer.u8(self.exemplars().count() as u8);
         for exemplar in self.exemplars() {
@@ -181,8 +178,8 @@ impl Histogram {
         for _ in 0..reader.u16()? {
             let index = usize::from(reader.u16()?);
             match (index, reader.u64()?) {
-                (BUCKETS.., _) | (_, 0) => return Err(DecodeError),
-                (_, count) => histogram.add(index, count),
+                (Counts::BUCKETS.., _) | (_, 0) => return Err(DecodeError),
+                (_, count) => histogram.counts.record(Counts::low(index), count),
             }
         }
         for _ in 0..reader.u8()? {
@@ -193,25 +190,12 @@ impl Histogram {
     }
 
     pub(crate) fn keep(&mut self, exemplar: Exemplar) {
-        self.octaves[bucket_of(exemplar.latency) / PARTS].get_or_insert_with(new_octave).exemplar =
-            Some(exemplar);
+        let octave = &mut self.counts.0[Counts::index(exemplar.latency.as_nanos()) / PARTS];
+        octave.0.get_or_insert_with(new_octave).exemplar = Some(exemplar);
     }
 }
 
 #[cold]
 fn new_octave() -> Box<Octave> {
     Box::new(Octave { counts: [0; PARTS], exemplar: None })
-}
-
-#[inline(always)]
-const fn bucket_of(latency: Duration) -> usize {
-    let nanos = latency.as_nanos();
-    let nanos = if nanos > TRACE_LATENCY_MAX_NANOS { TRACE_LATENCY_MAX_NANOS } else { nanos };
-    let shift = (nanos | PARTS as u64).ilog2() - PARTS.ilog2();
-    shift as usize * PARTS + (nanos >> shift) as usize
-}
-
-fn start_nanos(bucket: usize) -> u64 {
-    let shift = (bucket / PARTS).saturating_sub(1);
-    ((bucket - shift * PARTS) as u64) << shift
 }

@@ -33,7 +33,8 @@ pub use card::{CardOffloads, Names, NetStatistics, OffloadCounts};
 pub use classes::{
     Class, ClassConfig, ClassStatistics, Classes, RejectedPacket, RejectionCause, Shape,
 };
-pub use flows::{FlowMetadata, FlowStatistics, FlowTable, LatencyHistogram};
+pub use flows::{FlowMetadata, FlowStatistics, FlowTable};
+pub use histogram::{Latencies, LatencyHistogram};
 pub use key::FlowKey;
 pub use offload::{
     CardChecksum, CardSegmentation, CardTask, MergeStatistics, OffloadEngine, OffloadSet,

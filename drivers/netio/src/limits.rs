@@ -24,9 +24,6 @@ pub const FLOW_CHAINS: usize = FLOWS_MAX;
 /// Size of the cache in front of that index: in a full table, 12 % of the flows share an entry by chance.
 pub const FLOW_FRONTS: usize = 8 * FLOWS_MAX;
 
-/// Number of buckets of a latency histogram.
-pub const LATENCY_BUCKETS: usize = 128;
-
 /// Default time without frames after which a flow expires.
 pub const FLOW_IDLE_NS: u64 = 60_000_000_000;
 

@@ -3,7 +3,6 @@
 //! It consists of a fixed table, an index, and an LRU list. Look-up, insertion and eviction are O(1); a new
 //! flow replaces the least recently used one. A frame of a known flow costs some tens of instructions.
 
-mod histogram;
 mod index;
 mod order;
 mod summary;
@@ -15,7 +14,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 
-pub use self::histogram::LatencyHistogram;
+use histogram::LatencyHistogram;
+
 use self::index::Index;
 use self::order::Order;
 use self::summary::Summary;

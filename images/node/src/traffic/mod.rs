@@ -5,7 +5,6 @@
 //!
 //! Incoming frames are counted, and passed on unless they are addressed to another machine.
 
-mod latencies;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -17,9 +16,9 @@ use net::links::Urgency;
 use netio::{CardOffloads, Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket};
 use pool::Frame;
 
-pub(crate) use self::latencies::Latencies;
 pub(crate) use self::plan::Origin;
 use crate::output::Card;
+pub(crate) use netio::Latencies;
 
 /// Minimum interval over which rates are measured.
 const RATE_OVER: Duration = Duration::from_millis(500);
