@@ -18,6 +18,7 @@ mod context;
 mod hex;
 mod histogram;
 mod id;
+mod json;
 pub mod keys;
 pub mod otlp;
 mod peer_clock;

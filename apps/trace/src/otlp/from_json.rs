@@ -92,11 +92,8 @@ impl Converter<'_> {
         match (field.value, text) {
             (Type::Text, _) | (Type::Id(_), "") => self.output.text(field.number, text),
             (Type::Id(bytes), _) => {
-                let id = crate::hex::parse(
-                    text.to_ascii_lowercase().as_bytes(),
-                    2 * usize::from(bytes),
-                )?;
-                self.output.bytes(field.number, &id.to_be_bytes()[16 - usize::from(bytes)..])
+                let id = hex::decode(text).ok().filter(|id| id.len() == usize::from(bytes))?;
+                self.output.bytes(field.number, &id)
             }
             (Type::Bytes, _) => self.output.bytes(field.number, &Base64::decode_vec(text).ok()?),
             (_, "NaN") => return self.double(f64::NAN),

@@ -10,17 +10,18 @@ pub(crate) mod protobuf;
 pub(crate) mod schema;
 pub(crate) mod to_json;
 
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use base::limits::TRACE_IMPORT_FIELDS_MAX;
 
+use crate::json;
 pub use logs::{LogRecord, Severity};
 pub use metrics::encode_metrics;
 use protobuf::{DELIMITED, Encoder, Message, short_tag};
 use schema::{
-    Schema, Type, any_value, key_value, partial_success, resource_spans, response, scope_spans,
-    traces,
+    Schema, any_value, key_value, partial_success, resource_spans, response, scope_spans, traces,
 };
 
 /// The service name of the nodes.
@@ -78,9 +79,7 @@ impl Encoding {
 
 /// Converts a batch to JSON. Unknown fields are left out.
 pub fn to_json(signal: Signal, batch: &[u8]) -> String {
-    let mut json = String::new();
-    to_json::message(&mut json, signal.schema(), &Message(batch), 0);
-    json
+    json::to_string(&to_json::Object(signal.schema(), Message(batch), 0))
 }
 
 /// Converts a batch of spans from JSON.
@@ -105,6 +104,13 @@ pub struct Receipt {
     pub message: String,
 }
 
+#[derive(serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialSuccess<'a> {
+    rejected_spans: json::Text<u64>,
+    error_message: &'a str,
+}
+
 impl Receipt {
     /// Decodes a body; `None` if it is malformed.
     pub fn decode(body: &[u8], encoding: Encoding) -> Option<Receipt> {
@@ -126,24 +132,23 @@ impl Receipt {
     /// Encodes the receipt for a batch of spans.
     pub fn encode(&self, encoding: Encoding) -> Vec<u8> {
         let mut body = Vec::new();
-        let mut encoder = Encoder(&mut body);
-        match (encoding, self.rejected) {
-            (Encoding::Protobuf, 0) => &mut encoder,
-            (Encoding::Protobuf, rejected) => {
-                let start = encoder.open(response::PARTIAL_SUCCESS);
-                encoder.integer(partial_success::REJECTED, rejected);
-                encoder.text(partial_success::MESSAGE, &self.message).close(start)
+        if self.rejected > 0 {
+            let mut encoder = Encoder(&mut body);
+            let start = encoder.open(response::PARTIAL_SUCCESS);
+            encoder.integer(partial_success::REJECTED, self.rejected);
+            encoder.text(partial_success::MESSAGE, &self.message).close(start);
+        }
+        match encoding {
+            Encoding::Protobuf => body,
+            Encoding::Json if self.rejected == 0 => b"{}".into(),
+            Encoding::Json => {
+                let partial = PartialSuccess {
+                    rejected_spans: json::Text(self.rejected),
+                    error_message: &self.message,
+                };
+                json::to_string(&BTreeMap::from([("partialSuccess", partial)])).into()
             }
-            (Encoding::Json, 0) => encoder.raw(b"{}"),
-            (Encoding::Json, rejected) => {
-                let mut json = alloc::format!(
-                    r#"{{"partialSuccess":{{"rejectedSpans":"{rejected}","errorMessage":"#
-                );
-                to_json::string(&mut json, &self.message);
-                encoder.raw(json.as_bytes()).raw(b"}}")
-            }
-        };
-        body
+        }
     }
 }
 
@@ -202,18 +207,6 @@ pub(crate) fn for_each_span<'a>(
                 .all(scope_spans::SPANS)
                 .for_each(|span| visit(resource, scope, span.bytes));
         }
-    }
-}
-
-/// Appends the value of an attribute as plain JSON. Arrays, maps and bytes keep OTLP's form.
-pub(crate) fn plain_json(json: &mut String, value: &Message<'_>) {
-    let field = value.clone().last().unwrap_or_default();
-    match u8::try_from(field.number) {
-        Ok(any_value::STRING) => to_json::value(json, Type::Text, field, 0),
-        Ok(any_value::BOOL) => to_json::value(json, Type::Bool, field, 0),
-        Ok(any_value::DOUBLE) => to_json::value(json, Type::Double, field, 0),
-        Ok(any_value::INT) => json.push_str(&field.bits.cast_signed().to_string()),
-        _ => to_json::message(json, &any_value::SCHEMA, value, 0),
     }
 }
 

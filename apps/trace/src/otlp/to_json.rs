@@ -1,75 +1,80 @@
 //! Converts protobuf to OTLP's JSON: IDs are hexadecimal, and 64-bit integers are strings.
 
-use alloc::string::String;
-use core::fmt::Write;
-
 use base64ct::{Base64, Encoding};
+use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use super::protobuf::{Field, Message};
-use super::schema::{DEPTH_MAX, Schema, Type};
+use super::schema::{DEPTH_MAX, Schema, Type, any_value, key_value};
+use crate::json::Array;
 
-pub(super) fn message(json: &mut String, schema: &Schema, fields: &Message<'_>, depth: usize) {
-    let bit = |number: u64| 1_u64 << number.min(63);
-    let present = fields.clone().fold(0, |all, field| all | bit(field.number));
-    json.push('{');
-    for known in schema.0.iter().filter(|known| present & bit(known.number.into()) != 0) {
-        member(json, known.name);
-        if known.is_repeated {
-            json.push('[');
-            for field in fields.all(known.number) {
-                separate(json);
-                value(json, known.value, field, depth);
+/// A message, and how deeply it is nested.
+pub(super) struct Object<'a>(pub &'a Schema, pub Message<'a>, pub usize);
+
+impl Serialize for Object<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Object(schema, fields, depth) = self;
+        let bit = |number: u64| 1_u64 << number.min(63);
+        let present = fields.clone().fold(0, |all, field| all | bit(field.number));
+        let mut object = serializer.serialize_map(None)?;
+        for known in schema.0.iter().filter(|known| present & bit(known.number.into()) != 0) {
+            let value = |field| Value(known.value, field, *depth);
+            if known.is_repeated {
+                object
+                    .serialize_entry(known.name, &Array(|| fields.all(known.number).map(value)))?;
+            } else {
+                object.serialize_entry(known.name, &value(fields.get(known.number)))?;
             }
-            json.push(']');
-        } else {
-            value(json, known.value, fields.get(known.number), depth);
         }
-    }
-    json.push('}');
-}
-
-pub(super) fn value(json: &mut String, value: Type, field: Field<'_>, depth: usize) {
-    match value {
-        Type::Text => string(json, field.text()),
-        Type::Id(_) => {
-            let digits = field.bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-            json.push('"');
-            json.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
-            json.push('"');
-        }
-        Type::Bytes => string(json, &Base64::encode_string(field.bytes)),
-        Type::Bool => json.push_str(if field.bits == 0 { "false" } else { "true" }),
-        // Writing to a string does not fail.
-        Type::Uint32 | Type::Fixed32 => _ = write!(json, "{}", field.bits as u32),
-        Type::Int64 => _ = write!(json, "\"{}\"", field.bits.cast_signed()),
-        Type::Fixed64 => _ = write!(json, "\"{}\"", field.bits),
-        Type::Double => match f64::from_bits(field.bits) {
-            f64::INFINITY => string(json, "Infinity"),
-            f64::NEG_INFINITY => string(json, "-Infinity"),
-            number if number.is_nan() => string(json, "NaN"),
-            number => _ = write!(json, "{}", serde_json::Value::from(number)),
-        },
-        Type::Nested(schema) if depth < DEPTH_MAX => {
-            message(json, schema, &field.message(), depth + 1)
-        }
-        Type::Nested(_) => json.push_str("{}"),
+        object.end()
     }
 }
 
-/// Starts a member of an object.
-pub(crate) fn member(json: &mut String, name: &str) {
-    separate(json);
-    string(json, name);
-    json.push(':');
-}
+/// A field, and the depth of its message.
+struct Value<'a>(Type, Field<'a>, usize);
 
-/// Adds a comma, except in front of the first element.
-pub(crate) fn separate(json: &mut String) {
-    if !json.ends_with(['{', '[']) {
-        json.push(',');
+impl Serialize for Value<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let Value(kind, field, depth) = *self;
+        match kind {
+            Type::Text => out.serialize_str(field.text()),
+            Type::Id(_) => out.serialize_str(&hex::encode(field.bytes)),
+            Type::Bytes => out.serialize_str(&Base64::encode_string(field.bytes)),
+            Type::Bool => out.serialize_bool(field.bits != 0),
+            Type::Uint32 | Type::Fixed32 => out.serialize_u32(field.bits as u32),
+            Type::Int64 => out.collect_str(&field.bits.cast_signed()),
+            Type::Fixed64 => out.collect_str(&field.bits),
+            Type::Double => match f64::from_bits(field.bits) {
+                f64::INFINITY => out.serialize_str("Infinity"),
+                f64::NEG_INFINITY => out.serialize_str("-Infinity"),
+                number if number.is_nan() => out.serialize_str("NaN"),
+                number => out.serialize_f64(number),
+            },
+            Type::Nested(schema) if depth < DEPTH_MAX => {
+                Object(schema, field.message(), depth + 1).serialize(out)
+            }
+            Type::Nested(_) => out.serialize_map(Some(0))?.end(),
+        }
     }
 }
 
-pub(crate) fn string(json: &mut String, text: &str) {
-    json.push_str(&serde_json::to_string(text).unwrap_or_default());
+/// The attributes in a field of a message, as a plain object. Arrays, maps and bytes keep OTLP's form.
+pub(crate) struct Attributes<'a>(pub Message<'a>, pub u8);
+
+impl Serialize for Attributes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_map(None)?;
+        for pair in self.0.all(self.1).map(Field::message) {
+            object.serialize_key(pair.get(key_value::KEY).text())?;
+            let value = pair.get(key_value::VALUE).message();
+            let field = value.clone().last().unwrap_or_default();
+            match u8::try_from(field.number) {
+                Ok(any_value::STRING) => object.serialize_value(&Value(Type::Text, field, 0)),
+                Ok(any_value::BOOL) => object.serialize_value(&Value(Type::Bool, field, 0)),
+                Ok(any_value::DOUBLE) => object.serialize_value(&Value(Type::Double, field, 0)),
+                Ok(any_value::INT) => object.serialize_value(&field.bits.cast_signed()),
+                _ => object.serialize_value(&Object(&any_value::SCHEMA, value, 0)),
+            }?;
+        }
+        object.end()
+    }
 }
