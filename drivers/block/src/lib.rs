@@ -16,8 +16,6 @@ extern crate alloc;
 
 mod large_sectors;
 
-use core::fmt;
-
 use pool::PacketBuffer;
 
 pub use large_sectors::{BLOCK_MAX_BYTES, LargeSectors};
@@ -71,27 +69,18 @@ pub struct BlockCompletion {
 }
 
 /// Why a request failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BlockError {
     /// The device reported an I/O error.
+    #[error("the disk reported an I/O error")]
     Device,
     /// The device does not support the request.
+    #[error("the disk does not support the request")]
     Unsupported,
     /// The request exceeds the disk or its buffer.
+    #[error("the request is out of the range of the disk")]
     OutOfRange,
 }
-
-impl fmt::Display for BlockError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            BlockError::Device => "the disk reported an I/O error",
-            BlockError::Unsupported => "the disk does not support the request",
-            BlockError::OutOfRange => "the request is out of the range of the disk",
-        })
-    }
-}
-
-impl core::error::Error for BlockError {}
 
 /// A disk, or its replacement in a test.
 pub trait BlockDevice {

@@ -1,7 +1,5 @@
 //! Functions common to all drivers: feature negotiation, queue setup, start, faults, reset.
 
-use core::fmt;
-
 use pool::Region;
 use virtio_drivers::transport::{DeviceStatus, InterruptStatus};
 use zerocopy::{FromBytes, IntoBytes};
@@ -27,92 +25,62 @@ const RESET_POLLS_MAX: u32 = 1_000_000;
 const CONFIGURATION_READS_MAX: u32 = 8;
 
 /// Why a device cannot be used.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InitError {
     /// It is a device of another type.
+    #[error("unexpected virtio device type")]
     WrongDevice,
     /// It does not complete its reset.
+    #[error("the device did not complete its reset")]
     ResetIgnored,
     /// It is a legacy device, from before version 1.0 of the standard.
+    #[error("legacy virtio device: version 1.0 or later is required")]
     Legacy,
     /// It rejects the negotiated features.
+    #[error("the device rejected the negotiated features")]
     FeaturesRefused,
     /// It does not have the queue.
+    #[error("the device has no virtqueue {0}")]
     NoQueue(u16),
     /// It does not enable the queue, or not with an interrupt.
+    #[error("the device did not enable virtqueue {0}")]
     QueueRefused(u16),
     /// There is not enough memory for a ring.
+    #[error("not enough memory for the virtqueues")]
     NoMemory,
     /// Its configuration space is too small, or changes constantly.
+    #[error("invalid device configuration space")]
     Configuration,
     /// It has no valid MAC address.
+    #[error("the device has no valid MAC address")]
     NoMacAddress,
     /// It rejects a control command.
+    #[error("the device rejected a control command")]
     ControlRefused,
     /// It does not respond to control commands.
+    #[error("the device does not respond to control commands")]
     ControlSilent,
     /// The disk does not support flush, so writes may be lost.
+    #[error("the disk does not support flush, so writes would not be durable")]
     NoFlush,
     /// The disk is read-only.
+    #[error("the disk is read-only")]
     ReadOnly,
     /// The sectors of the disk have this unsupported size.
+    #[error("its sectors have {0} bytes; 512, 1024, 2048 and 4096 are supported")]
     SectorSize(u32),
 }
 
-impl fmt::Display for InitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            InitError::WrongDevice => f.write_str("unexpected virtio device type"),
-            InitError::ResetIgnored => f.write_str("the device did not complete its reset"),
-            InitError::Legacy => {
-                f.write_str("legacy virtio device: version 1.0 or later is required")
-            }
-            InitError::FeaturesRefused => {
-                f.write_str("the device rejected the negotiated features")
-            }
-            InitError::NoQueue(queue) => write!(f, "the device has no virtqueue {queue}"),
-            InitError::QueueRefused(queue) => {
-                write!(f, "the device did not enable virtqueue {queue}")
-            }
-            InitError::NoMemory => f.write_str("not enough memory for the virtqueues"),
-            InitError::Configuration => f.write_str("invalid device configuration space"),
-            InitError::NoMacAddress => f.write_str("the device has no valid MAC address"),
-            InitError::ControlRefused => f.write_str("the device rejected a control command"),
-            InitError::ControlSilent => {
-                f.write_str("the device does not respond to control commands")
-            }
-            InitError::NoFlush => {
-                f.write_str("the disk does not support flush, so writes would not be durable")
-            }
-            InitError::ReadOnly => f.write_str("the disk is read-only"),
-            InitError::SectorSize(bytes) => {
-                write!(f, "its sectors have {bytes} bytes; 512, 1024, 2048 and 4096 are supported")
-            }
-        }
-    }
-}
-
-impl core::error::Error for InitError {}
-
 /// Why a device was given up after it had worked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     /// The device violated the protocol of a virtqueue.
+    #[error(transparent)]
     Queue(QueueError),
     /// The device needs a reset (`DEVICE_NEEDS_RESET`).
+    #[error("the device needs a reset (DEVICE_NEEDS_RESET)")]
     NeedsReset,
 }
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Fault::Queue(error) => error.fmt(f),
-            Fault::NeedsReset => f.write_str("the device needs a reset (DEVICE_NEEDS_RESET)"),
-        }
-    }
-}
-
-impl core::error::Error for Fault {}
 
 /// A device with negotiated features.
 #[derive(Debug)]

@@ -5,8 +5,6 @@ use core::fmt;
 use base::codec::{DecodeError, Reader, Writer};
 use sha2::Digest as _;
 
-use crate::hex;
-
 /// Size of a digest.
 pub const DIGEST_BYTES: usize = 32;
 
@@ -40,14 +38,14 @@ impl Digest {
 /// All digits, in hexadecimal.
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::write(f, &self.0)
+        f.write_str(&hex::encode(self.0))
     }
 }
 
 /// The first eight digits, which are enough to distinguish digests in a failed test.
 impl fmt::Debug for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::write(f, &self.0[..4])
+        f.write_str(&hex::encode(&self.0[..4]))
     }
 }
 

@@ -6,7 +6,6 @@ use base::codec::{DecodeError, Reader, Writer};
 use ed25519_dalek::{Signer as _, Verifier as _};
 use zeroize::Zeroize;
 
-use crate::hex;
 use crate::small_order::SMALL_ORDER;
 use crate::statement::Statement;
 
@@ -43,42 +42,26 @@ impl Signature {
 
 impl fmt::Debug for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::write(f, &self.0[..4])
+        f.write_str(&hex::encode(&self.0[..4]))
     }
 }
 
 /// The signature is not valid for this statement and key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the signature does not verify")]
 pub struct SignatureError;
 
-impl fmt::Display for SignatureError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the signature does not verify")
-    }
-}
-
-impl core::error::Error for SignatureError {}
-
 /// Why bytes are rejected as a public key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyError {
     /// They do not encode a point of the curve in its canonical form.
+    #[error("not a valid Ed25519 public key")]
     Malformed,
     /// The point has a component of small order: a signature could be valid for several statements, or be
     /// accepted by some implementations only.
+    #[error("weak public key: it is not in the prime-order subgroup")]
     Weak,
 }
-
-impl fmt::Display for KeyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            KeyError::Malformed => "not a valid Ed25519 public key",
-            KeyError::Weak => "weak public key: it is not in the prime-order subgroup",
-        })
-    }
-}
-
-impl core::error::Error for KeyError {}
 
 /// A public key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,7 +109,7 @@ impl VerifyingKey {
 
 impl fmt::Debug for VerifyingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        hex::write(f, &self.to_bytes()[..4])
+        f.write_str(&hex::encode(&self.to_bytes()[..4]))
     }
 }
 

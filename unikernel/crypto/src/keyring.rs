@@ -14,32 +14,21 @@ use crate::statement::Statement;
 use crate::tables::Tables;
 
 /// Why a keyring is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyringError {
     /// It has no members.
+    #[error("a group has at least one member")]
     Empty,
     /// It has too many members.
+    #[error("a group has at most {} members", limits::BFT_REPLICAS_MAX)]
     TooMany,
     /// The members are not in strictly ascending order.
+    #[error("the members are not in ascending order")]
     NotAscending,
     /// Two members have the same key, so one of them could vote for both.
+    #[error("node {0} has the same key as another member")]
     SameKey(NodeId),
 }
-
-impl fmt::Display for KeyringError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            KeyringError::Empty => f.write_str("a group has at least one member"),
-            KeyringError::TooMany => {
-                write!(f, "a group has at most {} members", limits::BFT_REPLICAS_MAX)
-            }
-            KeyringError::NotAscending => f.write_str("the members are not in ascending order"),
-            KeyringError::SameKey(id) => write!(f, "node {id} has the same key as another member"),
-        }
-    }
-}
-
-impl core::error::Error for KeyringError {}
 
 /// A signature that is said to be of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

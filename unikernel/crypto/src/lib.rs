@@ -43,7 +43,6 @@ extern crate alloc;
 
 mod comb;
 mod digest;
-mod hex;
 mod key;
 mod keyring;
 mod small_order;

@@ -46,68 +46,51 @@ impl fmt::Display for Damage {
 }
 
 /// Why the store has stopped.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Failure {
     /// The disk is empty, but formatting is not allowed, because it is expected to contain data.
+    #[error(
+        "the disk is empty, and coterie.format=yes is not set: a node that has lost its \
+         disk must not rejoin under its old ID; remove it from the cluster, then add a \
+         new one"
+    )]
     Empty,
     /// The disk contains other data.
+    #[error("the disk contains other data; attach an empty disk")]
     NotOurs,
     /// The disk belongs to this other node, or to another cluster.
+    #[error("the disk belongs to {0}; attach the disk of this node")]
     WrongOwner(String),
     /// The disk has this unsupported format version.
+    #[error(
+        "the disk has format {0}, which this version does not support; attach \
+         an empty disk"
+    )]
     OtherVersion(u32),
     /// The disk is smaller than when it was formatted.
+    #[error(
+        "the size of the disk has changed since it was formatted; restore the \
+         original size"
+    )]
     Resized,
     /// Both copies of the superblock in the log's partition are unreadable.
+    #[error(
+        "both copies of the superblock of the replicated log are damaged, so the log \
+         cannot be found; {REPLACE}"
+    )]
     SuperblockLost,
     /// The hard state is unreadable: the node does not know what it has promised.
+    #[error(
+        "the hard state is damaged, in both copies, so this node does not know how it \
+         voted; {REPLACE}"
+    )]
     HardStateLost,
     /// A record that may have been acknowledged is damaged.
+    #[error("{0}, in both copies, and this node may have acknowledged it; {REPLACE}")]
     Damaged(Damage),
     /// The disk reported an error. It is unknown which of the latest writes are durable.
+    #[error("{0}")]
     Io(BlockError),
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Failure::Empty => f.write_str(
-                "the disk is empty, and coterie.format=yes is not set: a node that has lost its \
-                 disk must not rejoin under its old ID; remove it from the cluster, then add a \
-                 new one",
-            ),
-            Failure::NotOurs => f.write_str("the disk contains other data; attach an empty disk"),
-            Failure::WrongOwner(owner) => {
-                write!(f, "the disk belongs to {owner}; attach the disk of this node")
-            }
-            Failure::OtherVersion(version) => {
-                write!(
-                    f,
-                    "the disk has format {version}, which this version does not support; attach \
-                     an empty disk"
-                )
-            }
-            Failure::Resized => f.write_str(
-                "the size of the disk has changed since it was formatted; restore the \
-                 original size",
-            ),
-            Failure::SuperblockLost => write!(
-                f,
-                "both copies of the superblock of the replicated log are damaged, so the log \
-                 cannot be found; {REPLACE}"
-            ),
-            Failure::HardStateLost => write!(
-                f,
-                "the hard state is damaged, in both copies, so this node does not know how it \
-                 voted; {REPLACE}"
-            ),
-            Failure::Damaged(damage) => write!(
-                f,
-                "{damage}, in both copies, and this node may have acknowledged it; {REPLACE}"
-            ),
-            Failure::Io(error) => write!(f, "{error}"),
-        }
-    }
 }
 
 /// Why a write is rejected.
@@ -140,23 +123,31 @@ pub enum ResetError {
 }
 
 /// Why a snapshot operation is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The current snapshot is at least as recent.
+    #[error("a snapshot that is as recent exists")]
     NotNewer,
     /// Another snapshot is being written.
+    #[error("another snapshot is being written")]
     UnderWay,
     /// No snapshot is being written, or it is finished already.
+    #[error("no snapshot is being written")]
     NotBegun,
     /// The data or the configuration is too large.
+    #[error("the snapshot does not fit on the disk")]
     TooLarge,
     /// The queue is full: retry after the next [`crate::Output::SnapshotStored`].
+    #[error("too many snapshot writes are pending; retry later")]
     Busy,
     /// The snapshot is already being completed.
+    #[error("the snapshot is already being completed")]
     TooLate,
     /// The log does not reach back to the previous snapshot.
+    #[error("the log does not reach back to the previous snapshot")]
     NothingBefore,
     /// The store is not ready, or has stopped.
+    #[error("the disk is not ready")]
     NotReady,
 }
 
@@ -172,41 +163,15 @@ pub enum RepairError {
 }
 
 /// Why a read is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReadError {
     /// There is no such durable record, or it was removed; or the snapshot has no such offset.
+    #[error("not found")]
     Absent,
     /// Too many reads are pending.
+    #[error("too many pending reads; retry later")]
     Busy,
     /// The store is not ready, or has stopped.
+    #[error("the disk is not ready")]
     NotReady,
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            SnapshotError::NotNewer => "a snapshot that is as recent exists",
-            SnapshotError::UnderWay => "another snapshot is being written",
-            SnapshotError::NotBegun => "no snapshot is being written",
-            SnapshotError::TooLarge => "the snapshot does not fit on the disk",
-            SnapshotError::Busy => "too many snapshot writes are pending; retry later",
-            SnapshotError::TooLate => "the snapshot is already being completed",
-            SnapshotError::NothingBefore => "the log does not reach back to the previous snapshot",
-            SnapshotError::NotReady => "the disk is not ready",
-        })
-    }
-}
-
-impl core::error::Error for SnapshotError {}
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ReadError::Absent => "not found",
-            ReadError::Busy => "too many pending reads; retry later",
-            ReadError::NotReady => "the disk is not ready",
-        })
-    }
-}
-
-impl core::error::Error for ReadError {}

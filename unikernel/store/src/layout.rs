@@ -1,7 +1,6 @@
 //! Positions of the areas in the partition of a store; see the figure in the documentation of the crate.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::{ClusterId, LogIndex, NodeId, limits};
 use block::SECTOR_BYTES;
@@ -71,21 +70,12 @@ pub struct Config {
 }
 
 /// Why a configuration is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The disk has fewer sectors than the minimum.
+    #[error("the disk has {} KiB; at least {} KiB are needed", .0 / 2, SECTORS_MIN / 2)]
     TooSmall(u64),
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ConfigError::TooSmall(sectors) = self;
-        let (kib, least) = (sectors / 2, SECTORS_MIN / 2);
-        write!(f, "the disk has {kib} KiB; at least {least} KiB are needed")
-    }
-}
-
-impl core::error::Error for ConfigError {}
 
 /// A run of sectors that is used as a ring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

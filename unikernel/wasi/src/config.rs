@@ -1,7 +1,6 @@
 //! What the owner chooses for a process.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::limits;
 use wasm::InstantiateError;
@@ -48,13 +47,16 @@ pub struct Limits {
 }
 
 /// A process cannot be created.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StartError {
     /// This setting is too small or too large.
+    #[error("{0} is out of range")]
     OutOfRange(&'static str),
     /// An argument or a variable contains a NUL, or a variable is not `NAME=VALUE`.
+    #[error("an argument or variable contains a NUL, or a variable is not NAME=VALUE")]
     InvalidString,
     /// The module does not fit the limits, or the allocator has no room.
+    #[error(transparent)]
     Instance(InstantiateError),
 }
 
@@ -124,17 +126,3 @@ impl From<OutOfMemory> for StartError {
         StartError::Instance(InstantiateError::OutOfMemory)
     }
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutOfRange(what) => write!(f, "{what} is out of range"),
-            Self::InvalidString => f.write_str(
-                "an argument or variable contains a NUL, or a variable is not NAME=VALUE",
-            ),
-            Self::Instance(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for StartError {}

@@ -22,13 +22,24 @@ pub struct Program {
 }
 
 /// Why a module is not a program.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProgramError {
     /// It exports no function `_start` without parameters and results.
+    #[error(
+        "the module exports no function '_start' without parameters and results: \
+         build it as a program, not as a library"
+    )]
     NoStart,
     /// It exports no memory named `memory`.
+    #[error("the module exports no memory named 'memory'")]
     NoMemory,
     /// It imports something that is not a function of WASI preview 1.
+    #[error(
+        "the module imports '{}' from '{}', but only the functions of {INTERFACE} exist",
+        // The module chooses the names, and they end up on terminals.
+        name.escape_debug(),
+        module.escape_debug()
+    )]
     UnknownImport {
         /// The first part of its name.
         module: String,
@@ -36,8 +47,10 @@ pub enum ProgramError {
         name: String,
     },
     /// It imports this function with another type.
+    #[error("the module imports '{0}' with a wrong type")]
     WrongSignature(&'static str),
     /// Its files are malformed.
+    #[error(transparent)]
     Files(ImageError),
 }
 
@@ -85,28 +98,3 @@ impl fmt::Debug for Program {
         write!(f, "Program({:?})", self.module())
     }
 }
-
-impl fmt::Display for ProgramError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoStart => f.write_str(
-                "the module exports no function '_start' without parameters and results: \
-                 build it as a program, not as a library",
-            ),
-            Self::NoMemory => f.write_str("the module exports no memory named 'memory'"),
-            // The module chooses the names, and they end up on terminals.
-            Self::UnknownImport { module, name } => write!(
-                f,
-                "the module imports '{}' from '{}', but only the functions of {INTERFACE} exist",
-                name.escape_debug(),
-                module.escape_debug()
-            ),
-            Self::WrongSignature(name) => {
-                write!(f, "the module imports '{name}' with a wrong type")
-            }
-            Self::Files(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for ProgramError {}

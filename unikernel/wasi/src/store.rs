@@ -1,7 +1,6 @@
 //! Requests to the replicated store. A process waits for each, so it has at most one.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::limits::{KEY_MAX_BYTES, WASI_LISTED_KEYS_MAX, WASI_VALUES_MAX_BYTES};
 use wasm::SnapshotError::Damaged;
@@ -73,11 +72,13 @@ pub enum Reply<'a> {
 }
 
 /// A reply is rejected. Nothing has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReplyError {
     /// The process does not wait for this ticket.
+    #[error("the process does not wait for this ticket")]
     NotPending,
     /// It does not answer this operation, or exceeds the limits of a page.
+    #[error("the reply does not fit the request")]
     Mismatch,
 }
 
@@ -260,14 +261,3 @@ impl Request {
         Ok(Request { operation, key, value })
     }
 }
-
-impl fmt::Display for ReplyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotPending => "the process does not wait for this ticket",
-            Self::Mismatch => "the reply does not fit the request",
-        })
-    }
-}
-
-impl core::error::Error for ReplyError {}

@@ -6,7 +6,8 @@ use crate::heap::OutOfMemory;
 use crate::types::ValType;
 
 /// A module is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{problem} (at offset {offset:#x})")]
 pub struct TranslateError {
     /// Where in the binary the offending instruction or entry begins.
     pub offset: usize,
@@ -15,15 +16,23 @@ pub struct TranslateError {
 }
 
 /// What is wrong with a module.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Problem {
     /// The binary ends too early.
+    #[error("the module is truncated")]
     Truncated,
     /// The bytes do not follow the binary format.
+    #[error("malformed module: {0}")]
     Malformed(&'static str),
     /// The module breaks a rule of validation.
+    #[error("invalid module: {0}")]
     Invalid(&'static str),
     /// An operand is missing or has the wrong type.
+    #[error(
+        "invalid module: type mismatch: expected {}, found {}",
+        expected.as_ref().map_or(&"a value" as &dyn fmt::Display, |ty| ty),
+        found.as_ref().map_or(&"nothing" as &dyn fmt::Display, |ty| ty)
+    )]
     TypeMismatch {
         /// What the instruction needs; `None` if any type would do.
         expected: Option<ValType>,
@@ -31,8 +40,10 @@ pub enum Problem {
         found: Option<ValType>,
     },
     /// The module uses an extension of WebAssembly.
+    #[error("the module uses the unsupported proposal '{0}'")]
     Unsupported(Proposal),
     /// The module exceeds a limit.
+    #[error("the module is too large: more than {limit} {what}")]
     TooLarge {
         /// What is counted, in the plural.
         what: &'static str,
@@ -40,6 +51,7 @@ pub enum Problem {
         limit: usize,
     },
     /// The allocator has no room, although no limit is reached.
+    #[error("not enough free memory to translate the module")]
     OutOfMemory,
 }
 
@@ -79,36 +91,6 @@ impl fmt::Display for Proposal {
         })
     }
 }
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Problem::Truncated => f.write_str("the module is truncated"),
-            Problem::Malformed(why) => write!(f, "malformed module: {why}"),
-            Problem::Invalid(why) => write!(f, "invalid module: {why}"),
-            Problem::TypeMismatch { expected, found } => {
-                let expected = expected.as_ref().map_or(&"a value" as &dyn fmt::Display, |ty| ty);
-                let found = found.as_ref().map_or(&"nothing" as &dyn fmt::Display, |ty| ty);
-                write!(f, "invalid module: type mismatch: expected {expected}, found {found}")
-            }
-            Problem::Unsupported(proposal) => {
-                write!(f, "the module uses the unsupported proposal '{proposal}'")
-            }
-            Problem::TooLarge { what, limit } => {
-                write!(f, "the module is too large: more than {limit} {what}")
-            }
-            Problem::OutOfMemory => f.write_str("not enough free memory to translate the module"),
-        }
-    }
-}
-
-impl fmt::Display for TranslateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (at offset {:#x})", self.problem, self.offset)
-    }
-}
-
-impl core::error::Error for TranslateError {}
 
 impl From<OutOfMemory> for Problem {
     fn from(_: OutOfMemory) -> Problem {

@@ -1,11 +1,10 @@
 //! Why a call ended without returning.
 
-use core::fmt;
-
 use crate::heap::OutOfMemory;
 
 /// Why a call ended without returning. Only [`Trap::OutOfMemory`] depends on the machine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{}", Trap::ALL[*self as usize].1)]
 pub enum Trap {
     /// The instruction `unreachable`, which is how compilers abort.
     Unreachable,
@@ -56,14 +55,6 @@ impl Trap {
         (Trap::Internal, "internal error of the runtime"),
     ];
 }
-
-impl fmt::Display for Trap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(Trap::ALL[*self as usize].1)
-    }
-}
-
-impl core::error::Error for Trap {}
 
 impl From<OutOfMemory> for Trap {
     fn from(_: OutOfMemory) -> Trap {

@@ -1,7 +1,5 @@
 //! Access to the fields of a frame.
 
-use core::fmt;
-
 use base::checksum::Crc32c;
 use base::{ClusterId, NodeId};
 
@@ -47,28 +45,38 @@ pub const HEADER_BYTES: usize = field::CHECKSUM.end;
 const _: () = assert!(HEADER_BYTES == 96);
 
 /// Why a frame is rejected.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub enum FrameError {
     /// It is shorter than its length field or a header.
+    #[error("truncated")]
     Truncated,
     /// Its protocol version is not supported.
+    #[error("version")]
     Version,
     /// Its checksum is invalid.
+    #[error("checksum")]
     Checksum,
     /// A field has an invalid value.
+    #[error("malformed")]
     Malformed,
     /// It belongs to another cluster.
+    #[error("cluster")]
     Cluster,
     /// It is addressed to another node.
+    #[error("destination")]
     Destination,
     /// Its source is not a node of this cluster, or is this node itself.
+    #[error("source")]
     Source,
     /// It belongs to an earlier start of its source, or of this node.
+    #[error("stale")]
     Stale,
     /// It is addressed to a later start of this node, or to another one with the same number: another machine
     /// has this node's ID, or the disk was restored from an old copy.
+    #[error("superseded")]
     Superseded,
     /// Another machine has the ID and the number of starts of its source, and was heard first.
+    #[error("twin")]
     Twin,
 }
 
@@ -87,25 +95,6 @@ impl FrameError {
         FrameError::Twin,
     ];
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            FrameError::Truncated => "truncated",
-            FrameError::Version => "version",
-            FrameError::Checksum => "checksum",
-            FrameError::Malformed => "malformed",
-            FrameError::Cluster => "cluster",
-            FrameError::Destination => "destination",
-            FrameError::Source => "source",
-            FrameError::Stale => "stale",
-            FrameError::Superseded => "superseded",
-            FrameError::Twin => "twin",
-        })
-    }
-}
-
-impl core::error::Error for FrameError {}
 
 /// A frame in a buffer, with accessors for its fields.
 #[derive(Clone, Debug)]

@@ -4,8 +4,6 @@
 //!  0  flags   1  gso_type   2  hdr_len   4  gso_size   6  csum_start   8  csum_offset   10  num_buffers
 //! ```
 
-use core::fmt;
-
 /// Size of the header in both directions, including the number of buffers, which always exists since version
 /// 1.0.
 pub const HEADER_BYTES: usize = 12;
@@ -82,26 +80,15 @@ pub struct Header {
 }
 
 /// Why a header is invalid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HeaderError {
     /// The segment type was not negotiated.
+    #[error("there is no large packet of type {0:#04x}")]
     Kind(u8),
     /// The segment size is zero.
+    #[error("a large packet has segments without a byte")]
     NoSegmentBytes,
 }
-
-impl fmt::Display for HeaderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            HeaderError::Kind(kind) => write!(f, "there is no large packet of type {kind:#04x}"),
-            HeaderError::NoSegmentBytes => {
-                f.write_str("a large packet has segments without a byte")
-            }
-        }
-    }
-}
-
-impl core::error::Error for HeaderError {}
 
 impl Header {
     /// The header of a packet in a single buffer without offloads.

@@ -32,8 +32,6 @@ mod split;
 #[cfg(test)]
 mod tests;
 
-use core::fmt;
-
 pub use either::{Queue, RingFormat};
 pub use event::notification_wanted;
 pub use layout::{RingLayout, SIZE_MAX};
@@ -102,27 +100,16 @@ pub struct Completion<T> {
 }
 
 /// A protocol violation by the device. Everything that it writes afterwards is ignored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QueueError {
     /// It reports more completions than there are pending chains.
+    #[error("the device reported more completions than requests")]
     IndexJump,
     /// It completes a descriptor that does not exist.
+    #[error("the device completed a descriptor that does not exist")]
     UnknownDescriptor,
     /// It completes a descriptor that is not the head of a pending chain: it was never made available, or is
     /// already completed.
+    #[error("the device completed a descriptor that it does not own")]
     NotOutstanding,
 }
-
-impl fmt::Display for QueueError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            QueueError::IndexJump => "the device reported more completions than requests",
-            QueueError::UnknownDescriptor => {
-                "the device completed a descriptor that does not exist"
-            }
-            QueueError::NotOutstanding => "the device completed a descriptor that it does not own",
-        })
-    }
-}
-
-impl core::error::Error for QueueError {}

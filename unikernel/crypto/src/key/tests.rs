@@ -9,8 +9,7 @@ use super::*;
 use crate::digest::Digest;
 
 fn bytes<const N: usize>(hex: &str) -> [u8; N] {
-    assert_eq!(hex.len(), 2 * N);
-    core::array::from_fn(|at| u8::from_str_radix(&hex[2 * at..2 * at + 2], 16).unwrap())
+    hex::decode(hex).unwrap().try_into().unwrap()
 }
 
 fn signature(r: &str, s: &str) -> Signature {
@@ -59,9 +58,7 @@ fn rfc_8032_vectors_are_signed_and_verified() {
         let key = SigningKey::take(&mut bytes(secret));
         let expected = signature(r, s);
         assert_eq!(key.verifying_key().to_bytes(), bytes(public));
-        let message: Vec<u8> = (0..message.len() / 2)
-            .map(|at| u8::from_str_radix(&message[2 * at..2 * at + 2], 16).unwrap())
-            .collect();
+        let message = hex::decode(message).unwrap();
         assert_eq!(key.0.sign(&message).to_bytes(), expected.0);
         let key = VerifyingKey::from_bytes(&bytes(public)).unwrap();
         assert_eq!(verify_bytes(&key.0, &message, &expected), Ok(()));

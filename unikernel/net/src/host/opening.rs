@@ -2,7 +2,6 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::fmt;
 use core::net::SocketAddr;
 use core::ops::RangeInclusive;
 
@@ -19,24 +18,15 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(1);
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 49152..=65535;
 
 /// Why a connection cannot be opened.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConnectError {
     /// The maximum number of connections is open.
+    #[error("too many connections are open")]
     TooMany,
     /// The address or the port is zero.
+    #[error("the address cannot be reached")]
     Unreachable,
 }
-
-impl fmt::Display for ConnectError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ConnectError::TooMany => "too many connections are open",
-            ConnectError::Unreachable => "the address cannot be reached",
-        })
-    }
-}
-
-impl core::error::Error for ConnectError {}
 
 /// The first local port of outgoing connections: unpredictable, so that others cannot guess the addresses of
 /// a connection.

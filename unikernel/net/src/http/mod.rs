@@ -12,7 +12,6 @@ mod tests;
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::limits;
 use bytes::Bytes;
@@ -105,25 +104,36 @@ impl Request {
 }
 
 /// Why a request is rejected. The connection is closed after the response.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RequestError {
     /// It is not valid HTTP.
+    #[error("malformed HTTP request")]
     Malformed,
     /// Its target is neither a path nor a URL, or has an invalid escape.
+    #[error("invalid request target; send a path such as /metrics, and % as %25")]
     Target,
     /// It has several `Host` fields.
+    #[error("more than one Host field; send one")]
     Host,
     /// The length of its body is ambiguous.
+    #[error(
+        "ambiguous length of the body; send either one Content-Length or Transfer-Encoding: chunked"
+    )]
     Length,
     /// Its body is not in the chunked coding that its header announces.
+    #[error("malformed chunk in the request body")]
     Chunk,
     /// Its header or trailer is too large.
+    #[error("request header too large: at most {HEAD_MAX_BYTES} bytes and {FIELDS_MAX} fields")]
     HeadTooLong,
     /// Its body has more than so many bytes.
+    #[error("request body too large: at most {0} bytes for this request")]
     ContentTooLong(usize),
     /// Its transfer coding is not supported.
+    #[error("unsupported transfer coding; use chunked, or Content-Length")]
     TransferCoding,
     /// Its major version is not supported.
+    #[error("unsupported HTTP version; use HTTP/1.0 or HTTP/1.1")]
     Version,
 }
 
@@ -143,30 +153,3 @@ impl RequestError {
         }
     }
 }
-
-impl fmt::Display for RequestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            RequestError::Malformed => "malformed HTTP request",
-            RequestError::Target => "invalid request target; send a path such as /metrics, and % as %25",
-            RequestError::Host => "more than one Host field; send one",
-            RequestError::Length => {
-                "ambiguous length of the body; send either one Content-Length or Transfer-Encoding: chunked"
-            }
-            RequestError::Chunk => "malformed chunk in the request body",
-            RequestError::HeadTooLong => {
-                return write!(
-                    f,
-                    "request header too large: at most {HEAD_MAX_BYTES} bytes and {FIELDS_MAX} fields"
-                );
-            }
-            RequestError::ContentTooLong(max_bytes) => {
-                return write!(f, "request body too large: at most {max_bytes} bytes for this request");
-            }
-            RequestError::TransferCoding => "unsupported transfer coding; use chunked, or Content-Length",
-            RequestError::Version => "unsupported HTTP version; use HTTP/1.0 or HTTP/1.1",
-        })
-    }
-}
-
-impl core::error::Error for RequestError {}

@@ -27,7 +27,6 @@ mod turns;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, limits};
 use bytes::Bytes;
@@ -65,27 +64,18 @@ pub struct Config {
 }
 
 /// Why a message is not sent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SendError {
     /// There is no such peer.
+    #[error("unknown peer")]
     UnknownPeer,
     /// The queue of this peer is full, or the memory of all links is exhausted.
+    #[error("the send queue is full; retry later")]
     QueueFull,
     /// The message exceeds [`limits::MESSAGE_MAX_BYTES`], or is empty.
+    #[error("the message is empty or too large")]
     Length,
 }
-
-impl fmt::Display for SendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            SendError::UnknownPeer => "unknown peer",
-            SendError::QueueFull => "the send queue is full; retry later",
-            SendError::Length => "the message is empty or too large",
-        })
-    }
-}
-
-impl core::error::Error for SendError {}
 
 /// A received message.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -11,7 +11,6 @@
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::{WASI_INODES_MAX, WASI_NAME_MAX_BYTES, WASM_MODULE_MAX_BYTES};
@@ -26,15 +25,19 @@ pub(super) const FIRST: Inode = 4;
 const BUILT_IN: [(Inode, &[u8]); 2] = [(KV, b"kv"), (NET, b"net")];
 
 /// The files of an image cannot be encoded or decoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ImageError {
     /// The section does not have the format.
+    #[error("the section with the image's files is malformed")]
     Malformed,
     /// A name is empty, too long, `.` or `..`, or contains `/` or NUL; or it is `/kv` or `/net`.
+    #[error("a file of the image has an invalid name, or is /kv or /net")]
     InvalidName,
     /// Two entries have the same path.
+    #[error("two files of the image have the same path")]
     Repeated,
     /// There are too many entries or bytes.
+    #[error("the image has too many files, or they are too large")]
     TooLarge,
 }
 
@@ -194,16 +197,3 @@ pub(crate) fn write_leb128(bytes: &mut Vec<u8>, mut number: usize) {
     }
     bytes.push(number as u8);
 }
-
-impl fmt::Display for ImageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed => "the section with the image's files is malformed",
-            Self::InvalidName => "a file of the image has an invalid name, or is /kv or /net",
-            Self::Repeated => "two files of the image have the same path",
-            Self::TooLarge => "the image has too many files, or they are too large",
-        })
-    }
-}
-
-impl core::error::Error for ImageError {}

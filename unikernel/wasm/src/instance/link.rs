@@ -4,7 +4,6 @@
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
-use core::fmt;
 
 use super::{CallError, Instance};
 use crate::code::LEAVE_PC;
@@ -34,19 +33,25 @@ pub struct Extern<'a> {
 }
 
 /// A module cannot be instantiated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InstantiateError {
     /// Nothing is provided for the import with this index.
+    #[error("unknown import (number {0})")]
     UnknownImport(usize),
     /// What is provided for the import with this index has another type.
+    #[error("incompatible import type (number {0})")]
     IncompatibleImport(usize),
     /// The initial size of the memory exceeds [`Limits::memory_bytes`](crate::Limits).
+    #[error("the module's initial memory exceeds the limit")]
     MemoryTooLarge,
     /// The initial sizes of the tables exceed [`Limits::table_elements`](crate::Limits).
+    #[error("the module's initial tables exceed the limit")]
     TablesTooLarge,
     /// The allocator has no room.
+    #[error("not enough free memory for the instance")]
     OutOfMemory,
     /// A call is in progress.
+    #[error("{}", CallError::Busy)]
     Busy,
 }
 
@@ -255,20 +260,3 @@ impl From<OutOfMemory> for InstantiateError {
         InstantiateError::OutOfMemory
     }
 }
-
-impl fmt::Display for InstantiateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownImport(index) => write!(f, "unknown import (number {index})"),
-            Self::IncompatibleImport(index) => {
-                write!(f, "incompatible import type (number {index})")
-            }
-            Self::MemoryTooLarge => f.write_str("the module's initial memory exceeds the limit"),
-            Self::TablesTooLarge => f.write_str("the module's initial tables exceed the limit"),
-            Self::OutOfMemory => f.write_str("not enough free memory for the instance"),
-            Self::Busy => CallError::Busy.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for InstantiateError {}

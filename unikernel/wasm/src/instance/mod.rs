@@ -37,15 +37,19 @@ pub enum Stop {
 }
 
 /// A call cannot be started or resumed. Nothing has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
     /// The previous call has not ended.
+    #[error("the previous call has not ended")]
     Busy,
     /// No call of an import is pending.
+    #[error("no call of an import is pending")]
     NotPending,
     /// There is no such function.
+    #[error("there is no such function")]
     UnknownFunction,
     /// The values do not have the function's types, or one refers to a function that does not exist.
+    #[error("the values do not match the type of the function")]
     WrongValues,
 }
 
@@ -281,19 +285,6 @@ impl fmt::Debug for Instance {
         write!(f, "Instance({:?}, {:?})", self.module(), self.status)
     }
 }
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            CallError::Busy => "the previous call has not ended",
-            CallError::NotPending => "no call of an import is pending",
-            CallError::UnknownFunction => "there is no such function",
-            CallError::WrongValues => "the values do not match the type of the function",
-        })
-    }
-}
-
-impl core::error::Error for CallError {}
 
 impl fmt::Display for StackFrame<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -12,7 +12,6 @@ mod calls;
 mod restore;
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use base::codec::{DecodeError, Writer};
 use crypto::{DIGEST_BYTES, Digest};
@@ -32,23 +31,31 @@ const FORMAT_VERSION: u32 = 2;
 const FIXED_BYTES: usize = 256;
 
 /// A snapshot cannot be made or restored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The instance has several modules.
+    #[error("an instance with several modules has no snapshots")]
     Linked,
     /// The record is no snapshot, or is damaged.
+    #[error("the snapshot is damaged")]
     Damaged,
     /// It has another format, or its module was translated into other code.
+    #[error("the snapshot is from another version of the runtime")]
     OtherVersion,
     /// It belongs to another module.
+    #[error("the snapshot belongs to another module")]
     OtherModule,
     /// The chunks are not those that the record describes: one is missing, outdated or damaged.
+    #[error("the memory does not match the snapshot's digest")]
     WrongChunks,
     /// It describes a state that the module cannot be in.
+    #[error("the snapshot has an invalid {0}")]
     Inconsistent(&'static str),
     /// It needs more of this than the limits allow.
+    #[error("the snapshot exceeds the limit on {0}")]
     TooLarge(&'static str),
     /// The allocator has no room.
+    #[error("not enough free memory for the snapshot")]
     OutOfMemory,
 }
 
@@ -138,22 +145,3 @@ impl From<DecodeError> for SnapshotError {
         SnapshotError::Damaged
     }
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Linked => f.write_str("an instance with several modules has no snapshots"),
-            Self::Damaged => f.write_str("the snapshot is damaged"),
-            Self::OtherVersion => {
-                f.write_str("the snapshot is from another version of the runtime")
-            }
-            Self::OtherModule => f.write_str("the snapshot belongs to another module"),
-            Self::WrongChunks => f.write_str("the memory does not match the snapshot's digest"),
-            Self::Inconsistent(what) => write!(f, "the snapshot has an invalid {what}"),
-            Self::TooLarge(what) => write!(f, "the snapshot exceeds the limit on {what}"),
-            Self::OutOfMemory => f.write_str("not enough free memory for the snapshot"),
-        }
-    }
-}
-
-impl core::error::Error for SnapshotError {}

@@ -21,8 +21,7 @@ const ALL_SYMBOLS: &str = "\
     fffff0fffffbbf";
 
 fn hex(digits: &str) -> Vec<u8> {
-    let byte = |start| u8::from_str_radix(&digits[start..start + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    hex::decode(digits).unwrap()
 }
 
 fn lines(decoder: &mut Decoder, block: &[u8]) -> Result<String, Error> {

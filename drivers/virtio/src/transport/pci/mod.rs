@@ -10,7 +10,6 @@ mod msix;
 
 use alloc::vec::Vec;
 use core::cell::RefCell;
-use core::fmt;
 use core::ptr::NonNull;
 
 use virtio_drivers::transport::pci::bus::{
@@ -34,29 +33,16 @@ pub struct Found {
 }
 
 /// Why a device cannot be used.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PciDeviceError {
     /// A required structure is missing, too short, or misaligned (contains the capability type).
+    #[error("virtio PCI capability {0} is missing or malformed")]
     MissingStructure(u8),
     /// A base address register is unassigned, not a memory BAR, too small for the structures in it, or out of
     /// reach.
+    #[error("invalid PCI base address register {0}")]
     BaseAddress(u8),
 }
-
-impl fmt::Display for PciDeviceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PciDeviceError::MissingStructure(kind) => {
-                write!(f, "virtio PCI capability {kind} is missing or malformed")
-            }
-            PciDeviceError::BaseAddress(bar) => {
-                write!(f, "invalid PCI base address register {bar}")
-            }
-        }
-    }
-}
-
-impl core::error::Error for PciDeviceError {}
 
 /// The PCI buses of a machine.
 #[derive(Debug)]

@@ -1,7 +1,6 @@
 //! Message-signalled interrupts (MSI-X; PCI local bus 3.0, section 6.8.2).
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use virtio_drivers::transport::pci::bus::{CapabilityInfo, ConfigurationAccess, DeviceFunction};
 
@@ -34,24 +33,15 @@ pub struct InterruptMessage {
 }
 
 /// Why an interrupt cannot be assigned.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InterruptError {
     /// The device does not support MSI-X.
+    #[error("the device does not support MSI-X")]
     Unsupported,
     /// The MSI-X table of the device is full.
+    #[error("the MSI-X table of the device is full")]
     TableFull,
 }
-
-impl fmt::Display for InterruptError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            InterruptError::Unsupported => "the device does not support MSI-X",
-            InterruptError::TableFull => "the MSI-X table of the device is full",
-        })
-    }
-}
-
-impl core::error::Error for InterruptError {}
 
 /// The MSI-X table of a device, which is enabled when this is created.
 #[derive(Debug)]
