@@ -1,13 +1,15 @@
 //! A virtqueue of either format, selected at setup.
 
 use core::fmt;
+use core::mem::ManuallyDrop;
 
 use pool::Region;
 
-use super::{
-    Completion, PackedQueue, QueueError, RingAddresses, RingLayout, Segment, SplitQueue,
-    Suppression,
-};
+use super::packed::PackedQueue;
+use super::packed_ring::PackedRing;
+use super::slots::Slots;
+use super::split::SplitQueue;
+use super::{Completion, QueueError, RingAddresses, RingLayout, Segment, Suppression};
 
 /// The memory layout of a virtqueue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,12 +29,31 @@ impl fmt::Display for RingFormat {
     }
 }
 
-/// A virtqueue. The methods are those of [`SplitQueue`].
 #[derive(Debug)]
-#[allow(missing_docs)] // The variants are the formats.
-pub enum Queue<T> {
-    Split(SplitQueue<T>),
-    Packed(PackedQueue<T>),
+enum Ring {
+    Split(SplitQueue),
+    Packed(PackedQueue),
+}
+
+/// Makes the same call on either format, without dynamic dispatch.
+macro_rules! either {
+    ($ring:expr, $call:ident($($argument:expr),*)) => {
+        match $ring {
+            Ring::Split(ring) => ring.$call($($argument),*),
+            Ring::Packed(ring) => ring.$call($($argument),*),
+        }
+    };
+}
+
+/// A virtqueue whose chains are owned by tokens of type `T`.
+///
+/// While the device may use it ("attached"), dropping it leaks the ring and the tokens, because the device
+/// could still write to them. [`Queue::detach`] ends this state.
+pub struct Queue<T> {
+    ring: ManuallyDrop<Ring>,
+    slots: ManuallyDrop<Slots<T>>,
+    attached: bool,
+    fault: Option<QueueError>,
 }
 
 impl<T> Queue<T> {
@@ -40,7 +61,7 @@ impl<T> Queue<T> {
     pub const fn bytes(format: RingFormat, size: u16) -> usize {
         match format {
             RingFormat::Split => RingLayout::new(size).bytes(),
-            RingFormat::Packed => PackedQueue::<T>::bytes(size),
+            RingFormat::Packed => PackedRing::bytes(size),
         }
     }
 
@@ -55,80 +76,56 @@ impl<T> Queue<T> {
         size: u16,
         suppression: Suppression,
     ) -> Queue<T> {
-        match format {
+        let ring = ManuallyDrop::new(match format {
             RingFormat::Split => {
-                Queue::Split(SplitQueue::new(region, RingLayout::new(size), suppression))
+                Ring::Split(SplitQueue::new(region, RingLayout::new(size), suppression))
             }
-            RingFormat::Packed => Queue::Packed(PackedQueue::new(region, size, suppression)),
-        }
+            RingFormat::Packed => Ring::Packed(PackedQueue::new(region, size, suppression)),
+        });
+        Queue { ring, slots: ManuallyDrop::new(Slots::new(size)), attached: false, fault: None }
     }
 
-    /// The format of the queue.
-    pub fn format(&self) -> RingFormat {
-        match self {
-            Queue::Split(_) => RingFormat::Split,
-            Queue::Packed(_) => RingFormat::Packed,
-        }
-    }
-
-    /// See [`SplitQueue::size`].
+    /// Number of descriptors.
     #[inline]
     pub fn size(&self) -> u16 {
-        match self {
-            Queue::Split(queue) => queue.size(),
-            Queue::Packed(queue) => queue.size(),
-        }
+        either!(&*self.ring, size())
     }
 
-    /// See [`SplitQueue::free`].
+    /// Number of free descriptors.
     #[inline]
     pub fn free(&self) -> u16 {
-        match self {
-            Queue::Split(queue) => queue.free(),
-            Queue::Packed(queue) => queue.free(),
-        }
+        self.slots.free()
     }
 
-    /// See [`SplitQueue::outstanding`].
+    /// Number of pending chains.
     #[inline]
     pub fn outstanding(&self) -> u16 {
-        match self {
-            Queue::Split(queue) => queue.outstanding(),
-            Queue::Packed(queue) => queue.outstanding(),
-        }
+        self.slots.chains()
     }
 
-    /// See [`SplitQueue::attach`].
+    /// The addresses of the ring. From now on the device may use it.
     pub fn attach(&mut self) -> RingAddresses {
-        match self {
-            Queue::Split(queue) => queue.attach(),
-            Queue::Packed(queue) => queue.attach(),
-        }
+        self.attached = true;
+        either!(&*self.ring, addresses())
     }
 
-    /// See [`SplitQueue::detach`].
+    /// Recovers all chains from the device, and resets the ring to its initial state.
     ///
     /// # Safety
     /// The device has confirmed a reset, and uses neither the ring nor the chains any more.
     pub unsafe fn detach(&mut self, give_back: impl FnMut(T)) {
-        // SAFETY: the caller's promise.
-        unsafe {
-            match self {
-                Queue::Split(queue) => queue.detach(give_back),
-                Queue::Packed(queue) => queue.detach(give_back),
-            }
-        }
+        self.slots.clear(give_back);
+        either!(&mut *self.ring, reset());
+        (self.attached, self.fault) = (false, None);
     }
 
     /// Calls `see` for the token of each pending chain.
     pub fn for_each_token(&self, see: impl FnMut(&T)) {
-        match self {
-            Queue::Split(queue) => queue.tokens().for_each(see),
-            Queue::Packed(queue) => queue.tokens().for_each(see),
-        }
+        self.slots.tokens().for_each(see);
     }
 
-    /// See [`SplitQueue::add`].
+    /// Adds a chain, which the device does not see before [`Queue::publish`]. Returns the token if there
+    /// are not enough free descriptors, or the device has violated the protocol.
     ///
     /// # Panics
     /// If there are no segments, or a readable one follows a writable one.
@@ -138,102 +135,87 @@ impl<T> Queue<T> {
     /// memory while the queue has the token.
     #[inline]
     pub unsafe fn add(&mut self, segments: &[Segment], token: T) -> Result<(), T> {
-        // SAFETY: the caller's promise.
-        unsafe {
-            match self {
-                Queue::Split(queue) => queue.add(segments, token),
-                Queue::Packed(queue) => queue.add(segments, token),
-            }
+        if self.fault.is_some() {
+            return Err(token);
         }
+        either!(&mut *self.ring, add(&mut self.slots, segments, token))
     }
 
-    /// See [`SplitQueue::add_burst`].
+    /// Adds chains of one segment each, while there are free descriptors: like [`Queue::add`] for each,
+    /// in fewer instructions. Returns their number, which is zero if the device has violated the protocol.
     ///
     /// # Safety
     /// See [`Queue::add`], for each chain.
     #[inline]
     pub unsafe fn add_burst(&mut self, chains: impl Iterator<Item = (Segment, T)>) -> u16 {
-        // SAFETY: the caller's promise.
-        unsafe {
-            match self {
-                Queue::Split(queue) => queue.add_burst(chains),
-                Queue::Packed(queue) => queue.add_burst(chains),
-            }
+        if self.fault.is_some() {
+            return 0;
         }
+        either!(&mut *self.ring, add_burst(&mut self.slots, chains))
     }
 
-    /// See [`SplitQueue::publish`].
+    /// Publishes all chains added since the last call. Returns true if the device needs a notification.
     #[must_use = "a device that is not notified may never look"]
     #[inline]
     pub fn publish(&mut self) -> bool {
-        match self {
-            Queue::Split(queue) => queue.publish(),
-            Queue::Packed(queue) => queue.publish(),
-        }
+        either!(&mut *self.ring, publish())
     }
 
-    /// See [`SplitQueue::has_completions`].
+    /// Whether there are unprocessed completions.
     #[inline]
     pub fn has_completions(&self) -> bool {
-        match self {
-            Queue::Split(queue) => queue.has_completions(),
-            Queue::Packed(queue) => queue.has_completions(),
-        }
+        either!(&*self.ring, has_completions())
     }
 
-    /// See [`SplitQueue::pop`].
+    /// The next completed chain, if any.
     ///
     /// # Errors
     /// If the device violates the protocol. The error is permanent, and all tokens stay in the queue.
     #[inline]
     pub fn pop(&mut self) -> Result<Option<Completion<T>>, QueueError> {
-        match self {
-            Queue::Split(queue) => queue.pop(),
-            Queue::Packed(queue) => queue.pop(),
-        }
+        self.fault.map_or(Ok(()), Err)?;
+        let result = either!(&mut *self.ring, pop(&mut self.slots));
+        result.inspect_err(|error| self.fault = Some(*error))
     }
 
-    /// See [`SplitQueue::pop_burst`].
+    /// Passes completed chains to `take`, which returns whether a chain counts, until `max` have counted or
+    /// there are no more: like [`Queue::pop`] for each, in fewer instructions.
     ///
     /// # Errors
-    /// See [`SplitQueue::pop_burst`].
+    /// See [`Queue::pop`]. Chains that were completed before the violation are passed to `take`.
     #[inline]
     pub fn pop_burst(
         &mut self,
         max: usize,
         take: impl FnMut(Completion<T>) -> bool,
     ) -> Result<(), QueueError> {
-        match self {
-            Queue::Split(queue) => queue.pop_burst(max, take),
-            Queue::Packed(queue) => queue.pop_burst(max, take),
-        }
+        self.fault.map_or(Ok(()), Err)?;
+        let result = either!(&mut *self.ring, pop_burst(&mut self.slots, max, take));
+        result.inspect_err(|error| self.fault = Some(*error))
     }
 
-    /// See [`SplitQueue::arm`].
+    /// Enables the interrupt for the next completion. Returns true if there is one already: then poll before
+    /// sleeping.
     #[must_use = "a completion that is there already causes no interrupt"]
     pub fn arm(&mut self) -> bool {
-        match self {
-            Queue::Split(queue) => queue.arm(),
-            Queue::Packed(queue) => queue.arm(),
-        }
+        self.arm_after(0)
     }
 
-    /// See [`SplitQueue::arm_after`]. A packed ring interrupts for the first completion.
+    /// Like [`Queue::arm`], but the device need not interrupt for the first `skipped` completions.
     #[must_use = "a completion that is there already causes no interrupt"]
     pub fn arm_after(&mut self, skipped: u16) -> bool {
-        match self {
-            Queue::Split(queue) => queue.arm_after(skipped),
-            Queue::Packed(queue) => queue.arm(),
+        match &mut *self.ring {
+            Ring::Split(ring) => ring.arm_after(skipped),
+            // It can only interrupt for the first completion.
+            Ring::Packed(ring) => ring.arm(),
         }
     }
 
-    /// See [`SplitQueue::disarm`].
+    /// Disables interrupts. One that is already in flight may still arrive; with event indices, so may one in
+    /// 65,536.
     #[inline(always)]
     pub fn disarm(&mut self) {
-        match self {
-            Queue::Split(queue) => queue.disarm(),
-            Queue::Packed(queue) => queue.disarm(),
-        }
+        either!(&*self.ring, disarm())
     }
 
     /// Checks the invariants that must hold between calls.
@@ -241,9 +223,32 @@ impl<T> Queue<T> {
     /// # Panics
     /// If one is violated.
     pub fn check_invariants(&self) {
-        match self {
-            Queue::Split(queue) => queue.check_invariants(),
-            Queue::Packed(queue) => queue.check_invariants(),
+        self.slots.check_invariants();
+        either!(&*self.ring, check_invariants(&self.slots))
+    }
+}
+
+impl<T> Drop for Queue<T> {
+    fn drop(&mut self) {
+        if !self.attached {
+            // SAFETY: neither is used again, and no device uses them: none was told of them, or it was
+            // reset, as the caller of `detach` promised.
+            unsafe {
+                ManuallyDrop::drop(&mut self.slots);
+                ManuallyDrop::drop(&mut self.ring);
+            }
         }
+    }
+}
+
+impl<T> fmt::Debug for Queue<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queue")
+            .field("size", &self.size())
+            .field("free", &self.free())
+            .field("outstanding", &self.outstanding())
+            .field("ring", &*self.ring)
+            .field("fault", &self.fault)
+            .finish_non_exhaustive()
     }
 }

@@ -35,8 +35,6 @@ mod tests;
 pub use either::{Queue, RingFormat};
 pub use event::notification_wanted;
 pub use layout::{RingLayout, SIZE_MAX};
-pub use packed::PackedQueue;
-pub use split::SplitQueue;
 
 /// The addresses of a ring, to be passed to the device.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
