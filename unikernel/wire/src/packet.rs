@@ -6,33 +6,33 @@ use base::{ClusterId, NodeId};
 use crate::VERSION;
 
 /// Positions of the fields. Each starts where the previous one ends.
-mod field {
+pub(crate) mod field {
     use core::ops::Range;
 
-    pub(super) const VERSION: usize = 0;
-    pub(super) const KIND: usize = VERSION + 1;
-    pub(super) const SERVICE: usize = KIND + 1;
-    pub(super) const FLAGS: usize = SERVICE + 1;
-    pub(super) const SOURCE: Range<usize> = after(FLAGS + 1, 2);
-    pub(super) const DESTINATION: Range<usize> = after(SOURCE.end, 2);
-    pub(super) const CLUSTER: Range<usize> = after(DESTINATION.end, 8);
-    pub(super) const EPOCH: Range<usize> = after(CLUSTER.end, 4);
-    pub(super) const STREAM: Range<usize> = after(EPOCH.end, 4);
-    pub(super) const PEER_EPOCH: Range<usize> = after(STREAM.end, 4);
-    pub(super) const LANE: usize = PEER_EPOCH.end;
-    pub(super) const LENGTH: Range<usize> = after(LANE + 2, 2);
-    pub(super) const SEQUENCE: Range<usize> = after(LENGTH.end, 4);
-    pub(super) const ACKNOWLEDGED_STREAM: Range<usize> = after(SEQUENCE.end, 4);
-    pub(super) const WANTED: Range<usize> = after(ACKNOWLEDGED_STREAM.end, 4);
-    pub(super) const SELECTIVE: Range<usize> = after(WANTED.end, 4);
-    pub(super) const MESSAGE_LENGTH: Range<usize> = after(SELECTIVE.end, 4);
-    pub(super) const PLACE: Range<usize> = after(MESSAGE_LENGTH.end, 4);
-    pub(super) const TRACE_ID: Range<usize> = after(PLACE.end, 16);
-    pub(super) const SPAN_ID: Range<usize> = after(TRACE_ID.end, 8);
-    pub(super) const TRACE_FLAGS: usize = SPAN_ID.end;
-    pub(super) const NONCE: Range<usize> = after(TRACE_FLAGS + 4, 4);
-    pub(super) const PEER_NONCE: Range<usize> = after(NONCE.end, 4);
-    pub(super) const CHECKSUM: Range<usize> = after(PEER_NONCE.end, 4);
+    pub(crate) const VERSION: usize = 0;
+    pub(crate) const KIND: usize = VERSION + 1;
+    pub(crate) const SERVICE: usize = KIND + 1;
+    pub(crate) const FLAGS: usize = SERVICE + 1;
+    pub(crate) const SOURCE: Range<usize> = after(FLAGS + 1, 2);
+    pub(crate) const DESTINATION: Range<usize> = after(SOURCE.end, 2);
+    pub(crate) const CLUSTER: Range<usize> = after(DESTINATION.end, 8);
+    pub(crate) const EPOCH: Range<usize> = after(CLUSTER.end, 4);
+    pub(crate) const STREAM: Range<usize> = after(EPOCH.end, 4);
+    pub(crate) const PEER_EPOCH: Range<usize> = after(STREAM.end, 4);
+    pub(crate) const LANE: usize = PEER_EPOCH.end;
+    pub(crate) const LENGTH: Range<usize> = after(LANE + 2, 2);
+    pub(crate) const SEQUENCE: Range<usize> = after(LENGTH.end, 4);
+    pub(crate) const ACKNOWLEDGED_STREAM: Range<usize> = after(SEQUENCE.end, 4);
+    pub(crate) const WANTED: Range<usize> = after(ACKNOWLEDGED_STREAM.end, 4);
+    pub(crate) const SELECTIVE: Range<usize> = after(WANTED.end, 4);
+    pub(crate) const MESSAGE_LENGTH: Range<usize> = after(SELECTIVE.end, 4);
+    pub(crate) const OFFSET: Range<usize> = after(MESSAGE_LENGTH.end, 4);
+    pub(crate) const TRACE_ID: Range<usize> = after(OFFSET.end, 16);
+    pub(crate) const SPAN_ID: Range<usize> = after(TRACE_ID.end, 8);
+    pub(crate) const TRACE_FLAGS: usize = SPAN_ID.end;
+    pub(crate) const NONCE: Range<usize> = after(TRACE_FLAGS + 4, 4);
+    pub(crate) const PEER_NONCE: Range<usize> = after(NONCE.end, 4);
+    pub(crate) const CHECKSUM: Range<usize> = after(PEER_NONCE.end, 4);
 
     const fn after(start: usize, length: usize) -> Range<usize> {
         start..start + length
@@ -99,7 +99,7 @@ impl FrameError {
 /// A frame in a buffer, with accessors for its fields.
 #[derive(Clone, Debug)]
 pub struct Packet<T: AsRef<[u8]>> {
-    buffer: T,
+    pub(crate) buffer: T,
 }
 
 impl<T: AsRef<[u8]>> Packet<T> {
@@ -127,7 +127,7 @@ impl<T: AsRef<[u8]>> Packet<T> {
         if length < HEADER_BYTES + packet.content_length() {
             return Err(FrameError::Truncated);
         }
-        if packet.checksum() != packet.computed_checksum() {
+        if packet.u32(field::CHECKSUM) != packet.computed_checksum() {
             return Err(FrameError::Checksum);
         }
         Ok(packet)
@@ -154,19 +154,19 @@ impl<T: AsRef<[u8]>> Packet<T> {
             .ok_or(FrameError::Source)
     }
 
-    fn array<const N: usize>(&self, range: core::ops::Range<usize>) -> [u8; N] {
+    pub(crate) fn array<const N: usize>(&self, range: core::ops::Range<usize>) -> [u8; N] {
         self.buffer.as_ref()[range].try_into().expect("the field has that length")
     }
 
-    fn u16(&self, range: core::ops::Range<usize>) -> u16 {
+    pub(crate) fn u16(&self, range: core::ops::Range<usize>) -> u16 {
         u16::from_le_bytes(self.array(range))
     }
 
-    fn u32(&self, range: core::ops::Range<usize>) -> u32 {
+    pub(crate) fn u32(&self, range: core::ops::Range<usize>) -> u32 {
         u32::from_le_bytes(self.array(range))
     }
 
-    fn u64(&self, range: core::ops::Range<usize>) -> u64 {
+    pub(crate) fn u64(&self, range: core::ops::Range<usize>) -> u64 {
         u64::from_le_bytes(self.array(range))
     }
 
@@ -180,65 +180,6 @@ impl<T: AsRef<[u8]>> Packet<T> {
         &self.buffer.as_ref()[HEADER_BYTES..HEADER_BYTES + self.content_length()]
     }
 
-    pub(crate) fn kind(&self) -> u8 {
-        self.buffer.as_ref()[field::KIND]
-    }
-
-    pub(crate) fn service(&self) -> u8 {
-        self.buffer.as_ref()[field::SERVICE]
-    }
-
-    pub(crate) fn flags(&self) -> u8 {
-        self.buffer.as_ref()[field::FLAGS]
-    }
-
-    pub(crate) fn cluster(&self) -> u64 {
-        self.u64(field::CLUSTER)
-    }
-
-    pub(crate) fn source(&self) -> u16 {
-        self.u16(field::SOURCE)
-    }
-
-    pub(crate) fn destination(&self) -> u16 {
-        self.u16(field::DESTINATION)
-    }
-
-    pub(crate) fn lane(&self) -> [u8; 2] {
-        self.array(field::LANE..field::LANE + 2)
-    }
-
-    /// Epoch, stream, and the destination's epoch.
-    pub(crate) fn identity(&self) -> [u32; 3] {
-        [self.u32(field::EPOCH), self.u32(field::STREAM), self.u32(field::PEER_EPOCH)]
-    }
-
-    /// The source's nonce, and the destination's.
-    pub(crate) fn nonces(&self) -> [u32; 2] {
-        [self.u32(field::NONCE), self.u32(field::PEER_NONCE)]
-    }
-
-    /// Sequence; acknowledged stream, next wanted, selective; message length and place.
-    pub(crate) fn numbers(&self) -> [u32; 6] {
-        [
-            self.u32(field::SEQUENCE),
-            self.u32(field::ACKNOWLEDGED_STREAM),
-            self.u32(field::WANTED),
-            self.u32(field::SELECTIVE),
-            self.u32(field::MESSAGE_LENGTH),
-            self.u32(field::PLACE),
-        ]
-    }
-
-    pub(crate) fn trace(&self) -> (u128, u64, [u8; 4]) {
-        let flags = self.array(field::TRACE_FLAGS..field::TRACE_FLAGS + 4);
-        (u128::from_le_bytes(self.array(field::TRACE_ID)), self.u64(field::SPAN_ID), flags)
-    }
-
-    fn checksum(&self) -> u32 {
-        self.u32(field::CHECKSUM)
-    }
-
     fn computed_checksum(&self) -> u32 {
         let mut checksum = Crc32c::new();
         checksum.update(&self.buffer.as_ref()[..field::CHECKSUM.start]);
@@ -247,54 +188,7 @@ impl<T: AsRef<[u8]>> Packet<T> {
     }
 }
 
-/// All fields except the checksum, as they are written.
-pub(crate) struct Fields {
-    pub(crate) kind: u8,
-    pub(crate) service: u8,
-    pub(crate) flags: u8,
-    pub(crate) source: u16,
-    pub(crate) destination: u16,
-    pub(crate) cluster: u64,
-    pub(crate) identity: [u32; 3],
-    pub(crate) nonces: [u32; 2],
-    pub(crate) lane: u8,
-    pub(crate) length: u16,
-    pub(crate) numbers: [u32; 6],
-    pub(crate) trace: (u128, u64, u8),
-}
-
 impl<T: AsRef<[u8]> + AsMut<[u8]>> Packet<T> {
-    pub(crate) fn write(&mut self, fields: &Fields) {
-        let bytes = self.buffer.as_mut();
-        bytes[..HEADER_BYTES].fill(0);
-        bytes[field::VERSION] = VERSION;
-        bytes[field::KIND] = fields.kind;
-        bytes[field::SERVICE] = fields.service;
-        bytes[field::FLAGS] = fields.flags;
-        bytes[field::SOURCE].copy_from_slice(&fields.source.to_le_bytes());
-        bytes[field::DESTINATION].copy_from_slice(&fields.destination.to_le_bytes());
-        bytes[field::CLUSTER].copy_from_slice(&fields.cluster.to_le_bytes());
-        let [epoch, stream, peer_epoch] = fields.identity;
-        bytes[field::EPOCH].copy_from_slice(&epoch.to_le_bytes());
-        bytes[field::STREAM].copy_from_slice(&stream.to_le_bytes());
-        bytes[field::PEER_EPOCH].copy_from_slice(&peer_epoch.to_le_bytes());
-        bytes[field::LANE] = fields.lane;
-        bytes[field::LENGTH].copy_from_slice(&fields.length.to_le_bytes());
-        let [sequence, stream, wanted, selective, length, place] = fields.numbers;
-        bytes[field::SEQUENCE].copy_from_slice(&sequence.to_le_bytes());
-        bytes[field::ACKNOWLEDGED_STREAM].copy_from_slice(&stream.to_le_bytes());
-        bytes[field::WANTED].copy_from_slice(&wanted.to_le_bytes());
-        bytes[field::SELECTIVE].copy_from_slice(&selective.to_le_bytes());
-        bytes[field::MESSAGE_LENGTH].copy_from_slice(&length.to_le_bytes());
-        bytes[field::PLACE].copy_from_slice(&place.to_le_bytes());
-        bytes[field::TRACE_ID].copy_from_slice(&fields.trace.0.to_le_bytes());
-        bytes[field::SPAN_ID].copy_from_slice(&fields.trace.1.to_le_bytes());
-        bytes[field::TRACE_FLAGS] = fields.trace.2;
-        let [nonce, peer_nonce] = fields.nonces;
-        bytes[field::NONCE].copy_from_slice(&nonce.to_le_bytes());
-        bytes[field::PEER_NONCE].copy_from_slice(&peer_nonce.to_le_bytes());
-    }
-
     /// The content, which follows the header.
     pub fn content_mut(&mut self) -> &mut [u8] {
         let end = HEADER_BYTES + self.content_length();

@@ -2,7 +2,8 @@
 
 use base::{ClusterId, NodeId};
 
-use crate::packet::{Fields, FrameError, Packet};
+use crate::VERSION;
+use crate::packet::{FrameError, HEADER_BYTES, Packet, field};
 
 /// The service that a message is for. Numbers are never reused.
 ///
@@ -146,31 +147,32 @@ impl Repr {
     /// If a field has an invalid value.
     pub fn parse<T: AsRef<[u8]>>(packet: &Packet<T>) -> Result<Repr, FrameError> {
         let malformed = FrameError::Malformed;
-        let [epoch, stream, peer_epoch] = packet.identity();
-        let [nonce, peer_nonce] = packet.nonces();
-        let [sequence, acknowledged_stream, wanted, selective, message_length, place] =
-            packet.numbers();
-        let (trace_id, span_id, trace_flags) = packet.trace();
+        let bytes = packet.buffer.as_ref();
+        let (epoch, stream) = (packet.u32(field::EPOCH), packet.u32(field::STREAM));
+        let (nonce, sequence) = (packet.u32(field::NONCE), packet.u32(field::SEQUENCE));
+        let (flags, span_id) = (bytes[field::FLAGS], packet.u64(field::SPAN_ID));
+        let trace_id = u128::from_le_bytes(packet.array(field::TRACE_ID));
+        let trace_flags: [u8; 4] = packet.array(field::TRACE_FLAGS..field::NONCE.start);
         let length = packet.content_length() as u16;
         let trace = TraceContext { trace_id, span_id, flags: trace_flags[0] };
-        let service = ServiceId::from_code(packet.service()).ok_or(malformed);
-        let kind = match packet.kind() {
-            KIND_ACKNOWLEDGEMENT if length == 0 && packet.flags() == 0 => Kind::Acknowledgement,
-            KIND_DATA if packet.flags() & !(FLAG_FIRST | FLAG_LAST) == 0 => Kind::Data {
+        let service = ServiceId::from_code(bytes[field::SERVICE]).ok_or(malformed);
+        let kind = match bytes[field::KIND] {
+            KIND_ACKNOWLEDGEMENT if length == 0 && flags == 0 => Kind::Acknowledgement,
+            KIND_DATA if flags & !(FLAG_FIRST | FLAG_LAST) == 0 => Kind::Data {
                 service: service?,
                 sequence,
-                is_first: packet.flags() & FLAG_FIRST != 0,
-                is_last: packet.flags() & FLAG_LAST != 0,
-                message_length,
-                place,
+                is_first: flags & FLAG_FIRST != 0,
+                is_last: flags & FLAG_LAST != 0,
+                message_length: packet.u32(field::MESSAGE_LENGTH),
+                place: packet.u32(field::OFFSET),
                 trace,
             },
-            KIND_DATAGRAM if length > 0 && packet.flags() == 0 => {
+            KIND_DATAGRAM if length > 0 && flags == 0 => {
                 Kind::Datagram { service: service?, trace, reads_bundles: sequence & 1 != 0 }
             }
             _ => return Err(malformed),
         };
-        let lane = match packet.lane() {
+        let lane = match packet.array(field::LANE..field::LENGTH.start) {
             [0, 0] => Lane::Urgent,
             [1, 0] => Lane::Bulk,
             _ => return Err(malformed),
@@ -179,18 +181,19 @@ impl Repr {
             return Err(malformed);
         }
         Ok(Repr {
-            cluster: ClusterId(packet.cluster()),
-            source: NodeId::new(packet.source()).ok_or(FrameError::Source)?,
-            destination: NodeId::new(packet.destination()).ok_or(FrameError::Destination)?,
+            cluster: ClusterId(packet.u64(field::CLUSTER)),
+            source: NodeId::new(packet.u16(field::SOURCE)).ok_or(FrameError::Source)?,
+            destination: NodeId::new(packet.u16(field::DESTINATION))
+                .ok_or(FrameError::Destination)?,
             epoch,
             stream,
-            peer_epoch,
+            peer_epoch: packet.u32(field::PEER_EPOCH),
             nonce,
-            peer_nonce,
+            peer_nonce: packet.u32(field::PEER_NONCE),
             lane,
-            acknowledged_stream,
-            wanted,
-            selective,
+            acknowledged_stream: packet.u32(field::ACKNOWLEDGED_STREAM),
+            wanted: packet.u32(field::WANTED),
+            selective: packet.u32(field::SELECTIVE),
             length,
             kind,
         })
@@ -198,42 +201,41 @@ impl Repr {
 
     /// Encodes the header. Then write the content, and compute the checksum.
     pub fn emit<T: AsRef<[u8]> + AsMut<[u8]>>(&self, packet: &mut Packet<T>) {
-        let mut fields = Fields {
-            kind: KIND_ACKNOWLEDGEMENT,
-            service: 0,
-            flags: 0,
-            source: self.source.get(),
-            destination: self.destination.get(),
-            cluster: self.cluster.0,
-            identity: [self.epoch, self.stream, self.peer_epoch],
-            nonces: [self.nonce, self.peer_nonce],
-            lane: match self.lane {
-                Lane::Urgent => 0,
-                Lane::Bulk => 1,
-            },
-            length: self.length,
-            numbers: [0, self.acknowledged_stream, self.wanted, self.selective, 0, 0],
-            trace: (0, 0, 0),
-        };
-        match self.kind {
-            Kind::Acknowledgement => {}
+        let bytes = &mut packet.buffer.as_mut()[..HEADER_BYTES];
+        bytes.fill(0);
+        bytes[field::VERSION] = VERSION;
+        bytes[field::LANE] = u8::from(self.lane == Lane::Bulk);
+        bytes[field::SOURCE].copy_from_slice(&self.source.get().to_le_bytes());
+        bytes[field::DESTINATION].copy_from_slice(&self.destination.get().to_le_bytes());
+        bytes[field::CLUSTER].copy_from_slice(&self.cluster.0.to_le_bytes());
+        bytes[field::EPOCH].copy_from_slice(&self.epoch.to_le_bytes());
+        bytes[field::STREAM].copy_from_slice(&self.stream.to_le_bytes());
+        bytes[field::PEER_EPOCH].copy_from_slice(&self.peer_epoch.to_le_bytes());
+        bytes[field::LENGTH].copy_from_slice(&self.length.to_le_bytes());
+        bytes[field::ACKNOWLEDGED_STREAM].copy_from_slice(&self.acknowledged_stream.to_le_bytes());
+        bytes[field::WANTED].copy_from_slice(&self.wanted.to_le_bytes());
+        bytes[field::SELECTIVE].copy_from_slice(&self.selective.to_le_bytes());
+        bytes[field::NONCE].copy_from_slice(&self.nonce.to_le_bytes());
+        bytes[field::PEER_NONCE].copy_from_slice(&self.peer_nonce.to_le_bytes());
+        let (kind, service, sequence, trace) = match self.kind {
+            Kind::Acknowledgement => (KIND_ACKNOWLEDGEMENT, 0, 0, TraceContext::default()),
             Kind::Datagram { service, trace, reads_bundles } => {
-                fields.numbers[0] = reads_bundles.into();
-                fields.kind = KIND_DATAGRAM;
-                fields.service = service.code();
-                fields.trace = (trace.trace_id, trace.span_id, trace.flags);
+                (KIND_DATAGRAM, service.code(), u32::from(reads_bundles), trace)
             }
             Kind::Data { service, sequence, is_first, is_last, message_length, place, trace } => {
-                fields.kind = KIND_DATA;
-                fields.service = service.code();
-                fields.flags = u8::from(is_first) * FLAG_FIRST + u8::from(is_last) * FLAG_LAST;
-                fields.numbers[0] = sequence;
-                fields.numbers[4] = message_length;
-                fields.numbers[5] = place;
-                fields.trace = (trace.trace_id, trace.span_id, trace.flags);
+                bytes[field::FLAGS] =
+                    u8::from(is_first) * FLAG_FIRST + u8::from(is_last) * FLAG_LAST;
+                bytes[field::MESSAGE_LENGTH].copy_from_slice(&message_length.to_le_bytes());
+                bytes[field::OFFSET].copy_from_slice(&place.to_le_bytes());
+                (KIND_DATA, service.code(), sequence, trace)
             }
-        }
-        packet.write(&fields);
+        };
+        bytes[field::KIND] = kind;
+        bytes[field::SERVICE] = service;
+        bytes[field::SEQUENCE].copy_from_slice(&sequence.to_le_bytes());
+        bytes[field::TRACE_ID].copy_from_slice(&trace.trace_id.to_le_bytes());
+        bytes[field::SPAN_ID].copy_from_slice(&trace.span_id.to_le_bytes());
+        bytes[field::TRACE_FLAGS] = trace.flags;
     }
 }
 
@@ -242,7 +244,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::HEADER_BYTES;
 
     fn node(number: u16) -> NodeId {
         NodeId::new(number).unwrap()
