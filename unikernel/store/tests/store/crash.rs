@@ -51,8 +51,7 @@ fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
     // A disk that is formatted already has been started once.
     let starts = u64::from(!disk.durable.is_empty());
     for life in 1..=6 {
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let mut machine = Machine::recover(disk);
         let recovered = machine.recovered.clone();
         let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
         torn += recovered.torn;
@@ -63,7 +62,7 @@ fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
         if life > 1 {
             assert!(recovered.hard_state.term >= model.hard_state.term, "seed {seed} life {life}");
         }
-        model.hard_state = recovered.hard_state.max_term(model.hard_state);
+        model.hard_state = recovered.hard_state;
 
         let mut states = vec![model.clone()];
         for _ in 0..prng.below(40) {
@@ -72,18 +71,13 @@ fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
             next.apply(hard_state, &records);
             machine.persist(states.len() as u64, hard_state, records);
             states.push(next);
-            for _ in 0..prng.below(6) {
-                if machine.is_busy() {
-                    machine.step(&mut prng);
-                }
-            }
+            machine.step_at_most(prng.below(6), &mut prng);
         }
         let acknowledged = machine.persisted.last().copied().unwrap_or(0) as usize;
         disk = machine.disk;
         disk.crash(&mut prng);
         // The disk must match exactly one of the states after the last acknowledged write.
-        let mut probe = Machine::start(disk.clone());
-        probe.finish();
+        let mut probe = Machine::recover(disk.clone());
         let found =
             probe.recovered.clone().unwrap_or_else(|| panic!("seed {seed}: {:?}", probe.failed));
         let log = probe.read_all(found.last_index);
@@ -95,16 +89,6 @@ fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
         model = Model { log, hard_state: hard };
     }
     (torn, repaired)
-}
-
-trait MaxTerm {
-    fn max_term(self, other: Self) -> Self;
-}
-
-impl MaxTerm for HardState {
-    fn max_term(self, other: HardState) -> HardState {
-        if self.term >= other.term { self } else { other }
-    }
 }
 
 #[test]
@@ -141,17 +125,12 @@ fn a_crash_during_the_format_costs_nothing() {
         // Several consecutive crashes: each may tear what the previous one has left.
         for _ in 0..1 + prng.below(3) {
             let mut machine = Machine::start(disk);
-            for _ in 0..prng.below(30) {
-                if machine.is_busy() {
-                    machine.step(&mut prng);
-                }
-            }
+            machine.step_at_most(prng.below(30), &mut prng);
             assert_eq!(machine.failed, None, "seed {seed}");
             disk = machine.disk;
             disk.crash(&mut prng);
         }
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let machine = Machine::recover(disk);
         let recovered = machine.recovered;
         let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
         if recovered.is_fresh { fresh += 1 } else { started += 1 }
@@ -162,15 +141,13 @@ fn a_crash_during_the_format_costs_nothing() {
 /// After anything was written, two lost superblocks are damage, and not an interrupted format.
 #[test]
 fn a_disk_that_was_used_is_not_formatted_again() {
-    let mut machine = Machine::start(Disk::default());
-    machine.finish();
+    let mut machine = Machine::recover(Disk::default());
     let hard_state = HardState { term: Term(1), vote: None };
     machine.persist(1, Some(hard_state), Vec::new());
     machine.finish();
     let mut disk = machine.disk;
     disk.durable.remove(&0);
     disk.durable.remove(&24);
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let machine = Machine::recover(disk);
     assert_eq!(machine.failed, Some(store::Failure::NotOurs));
 }

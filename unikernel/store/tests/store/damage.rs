@@ -10,8 +10,7 @@ use store::{Config, Failure, HardState, PersistError, Record, RepairError, Where
 
 /// A disk with 40 records of different sizes, with all batches settled.
 pub fn written() -> (Disk, Vec<Record>) {
-    let mut machine = Machine::start(Disk::default());
-    machine.finish();
+    let mut machine = Machine::recover(Disk::default());
     let records: Vec<Record> = (1..=40).map(|index| record(index, 1 + index / 20, 700)).collect();
     let hard_state = HardState { term: Term(3), vote: NodeId::new(2) };
     for (ticket, batch) in (1..).zip(records.chunks(8)) {
@@ -21,14 +20,12 @@ pub fn written() -> (Disk, Vec<Record>) {
     // After being idle for a while, the marker is updated.
     machine.now += Duration::from_secs(1);
     machine.store.handle_timeout(machine.now);
-    machine.drain();
     machine.finish();
     (machine.disk, records)
 }
 
 pub fn read_back(disk: Disk) -> Result<(Vec<Record>, HardState), Failure> {
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     if let Some(failure) = machine.failed {
         return Err(failure);
     }
@@ -49,8 +46,7 @@ impl Fates {
     /// Starts from a disk that should contain these records, verifies it, and repairs what is damaged: in the
     /// end all of them can be read from the disk.
     fn meet(&mut self, disk: Disk, config: &Config, records: &[Record], what: &str) {
-        let mut machine = Machine::start_with(disk, config.clone());
-        machine.finish();
+        let mut machine = Machine::recover_with(disk, config.clone());
         if machine.failed.is_none() {
             machine.scrub();
         }
@@ -60,8 +56,7 @@ impl Fates {
             Some(failure) => panic!("{what}: {failure}"),
         }
         let repaired = machine.repair(records) + machine.repaired.len();
-        let mut machine = Machine::start_with(machine.disk, config.clone());
-        machine.finish();
+        let mut machine = Machine::recover_with(machine.disk, config.clone());
         let recovered = machine.recovered.clone().unwrap_or_else(|| panic!("{what}"));
         assert_eq!(machine.read_all(recovered.last_index), records, "{what}");
         machine.scrub();
@@ -98,8 +93,7 @@ fn one_flipped_bit_anywhere_is_survived_or_repaired_and_never_dropped() {
 /// The same with rings that have wrapped around, a front and a snapshot.
 #[test]
 fn one_flipped_bit_after_laps_is_survived_or_repaired_and_never_dropped() {
-    let mut machine = Machine::start_with(Disk::default(), config(SMALL));
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), config(SMALL));
     let mut log = Vec::new();
     for first in (1..=4000).step_by(40) {
         let batch: Vec<Record> =
@@ -119,8 +113,7 @@ fn one_flipped_bit_after_laps_is_survived_or_repaired_and_never_dropped() {
         let mut disk = disk.clone();
         disk.flip(sector, prng.below(4096) as usize);
         let what = format!("sector {sector}");
-        let mut machine = Machine::start_with(disk.clone(), config(SMALL));
-        machine.finish();
+        let machine = Machine::recover_with(disk.clone(), config(SMALL));
         let recovered = machine.recovered.unwrap_or_else(|| panic!("{what}"));
         assert_eq!(recovered.snapshot.unwrap().meta, meta(index, 1), "{what}");
         fates.meet(disk, &config(SMALL), &log, &what);
@@ -133,10 +126,8 @@ fn one_flipped_bit_after_laps_is_survived_or_repaired_and_never_dropped() {
 fn a_repair_may_be_interrupted() {
     let (disk, records) = written();
     let victim = &records[17];
-    let mut machine = Machine::start(disk.clone());
-    machine.finish();
+    let mut machine = Machine::recover(disk.clone());
     machine.store.repair(victim.clone()).unwrap();
-    machine.drain();
     machine.finish();
     assert_eq!(machine.repaired, [victim.index], "what is sound may be written again");
     let mut disk = disk;
@@ -148,20 +139,14 @@ fn a_repair_may_be_interrupted() {
     disk.flip(sector, 2048);
     for seed in 0..200 {
         let mut prng = Prng::new(seed);
-        let mut machine = Machine::start(disk.clone());
-        machine.finish();
+        let mut machine = Machine::recover(disk.clone());
         machine.scrub();
         machine.store.repair(victim.clone()).unwrap();
         machine.drain();
-        for _ in 0..prng.below(6) {
-            if machine.is_busy() {
-                machine.step(&mut prng);
-            }
-        }
+        machine.step_at_most(prng.below(6), &mut prng);
         let mut disk = std::mem::take(&mut machine.disk);
         disk.crash(&mut prng);
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let mut machine = Machine::recover(disk);
         machine.scrub();
         let damaged: Vec<LogIndex> = machine.damaged.iter().map(|damage| damage.index).collect();
         assert!(damaged.iter().all(|index| *index == victim.index), "{seed}: {damaged:?}");
@@ -174,8 +159,7 @@ fn a_repair_may_be_interrupted() {
 #[test]
 fn another_record_is_not_written_in_its_place() {
     let (disk, records) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     let right = records[10].clone();
     let wrong = [
         Record { term: Term(9), ..right.clone() },
@@ -185,7 +169,6 @@ fn another_record_is_not_written_in_its_place() {
     ];
     for record in wrong {
         machine.store.repair(record).unwrap();
-        machine.drain();
         machine.finish();
         assert_eq!(machine.not_repaired.pop(), Some(right.index));
     }
@@ -218,8 +201,7 @@ fn a_lost_hard_state_is_not_guessed() {
 /// one was durable. A single damaged block never affects both copies.
 #[test]
 fn an_older_hard_state_is_not_taken_for_the_newest() {
-    let mut machine = Machine::start(Disk::default());
-    machine.finish();
+    let mut machine = Machine::recover(Disk::default());
     for ticket in 1..=4 {
         machine.persist(ticket, None, vec![record(ticket, 1, 100)]);
         machine.finish();
@@ -285,18 +267,15 @@ fn a_disk_has_one_owner() {
     let other_node = store::Config { node: NodeId::new(2).unwrap(), ..config(SECTORS) };
     let other_cluster = store::Config { cluster: ClusterId(8), ..config(SECTORS) };
     for config in [other_node, other_cluster] {
-        let mut machine = Machine::start_with(disk.clone(), config);
-        machine.finish();
+        let machine = Machine::recover_with(disk.clone(), config);
         let failure = machine.failed.unwrap();
         assert!(failure.to_string().contains("belongs to node 1 of cluster"), "{failure}");
     }
-    let mut shrunk = Machine::start_with(disk, config(SECTORS - 1));
-    shrunk.finish();
+    let shrunk = Machine::recover_with(disk, config(SECTORS - 1));
     assert_eq!(shrunk.failed, Some(Failure::Resized));
     let mut foreign = Disk::default();
     foreign.flip(0, 77);
-    let mut machine = Machine::start(foreign);
-    machine.finish();
+    let machine = Machine::recover(foreign);
     assert_eq!(machine.failed, Some(Failure::NotOurs));
 }
 
@@ -304,16 +283,13 @@ fn a_disk_has_one_owner() {
 #[test]
 fn an_empty_disk_is_formatted_only_if_that_is_allowed() {
     let strict = store::Config { may_format: false, ..config(SECTORS) };
-    let mut machine = Machine::start_with(Disk::default(), strict.clone());
-    machine.finish();
+    let machine = Machine::recover_with(Disk::default(), strict.clone());
     assert_eq!(machine.failed, Some(Failure::Empty));
     // Nothing was written: with permission it is treated as new.
-    let mut machine = Machine::start(machine.disk);
-    machine.finish();
+    let machine = Machine::recover(machine.disk);
     assert!(machine.recovered.is_some_and(|recovered| recovered.is_fresh));
     // A formatted disk starts without permission, too.
-    let mut machine = Machine::start_with(machine.disk, strict);
-    machine.finish();
+    let machine = Machine::recover_with(machine.disk, strict);
     assert!(machine.recovered.is_some_and(|recovered| !recovered.is_fresh));
 }
 
@@ -329,8 +305,7 @@ fn newest_hard_state(disk: &Disk) -> [u64; 2] {
 /// later batch show this, even if the hard state that covers it is lost.
 #[test]
 fn a_damaged_batch_before_another_is_not_taken_for_a_torn_one() {
-    let mut machine = Machine::start(Disk::default());
-    machine.finish();
+    let mut machine = Machine::recover(Disk::default());
     for (ticket, first) in [(1, 1), (2, 11), (3, 21)] {
         machine.persist(ticket, None, (first..first + 10).map(|i| record(i, 1, 100)).collect());
         machine.finish();
@@ -360,8 +335,7 @@ fn a_crash_while_formatting_is_not_the_end() {
         let is_ready = machine.recovered.is_some();
         let mut disk = machine.disk;
         disk.crash(&mut prng);
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let mut machine = Machine::recover(disk);
         let recovered = machine.recovered.clone();
         let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
         assert!(!is_ready || recovered.epoch == 2, "seed {seed}");
@@ -391,8 +365,7 @@ fn random_images_are_refused_without_a_panic() {
 /// Group commit: writes that arrive while the disk is busy share one flush.
 #[test]
 fn many_persists_share_a_flush() {
-    let mut machine = Machine::start(Disk::default());
-    machine.finish();
+    let mut machine = Machine::recover(Disk::default());
     let before = machine.disk.flushes;
     for index in 1..=100 {
         machine.persist(index, None, vec![record(index, 1, 50)]);
@@ -405,8 +378,7 @@ fn many_persists_share_a_flush() {
 /// Pitfall 18: after a failed flush the state of the disk is unknown, and nothing is retried.
 #[test]
 fn an_error_of_the_disk_is_final() {
-    let mut machine = Machine::start(Disk::default());
-    machine.finish();
+    let mut machine = Machine::recover(Disk::default());
     machine.disk.fail_next = Some(BlockError::Device);
     machine.persist(1, None, vec![record(1, 1, 50)]);
     machine.finish();
@@ -417,11 +389,9 @@ fn an_error_of_the_disk_is_final() {
 
 #[test]
 fn a_full_disk_refuses_and_keeps_what_it_has_with_room_for_no_ops() {
-    let mut machine = Machine::start_with(Disk::default(), config(SMALL));
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), config(SMALL));
     let mut next = 1;
     while machine.store.persist(next, None, vec![record(next, 1, 2000)]).is_ok() {
-        machine.drain();
         machine.finish();
         next += 1;
     }
@@ -438,8 +408,7 @@ fn a_full_disk_refuses_and_keeps_what_it_has_with_room_for_no_ops() {
     machine.persist(next, None, vec![no_op.clone()]);
     machine.finish();
     let disk = machine.disk;
-    let mut machine = Machine::start_with(disk, config(SMALL));
-    machine.finish();
+    let mut machine = Machine::recover_with(disk, config(SMALL));
     assert_eq!(machine.recovered.clone().unwrap().last_index, LogIndex(next));
     assert_eq!(machine.read_all(LogIndex(next)).last(), Some(&no_op));
 }

@@ -182,6 +182,17 @@ impl Machine {
         Machine::start_with(disk, config(SECTORS))
     }
 
+    /// Starts, and runs until the recovery has ended.
+    pub fn recover(disk: Disk) -> Machine {
+        Machine::recover_with(disk, config(SECTORS))
+    }
+
+    pub fn recover_with(disk: Disk, config: Config) -> Machine {
+        let mut machine = Machine::start_with(disk, config);
+        machine.finish();
+        machine
+    }
+
     pub fn start_with(disk: Disk, config: Config) -> Machine {
         let pool = Pool::on_heap(4, 4 * PAGE_BYTES);
         let large = || LargeSectors::new(PAGE_BYTES, Pool::on_heap(3, 5 * PAGE_BYTES));
@@ -311,9 +322,18 @@ impl Machine {
     }
 
     pub fn finish(&mut self) {
+        self.drain();
         let mut prng = Prng::new(1);
         while self.is_busy() {
             self.step(&mut prng);
+        }
+    }
+
+    pub fn step_at_most(&mut self, steps: u64, prng: &mut Prng) {
+        for _ in 0..steps {
+            if self.is_busy() {
+                self.step(prng);
+            }
         }
     }
 
@@ -336,11 +356,9 @@ impl Machine {
         self.store.begin_snapshot(meta.clone()).unwrap();
         for part in data.chunks(10_000) {
             self.store.append_snapshot(part).unwrap();
-            self.drain();
             self.finish();
         }
         self.store.finish_snapshot().unwrap();
-        self.drain();
         self.finish();
         assert_eq!(self.durable_snapshots.last(), Some(meta));
     }
@@ -350,7 +368,6 @@ impl Machine {
         let mut data = Vec::new();
         loop {
             self.store.read_snapshot(7, data.len() as u64, 50_000).unwrap();
-            self.drain();
             self.finish();
             let part = self.parts.pop().expect("there is an answer");
             let bytes = part.bytes.ok_or(part.offset)?;
@@ -369,7 +386,6 @@ impl Machine {
         let mut from = status.first_index;
         while from <= status.durable_last && self.failed.is_none() {
             self.store.scrub(from, 5_000).unwrap();
-            self.drain();
             self.finish();
             let Some(next) = self.scrubbed.pop() else { return };
             assert!(next > from, "a snapshot is only installed if it is ahead");
@@ -384,7 +400,6 @@ impl Machine {
             let record = records.iter().find(|record| record.index == damage.index).unwrap();
             assert_eq!(damage.term, Some(record.term), "it is known which record it is");
             self.store.repair(record.clone()).unwrap();
-            self.drain();
             self.finish();
         }
         damaged.len()
@@ -396,7 +411,6 @@ impl Machine {
         let mut from = self.store.status().first_index;
         while from <= last && self.failed.is_none() {
             self.store.read(from.0, from, last, 3000).unwrap();
-            self.drain();
             self.finish();
             let Some((_, more)) = self.reads.pop() else { break };
             // Ends at a damaged record.

@@ -13,8 +13,7 @@ const SECTORS: u64 = 2048;
 const DIGEST: u32 = 3_171_844_319;
 
 fn restart(machine: Machine) -> Machine {
-    let mut machine = Machine::start_with(machine.disk, config(SECTORS));
-    machine.finish();
+    let machine = Machine::recover_with(machine.disk, config(SECTORS));
     assert_eq!(machine.failed, None);
     machine
 }
@@ -45,13 +44,11 @@ fn work(mut machine: Machine) -> Machine {
             next += 1_000;
             machine.write_snapshot(&meta(next - 1, round + 1), b"of another node");
             machine.store.reset_log(LogIndex(next - 1), Term(round + 1)).unwrap();
-            machine.drain();
             machine.finish();
         }
     }
     machine.now += Duration::from_secs(1);
     machine.store.handle_timeout(machine.now);
-    machine.drain();
     machine.finish();
     machine
 }
@@ -69,8 +66,7 @@ fn digest(disk: &Disk) -> u32 {
 /// what that has written.
 #[test]
 fn a_disk_of_format_3_is_written_as_by_the_version_that_made_it() {
-    let mut machine = Machine::start_with(Disk::of_format_3(SECTORS), config(SECTORS));
-    machine.finish();
+    let machine = Machine::recover_with(Disk::of_format_3(SECTORS), config(SECTORS));
     let machine = work(machine);
     assert_eq!(machine.store.status().format, 3);
     assert_eq!(digest(&machine.disk), DIGEST);

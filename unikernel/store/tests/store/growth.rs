@@ -20,8 +20,7 @@ fn config_of(sectors: u64) -> Config {
 }
 
 fn start(disk: Disk, sectors: u64) -> Machine {
-    let mut machine = Machine::start_with(disk, config_of(sectors));
-    machine.finish();
+    let machine = Machine::recover_with(disk, config_of(sectors));
     assert_eq!(machine.failed, None);
     machine
 }
@@ -109,7 +108,6 @@ fn a_conversion_that_is_interrupted_leaves_one_of_the_two_formats() {
         check(&mut machine, last, what);
         formats[machine.store.status().format as usize] += 1;
         machine.store.convert();
-        machine.drain();
         machine.finish();
         assert_eq!(machine.store.status().format, 4, "{what}");
         let mut machine = start(machine.disk, DISK);
@@ -124,7 +122,6 @@ fn a_conversion_that_is_interrupted_leaves_one_of_the_two_formats() {
 fn a_converted_disk_names_all_partitions_and_is_refused_by_format_3() {
     let mut machine = start(with_everything(Disk::of_format_3(LOG)), DISK);
     machine.store.convert();
-    machine.drain();
     machine.finish();
     let table = table(&machine.disk);
     let log = Partition { kind: Kind::LOG, first: 0, sectors: LOG };
@@ -141,7 +138,6 @@ fn a_disk_that_has_grown_is_used_whenever_the_move_is_interrupted() {
     let new = with_everything(Disk::default());
     let mut converted = start(with_everything(Disk::of_format_3(LOG)), DISK);
     converted.store.convert();
-    converted.drain();
     converted.finish();
     for before in [new, converted.disk] {
         let old_max = start(before.clone(), DISK).store.status().snapshot_max_bytes;
@@ -157,11 +153,7 @@ fn a_disk_that_has_grown_is_used_whenever_the_move_is_interrupted() {
             }
             // The next start is interrupted, too.
             let (mut machine, mut prng) = (begin_with(disk), Prng::new(old + moved));
-            for _ in 0..prng.below(80) {
-                if machine.is_busy() {
-                    machine.step(&mut prng);
-                }
-            }
+            machine.step_at_most(prng.below(80), &mut prng);
             let mut disk = machine.disk;
             disk.crash(&mut prng);
             let is_moved = table(&disk).disk_sectors == GROWN;
@@ -205,7 +197,6 @@ fn a_disk_of_format_3_that_has_grown_waits_for_its_conversion() {
     assert_eq!(machine.store.status().format, 3);
     check(&mut machine, 150, "as it was");
     machine.store.convert();
-    machine.drain();
     machine.finish();
     let mut machine = start(machine.disk, GROWN);
     assert!(machine.recovered.as_ref().unwrap().has_moved);
@@ -217,8 +208,7 @@ fn a_disk_of_format_3_that_has_grown_waits_for_its_conversion() {
 fn a_disk_that_has_grown_gets_the_partitions_that_are_wanted_in_the_new_space() {
     let images = Partition { kind: Kind::IMAGES, first: GROWN - 1_200, sectors: 1_200 };
     let config = Config { others: [&LEDGER[..], &[images]].concat(), ..config(GROWN) };
-    let mut machine = Machine::start_with(with_everything(Disk::default()), config);
-    machine.finish();
+    let mut machine = Machine::recover_with(with_everything(Disk::default()), config);
     check(&mut machine, 150, "it has moved");
     let table = table(&machine.disk);
     assert_eq!(table.partitions[1..], [&LEDGER[..], &[images]].concat());
@@ -239,8 +229,7 @@ fn a_disk_that_has_grown_by_less_stays_and_one_that_has_shrunk_is_refused() {
     let mut machine = start(disk.clone(), 2 * DISK - 1);
     assert!(!machine.recovered.as_ref().unwrap().has_moved);
     check(&mut machine, 150, "as it was");
-    let mut machine = Machine::start_with(disk, config_of(DISK - 8));
-    machine.finish();
+    let machine = Machine::recover_with(disk, config_of(DISK - 8));
     assert_eq!(machine.failed, Some(Failure::Resized));
 }
 

@@ -35,8 +35,7 @@ fn a_header_that_rots_while_the_store_works_is_read_from_its_copy_and_written_ag
     let (disk, records) = written();
     for rotten in [vec![1], vec![8], vec![9, 10], (17..=24).collect(), (1..=40).collect(), vec![40]]
     {
-        let mut machine = Machine::start(disk.clone());
-        machine.finish();
+        let mut machine = Machine::recover(disk.clone());
         rotten.iter().for_each(|index| rot_slot(&mut machine.disk, *index));
         assert_eq!(machine.read_all(LogIndex(40)), records, "{rotten:?}");
         machine.scrub();
@@ -51,13 +50,11 @@ fn a_header_that_rots_while_the_store_works_is_read_from_its_copy_and_written_ag
 #[test]
 fn the_last_sector_of_headers_is_left_to_the_next_batch() {
     let (disk, mut records) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     records.extend((41..=43).map(|index| record(index, 3, 50)));
     machine.persist(1, None, records[40..].to_vec());
     machine.finish();
-    let mut machine = Machine::start(machine.disk);
-    machine.finish();
+    let mut machine = Machine::recover(machine.disk);
     rot_slot(&mut machine.disk, 42);
     assert_eq!(machine.read_all(LogIndex(43)), records);
     assert!(!look(&machine.disk).records[41].is_slot_intact);
@@ -73,8 +70,7 @@ fn the_last_sector_of_headers_is_left_to_the_next_batch() {
 #[test]
 fn cutting_and_giving_up_do_without_a_rotten_slot() {
     let (disk, mut records) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     for index in [19, 20, 21, 34, 35] {
         rot_slot(&mut machine.disk, index);
     }
@@ -96,8 +92,7 @@ fn a_header_that_was_replaced_is_not_taken_for_the_one_in_its_place() {
     let (disk, mut records) = written();
     let (sector, _) = slot(30);
     let old = disk.durable[&sector];
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     records.truncate(27);
     records.extend((28..=40).map(|index| record(index, 7, 300)));
     machine.persist(1, None, records[27..].to_vec());
@@ -105,7 +100,6 @@ fn a_header_that_was_replaced_is_not_taken_for_the_one_in_its_place() {
     // The marker is updated.
     machine.now += Duration::from_secs(1);
     machine.store.handle_timeout(machine.now);
-    machine.drain();
     machine.finish();
     machine.disk.durable.insert(sector, old);
     assert_eq!(machine.read_all(LogIndex(40)), records);
@@ -115,8 +109,7 @@ fn a_header_that_was_replaced_is_not_taken_for_the_one_in_its_place() {
 #[test]
 fn a_header_that_is_lost_with_its_copy_stops_a_store_that_works() {
     let (disk, _) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     lose_header(&mut machine.disk, 10);
     machine.scrub();
     let Some(Failure::Damaged(damage)) = &machine.failed else { panic!("{:?}", machine.failed) };
@@ -129,14 +122,12 @@ fn a_header_that_is_lost_with_its_copy_stops_a_store_that_works() {
 #[test]
 fn a_log_that_has_lost_a_header_begins_behind_the_snapshot() {
     let (disk, records) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     machine.write_snapshot(&meta(25, 2), &snapshot_data(25, 100_000));
     for index in [1, 2, 10, 24, 25] {
         let mut disk = machine.disk.clone();
         lose_header(&mut disk, index);
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let mut machine = Machine::recover(disk);
         let recovered = machine.recovered.clone().unwrap_or_else(|| panic!("{index}"));
         assert_eq!((recovered.first_index, recovered.front_term), (LogIndex(26), Term(2)));
         assert_eq!(recovered.snapshot.unwrap().meta, meta(25, 2));
@@ -159,8 +150,7 @@ fn a_rotten_copy_of_the_superblock_is_written_again() {
         let mut disk = disk.clone();
         disk.flip(sector, 33);
         assert_eq!(look(&disk).superblocks, 1);
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let machine = Machine::recover(disk);
         assert_eq!(look(&machine.disk).superblocks, 2);
     }
 }
@@ -168,16 +158,14 @@ fn a_rotten_copy_of_the_superblock_is_written_again() {
 #[test]
 fn a_rotten_copy_of_a_snapshots_head_is_written_again() {
     let (disk, _) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     machine.write_snapshot(&meta(25, 2), &snapshot_data(25, 1_000));
     for copy in 0..2 {
         let mut disk = machine.disk.clone();
         let sector = look(&disk).snapshots[0].heads[copy].start;
         disk.flip(sector, 90);
         assert_eq!(look(&disk).snapshots[0].heads_intact, 1);
-        let mut machine = Machine::start(disk);
-        machine.finish();
+        let machine = Machine::recover(disk);
         assert_eq!(look(&machine.disk).snapshots[0].heads_intact, 2);
     }
 }
@@ -186,8 +174,7 @@ fn a_rotten_copy_of_a_snapshots_head_is_written_again() {
 #[test]
 fn a_damaged_snapshot_is_replaced_by_its_like() {
     let (disk, records) = written();
-    let mut machine = Machine::start(disk);
-    machine.finish();
+    let mut machine = Machine::recover(disk);
     let data = snapshot_data(25, 100_000);
     machine.write_snapshot(&meta(25, 2), &data);
     machine.compact(26, 2);
@@ -201,8 +188,7 @@ fn a_damaged_snapshot_is_replaced_by_its_like() {
     assert_eq!(machine.store.begin_snapshot(meta(24, 2)), Err(SnapshotError::NotNewer));
     machine.write_snapshot(&meta(25, 2), &data);
     assert_eq!(machine.store.begin_snapshot(meta(25, 2)), Err(SnapshotError::NotNewer));
-    let mut machine = Machine::start(machine.disk);
-    machine.finish();
+    let mut machine = Machine::recover(machine.disk);
     assert_eq!(machine.read_snapshot().as_ref(), Ok(&data));
     assert_eq!(machine.read_all(LogIndex(40)), records[25..]);
 }
@@ -211,8 +197,7 @@ fn a_damaged_snapshot_is_replaced_by_its_like() {
 /// reported as damaged, and no write causes damage.
 #[test]
 fn one_reading_that_goes_astray_harms_nothing() {
-    let mut machine = Machine::start_with(Disk::default(), config(SMALL));
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), config(SMALL));
     let mut records: Vec<_> = (1..=60).map(|index| record(index, 1, 90)).collect();
     machine.persist(1, None, records.clone());
     machine.finish();
@@ -227,8 +212,7 @@ fn one_reading_that_goes_astray_harms_nothing() {
     let astray = |after: Option<u64>| {
         let mut disk = disk.clone();
         (disk.sectors_read, disk.astray_after) = (0, after);
-        let mut machine = Machine::start_with(disk, config(SMALL));
-        machine.finish();
+        let mut machine = Machine::recover_with(disk, config(SMALL));
         assert_eq!(machine.failed, None, "{after:?}");
         assert_eq!(machine.recovered.as_ref().unwrap().last_index, LogIndex(61), "{after:?}");
         assert_eq!(machine.recovered.as_ref().unwrap().torn, 0, "{after:?}");
@@ -236,12 +220,10 @@ fn one_reading_that_goes_astray_harms_nothing() {
         assert_eq!(snapshot, Ok(snapshot_data(30, 70_000)), "{after:?}");
         machine.scrub();
         machine.store.repair(records[9].clone()).unwrap();
-        machine.drain();
         machine.finish();
         assert!(machine.failed.is_none() && machine.damaged.is_empty(), "{after:?}");
         let read = machine.disk.sectors_read;
-        let mut again = Machine::start_with(machine.disk, config(SMALL));
-        again.finish();
+        let mut again = Machine::recover_with(machine.disk, config(SMALL));
         assert_eq!(again.read_all(LogIndex(61)), records, "{after:?}");
         again.scrub();
         assert!(again.damaged.is_empty() && again.repaired.is_empty(), "{after:?}");

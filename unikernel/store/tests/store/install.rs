@@ -5,8 +5,7 @@ use base::{LogIndex, Prng, Term};
 use store::{ResetError, SnapshotMeta};
 
 fn restart(disk: Disk) -> Machine {
-    let mut machine = Machine::start_with(disk, config(SMALL));
-    machine.finish();
+    let machine = Machine::recover_with(disk, config(SMALL));
     assert_eq!(machine.failed, None);
     machine
 }
@@ -151,7 +150,6 @@ fn what_the_log_before_left_is_not_found_again() {
     begin_install(&mut machine, &meta(50, 3));
     machine.finish();
     machine.store.reset_log(LogIndex(50), Term(3)).unwrap();
-    machine.drain();
     machine.finish();
     let mut machine = restart(machine.disk);
     assert_eq!(found(&machine), (50, 51, 50));

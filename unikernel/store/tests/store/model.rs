@@ -305,8 +305,7 @@ impl Run {
         let durable_first = self.machine.store.status().first_index.0;
         let mut disk = std::mem::take(&mut self.machine.disk);
         disk.crash(&mut self.prng);
-        self.machine = Machine::start_with(disk, config(SMALL));
-        self.machine.finish();
+        self.machine = Machine::recover_with(disk, config(SMALL));
         let recovered = self.machine.recovered.clone();
         let recovered = recovered.unwrap_or_else(|| panic!("{seed}: {:?}", self.machine.failed));
         let (first, last) = (recovered.first_index.0, recovered.last_index.0);
@@ -344,8 +343,7 @@ impl Run {
 }
 
 fn run(seed: u64, counts: &mut Counts) {
-    let mut machine = Machine::start_with(Disk::default(), config(SMALL));
-    machine.finish();
+    let machine = Machine::recover_with(Disk::default(), config(SMALL));
     let mut run = Run {
         prng: Prng::new(seed),
         machine,

@@ -8,8 +8,7 @@ use crate::disk::{Disk, HARD_STATES, Machine, config, record};
 const SECTORS: u64 = 4096;
 
 fn start(disk: Disk, sectors: u64) -> (Machine, Vec<u8>) {
-    let mut machine = Machine::start_with(disk, config(sectors));
-    machine.finish();
+    let machine = Machine::recover_with(disk, config(sectors));
     let notes = machine.recovered.as_ref().expect("the disk opens").notes.clone();
     (machine, notes)
 }

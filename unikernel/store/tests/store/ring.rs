@@ -5,8 +5,7 @@ use base::{LogIndex, Prng, Term};
 use store::{CompactError, Failure, PersistError, ReadError, Record};
 
 fn restart(machine: Machine, sectors: u64) -> Machine {
-    let mut machine = Machine::start_with(machine.disk, config(sectors));
-    machine.finish();
+    let machine = Machine::recover_with(machine.disk, config(sectors));
     assert_eq!(machine.failed, None);
     machine
 }
@@ -192,7 +191,6 @@ fn compaction_waits_for_a_reader_and_the_next_reader_for_compaction() {
     machine.compact(11, 1);
     machine.store.read(2, LogIndex(1), LogIndex(20), 100_000).unwrap();
     machine.store.read(3, LogIndex(11), LogIndex(20), 100_000).unwrap();
-    machine.drain();
     machine.finish();
     let lengths: Vec<(u64, usize)> =
         machine.reads.iter().map(|(id, records)| (*id, records.len())).collect();
@@ -202,8 +200,7 @@ fn compaction_waits_for_a_reader_and_the_next_reader_for_compaction() {
 #[test]
 fn a_restart_after_a_million_records_reads_little() {
     const SECTORS: u64 = 131_072;
-    let mut machine = Machine::start_with(Disk::default(), config(SECTORS));
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), config(SECTORS));
     for first in (1..=1_000_000).step_by(1000) {
         machine.persist(first, None, (first..first + 1000).map(|i| record(i, 3, 16)).collect());
         machine.finish();
@@ -247,8 +244,7 @@ fn another_format_is_refused_and_named() {
     for sector in [0, 24] {
         machine.disk.durable.get_mut(&sector).unwrap()[8] = 1;
     }
-    let mut machine = Machine::start_with(machine.disk, config(SMALL));
-    machine.finish();
+    let machine = Machine::recover_with(machine.disk, config(SMALL));
     let failure = machine.failed.unwrap();
     assert_eq!(failure, Failure::OtherVersion(1));
     assert_eq!(
@@ -261,8 +257,7 @@ fn another_format_is_refused_and_named() {
 #[test]
 fn a_log_without_snapshots_is_given_up_at_will() {
     let bare = || store::Config { has_snapshots: false, ..config(SMALL) };
-    let mut machine = Machine::start_with(Disk::default(), bare());
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), bare());
     let body_sectors = SMALL - HEADERS_START - SMALL / 8;
     assert_eq!(machine.store.status().body_bytes, body_sectors * 512);
     let refused = machine.store.begin_snapshot(meta(1, 1));
@@ -282,8 +277,7 @@ fn a_log_without_snapshots_is_given_up_at_will() {
         if lap % 7 == 3 {
             // Removed records may reappear, but written ones must be there.
             machine.disk.crash(&mut prng);
-            machine = Machine::start_with(machine.disk, bare());
-            machine.finish();
+            machine = Machine::recover_with(machine.disk, bare());
             let recovered = machine.recovered.clone().unwrap();
             assert!(recovered.first_index <= log[0].index, "lap {lap}");
             let all = machine.read_all(recovered.last_index);

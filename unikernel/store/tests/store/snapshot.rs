@@ -7,9 +7,7 @@ use block::{BlockError, Operation};
 use store::{Failure, ReadError, SNAPSHOT_BLOCK_BYTES, SnapshotError, SnapshotMeta, Where};
 
 fn restart(disk: Disk) -> Machine {
-    let mut machine = Machine::start_with(disk, config(SMALL));
-    machine.finish();
-    machine
+    Machine::recover_with(disk, config(SMALL))
 }
 
 /// A log of 60 records of term 1 and a snapshot of the first 40.
@@ -66,7 +64,6 @@ fn what_cannot_be_is_refused() {
     assert_eq!(store.begin_snapshot(meta(2, 1)), Err(SnapshotError::UnderWay));
     assert_eq!(store.finish_snapshot(), Ok(()));
     assert_eq!(store.append_snapshot(b"x"), Err(SnapshotError::NotBegun));
-    machine.drain();
     machine.finish();
     let store = &mut machine.store;
     assert_eq!(store.begin_snapshot(meta(1, 1)), Err(SnapshotError::NotNewer));
@@ -84,12 +81,10 @@ fn a_snapshot_can_fill_its_area_exactly_and_no_more() {
     let refused = machine.store.append_snapshot(&vec![0; longest + 1]);
     assert_eq!(refused, Err(SnapshotError::TooLarge));
     machine.store.append_snapshot(&vec![0; longest - 1]).unwrap();
-    machine.drain();
     machine.finish();
     assert_eq!(machine.store.append_snapshot(&[0; 2]), Err(SnapshotError::TooLarge));
     machine.store.append_snapshot(&[0; 1]).unwrap();
     machine.store.finish_snapshot().unwrap();
-    machine.drain();
     machine.finish();
     let mut machine = restart(machine.disk);
     assert_eq!(machine.read_snapshot().unwrap(), vec![0; longest]);
@@ -97,8 +92,7 @@ fn a_snapshot_can_fill_its_area_exactly_and_no_more() {
 
 #[test]
 fn no_more_than_a_few_blocks_wait() {
-    let mut machine = Machine::start_with(Disk::default(), config(65_536));
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), config(65_536));
     machine.store.begin_snapshot(meta(5, 1)).unwrap();
     let data = snapshot_data(5, 3_000_000);
     let (mut sent, mut refused) = (0, 0);
@@ -123,7 +117,6 @@ fn no_more_than_a_few_blocks_wait() {
     }
     assert!(refused > 10, "{refused}");
     machine.store.finish_snapshot().unwrap();
-    machine.drain();
     machine.finish();
     assert_eq!(machine.read_snapshot().unwrap(), data);
 }
@@ -137,7 +130,6 @@ fn every_part_is_taken_care_of_without_another_one() {
     let data = snapshot_data(5, 100_000);
     for (part, end) in data.chunks(5000).zip((5000..).step_by(5000)) {
         machine.store.append_snapshot(part).unwrap();
-        machine.drain();
         machine.finish();
         assert_eq!(machine.stored.last(), Some(&end));
     }
@@ -237,7 +229,6 @@ fn a_part_that_is_being_read_is_not_written_over() {
     machine.store.begin_snapshot(meta(42, 1)).unwrap();
     machine.store.append_snapshot(&[9; 20_000]).unwrap();
     machine.store.finish_snapshot().unwrap();
-    machine.drain();
     machine.finish();
     let part = machine.parts.pop().unwrap();
     assert_eq!(
@@ -250,8 +241,7 @@ fn a_part_that_is_being_read_is_not_written_over() {
 /// A disk that works sequentially: a batch of the log has to wait for everything in front of it.
 #[test]
 fn a_batch_of_the_log_waits_for_one_block_at_the_most() {
-    let mut machine = Machine::start_with(Disk::default(), config(65_536));
-    machine.finish();
+    let mut machine = Machine::recover_with(Disk::default(), config(65_536));
     let areas = 4968..4968 + 2 * 19_656;
     machine.store.begin_snapshot(meta(5, 1)).unwrap();
     let mut prng = Prng::new(8);
@@ -344,7 +334,6 @@ fn damage_is_reported_with_its_block() {
         [(0, None), (65_535, None), (65_536, Some(65_536)), (99_999, Some(65_536))]
     {
         machine.store.read_snapshot(9, offset, 10).unwrap();
-        machine.drain();
         machine.finish();
         let part = machine.parts.pop().unwrap();
         assert_eq!(part.bytes.is_none().then_some(part.offset), damaged);
