@@ -37,8 +37,8 @@ pub use flows::{FlowMetadata, FlowStatistics, FlowTable};
 pub use histogram::{Latencies, LatencyHistogram};
 pub use key::FlowKey;
 pub use offload::{
-    CardChecksum, CardSegmentation, CardTask, MergeStatistics, OffloadEngine, OffloadSet,
-    OffloadStatus, OffloadUse, Outgoing, SegmentError,
+    MergeStatistics, OffloadEngine, OffloadSet, OffloadStatus, OffloadUse, Outgoing,
+    PartialChecksum, SegmentError, SegmentKind, Segmentation, TransmitOffload,
 };
 pub use packet::NetworkPacket;
 pub use path::ZeroCopyPath;

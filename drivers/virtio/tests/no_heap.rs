@@ -9,7 +9,7 @@ use std::hint::black_box;
 use pool::{Frame, PAGE_BYTES, Pool};
 use virtio::VirtioNet;
 use virtio::fake::{EVENT_INDEX, FakeNetwork, FakeTransport, PACKED, allocate};
-use virtio::net::{NetConfig, Packet, TransmitOffload};
+use virtio::net::{NetConfig, Outgoing, TransmitOffload};
 
 const BURSTS: usize = 10_000;
 const BURST: usize = 32;
@@ -98,12 +98,12 @@ fn frames_go_in_and_out_without_the_heap() {
 #[test]
 fn packets_go_in_and_out_without_the_heap() {
     for rings in [EVENT_INDEX, 0, EVENT_INDEX | PACKED, PACKED] {
-        let mut packets: VecDeque<Packet> = VecDeque::with_capacity(BURST);
+        let mut packets: VecDeque<Outgoing> = VecDeque::with_capacity(BURST);
         count_turns(rings, |card| {
             let received = card.receive_packets(BURST, |received| {
                 let frame =
                     received.frames.into_single().expect("a card without offloads fills one");
-                packets.push_back(Packet { frame, offload: TransmitOffload::None });
+                packets.push_back(Outgoing { frame, offload: TransmitOffload::None });
             });
             card.send_packets(&mut packets);
             received

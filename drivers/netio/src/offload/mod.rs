@@ -35,6 +35,23 @@ pub struct OffloadSet {
 }
 
 impl OffloadSet {
+    /// No offloads.
+    pub const NONE: OffloadSet = OffloadSet::uniform(false);
+    /// All offloads.
+    pub const ALL: OffloadSet = OffloadSet::uniform(true);
+
+    const fn uniform(is_on: bool) -> OffloadSet {
+        OffloadSet {
+            transmit_checksum: is_on,
+            receive_checksum: is_on,
+            transmit_tso_ipv4: is_on,
+            transmit_tso_ipv6: is_on,
+            receive_tso_ipv4: is_on,
+            receive_tso_ipv6: is_on,
+            mergeable_buffers: is_on,
+        }
+    }
+
     /// The offloads that are both `offered` and `wanted`, without those whose dependencies are missing
     /// (virtio 1.2, 5.1.3.1). Receive buffers are small, so large segments also need mergeable buffers.
     pub fn negotiate(offered: OffloadSet, wanted: OffloadSet) -> OffloadSet {
@@ -55,51 +72,71 @@ impl OffloadSet {
     }
 }
 
-/// Segmentation by the card: the fields of the virtio header (virtio 1.2, 5.1.6). The TCP checksum field
-/// contains the sum of the pseudo-header.
+/// A checksum that must be computed over everything from `start` to the end of the packet. Until then its
+/// field contains the sum of the pseudo-header, and receivers cannot verify it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CardSegmentation {
-    /// IPv6 instead of IPv4: `VIRTIO_NET_HDR_GSO_TCPV6` instead of `VIRTIO_NET_HDR_GSO_TCPV4`.
-    pub is_ipv6: bool,
-    /// Size of all headers: `hdr_len`.
-    pub header_bytes: u16,
-    /// Maximum payload per segment: `gso_size`.
-    pub segment_bytes: u16,
+pub struct PartialChecksum {
+    /// Start of the checksummed range, from the start of the frame (`csum_start`).
+    pub start: u16,
+    /// Offset of the checksum field from there (`csum_offset`).
+    pub offset: u16,
 }
 
-/// Checksum by the card (virtio 1.2, 5.1.6.2).
+impl PartialChecksum {
+    /// The end of the checksum field, from the start of the frame.
+    pub fn field_end(&self) -> usize {
+        usize::from(self.start) + usize::from(self.offset) + 2
+    }
+}
+
+/// The type of a large segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CardChecksum {
-    /// Start of the checksummed range: `csum_start`.
-    pub start: u16,
-    /// Offset of the checksum field from there: `csum_offset`.
-    pub offset: u16,
+pub enum SegmentKind {
+    /// TCP over IPv4.
+    Tcp4,
+    /// TCP over IPv6.
+    Tcp6,
+}
+
+/// Parameters of a large segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Segmentation {
+    /// The type.
+    pub kind: SegmentKind,
+    /// The CWR flag is set, which belongs to the first of the resulting packets only.
+    pub has_ecn: bool,
+    /// Size of all headers in bytes (`hdr_len`). In received packets this is only a hint, and may have any
+    /// value.
+    pub header_bytes: u16,
+    /// Payload of each resulting packet, except the last (`gso_size`).
+    pub segment_bytes: u16,
 }
 
 /// The offloads that a frame needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CardTask {
+pub enum TransmitOffload {
     /// None: the frame is complete.
     None,
     /// The checksum must be computed.
-    Checksum(CardChecksum),
+    Checksum(PartialChecksum),
     /// The frame must be segmented, and the checksums of the segments computed.
-    Segment(CardSegmentation, CardChecksum),
+    Segment(Segmentation, PartialChecksum),
 }
 
-/// An outgoing frame, possibly with pending offloads.
+/// An outgoing frame, possibly with pending offloads. A pending checksum's field contains the sum of the
+/// pseudo-header.
 #[derive(Debug)]
 pub struct Outgoing {
     /// The frame.
     pub frame: Frame,
     /// The pending offloads.
-    pub task: CardTask,
+    pub offload: TransmitOffload,
 }
 
 impl From<Frame> for Outgoing {
     /// A complete frame.
     fn from(frame: Frame) -> Outgoing {
-        Outgoing { frame, task: CardTask::None }
+        Outgoing { frame, offload: TransmitOffload::None }
     }
 }
 
@@ -232,16 +269,16 @@ impl OffloadEngine {
             return self.cut(frame, &layout, segment_bytes.get(), send);
         }
         used.sent_whole += 1;
-        let task = if self.status.negotiated.transmit_checksum {
+        let offload = if self.status.negotiated.transmit_checksum {
             used.summed_by_card += 1;
             layout.seal_partially(&mut frame);
-            CardTask::Checksum(card_checksum(&layout))
+            TransmitOffload::Checksum(card_checksum(&layout))
         } else {
             used.summed_here += 1;
             layout.seal(&mut frame);
-            CardTask::None
+            TransmitOffload::None
         };
-        send(Outgoing { frame, task });
+        send(Outgoing { frame, offload });
         Ok(1)
     }
 
@@ -264,7 +301,10 @@ impl OffloadEngine {
             used.cut_by_card += 1;
             layout.seal_partially(&mut frame);
             let segmentation = card_segmentation(layout, segment_bytes);
-            send(Outgoing { frame, task: CardTask::Segment(segmentation, card_checksum(layout)) });
+            send(Outgoing {
+                frame,
+                offload: TransmitOffload::Segment(segmentation, card_checksum(layout)),
+            });
             return Ok(1);
         }
         let bytes_max = usize::from(segment_bytes);
@@ -335,13 +375,13 @@ impl OffloadEngine {
     }
 }
 
-fn card_segmentation(layout: &Layout, segment_bytes: u16) -> CardSegmentation {
-    let is_ipv6 = layout.family == Family::V6;
-    CardSegmentation { is_ipv6, header_bytes: short(layout.payload), segment_bytes }
+fn card_segmentation(layout: &Layout, segment_bytes: u16) -> Segmentation {
+    let kind = if layout.family == Family::V6 { SegmentKind::Tcp6 } else { SegmentKind::Tcp4 };
+    Segmentation { kind, has_ecn: false, header_bytes: short(layout.payload), segment_bytes }
 }
 
-fn card_checksum(layout: &Layout) -> CardChecksum {
-    CardChecksum { start: short(layout.tcp), offset: short(CHECKSUM) }
+fn card_checksum(layout: &Layout) -> PartialChecksum {
+    PartialChecksum { start: short(layout.tcp), offset: short(CHECKSUM) }
 }
 
 /// Ethernet, at most 60 bytes of IP, and at most 60 of TCP.

@@ -141,13 +141,16 @@ fn a_card_that_cuts_gets_the_whole_and_a_partial_checksum() {
         let frame = bench.frame(&large.frame());
         let mut sent = Vec::new();
         bench.engine.transmit(frame, MSS, |outgoing| sent.push(outgoing)).expect("it is sent");
-        let [Outgoing { frame, task: CardTask::Segment(segmentation, checksum) }] = &sent[..]
+        let [Outgoing { frame, offload: TransmitOffload::Segment(segmentation, checksum) }] =
+            &sent[..]
         else {
             panic!("the card is told what to do: {sent:?}");
         };
-        let expected = CardSegmentation { is_ipv6, header_bytes: tcp + 20, segment_bytes: MSS };
+        let kind = if is_ipv6 { SegmentKind::Tcp6 } else { SegmentKind::Tcp4 };
+        let expected =
+            Segmentation { kind, has_ecn: false, header_bytes: tcp + 20, segment_bytes: MSS };
         assert_eq!(*segmentation, expected);
-        assert_eq!(*checksum, CardChecksum { start: tcp, offset: 16 });
+        assert_eq!(*checksum, PartialChecksum { start: tcp, offset: 16 });
         let segment = TcpPacket::new_checked(&frame[usize::from(tcp)..]).expect("it is whole");
         let address = |last| match is_ipv6 {
             false => IpAddress::v4(10, 77, 0, last),
@@ -175,15 +178,7 @@ fn a_card_is_not_given_what_it_might_cut_wrongly() {
 
 #[test]
 fn what_rests_on_something_else_is_not_negotiated_without_it() {
-    let all = OffloadSet {
-        transmit_checksum: true,
-        receive_checksum: true,
-        transmit_tso_ipv4: true,
-        transmit_tso_ipv6: true,
-        receive_tso_ipv4: true,
-        receive_tso_ipv6: true,
-        mergeable_buffers: true,
-    };
+    let all = OffloadSet::ALL;
     assert_eq!(OffloadSet::negotiate(all, all), all);
     assert_eq!(OffloadSet::negotiate(all, OffloadSet::default()), OffloadSet::default());
 

@@ -6,7 +6,8 @@ use core::sync::atomic::{AtomicBool, Ordering};
 
 use pool::Frame;
 
-use super::offloads::{OffloadCounts, Packet, Received};
+use super::Outgoing;
+use super::offloads::{OffloadCounts, Received};
 use super::pair::{Kick, QueuePair};
 use crate::queue::QueueError;
 use crate::transport::Doorbell;
@@ -81,7 +82,7 @@ impl<B: Doorbell> CardPair<B> {
     }
 
     /// See [`super::VirtioNet::send_packets`].
-    pub fn send_packets(&mut self, packets: &mut VecDeque<Packet>) -> usize {
+    pub fn send_packets(&mut self, packets: &mut VecDeque<Outgoing>) -> usize {
         self.pair.send_packets(&mut self.bells, packets)
     }
 

@@ -67,7 +67,7 @@ pub struct NetConfig {
 impl NetConfig {
     /// For a pool of 512 buffers: 192 for receiving, and no offloads.
     pub const DEFAULT: NetConfig =
-        NetConfig { queue_size_max: 256, receive_buffers: 192, offloads: offloads::NONE };
+        NetConfig { queue_size_max: 256, receive_buffers: 192, offloads: OffloadSet::NONE };
 }
 
 impl Default for NetConfig {

@@ -4,6 +4,8 @@
 //!  0  flags   1  gso_type   2  hdr_len   4  gso_size   6  csum_start   8  csum_offset   10  num_buffers
 //! ```
 
+use netio::{PartialChecksum, SegmentKind, Segmentation};
+
 /// Size of the header in both directions, including the number of buffers, which always exists since version
 /// 1.0.
 pub const HEADER_BYTES: usize = 12;
@@ -16,23 +18,6 @@ const GSO_TCPV4: u8 = 1;
 const GSO_TCPV6: u8 = 4;
 const GSO_ECN: u8 = 0x80;
 
-/// A checksum that must be computed over everything from `start` to the end of the packet. Until then its
-/// field contains the sum of the pseudo-header, and receivers cannot verify it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PartialChecksum {
-    /// Start of the checksummed range, from the start of the frame (`csum_start`).
-    pub start: u16,
-    /// Offset of the checksum field from there (`csum_offset`).
-    pub offset: u16,
-}
-
-impl PartialChecksum {
-    /// The end of the checksum field, from the start of the frame.
-    pub fn field_end(&self) -> usize {
-        usize::from(self.start) + usize::from(self.offset) + 2
-    }
-}
-
 /// The state of the TCP or UDP checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Checksum {
@@ -42,29 +27,6 @@ pub enum Checksum {
     Partial(PartialChecksum),
     /// The checksum was verified (`DATA_VALID`).
     Valid,
-}
-
-/// The type of a large segment.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SegmentKind {
-    /// TCP over IPv4.
-    Tcp4,
-    /// TCP over IPv6.
-    Tcp6,
-}
-
-/// Parameters of a large segment.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Segmentation {
-    /// The type.
-    pub kind: SegmentKind,
-    /// The CWR flag is set, which belongs to the first of the resulting packets only.
-    pub has_ecn: bool,
-    /// Size of all headers in bytes (`hdr_len`). In received packets this is only a hint, and may have any
-    /// value.
-    pub header_bytes: u16,
-    /// Payload of each resulting packet, except the last (`gso_size`).
-    pub segment_bytes: u16,
 }
 
 /// A virtio network header.

@@ -57,12 +57,13 @@ pub use card::{CardConfig, PAIRS_MAX, Spreading, Started, VirtioCard};
 pub use card_pair::CardPair;
 pub use configuration::{FRAME_BYTES_MIN, LinkState, MacAddress, NetConfig};
 pub use control::Rss;
-pub use header::{
-    Checksum, HEADER_BYTES, Header, HeaderError, PartialChecksum, SegmentKind, Segmentation,
+pub use header::{Checksum, HEADER_BYTES, Header, HeaderError};
+pub use netio::{
+    NetStatistics, OffloadSet, Outgoing, PartialChecksum, SegmentKind, Segmentation,
+    TransmitOffload,
 };
-pub use netio::{NetStatistics, OffloadSet};
 use offloads::Agreement;
-pub use offloads::{CardOffloads, OffloadCounts, Packet, Received, TransmitOffload};
+pub use offloads::{CardOffloads, OffloadCounts, Received};
 use pair::{Kick, QueuePair};
 use receive::Receiver;
 use transmit::Transmitter;
@@ -208,7 +209,7 @@ impl<T: Transport> VirtioNet<T> {
 
     /// Like [`VirtioNet::send_burst`], with offloads for each packet. A packet that needs an offload which
     /// was not negotiated is dropped and counted.
-    pub fn send_packets(&mut self, packets: &mut VecDeque<Packet>) -> usize {
+    pub fn send_packets(&mut self, packets: &mut VecDeque<Outgoing>) -> usize {
         let sent = self.pair.send_packets(&mut self.device, packets);
         self.notice_fault();
         sent

@@ -1,10 +1,10 @@
 //! Offloads: maps the feature bits of the standard (Virtio 1.3, section 5.1.3) to the types of `netio`.
 
-use netio::{CardChecksum, CardTask, OffloadSet, Outgoing};
 pub use netio::{CardOffloads, OffloadCounts};
-use pool::{Frame, FrameChain};
+use netio::{OffloadSet, SegmentKind, Segmentation, TransmitOffload};
+use pool::FrameChain;
 
-use super::header::{Checksum, Header, PartialChecksum, SegmentKind, Segmentation};
+use super::header::{Checksum, Header};
 
 const CSUM: u64 = 1 << 0;
 const GUEST_CSUM: u64 = 1 << 1;
@@ -19,17 +19,6 @@ const MRG_RXBUF: u64 = 1 << 15;
 /// Maximum size of a frame that a card segments: a packet of 64 KiB minus one, an Ethernet header and a tag.
 const LARGE_FRAME_BYTES_MAX: usize = 65_535 + 18;
 
-/// No offloads.
-pub(super) const NONE: OffloadSet = OffloadSet {
-    transmit_checksum: false,
-    receive_checksum: false,
-    transmit_tso_ipv4: false,
-    transmit_tso_ipv6: false,
-    receive_tso_ipv4: false,
-    receive_tso_ipv6: false,
-    mergeable_buffers: false,
-};
-
 /// A received packet.
 #[derive(Debug)]
 pub struct Received {
@@ -40,53 +29,6 @@ pub struct Received {
     pub checksum: Checksum,
     /// Segmentation parameters, if it is a large segment.
     pub segmentation: Option<Segmentation>,
-}
-
-/// The offloads that a packet needs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TransmitOffload {
-    /// None: the packet is complete.
-    None,
-    /// The card computes the checksum.
-    Checksum(PartialChecksum),
-    /// The card segments the packet, and computes the checksums.
-    Segment(Segmentation, PartialChecksum),
-}
-
-/// A packet to transmit. If the card computes the checksum, the field must contain the sum of the
-/// pseudo-header.
-#[derive(Debug)]
-pub struct Packet {
-    /// Its bytes.
-    pub frame: Frame,
-    /// The pending offloads.
-    pub offload: TransmitOffload,
-}
-
-impl From<Frame> for Packet {
-    fn from(frame: Frame) -> Packet {
-        Packet { frame, offload: TransmitOffload::None }
-    }
-}
-
-impl From<Outgoing> for Packet {
-    fn from(Outgoing { frame, task }: Outgoing) -> Packet {
-        let place = |it: CardChecksum| PartialChecksum { start: it.start, offset: it.offset };
-        let offload = match task {
-            CardTask::None => TransmitOffload::None,
-            CardTask::Checksum(checksum) => TransmitOffload::Checksum(place(checksum)),
-            CardTask::Segment(card, checksum) => {
-                let segmentation = Segmentation {
-                    kind: if card.is_ipv6 { SegmentKind::Tcp6 } else { SegmentKind::Tcp4 },
-                    has_ecn: false,
-                    header_bytes: card.header_bytes,
-                    segment_bytes: card.segment_bytes,
-                };
-                TransmitOffload::Segment(segmentation, place(checksum))
-            }
-        };
-        Packet { frame, offload }
-    }
 }
 
 /// The negotiated offloads.

@@ -4,7 +4,8 @@ use alloc::collections::VecDeque;
 
 use pool::Frame;
 
-use super::offloads::{OffloadCounts, Packet, Received};
+use super::Outgoing;
+use super::offloads::{OffloadCounts, Received};
 use super::receive::Receiver;
 use super::transmit::Transmitter;
 use crate::queue::QueueError;
@@ -109,7 +110,7 @@ impl QueuePair {
     pub(super) fn send_packets(
         &mut self,
         bell: &mut impl Kick,
-        packets: &mut VecDeque<Packet>,
+        packets: &mut VecDeque<Outgoing>,
     ) -> usize {
         self.send(bell, |transmitter| transmitter.send_packets(packets))
     }

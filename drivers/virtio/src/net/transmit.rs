@@ -6,7 +6,8 @@ use pool::{Frame, PacketBuffer, Returns};
 
 use super::configuration::{FRAME_BYTES_MIN, frame_bytes_max};
 use super::header::HEADER_BYTES;
-use super::offloads::{Agreement, OffloadCounts, Packet, TransmitOffload};
+use super::offloads::{Agreement, OffloadCounts};
+use super::{Outgoing, TransmitOffload};
 use crate::queue::{Direction, Queue, QueueError, Segment};
 use netio::NetStatistics;
 
@@ -95,10 +96,10 @@ impl Transmitter {
     /// Like [`Transmitter::send`], with offloads for each packet.
     pub(super) fn send_packets(
         &mut self,
-        packets: &mut VecDeque<Packet>,
+        packets: &mut VecDeque<Outgoing>,
     ) -> Result<usize, QueueError> {
         let (agreement, frame_bytes_max) = (self.agreement, self.frame_bytes_max);
-        self.fill(packets, |used, Packet { mut frame, offload }| {
+        self.fill(packets, |used, Outgoing { mut frame, offload }| {
             let header = agreement.header(offload, frame.len(), frame_bytes_max)?;
             if !pad(&mut frame) {
                 return None;

@@ -15,6 +15,8 @@ use virtio::fake::{
 use virtio::net::{CardConfig, CardPair, NetConfig, Rss};
 use virtio_drivers::transport::DeviceStatus;
 
+use crate::pairs::Over;
+
 const SEEDS: u64 = 240;
 const STEPS: u64 = 60;
 const BUFFERS: usize = 48;
@@ -94,15 +96,6 @@ fn answer(device: &FakeDevice, draw: &mut Draw, is_honest: bool) {
     if choice >= 6 {
         // An endless wait would take a million polls, so the card ends it here.
         device.demand_reset();
-    }
-}
-
-/// Reports the end, also when a test fails, so that nobody waits for it.
-struct Over<'a>(&'a AtomicBool);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Release);
     }
 }
 

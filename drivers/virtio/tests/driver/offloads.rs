@@ -7,7 +7,7 @@ use pool::{HEADROOM_BYTES, LARGE_BUFFER_BYTES, PAGE_BYTES, Pool};
 use virtio::VirtioNet;
 use virtio::fake::{FakeNetwork, FakeTransport, allocate};
 use virtio::net::{
-    Checksum, HEADER_BYTES, NetConfig, Packet, PartialChecksum, SegmentKind, Segmentation,
+    Checksum, HEADER_BYTES, NetConfig, Outgoing, PartialChecksum, SegmentKind, Segmentation,
     TransmitOffload,
 };
 
@@ -17,15 +17,6 @@ const TCP: usize = ETHERNET + 20;
 const PAYLOAD: usize = TCP + 20;
 const CHECKSUM: PartialChecksum = PartialChecksum { start: TCP as u16, offset: 16 };
 
-const ALL: OffloadSet = OffloadSet {
-    transmit_checksum: true,
-    receive_checksum: true,
-    transmit_tso_ipv4: true,
-    transmit_tso_ipv6: true,
-    receive_tso_ipv4: true,
-    receive_tso_ipv6: true,
-    mergeable_buffers: true,
-};
 /// Bits 0, 1, 7 to 9, 11 to 13 and 15 of section 5.1.3: everything about TCP offloads.
 const ALL_BITS: u64 = 0b1011_1011_1000_0011;
 
@@ -106,36 +97,36 @@ fn header(flags: u8, gso_type: u8, gso_size: u16, buffers: u16) -> [u8; HEADER_B
 fn nothing_is_negotiated_that_nobody_asked_for() {
     let Bench { card, network, .. } = start(ALL_BITS, OffloadSet::default());
     assert_eq!(network.device().accepted_features() & ALL_BITS, 0);
-    assert_eq!(card.offloads().offered, ALL);
+    assert_eq!(card.offloads().offered, OffloadSet::ALL);
     assert_eq!(card.offloads().negotiated, OffloadSet::default());
     let names = "CSUM GUEST_CSUM HOST_TSO4 HOST_TSO6 GUEST_TSO4 GUEST_TSO6 MRG_RXBUF";
     let said = format!("offloads offered: {names}; negotiated: none");
     assert_eq!(card.offloads().to_string(), said);
 
-    let Bench { card, network, .. } = start(ALL_BITS, ALL);
+    let Bench { card, network, .. } = start(ALL_BITS, OffloadSet::ALL);
     assert_eq!(network.device().accepted_features() & ALL_BITS, ALL_BITS);
-    assert_eq!(card.offloads().negotiated, ALL);
+    assert_eq!(card.offloads().negotiated, OffloadSet::ALL);
 }
 
 #[test]
 fn p12_large_arrivals_are_not_accepted_without_mergeable_buffers() {
-    let Bench { card, network, .. } = start(ALL_BITS & !(1 << 15), ALL);
+    let Bench { card, network, .. } = start(ALL_BITS & !(1 << 15), OffloadSet::ALL);
     assert_eq!(network.device().accepted_features() & (0b111 << 7), 0);
     let negotiated = card.offloads().negotiated;
     assert!(negotiated.receive_checksum && !negotiated.receive_tso_ipv4);
     // Offloads that depend on a missing checksum offload are not accepted either (section 5.1.3.1).
-    let Bench { card, .. } = start(ALL_BITS & !1, ALL);
+    let Bench { card, .. } = start(ALL_BITS & !1, OffloadSet::ALL);
     assert!(!card.offloads().negotiated.transmit_tso_ipv4);
 }
 
 #[test]
 fn p18_the_card_computes_a_checksum_from_the_sum_of_the_pseudo_header() {
-    let Bench { mut card, network, pool, .. } = start(ALL_BITS, ALL);
+    let Bench { mut card, network, pool, .. } = start(ALL_BITS, OffloadSet::ALL);
     let mut bytes = segment(100);
     let sum = pseudo_header(&bytes);
     bytes[TCP + 16..TCP + 18].copy_from_slice(&sum.to_be_bytes());
     let offload = TransmitOffload::Checksum(CHECKSUM);
-    let mut packets = VecDeque::from([Packet { frame: in_pool(&pool, &bytes), offload }]);
+    let mut packets = VecDeque::from([Outgoing { frame: in_pool(&pool, &bytes), offload }]);
     assert_eq!(card.send_packets(&mut packets), 1);
     let sent = network.take_packets(1).remove(0);
     let (sent_header, frame) = sent.split_at(HEADER_BYTES);
@@ -149,11 +140,12 @@ fn p18_the_card_computes_a_checksum_from_the_sum_of_the_pseudo_header() {
 
 #[test]
 fn p19_a_large_segment_is_one_descriptor_and_says_how_it_is_cut() {
-    let Bench { mut card, network, pool, large } = start(ALL_BITS, ALL);
-    let mut engine = OffloadEngine::new(card.offloads().offered, ALL, pool.clone(), large.clone());
+    let Bench { mut card, network, pool, large } = start(ALL_BITS, OffloadSet::ALL);
+    let mut engine =
+        OffloadEngine::new(card.offloads().offered, OffloadSet::ALL, pool.clone(), large.clone());
     let bytes = segment(60_000);
     let mut packets = VecDeque::new();
-    let send = |outgoing| packets.push_back(Packet::from(outgoing));
+    let send = |outgoing| packets.push_back(outgoing);
     assert_eq!(engine.transmit(in_pool(&large, &bytes), 1460, send), Ok(1));
     assert_eq!(card.send_packets(&mut packets), 1);
     assert_eq!(card.statistics().transmit_buffers, 1);
@@ -170,7 +162,7 @@ fn p19_a_large_segment_is_one_descriptor_and_says_how_it_is_cut() {
 
 #[test]
 fn the_longest_packet_fits_behind_the_headroom() {
-    let Bench { mut card, network, large, .. } = start(ALL_BITS, ALL);
+    let Bench { mut card, network, large, .. } = start(ALL_BITS, OffloadSet::ALL);
     let bytes = segment(65_535 - 40);
     let segmentation = Segmentation {
         kind: SegmentKind::Tcp4,
@@ -179,7 +171,7 @@ fn the_longest_packet_fits_behind_the_headroom() {
         segment_bytes: 1460,
     };
     let offload = TransmitOffload::Segment(segmentation, CHECKSUM);
-    let mut packets = VecDeque::from([Packet { frame: in_pool(&large, &bytes), offload }]);
+    let mut packets = VecDeque::from([Outgoing { frame: in_pool(&large, &bytes), offload }]);
     card.send_packets(&mut packets);
     let sent = network.take_packets(1).remove(0);
     assert_eq!((sent.len(), sent[1]), (HEADER_BYTES + ETHERNET + 65_535, 0x81));
@@ -215,24 +207,24 @@ fn what_the_card_was_not_asked_to_do_is_dropped_and_counted() {
         (1 | 1 << 11, segment_with(|it| it.header_bytes = 600), 1),
     ];
     for (index, (bits, offload, refused)) in cases.into_iter().enumerate() {
-        let Bench { mut card, pool, .. } = start(bits, ALL);
+        let Bench { mut card, pool, .. } = start(bits, OffloadSet::ALL);
         let mut packets =
-            VecDeque::from([Packet { frame: in_pool(&pool, &segment(500)), offload }]);
+            VecDeque::from([Outgoing { frame: in_pool(&pool, &segment(500)), offload }]);
         assert_eq!(card.send_packets(&mut packets), 1);
         assert_eq!(card.statistics().send_refused, refused, "case {index}");
     }
     // Without segmentation a frame must not exceed the MTU.
-    let Bench { mut card, large, .. } = start(ALL_BITS, ALL);
+    let Bench { mut card, large, .. } = start(ALL_BITS, OffloadSet::ALL);
     for offload in [TransmitOffload::None, TransmitOffload::Checksum(CHECKSUM)] {
         let frame = in_pool(&large, &segment(1600));
-        card.send_packets(&mut VecDeque::from([Packet { frame, offload }]));
+        card.send_packets(&mut VecDeque::from([Outgoing { frame, offload }]));
     }
     assert_eq!(card.statistics().send_refused, 2);
 }
 
 #[test]
 fn p12_a_large_arrival_lies_in_several_buffers_and_is_not_copied() {
-    let Bench { mut card, network, pool, large } = start(ALL_BITS, ALL);
+    let Bench { mut card, network, pool, large } = start(ALL_BITS, OffloadSet::ALL);
     let frame = segment(64_000);
     let bytes = [&header(1, 1, 1460, 17)[..], &frame].concat();
     assert_eq!(network.deliver_packet(&bytes), 17);
@@ -274,7 +266,7 @@ fn p13_the_number_of_buffers_means_nothing_where_they_are_not_mergeable() {
 
 #[test]
 fn p17_a_checksum_that_nobody_computed_is_handed_up_as_such() {
-    let Bench { mut card, network, .. } = start(ALL_BITS, ALL);
+    let Bench { mut card, network, .. } = start(ALL_BITS, OffloadSet::ALL);
     let mut bytes = segment(300);
     let sum = pseudo_header(&bytes);
     bytes[TCP + 16..TCP + 18].copy_from_slice(&sum.to_be_bytes());
@@ -292,17 +284,17 @@ fn p17_a_checksum_that_nobody_computed_is_handed_up_as_such() {
 
 #[test]
 fn what_a_card_may_not_say_is_dropped_and_counted() {
-    let tcp4 = OffloadSet { receive_tso_ipv6: false, ..ALL };
+    let tcp4 = OffloadSet { receive_tso_ipv6: false, ..OffloadSet::ALL };
     let only_checksum = OffloadSet { receive_checksum: true, ..OffloadSet::default() };
     let only_merged = OffloadSet { mergeable_buffers: true, ..OffloadSet::default() };
     let cases = [
-        ("no such kind", ALL, header(1, 3, 100, 1)),
-        ("segments without bytes", ALL, header(1, 1, 0, 1)),
+        ("no such kind", OffloadSet::ALL, header(1, 3, 100, 1)),
+        ("segments without bytes", OffloadSet::ALL, header(1, 1, 0, 1)),
         ("IPv6 was not asked for", tcp4, header(1, 4, 100, 1)),
         ("nothing large was asked for", only_checksum, header(1, 1, 100, 1)),
         ("no checksums were asked for", only_merged, header(1, 0, 0, 1)),
         ("nor to be verified", only_merged, header(2, 0, 0, 1)),
-        ("in no buffer", ALL, header(0, 0, 0, 0)),
+        ("in no buffer", OffloadSet::ALL, header(0, 0, 0, 0)),
     ];
     for (what, wanted, header) in cases {
         let Bench { mut card, network, pool, .. } = start(ALL_BITS, wanted);
@@ -313,7 +305,7 @@ fn what_a_card_may_not_say_is_dropped_and_counted() {
     }
     // A checksum field that exceeds the frame by one byte.
     for (bytes, dropped) in [(52, 0), (51, 1)] {
-        let Bench { mut card, network, .. } = start(ALL_BITS, ALL);
+        let Bench { mut card, network, .. } = start(ALL_BITS, OffloadSet::ALL);
         network.deliver_packet(&[&header(1, 0, 0, 1)[..], &segment(0)[..bytes]].concat());
         card.receive_packets(8, drop);
         assert_eq!(card.statistics().receive_bad_header, dropped);
@@ -323,14 +315,14 @@ fn what_a_card_may_not_say_is_dropped_and_counted() {
 #[test]
 fn a_packet_whose_buffers_are_not_all_there_is_dropped() {
     for (announced, bytes) in [(2, 100), (20, 64_000), (u16::MAX, 64_000)] {
-        let Bench { mut card, network, pool, .. } = start(ALL_BITS, ALL);
+        let Bench { mut card, network, pool, .. } = start(ALL_BITS, OffloadSet::ALL);
         network.deliver_packet(&[&header(0, 0, 0, announced)[..], &segment(bytes)].concat());
         assert_eq!(card.receive_packets(8, drop), 0);
         assert_eq!(card.statistics().receive_bad_chain, 1);
         assert_eq!((card.fault(), pool.free()), (None, BUFFERS - 32), "every buffer came back");
     }
     // More buffers than a chain can have: they are skipped, and the next packet is received.
-    let Bench { mut card, network, pool, .. } = start(ALL_BITS, ALL);
+    let Bench { mut card, network, pool, .. } = start(ALL_BITS, OffloadSet::ALL);
     let frame: Vec<u8> = segment(65_000).into_iter().chain([0; 8_000]).collect();
     assert_eq!(network.deliver_packet(&[&header(0, 0, 0, 19)[..], &frame].concat()), 19);
     network.deliver_packet(&[&header(0, 0, 0, 1)[..], &segment(6)].concat());
@@ -343,7 +335,7 @@ fn a_packet_whose_buffers_are_not_all_there_is_dropped() {
 #[test]
 #[should_panic(expected = "offloads for received packets were negotiated")]
 fn who_asks_for_more_than_frames_does_not_take_frames() {
-    start(ALL_BITS, ALL).card.receive_burst(1, drop);
+    start(ALL_BITS, OffloadSet::ALL).card.receive_burst(1, drop);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn frame(pool: &Pool, bytes: &[u8]) -> Frame {
 }
 
 /// Reports the end, also when a test fails, so that nobody waits for it.
-struct Over<'a>(&'a AtomicBool);
+pub struct Over<'a>(pub &'a AtomicBool);
 
 impl Drop for Over<'_> {
     fn drop(&mut self) {

@@ -14,7 +14,7 @@ use core::fmt::{Display, Write};
 use base::limits::packet_buffers;
 use base::{Duration, Instant};
 use net::device::{FrameDevice, Offloads};
-use pktgen::card::{Card, Polls};
+use pktgen::card::Card;
 use pktgen::settings::{Offloading, Settings};
 use pktgen::station::Seed;
 use pktgen::tcp::Tcp;
@@ -29,7 +29,7 @@ use platform::serial::Serial;
 use platform::{boot, entropy, memory};
 use pool::{LARGE_BUFFER_BYTES, PAGE_BYTES, Pool, Region};
 use virtio::VirtioNet;
-use virtio::net::{Checksum, LinkState, NetConfig, Packet};
+use virtio::net::{Checksum, LinkState, NetConfig, Outgoing};
 use virtio::queue::RingFormat;
 use virtio::transport::{DeviceType, Transport};
 
@@ -184,12 +184,12 @@ fn receive<T: Transport>(
 fn send<T: Transport>(
     card: &mut VirtioNet<T>,
     station: &mut Station,
-    waiting: &mut VecDeque<Packet>,
+    waiting: &mut VecDeque<Outgoing>,
 ) -> usize {
     let sent = card.send_burst(station.outgoing());
     while waiting.len() < BURST {
         let Some(outgoing) = station.poll_tcp() else { break };
-        waiting.push_back(outgoing.into());
+        waiting.push_back(outgoing);
     }
     if waiting.is_empty() { sent } else { sent + card.send_packets(waiting) }
 }
@@ -199,7 +199,7 @@ fn run<T: Transport>(mut card: VirtioNet<T>, pools: &Pools, clock: Clock) -> ! {
     let tcp = pools.tcp(&card, clock.now());
     let (packets, templates) = (pools.packets.clone(), pools.templates.clone());
     let mut station = Station::new(card.mac().0, packets, templates, tcp, seed());
-    let (mut link, mut polls) = (card.check_link(), Polls::default());
+    let mut link = card.check_link();
     let mut waiting = VecDeque::with_capacity(BURST);
     let mut terminal = Terminal::new(&format_args!("network card {}", card.mac()));
     let mut idle = Idle::new(clock);
@@ -209,7 +209,6 @@ fn run<T: Transport>(mut card: VirtioNet<T>, pools: &Pools, clock: Clock) -> ! {
         turns = turns.wrapping_add(1);
         let now = clock.now();
         let received = receive(&mut card, &mut station, pools.settings.offloading, now);
-        polls.note(received);
         if station.is_short_of_buffers() {
             // The next burst needs the buffers of transmitted frames.
             card.reclaim();
@@ -225,7 +224,7 @@ fn run<T: Transport>(mut card: VirtioNet<T>, pools: &Pools, clock: Clock) -> ! {
         if is_awake && !turns.is_multiple_of(TURNS_BETWEEN_KEYS) {
             continue;
         }
-        station.note_card(told(&card, link, polls));
+        station.note_card(told(&card, link));
         let is_console_quiet = terminal.serve(&mut station, clock);
         if now >= check_at {
             check_at = now + CHECK_EVERY;
@@ -247,9 +246,9 @@ fn run<T: Transport>(mut card: VirtioNet<T>, pools: &Pools, clock: Clock) -> ! {
 }
 
 /// The status of the card for the station.
-fn told<T: Transport>(card: &VirtioNet<T>, link: LinkState, polls: Polls) -> Card {
+fn told<T: Transport>(card: &VirtioNet<T>, link: LinkState) -> Card {
     Card {
-        statistics: polls.within(card.statistics()),
+        statistics: card.statistics(),
         is_link_up: Some(link == LinkState::Up),
         is_packed: Some(card.ring_format() == RingFormat::Packed),
     }

@@ -8,7 +8,7 @@ use base::Instant;
 use base::limits::{PACKET_BUFFERS, RING_SIZE};
 use net::device::FrameDevice;
 use netio::NetStatistics;
-use pktgen::card::{Card, Polls};
+use pktgen::card::Card;
 use pktgen::recall::Recall;
 use pktgen::tcp::Tcp;
 use pktgen::team::{Member, STATIONS_MAX};
@@ -18,7 +18,7 @@ use platform::idle::Idle;
 use platform::processors::{PROCESSORS_MAX, Processors};
 use platform::{devices, entropy, memory};
 use pool::{PAGE_BYTES, Region};
-use virtio::net::{CardConfig, CardPair, LinkState, NetConfig, Packet, Rss, VirtioCard};
+use virtio::net::{CardConfig, CardPair, LinkState, NetConfig, Outgoing, Rss, VirtioCard};
 use virtio::transport::{PciDevice, PciDoorbell};
 
 use crate::terminal::Terminal;
@@ -123,10 +123,9 @@ struct Worker {
     station: Station,
     recall: Recall<Pair>,
     /// Outgoing frames of the TCP/IP stack.
-    waiting: VecDeque<Packet>,
+    waiting: VecDeque<Outgoing>,
     clock: Clock,
     turns: u32,
-    polls: Polls,
     check_at: Instant,
     /// Counters of the card as a whole, kept by the first worker.
     card: NetStatistics,
@@ -139,7 +138,6 @@ impl Worker {
         let (clock, waiting) = (Clock::new(), VecDeque::with_capacity(BURST));
         let check_at = clock.now() + CHECK_EVERY;
         let (card, is_link_up) = (NetStatistics::default(), None);
-        let (turns, polls) = (0, Polls::default());
         Worker {
             processors,
             pair,
@@ -147,8 +145,7 @@ impl Worker {
             recall,
             waiting,
             clock,
-            turns,
-            polls,
+            turns: 0,
             check_at,
             card,
             is_link_up,
@@ -162,7 +159,6 @@ impl Worker {
         let now = self.clock.now();
         let station = &mut self.station;
         let received = self.pair.receive_burst(BURST, |frame| station.handle_frame(frame, now));
-        self.polls.note(received);
         if station.is_short_of_buffers() {
             self.pair.reclaim();
         }
@@ -181,7 +177,7 @@ impl Worker {
         let sent = self.pair.send_burst(self.station.outgoing());
         while self.waiting.len() < BURST {
             let Some(outgoing) = self.station.poll_tcp() else { break };
-            self.waiting.push_back(outgoing.into());
+            self.waiting.push_back(outgoing);
         }
         if self.waiting.is_empty() {
             sent
@@ -216,7 +212,6 @@ impl Worker {
     fn told(&self) -> Card {
         let NetStatistics { link_changes, restarts, .. } = self.card;
         let statistics = NetStatistics { link_changes, restarts, ..self.pair.statistics() };
-        let statistics = self.polls.within(statistics);
         Card { statistics, is_link_up: self.is_link_up, is_packed: None }
     }
 

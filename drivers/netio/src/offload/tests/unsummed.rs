@@ -38,7 +38,10 @@ fn the_processor_computes_checksums_that_the_card_does_not() {
         let syn = Segment { flags: SYN, ..Segment::new(is_ipv6, &[]) };
         for segment in [syn, nth(is_ipv6, 3)] {
             let sent = send(&mut bench, &unsummed(&segment), 0);
-            assert_eq!((&sent[0].frame[..], sent[0].task), (&segment.frame()[..], CardTask::None));
+            assert_eq!(
+                (&sent[0].frame[..], sent[0].offload),
+                (&segment.frame()[..], TransmitOffload::None)
+            );
         }
         let used = bench.engine.status().used;
         assert_eq!((used.summed_here, used.summed_by_card, used.sent_whole), (2, 0, 2));
@@ -51,7 +54,10 @@ fn the_card_is_told_where_the_checksum_goes() {
         let mut bench = Bench::with_card(CHECKSUMS);
         let segment = nth(is_ipv6, 3);
         let sent = send(&mut bench, &unsummed(&segment), MSS);
-        assert_eq!(sent[0].task, CardTask::Checksum(CardChecksum { start: tcp, offset: 16 }));
+        assert_eq!(
+            sent[0].offload,
+            TransmitOffload::Checksum(PartialChecksum { start: tcp, offset: 16 })
+        );
         // The card's part (virtio 1.2, 5.1.6.2): the sum of everything that follows, including the field.
         let mut frame = sent[0].frame.to_vec();
         let sum = crate::testing::checksum(&frame[usize::from(tcp)..]);
@@ -76,7 +82,10 @@ fn it_is_cut_into_what_the_stack_says_and_otherwise_not_at_all() {
     let card = OffloadSet { transmit_tso_ipv4: true, ..CHECKSUMS };
     let mut bench = Bench::with_card(card);
     let sent = send(&mut bench, &large, MSS);
-    assert!(matches!(sent[..], [Outgoing { task: CardTask::Segment(..), .. }]), "{sent:?}");
+    assert!(
+        matches!(sent[..], [Outgoing { offload: TransmitOffload::Segment(..), .. }]),
+        "{sent:?}"
+    );
     assert_eq!(bench.segments.statistics().copied_bytes, large.len() as u64, "the test's own");
 }
 
@@ -84,7 +93,7 @@ fn it_is_cut_into_what_the_stack_says_and_otherwise_not_at_all() {
 fn what_is_no_tcp_is_left_alone() {
     let mut bench = Bench::with_card(CHECKSUMS);
     let sent = send(&mut bench, &[7; 900], MSS);
-    assert_eq!((&sent[0].frame[..], sent[0].task), (&[7; 900][..], CardTask::None));
+    assert_eq!((&sent[0].frame[..], sent[0].offload), (&[7; 900][..], TransmitOffload::None));
 }
 
 #[test]

@@ -1,30 +1,23 @@
 //! A sink with several senders, one that was restarted, and one whose frames are duplicated: it never reports
 //! that all frames have arrived if some were lost.
-#![allow(missing_docs, reason = "a test")]
 
 use std::collections::VecDeque;
 
 use base::{Duration, Instant};
-use net::device::FrameDevice;
 use pktgen::Station;
 use pktgen::probe::{Kind, Probe};
-use pktgen::station::{Finished, Seed};
-use pktgen::tcp::Tcp;
+use pktgen::station::Finished;
 use pktgen::team::Member;
-use pktgen::trial::{Outcome, Plan};
-use pool::{Frame, PAGE_BYTES, Pool};
+use pktgen::trial::Outcome;
+use pool::Frame;
+
+use crate::{SEED, parts, plan, station};
 
 const SINK: u8 = 9;
 const RATE: u64 = 200_000;
 
 fn mac(number: u8) -> [u8; 6] {
     [2, 0x77, 0, 0, 0, number]
-}
-
-fn parts(number: u8, now: Instant) -> (Pool, Pool, Tcp) {
-    let pool = Pool::on_heap(256, PAGE_BYTES);
-    let device = FrameDevice::new(pool.clone(), 1500, None);
-    (pool, Pool::on_heap(256, PAGE_BYTES), Tcp::new(mac(number), device, 1, now))
 }
 
 /// What happens to a frame on the way to the sink.
@@ -48,24 +41,14 @@ struct World {
 impl World {
     fn new(pairs: usize, runs: &[u32]) -> World {
         let now = Instant::from_millis(1);
-        let seed = Seed { run: 0, hash_key: [1, 2] };
         let sink = Member::team(pairs).into_iter().map(|member| {
-            let (pool, templates, tcp) = parts(SINK, now);
-            Station::of_team(mac(SINK), pool, templates, tcp, seed, member)
+            let (pool, templates, tcp) = parts(mac(SINK), now);
+            Station::of_team(mac(SINK), pool, templates, tcp, SEED, member)
         });
         let sink = sink.collect();
         let (wire, fate) = (VecDeque::new(), |_: &Probe| Fate::Arrives);
-        let mut world = World { now, senders: Vec::new(), sink, wire, dealt: 0, fate };
-        for (number, run) in (1..).zip(runs) {
-            let sender = world.sender(number, *run);
-            world.senders.push(sender);
-        }
-        world
-    }
-
-    fn sender(&self, number: u8, run: u32) -> Station {
-        let (pool, templates, tcp) = parts(number, self.now);
-        Station::new(mac(number), pool, templates, tcp, Seed { run, hash_key: [1, 2] })
+        let senders = (1..).zip(runs).map(|(number, run)| station(mac(number), *run, now));
+        World { now, senders: senders.collect(), sink, wire, dealt: 0, fate }
     }
 
     fn step(&mut self) {
@@ -105,10 +88,7 @@ impl World {
     }
 
     fn start(&mut self, sender: usize, flows: u16) {
-        let (to, duration) = (mac(SINK), Duration::from_millis(20));
-        let per_second = Some(RATE);
-        let plan = Plan { to, size: 64, duration, per_second, flows, first_flow: 0, lane: 0 };
-        self.senders[sender].start_trial(&plan, self.now);
+        self.senders[sender].start_trial(&plan(mac(SINK), 20, Some(RATE), flows), self.now);
     }
 
     fn outcomes(&mut self) -> Vec<Outcome> {
@@ -151,7 +131,7 @@ fn a_sender_that_was_restarted_is_told_of_what_it_sent_since() {
     world.start(0, 1);
     assert_eq!(world.outcomes()[0].lost(), Some(0));
     // Its clock and its sequence numbers restart; its random number is different.
-    world.senders[0] = world.sender(1, 1_000_007);
+    world.senders[0] = station(mac(1), 1_000_007, world.now);
     world.fate = |probe| if probe.sequence < 5 { Fate::IsLost } else { Fate::Arrives };
     world.start(0, 1);
     assert_eq!(world.outcomes()[0].lost(), Some(5));

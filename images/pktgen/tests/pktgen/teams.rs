@@ -1,20 +1,20 @@
 //! Two cards with two queue pairs each, a station for each pair, and a network that steers flows like our
 //! switch: to the pair that the other direction is sent from.
-#![allow(missing_docs, reason = "a test")]
 
 use std::collections::{BTreeMap, VecDeque};
 
 use base::{Duration, Instant};
-use net::device::FrameDevice;
 use netio::{Core, FlowKey, MICROSOFT_KEY, NetStatistics, Steering, SteeringStatistics, Toeplitz};
 use pktgen::card;
 use pktgen::probe::{Kind, Probe};
-use pktgen::station::{Finished, Role, Seed};
-use pktgen::tcp::{Ending, PORT, Tcp, WINDOW_BYTES};
+use pktgen::station::{Finished, Role};
+use pktgen::tcp::{Ending, PORT, WINDOW_BYTES};
 use pktgen::team::Member;
 use pktgen::trial::{Outcome, Plan};
 use pktgen::{BURST, Station};
-use pool::{Frame, PAGE_BYTES, Pool};
+use pool::{Frame, Pool};
+
+use crate::{SEED, parts, plan};
 
 const STEP: Duration = Duration::from_micros(10);
 const PAIRS: usize = 2;
@@ -32,11 +32,9 @@ impl Card {
     fn new(mac: [u8; 6], now: Instant) -> Card {
         let mut pools = Vec::new();
         let stations = Member::team(PAIRS).into_iter().map(|member| {
-            let [pool, templates] = [(); 2].map(|()| Pool::on_heap(256, PAGE_BYTES));
+            let (pool, templates, tcp) = parts(mac, now);
             pools.extend([pool.clone(), templates.clone()]);
-            let device = FrameDevice::new(pool.clone(), 1500, None);
-            let (tcp, seed) = (Tcp::new(mac, device, 1, now), Seed { run: 0, hash_key: [1, 2] });
-            Station::of_team(mac, pool, templates, tcp, seed, member)
+            Station::of_team(mac, pool, templates, tcp, SEED, member)
         });
         let stations = stations.collect();
         Card { steering: Steering::new(PAIRS as u8), rings: Default::default(), stations, pools }
@@ -130,9 +128,7 @@ impl World {
         flows: u16,
         each_step: impl FnMut(&mut World, u32),
     ) -> Outcome {
-        let (to, duration) = (MACS[1], Duration::from_millis(100));
-        let per_second = Some(per_second);
-        let plan = Plan { to, size: 64, duration, per_second, flows, first_flow: 0, lane: 0 };
+        let plan = plan(MACS[1], 100, Some(per_second), flows);
         self.cards[0].stations[0].start_trial(&plan, self.now);
         let Finished::Trial(own) = self.run(each_step) else { panic!("a trial was begun") };
         self.cards[0].stations[0].whole(own)
@@ -234,10 +230,7 @@ fn a_connection_that_begins_at_another_pair_moves_to_the_one_that_serves_it() {
 
 #[test]
 fn another_job_ends_that_of_all_stations() {
-    let whole = |duration| {
-        let to = MACS[1];
-        Plan { to, size: 64, duration, per_second: Some(1), flows: 64, first_flow: 0, lane: 0 }
-    };
+    let whole = |millis| plan(MACS[1], millis, Some(1), 64);
     let others: [fn(&mut Station, Instant, Plan); 4] = [
         |station, now, plan| station.start_search(&plan, now),
         |station, now, _| station.start_echo(MACS[1], 64, 10, now),
@@ -251,10 +244,10 @@ fn another_job_ends_that_of_all_stations() {
     for start in others {
         let mut world = World::new(Instant::from_millis(1));
         let now = world.now;
-        world.cards[0].stations[0].start_trial(&whole(Duration::from_secs(100)), now);
+        world.cards[0].stations[0].start_trial(&whole(100_000), now);
         (0..10).for_each(|_| world.step());
         assert!(world.cards[0].stations[1].is_busy(), "it has a share");
-        start(&mut world.cards[0].stations[0], world.now, whole(Duration::from_millis(1)));
+        start(&mut world.cards[0].stations[0], world.now, whole(1));
         (0..10).for_each(|_| world.step());
         assert!(!world.cards[0].stations[1].is_busy());
         assert!(world.cards[0].stations[0].is_busy());

@@ -1,5 +1,4 @@
 //! Tests of the shell commands.
-#![allow(missing_docs, reason = "a test")]
 
 use base::Instant;
 use net::device::{FrameDevice, Offloads};

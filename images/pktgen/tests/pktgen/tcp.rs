@@ -1,25 +1,15 @@
 //! A source and a sink on a simulated wire, with cards that support different offloads.
-#![allow(missing_docs, reason = "a test")]
 
 use std::net::Ipv4Addr;
 
 use base::{Duration, Instant, Prng};
 use net::device::{FrameDevice, Offloads};
-use netio::{CardTask, OffloadSet, Outgoing};
+use netio::{OffloadSet, Outgoing, TransmitOffload};
 use pktgen::settings::Offloading;
 use pktgen::tcp::{Ending, Outcome, PORT, SILENT_MAX, SINKS_MAX, Tcp, WINDOW_BYTES};
 use pool::{Frame, FrameChain, LARGE_BUFFER_BYTES, PAGE_BYTES, Pool};
 
 const STEP: Duration = Duration::from_micros(50);
-const NOTHING: OffloadSet = OffloadSet {
-    transmit_checksum: false,
-    receive_checksum: false,
-    transmit_tso_ipv4: false,
-    transmit_tso_ipv6: false,
-    receive_tso_ipv4: false,
-    receive_tso_ipv6: false,
-    mergeable_buffers: false,
-};
 
 struct End {
     tcp: Tcp,
@@ -78,19 +68,19 @@ impl World {
         self.now += STEP;
         for from in 0..2 {
             self.ends[from].tcp.poll(self.now);
-            while let Some(Outgoing { frame, task }) = self.ends[from].tcp.poll_transmit() {
+            while let Some(Outgoing { frame, offload }) = self.ends[from].tcp.poll_transmit() {
                 self.largest = self.largest.max(frame.len());
-                assert!(frame.len() <= 1514 || matches!(task, CardTask::Segment(..)));
+                assert!(frame.len() <= 1514 || matches!(offload, TransmitOffload::Segment(..)));
                 if !self.prng.chance(self.loss, 1000) {
-                    self.deliver(1 - from, &frame, task);
+                    self.deliver(1 - from, &frame, offload);
                 }
             }
         }
     }
 
     /// Like a switch: partial checksums are passed on if the receiver supports them.
-    fn deliver(&mut self, to: usize, frame: &Frame, task: CardTask) {
-        let is_vouched_for = task != CardTask::None;
+    fn deliver(&mut self, to: usize, frame: &Frame, offload: TransmitOffload) {
+        let is_vouched_for = offload != TransmitOffload::None;
         let end = &mut self.ends[to];
         assert!(!is_vouched_for || end.offloading != Offloading::None);
         end.receive(frame, is_vouched_for);
@@ -132,7 +122,7 @@ fn assert_whole(outcome: &Outcome) {
 
 #[test]
 fn without_a_card_that_helps_the_stack_does_everything() {
-    let mut world = World::new(NOTHING, Offloading::None);
+    let mut world = World::new(OffloadSet::NONE, Offloading::None);
     let outcome = world.measure(Duration::from_millis(100));
     assert_whole(&outcome);
     assert_eq!((outcome.repeats.segments, world.largest), (0, 1514));
@@ -173,7 +163,7 @@ fn a_card_that_cuts_gets_segments_of_64_kib() {
 
 #[test]
 fn where_the_card_cuts_nothing_the_processor_does() {
-    let mut world = World::new(NOTHING, Offloading::All);
+    let mut world = World::new(OffloadSet::NONE, Offloading::All);
     let outcome = world.measure(Duration::from_millis(50));
     assert_whole(&outcome);
     let used = outcome.used;
@@ -202,7 +192,7 @@ fn what_is_lost_is_sent_again_and_counted() {
 
 #[test]
 fn a_wrong_checksum_costs_its_frame() {
-    let mut world = World::new(NOTHING, Offloading::Checksums);
+    let mut world = World::new(OffloadSet::NONE, Offloading::Checksums);
     let to = world.ends[1].tcp.address();
     world.ends[1].tcp.listen(PORT);
     world.ends[0].tcp.connect(to, PORT, Duration::from_secs(1), world.now);
@@ -228,7 +218,7 @@ fn a_wrong_checksum_costs_its_frame() {
 
 #[test]
 fn who_is_not_there_or_does_not_listen_is_no_sink() {
-    let mut world = World::new(NOTHING, Offloading::None);
+    let mut world = World::new(OffloadSet::NONE, Offloading::None);
     let second = Duration::from_secs(1);
     for to in [Ipv4Addr::new(198, 18, 0, 77), world.ends[1].tcp.address()] {
         world.ends[0].tcp.connect(to, 80, second, world.now);
@@ -256,7 +246,7 @@ fn a_source_that_is_stopped_leaves_a_sink_that_listens() {
 
 #[test]
 fn who_is_silent_is_disconnected() {
-    let mut world = World::new(NOTHING, Offloading::None);
+    let mut world = World::new(OffloadSet::NONE, Offloading::None);
     let to = world.ends[1].tcp.address();
     world.ends[1].tcp.listen(PORT);
     world.ends[0].tcp.connect(to, PORT, Duration::from_secs(3_600), world.now);
@@ -281,7 +271,7 @@ fn frames_of_strangers_do_no_harm() {
         world.now += STEP;
         for from in 0..2 {
             world.ends[from].tcp.poll(world.now);
-            while let Some(Outgoing { frame, task }) = world.ends[from].tcp.poll_transmit() {
+            while let Some(Outgoing { frame, offload }) = world.ends[from].tcp.poll_transmit() {
                 if world.prng.chance(1, 5) {
                     // Another machine replays frames with modified bits or lengths, and the card does not
                     // notice.
@@ -291,7 +281,7 @@ fn frames_of_strangers_do_no_harm() {
                     bytes.truncate(1 + world.prng.below(bytes.len() as u64) as usize);
                     world.ends[1 - from].receive(&bytes, true);
                 }
-                world.deliver(1 - from, &frame, task);
+                world.deliver(1 - from, &frame, offload);
             }
         }
     }

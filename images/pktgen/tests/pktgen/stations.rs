@@ -1,12 +1,9 @@
 //! Two stations on a simulated wire.
-#![allow(missing_docs, reason = "a test")]
 
 use std::collections::VecDeque;
 
 use base::{Duration, Instant};
-use net::device::FrameDevice;
-use pktgen::station::{Finished, Role, Seed};
-use pktgen::tcp::Tcp;
+use pktgen::station::{Finished, Role};
 use pktgen::trial::Plan;
 use pktgen::{BURST, SIZES_RFC2544, Station};
 use pool::{Frame, PAGE_BYTES, Pool};
@@ -25,20 +22,8 @@ struct World {
 
 impl World {
     fn new(per_step: usize) -> World {
-        let pool = || Pool::on_heap(256, PAGE_BYTES);
         let now = Instant::from_millis(1);
-        let station = |mac| {
-            let pool = pool();
-            let device = FrameDevice::new(pool.clone(), 1500, None);
-            Station::new(
-                mac,
-                pool.clone(),
-                Pool::on_heap(256, PAGE_BYTES),
-                Tcp::new(mac, device, 1, now),
-                Seed { run: 0, hash_key: [1, 2] },
-            )
-        };
-        let stations = [station(FROM), station(TO)];
+        let stations = [FROM, TO].map(|mac| crate::station(mac, 0, now));
         World { now, stations, per_step, delay: VecDeque::new(), lost: 0 }
     }
 
@@ -74,8 +59,7 @@ impl World {
 }
 
 fn plan(rate: Option<u64>) -> Plan {
-    let duration = Duration::from_millis(100);
-    Plan { to: TO, size: 64, duration, per_second: rate, flows: 16, first_flow: 0, lane: 0 }
+    crate::plan(TO, 100, rate, 16)
 }
 
 #[test]

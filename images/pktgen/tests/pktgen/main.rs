@@ -1,0 +1,34 @@
+//! Packet generators on simulated networks.
+
+mod commands;
+mod senders;
+mod stations;
+mod tcp;
+mod teams;
+
+use base::{Duration, Instant};
+use net::device::FrameDevice;
+use pktgen::Station;
+use pktgen::station::Seed;
+use pktgen::tcp::Tcp;
+use pktgen::trial::Plan;
+use pool::{PAGE_BYTES, Pool};
+
+const SEED: Seed = Seed { run: 0, hash_key: [1, 2] };
+
+/// The pools for packets and templates, and a stack without offloads.
+fn parts(mac: [u8; 6], now: Instant) -> (Pool, Pool, Tcp) {
+    let pool = Pool::on_heap(256, PAGE_BYTES);
+    let device = FrameDevice::new(pool.clone(), 1500, None);
+    (pool, Pool::on_heap(256, PAGE_BYTES), Tcp::new(mac, device, 1, now))
+}
+
+fn station(mac: [u8; 6], run: u32, now: Instant) -> Station {
+    let (pool, templates, tcp) = parts(mac, now);
+    Station::new(mac, pool, templates, tcp, Seed { run, ..SEED })
+}
+
+fn plan(to: [u8; 6], millis: u64, per_second: Option<u64>, flows: u16) -> Plan {
+    let duration = Duration::from_millis(millis);
+    Plan { to, size: 64, duration, per_second, flows, first_flow: 0, lane: 0 }
+}
