@@ -5,7 +5,6 @@
 //!
 //! Incoming frames are counted, and passed on unless they are addressed to another machine.
 
-mod latencies;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -18,8 +17,8 @@ use netio::{CardOffloads, Class, Classes, FlowKey, FlowTable, NetStatistics, Net
 use pool::Frame;
 use service::Card;
 
-pub(crate) use self::latencies::Latencies;
 pub(crate) use self::plan::Origin;
+pub(crate) use netio::Latencies;
 
 /// Minimum interval over which rates are measured.
 const RATE_OVER: Duration = Duration::from_millis(500);
