@@ -198,7 +198,7 @@ impl Supervisor {
             let description = self.description.clone();
             thread::spawn(move || {
                 let on_reset = || drop(events.send(Event::Rebooted(node)));
-                let _ = monitor::follow(&socket, on_reset, || paused::may_resume(node, &disk));
+                let _ = monitor::follow(socket, on_reset, || paused::may_resume(node, &disk));
                 // Clients learn of the end first.
                 let _ = events.send(Event::Ended(node));
                 crate::cluster::starts::record(&description, node);

@@ -1,61 +1,54 @@
 //! Follows one machine through a QMP connection of its own, which QEMU closes when it ends.
 
-use std::io::{BufRead, BufReader, ErrorKind};
+use std::convert::Infallible;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::send;
 use crate::cluster::paused::Cause;
+use crate::cluster::qmp::Monitor;
 
 /// How often a machine that waits for disk space is considered for resuming.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns when the machine has ended. Calls `on_reset` when it reboots. While it is paused by a full disk,
-/// it is resumed as soon as `may_resume` agrees.
+/// Calls `on_reset` whenever the machine reboots. While it is paused by a full disk, it is resumed as soon
+/// as `may_resume` agrees.
 ///
 /// # Errors
-/// If the connection breaks, which also means that the machine has ended.
+/// When the connection ends, which means that the machine has ended.
 pub(super) fn follow(
-    socket: &UnixStream,
+    socket: UnixStream,
     mut on_reset: impl FnMut(),
     mut may_resume: impl FnMut() -> bool,
-) -> anyhow::Result<()> {
-    let execute = |command: &str| send(socket, &json!({ "execute": command }));
-    let (mut reader, mut line) = (BufReader::new(socket), Vec::new());
+) -> anyhow::Result<Infallible> {
+    let (mut monitor, mut is_disk_full) = (Monitor::new(socket), false);
     loop {
-        match reader.read_until(b'\n', &mut line) {
-            Ok(0) => return Ok(()),
-            Ok(_) => {}
-            // The timeout is only set while the disk is full.
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                if may_resume() {
-                    execute("cont")?;
-                }
-                continue;
+        let Some(message) = monitor.receive(is_disk_full.then_some(RETRY_EVERY))? else {
+            if may_resume() {
+                monitor.send("cont", json!({}))?;
             }
-            Err(error) => return Err(error.into()),
-        }
-        let message: Value = serde_json::from_slice(&std::mem::take(&mut line))?;
+            continue;
+        };
         match message["event"].as_str() {
             Some("RESET") => on_reset(),
-            Some("STOP") => execute("query-status")?,
-            Some("RESUME") => socket.set_read_timeout(None)?,
+            Some("STOP") => monitor.send("query-status", json!({}))?,
+            Some("RESUME") => is_disk_full = false,
+            Some(_) => {}
             None if message["QMP"].is_object() => {
-                execute("qmp_capabilities")?;
-                execute("query-status")?;
+                monitor.send("qmp_capabilities", json!({}))?;
+                monitor.send("query-status", json!({}))?;
             }
-            None if Cause::of(&message["return"]) == Some(Cause::DiskFull) => {
-                socket.set_read_timeout(Some(RETRY_EVERY))?;
-            }
-            _ => {}
+            None => is_disk_full |= Cause::of(&message["return"]) == Some(Cause::DiskFull),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
+
+    use super::super::send;
     use super::*;
 
     /// The commands that a machine with this status gets in time for one retry.
@@ -63,7 +56,7 @@ mod tests {
         let (ours, qemu) = UnixStream::pair().unwrap();
         send(&qemu, &json!({ "event": "STOP" })).unwrap();
         send(&qemu, &json!({ "return": { "running": false, "status": status } })).unwrap();
-        std::thread::spawn(move || follow(&ours, || (), || has_space));
+        std::thread::spawn(move || follow(ours, || (), || has_space));
         qemu.set_read_timeout(Some(RETRY_EVERY * 2)).unwrap();
         BufReader::new(qemu).lines().map_while(Result::ok).take(2).collect()
     }
