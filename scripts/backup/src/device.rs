@@ -1,7 +1,9 @@
 //! Disks, as far as this crate needs them.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::fs::File;
+use std::io::{self, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 
 use block::{BlockCompletion, BlockError, BlockRequest, Operation, SECTOR_BYTES};
 
@@ -37,10 +39,25 @@ impl<D: Device> Device for &mut D {
     }
 }
 
+/// An image or a block device. A file that cannot seek has no sectors.
+impl Device for File {
+    fn sectors(&self) -> u64 {
+        Seek::seek(&mut &*self, SeekFrom::End(0)).unwrap_or(0) / SECTOR_BYTES as u64
+    }
+
+    fn read(&self, sector: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(bytes, sector * SECTOR_BYTES as u64)
+    }
+
+    fn write(&mut self, sector: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_all_at(bytes, sector * SECTOR_BYTES as u64)
+    }
+}
+
 /// A disk in memory, on which only written sectors take space.
 #[derive(Clone, Debug)]
 pub struct Sparse {
-    sectors: u64,
+    pub(crate) sectors: u64,
     /// The sectors that were written.
     pub written: BTreeMap<u64, [u8; SECTOR_BYTES]>,
 }

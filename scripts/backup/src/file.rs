@@ -5,6 +5,7 @@ use std::io::{self, Read, Seek, Write};
 use anyhow::{Context, ensure};
 use base::limits::BLOB_MAX_BYTES;
 use crypto::Digest;
+use hex::FromHex;
 use kv::machine::RESERVE_BYTES;
 use node::offline::Replay;
 use store::SNAPSHOT_BLOCK_BYTES;
@@ -12,7 +13,6 @@ use store::SNAPSHOT_BLOCK_BYTES;
 use crate::chain::Chain;
 use crate::collector::broken_links;
 use crate::container::Reader;
-use crate::keys::from_hex;
 use crate::manifest::Manifest;
 use crate::state::State;
 
@@ -114,7 +114,8 @@ impl<R: Read + Seek> Backup<R> {
     /// The image at this place of the manifest.
     pub(crate) fn image(&mut self, place: usize) -> anyhow::Result<(Digest, Vec<u8>)> {
         let text = &self.manifest.images[place].digest;
-        let digest = Digest(from_hex(text).context("the digest of an image is invalid")?);
+        let digest =
+            Digest(FromHex::from_hex(text).ok().context("the digest of an image is invalid")?);
         let image = self.reader.read(&image_member(text), BLOB_MAX_BYTES as u64)?;
         ensure!(Digest::of(&image) == digest, "image sha256:{digest} has another digest");
         Ok((digest, image))

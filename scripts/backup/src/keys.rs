@@ -6,6 +6,7 @@ use anyhow::Context;
 use base::{ClusterId, NodeId};
 use bft::{FaultBound, Quorums};
 use crypto::{Keyring, VerifyingKey};
+use hex::FromHex;
 use node::Identity;
 
 /// The public keys of a ledger's replicas.
@@ -29,8 +30,7 @@ impl Keys {
     /// The keys in hexadecimal, by the numbers of their nodes.
     pub(crate) fn members(&self) -> BTreeMap<u16, String> {
         let member = |slot| {
-            let key = self.keyring.key(slot)?.to_bytes();
-            let key = key.iter().map(|byte| format!("{byte:02x}")).collect();
+            let key = hex::encode(self.keyring.key(slot)?.to_bytes());
             Some((self.keyring.member(slot)?.get(), key))
         };
         (0..self.keyring.size()).filter_map(member).collect()
@@ -41,9 +41,14 @@ impl Keys {
         cluster: &str,
         members: &BTreeMap<u16, String>,
     ) -> anyhow::Result<Keys> {
-        let cluster = ClusterId(u64::from_be_bytes(from_hex(cluster).context("invalid cluster")?));
+        let cluster = ClusterId(u64::from_be_bytes(
+            FromHex::from_hex(cluster).ok().context("invalid cluster")?,
+        ));
         let member = |(node, key): (&u16, &String)| {
-            Some((NodeId::new(*node)?, VerifyingKey::from_bytes(&from_hex(key)?).ok()?))
+            Some((
+                NodeId::new(*node)?,
+                VerifyingKey::from_bytes(&FromHex::from_hex(key).ok()?).ok()?,
+            ))
         };
         let members = members.iter().map(member).collect::<Option<_>>().context("invalid key")?;
         Ok(Keys { cluster, keyring: Keyring::new(cluster, Identity::EPOCH, members)? })
@@ -55,11 +60,4 @@ impl Keys {
         let members: String = self.members().into_iter().map(line).collect();
         format!("cluster = \"{}\"\n\n[members]\n{members}", self.cluster)
     }
-}
-
-/// Parses exactly `N` bytes, two digits each.
-pub(crate) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits = text.chars().map(|digit| digit.to_digit(16)).collect::<Option<Vec<u32>>>()?;
-    let byte = |at: usize| (digits[2 * at] << 4 | digits[2 * at + 1]) as u8;
-    (digits.len() == 2 * N).then(|| std::array::from_fn(byte))
 }

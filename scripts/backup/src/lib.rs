@@ -1,4 +1,5 @@
-//! Backups of a cluster, and new clusters from them. `docs/backup.md` describes the file.
+//! Backups of a cluster, new clusters from them, and audits of ledgers.
+//! `docs/backup.md` describes the file of a backup.
 //!
 //! ```text
 //! disks of nodes -> Collector -> file -> Backup -> disks of a new cluster
@@ -9,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod archive;
+pub mod audit;
 mod chain;
 mod collector;
 mod container;

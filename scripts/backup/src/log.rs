@@ -50,11 +50,18 @@ impl Place {
     }
 }
 
-/// See the module.
+/// The store has stopped. The message leaves out its advice, which is for the operator of a node.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.to_string().split(';').next().unwrap_or_default())]
+pub(crate) struct Failed(pub(crate) store::Failure);
+
+/// A recovered store with a blocking interface.
 pub(crate) struct Log<'a> {
     driver: Driver<'a>,
     /// What recovery has found.
     pub(crate) found: Recovered,
+    /// The sector of the disk at which the latest read has found damage.
+    pub(crate) damaged_sector: Option<u64>,
 }
 
 struct Driver<'a> {
@@ -73,11 +80,7 @@ impl Driver<'_> {
                     let completion = carry_out(self.device, self.first, request)?;
                     self.store.handle_completion(completion, Instant::ORIGIN);
                 }
-                Output::Failed(failure) => {
-                    // The advice behind the first clause is for the operator of a node that has stopped.
-                    let text = failure.to_string();
-                    bail!("{}", text.split(';').next().unwrap_or_default())
-                }
+                Output::Failed(failure) => bail!(Failed(failure)),
                 other => outputs.push(other),
             }
         }
@@ -94,7 +97,7 @@ impl<'a> Log<'a> {
             Output::Recovered(found) => Some(found),
             _ => None,
         });
-        Ok(Log { driver, found: found.context("the log cannot be read")? })
+        Ok(Log { driver, found: found.context("the log cannot be read")?, damaged_sector: None })
     }
 
     /// Creates a store on an empty disk.
@@ -112,7 +115,12 @@ impl<'a> Log<'a> {
     /// Some records from `from` on, up to `to`. There are none if the first one is damaged.
     pub(crate) fn read(&mut self, from: LogIndex, to: LogIndex) -> anyhow::Result<Vec<Record>> {
         self.store().read(0, from, to, READ_BYTES).with_context(|| format!("entry {from}"))?;
-        let records = self.driver.turn()?.into_iter().find_map(|output| match output {
+        let outputs = self.driver.turn()?;
+        self.damaged_sector = outputs.iter().rev().find_map(|output| match output {
+            Output::Damaged(damage) => Some(self.driver.first + damage.sector),
+            _ => None,
+        });
+        let records = outputs.into_iter().find_map(|output| match output {
             Output::Read(_, records) => Some(records),
             _ => None,
         });

@@ -33,16 +33,16 @@ mod tests {
 
     #[test]
     fn a_file_is_replaced_as_a_whole_or_not_at_all() {
-        let folder = std::env::temp_dir().join(format!("coterie-replace-{}", std::process::id()));
-        fs::create_dir_all(folder.join("folder")).unwrap();
-        let path = folder.join("n".repeat(255));
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir_all(folder.path().join("folder")).unwrap();
+        let path = folder.path().join("n".repeat(255));
         replace(&path, b"the old content", SHARED).unwrap();
-        fs::write(folder.join(format!(".coterie-{}.new", nix::unistd::gettid())), "left").unwrap();
+        fs::write(folder.path().join(format!(".coterie-{}.new", nix::unistd::gettid())), "left")
+            .unwrap();
         replace(&path, b"new", PRIVATE).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, PRIVATE);
-        assert!(replace(&folder.join("folder"), b"new", SHARED).is_err());
+        assert!(replace(&folder.path().join("folder"), b"new", SHARED).is_err());
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "a draft is left");
-        fs::remove_dir_all(folder).unwrap();
     }
 }

@@ -1,5 +1,6 @@
 //! Disks that the real store has written, backups of them, and new disks from those.
 
+mod audits;
 mod files;
 mod ledgers;
 mod states;

@@ -113,9 +113,8 @@ mod tests {
 
     #[test]
     fn failures_are_remembered_until_the_host_restarts() {
-        let folder = std::env::temp_dir().join(format!("coterie-accel-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let file = folder.join("kvm-failure");
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("kvm-failure");
         assert_eq!(failure_since_restart(&file), None);
         fs::write(&file, format!("{}\nno luck\n", boot_id())).unwrap();
         assert_eq!(failure_since_restart(&file), Some("no luck".into()));
@@ -123,6 +122,5 @@ mod tests {
             fs::write(&file, other).unwrap();
             assert_eq!(failure_since_restart(&file), None);
         }
-        fs::remove_dir_all(&folder).unwrap();
     }
 }

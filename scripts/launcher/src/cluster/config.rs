@@ -152,14 +152,11 @@ mod tests {
 
     #[test]
     fn paths_are_relative_to_the_file() {
-        let folder = std::env::temp_dir().join(format!("coterie-config-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let file = folder.join("some.toml");
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("some.toml");
         fs::write(&file, "image = 'node'\ndisk-dir = '/disks'\n").unwrap();
-        let options = read(&file);
-        fs::remove_dir_all(&folder).unwrap();
-        let options = options.unwrap();
-        assert_eq!(options.image, Some(folder.join("node")));
+        let options = read(&file).unwrap();
+        assert_eq!(options.image, Some(folder.path().join("node")));
         assert_eq!(options.disk_dir, Some(PathBuf::from("/disks")));
     }
 

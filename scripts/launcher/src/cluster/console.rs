@@ -33,14 +33,9 @@ pub struct Answer {
 }
 
 /// Marks the errors of [`run`] after which the command has not run, and never will.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the command was not run")]
 pub struct NotRun;
-
-impl std::fmt::Display for NotRun {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the command was not run")
-    }
-}
 
 /// Runs one command on a node.
 ///

@@ -1,15 +1,17 @@
 //! Which entries of the ledger exist on only one disk. A founder that has caught up by taking over a state
 //! lacks the entries before it, so ranges are compared, not lengths.
 
+use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use super::keys::{self, Public};
+use backup::audit::audit_disk;
+
+use super::keys;
 use super::launch::Progress;
 use super::state::Description;
 use super::{client, disks, is_running};
-use crate::audit;
 
 /// How long running founders may take to store entries that were decided a moment ago.
 const STORED_WITHIN: Duration = Duration::from_secs(3);
@@ -81,13 +83,15 @@ fn stored(
     if let Some(ranges) = (is_in_place && is_running(node)).then(ask).flatten() {
         return (ranges, true);
     }
-    let show = |done: u64, of: u64| {
+    let mut show = |done: u64, of: u64| {
         progress
             .show(&format!("read {} % of the ledger of node {node}", done * 10 / of.max(1) * 10));
     };
-    let keys = Public::read(&keys::public_path(Path::new(".")));
-    keys.and_then(|keys| audit::stored(&disks::path(description, node), &keys, show))
-        .unwrap_or_default()
+    let keys = keys::read_public(&keys::public_path(Path::new(".")));
+    // What a running machine writes meanwhile may look like damage.
+    let disk = File::open(disks::path(description, node));
+    let audit = keys.and_then(|keys| Ok(audit_disk(&disk?, &keys, None, &mut show)?));
+    audit.map(|audit| (audit.stored, audit.flaw.is_none())).unwrap_or_default()
 }
 
 /// Reads `stored` of `bft status`, such as `1-3 9-12`.

@@ -16,8 +16,10 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use backup::Keys;
 use base::{ClusterId, NodeId};
 use crypto::{KEY_BYTES, Keyring, SigningKey, VerifyingKey};
+use hex::FromHex;
 use node::Identity;
 use serde::Deserialize;
 
@@ -61,7 +63,7 @@ pub(super) fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<(
         let bytes = key.verifying_key().to_bytes();
         public.extend(node.to_le_bytes());
         public.extend(bytes);
-        writeln!(listed, "{node} = \"{}\"", to_hex(&bytes))?;
+        writeln!(listed, "{node} = \"{}\"", hex::encode(bytes))?;
     }
     fs::write(public_path(folder), listed)?;
     for node in 1..=nodes {
@@ -70,15 +72,6 @@ pub(super) fn make(folder: &Path, cluster: &str, nodes: u16) -> anyhow::Result<(
         file.sync_all()?;
     }
     Ok(())
-}
-
-/// The public keys of a cluster's replicas.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Public {
-    /// Their cluster.
-    pub cluster: ClusterId,
-    /// Their keys.
-    pub keyring: Keyring,
 }
 
 /// The file format.
@@ -105,7 +98,8 @@ impl TryFrom<String> for Name {
     type Error = String;
 
     fn try_from(text: String) -> Result<Name, String> {
-        let bytes = from_hex(&text).ok_or("a cluster ID has 16 hexadecimal digits")?;
+        let bytes =
+            FromHex::from_hex(text).map_err(|_| "a cluster ID has 16 hexadecimal digits")?;
         Ok(Name(ClusterId(u64::from_be_bytes(bytes))))
     }
 }
@@ -124,41 +118,23 @@ impl TryFrom<String> for Key {
     type Error = String;
 
     fn try_from(text: String) -> Result<Key, String> {
-        let bytes = from_hex(&text).ok_or("a public key has 64 hexadecimal digits")?;
+        let bytes =
+            FromHex::from_hex(text).map_err(|_| "a public key has 64 hexadecimal digits")?;
         VerifyingKey::from_bytes(&bytes).map(Key).map_err(|error| format!("{error}"))
     }
 }
 
-impl Public {
-    /// The same for backups.
-    pub fn to_keys(&self) -> backup::Keys {
-        backup::Keys { cluster: self.cluster, keyring: self.keyring.clone() }
-    }
-
-    /// Reads the file with all public keys.
-    ///
-    /// # Errors
-    /// If it cannot be read or is invalid. The error names the line.
-    pub fn read(path: &Path) -> anyhow::Result<Public> {
-        let listed: Listed = toml_file::read(path)?;
-        let members = listed.members.into_iter().map(|(Number(id), Key(key))| (id, key)).collect();
-        let cluster = listed.cluster.0;
-        let keyring = Keyring::new(cluster, Identity::EPOCH, members)
-            .with_context(|| format!("{}", path.display()))?;
-        Ok(Public { cluster, keyring })
-    }
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Parses exactly `N` bytes, two digits each.
-fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digit = |character: u8| char::from(character).to_digit(16);
-    let digits = text.bytes().map(digit).collect::<Option<Vec<u32>>>()?;
-    let bytes: Vec<u8> = digits.chunks_exact(2).map(|two| (two[0] << 4 | two[1]) as u8).collect();
-    if digits.len() == 2 * N { bytes.try_into().ok() } else { None }
+/// Reads the file with all public keys.
+///
+/// # Errors
+/// If it cannot be read or is invalid. The error names the line.
+pub fn read_public(path: &Path) -> anyhow::Result<Keys> {
+    let listed: Listed = toml_file::read(path)?;
+    let members = listed.members.into_iter().map(|(Number(id), Key(key))| (id, key)).collect();
+    let cluster = listed.cluster.0;
+    let keyring = Keyring::new(cluster, Identity::EPOCH, members)
+        .with_context(|| format!("{}", path.display()))?;
+    Ok(Keys { cluster, keyring })
 }
 
 #[cfg(test)]
@@ -167,27 +143,11 @@ mod tests {
 
     const CLUSTER: &str = "00c0ffee00c0ffee";
 
-    /// A folder, gone when the test is over.
-    struct Scene(PathBuf);
-
-    impl Scene {
-        fn new(name: &str) -> Scene {
-            let process = std::process::id();
-            Scene(std::env::temp_dir().join(format!("coterie-keys-{name}-{process}")))
-        }
-    }
-
-    impl Drop for Scene {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
-    }
-
     /// Each has a secret of its own that nobody else may read, and all have the same public keys.
     #[test]
     fn every_node_has_its_own_file() {
-        let scene = Scene::new("own");
-        let folder = &scene.0;
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         make(folder, CLUSTER, 4).unwrap();
         let before = fs::read(path(folder, 1)).unwrap();
         make(folder, CLUSTER, 4).unwrap();
@@ -210,15 +170,15 @@ mod tests {
     /// The public file has the keys of all, and no secret of anybody.
     #[test]
     fn the_public_file_is_everybodys() {
-        let scene = Scene::new("public");
-        make(&scene.0, CLUSTER, 32).unwrap();
-        let text = fs::read_to_string(public_path(&scene.0)).unwrap();
-        let public = Public::read(&public_path(&scene.0)).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        make(temporary.path(), CLUSTER, 32).unwrap();
+        let text = fs::read_to_string(public_path(temporary.path())).unwrap();
+        let public = read_public(&public_path(temporary.path())).unwrap();
         assert_eq!((public.cluster, public.keyring.size()), (ClusterId(0xc0ffee00c0ffee), 32));
         for node in 1..=32 {
-            let file = fs::read(path(&scene.0, node)).unwrap();
+            let file = fs::read(path(temporary.path(), node)).unwrap();
             let mut seed: [u8; KEY_BYTES] = file[..KEY_BYTES].try_into().unwrap();
-            assert!(!text.contains(&to_hex(&seed)));
+            assert!(!text.contains(&hex::encode(seed)));
             let slot = public.keyring.slot(NodeId::new(node).unwrap()).unwrap();
             let key = SigningKey::take(&mut seed).verifying_key();
             assert_eq!(public.keyring.key(slot), Some(&key));
@@ -227,9 +187,9 @@ mod tests {
 
     #[test]
     fn what_is_no_list_of_keys_is_refused() {
-        let scene = Scene::new("refused");
-        make(&scene.0, CLUSTER, 2).unwrap();
-        let path = public_path(&scene.0);
+        let temporary = tempfile::tempdir().unwrap();
+        make(temporary.path(), CLUSTER, 2).unwrap();
+        let path = public_path(temporary.path());
         let good = fs::read_to_string(&path).unwrap();
         let key = good.lines().last().unwrap().split('"').nth(1).unwrap();
         for (from, to, reason) in [
@@ -244,7 +204,7 @@ mod tests {
             ("[members]", "", ""),
         ] {
             fs::write(&path, good.replacen(from, to, 1)).unwrap();
-            let error = format!("{:#}", Public::read(&path).unwrap_err());
+            let error = format!("{:#}", read_public(&path).unwrap_err());
             assert!(error.contains(reason), "'{from}' became '{to}': {error}");
         }
     }

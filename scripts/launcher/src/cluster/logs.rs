@@ -204,9 +204,8 @@ mod tests {
 
     #[test]
     fn a_log_is_followed_when_it_is_shortened_or_replaced() {
-        let folder = std::env::temp_dir().join(format!("coterie-logs-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let path = folder.join("serial.log");
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("serial.log");
         let previous = serial_log::previous(&path);
         fs::write(&previous, "0").unwrap();
         fs::write(&path, "1").unwrap();
@@ -214,8 +213,8 @@ mod tests {
         let mut next = || String::from_utf8(source.read().unwrap()).unwrap();
         assert_eq!([next(), next()], ["01", ""]);
         // The content is moved. Its end was not read yet.
-        fs::write(folder.join("new"), "12").unwrap();
-        fs::rename(folder.join("new"), &previous).unwrap();
+        fs::write(folder.path().join("new"), "12").unwrap();
+        fs::rename(folder.path().join("new"), &previous).unwrap();
         fs::write(&path, "").unwrap();
         assert_eq!(next(), "2");
         fs::write(&path, "3456").unwrap();
@@ -225,9 +224,8 @@ mod tests {
         assert_eq!(next(), "7");
         fs::remove_file(&path).unwrap();
         assert_eq!(next(), "");
-        fs::write(folder.join("new"), "89").unwrap();
-        fs::rename(folder.join("new"), &path).unwrap();
+        fs::write(folder.path().join("new"), "89").unwrap();
+        fs::rename(folder.path().join("new"), &path).unwrap();
         assert_eq!(next(), "89");
-        fs::remove_dir_all(folder).unwrap();
     }
 }

@@ -164,31 +164,29 @@ mod tests {
         );
         assert_eq!(found("/before/coterie-node"), Path::new("/before/coterie-node"));
 
-        let folder = super::super::state::Folder::example("moved-copy");
+        let folder = tempfile::tempdir().unwrap();
         let copy = folder.path().join("images/5a");
         fs::create_dir_all(folder.path().join("images")).unwrap();
         fs::write(&copy, "").unwrap();
         let saved =
             Description { image: "/before/a/images/5a".into(), ..Description::example("a") };
         assert_eq!(with_state(folder.path(), saved).image, copy);
-        folder.remove().unwrap();
     }
 
     #[test]
     fn other_files_are_found_after_a_move() {
-        let root = std::env::temp_dir().join(format!("coterie-moved-{}", std::process::id()));
-        fs::create_dir_all(root.join("some/disks")).unwrap();
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("some/disks")).unwrap();
         let saved = Description {
             image: "/before/coterie/some/image".into(),
             disk_dir: Some("/before/coterie/some/disks".into()),
             ..Description::example("a")
         };
-        assert_eq!(from_saved(&root, saved.clone()), saved, "they are not there");
-        fs::write(root.join("some/image"), "").unwrap();
-        fs::write(root.join("some/disks/a-node-1.img"), "").unwrap();
-        let found = from_saved(&root, saved);
-        assert_eq!(found.image, root.join("some/image"));
-        assert_eq!(found.disk_dir, Some(root.join("some/disks")));
-        fs::remove_dir_all(root).unwrap();
+        assert_eq!(from_saved(root.path(), saved.clone()), saved, "they are not there");
+        fs::write(root.path().join("some/image"), "").unwrap();
+        fs::write(root.path().join("some/disks/a-node-1.img"), "").unwrap();
+        let found = from_saved(root.path(), saved);
+        assert_eq!(found.image, root.path().join("some/image"));
+        assert_eq!(found.disk_dir, Some(root.path().join("some/disks")));
     }
 }

@@ -142,9 +142,8 @@ mod tests {
 
     #[test]
     fn a_long_log_is_moved_and_keeps_its_start() {
-        let folder = std::env::temp_dir().join(format!("coterie-serial-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let log = folder.join("serial.log");
+        let folder = tempfile::tempdir().unwrap();
+        let log = folder.path().join("serial.log");
         limit(&log, 200).unwrap();
         assert!(!log.exists());
         // As QEMU does, it is written through one descriptor all the time.
@@ -164,6 +163,5 @@ mod tests {
         limit(&log, 200).unwrap();
         assert_eq!(fs::read_to_string(&log).unwrap(), start);
         assert_eq!(fs::read_to_string(previous(&log)).unwrap(), "b".repeat(200));
-        fs::remove_dir_all(folder).unwrap();
     }
 }

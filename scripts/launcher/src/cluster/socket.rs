@@ -25,12 +25,12 @@ mod tests {
 
     #[test]
     fn a_server_that_accepts_nothing_is_given_up() {
-        let path = std::env::temp_dir().join(format!("coterie-frozen-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("socket");
         let server = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
         server.bind(&SockAddr::unix(&path).unwrap()).unwrap();
         server.listen(1).unwrap();
         let attempts: Vec<_> = (0..4).map(|_| connect(&path, Duration::from_millis(10))).collect();
-        std::fs::remove_file(&path).unwrap();
         assert!(attempts[0].is_ok());
         assert_eq!(attempts[3].as_ref().unwrap_err().kind(), io::ErrorKind::WouldBlock);
     }

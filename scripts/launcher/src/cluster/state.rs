@@ -308,14 +308,6 @@ impl Folder {
         self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
     }
 
-    /// A folder for tests, which delete it.
-    #[cfg(test)]
-    pub(super) fn example(name: &str) -> Folder {
-        let path = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Folder { path, lock: None }
-    }
-
     /// Creates the folder if necessary, and locks the cluster against concurrent changes.
     ///
     /// # Errors

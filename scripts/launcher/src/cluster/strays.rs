@@ -111,28 +111,28 @@ mod tests {
 
     #[test]
     fn only_lost_machines_are_stopped_from_elsewhere() {
-        let root = std::env::temp_dir().join(format!("coterie-strays-{}", std::process::id()));
-        std::fs::create_dir_all(root.join("scripts")).unwrap();
-        std::fs::write(root.join("scripts/cluster"), "").unwrap();
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("scripts")).unwrap();
+        std::fs::write(root.path().join("scripts/cluster"), "").unwrap();
         for folder in ["target/cluster/a", "state/coterie/a", "moved/a"] {
-            std::fs::create_dir_all(root.join(folder)).unwrap();
-            std::fs::write(root.join(folder).join("cluster.json"), "").unwrap();
+            std::fs::create_dir_all(root.path().join(folder)).unwrap();
+            std::fs::write(root.path().join(folder).join("cluster.json"), "").unwrap();
         }
-        let stray =
-            |folder: &str| Stray::new(&root.join(folder), vec![(Role::Node(1), Pid::this())]);
+        let stray = |folder: &str| {
+            Stray::new(&root.path().join(folder), vec![(Role::Node(1), Pid::this())])
+        };
         let other = stray("target/cluster/a");
-        assert!(!other.is_lost() && !other.was_in(&root.join("target/cluster/a")));
-        let command = format!("'{}/scripts/cluster --name a down'", root.display());
+        assert!(!other.is_lost() && !other.was_in(&root.path().join("target/cluster/a")));
+        let command = format!("'{}/scripts/cluster --name a down'", root.path().display());
         assert!(other.describe().ends_with(&command), "{}", other.describe());
         let deleted = stray("target/cluster/a (deleted)");
-        assert!(deleted.is_lost() && deleted.was_in(&root.join("target/cluster/a")));
+        assert!(deleted.is_lost() && deleted.was_in(&root.path().join("target/cluster/a")));
         assert_eq!(deleted.name(), "a");
         let other = stray("state/coterie/a");
-        let command = format!(" --state {}/state/coterie --name a down'", root.display());
+        let command = format!(" --state {}/state/coterie --name a down'", root.path().display());
         assert!(other.describe().ends_with(&command), "{}", other.describe());
         assert!(!stray("moved/a").is_lost(), "any directory may be given with --state");
-        std::fs::remove_file(root.join("state/coterie/a/cluster.json")).unwrap();
+        std::fs::remove_file(root.path().join("state/coterie/a/cluster.json")).unwrap();
         assert!(other.is_lost(), "'down' would not find it there");
-        std::fs::remove_dir_all(root).unwrap();
     }
 }

@@ -163,12 +163,11 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::cluster::state::Folder;
 
     #[test]
     fn a_token_is_made_once_and_only_its_owner_reads_it() {
-        let folders = ["token-a", "token-b"].map(Folder::example);
-        let [one, other] = folders.each_ref().map(Folder::path);
+        let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let [one, other] = folders.each_ref().map(tempfile::TempDir::path);
         [one, other].into_iter().try_for_each(ensure).unwrap();
         let token = read(one).unwrap();
         ensure(one).unwrap();
@@ -184,12 +183,11 @@ mod tests {
             assert_eq!(ensure(one).is_ok(), is_good, "{text}");
             assert_eq!(fs::read_to_string(one.join(FILE)).unwrap(), text, "it is never replaced");
         }
-        folders.into_iter().for_each(|folder| folder.remove().unwrap());
     }
 
     #[test]
     fn nodes_get_only_the_hash_and_only_if_they_know_the_setting() {
-        let folder = Folder::example("token-settings");
+        let folder = tempfile::tempdir().unwrap();
         let image = folder.path().join("image");
         let mut cluster =
             Description { image: image.clone(), port_base: 7_300, ..Description::example("a") };
@@ -211,6 +209,5 @@ mod tests {
         assert_eq!((access.is_closed, access.token), (true, Some(Digest::of(token.as_bytes()))));
         assert!(!line.contains(&token) && line.contains("=http://127.0.0.1:{8300+id} "), "{line}");
         assert_eq!(urls(&cluster, &line), "", "a setting of --append wins");
-        folder.remove().unwrap();
     }
 }

@@ -481,7 +481,9 @@ mod tests {
 
     #[test]
     fn a_stopped_cluster_moves_to_other_ports() {
-        let folder = Folder::example("moves");
+        let state = tempfile::tempdir().unwrap();
+        let mut folder = Folder::within(state.path(), "moves").unwrap();
+        folder.lock().unwrap();
         let known = Description::example("moves");
         let options = Options { port_base: Some(7_300), ..Options::default() };
         let new = reconfigure(&folder, known.clone(), &options).unwrap();
@@ -491,6 +493,5 @@ mod tests {
         assert!(folder.load().unwrap().is_none(), "nothing was changed");
         change_stopped(&folder, known, &new, true).unwrap();
         assert_eq!(folder.load().unwrap(), Some(new));
-        folder.remove().unwrap();
     }
 }

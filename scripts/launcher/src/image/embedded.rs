@@ -57,7 +57,8 @@ mod tests {
         let embedded = Embedded { image: b"abc", symbols: b"names" };
         // FIPS 180-2, appendix B.1.
         assert_eq!(embedded.file_name(), "coterie-node-ba7816bf8f01cfea");
-        let folder = std::env::temp_dir().join(format!("coterie-unpack-{}", std::process::id()));
+        let state = tempfile::tempdir().unwrap();
+        let folder = state.path().join(FOLDER);
         let path = folder.join(embedded.file_name());
         for damage in ["", "ab", "abd"] {
             embedded.unpack(&path).unwrap();
@@ -68,6 +69,5 @@ mod tests {
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "nothing else is left");
         let error = embedded.unpack(&path.join("below-a-file")).unwrap_err().to_string();
         assert!(error.starts_with("cannot unpack the image to "), "{error}");
-        fs::remove_dir_all(folder).unwrap();
     }
 }

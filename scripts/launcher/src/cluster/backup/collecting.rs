@@ -7,10 +7,10 @@ use anyhow::Context;
 use backup::{Collector, NodeDisk, Origin, Replayed};
 use base::{ClusterId, LogIndex, NodeId};
 
-use super::files::{self, DiskFile, Watched};
+use super::files::{self, Watched};
 use super::settings::Settings;
 use super::{copying, ledgers};
-use crate::cluster::keys::{self, Public};
+use crate::cluster::keys;
 use crate::cluster::state::Description;
 use crate::cluster::{client, is_running, status};
 use crate::{clock, interrupt, script};
@@ -26,7 +26,7 @@ const MEMORY_BYTES: usize = 2_304 << 20;
 pub(super) fn open<'a>(
     description: &Description,
     node: u16,
-    file: &'a DiskFile,
+    file: &'a Watched,
 ) -> anyhow::Result<NodeDisk<'a>> {
     NodeDisk::open(file, cluster_id(description)?, node_id(node)?)
 }
@@ -57,11 +57,12 @@ impl<'a> Gathering<'a> {
         description: &'a Description,
         state: Replayed,
     ) -> anyhow::Result<Gathering<'a>> {
-        let public = description.has_keys.then(|| Public::read(&keys::public_path(Path::new("."))));
+        let public =
+            description.has_keys.then(|| keys::read_public(&keys::public_path(Path::new("."))));
         let origin = Origin {
             name: description.name.clone(),
             cluster: cluster_id(description)?,
-            keys: public.transpose()?.as_ref().map(Public::to_keys),
+            keys: public.transpose()?,
             created: clock::since_1970().as_secs(),
             settings: serde_json::to_value(Settings::of(description))?,
         };
@@ -79,7 +80,7 @@ impl<'a> Gathering<'a> {
     }
 
     /// Takes what is needed from a disk. Others may make up for one that cannot be read.
-    pub(super) fn add(&mut self, node: u16, file: anyhow::Result<DiskFile>) -> anyhow::Result<()> {
+    pub(super) fn add(&mut self, node: u16, file: anyhow::Result<Watched>) -> anyhow::Result<()> {
         let added = file.and_then(|file| {
             self.collector.add(node_id(node)?, &open(self.description, node, &file)?)
         });
@@ -157,7 +158,7 @@ fn followers_first(description: &Description) -> Vec<u16> {
 /// from.
 pub(super) fn committed_state(
     description: &Description,
-) -> anyhow::Result<(u16, DiskFile, Replayed)> {
+) -> anyhow::Result<(u16, Watched, Replayed)> {
     let mut nodes = followers_first(description);
     nodes.retain(|node| is_running(*node));
     let up = script::on_this_cluster("up");
@@ -196,7 +197,7 @@ pub(super) fn committed_state(
 }
 
 /// The node has just answered a linearizable read, so its commit index covers all earlier writes.
-fn state_of(description: &Description, node: u16) -> anyhow::Result<(DiskFile, Replayed)> {
+fn state_of(description: &Description, node: u16) -> anyhow::Result<(Watched, Replayed)> {
     let index = |name: &str| {
         client::raft_status(description.http_port(node))?[name].as_u64().context("no Raft status")
     };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::{Value, json};
 
-use super::files::{self, DiskFile, Draft};
+use super::files::{self, Draft, Watched};
 use crate::cluster::state::Description;
 use crate::cluster::{disks, is_running, machine, qmp};
 
@@ -20,12 +20,12 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 const SPARE_BYTES: u64 = 64 << 20;
 
 /// The disk of a node that is off, or a copy of it if the node runs.
-pub(super) fn disk_of(description: &Description, node: u16) -> anyhow::Result<DiskFile> {
+pub(super) fn disk_of(description: &Description, node: u16) -> anyhow::Result<Watched> {
     let path = std::path::absolute(disks::path(description, node))?;
     let disk = File::open(&path).with_context(|| format!("{}", path.display()))?;
     let disk = if is_running(node) { copy(node, &path, &disk)? } else { disk };
     files::announce(&format!("reading the disk of node {node}"));
-    Ok(DiskFile::new(disk)?)
+    Ok(Watched(disk))
 }
 
 fn copy(node: u16, path: &Path, disk: &File) -> anyhow::Result<File> {

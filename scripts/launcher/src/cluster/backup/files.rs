@@ -3,13 +3,12 @@
 use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::Context;
 use backup::{Backup, Device};
-use block::SECTOR_BYTES;
 
 use crate::cluster::launch::Progress;
 use crate::interrupt;
@@ -47,11 +46,11 @@ pub(super) fn advance(more: usize) -> io::Result<()> {
 
 /// A file whose accesses count as progress.
 #[derive(Debug)]
-pub(super) struct Watched(pub(super) File);
+pub(in crate::cluster) struct Watched(pub(in crate::cluster) File);
 
 impl Read for Watched {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(bytes)?;
+        let count = Read::read(&mut self.0, bytes)?;
         advance(count).map(|()| count)
     }
 }
@@ -59,7 +58,7 @@ impl Read for Watched {
 impl Write for Watched {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         advance(bytes.len())?;
-        self.0.write(bytes)
+        Write::write(&mut self.0, bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -73,32 +72,19 @@ impl Seek for Watched {
     }
 }
 
-/// A disk in a file.
-#[derive(Debug)]
-pub(in crate::cluster) struct DiskFile {
-    pub(in crate::cluster) file: File,
-    sectors: u64,
-}
-
-impl DiskFile {
-    pub(in crate::cluster) fn new(mut file: File) -> io::Result<DiskFile> {
-        Ok(DiskFile { sectors: file.seek(SeekFrom::End(0))? / SECTOR_BYTES as u64, file })
-    }
-}
-
-impl Device for DiskFile {
+impl Device for Watched {
     fn sectors(&self) -> u64 {
-        self.sectors
+        self.0.sectors()
     }
 
     fn read(&self, sector: u64, bytes: &mut [u8]) -> io::Result<()> {
         advance(bytes.len())?;
-        self.file.read_exact_at(bytes, sector * SECTOR_BYTES as u64)
+        Device::read(&self.0, sector, bytes)
     }
 
     fn write(&mut self, sector: u64, bytes: &[u8]) -> io::Result<()> {
         advance(bytes.len())?;
-        self.file.write_all_at(bytes, sector * SECTOR_BYTES as u64)
+        Device::write(&mut self.0, sector, bytes)
     }
 }
 
@@ -187,11 +173,10 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::cluster::state::Folder;
 
     #[test]
     fn a_draft_replaces_only_a_backup_and_only_when_it_is_published() {
-        let folder = Folder::example("draft");
+        let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let count = || fs::read_dir(folder.path()).unwrap().count();
         drop(Draft::create(&path).unwrap());
@@ -207,6 +192,5 @@ mod tests {
         draft.publish().unwrap();
         assert_eq!((fs::read(&path).unwrap(), count()), (b"new".to_vec(), 1));
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        folder.remove().unwrap();
     }
 }

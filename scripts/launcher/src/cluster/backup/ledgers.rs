@@ -9,7 +9,7 @@ use anyhow::Context;
 use backup::Keys;
 
 use super::files::{self, Opened, Watched};
-use crate::cluster::keys::Public;
+use crate::cluster::keys;
 
 /// Their folder, within that of the cluster.
 pub const FOLDER: &str = "ledgers";
@@ -36,7 +36,7 @@ impl Files {
     pub fn open(&self) -> anyhow::Result<(Keys, File)> {
         let file =
             File::open(&self.entries).with_context(|| format!("{}", self.entries.display()))?;
-        Ok((Public::read(&self.public)?.to_keys(), file))
+        Ok((keys::read_public(&self.public)?, file))
     }
 }
 

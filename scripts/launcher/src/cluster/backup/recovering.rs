@@ -11,7 +11,7 @@ use backup::{LogEnd, Replayed};
 use serde_json::json;
 
 use super::collecting::{self, Gathering};
-use super::files::{self, DiskFile, Opened, Watched};
+use super::files::{self, Opened, Watched};
 use super::restoring::{self, Plan, Restored};
 use super::{copying, report};
 use crate::cluster::starts;
@@ -124,7 +124,7 @@ fn serves(old: &Description) -> bool {
 fn check_disk(old: &Description, node: u16) -> anyhow::Result<()> {
     let path = std::path::absolute(disks::path(old, node))?;
     let file = File::open(&path).with_context(|| format!("{}", path.display()))?;
-    collecting::open(old, node, &DiskFile::new(file)?).map(drop)
+    collecting::open(old, node, &Watched(file)).map(drop)
 }
 
 fn unusable(node: u16) -> String {

@@ -15,7 +15,7 @@ use block::SECTOR_BYTES;
 use crypto::KEY_BYTES;
 use serde_json::{Value, json};
 
-use super::files::{self, DiskFile, Opened};
+use super::files::{self, Opened, Watched};
 use super::settings::Settings;
 use super::{collecting, comparing, ledgers, report};
 use crate::cluster::state::{Description, Folder};
@@ -177,7 +177,7 @@ fn give_up(
     interrupt::forget();
     let batches = u64::from(!manifest.ledgers.is_empty());
     let is_unused = |node| -> anyhow::Result<bool> {
-        let file = DiskFile::new(File::open(disks::path(description, node))?)?;
+        let file = Watched(File::open(disks::path(description, node))?);
         let disk = collecting::open(description, node, &file)?;
         Ok(disk.log_end()?.index == index
             && (!description.has_keys || disk.last_vote()? <= batches))
@@ -246,7 +246,7 @@ impl Staging {
             fs::create_dir_all(crate::cluster::machine::node_folder(node))?;
             disks::prepare(description, node)?;
             let path = disks::path(description, node);
-            files.push(DiskFile::new(File::options().read(true).write(true).open(path)?)?);
+            files.push(Watched(File::options().read(true).write(true).open(path)?));
             if description.has_keys {
                 let mut secret = [0; KEY_BYTES];
                 File::open(keys::path(Path::new("."), node))?.read_exact(&mut secret)?;
@@ -257,7 +257,7 @@ impl Staging {
         let new = NewCluster { cluster, shape, secrets: &secrets, index_gap: INDEX_GAP };
         let index = backup.restore(&new, &mut files)?;
         for (node, disk) in description.node_numbers().zip(files) {
-            disk.file.sync_all()?;
+            disk.0.sync_all()?;
             disks::path(description, node).parent().map(files::sync).transpose()?;
         }
         disks::note_formatted(description)?;

@@ -28,16 +28,9 @@ const SILENT: &str = "the node does not answer on its serial port: it is booting
                       program is connected to the port";
 
 /// The other side has closed the connection.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the node closed the connection")]
 pub(super) struct Closed;
-
-impl std::fmt::Display for Closed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the node closed the connection")
-    }
-}
-
-impl std::error::Error for Closed {}
 
 /// The right to connect to a port.
 pub(super) struct Turn {

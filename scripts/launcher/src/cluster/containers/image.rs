@@ -81,14 +81,13 @@ mod tests {
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
 
-    use super::super::tests::Scratch;
     use super::*;
 
     const PROGRAM: &[u8] = b"\0asm\x01\0\0\0";
 
-    fn image_of(name: &str, fill: impl FnOnce(&Path)) -> Result<Vec<u8>, String> {
-        let scratch = Scratch::new(name);
-        let (program, root) = (scratch.0.join("a.wasm"), scratch.0.join("root"));
+    fn image_of(fill: impl FnOnce(&Path)) -> Result<Vec<u8>, String> {
+        let scratch = tempfile::tempdir().unwrap();
+        let (program, root) = (scratch.path().join("a.wasm"), scratch.path().join("root"));
         fs::write(&program, PROGRAM).unwrap();
         fs::create_dir(&root).unwrap();
         fill(&root);
@@ -103,7 +102,7 @@ mod tests {
         let mut expected = PROGRAM.to_vec();
         wasi::append_files(&mut expected, &entries).unwrap();
         for _ in 0..2 {
-            let image = image_of("stable", |root| {
+            let image = image_of(|root| {
                 ["etc", "empty"].iter().for_each(|it| fs::create_dir(root.join(it)).unwrap());
                 files.iter().for_each(|(path, text)| fs::write(root.join(path), text).unwrap());
             });
@@ -115,7 +114,7 @@ mod tests {
     #[test]
     fn errors_name_the_file_and_the_rule() {
         let refused = |fill: &dyn Fn(&Path) -> std::io::Result<()>, expected: &str| {
-            let error = image_of("refused", |root| fill(root).unwrap()).unwrap_err();
+            let error = image_of(|root| fill(root).unwrap()).unwrap_err();
             assert!(error.contains(expected), "{error}");
         };
         refused(
@@ -139,7 +138,7 @@ mod tests {
         let sized = |size: usize| {
             let fill =
                 |root: &Path| File::create(root.join("a")).unwrap().set_len(size as u64).unwrap();
-            image_of("limits", fill).map(|image| image.len())
+            image_of(fill).map(|image| image.len())
         };
         // The section and the entry take 33 bytes.
         let most = BLOB_MAX_BYTES - PROGRAM.len() - 33;
@@ -147,7 +146,7 @@ mod tests {
         assert!(sized(most + 1).unwrap_err().contains("too large"));
         assert!(sized(1 << 36).unwrap_err().contains("a\": an image has at most 16 MiB"));
         let counted = |count: usize| {
-            image_of("limits", |root| {
+            image_of(|root| {
                 (0..count).for_each(|it| fs::write(root.join(it.to_string()), "").unwrap())
             })
         };

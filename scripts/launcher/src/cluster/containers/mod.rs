@@ -148,25 +148,3 @@ fn to_tables(report: &Value) -> String {
     };
     TABLES.into_iter().filter_map(table).collect::<Vec<_>>().join("\n")
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An empty directory, which is removed when the test ends.
-    pub(super) struct Scratch(pub(super) PathBuf);
-
-    impl Scratch {
-        pub(super) fn new(name: &str) -> Scratch {
-            let path = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
-            std::fs::create_dir(&path).unwrap();
-            Scratch(path)
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            _ = std::fs::remove_dir_all(&self.0);
-        }
-    }
-}

@@ -204,7 +204,6 @@ fn describe(report: &Value) -> String {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use super::super::tests::Scratch;
     use super::*;
 
     #[test]
@@ -222,14 +221,14 @@ mod tests {
 
     #[test]
     fn the_file_is_private_and_replaces_only_a_regular_one() {
-        let scratch = Scratch::new("snapshot");
-        let (file, link) = (scratch.0.join("file"), scratch.0.join("link"));
+        let scratch = tempfile::tempdir().unwrap();
+        let (file, link) = (scratch.path().join("file"), scratch.path().join("link"));
         fs::write(&file, "old").unwrap();
         std::os::unix::fs::symlink(&file, &link).unwrap();
         save(&destination(&link).unwrap(), b"new").unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"new");
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(fs::read_dir(&scratch.0).unwrap().count(), 2);
-        assert!(destination(&scratch.0).is_err() && destination(&file.join("a")).is_err());
+        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 2);
+        assert!(destination(scratch.path()).is_err() && destination(&file.join("a")).is_err());
     }
 }

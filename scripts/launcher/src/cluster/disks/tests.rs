@@ -4,29 +4,22 @@ use super::*;
 
 /// A cluster's folder, gone when the test is over.
 struct Scene {
-    folder: PathBuf,
+    folder: tempfile::TempDir,
     register: PathBuf,
     description: Description,
 }
 
-impl Drop for Scene {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.folder);
-    }
-}
-
 impl Scene {
-    fn new(name: &str) -> Scene {
-        let folder = std::env::temp_dir().join(format!("{name}-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        fs::create_dir(folder.join("volume")).unwrap();
+    fn new() -> Scene {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("volume")).unwrap();
         let description = Description {
             nodes: [1, 2].into(),
             disk_mib: 1,
-            disk_dir: Some(folder.join("volume")),
-            ..Description::example(name)
+            disk_dir: Some(folder.path().join("volume")),
+            ..Description::example("a")
         };
-        let scene = Scene { register: folder.join(FILE), folder, description };
+        let scene = Scene { register: folder.path().join(FILE), folder, description };
         prepare_by(&scene.register, &scene.description, 2).unwrap();
         scene
     }
@@ -71,7 +64,7 @@ fn format_as(disk: &Path, cluster: u64, node: u16) {
 
 #[test]
 fn a_disk_is_made_and_formatted_once() {
-    let scene = Scene::new("disk-once");
+    let scene = Scene::new();
     assert_eq!(scene.prepare().unwrap(), Format::Allowed);
     assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
     assert_eq!(scene.prepare().unwrap(), Format::Allowed, "its machine has not got that far");
@@ -85,7 +78,7 @@ fn a_disk_is_made_and_formatted_once() {
 
 #[test]
 fn a_disk_that_is_gone_is_not_made_again() {
-    let scene = Scene::new("disk-gone");
+    let scene = Scene::new();
     scene.prepare().unwrap();
     // The launcher was interrupted: it has not seen that the disk was formatted.
     scene.format();
@@ -96,7 +89,7 @@ fn a_disk_that_is_gone_is_not_made_again() {
     }
     assert!(!scene.disk().exists());
     // What was seen is written down, and outlives the disk.
-    let scene = Scene::new("disk-noted");
+    let scene = Scene::new();
     scene.prepare().unwrap();
     scene.format();
     note_formatted_by(&scene.register, &scene.description).unwrap();
@@ -107,7 +100,7 @@ fn a_disk_that_is_gone_is_not_made_again() {
 
 #[test]
 fn disks_grow_also_after_an_interruption_and_never_shrink() {
-    let mut scene = Scene::new("disk-grown");
+    let mut scene = Scene::new();
     enlarge(&scene.description, 2).unwrap();
     assert!(!scene.disk().exists(), "it is made when it is needed");
     scene.prepare().unwrap();
@@ -127,7 +120,7 @@ fn disks_grow_also_after_an_interruption_and_never_shrink() {
 /// Wherever the launcher is interrupted before a machine has had the disk, the disk is as good as new.
 #[test]
 fn a_disk_that_was_never_formatted_is_not_refused() {
-    let scene = Scene::new("disk-begun");
+    let scene = Scene::new();
     File::create(scene.disk()).unwrap();
     assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it had no length yet");
     fs::remove_file(&scene.register).unwrap();
@@ -137,7 +130,7 @@ fn a_disk_that_was_never_formatted_is_not_refused() {
 
 #[test]
 fn each_problem_is_named_and_changes_nothing() {
-    let scene = Scene::new("disk-problems");
+    let scene = Scene::new();
     assert_eq!(scene.problem(1), None);
     assert!(!scene.disk().exists());
     scene.prepare().unwrap();
@@ -181,8 +174,8 @@ fn each_problem_is_named_and_changes_nothing() {
 
 #[test]
 fn the_disks_of_a_volume_that_is_not_mounted_are_not_lost() {
-    let scene = Scene::new("disk-unmounted");
-    let (volume, away) = (scene.folder.join("volume"), scene.folder.join("away"));
+    let scene = Scene::new();
+    let (volume, away) = (scene.folder.path().join("volume"), scene.folder.path().join("away"));
     fs::rename(&volume, &away).unwrap();
     for has_mount_point in [false, true] {
         assert_eq!([1, 2].map(|node| scene.problem(node)), [const { Some(Problem::Unmounted) }; 2]);

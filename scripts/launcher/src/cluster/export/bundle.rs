@@ -14,7 +14,7 @@ use super::options::{Host, Tool};
 use super::plan::{File, IMAGE, Node, Plan};
 use super::{kubevirt, libvirt, nomad, origin, systemd};
 use crate::cluster::backup::collecting::cluster_id;
-use crate::cluster::backup::files::{self, DiskFile};
+use crate::cluster::backup::files::{self, Watched};
 use crate::cluster::machine;
 use crate::cluster::state::Accel;
 use crate::file;
@@ -149,9 +149,9 @@ pub(super) fn write(folder: &Path, plan: &mut Plan, files: Files) -> anyhow::Res
             Shape { nodes: plan.cluster.founders, disk_sectors, has_ledger, has_images: true };
         let file = create(disk_name(*node).as_ref())?;
         file.set_len(disk_sectors * SECTOR_BYTES as u64)?;
-        let mut disk = DiskFile::new(file)?;
+        let mut disk = Watched(file);
         shape.format(&mut disk, owner).with_context(|| format!("the disk of node {node}"))?;
-        disk.file.sync_all()?;
+        disk.0.sync_all()?;
         seat.has_disk = true;
     }
     // A disk leaves the state only after it has been recorded.

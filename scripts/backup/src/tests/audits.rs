@@ -1,28 +1,25 @@
 //! Disks whose logs are written by the store itself, whole, damaged and forged.
 
-use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use base::checksum::crc32c;
-use base::{ClusterId, Instant, LogIndex, NodeId, Prng, Term, limits};
+use base::{ClusterId, LogIndex, NodeId, Prng, Term, limits};
 use bft::{Batch, PhaseState, QuorumCertificate, Sequence, ViewNumber, VoterSet};
 use block::SECTOR_BYTES;
 use crypto::{Digest, Keyring, Signature, SigningKey, Statement};
 use ledger::{Archived, Author, Decision, Ledger, Request};
 use node::{Identity, Part, Region};
-use pool::Pool;
+use store::Record;
 use store::anatomy::{Anatomy, DiskImage, Place};
-use store::{Config, Output, Partition, Record, Store};
 
-use super::chain::{Audit, audit};
-use super::disk::Disk;
-use crate::cluster::keys::Public;
+use crate::audit::{Audit, Verified, audit_disk, read};
+use crate::log::{self, Log};
+use crate::{Device, Keys, Sparse};
 
 const CLUSTER: ClusterId = ClusterId(0xc0ffee);
 /// The smallest disk that `scripts/cluster` makes.
 const DISK_BYTES: u64 = 16 << 20;
+const DISK_SECTORS: u64 = DISK_BYTES / SECTOR_BYTES as u64;
 const MEMBERS: u8 = 4;
 /// Blocks of each log, one more than up to a checkpoint.
 const BLOCKS: u64 = limits::BFT_CHECKPOINT_EVERY + 1;
@@ -36,10 +33,10 @@ fn key(number: u8) -> SigningKey {
 }
 
 /// The public keys of four nodes, whose secrets are these numbers and those that follow.
-fn public(cluster: ClusterId, first_secret: u8) -> Public {
+fn public(cluster: ClusterId, first_secret: u8) -> Keys {
     let member = |place: u8| (id(u16::from(place) + 1), key(first_secret + place).verifying_key());
     let keyring = Keyring::new(cluster, Identity::EPOCH, (0..MEMBERS).map(member).collect());
-    Public { cluster, keyring: keyring.unwrap() }
+    Keys { cluster, keyring: keyring.unwrap() }
 }
 
 fn keyring() -> Keyring {
@@ -79,144 +76,89 @@ fn log(blocks: u64) -> (Vec<Archived>, Ledger) {
     (log, ledger)
 }
 
-/// The image of a disk, gone when the test is over.
-struct Image(PathBuf);
-
-impl Drop for Image {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
-    }
-}
+/// The disk of node 1. An audit gets a shared reference, so it cannot change it.
+struct Image(Sparse);
 
 impl Image {
-    fn empty(name: &str) -> Image {
-        let process = std::process::id();
-        let image = Image(std::env::temp_dir().join(format!("coterie-audit-{name}-{process}")));
-        File::create(&image.0).unwrap().set_len(DISK_BYTES).unwrap();
+    fn empty() -> Image {
+        Image(Sparse::new(DISK_SECTORS))
+    }
+
+    /// With the replicated log and these other partitions.
+    fn formatted(others: &[store::Partition]) -> Image {
+        let mut image = Image::empty();
+        let location = log::Place::of_log((CLUSTER, id(1)), DISK_SECTORS, others.to_vec());
+        Log::format(&mut image.0, location).unwrap();
         image
     }
 
-    /// The disk of node 1 with these entries, written record by record.
-    fn with(name: &str, log: &[Archived]) -> Image {
-        let image = Image::empty(name);
-        let mut disk = image.disk();
-        let others = Region::of(disk.sectors()).partitions();
-        let sectors = disk.sectors();
-        format(&mut disk, (0, sectors), Some(&others));
-        let mut store = format(&mut disk, (entries().first(), entries().sectors()), None);
-        for (archived, index) in log.iter().zip(1..) {
+    /// With these entries, written record by record.
+    fn with(records: &[Archived]) -> Image {
+        let mut image = Image::formatted(&Region::of(DISK_SECTORS).partitions());
+        let location = log::Place::of_part((CLUSTER, id(1)), entries());
+        let mut log = Log::format(&mut image.0, location).unwrap();
+        for (archived, index) in records.iter().zip(1..) {
             let (kind, payload) = archived.encode();
             let record = Record { index: LogIndex(index), term: Term(1), kind, payload };
-            store.persist(index, None, vec![record]).unwrap();
-            drive(&mut store, &mut disk, entries().first());
+            log.persist(None, vec![record]).unwrap();
         }
-        // The mark is brought up to date when nothing has happened for a while.
-        while let Some(at) = store.poll_timeout() {
-            store.handle_timeout(at);
-            drive(&mut store, &mut disk, entries().first());
-        }
-        image.write(&disk);
+        log.close().unwrap();
         image
     }
 
-    fn write(&self, disk: &Disk) {
-        let file = File::options().write(true).open(&self.0).unwrap();
-        for (sector, bytes) in disk.written() {
-            file.write_all_at(bytes, sector * SECTOR_BYTES as u64).unwrap();
-        }
-    }
-
-    fn disk(&self) -> Disk {
-        Disk::open(&self.0).unwrap()
+    fn resize(&mut self, sectors: u64) {
+        self.0.sectors = sectors;
+        self.0.written.retain(|sector, _| *sector < sectors);
     }
 
     fn audit(&self) -> Audit {
         self.audit_by(&public(CLUSTER, 1))
     }
 
-    fn audit_by(&self, keys: &Public) -> Audit {
-        let before = fs::read(&self.0).unwrap();
+    fn audit_by(&self, keys: &Keys) -> Audit {
         let mut last = 0;
-        let found = audit(&mut self.disk(), keys, None, |done, of| {
+        let found = audit_disk(&self.0, keys, None, &mut |done, of| {
             assert!(last <= done && done <= of);
             last = done;
         });
-        assert!(fs::read(&self.0).unwrap() == before, "an audit changes nothing");
         found.unwrap()
     }
 
-    /// Flips bits of a byte of the log of entries; done twice, it is as it was.
-    fn flip(&self, place: Place, bits: u8) {
-        let file = File::options().read(true).write(true).open(&self.0).unwrap();
-        let at = (entries().first() + place.sector) * SECTOR_BYTES as u64 + place.offset as u64;
-        let mut byte = [0];
-        file.read_exact_at(&mut byte, at).unwrap();
-        file.write_all_at(&[byte[0] ^ bits], at).unwrap();
+    /// Flips bits of a byte in the log of entries.
+    fn flip(&mut self, at: Place, bits: u8) {
+        self.0.written.get_mut(&(entries().first() + at.sector)).unwrap()[at.offset] ^= bits;
     }
 
-    /// The log of entries as it lies there.
+    /// The layout of the log of entries.
     fn look(&self) -> DiskImage {
-        let disk = self.disk();
-        let read = |sector| disk.front(entries().first() + sector, 1).unwrap().try_into().unwrap();
+        let read =
+            |sector| read(&self.0, entries().first() + sector, 1).unwrap().try_into().unwrap();
         Anatomy::without_snapshots(entries().sectors()).unwrap().look(&read).unwrap()
     }
 }
 
 fn entries() -> Part {
-    Region::of(DISK_BYTES / SECTOR_BYTES as u64).parts()[1]
-}
-
-/// Formats a disk beside these partitions, or a partition: its first sector, and how many it has.
-fn format(
-    disk: &mut Disk,
-    (first, capacity_sectors): (u64, u64),
-    others: Option<&[Partition]>,
-) -> Store {
-    let config = Config {
-        cluster: CLUSTER,
-        node: id(1),
-        capacity_sectors,
-        wanted_kinds: &[],
-        may_format: true,
-        has_snapshots: others.is_some(),
-        others: others.unwrap_or_default().to_vec(),
-    };
-    let mut store = Store::new(config, Pool::on_heap(4, 1 << 16)).unwrap();
-    drive(&mut store, disk, first);
-    store
-}
-
-fn drive(store: &mut Store, disk: &mut Disk, first: u64) {
-    while let Some(output) = store.poll_output() {
-        match output {
-            Output::Request(request) => {
-                let completion = disk.carry_out(first, request).unwrap();
-                store.handle_completion(completion, Instant::ORIGIN);
-            }
-            Output::Failed(failure) => panic!("{failure}"),
-            other => drop(other),
-        }
-    }
+    Region::of(DISK_SECTORS).parts()[1]
 }
 
 /// Nothing is proven, for this reason.
 fn is_refused(audit: &Audit, reason: &str) {
     let flaw = audit.flaw.as_ref().expect("nothing can be proven");
     assert!(flaw.reason.contains(reason), "{flaw:?}");
-    assert_eq!((flaw.block, audit.chain), (None, super::chain::Chain::default()));
+    assert_eq!((flaw.block, audit.chain), (None, Verified::default()));
 }
 
 #[test]
 fn a_clean_disk_is_proven() {
     let (log, ledger) = log(BLOCKS);
-    let audit = Image::with("clean", &log).audit();
+    let audit = Image::with(&log).audit();
     assert_eq!((&audit.flaw, audit.owner), (&None, Some((id(1), CLUSTER))));
     assert_eq!(audit.chain.records, BLOCKS + 1);
     assert_eq!((audit.chain.blocks, audit.chain.entries), (BLOCKS, BLOCKS));
     assert_eq!((audit.chain.head, audit.chain.checkpoints), (ledger.head(), 1));
     assert_eq!((audit.chain.absent, audit.remarks), (0, Default::default()));
     // One that has nothing yet keeps nothing back.
-    let audit = Image::with("fresh", &[]).audit();
+    let audit = Image::with(&[]).audit();
     assert_eq!((audit.flaw, audit.chain.blocks), (None, 0));
 }
 
@@ -224,7 +166,7 @@ fn a_clean_disk_is_proven() {
 #[test]
 fn a_flipped_bit_is_found_wherever_it_matters() {
     let log = log(BLOCKS).0;
-    let image = Image::with("rot", &log);
+    let mut image = Image::with(&log);
     let whole = image.audit().chain;
     let records = image.look().records;
     assert_eq!(records.len(), log.len());
@@ -259,16 +201,13 @@ fn a_flipped_bit_is_found_wherever_it_matters() {
 #[test]
 fn no_bit_makes_a_disk_lie() {
     let (log, _) = log(6);
-    let image = Image::with("any", &log);
+    let mut image = Image::with(&log);
     let whole = image.audit().chain;
     let mut prng = Prng::new(7);
-    let mut bytes = vec![0; entries().sectors() as usize * SECTOR_BYTES];
-    let file = File::open(&image.0).unwrap();
-    file.read_exact_at(&mut bytes, entries().first() * SECTOR_BYTES as u64).unwrap();
-    let sectors = bytes.chunks(SECTOR_BYTES).zip(0..);
-    let written = sectors.filter(|(bytes, _)| bytes.iter().any(|byte| *byte != 0));
+    let mut written = image.0.written.clone().split_off(&entries().first());
+    written.retain(|_, bytes| bytes.iter().any(|byte| *byte != 0));
     let (mut harmless, mut found) = (0, 0);
-    for (_, sector) in written {
+    for sector in written.keys().map(|sector| sector - entries().first()) {
         for _ in 0..4 {
             let place = Place { sector, offset: prng.below(SECTOR_BYTES as u64) as usize };
             let bit = 1 << prng.below(8);
@@ -293,7 +232,7 @@ fn forgeries_are_named() {
     let flaw = |name: &str, change: &dyn Fn(&mut Vec<Archived>)| {
         let mut log = whole.clone();
         change(&mut log);
-        let flaw = Image::with(name, &log).audit().flaw.expect(name);
+        let flaw = Image::with(&log).audit().flaw.expect(name);
         (flaw.block.expect("it is a block").0, flaw.record.expect("and a record").0, flaw.reason)
     };
     let expect = |(block, record, reason): (u64, u64, String), wanted: (u64, u64, &str)| {
@@ -355,27 +294,26 @@ fn a_fetched_state_takes_the_place_of_blocks() {
     let (_, ledger) = log(BLOCKS);
     let state = ledger.snapshot();
     let certificate = certify(PhaseState::Checkpoint, BLOCKS, Digest::of(&state));
-    let audit = Image::with("fetched", &[Archived::State { certificate, state }]).audit();
+    let audit = Image::with(&[Archived::State { certificate, state }]).audit();
     assert_eq!((audit.flaw, audit.chain.absent, audit.chain.head), (None, BLOCKS, ledger.head()));
 }
 
 /// There the superblock says how long the replicated log's part is, and the ledger's is behind it.
 #[test]
 fn disks_of_format_3_are_proven_also_when_they_have_grown() {
-    let image = Image::with("format-3", &log(2).0);
-    let log = DISK_BYTES / SECTOR_BYTES as u64 / 4 * 3;
+    let mut image = Image::with(&log(2).0);
+    let log = DISK_SECTORS / 4 * 3;
     let sizes = [log, log / 8, log / 8].map(u64::to_le_bytes).concat();
     let mut superblock = b"COTERIE\0\x03\0\0\0\x01\0\0\0".to_vec();
     superblock.extend(CLUSTER.0.to_le_bytes());
     superblock.extend(sizes);
     superblock.extend(crc32c(&superblock).to_le_bytes());
     superblock.resize(SECTOR_BYTES, 0);
-    let file = File::options().write(true).open(&image.0).unwrap();
     for sector in [0, 24] {
-        file.write_all_at(&superblock, sector * SECTOR_BYTES as u64).unwrap();
+        image.0.write(sector, &superblock).unwrap();
     }
     for bytes in [DISK_BYTES, 3 * DISK_BYTES] {
-        file.set_len(bytes).unwrap();
+        image.resize(bytes / SECTOR_BYTES as u64);
         let audit = image.audit();
         assert_eq!((audit.flaw, audit.chain.blocks), (None, 2));
     }
@@ -383,69 +321,43 @@ fn disks_of_format_3_are_proven_also_when_they_have_grown() {
 
 #[test]
 fn other_keys_prove_nothing() {
-    let image = Image::with("keys", &log(2).0);
+    let image = Image::with(&log(2).0);
     let flaw = image.audit_by(&public(CLUSTER, 5)).flaw.expect("they are not of this group");
     assert_eq!((flaw.block, flaw.record), (Some(Sequence(1)), Some(LogIndex(1))));
     assert!(flaw.reason.contains("does not verify"), "{}", flaw.reason);
     is_refused(&image.audit_by(&public(ClusterId(7), 1)), "the keys belong to 0000000000000007");
     let others = (2..=5).map(|one| (id(u16::from(one)), key(one).verifying_key())).collect();
     let keyring = Keyring::new(CLUSTER, Identity::EPOCH, others).unwrap();
-    let audit = image.audit_by(&Public { cluster: CLUSTER, keyring });
+    let audit = image.audit_by(&Keys { cluster: CLUSTER, keyring });
     is_refused(&audit, "node 1, which has no key");
 }
 
 #[test]
 fn what_is_no_disk_with_a_ledger_is_refused() {
-    is_refused(&Image::empty("empty").audit(), "the disk is empty");
+    is_refused(&Image::empty().audit(), "the disk is empty");
 
-    let image = Image::with("truncated", &log(2).0);
-    let file = File::options().write(true).open(&image.0).unwrap();
+    let mut image = Image::with(&log(2).0);
     for bytes in [DISK_BYTES - 512, DISK_BYTES / 2] {
-        file.set_len(bytes).unwrap();
+        image.resize(bytes / SECTOR_BYTES as u64);
         is_refused(&image.audit(), "when it was formatted");
     }
     for bytes in [8192, 512, 511, 0] {
-        file.set_len(bytes).unwrap();
+        image.resize(bytes / SECTOR_BYTES as u64);
         is_refused(&image.audit(), "");
     }
     // What was cut off has come back as zeros.
-    let image = Image::with("emptied", &log(2).0);
-    let file = File::options().write(true).open(&image.0).unwrap();
-    file.set_len(entries().first() * SECTOR_BYTES as u64).unwrap();
-    file.set_len(DISK_BYTES).unwrap();
+    let mut image = Image::with(&log(2).0);
+    image.resize(entries().first());
+    image.resize(DISK_SECTORS);
     is_refused(&image.audit(), "superblock is damaged");
 
-    let image = Image::empty("garbage");
+    let mut image = Image::empty();
     let mut prng = Prng::new(3);
     let garbage: Vec<u8> =
         (0..DISK_BYTES / 8).flat_map(|_| prng.next_u64().to_le_bytes()).collect();
-    fs::write(&image.0, garbage).unwrap();
+    image.0.write(0, &garbage).unwrap();
     is_refused(&image.audit(), "not the disk of a node");
 
     // A node whose disk was never divided.
-    let image = Image::empty("undivided");
-    let mut disk = image.disk();
-    let sectors = disk.sectors();
-    format(&mut disk, (0, sectors), Some(&[]));
-    image.write(&disk);
-    is_refused(&image.audit(), "has no ledger");
-}
-
-/// A machine that runs writes to its disk: QEMU keeps a lock meanwhile, on bytes from 100 on.
-#[test]
-fn a_disk_in_use_is_not_looked_at() {
-    let image = Image::empty("in-use");
-    let machine = File::options().read(true).write(true).open(&image.0).unwrap();
-    let lock = libc::flock {
-        l_type: libc::F_RDLCK as libc::c_short,
-        l_whence: libc::SEEK_SET as libc::c_short,
-        l_start: 100,
-        l_len: 1,
-        l_pid: 0,
-    };
-    nix::fcntl::fcntl(&machine, nix::fcntl::FcntlArg::F_OFD_SETLK(&lock)).unwrap();
-    let error = Disk::open(&image.0).unwrap_err().to_string();
-    assert!(error.contains("a running machine is using this disk"), "{error}");
-    drop(machine);
-    Disk::open(&image.0).unwrap();
+    is_refused(&Image::formatted(&[]).audit(), "has no ledger");
 }

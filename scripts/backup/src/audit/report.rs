@@ -4,8 +4,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
-use super::chain::{Audit, Flaw};
-use super::earlier::Earlier;
+use super::{Audit, Earlier, Flaw};
 
 /// The result as text. The first line is the verdict.
 pub fn to_text(audit: &Audit) -> String {

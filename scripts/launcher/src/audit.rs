@@ -1,0 +1,202 @@
+//! `coterie audit`: verifies the ledger on a node's disk with the members' public keys. It needs no running
+//! node and does not change the disk.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{Read, Seek, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context;
+use backup::audit::{self, Audit, Earlier, Flaw, audit_disk, audit_file};
+use backup::{ARCHIVE_MAGIC, Keys};
+use lexopt::prelude::*;
+use nix::fcntl::{FcntlArg, fcntl};
+
+use crate::cluster::backup::ledgers;
+use crate::cluster::keys;
+use crate::cluster::launch::Progress;
+
+/// scripts/audit prints the same file, so that its help needs no build.
+pub(crate) const HELP: &str = include_str!("audit/help.txt");
+
+/// Exit status if the command line is wrong or a file cannot be read.
+const NOT_STARTED: u8 = 2;
+
+/// A lock that conflicts with every other one.
+const WHOLE_FILE: libc::flock = libc::flock {
+    l_type: libc::F_WRLCK as libc::c_short,
+    l_whence: libc::SEEK_SET as libc::c_short,
+    l_start: 0,
+    l_len: 0,
+    l_pid: 0,
+};
+
+/// The command line.
+#[derive(Debug)]
+struct Options {
+    image: PathBuf,
+    keys: PathBuf,
+    /// The position of the entry to print.
+    entry: Option<u64>,
+    /// The folder with earlier ledgers.
+    earlier: Option<PathBuf>,
+    is_json: bool,
+}
+
+/// Runs the audit that the command line describes.
+///
+/// # Errors
+/// If the command line is wrong, or the result cannot be written.
+pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
+    let Some(options) = parse(arguments)? else {
+        write!(std::io::stdout(), "{}", crate::script::help("audit", HELP))?;
+        return Ok(ExitCode::SUCCESS);
+    };
+    let audit = match verify(&options) {
+        Ok(audit) => audit,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            return Ok(ExitCode::from(NOT_STARTED));
+        }
+    };
+    if let Some(position) = options.entry {
+        return print_entry(&audit, position);
+    }
+    match options.is_json {
+        true => writeln!(std::io::stdout(), "{}", audit::to_json(&audit))?,
+        false => write!(std::io::stdout(), "{}", audit::to_text(&audit))?,
+    }
+    Ok(if audit.flaw.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// An entry counts if the chain is valid up to it.
+fn print_entry(audit: &Audit, position: u64) -> anyhow::Result<ExitCode> {
+    let entries = audit.chain.entries;
+    match (&audit.proof, &audit.flaw) {
+        (Some(proof), _) => writeln!(std::io::stdout(), "{proof}")?,
+        (None, _) if (1..=entries).contains(&position) => {
+            anyhow::bail!("entry {position} is not here: a verified state replaces its block")
+        }
+        (None, Some(_)) => anyhow::bail!("{}", audit::to_text(audit).trim_end()),
+        (None, None) => anyhow::bail!("there is no entry {position}; the ledger has {entries}"),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn parse(arguments: Vec<OsString>) -> Result<Option<Options>, lexopt::Error> {
+    let (mut image, mut keys, mut is_json) = (None, None, false);
+    let (mut entry, mut earlier) = (None, None);
+    let mut parser = lexopt::Parser::from_args(arguments);
+    while let Some(argument) = parser.next()? {
+        match argument {
+            Long("help") | Short('h') => return Ok(None),
+            Long("json") => is_json = true,
+            Long("keys") => keys = Some(PathBuf::from(parser.value()?)),
+            Long("entry") => entry = Some(parser.value()?.parse()?),
+            Long("earlier") => earlier = Some(PathBuf::from(parser.value()?)),
+            Value(path) if image.is_none() => image = Some(PathBuf::from(path)),
+            other => return Err(other.unexpected()),
+        }
+    }
+    let image = image.ok_or("missing argument: DISK-IMAGE")?;
+    let keys = keys.ok_or("missing option: --keys FILE")?;
+    Ok(Some(Options { image, keys, entry, earlier, is_json }))
+}
+
+fn verify(options: &Options) -> anyhow::Result<Audit> {
+    let keys = keys::read_public(&options.keys)?;
+    let mut audit =
+        verify_one(options, &keys).with_context(|| options.image.display().to_string())?;
+    if options.entry.is_none() {
+        follow(&mut audit, &folder_of_earlier(options)?)?;
+    }
+    Ok(audit)
+}
+
+fn verify_one(options: &Options, keys: &Keys) -> anyhow::Result<Audit> {
+    let (mut file, mut start) = (open_unused(&options.image)?, Vec::new());
+    (&file).take(ARCHIVE_MAGIC.len() as u64).read_to_end(&mut start)?;
+    file.rewind()?;
+    if start == ARCHIVE_MAGIC {
+        return audit_file(&mut file, keys, options.entry);
+    }
+    let mut progress = Progress::new();
+    Ok(audit_disk(&file, keys, options.entry, &mut |done, of| {
+        progress.show(&format!("verified {} % of {of} records", done * 100 / of.max(1)));
+    })?)
+}
+
+/// Opens an image unless it is locked, as QEMU does with those that it uses.
+fn open_unused(path: &Path) -> anyhow::Result<File> {
+    let (file, mut lock) = (File::open(path)?, WHOLE_FILE);
+    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock))?;
+    let is_unused = lock.l_type == libc::F_UNLCK as libc::c_short;
+    anyhow::ensure!(
+        is_unused,
+        "a running machine is using this disk; stop the machine or use a copy"
+    );
+    Ok(file)
+}
+
+/// Follows the references back from an audited ledger, as far as their files are in this folder.
+///
+/// # Errors
+/// If a file there cannot be read.
+fn follow(audit: &mut Audit, folder: &Path) -> anyhow::Result<()> {
+    let mut files = ledgers::all(folder);
+    let mut next = audit.summary.as_ref().and_then(|summary| summary.previous.clone());
+    while let Some(link) = next.take() {
+        let mut is_verified = false;
+        // Each file is used once, so references in a circle end.
+        while let Some(candidate) = files.pop() {
+            let (keys, mut file) = candidate.open()?;
+            if keys.cluster.to_string() != link.cluster {
+                continue;
+            }
+            let Audit { flaw, summary, .. } = audit_file(&mut file, &keys, None)?;
+            let summary = summary.filter(|summary| summary.end == link);
+            let problem = flaw.map(|flaw| flaw.reason).or_else(|| {
+                summary.is_none().then(|| "it does not end as the next ledger says".into())
+            });
+            let path = candidate.entries.display();
+            let flaw = problem.map(|it| Flaw::of_all(format!("the earlier ledger {path}: {it}")));
+            is_verified = flaw.is_none();
+            audit.flaw = audit.flaw.take().or(flaw);
+            next = summary.and_then(|summary| summary.previous);
+            break;
+        }
+        audit.earlier.push(Earlier { link, is_verified });
+    }
+    Ok(())
+}
+
+/// Keys are in `keys/public` or `ledgers/N/public` of a cluster's folder.
+fn folder_of_earlier(options: &Options) -> anyhow::Result<PathBuf> {
+    if let Some(folder) = &options.earlier {
+        anyhow::ensure!(folder.is_dir(), "{}: no such folder", folder.display());
+        return Ok(folder.clone());
+    }
+    let keys = std::fs::canonicalize(&options.keys).unwrap_or_default();
+    let above = keys.ancestors().nth(2).unwrap_or(&keys);
+    let inside = above.join(ledgers::FOLDER);
+    Ok(if inside.is_dir() || !above.ends_with(ledgers::FOLDER) { inside } else { above.to_owned() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// QEMU locks bytes from 100 on.
+    #[test]
+    fn a_disk_in_use_is_refused() {
+        let (machine, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
+        let l_type = libc::F_RDLCK as libc::c_short;
+        let lock = libc::flock { l_type, l_start: 100, l_len: 1, ..WHOLE_FILE };
+        fcntl(&machine, FcntlArg::F_OFD_SETLK(&lock)).unwrap();
+        let error = open_unused(&path).unwrap_err().to_string();
+        assert!(error.contains("a running machine is using this disk"), "{error}");
+        drop(machine);
+        open_unused(&path).unwrap();
+    }
+}
