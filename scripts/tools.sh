@@ -2,16 +2,37 @@
 # Shared by the scripts that build or run the tools and images. They set COTERIE_ROOT.
 
 # Cargo chooses the features of dependencies by the packages that are named, so these are always built together.
-readonly BENCH_PACKAGES=(--package coterie --package xtask --package vswitch)
+readonly BENCH_PACKAGES=(--package coterie --package bench --package vswitch)
 # Seconds between two reports of progress.
 readonly PROGRESS_EVERY=5
 
-print_text() { # print_text TOOL TEXT: prints a help text of a tool without building it, and exits
-    local text called
-    text=$(cat "$COTERIE_ROOT"/scripts/*/src/"$1/$2.txt")
+print_as_called() { # print_as_called TOOL TEXT: prints it with the script named as the user has called it, and exits
+    local called
     printf -v called %q "$0"
-    printf '%s\n' "${text//" scripts/$1 "/" $called "}"
+    printf '%s\n' "${2//" scripts/$1 "/" $called "}"
     exit
+}
+
+print_text() { # print_text bench NAME: prints a help text of the benchmarks without building them, and exits
+    local text
+    text=$(cat "$COTERIE_ROOT/tests/$1/src/$2.txt")
+    print_as_called "$1" "$text"
+}
+
+# A test of the program generates the file. The help of each command follows a line '== COMMAND =='.
+print_help() { # print_help TOOL ARGUMENT...: prints the help of the command among them without a build, and exits
+    local file=$COTERIE_ROOT/scripts/coterie/help.txt word option='' heading=''
+    for word in "${@:2}"; do
+        if [ -n "$option" ] && grep -qF " $option <" "$file"; then
+            option='' # The word is its value.
+        elif [[ $word == -* ]]; then
+            option=$word
+        elif grep -qxF "== $word ==" "$file"; then
+            heading="== $word =="
+            break
+        fi
+    done
+    print_as_called "$1" "$(awk -v wanted="$heading" '/^== / { heading = $0; next } heading == wanted' "$file")"
 }
 
 # Cargo takes half a second to find out that nothing has changed. Comparing times takes some milliseconds.
@@ -73,24 +94,27 @@ boots_own_image() { # boots_own_image ARGUMENT...: whether this call of scripts/
 }
 
 ensure_program() { # ensure_program PROGRAM ARGUMENT...: builds it with these for build_tools, unless it is current
-    is_current "$1" Cargo.toml Cargo.lock apps drivers images scripts unikernel && return
+    local sources=(Cargo.toml Cargo.lock apps drivers images scripts unikernel)
+    [ "${1##*/}" != bench ] || sources+=(tests/bench tests/harness)
+    is_current "$1" "${sources[@]}" && return
     local what='the tools'
     [ "$3" -eq 0 ] || what+=' and the image'
     (stamped "$1" with_progress "$what" build_tools "${@:2}")
 }
 
 run_tool() { # run_tool TOOL ARGUMENT...: builds the tool if necessary, unless only the help is requested
-    local tool=$1 word words=() program with_image=0
+    local tool=$1 word program with_image=0
     shift
+    [ "$tool" != audit ] || set -- audit "$@"
     for word in "$@"; do
-        case $word in
-            --help | -h) print_text "$tool" help ;;
-            audit | --) break ;; # The program knows whose help follows.
+        case $tool:$word in
+            bench:--help | bench:-h) print_text bench help ;;
+            "$tool":--help | "$tool":-h) print_help "$tool" "$@" ;;
+            "$tool":--) break ;;
         esac
     done
-    [ "$tool" = cluster ] || words=("$tool")
     if [ "$tool" = bench ]; then
-        program=${COTERIE_TOOLS:-$COTERIE_ROOT/target/release}/xtask
+        program=${COTERIE_TOOLS:-$COTERIE_ROOT/target/release}/bench
         [ -n "${COTERIE_TOOLS:-}" ] || ensure_program "$program" release 0 "${BENCH_PACKAGES[@]}"
         # Benchmarks call scripts/cluster, which must be optimised like them.
         export COTERIE_TOOLS=${program%/*}
@@ -101,5 +125,5 @@ run_tool() { # run_tool TOOL ARGUMENT...: builds the tool if necessary, unless o
     fi
     # Messages suggest commands as the user would type them.
     export COTERIE_SCRIPT=$0 COTERIE_TOOL=$tool
-    exec "$program" "${words[@]}" "$@"
+    exec "$program" "$@"
 }

@@ -12,7 +12,7 @@ use crate::exposed::Exposed;
 use crate::peer::{Peer, Shared};
 use crate::poller::{Poller, Token};
 use crate::uplink::{Outbox, Port, Uplink};
-use crate::{Forward, Log, Node, Station, frames};
+use crate::{Forward, Node, Station, frames};
 
 /// The wait for a switch whose socket is full. That is rare, whereas `epoll` would report each of its reads.
 const SEND_AGAIN_AFTER: Duration = Duration::from_millis(1);
@@ -110,11 +110,7 @@ impl Gateway {
     ///
     /// # Errors
     /// If the process is out of descriptors.
-    pub fn new(
-        station: Station,
-        connections_max: usize,
-        log: Log,
-    ) -> io::Result<(Gateway, Handle)> {
+    pub fn new(station: Station, connections_max: usize) -> io::Result<(Gateway, Handle)> {
         let poller = Poller::new()?;
         let waker = Arc::new(EventFd::new(EFD_NONBLOCK | EFD_CLOEXEC)?);
         poller.add(&waker, Token::Commands)?;
@@ -125,8 +121,8 @@ impl Gateway {
             connections_max,
             uplink: None,
             peers: BTreeMap::new(),
-            exposed: Exposed::new(log),
-            shared: Shared { poller, outbox, allowed, room: 0, log, now: Duration::ZERO },
+            exposed: Exposed::new(),
+            shared: Shared { poller, outbox, allowed, room: 0, now: Duration::ZERO },
             clock: Clock::start(),
             requests,
             _waker: waker.clone(),
@@ -147,7 +143,7 @@ impl Gateway {
             self.exposed.work(&mut self.peers, &mut self.shared);
             self.peers.values_mut().for_each(|peer| peer.work(&mut self.shared));
             if let Err(error) = received.and_then(|()| self.send()) {
-                (self.shared.log)(&format!("the gateway has lost the network: {error}"));
+                log::warn!("the gateway has lost the network: {error}");
                 self.uplink = None;
             }
             // Last, so that the final replies of a node reach its clients before it is detached.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use socket2::Socket;
 
+use crate::Forward;
 use crate::listeners::Listeners;
 use crate::peer::{Peer, Shared};
 use crate::poller::Token;
-use crate::{Forward, Log};
 
 /// How many clients are turned away in one iteration of the loop.
 const RESETS_MAX: usize = 64;
@@ -22,8 +22,8 @@ pub(crate) struct Exposed {
 }
 
 impl Exposed {
-    pub(crate) fn new(log: Log) -> Exposed {
-        let listeners = Listeners::new(Token::Exposed, Vec::new(), log);
+    pub(crate) fn new() -> Exposed {
+        let listeners = Listeners::new(Token::Exposed, Vec::new());
         Exposed { listeners, last_node: 0, orphans: VecDeque::new() }
     }
 

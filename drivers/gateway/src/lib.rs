@@ -54,6 +54,3 @@ pub struct Node {
     /// The ports of the host that lead to it.
     pub forwards: Vec<Forward>,
 }
-
-/// Writes a line to the log.
-pub type Log = fn(&str);

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
+use crate::Forward;
 use crate::poller::{Poller, Token};
 use crate::uplink::unless_blocked;
-use crate::{Forward, Log};
 
 /// Linux reduces this to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
@@ -27,15 +27,14 @@ pub(crate) struct Listeners {
     pub(crate) is_readable: bool,
     /// When to call [`Listeners::open`] again.
     pub(crate) retry_at: Option<Duration>,
-    log: Log,
     log_at: Duration,
 }
 
 impl Listeners {
     /// The ports stay closed until [`Listeners::open`].
-    pub(crate) fn new(token: Token, unbound: Vec<Forward>, log: Log) -> Listeners {
+    pub(crate) fn new(token: Token, unbound: Vec<Forward>) -> Listeners {
         let (bound, log_at) = (VecDeque::new(), Duration::ZERO);
-        Listeners { token, unbound, bound, is_readable: false, retry_at: None, log, log_at }
+        Listeners { token, unbound, bound, is_readable: false, retry_at: None, log_at }
     }
 
     /// Closes all other ports. New ones stay closed until [`Listeners::open`].
@@ -113,8 +112,8 @@ impl Listeners {
         if self.log_at <= now {
             self.log_at = now + LOG_EVERY;
             match self.token {
-                Token::Listeners(node) => (self.log)(&format!("node {node}: {text}")),
-                _ => (self.log)(&format!("exposed ports: {text}")),
+                Token::Listeners(node) => log::warn!("node {node}: {text}"),
+                _ => log::warn!("exposed ports: {text}"),
             }
         }
     }

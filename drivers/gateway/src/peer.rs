@@ -15,7 +15,7 @@ use crate::pacer::Backoff;
 use crate::poller::{Poller, Token};
 use crate::stack::Stack;
 use crate::uplink::Outbox;
-use crate::{Log, Node, Station};
+use crate::{Node, Station};
 
 /// Further clients wait in the kernel's backlog, so those of a paused node use up no descriptors.
 const HANDSHAKES_MAX: usize = 64;
@@ -36,7 +36,6 @@ pub(crate) struct Shared {
     pub(crate) allowed: BTreeSet<u16>,
     /// How many more connections the process has descriptors for.
     pub(crate) room: usize,
-    pub(crate) log: Log,
     /// When this iteration of the loop began.
     pub(crate) now: Duration,
 }
@@ -72,7 +71,7 @@ impl Peer {
         Peer {
             id: node.id,
             stack: Stack::new(own, node.station, seed),
-            listeners: Listeners::new(Token::Listeners(node.id), node.forwards, shared.log),
+            listeners: Listeners::new(Token::Listeners(node.id), node.forwards),
             is_up: false,
             probes: Some(Backoff::for_boot(shared.now)),
             connections: BTreeMap::new(),

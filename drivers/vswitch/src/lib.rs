@@ -25,7 +25,7 @@
 //! - [`port`] receives and sends frames.
 //! - [`switch`] is the event loop; [`control`] handles commands, [`client`] sends them.
 //! - [`capture`] writes the frames of a port to a file; [`scheduler`] sets scheduler attributes.
-//! - [`program`] is the command line.
+//! - [`program`] is the command line; [`logger`] writes the log.
 
 pub mod capture;
 pub mod client;
@@ -33,6 +33,7 @@ pub mod clock;
 pub mod control;
 pub mod fabric;
 pub mod frame;
+pub mod logger;
 pub mod port;
 pub mod program;
 pub mod scheduler;

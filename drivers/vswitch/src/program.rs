@@ -5,48 +5,34 @@ use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use lexopt::prelude::*;
+use anyhow::Context;
+use clap::Parser;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::control::parse_kind;
-use crate::scheduler;
 use crate::switch::{Config, PortConfig, Switch};
+use crate::{logger, scheduler};
 
-const HELP: &str = "\
-vswitch: an Ethernet switch for virtual machines
-
-Usage: vswitch --control PATH [--port NAME=KIND:PATH[,mac=ADDRESS]]... [--seed N]
-
-  --control PATH          Unix socket for commands: one JSON object per line, such as {\"op\":\"ports\"}.
-                          Operations: ports, macs, add_port, connect, unpin, remove_port, partition, exempt,
-                          link, heal, capture, capture_stop, shutdown
-  --port NAME=KIND:PATH[,mac=ADDRESS]
-                          add a port that listens on the Unix socket PATH. KIND is one of
-                            vhost-user  (-chardev socket,id=c,path=PATH -netdev vhost-user,chardev=c)
-                            stream      (-netdev stream,server=off,addr.type=unix,addr.path=PATH)
-                          mac= pins the port to one MAC address: frames with another source address, or with
-                          this one on another port, are dropped
-  --seed N                seed for random packet loss, duplication and jitter (default 1)
-  --help                  print this help
-
-Stops on SIGINT or SIGTERM and removes its sockets.
-";
-
-fn parse(arguments: Vec<OsString>) -> anyhow::Result<Option<Config>> {
-    let mut parser = lexopt::Parser::from_args(arguments);
-    let (mut control, mut ports, mut seed) = (None, Vec::new(), 1);
-    while let Some(argument) = parser.next()? {
-        match argument {
-            Long("control") => control = Some(PathBuf::from(parser.value()?)),
-            Long("port") => ports.push(parse_port(&parser.value()?.string()?)?),
-            Long("seed") => seed = parser.value()?.parse()?,
-            Long("help") | Short('h') => return Ok(None),
-            _ => return Err(argument.unexpected().into()),
-        }
-    }
-    let control = control.ok_or_else(|| anyhow::anyhow!("missing option: --control PATH"))?;
-    Ok(Some(Config { control, ports, seed, stop: None }))
+/// An Ethernet switch for virtual machines. Stops on SIGINT or SIGTERM and removes its sockets.
+#[derive(Parser)]
+#[command(name = "vswitch", no_binary_name = true, args_override_self = true)]
+struct Options {
+    /// Unix socket for commands: one JSON object per line, such as {"op":"ports"}.
+    /// Operations: ports, macs, add_port, connect, unpin, remove_port, partition, exempt,
+    /// link, heal, capture, capture_stop, shutdown
+    #[arg(long, value_name = "PATH", verbatim_doc_comment)]
+    control: PathBuf,
+    /// Add a port that listens on a Unix socket: NAME=KIND:PATH[,mac=ADDRESS]. KIND is one of
+    ///   vhost-user  (-chardev socket,id=c,path=PATH -netdev vhost-user,chardev=c)
+    ///   stream      (-netdev stream,server=off,addr.type=unix,addr.path=PATH)
+    /// mac= pins the port to one MAC address: frames with another source address, or with
+    /// this one on another port, are dropped
+    #[arg(long = "port", value_name = "PORT", value_parser = parse_port, verbatim_doc_comment)]
+    ports: Vec<PortConfig>,
+    /// Seed for random packet loss, duplication and jitter
+    #[arg(long, value_name = "N", default_value = "1")]
+    seed: u64,
 }
 
 fn parse_port(text: &str) -> anyhow::Result<PortConfig> {
@@ -54,10 +40,9 @@ fn parse_port(text: &str) -> anyhow::Result<PortConfig> {
         Some((port, mac)) => (port, Some(mac)),
         None => (text, None),
     };
-    let parts = port.split_once('=').and_then(|(name, place)| Some((name, place.split_once(':')?)));
-    let (name, (kind, path)) = parts.ok_or_else(|| {
-        anyhow::anyhow!("invalid port '{text}': expected NAME=KIND:PATH[,mac=ADDRESS]")
-    })?;
+    let parts =
+        port.split_once('=').and_then(|(name, socket)| Some((name, socket.split_once(':')?)));
+    let (name, (kind, path)) = parts.context("expected NAME=KIND:PATH[,mac=ADDRESS]")?;
     let station = mac.map(str::parse).transpose()?;
     Ok(PortConfig { name: name.into(), kind: parse_kind(kind)?, path: path.into(), station })
 }
@@ -71,19 +56,11 @@ fn stop_signals() -> anyhow::Result<SignalFd> {
     Ok(SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC)?)
 }
 
-fn run(arguments: Vec<OsString>) -> anyhow::Result<()> {
-    let Some(mut config) = parse(arguments).map_err(|error| {
-        eprintln!("vswitch: {error}\nTry 'vswitch --help' for more information.");
-        std::process::exit(2)
-    })?
-    else {
-        print!("{HELP}");
-        return Ok(());
-    };
+fn run(Options { control, ports, seed }: Options) -> anyhow::Result<()> {
     let signals = stop_signals()?;
-    config.stop = Some(signals.as_raw_fd());
+    let config = Config { control, ports, seed, stop: Some(signals.as_raw_fd()) };
     if let Err(error) = scheduler::request_short_slices() {
-        eprintln!("vswitch: cannot set the scheduler slice, so latency may be higher: {error}");
+        log::warn!("cannot set the scheduler slice, so latency may be higher: {error}");
     }
     Switch::new(&config)?.run()?;
     Ok(())
@@ -91,10 +68,11 @@ fn run(arguments: Vec<OsString>) -> anyhow::Result<()> {
 
 /// Runs a switch with these arguments, which do not include the name of the program.
 pub fn main(arguments: Vec<OsString>) -> ExitCode {
-    match run(arguments) {
+    logger::install(|| "vswitch:".into());
+    match run(Options::parse_from(arguments)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("vswitch: {error}");
+            log::error!("{error}");
             ExitCode::FAILURE
         }
     }

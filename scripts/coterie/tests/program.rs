@@ -42,7 +42,7 @@ fn fish_completes() {
         for line in 'dow' 'up --net=so' 'up --config so' 'get -o '; complete -C \"coterie $line\"; end";
     let found = in_shell("fish", &["--no-config"], script);
     let found: Vec<_> = found.lines().map(str::trim_end).collect();
-    assert_eq!(found, ["down\tstop all machines", "--net=socket", "some.toml", "json", "toml"]);
+    assert_eq!(found, ["down\tStop all machines", "--net=socket", "some.toml", "json", "toml"]);
 }
 
 /// Zsh only completes on a terminal. Each line is completed, and then printed instead of being run.
@@ -66,7 +66,7 @@ fn zsh_completes() {
 #[ignore = "needs scripts/setup --package"]
 fn the_manual_page_is_formatted_without_warnings() {
     let page = in_shell("sh", &[], "coterie manual | groff -man -ww -Tascii -P-cbou");
-    for expected in ["COTERIE(1)", "down [--wipe]", "sh NODE 'COMMAND'", "--keys FILE"] {
+    for expected in ["COTERIE(1)", "down [--wipe]", "sh <NODE> <COMMAND>", "--keys <FILE>"] {
         assert!(page.contains(expected), "{expected}: {page}");
     }
 }

@@ -68,9 +68,9 @@ fn usage_errors_need_no_build() {
     let checkout = Checkout::new("usage").with_tool(PROGRAM);
     for (script, arguments, message) in [
         ("cluster", &["dance"] as &[&str], "unknown command 'dance'"),
-        ("cluster", &["sh", "1"], "link-to-cluster sh NODE 'COMMAND'"),
+        ("cluster", &["sh", "1"], "link-to-cluster sh <NODE> <COMMAND>"),
         ("cluster", &["up", "--nodes", "many"], "many"),
-        ("audit", &[], "missing argument: DISK-IMAGE"),
+        ("audit", &[], "\n  <DISK-IMAGE>"),
     ] {
         let output = checkout.run(script, arguments);
         let error = String::from_utf8(output.stderr).unwrap();
@@ -135,14 +135,19 @@ fn machines_of_a_deleted_cluster_can_be_stopped() {
 #[test]
 fn the_program_and_the_scripts_have_the_same_help() {
     let checkout = Checkout::new("same");
-    for (script, command) in [("cluster", None), ("audit", Some("audit"))] {
-        let direct = Command::new(PROGRAM).arg0("coterie").args(command).arg("--help").output();
-        let direct = String::from_utf8(direct.unwrap().stdout).unwrap();
-        let name = command.map_or("coterie".into(), |command| format!("coterie {command}"));
+    for (script, name, words) in [
+        ("cluster", "coterie", &["--help"] as &[&str]),
+        ("cluster", "coterie", &["--name", "up", "--wipe", "down", "-h"]),
+        ("cluster", "coterie", &["help", "run"]),
+        ("audit", "coterie audit", &["--help"]),
+    ] {
+        let mut direct = Command::new(PROGRAM);
+        direct.arg0("coterie").args(name.split(' ').skip(1)).args(words);
+        let direct = String::from_utf8(direct.output().unwrap().stdout).unwrap();
         assert!(direct.contains(&format!("Usage: {name} ")), "{direct}");
         let link = checkout.0.join(format!("link-to-{script}"));
-        let printed = String::from_utf8(checkout.run(script, &["--help"]).stdout).unwrap();
-        assert_eq!(printed.replace(link.to_str().unwrap(), &name), direct, "{script}");
+        let printed = String::from_utf8(checkout.run(script, words).stdout).unwrap();
+        assert_eq!(printed.replace(link.to_str().unwrap(), name), direct, "{words:?}");
     }
 }
 

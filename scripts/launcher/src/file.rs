@@ -6,15 +6,15 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Permissions of a file that only its owner may read.
-pub(crate) const PRIVATE: u32 = 0o600;
+pub const PRIVATE: u32 = 0o600;
 /// Permissions of any other file, less the user's umask.
-pub(crate) const SHARED: u32 = 0o666;
+pub const SHARED: u32 = 0o666;
 
 /// Creates or replaces a file, atomically and durably. It has this `mode` before it has any content.
 ///
 /// # Errors
 /// If it cannot be written. No new file is left behind.
-pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let folder = Path::new(".").join(path.parent().unwrap_or(path));
     let draft = folder.join(format!(".coterie-{}.new", nix::unistd::gettid()));
     // There is none, unless a thread with this number was killed here.

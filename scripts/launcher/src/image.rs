@@ -32,7 +32,7 @@ pub enum Source {
 static SOURCE: OnceLock<Source> = OnceLock::new();
 
 /// Sets the source of this program's image.
-pub(crate) fn provide(source: Source) {
+pub fn provide(source: Source) {
     SOURCE.get_or_init(|| source);
 }
 
@@ -69,6 +69,11 @@ pub(crate) fn embedded() -> Option<Embedded> {
         Source::Embedded { image, symbols } => Some(Embedded { image, symbols }),
         Source::Checkout(_) => None,
     }
+}
+
+/// The ID of the image inside the program, unless that of a checkout applies.
+pub fn embedded_id() -> Option<String> {
+    embedded().map(|image| image.id())
 }
 
 /// Where the image of this command is, or will be once [`prepare`] has run.

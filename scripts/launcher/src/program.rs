@@ -1,18 +1,13 @@
-//! The program `coterie`: its commands, its background processes, and its exit status.
+//! What programs that start clusters share: the background processes, and the exit status.
 
 use std::ffi::{CStr, OsString};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
-use std::sync::OnceLock;
 
-use crate::cluster::reference::completion;
-use crate::image::{self, Source};
-use crate::{audit, cluster, script};
+use crate::{cluster, script};
 
 /// The name of the program.
 pub const NAME: &str = "coterie";
-
-static VERSION: OnceLock<&str> = OnceLock::new();
 
 /// A background process of a cluster. It is the program that starts it, with a hidden command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,25 +59,10 @@ impl Daemon {
     }
 }
 
-/// Runs the command line of this process.
-pub fn main(version: &'static str, source: Source) -> ExitCode {
-    VERSION.get_or_init(|| version);
-    image::provide(source);
-    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
-    let first = arguments.first().and_then(|word| word.to_str()).unwrap_or_default();
-    let rest = || arguments[1..].to_vec();
-    match (Daemon::of(first), first) {
-        (Some(daemon), _) => daemon.run(rest()),
-        (None, "audit") => conclude("audit", audit::main(rest())),
-        (None, completion::COMMAND) => conclude("cluster", completion::main(&rest())),
-        (None, _) => conclude("cluster", cluster::main(arguments)),
-    }
-}
-
-/// The version of the program.
-pub(crate) fn version() -> &'static str {
-    VERSION.get().unwrap_or(&env!("CARGO_PKG_VERSION"))
-}
+/// A mistake in the command line. It ends the program with status 2.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UsageError(pub String);
 
 /// Prints the error of a tool such as `cluster`, if there is one, and returns the exit status.
 pub fn conclude(tool: &str, result: anyhow::Result<ExitCode>) -> ExitCode {
@@ -90,7 +70,7 @@ pub fn conclude(tool: &str, result: anyhow::Result<ExitCode>) -> ExitCode {
         Ok(code) => code,
         // The reader has closed the pipe, as 'head' does.
         Err(error) if is_broken_pipe(&error) => ExitCode::FAILURE,
-        Err(error) if error.downcast_ref::<lexopt::Error>().is_some() => {
+        Err(error) if error.is::<UsageError>() => {
             eprintln!("error: {error}\nTry '{} --help' for more information.", script::call(tool));
             ExitCode::from(2)
         }

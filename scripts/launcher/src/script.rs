@@ -10,7 +10,7 @@ use crate::{image, program};
 pub const DEFAULT_CLUSTER: &str = "default";
 
 /// The cluster that this command uses without the option `--name`.
-pub(crate) fn default_cluster() -> String {
+pub fn default_cluster() -> String {
     env::var("COTERIE_CLUSTER").unwrap_or_else(|_| DEFAULT_CLUSTER.into())
 }
 

@@ -116,8 +116,7 @@ pub fn bound() -> Socket {
 }
 
 fn start(station: Station) -> Handle {
-    let (gateway, handle) =
-        Gateway::new(station, CONNECTIONS_MAX, |line| println!("{line}")).unwrap();
+    let (gateway, handle) = Gateway::new(station, CONNECTIONS_MAX).unwrap();
     thread::spawn(|| gateway.run().unwrap());
     handle
 }

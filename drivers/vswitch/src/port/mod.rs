@@ -211,7 +211,7 @@ impl Port {
             Err(Unplug::Fault(reason)) => {
                 // Lost memory reads as zeros, so the reported error is only a consequence.
                 let reason = if self.has_lost_memory() { MEMORY_LOST.into() } else { reason };
-                eprintln!("vswitch: port {}: disconnected: {reason}", self.name);
+                log::warn!("port {}: disconnected: {reason}", self.name);
                 self.statistics.faults += 1;
                 self.last_fault = Some(reason);
                 self.unplug();
@@ -238,7 +238,7 @@ impl Port {
             Ok(accepted) => accepted,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             Err(error) => {
-                eprintln!("vswitch: port {}: cannot accept a connection: {error}", self.name);
+                log::warn!("port {}: cannot accept a connection: {error}", self.name);
                 return Ok(false);
             }
         };
@@ -352,7 +352,7 @@ fn record(name: &str, capture: &mut Option<Capture>, packet: &Packet<'_, '_>) {
 }
 
 fn end_capture(name: &str, capture: &mut Option<Capture>, error: &io::Error) {
-    eprintln!("vswitch: port {name}: capture stopped: {error}");
+    log::warn!("port {name}: capture stopped: {error}");
     *capture = None;
 }
 

@@ -105,7 +105,7 @@ impl Session {
             Err(Error::Disconnected | Error::SocketBroken(_)) => Err(Unplug::Left),
             Err(error @ (Error::ReqHandlerError(_) | Error::InvalidParam)) => {
                 // The hypervisor gets the error if it requested a reply, and decides what to do.
-                eprintln!("vswitch: vhost-user request rejected: {error}");
+                log::warn!("vhost-user request rejected: {error}");
                 Ok(false)
             }
             Err(error) => Err(Unplug::Fault(format!("invalid vhost-user message: {error}"))),

@@ -19,22 +19,22 @@ impl Checkout {
     pub fn new(name: &str) -> Checkout {
         let folder = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
         let checkout = Checkout(folder);
-        for folder in ["apps", "drivers", "images", "unikernel"] {
+        for folder in ["apps", "drivers", "images", "tests/harness", "unikernel"] {
             fs::create_dir_all(checkout.0.join(folder)).unwrap();
         }
         for file in ["Cargo.toml", "Cargo.lock"] {
             fs::write(checkout.0.join(file), "").unwrap();
         }
-        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let copied =
-            Command::new("cp").arg("-r").args([&scripts, &checkout.0.join("scripts")]).status();
-        assert!(copied.unwrap().success());
+        let mut copy = Command::new("cp");
+        copy.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+        copy.args(["-r", "--parents", "scripts", "tests/bench/src"]).arg(&checkout.0);
+        assert!(copy.status().unwrap().success());
         checkout
     }
 
     /// Pretends that the tools were built, of which only this program is used.
     pub fn with_tool(self, program: &str) -> Checkout {
-        for tool in ["target/tools/coterie", "target/release/xtask"].map(|it| self.0.join(it)) {
+        for tool in ["target/tools/coterie", "target/release/bench"].map(|it| self.0.join(it)) {
             fs::create_dir_all(tool.parent().unwrap()).unwrap();
             symlink(program, &tool).unwrap();
             fs::write(tool.with_extension("stamp"), "").unwrap();

@@ -7,7 +7,10 @@ use super::{change, network, supervisor};
 use crate::script;
 
 /// Prints the allowed ports.
-pub(super) fn list(description: &Description, is_json: bool) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If they cannot be printed.
+pub fn list(description: &Description, is_json: bool) -> anyhow::Result<()> {
     let ports = &description.allowed_ports;
     match is_json {
         true => writeln!(stdout(), "{}", serde_json::to_string(ports)?)?,
@@ -17,7 +20,10 @@ pub(super) fn list(description: &Description, is_json: bool) -> anyhow::Result<(
 }
 
 /// Opens a port to the nodes.
-pub(super) fn allow(folder: Folder, port: u16) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If the cluster has no gateway, or cannot be changed.
+pub fn allow(folder: Folder, port: u16) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
     ensure_gateway(&description, "nodes reach the host")?;
     description.allowed_ports.insert(port);
@@ -31,7 +37,10 @@ pub(super) fn allow(folder: Folder, port: u16) -> anyhow::Result<()> {
 }
 
 /// Closes a port, and resets the connections to it.
-pub(super) fn deny(folder: Folder, port: u16) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If the cluster cannot be changed.
+pub fn deny(folder: Folder, port: u16) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
     description.allowed_ports.remove(&port);
     apply(&folder, &description)?;

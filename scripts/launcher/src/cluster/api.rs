@@ -18,9 +18,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// What a node has answered.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Answer {
+pub enum Answer {
+    /// The JSON of a success.
     Document(Value),
+    /// The message of status 404.
     NotFound(String),
+    /// The message of another error.
     Refused(String),
 }
 
@@ -28,11 +31,7 @@ pub(super) enum Answer {
 ///
 /// # Errors
 /// If no node serves it.
-pub(super) fn ask(
-    description: &Description,
-    path: &str,
-    body: Option<&str>,
-) -> anyhow::Result<Answer> {
+pub fn ask(description: &Description, path: &str, body: Option<&str>) -> anyhow::Result<Answer> {
     ask_and_wait(description, path, body, Duration::ZERO)
 }
 
@@ -40,7 +39,7 @@ pub(super) fn ask(
 ///
 /// # Errors
 /// If no node serves it.
-pub(super) fn ask_and_wait(
+pub fn ask_and_wait(
     description: &Description,
     path: &str,
     body: Option<&str>,
@@ -54,7 +53,7 @@ pub(super) fn ask_and_wait(
 ///
 /// # Errors
 /// If none does.
-pub(super) fn send(
+pub fn send(
     description: &Description,
     request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
 ) -> anyhow::Result<Answer> {
@@ -62,39 +61,41 @@ pub(super) fn send(
 }
 
 /// The running nodes, for a series of requests. Finding them takes longer than a request.
-pub(super) struct Nodes {
+pub struct Nodes {
     ports: Vec<u16>,
 }
 
 impl Nodes {
+    /// Finds them; the leader is asked first.
+    ///
     /// # Errors
     /// If there are none.
-    pub(super) fn find(description: &Description) -> anyhow::Result<Nodes> {
+    pub fn find(description: &Description) -> anyhow::Result<Nodes> {
         ports(description).map(|ports| Nodes { ports })
     }
 
     /// Asks the node with the lowest number first from now on.
-    pub(super) fn prefer_first(&mut self) {
+    pub fn prefer_first(&mut self) {
         self.ports.sort_unstable();
     }
 
     /// Asks the node with this HTTP port first, if it is running.
-    pub(super) fn prefer(&mut self, port: u16) {
+    pub fn prefer(&mut self, port: u16) {
         self.ports.sort_by_key(|other| *other != port);
     }
 
     /// The HTTP port that has served the latest request.
-    pub(super) fn latest(&self) -> u16 {
+    pub fn latest(&self) -> u16 {
         self.ports[0]
     }
 
     /// Like [`ask`].
-    pub(super) fn ask(&mut self, path: &str, body: Option<&str>) -> anyhow::Result<Answer> {
+    pub fn ask(&mut self, path: &str, body: Option<&str>) -> anyhow::Result<Answer> {
         self.send_as(body.is_some(), |port| client::request(port, path, body, ANSWER_WITHIN))
     }
 
     /// Like [`send`]. The node that serves it is asked first the next time.
-    pub(super) fn send(
+    pub fn send(
         &mut self,
         request: impl FnMut(u16) -> anyhow::Result<(u16, String)>,
     ) -> anyhow::Result<Answer> {
@@ -146,7 +147,7 @@ fn conclude(answer: anyhow::Result<Answer>, is_in_doubt: bool) -> anyhow::Result
 ///
 /// # Errors
 /// If there are none.
-pub(super) fn ports(description: &Description) -> anyhow::Result<Vec<u16>> {
+pub fn ports(description: &Description) -> anyhow::Result<Vec<u16>> {
     let mut nodes = status::of(description);
     let leader = status::leader(&nodes);
     nodes.retain(|node| node.state == "running");

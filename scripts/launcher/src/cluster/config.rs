@@ -16,17 +16,38 @@ use super::{absolute, tracing};
 use crate::toml_file;
 
 /// The configurations that need no file.
-pub(super) const BUILT_IN: [(&str, &str); 3] = [
+pub const BUILT_IN: [(&str, &str); 3] = [
     ("raft", include_str!("../../../../images/raft.toml")),
     ("bft", include_str!("../../../../images/bft.toml")),
     ("both", include_str!("../../../../images/both.toml")),
 ];
 
+/// The options of `up` on a command line, which may name a file with more of them.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Options of the cluster")]
+pub struct UpArguments {
+    #[command(flatten)]
+    options: Options,
+    /// Read options from a TOML file, or take the built-in raft, bft or both; the command line wins
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl UpArguments {
+    /// The options, with those of the file.
+    ///
+    /// # Errors
+    /// If the file cannot be read or is invalid.
+    pub fn load(self) -> anyhow::Result<Options> {
+        Ok(self.options.or(self.config.as_deref().map(read).transpose()?.unwrap_or_default()))
+    }
+}
+
 /// Reads a file, or else the built-in configuration of this name. Paths in a file are relative to it.
 ///
 /// # Errors
 /// If it cannot be read, or an option is invalid. The error names the line.
-pub(super) fn read(file: &Path) -> anyhow::Result<Options> {
+fn read(file: &Path) -> anyhow::Result<Options> {
     match BUILT_IN.iter().find(|(name, _)| file.as_os_str() == *name) {
         Some((name, text)) if !file.is_file() => return toml_file::parse(name, text),
         _ => anyhow::ensure!(

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// If the node was never started, or the log cannot be read.
-pub(super) fn show(node: u16, follow: bool) -> anyhow::Result<()> {
+pub fn show(node: u16, follow: bool) -> anyhow::Result<()> {
     let path = machine::serial_log(node);
     anyhow::ensure!(path.exists(), "no log: the node was never started");
     let mut output = std::io::stdout();

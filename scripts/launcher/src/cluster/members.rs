@@ -23,7 +23,7 @@ const NO_PROGRESS_MAX: Duration = Duration::from_secs(120);
 const ELECTION_WITHIN: Duration = Duration::from_secs(15);
 
 /// Adds a node and prints its status.
-pub(super) fn add(folder: Folder, settings: &str, is_json: bool) -> anyhow::Result<()> {
+pub fn add(folder: Folder, settings: &str, is_json: bool) -> anyhow::Result<()> {
     let (description, node) = add_with(folder, settings)?;
     let status = status::of_one(&description, node);
     match is_json {

@@ -95,7 +95,7 @@ pub(super) fn thaw(node: u16) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If it is, with the cause.
-pub(super) fn check(node: u16) -> anyhow::Result<()> {
+pub fn check(node: u16) -> anyhow::Result<()> {
     match cause(node) {
         Some(cause) => anyhow::bail!("node {node} is {}", cause.describe(node)),
         None => Ok(()),

@@ -15,7 +15,7 @@ use super::state::{self, Folder};
 static CHOSEN: OnceLock<PathBuf> = OnceLock::new();
 
 /// Makes this absolute path the only place of clusters, for the rest of the process.
-pub(super) fn choose(state: PathBuf) {
+pub fn choose(state: PathBuf) {
     CHOSEN.get_or_init(|| state);
 }
 
@@ -67,7 +67,7 @@ pub(super) fn kvm_failure() -> anyhow::Result<PathBuf> {
 ///
 /// # Errors
 /// If the name is invalid, or the user has no home directory.
-pub(super) fn find(name: &str) -> anyhow::Result<Folder> {
+pub fn find(name: &str) -> anyhow::Result<Folder> {
     match earlier().map(|parent| Folder::within(&parent, name)).transpose()? {
         Some(earlier) if earlier.exists() => Ok(earlier),
         _ => Folder::within(&state_home()?, name),
@@ -79,7 +79,7 @@ pub(super) fn find(name: &str) -> anyhow::Result<Folder> {
 ///
 /// # Errors
 /// If the user has no home directory.
-pub(super) fn all() -> anyhow::Result<Vec<Folder>> {
+pub fn all() -> anyhow::Result<Vec<Folder>> {
     let mut found = Vec::new();
     for parent in earlier().into_iter().chain([state_home()?]) {
         let entries = fs::read_dir(&parent).into_iter().flatten().flatten();

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 
-use super::containers::{Patience, drain};
+use super::containers::{DrainPolicy, drain};
 use super::copies::{self, Lack};
 use super::disks::{self, Problem};
 use super::founders::{Founders, Guard};
@@ -21,15 +21,23 @@ use super::{change, console, is_running, launch, machine, network};
 use crate::{interrupt, script};
 
 /// The options of `remove`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Options {
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct Options {
+    /// Do not delete its disk
+    #[arg(long = "keep-disk")]
     pub(super) keeps_disk: bool,
+    /// Go on even if the ledger loses its quorum
+    #[arg(long = "abandon-ledger")]
     pub(super) abandons_ledger: bool,
-    pub(super) patience: Patience,
+    #[command(flatten)]
+    pub(super) policy: DrainPolicy,
 }
 
 /// Removes a node from the cluster, and its machine.
-pub(super) fn remove(folder: Folder, node: &str, options: Options) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If that is refused, or its outcome is unknown.
+pub fn remove(folder: Folder, node: &str, options: Options) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
     let is_former =
         |it: &u16| (1..description.next_node).contains(it) && !description.nodes.contains(it);
@@ -110,7 +118,7 @@ fn try_to_remove(
             script::on_cluster("NEW", "restore FILE")
         );
     }
-    drain::and_then(description, asked, node, options.patience, &|| {
+    drain::and_then(description, asked, node, options.policy, &|| {
         interrupt::check()?;
         leave(asked, node, guard, options.keeps_disk)
     })

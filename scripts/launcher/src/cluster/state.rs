@@ -13,7 +13,7 @@ use super::{mesh, moved};
 use crate::{file, image};
 
 /// The network between the machines.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Net {
     /// Our switch, over vhost-user.
@@ -39,7 +39,7 @@ impl Net {
 }
 
 /// How clients on the host reach the nodes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Clients {
     /// Through the gateway, on the cluster's network.
@@ -50,7 +50,7 @@ pub enum Clients {
 }
 
 /// The QEMU machine type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Machine {
     /// A PC with PCI Express.
@@ -70,7 +70,7 @@ pub enum Accel {
 }
 
 /// How the leader serves linearizable reads.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Reads {
     /// After a round trip to a majority (ReadIndex).
@@ -81,7 +81,7 @@ pub enum Reads {
 }
 
 /// The services of the nodes. Every node has the replicated log, which contains the membership.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Services {
     /// The key-value store only. The replicated log uses the whole disk.
@@ -289,7 +289,7 @@ impl Folder {
     }
 
     /// The working directory, wherever it is moved. It has no name.
-    pub(super) fn current() -> Folder {
+    pub fn current() -> Folder {
         Folder { path: ".".into(), lock: None }
     }
 
@@ -383,10 +383,9 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
     Ok(file::replace(path, &serde_json::to_vec_pretty(value)?, file::SHARED)?)
 }
 
-#[cfg(test)]
 impl Description {
     /// A cluster of one node, for tests.
-    pub(super) fn example(name: &str) -> Description {
+    pub fn example(name: &str) -> Description {
         Description {
             name: name.into(),
             id: "1".into(),

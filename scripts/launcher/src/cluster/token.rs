@@ -21,7 +21,7 @@ pub const FILE: &str = "http-token";
 const HASH_SETTING: &str = "coterie.token_sha256";
 
 /// The option `--http`: which requests need the token.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Http {
     /// Changes by browsers, and the shell.
@@ -32,14 +32,6 @@ pub enum Http {
 }
 
 impl Http {
-    pub(super) fn parse(text: &str) -> Result<Http, &'static str> {
-        match text {
-            "open" => Ok(Http::Open),
-            "token" => Ok(Http::Token),
-            _ => Err("expected open or token"),
-        }
-    }
-
     /// Checks that an image supports this choice.
     pub(super) fn check(self, image: &Path) -> anyhow::Result<Http> {
         let is_too_old = || image.exists() && !image::knows_setting(image, HASH_SETTING);
@@ -142,7 +134,10 @@ fn has_console(description: &Description, node: u16) -> bool {
 }
 
 /// `console`: prints the link.
-pub(super) fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If no node is running, or the link would not work.
+pub fn show(description: &Description, is_json: bool) -> anyhow::Result<()> {
     let mut nodes = status::of(description);
     nodes.retain(|it| it.state == "running");
     if nodes.iter().any(|it| it.raft.is_some()) {

@@ -15,6 +15,7 @@ use super::{
     accel, boot, config, disks, keys, mesh, moved, paused, places, ports, removal, status,
     supervisor, token, tracing, upgrade,
 };
+use crate::arguments::absolute_path;
 use crate::{image, interrupt, script};
 
 /// The maximum number of nodes in a cluster.
@@ -27,64 +28,91 @@ pub(super) const DISK_MIB_DEFAULT: u32 = 256;
 pub(super) const DISK_MIB_MIN: u32 = 16;
 
 /// The options of `up`, from the command line or a file. Those that are not set have defaults.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, clap::Args)]
+#[group(skip)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {
-    /// The number of nodes.
+    /// Number of nodes, 1 to 64 (default 3)
+    #[arg(long, value_name = "N")]
     #[serde(deserialize_with = "config::nodes")]
     pub nodes: Option<u16>,
-    /// Their services.
+    /// raft: key-value store only; bft: store and ledger, a node without keys does not boot; both
+    /// (default): store, and ledger in clusters of up to 32 nodes
+    #[arg(long, value_name = "NAME")]
     pub services: Option<Services>,
-    /// The network between them.
+    /// Network between the nodes: switch (default), socket, bridge or ovs; also --switch
+    #[arg(long, alias = "switch", value_name = "NAME")]
     pub net: Option<Net>,
-    /// The database socket of a running Open vSwitch.
+    /// With --net ovs, use the Open vSwitch that has this database socket
+    #[arg(long, value_name = "SOCKET", value_parser = absolute_path())]
     pub ovs_db: Option<PathBuf>,
-    /// How clients reach them.
+    /// How clients reach the nodes: gateway (default), or user for QEMU's user network
+    #[arg(long, value_name = "NAME")]
     pub clients: Option<Clients>,
-    /// The machine type.
+    /// QEMU machine type: q35 (default) or microvm
+    #[arg(long, value_name = "NAME")]
     pub machine: Option<Machine>,
-    /// The accelerator.
+    /// Accelerator: auto (default), kvm or tcg
+    #[arg(long, value_name = "NAME")]
     pub accel: Option<AccelOption>,
-    /// Memory per node.
+    /// Memory of each node (default 64)
+    #[arg(long = "memory", value_name = "MIB")]
     #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
     pub memory_mib: Option<u32>,
-    /// Disk per node.
+    /// Disk of each node (default 256); a later 'up' can at least double it
+    #[arg(long = "disk-size", value_name = "MIB")]
     #[serde(rename = "disk-size", deserialize_with = "config::disk_mib")]
     pub disk_mib: Option<u32>,
-    /// The base of the port numbers.
+    /// Base of the port numbers (default: the first free one of 7100, 7200, ...); a later 'up' moves a
+    /// stopped cluster
+    #[arg(long, value_name = "PORT")]
     #[serde(deserialize_with = "config::port_base")]
     pub port_base: Option<u16>,
-    /// The folder of their disks.
+    /// Directory for the disks (default: the cluster's folder, ~/.local/state/coterie/NAME)
+    #[arg(long, value_name = "DIR", value_parser = absolute_path())]
     pub disk_dir: Option<PathBuf>,
-    /// The image that they boot.
+    /// Boot this image
+    #[arg(long, value_name = "FILE", value_parser = absolute_path())]
     pub image: Option<PathBuf>,
-    /// Whether they boot the adversary image. Not available in files.
+    /// Boot the test image, whose nodes can be made Byzantine with 'bft adversary'
+    #[arg(long = "adversary")]
     #[serde(skip)]
     pub is_adversary: bool,
-    /// How reads are served.
+    /// Linearizable reads by index (default) or lease. Leases need a clock that runs on while a machine is
+    /// paused: KVM, or --append coterie.clock=continuous
+    #[arg(long, value_name = "NAME")]
     pub reads: Option<Reads>,
-    /// Descriptors per virtqueue of the cluster's network cards.
+    /// Descriptors per virtqueue, a power of two up to 1024 (default 256)
+    #[arg(long, value_name = "N")]
     #[serde(deserialize_with = "config::ring_size")]
     pub ring_size: Option<u16>,
-    /// Whether their devices use packed virtqueues.
+    /// Use packed virtqueues; not supported by --net switch
+    #[arg(long = "packed", num_args = 0, default_missing_value = "true")]
     #[serde(rename = "packed")]
     pub is_packed: Option<bool>,
-    /// The sampling of traces.
+    /// Traces to sample per operation: a rate (default 5/s), a share such as 1%, or off
+    #[arg(long, value_name = "SAMPLING", value_parser = |text: &str| tracing::check_sampling(text.into()))]
     #[serde(deserialize_with = "config::sampling")]
     pub trace: Option<String>,
-    /// The URL of a collector as the nodes see it, or `off`.
+    /// Export traces, metrics and logs to a collector, such as `http://127.0.0.1:4318`; or off
+    #[arg(long, value_name = "URL", value_parser = |text: &str| tracing::check_collector(text.into()))]
     #[serde(deserialize_with = "config::collector")]
     pub otlp: Option<String>,
-    /// Which HTTP requests need the token.
+    /// open (default): only changes from a browser need the token; token: all HTTP requests do, except for
+    /// the health pages
+    #[arg(long, value_name = "NAME")]
     pub http: Option<token::Http>,
-    /// Additional kernel parameters.
+    /// Additional kernel parameters, such as coterie.snapshot=1000; a word such as
+    /// 1,2:coterie.labels=zone:a is only for these nodes
+    #[arg(long, value_name = "WORDS")]
     pub append: Option<String>,
     /// The hosts, for `export`; `up` ignores them.
+    #[arg(skip)]
     pub export: super::export::Options,
 }
 
 /// The option `--accel`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum AccelOption {
     /// KVM if it works, else TCG.
@@ -176,8 +204,12 @@ fn within<T: PartialOrd>(
 }
 
 /// Starts every node that can start, waits until the cluster serves, and prints its addresses.
-pub(super) fn up(folder: Folder, options: &Options) -> anyhow::Result<()> {
-    let mut folder = folder;
+///
+/// # Errors
+/// If an option is invalid or cannot change, or no majority starts.
+pub fn up(mut folder: Folder, options: &Options) -> anyhow::Result<()> {
+    check(options).map_err(anyhow::Error::msg)?;
+    super::build_image(options)?;
     folder.lock()?;
     let known = folder.load()?;
     let description = match &known {

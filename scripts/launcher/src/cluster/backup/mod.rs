@@ -13,7 +13,7 @@ mod settings;
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use backup::Backup;
@@ -24,31 +24,13 @@ use super::state::Folder;
 use super::up::Options;
 use crate::{interrupt, script};
 use files::{Draft, Opened, Watched};
-pub(super) use recovering::Recover;
+pub use recovering::{Recover, recover};
 
-/// A command with its arguments.
-#[derive(Debug)]
-pub(super) enum Command {
-    Backup { file: PathBuf, is_forced: bool },
-    Verify { file: PathBuf },
-    Restore { file: PathBuf, options: Options },
-    Recover(Recover),
-}
-
-/// Runs a command.
+/// Writes and verifies a backup of a running cluster. `path` must be absolute.
 ///
 /// # Errors
-/// If it fails.
-pub(super) fn run(folder: Folder, command: Command, is_json: bool) -> anyhow::Result<()> {
-    match command {
-        Command::Backup { file, is_forced } => back_up(&folder, &file, is_forced, is_json),
-        Command::Verify { file } => verify(&file, is_json),
-        Command::Restore { file, options } => restore(&folder, &file, options, is_json),
-        Command::Recover(recover) => recovering::recover(folder, recover, is_json),
-    }
-}
-
-fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> anyhow::Result<()> {
+/// If no majority answers, or data is on no disk and that is not forced.
+pub fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> anyhow::Result<()> {
     let description = super::enter(folder)?;
     // Not the cluster's lock: a long backup must not keep anybody from starting a node.
     let _lock = Flock::lock(File::create("backup.lock")?, FlockArg::LockExclusiveNonblock)
@@ -77,7 +59,11 @@ fn back_up(folder: &Folder, path: &Path, is_forced: bool, is_json: bool) -> anyh
     print(is_json, &json, &format!("wrote and verified {}\n{text}", path.display()))
 }
 
-fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
+/// Checks a backup, and prints what it contains.
+///
+/// # Errors
+/// If it is damaged.
+pub fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
     let backup = open_path(path)?;
     let mut json = report::to_json(backup.manifest());
     json["file"] = json!(path.to_string_lossy());
@@ -85,7 +71,16 @@ fn verify(path: &Path, is_json: bool) -> anyhow::Result<()> {
     print(is_json, &json, &format!("{} is intact\n{text}", path.display()))
 }
 
-fn restore(folder: &Folder, path: &Path, options: Options, is_json: bool) -> anyhow::Result<()> {
+/// Creates a cluster from a backup, and compares the two. `path` must be absolute.
+///
+/// # Errors
+/// If the cluster exists, or the backup is damaged or does not fit.
+pub fn restore(
+    folder: &Folder,
+    path: &Path,
+    options: Options,
+    is_json: bool,
+) -> anyhow::Result<()> {
     super::up::check(&options).map_err(anyhow::Error::msg)?;
     restoring::check_vacant(folder, |name| {
         script::on_cluster(name, &format!("restore {}", report::word(path)))

@@ -14,6 +14,7 @@ use super::collecting::{self, Gathering};
 use super::files::{self, Opened, Watched};
 use super::restoring::{self, Plan, Restored};
 use super::{copying, report};
+use crate::cluster::config::UpArguments;
 use crate::cluster::starts;
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::{self, Options};
@@ -24,14 +25,23 @@ use crate::{clock, interrupt, script};
 const ELECTION_WITHIN: Duration = Duration::from_secs(5);
 
 /// The arguments of `recover`.
-#[derive(Debug)]
-pub(in crate::cluster) struct Recover {
-    /// The node whose disk has survived.
-    pub(in crate::cluster) from: String,
-    /// The name of the new cluster, unless it takes the place of the old one.
-    pub(in crate::cluster) into: Option<String>,
-    pub(in crate::cluster) is_dry_run: bool,
-    pub(in crate::cluster) options: Options,
+#[derive(Debug, clap::Args)]
+pub struct Recover {
+    /// The node whose disk has survived
+    #[arg(long, value_name = "NODE")]
+    from: String,
+    /// The name of the new cluster (default: that of the old one, which is kept as NAME-old and gives up
+    /// its ports)
+    #[arg(long, value_name = "NAME")]
+    into: Option<String>,
+    /// Only list what the disk has and may lack
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+    #[command(flatten)]
+    up: UpArguments,
 }
 
 /// What the disks have, and what they may lack.
@@ -41,8 +51,13 @@ struct Survey {
     notes: Vec<String>,
 }
 
-pub(super) fn recover(folder: Folder, recover: Recover, is_json: bool) -> anyhow::Result<()> {
-    let Recover { from, into, is_dry_run, options } = recover;
+/// Creates a new cluster from one disk of this one.
+///
+/// # Errors
+/// If the cluster still serves, or the disk has no usable state.
+pub fn recover(folder: Folder, recover: Recover) -> anyhow::Result<()> {
+    let Recover { from, into, is_dry_run, is_json, up } = recover;
+    let options = up.load()?;
     up::check(&options).map_err(anyhow::Error::msg)?;
     let (folder, old) = change(folder)?;
     let node = old.parse_node(&from)?;

@@ -21,26 +21,33 @@ const PAUSE: Duration = Duration::from_millis(50);
 const NAMED_MAX: usize = 10;
 
 /// The arguments of the command.
-#[derive(Debug)]
-pub(in crate::cluster) struct Drain {
-    pub(in crate::cluster) node: String,
-    pub(in crate::cluster) wait_s: u32,
-    pub(in crate::cluster) undo: bool,
-    pub(in crate::cluster) is_dry_run: bool,
-    pub(in crate::cluster) is_json: bool,
+#[derive(Debug, clap::Args)]
+pub struct Drain {
+    /// The number of the node
+    node: String,
+    /// After this time, close its connections, and fail if replicas are left
+    #[arg(long = "wait", value_name = "SECONDS", default_value = "60")]
+    wait_s: u32,
+    /// End the draining
+    #[arg(long)]
+    undo: bool,
+    /// Only show where the replicas would go
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
 }
 
-/// How long `remove` waits for a node to be drained, and whether it goes on if that fails.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::cluster) struct Patience {
-    pub(in crate::cluster) wait_s: u32,
-    pub(in crate::cluster) is_forced: bool,
-}
-
-impl Default for Patience {
-    fn default() -> Patience {
-        Patience { wait_s: 60, is_forced: false }
-    }
+/// How `remove` and `upgrade` drain a node.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(in crate::cluster) struct DrainPolicy {
+    /// How long to wait for replicas and connections to leave a node
+    #[arg(long = "wait", value_name = "SECONDS", default_value = "60")]
+    wait_s: u32,
+    /// Go on even if replicas or the last copy of an image are lost
+    #[arg(long = "force")]
+    is_forced: bool,
 }
 
 /// The node that is drained, and those that can be asked about it.
@@ -116,7 +123,11 @@ impl Target {
     }
 }
 
-pub(super) fn run(description: &Description, command: &Drain) -> anyhow::Result<()> {
+/// Drains a node, or ends that.
+///
+/// # Errors
+/// If replicas or images are left when the time is up.
+pub fn run(description: &Description, command: &Drain) -> anyhow::Result<()> {
     let node = description.parse_node(&command.node)?;
     let mut target = Target::find(description, node)?;
     let say = |report: &Value, text: String| {
@@ -175,7 +186,7 @@ pub(in crate::cluster) fn and_then(
     description: &Description,
     asked: u16,
     node: u16,
-    patience: Patience,
+    policy: DrainPolicy,
     remove: &dyn Fn() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     if matches!(has_joined(description.http_port(asked), client::PAGE_WITHIN), Ok(false)) {
@@ -184,16 +195,16 @@ pub(in crate::cluster) fn and_then(
     let mut target = Target::find(description, node)?;
     let before = match target.ask("GET", "") {
         Ok(Answer::Document(status)) => status,
-        Err(error) if !patience.is_forced => return Err(error),
+        Err(error) if !policy.is_forced => return Err(error),
         _ => return remove(),
     };
     if before["live"] != true || !is_running(node) {
         // Its replicas have ended with it, and start elsewhere in any case.
-        target.check_removal(&json!({ "images": before["images"] }), patience.is_forced)?;
+        target.check_removal(&json!({ "images": before["images"] }), policy.is_forced)?;
         return remove();
     }
-    let result = target.drain(patience.wait_s, is_empty).and_then(|status| {
-        target.check_removal(&status, patience.is_forced)?;
+    let result = target.drain(policy.wait_s, is_empty).and_then(|status| {
+        target.check_removal(&status, policy.is_forced)?;
         if let Some(open @ 1..) = status["connections"].as_u64() {
             eprintln!("closing {}", count(open as usize, "connection"));
             document(target.ask("PUT", "?close=true")?)?;
@@ -213,12 +224,12 @@ pub(in crate::cluster) fn and_then(
 pub(in crate::cluster) fn during<T>(
     description: &Description,
     node: u16,
-    patience: Patience,
+    policy: DrainPolicy,
     restart: &mut dyn FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     match has_joined(description.http_port(node), ANSWER_WITHIN) {
         Ok(true) => {}
-        Err(error) if !patience.is_forced => anyhow::bail!(
+        Err(error) if !policy.is_forced => anyhow::bail!(
             "node {node} is not restarted, because it does not say whether it runs containers: {error:#}\n\
              Either try again, or add --force"
         ),
@@ -230,10 +241,10 @@ pub(in crate::cluster) fn during<T>(
     }
     let is_idle =
         |status: &Value| rows(status, "replicas").is_empty() && status["connections"] == 0;
-    let result = target.drain(patience.wait_s, is_idle).and_then(|status| {
+    let result = target.drain(policy.wait_s, is_idle).and_then(|status| {
         if let Some(left) = leftovers(&json!({ "replicas": status["replicas"] }), false) {
             anyhow::ensure!(
-                patience.is_forced,
+                policy.is_forced,
                 "node {node} is not restarted, because these would lose their memory:{left}\nEither make \
                  room for them, or add --force"
             );
@@ -325,7 +336,7 @@ mod tests {
                 BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
                 stream.write_all(response.as_bytes()).unwrap();
             });
-            during(&cluster, 1, Patience { wait_s: 0, is_forced }, &mut || Ok(())).is_ok()
+            during(&cluster, 1, DrainPolicy { wait_s: 0, is_forced }, &mut || Ok(())).is_ok()
         })
     }
 

@@ -1,82 +1,20 @@
-//! The commands for containers and their images.
+//! Reads the scheduler's reports, and drains nodes of their containers.
 
-pub(super) mod drain;
-mod image;
-mod logs;
-mod migrate;
-mod run;
-mod snapshot;
-mod stacks;
+pub mod drain;
 
 use std::io::{Write, stdout};
-use std::path::PathBuf;
-use std::time::Duration;
 
-use mesh::config::Name;
 use serde_json::Value;
 
-use super::api::{self, Answer};
-use super::state::{Description, Folder};
-use super::{client, enter, status};
-use crate::script;
-pub(super) use drain::{Drain, Patience};
-pub(super) use migrate::Migrate;
-pub(super) use run::Run;
-pub(super) use snapshot::Snapshot;
+use super::api::Answer;
+use super::status;
+pub(super) use drain::DrainPolicy;
 
-/// Longer than nodes take to copy an image.
-const ANSWER_WITHIN: Duration = Duration::from_secs(120);
-
-/// A command with its arguments.
-#[derive(Debug)]
-pub(super) enum Command {
-    Run { file: PathBuf, name: Name, run: Run },
-    List { path: &'static str, is_json: bool },
-    Logs { name: Name, replica: Option<u16>, follow: bool },
-    Remove(Name),
-    Snapshot(Snapshot),
-    Migrate(Migrate),
-    Drain(Drain),
-}
-
-pub(super) fn run(folder: &Folder, command: &Command) -> anyhow::Result<()> {
-    let description = enter(folder)?;
-    match command {
-        Command::Run { file, name, run } => run::run(&description, file, name, run),
-        Command::List { path, is_json } => {
-            let report = document(api::ask(&description, path, None)?)?;
-            let text = if *is_json { format!("{report}\n") } else { to_tables(&report) };
-            Ok(write!(stdout(), "{text}")?)
-        }
-        Command::Logs { name, replica, follow } => {
-            logs::show(&description, name, *replica, *follow)
-        }
-        Command::Snapshot(command) => snapshot::take(&description, command),
-        Command::Migrate(command) => migrate::run(&description, command),
-        Command::Drain(command) => drain::run(&description, command),
-        Command::Remove(name) => remove(&description, name),
-    }
-}
-
-fn remove(description: &Description, name: &Name) -> anyhow::Result<()> {
-    let mut deleted = Vec::new();
-    for kind in ["container", "image"] {
-        let path = format!("/v1/{kind}s/{name}");
-        let request = |port| client::call("DELETE", port, &path, ANSWER_WITHIN);
-        if document(api::send(description, request)?)?["result"] != "unchanged" {
-            deleted.push(kind);
-        }
-    }
-    anyhow::ensure!(
-        !deleted.is_empty(),
-        "no container '{name}'; see '{}'",
-        script::on_this_cluster("ps")
-    );
-    Ok(writeln!(stdout(), "deleted {} '{name}'", deleted.join(" and "))?)
-}
-
-/// Prints what a change would do. It fails if a replica would wait, or stay on a node that is drained.
-fn show_dry_run(report: &Value, is_json: bool) -> anyhow::Result<()> {
+/// Prints what a change would do.
+///
+/// # Errors
+/// If a replica would wait, or stay on a node that is drained.
+pub fn show_dry_run(report: &Value, is_json: bool) -> anyhow::Result<()> {
     let problems: Vec<_> =
         rows(report, "problems").iter().map(|it| sentence(it, "container")).collect();
     if is_json {
@@ -105,14 +43,19 @@ fn sentence(row: &Value, subject: &str) -> String {
     )
 }
 
-fn document(answer: Answer) -> anyhow::Result<Value> {
+/// The JSON of an answer.
+///
+/// # Errors
+/// If the node has refused the request.
+pub fn document(answer: Answer) -> anyhow::Result<Value> {
     match answer {
         Answer::Document(document) => Ok(document),
         Answer::NotFound(text) | Answer::Refused(text) => Err(refusal(&text)),
     }
 }
 
-fn refusal(text: &str) -> anyhow::Error {
+/// The error for the message with which a node has refused a request.
+pub fn refusal(text: &str) -> anyhow::Error {
     if !text.starts_with("no such page") {
         return anyhow::Error::msg(crate::script::from_node(text.trim_end()));
     }
@@ -129,7 +72,8 @@ const TABLES: [(&str, &[&str]); 4] = [
     ("images", &["name", "size_bytes", "nodes", "digest"]),
 ];
 
-fn to_tables(report: &Value) -> String {
+/// A table for each listing in a report.
+pub fn to_tables(report: &Value) -> String {
     let cell = |value: &Value| match value {
         Value::Null => "-".into(),
         Value::String(text) => text.clone(),

@@ -48,7 +48,7 @@ impl Finding {
 ///
 /// # Errors
 /// If the cluster's description is damaged, or the results cannot be printed.
-pub(super) fn run(folder: &Folder, is_json: bool) -> anyhow::Result<ExitCode> {
+pub fn run(folder: &Folder, is_json: bool) -> anyhow::Result<ExitCode> {
     let (qemu, permissions) = (machines::qemu(), resources::permissions(folder));
     let known = match folder.load() {
         Err(_) if permissions.status == Status::Error => None,

@@ -28,6 +28,7 @@ use nix::fcntl::{Flock, FlockArg};
 use super::state::{Description, Folder, Machine};
 use super::token;
 use super::up::{self, NODES_MAX};
+use crate::arguments::named_path;
 use crate::{image, interrupt};
 use layout::Layout;
 pub use options::Options;
@@ -36,31 +37,49 @@ use origin::Origin;
 use plan::Plan;
 
 /// The arguments of `export`.
-#[derive(Debug)]
-pub(super) struct Request {
+#[derive(Debug, clap::Args)]
+pub struct Request {
+    /// libvirt, systemd, nomad or kubevirt
     pub(super) tool: Tool,
-    /// The folder of the export, as the user has named it.
+    /// The folder of the export
+    #[arg(value_name = "DIR", value_parser = named_path())]
     pub(super) folder: PathBuf,
+    /// All options, once [`run`] has merged them.
+    #[arg(skip)]
     pub(super) options: up::Options,
+    #[command(flatten)]
+    hosts: Options,
+    #[command(flatten)]
     pub(super) changes: Changes,
+    /// Print the result as JSON
+    #[arg(long = "json")]
     pub(super) is_json: bool,
 }
 
 /// What an export does once, unlike options, which it remembers.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct Changes {
-    /// Whether it takes over the local cluster.
+    /// Export the stopped cluster of --name with its data, and delete it here
+    #[arg(long = "move")]
     pub(super) moves: bool,
-    /// Whether it replaces its image with that of this command.
+    /// Replace the image of an earlier export with that of this command
+    #[arg(long = "upgrade")]
     pub(super) upgrades: bool,
-    /// The hosts that get a new node.
+    /// Add a node on this host to an earlier export
+    #[arg(long, value_name = "HOST")]
     pub(super) add: Vec<String>,
-    /// The nodes that are no longer members.
+    /// Forget a node that has left the cluster by 'raft remove'
+    #[arg(long, value_name = "NODE")]
     pub(super) remove: Vec<String>,
 }
 
 /// Creates or updates an export. `local` is the cluster of `--name`, which need not exist.
-pub(super) fn run(local: Folder, request: &Request) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If the options are invalid, or the files cannot be written.
+pub fn run(local: Folder, request: Request, mut options: up::Options) -> anyhow::Result<()> {
+    options.export = request.hosts.clone().or(options.export);
+    let request = &Request { options, ..request };
     up::check(&request.options).map_err(anyhow::Error::msg)?;
     let folder = super::absolute(&request.folder)?;
     let is_new = !folder.exists();

@@ -1,14 +1,13 @@
 //! What an export needs to know beyond the options of `up`: the hosts, and their networks.
 
 use std::net::Ipv4Addr;
-use std::str::FromStr;
 
 use mesh::config::Name;
 use net::addresses::is_on_cluster;
 use serde::{Deserialize, Serialize};
 
 /// What manages the machines on the hosts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(in crate::cluster) enum Tool {
     Libvirt,
@@ -18,8 +17,6 @@ pub(in crate::cluster) enum Tool {
 }
 
 impl Tool {
-    pub(super) const ALL: [Tool; 4] = [Tool::Libvirt, Tool::Systemd, Tool::Nomad, Tool::Kubevirt];
-
     pub(super) fn name(self) -> &'static str {
         match self {
             Tool::Libvirt => "libvirt",
@@ -30,26 +27,25 @@ impl Tool {
     }
 }
 
-impl FromStr for Tool {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Tool, String> {
-        let tool = Tool::ALL.into_iter().find(|tool| tool.name() == text);
-        tool.ok_or(format!("unknown tool '{text}': expected libvirt, systemd, nomad or kubevirt"))
-    }
-}
-
 /// The options of `export`, which are the table `[export]` of a configuration file.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::Args)]
+#[group(skip)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Options {
+    /// NAME=ADDRESS[,ZONE]: a host, and the IPv4 address at which the others reach it; repeat it for each
+    #[arg(long = "host", value_name = "HOST", value_parser = |text: &str| Host::try_from(text.to_owned()))]
     pub(in crate::cluster) hosts: Vec<Host>,
-    /// The MTU of the network between the hosts.
+    /// MTU of the network between the hosts (default 1500)
+    #[arg(long, value_name = "BYTES")]
     pub(in crate::cluster) mtu: Option<u16>,
-    /// A Linux bridge that every host has on the network of the clients.
+    /// Give each node a second network interface on this Linux bridge of its host
+    #[arg(long, value_name = "NAME")]
     pub(in crate::cluster) client_bridge: Option<String>,
+    /// BASE/PREFIX[,GATEWAY]: node N has the address BASE+N on that interface
+    #[arg(long, value_name = "NET", value_parser = |text: &str| ClientNet::try_from(text.to_owned()))]
     pub(in crate::cluster) client_net: Option<ClientNet>,
-    /// Where KubeVirt pulls the image from.
+    /// For kubevirt: where you will push the container with the image
+    #[arg(long, value_name = "REF")]
     pub(in crate::cluster) container_image: Option<String>,
 }
 

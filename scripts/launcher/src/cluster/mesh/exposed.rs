@@ -4,7 +4,6 @@ use std::io::{ErrorKind, Write, stdout};
 use std::net::TcpListener;
 
 use anyhow::Context;
-use mesh::config::Name;
 use serde_json::{Value, json};
 
 use super::port;
@@ -14,12 +13,15 @@ use crate::cluster::{allowed, change, ports, supervisor};
 use crate::script;
 
 /// Opens a port. If it leads to this service already, it follows a change of the service's port.
-pub(super) fn expose(folder: Folder, service: &Name, port: u16) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If the port is in use, or there is no such TCP service.
+pub fn expose(folder: Folder, service: &str, port: u16) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
     allowed::ensure_gateway(&description, "services are exposed")?;
     match description.exposed.get(&port) {
         Some(known) => anyhow::ensure!(
-            known.service == service.as_str(),
+            known.service == service,
             "port {port} leads to service '{}'; close it with '{}', or choose another one",
             known.service,
             script::on_this_cluster(&format!("unexpose {port}"))
@@ -34,7 +36,10 @@ pub(super) fn expose(folder: Folder, service: &Name, port: u16) -> anyhow::Resul
 }
 
 /// Closes a port. Established connections go on.
-pub(super) fn unexpose(folder: Folder, port: u16) -> anyhow::Result<()> {
+///
+/// # Errors
+/// If it is not exposed.
+pub fn unexpose(folder: Folder, port: u16) -> anyhow::Result<()> {
     let (folder, mut description) = change(folder)?;
     let Exposure { service, .. } = description.exposed.remove(&port).with_context(|| {
         format!("port {port} is not exposed; see '{}'", script::on_this_cluster("exposed"))
@@ -62,7 +67,7 @@ fn check_port(port: u16, clusters: &[(Folder, Description)]) -> anyhow::Result<(
 }
 
 /// The port on which the nodes accept the connections of a service.
-fn node_port(service: &Name, answer: Answer) -> anyhow::Result<u16> {
+fn node_port(service: &str, answer: Answer) -> anyhow::Result<u16> {
     let policy = match &answer {
         Answer::Document(document) => &document["policy"],
         Answer::NotFound(_) => {
@@ -98,7 +103,8 @@ pub(in crate::cluster) fn warn_of_busy_ports(description: &Description) {
     }
 }
 
-pub(super) fn to_json(description: &Description) -> Value {
+/// The exposed ports as JSON.
+pub fn to_json(description: &Description) -> Value {
     let exposed = description.exposed.iter();
     let rows = exposed.map(
         |(port, it)| json!({ "port": port, "service": it.service, "service_port": it.node_port }),
@@ -106,7 +112,8 @@ pub(super) fn to_json(description: &Description) -> Value {
     rows.collect()
 }
 
-pub(super) fn to_table(description: &Description) -> String {
+/// A line for each exposed port.
+pub fn to_table(description: &Description) -> String {
     let row = |(port, Exposure { service, node_port }): (&u16, &Exposure)| {
         format!("127.0.0.1:{port:<5}  {service}:{node_port}\n")
     };
@@ -119,7 +126,7 @@ mod tests {
 
     #[test]
     fn only_tcp_services_with_a_port_are_exposed() {
-        let port = |answer| node_port(&"db".parse().unwrap(), answer).map_err(|it| it.to_string());
+        let port = |answer| node_port("db", answer).map_err(|it| it.to_string());
         let with = |policy| port(Answer::Document(json!({ "policy": policy })));
         assert_eq!(with(json!({ "protocol": "tcp", "port": 7000 })), Ok(7_000));
         assert!(

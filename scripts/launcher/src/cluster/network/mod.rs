@@ -19,6 +19,7 @@ pub(super) mod switch;
 
 pub use bridge::Bridge;
 pub(super) use namespace::run;
+pub use switch::GATEWAY_PORT;
 
 /// The addresses of the gateway.
 pub(super) const GATEWAY: Station = Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP };

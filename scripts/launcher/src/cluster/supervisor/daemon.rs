@@ -12,7 +12,7 @@ use std::{fs, io, thread};
 use anyhow::Context;
 use gateway::{Forward, Gateway, Handle};
 
-use super::{LOG, Reload, Reply, SOCKET, log, monitor, receive, send};
+use super::{LOG, Reload, Reply, SOCKET, monitor, receive, send};
 use crate::clock;
 use crate::cluster::network::{self, switch};
 use crate::cluster::state::{Description, Folder};
@@ -41,9 +41,10 @@ enum Event {
 /// # Errors
 /// If there is no cluster, or the gateway fails.
 pub fn main() -> anyhow::Result<ExitCode> {
+    vswitch::logger::install(|| serial_log::date(clock::since_1970().as_millis() as u64));
     let files = usize::try_from(process::raise_file_limit()?)?;
     let connections_max = files - RESERVED_FILES.min(files / 2);
-    let (gateway, handle) = Gateway::new(network::GATEWAY, connections_max, log)?;
+    let (gateway, handle) = Gateway::new(network::GATEWAY, connections_max)?;
     let (sender, events) = mpsc::channel();
     let supervisor = Supervisor {
         description: load()?,
@@ -117,7 +118,7 @@ impl Supervisor {
             }
             let error = self.plug_machines().err().map(|error| format!("{error:#}; retrying"));
             if let Some(text) = error.as_ref().filter(|_| error != last_error) {
-                log(text);
+                log::warn!("{text}");
             }
             last_error = error;
         }
@@ -143,7 +144,7 @@ impl Supervisor {
                 self.unplugged.remove(&node);
             }
             Event::SwitchEnded => {
-                log("the switch has stopped");
+                log::warn!("the switch has stopped");
                 self.has_network = false;
                 self.unplugged = self.machines.clone();
             }
@@ -220,7 +221,7 @@ impl Supervisor {
         let is_lost =
             |node: &u16, _: &mut u16| mesh::port::forward(&self.description, *node).is_none();
         for (node, port) in self.mesh_ports.extract_if(.., is_lost) {
-            log(&format!("node {node} gives up its mesh port {port}, which another cluster needs"));
+            log::info!("node {node} gives up its mesh port {port}, which another cluster needs");
             self.gateway.close(port);
         }
     }

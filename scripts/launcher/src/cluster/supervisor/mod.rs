@@ -86,9 +86,3 @@ fn receive<T: DeserializeOwned>(socket: &UnixStream) -> anyhow::Result<T> {
     BufReader::new(socket).read_line(&mut line)?;
     Ok(serde_json::from_str(&line)?)
 }
-
-/// Logs a line with its date. Unlike `eprintln!`, it does not panic when the disk is full.
-fn log(text: &str) {
-    let now_ms = u64::try_from(crate::clock::since_1970().as_millis()).unwrap_or(u64::MAX);
-    let _ = writeln!(std::io::stderr(), "{} {text}", super::serial_log::date(now_ms));
-}

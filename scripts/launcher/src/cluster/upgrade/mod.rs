@@ -16,29 +16,36 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 
-use super::containers::{Patience, drain};
+use super::containers::{DrainPolicy, drain};
 use super::launch::{Progress, SERVES_WITHIN};
 use super::state::{Description, Folder};
 use super::{booted, roster};
+use crate::arguments::{absolute_path, timeout};
 use crate::{image, interrupt, script};
 pub(super) use record::{HOLD_KEY, for_node, tidy_images};
 use record::{Phase, Record};
 use restart::Restarts;
 
 /// The options of the command.
-#[derive(Debug, Default)]
+#[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The image to boot; by default that of this command, or for a rollback the previous one.
+    /// The image to boot (default: that of this command, or for a rollback the previous one)
+    #[arg(long, value_name = "FILE", value_parser = absolute_path())]
     pub image: Option<PathBuf>,
-    /// Whether to stop before new formats are enabled.
+    /// Do not enable the new formats yet, so that --rollback stays possible
+    #[arg(long = "hold", conflicts_with = "is_rollback")]
     pub holds: bool,
-    /// Whether to return to the previous image.
+    /// Return to the previous image
+    #[arg(long = "rollback")]
     pub is_rollback: bool,
-    /// Whether to print the result as JSON.
+    /// Print the result as JSON
+    #[arg(long = "json")]
     pub is_json: bool,
-    /// How long a node may take to come back, in seconds.
+    /// Stop if a node is not healthy after this time (default 120)
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = timeout())]
     pub timeout_s: Option<u64>,
-    pub(super) patience: Patience,
+    #[command(flatten)]
+    pub(super) policy: DrainPolicy,
 }
 
 /// How the command has ended.
@@ -55,11 +62,11 @@ enum Outcome {
 /// # Errors
 /// If a node is not healthy, or does not come back. The cluster keeps serving, and the message says how to go
 /// on or back.
-pub(super) fn run(folder: Folder, options: &Options) -> anyhow::Result<()> {
+pub fn run(folder: Folder, options: &Options) -> anyhow::Result<()> {
     let (folder, description) = super::change(folder)?;
     drain::end_after_restarts(&description);
     let timeout = options.timeout_s.map_or(SERVES_WITHIN, Duration::from_secs);
-    let cluster = Restarts { description: &description, patience: options.patience, timeout };
+    let cluster = Restarts { description: &description, policy: options.policy, timeout };
     let mut upgrade = Upgrade { folder: &folder, cluster, options, restarted: Vec::new() };
     let result = if options.is_rollback { upgrade.back() } else { upgrade.forward() };
     let outcome = result.map_err(|error| match notice() {

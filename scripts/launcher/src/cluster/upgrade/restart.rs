@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::Value;
 
-use crate::cluster::containers::{Patience, drain};
+use crate::cluster::containers::{DrainPolicy, drain};
 use crate::cluster::launch::{self, Progress};
 use crate::cluster::state::Description;
 use crate::cluster::{client, console, is_running, machine, network, starts, status};
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Restarts<'a> {
     pub(super) description: &'a Description,
     /// For moving replicas off a node.
-    pub(super) patience: Patience,
+    pub(super) policy: DrainPolicy,
     /// How long a node may take to come back.
     pub(super) timeout: Duration,
 }
@@ -84,7 +84,7 @@ impl Restarts<'_> {
         replace: &mut dyn FnMut() -> anyhow::Result<()>,
     ) -> anyhow::Result<anyhow::Result<()>> {
         let had_ledger = self.keeps_ledger(node);
-        drain::during(self.description, node, self.patience, &mut || {
+        drain::during(self.description, node, self.policy, &mut || {
             if let Some(successor) = successor {
                 self.hand_over(node, successor)?;
             }

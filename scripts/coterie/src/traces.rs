@@ -6,37 +6,45 @@ use std::process::Command;
 
 use anyhow::Context;
 use base::Duration;
+use launcher::cluster::state::Folder;
+use launcher::cluster::{client, enter, is_running};
+use launcher::script;
 use serde_json::Value;
 use trace::otlp::{self, Signal};
 use trace::{Span, TraceId, printable};
 
-use super::state::Description;
-use super::{client, is_running};
-use crate::script;
-
 /// The option `--format`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Format {
-    #[default]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+enum Format {
     Text,
     Json,
     Perfetto,
     Otlp,
 }
 
-/// The arguments of the command.
-#[derive(Debug, Default)]
-pub(super) struct Query {
-    /// Without an ID, the latest traces are meant.
-    pub(super) id: Option<TraceId>,
-    pub(super) format: Format,
-    /// Without a file, the result is printed.
-    pub(super) output: Option<PathBuf>,
+#[derive(Debug, clap::Args)]
+pub(crate) struct Query {
+    /// The trace (default: the latest ones)
+    #[arg(value_parser = parse_id)]
+    id: Option<TraceId>,
+    /// text or json; perfetto or otlp writes a file for the Perfetto viewer or a collector
+    #[arg(long, value_name = "NAME", default_value = "text")]
+    format: Format,
+    /// Write the result to this file; - prints it
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+}
+
+fn parse_id(text: &str) -> Result<TraceId, &'static str> {
+    TraceId::parse(text.to_ascii_lowercase().as_bytes()).ok_or("expected 32 hexadecimal digits")
 }
 
 impl Query {
     /// The file for formats that are not meant for the terminal.
-    pub(super) fn default_output(&self) -> Option<PathBuf> {
+    fn default_output(&self) -> Option<PathBuf> {
         let name = self.id.map_or("traces".into(), |id| id.to_string());
         match self.format {
             Format::Text | Format::Json => None,
@@ -46,7 +54,12 @@ impl Query {
     }
 }
 
-pub(super) fn show(description: &Description, query: &Query) -> anyhow::Result<()> {
+pub(super) fn show(folder: &Folder, query: &Query) -> anyhow::Result<()> {
+    let output = query.output.clone().or(query.default_output()).filter(|file| file != "-");
+    let output = output.map(std::path::absolute).transpose()?;
+    let format =
+        if query.is_json && query.format == Format::Text { Format::Json } else { query.format };
+    let description = enter(folder)?;
     let mut ports = description
         .node_numbers()
         .filter(|node| is_running(*node))
@@ -55,7 +68,7 @@ pub(super) fn show(description: &Description, query: &Query) -> anyhow::Result<(
         ports.find(|port| client::text(*port, "/v1/tracing").is_ok()).with_context(|| {
             format!("no node with tracing answers; see '{}'", script::on_this_cluster("status"))
         })?;
-    let text = match (query.format, query.id) {
+    let text = match (format, query.id) {
         (Format::Text, None) => list(&client::page(port, "/v1/traces")?),
         (Format::Text, Some(id)) => symbolize(
             &client::text(port, &format!("/v1/traces/{id}?format=text"))?,
@@ -66,7 +79,7 @@ pub(super) fn show(description: &Description, query: &Query) -> anyhow::Result<(
         (Format::Perfetto, id) => trace::to_perfetto(Span::decode_all(&fetch(port, id)?)) + "\n",
         (Format::Otlp, id) => otlp::to_json(Signal::Traces, &fetch(port, id)?) + "\n",
     };
-    let Some(file) = &query.output else { return Ok(write!(stdout(), "{text}")?) };
+    let Some(file) = &output else { return Ok(write!(stdout(), "{text}")?) };
     std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
     Ok(writeln!(stdout(), "wrote {}", file.display())?)
 }

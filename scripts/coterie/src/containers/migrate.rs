@@ -4,33 +4,39 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh::config::Name;
+use launcher::cluster::api::Nodes;
+use launcher::cluster::client;
+use launcher::cluster::state::Description;
+use launcher::script;
 use serde_json::Value;
 
-use super::{document, refusal};
-use crate::cluster::api::Nodes;
-use crate::cluster::client;
-use crate::cluster::state::Description;
-use crate::script;
+use super::{Replica, document, refusal};
 
 /// Longer than a node waits for the end of a migration.
 const ENDS_WITHIN: Duration = Duration::from_secs(130);
 
 /// The arguments of the command.
-#[derive(Debug)]
-pub(in crate::cluster) struct Migrate {
-    pub(in crate::cluster) name: Name,
-    pub(in crate::cluster) replica: Option<u16>,
-    pub(in crate::cluster) to: Option<String>,
-    pub(in crate::cluster) is_dry_run: bool,
-    pub(in crate::cluster) is_json: bool,
+#[derive(Debug, clap::Args)]
+pub(crate) struct Migrate {
+    /// The container, and the number of its replica
+    #[arg(value_name = "NAME[/N]")]
+    replica: Replica,
+    /// The new node (default: the scheduler chooses)
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    /// Only show where it would go
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
 }
 
 pub(super) fn run(description: &Description, command: &Migrate) -> anyhow::Result<()> {
-    let Migrate { name, replica, to, is_dry_run, is_json } = command;
+    let Migrate { replica: Replica { name, number }, to, is_dry_run, is_json } = command;
     let to = to.as_deref().map(|node| description.parse_node(node)).transpose()?;
     let mut path = format!("/v1/containers/{name}/migrate?dry_run={is_dry_run}");
-    path.extend(replica.map(|number| format!("&replica={number}")));
+    path.extend(number.map(|number| format!("&replica={number}")));
     path.extend(to.map(|node| format!("&node={node}")));
     // Repeating the request could move the replica twice, so a query finds a node that serves.
     let mut nodes = Nodes::find(description)?;

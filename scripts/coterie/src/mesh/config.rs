@@ -1,9 +1,8 @@
 //! The configuration of the mesh in the cluster.
 
+use launcher::cluster::api::{Answer, ask};
+use launcher::cluster::state::Description;
 use serde_json::Value;
-
-use crate::cluster::api::{Answer, ask};
-use crate::cluster::state::Description;
 
 /// Gets the configuration, or changes it if there is a body.
 ///

@@ -8,17 +8,17 @@ use std::time::Duration;
 use anyhow::Context;
 use base::Instant;
 use crypto::Digest;
-use mesh::config::Name;
+use launcher::arguments::absolute_file;
+use launcher::cluster::launch::Progress;
+use launcher::cluster::state::Description;
+use launcher::cluster::{api, client, paused};
+use launcher::{file, script};
 use serde_json::{Value, json};
 use ureq::http::Response;
 use wasi::Archive;
 use wasm::SnapshotError;
 
-use super::{document, refusal};
-use crate::cluster::launch::Progress;
-use crate::cluster::state::Description;
-use crate::cluster::{api, client, paused};
-use crate::{file, script};
+use super::{Replica, document, refusal};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// How long it waits for the snapshots of others.
@@ -26,12 +26,17 @@ const BUSY_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The arguments of the command.
-#[derive(Debug)]
-pub(in crate::cluster) struct Snapshot {
-    pub(in crate::cluster) name: Name,
-    pub(in crate::cluster) replica: Option<u16>,
-    pub(in crate::cluster) output: Option<PathBuf>,
-    pub(in crate::cluster) is_json: bool,
+#[derive(Debug, clap::Args)]
+pub(crate) struct Snapshot {
+    /// The container, and the number of its replica
+    #[arg(value_name = "NAME[/N]")]
+    replica: Replica,
+    /// Save it, with all secrets in its memory
+    #[arg(short, long, value_name = "FILE", value_parser = absolute_file())]
+    output: Option<PathBuf>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
 }
 
 /// What the owner has sent.
@@ -52,9 +57,9 @@ struct Owner {
 pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Result<()> {
     let output =
         command.output.as_deref().map(|file| destination(file).with_context(|| cannot_write(file)));
-    let (output, name) = (output.transpose()?, &command.name);
+    let (output, name) = (output.transpose()?, &command.replica.name);
     let status = document(api::ask(description, &format!("/v1/containers/{name}/status"), None)?)?;
-    let (number, node) = find_replica(&status, name, command.replica)?;
+    let (number, node) = find_replica(&status, name, command.replica.number)?;
     paused::check(node)?;
     let owner = Owner { agent: client::agent(ANSWER_WITHIN), port: description.http_port(node) };
     let captured = owner.capture(name, number).with_context(|| format!("node {node}"))?;
@@ -83,7 +88,7 @@ pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Res
 }
 
 /// The number and the node of the wanted replica, or else of the first that runs.
-fn find_replica(status: &Value, name: &Name, wanted: Option<u16>) -> anyhow::Result<(u16, u16)> {
+fn find_replica(status: &Value, name: &str, wanted: Option<u16>) -> anyhow::Result<(u16, u16)> {
     let replicas = status["replicas"].as_array().into_iter().flatten().filter_map(|it| {
         let number = it["replica"].as_str()?.rsplit('/').next()?.parse().ok()?;
         Some((number, u16::try_from(it["node"].as_u64()?).ok()?, it["phase"].as_str()?))
@@ -108,7 +113,7 @@ impl Owner {
         client::exchange(&self.agent, method, self.port, path)
     }
 
-    fn capture(&self, name: &Name, number: u16) -> anyhow::Result<Captured> {
+    fn capture(&self, name: &str, number: u16) -> anyhow::Result<Captured> {
         let path = format!("/v1/containers/{name}/snapshot?replica={number}");
         let (mut captured, mut progress) = (Captured::default(), Progress::new());
         let mut response = self.request("POST", &path)?;
@@ -213,7 +218,7 @@ mod tests {
             { "replica": "web/10", "node": 2, "phase": "running" },
             { "replica": "web/2", "node": 3, "phase": "healthy" },
         ] });
-        let find = |wanted| find_replica(&status, &"web".parse().unwrap(), wanted);
+        let find = |wanted| find_replica(&status, "web", wanted);
         assert_eq!((find(None).unwrap(), find(Some(10)).unwrap()), ((2, 3), (10, 2)));
         assert!(find(Some(1)).unwrap_err().to_string().contains("'backing_off'"));
         assert!(find(Some(3)).unwrap_err().to_string().starts_with("no replica web/3"));

@@ -6,11 +6,10 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::Context;
+use launcher::toml_file;
 use mesh::config::{self, Address};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-
-use crate::toml_file;
 
 /// What a node accepts, as JSON without spaces.
 const JSON_MAX_BYTES: usize = 1 << 20;
@@ -20,8 +19,8 @@ const FILE_MAX_BYTES: usize = 16 << 20;
 const SECTIONS: [&str; 5] = ["services", "instances", "routes", "canaries", "regions"];
 
 /// The syntax of a file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cluster) enum Syntax {
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(crate) enum Syntax {
     Toml,
     Json,
 }

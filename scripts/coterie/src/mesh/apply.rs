@@ -4,29 +4,37 @@ use std::io::{Write, stdout};
 use std::path::PathBuf;
 
 use anyhow::Context;
+use launcher::arguments::timeout;
+use launcher::cluster::enter;
+use launcher::cluster::state::{Description, Folder};
+use launcher::script;
 use serde::Deserialize;
 
 use super::changes::Changes;
 use super::config;
 use super::manifest::Manifest;
 use super::removals;
-use crate::cluster::enter;
-use crate::cluster::state::{Description, Folder};
-use crate::script;
 
 /// Further ports that are not allowed are only counted.
 const PORT_HINTS_MAX: usize = 5;
 
 /// The arguments of the command.
-#[derive(Debug, Default)]
-pub(in crate::cluster) struct Apply {
-    pub(in crate::cluster) file: PathBuf,
-    pub(in crate::cluster) is_dry_run: bool,
-    /// Whether what the file does not name is deleted.
-    pub(in crate::cluster) prunes: bool,
-    /// How long to wait until removed instances may stop.
-    pub(in crate::cluster) timeout_s: Option<u64>,
-    pub(in crate::cluster) is_json: bool,
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Apply {
+    /// A TOML or JSON file; - is standard input
+    file: PathBuf,
+    /// Only show the difference
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
+    /// Also delete what the file does not name
+    #[arg(long = "prune")]
+    prunes: bool,
+    /// Fail if removed instances may not stop after this time (default 10)
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = timeout())]
+    timeout_s: Option<u64>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
 }
 
 impl Apply {
@@ -117,7 +125,7 @@ fn hints(description: &Description, manifest: &Manifest) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::state::Exposure;
+    use launcher::cluster::state::Exposure;
 
     #[test]
     fn hints_name_closed_ports_and_outdated_exposures() {

@@ -1,7 +1,6 @@
 //! `coterie audit`: verifies the ledger on a node's disk with the members' public keys. It needs no running
 //! node and does not change the disk.
 
-use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -10,15 +9,10 @@ use std::process::ExitCode;
 use anyhow::Context;
 use backup::audit::{self, Audit, Earlier, Flaw, audit_disk, audit_file};
 use backup::{ARCHIVE_MAGIC, Keys};
-use lexopt::prelude::*;
+use launcher::cluster::backup::ledgers;
+use launcher::cluster::keys;
+use launcher::cluster::launch::Progress;
 use nix::fcntl::{FcntlArg, fcntl};
-
-use crate::cluster::backup::ledgers;
-use crate::cluster::keys;
-use crate::cluster::launch::Progress;
-
-/// scripts/audit prints the same file, so that its help needs no build.
-pub(crate) const HELP: &str = include_str!("audit/help.txt");
 
 /// Exit status if the command line is wrong or a file cannot be read.
 const NOT_STARTED: u8 = 2;
@@ -32,28 +26,28 @@ const WHOLE_FILE: libc::flock = libc::flock {
     l_pid: 0,
 };
 
-/// The command line.
-#[derive(Debug)]
-struct Options {
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The disk of a stopped machine, such as ~/.local/state/coterie/NAME/node-1/disk.img, or an old ledger
+    /// of a restored cluster, such as NAME/ledgers/1/entries; it is not changed
+    #[arg(value_name = "DISK-IMAGE")]
     image: PathBuf,
+    /// The public keys of the members, such as NAME/keys/public or NAME/ledgers/1/public
+    #[arg(long, value_name = "FILE")]
     keys: PathBuf,
-    /// The position of the entry to print.
+    /// Print this entry with its certificate, as JSON, in place of the result
+    #[arg(long, value_name = "POSITION")]
     entry: Option<u64>,
-    /// The folder with earlier ledgers.
+    /// The folder with earlier ledgers (default: NAME/ledgers, found from the keys)
+    #[arg(long, value_name = "DIR")]
     earlier: Option<PathBuf>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
     is_json: bool,
 }
 
-/// Runs the audit that the command line describes.
-///
-/// # Errors
-/// If the command line is wrong, or the result cannot be written.
-pub fn main(arguments: Vec<OsString>) -> anyhow::Result<ExitCode> {
-    let Some(options) = parse(arguments)? else {
-        write!(std::io::stdout(), "{}", crate::script::help("audit", HELP))?;
-        return Ok(ExitCode::SUCCESS);
-    };
-    let audit = match verify(&options) {
+pub(crate) fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let audit = match verify(options) {
         Ok(audit) => audit,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -82,26 +76,6 @@ fn print_entry(audit: &Audit, position: u64) -> anyhow::Result<ExitCode> {
         (None, None) => anyhow::bail!("there is no entry {position}; the ledger has {entries}"),
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn parse(arguments: Vec<OsString>) -> Result<Option<Options>, lexopt::Error> {
-    let (mut image, mut keys, mut is_json) = (None, None, false);
-    let (mut entry, mut earlier) = (None, None);
-    let mut parser = lexopt::Parser::from_args(arguments);
-    while let Some(argument) = parser.next()? {
-        match argument {
-            Long("help") | Short('h') => return Ok(None),
-            Long("json") => is_json = true,
-            Long("keys") => keys = Some(PathBuf::from(parser.value()?)),
-            Long("entry") => entry = Some(parser.value()?.parse()?),
-            Long("earlier") => earlier = Some(PathBuf::from(parser.value()?)),
-            Value(path) if image.is_none() => image = Some(PathBuf::from(path)),
-            other => return Err(other.unexpected()),
-        }
-    }
-    let image = image.ok_or("missing argument: DISK-IMAGE")?;
-    let keys = keys.ok_or("missing option: --keys FILE")?;
-    Ok(Some(Options { image, keys, entry, earlier, is_json }))
 }
 
 fn verify(options: &Options) -> anyhow::Result<Audit> {

@@ -4,11 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use base::limits::MESH_REMOVAL_TIMEOUT_DEFAULT_MS;
+use launcher::cluster::api::{self, Answer};
+use launcher::cluster::state::Description;
 use serde::Deserialize;
 use serde_json::{Value, json};
-
-use crate::cluster::api::{self, Answer};
-use crate::cluster::state::Description;
 
 /// How the wait has ended.
 pub(super) enum Outcome {

@@ -1,20 +1,18 @@
 //! `run`: uploads a program, creates or updates its container, and waits until that runs.
 
 use std::io::{Write, stdout};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
 use crypto::Digest;
-use mesh::config::Name;
-use serde_json::{Value, json};
+use launcher::cluster::api::{Answer, Nodes};
+use launcher::cluster::launch::Progress;
+use launcher::cluster::state::Folder;
+use launcher::cluster::{client, enter};
+use launcher::script;
 
+use super::specification::Run;
 use super::{ANSWER_WITHIN, document, image, show_dry_run};
-use crate::cluster::api::{Answer, Nodes};
-use crate::cluster::client;
-use crate::cluster::launch::Progress;
-use crate::cluster::state::Description;
-use crate::script;
 
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -26,46 +24,9 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than an update takes to be rolled back.
 const STALL_MAX: Duration = Duration::from_secs(90);
 
-/// The options of `run`.
-#[derive(Debug, Default)]
-pub(in crate::cluster) struct Run {
-    pub(in crate::cluster) name: Option<String>,
-    pub(in crate::cluster) files: Option<PathBuf>,
-    /// The container's JSON, without the image. Null stands for the default.
-    pub(in crate::cluster) fields: Value,
-    pub(in crate::cluster) is_dry_run: bool,
-}
-
-impl Run {
-    pub(in crate::cluster) fn field(&mut self, path: &[&str]) -> &mut Value {
-        path.iter().fold(&mut self.fields, |object, key| &mut object[key])
-    }
-
-    /// Adds a word to a list.
-    pub(in crate::cluster) fn push(&mut self, path: &[&str], word: String) {
-        match self.field(path) {
-            Value::Array(words) => words.push(word.into()),
-            field => *field = json!([word]),
-        }
-    }
-
-    pub(in crate::cluster) fn specification(&self, image: String) -> Value {
-        let mut body = self.fields.clone();
-        body["image"] = image.into();
-        if body["resources"].get("gpus").is_none() && body["resources"].get("gpu_millis").is_some()
-        {
-            body["resources"]["gpus"] = 1.into();
-        }
-        body
-    }
-}
-
-pub(super) fn run(
-    description: &Description,
-    file: &Path,
-    name: &Name,
-    run: &Run,
-) -> anyhow::Result<()> {
+pub(super) fn run(folder: &Folder, run: &Run) -> anyhow::Result<()> {
+    let (name, file) = (&run.name()?, &run.file);
+    let description = &enter(folder)?;
     let image = image::build(file, run.files.as_deref())?;
     let nodes = &mut Nodes::find(description)?;
     if run.is_dry_run {
@@ -79,10 +40,10 @@ pub(super) fn run(
     })?;
     let body = run.specification(format!("{name}@{digest}")).to_string();
     let answer = document(nodes.ask(&format!("/v1/containers/{name}"), Some(&body))?)?;
-    if run.fields["replicas"] == 0 {
+    if run.replicas == Some(0) {
         return Ok(writeln!(stdout(), "container '{name}' has no replicas")?);
     }
-    let (update, has_port) = (answer["revision"].as_u64(), run.fields["ports"].is_null());
+    let (update, has_port) = (answer["revision"].as_u64(), !run.no_port);
     if wait(nodes, name, update)? && has_port {
         // The node that is suggested is one that knows an instance.
         nodes.prefer_first();
@@ -105,7 +66,7 @@ pub(super) fn run(
 }
 
 /// Returns the digest of the image.
-fn upload(nodes: &mut Nodes, image: &[u8], name: &Name) -> anyhow::Result<String> {
+fn upload(nodes: &mut Nodes, image: &[u8], name: &str) -> anyhow::Result<String> {
     if image.len() > 1 << 20 {
         eprintln!("uploading {} KiB", image.len() >> 10);
     }
@@ -117,7 +78,7 @@ fn upload(nodes: &mut Nodes, image: &[u8], name: &Name) -> anyhow::Result<String
 }
 
 /// Waits until all replicas have started, or the update to this revision is over. Returns whether any runs.
-fn wait(nodes: &mut Nodes, name: &Name, update: Option<u64>) -> anyhow::Result<bool> {
+fn wait(nodes: &mut Nodes, name: &str, update: Option<u64>) -> anyhow::Result<bool> {
     let (mut progress, mut last_change) = (Progress::new(), (0, Duration::ZERO));
     loop {
         let status = document(nodes.ask(&format!("/v1/containers/{name}/status"), None)?)?;
@@ -167,13 +128,13 @@ fn wait(nodes: &mut Nodes, name: &Name, update: Option<u64>) -> anyhow::Result<b
 }
 
 /// What the next replica waits for, unless the scheduler is making room for it.
-fn blockage(nodes: &mut Nodes, name: &Name) -> anyhow::Result<Option<String>> {
+fn blockage(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<String>> {
     let report = document(nodes.ask(&format!("/v1/containers/{name}/explain"), None)?)?;
     Ok(report["prospect"].as_str().filter(|_| report["blocked"] == true).map(String::from))
 }
 
 /// A replica gets requests once it has passed its check. One that never does shows in `ps`.
-fn wait_for_instance(nodes: &mut Nodes, name: &Name) -> anyhow::Result<()> {
+fn wait_for_instance(nodes: &mut Nodes, name: &str) -> anyhow::Result<()> {
     let progress = Progress::new();
     while progress.elapsed() < HEALTHY_WITHIN {
         if let Answer::Document(health) = nodes.ask(&format!("/v1/mesh/health/{name}"), None)?
@@ -192,6 +153,6 @@ fn pause(progress: &Progress) {
     std::thread::sleep((progress.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX));
 }
 
-fn logs_of(name: &Name) -> String {
+fn logs_of(name: &str) -> String {
     script::on_this_cluster(&format!("logs {name}"))
 }

@@ -4,11 +4,10 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh::config::Name;
+use launcher::cluster::state::Description;
+use launcher::cluster::{api, client};
 
-use super::{refusal, stacks};
-use crate::cluster::state::Description;
-use crate::cluster::{api, client};
+use super::{Replica, refusal, stacks};
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// Longer than a node waits for the owner of a replica.
@@ -20,13 +19,12 @@ struct Excerpt {
     bytes: Vec<u8>,
 }
 
-pub(super) fn show(
+pub(crate) fn show(
     description: &Description,
-    name: &Name,
-    replica: Option<u16>,
+    Replica { name, number }: &Replica,
     follow: bool,
 ) -> anyhow::Result<()> {
-    let replica = replica.map(|number| format!("&replica={number}")).unwrap_or_default();
+    let replica = number.map(|number| format!("&replica={number}")).unwrap_or_default();
     let (mut ports, mut epoch, mut from) = (api::ports(description)?, None, 0);
     loop {
         match fetch(ports[0], &format!("/v1/containers/{name}/logs?from={from}{replica}")) {

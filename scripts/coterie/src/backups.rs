@@ -1,0 +1,76 @@
+//! The commands that copy, restore and verify the data of a cluster.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use launcher::arguments::absolute_file;
+use launcher::cluster::backup::{Recover, back_up, recover, restore, verify};
+use launcher::cluster::config::UpArguments;
+use launcher::cluster::state::Folder;
+
+use crate::audit;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Write a verified copy of all data of the running cluster, without secret keys
+    Backup {
+        #[command(flatten)]
+        file: BackupFile,
+        /// Write it even if something is on no disk
+        #[arg(long)]
+        force: bool,
+    },
+    /// Create a new cluster from a backup, and compare the two
+    ///
+    /// Takes the options of 'up'; by default the new cluster is like the old one.
+    Restore {
+        #[command(flatten)]
+        file: BackupFile,
+        #[command(flatten)]
+        up: UpArguments,
+    },
+    /// List what one surviving disk has and may lack, and create a new cluster from it
+    ///
+    /// Takes the options of 'up'.
+    Recover(Recover),
+    /// Verify the ledger on a node's disk, or in a file, with the public keys of its members
+    ///
+    /// Checks that every block has the signatures of a quorum and follows the previous block, that every
+    /// signed request has a valid signature, and that the state at every checkpoint is the one that a quorum
+    /// has signed. Otherwise the first invalid block is reported. A single disk cannot show whether the
+    /// latest blocks were cut off: compare the number of entries and the head with other disks. If the first
+    /// entry references an earlier ledger, that is verified too, and must end with the entry that is
+    /// referenced.
+    ///
+    /// Exit status: 0 if everything is valid, 1 if not or if the entry is not there, 2 if the command line is
+    /// wrong or a file cannot be read.
+    Audit(audit::Options),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupFile {
+    /// The backup
+    #[arg(value_name = "FILE", value_parser = absolute_file())]
+    path: PathBuf,
+    /// Only check an existing file
+    #[arg(long)]
+    verify: bool,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+}
+
+impl Command {
+    pub(crate) fn run(self, folder: anyhow::Result<Folder>) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Backup { file, .. } | Self::Restore { file, .. } if file.verify => {
+                verify(&file.path, file.is_json)?
+            }
+            Self::Backup { file, force } => back_up(&folder?, &file.path, force, file.is_json)?,
+            Self::Restore { file, up } => restore(&folder?, &file.path, up.load()?, file.is_json)?,
+            Self::Recover(arguments) => recover(folder?, arguments)?,
+            Self::Audit(options) => return audit::run(&options),
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}

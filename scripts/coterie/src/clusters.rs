@@ -1,0 +1,93 @@
+//! The commands for a cluster as a whole.
+
+use launcher::cluster::config::UpArguments;
+use launcher::cluster::state::Folder;
+use launcher::cluster::{down, enter, export, members, overview, removal, token, up, upgrade};
+
+use crate::command_line::Output;
+use crate::traces;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Start the cluster and wait until it serves; creates it if it does not exist
+    ///
+    /// Node N serves Redis clients at 127.0.0.1:7100+N, HTTP at port 8100+N, and the service mesh at port
+    /// 9100+N. Clusters with different names run side by side on different ports.
+    ///
+    /// --net bridge and --net ovs need root; for ovs, install Open vSwitch with DPDK: the package
+    /// openvswitch-switch-dpdk, or in a checkout 'scripts/setup --ovs'.
+    Up(UpArguments),
+    /// Stop all machines
+    Down {
+        /// Also delete the cluster and its disks
+        #[arg(long)]
+        wipe: bool,
+    },
+    /// Show the state, role and addresses of all nodes
+    Status {
+        /// Print the result as JSON
+        #[arg(long = "json")]
+        is_json: bool,
+        /// Fail unless the cluster serves
+        #[arg(long)]
+        check: bool,
+    },
+    /// Print the link to the web console, with the token that allows changes
+    Console(Output),
+    /// List all clusters
+    List,
+    /// Add a node, and wait until it is a voting member
+    Add {
+        /// Additional kernel parameters for this node
+        #[arg(long, value_name = "WORDS")]
+        append: Option<String>,
+        /// Print the result as JSON
+        #[arg(long = "json")]
+        is_json: bool,
+    },
+    /// Drain a node, remove it from the cluster for good, and delete its disk
+    ///
+    /// The last copy of a ledger entry is never deleted.
+    Remove {
+        /// The number of the node
+        node: String,
+        #[command(flatten)]
+        options: removal::Options,
+    },
+    /// Restart the nodes one by one with a new image, and then enable its formats
+    ///
+    /// Replicas are moved first, as by 'remove'.
+    Upgrade(upgrade::Options),
+    /// List the latest traces, or draw one
+    Trace(traces::Query),
+    /// Write or update the files that run a cluster on several hosts
+    ///
+    /// Takes the options of 'up'.
+    Export {
+        #[command(flatten)]
+        request: Box<export::Request>,
+        #[command(flatten)]
+        up: UpArguments,
+    },
+}
+
+impl Command {
+    pub(crate) fn run(self, folder: Folder) -> anyhow::Result<()> {
+        match self {
+            Self::Up(arguments) => up::up(folder, &arguments.load()?),
+            Self::Down { wipe } => down::down(folder, wipe),
+            Self::Status { is_json, check } => {
+                overview::show_status(&enter(&folder)?, is_json, check)
+            }
+            Self::Console(output) => token::show(&enter(&folder)?, output.is_json),
+            Self::List => overview::list(),
+            Self::Add { append, is_json } => {
+                members::add(folder, &append.unwrap_or_default(), is_json)
+            }
+            Self::Remove { node, options } => removal::remove(folder, &node, options),
+            Self::Upgrade(options) => upgrade::run(folder, &options),
+            Self::Trace(query) => traces::show(&folder, &query),
+            Self::Export { request, up } => export::run(folder, *request, up.load()?),
+        }
+    }
+}

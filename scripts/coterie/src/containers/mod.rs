@@ -1,0 +1,101 @@
+//! The commands for containers and their images.
+
+mod image;
+pub(crate) mod logs;
+mod migrate;
+mod run;
+mod snapshot;
+mod specification;
+mod stacks;
+
+use std::io::{Write, stdout};
+use std::num::NonZeroU16;
+use std::str::FromStr;
+use std::time::Duration;
+
+use launcher::cluster::containers::{document, drain, refusal, show_dry_run, to_tables};
+use launcher::cluster::state::{Description, Folder};
+use launcher::cluster::{api, client, enter};
+use launcher::script;
+
+use crate::command_line::{Output, parse_name};
+
+/// Longer than nodes take to copy an image.
+const ANSWER_WITHIN: Duration = Duration::from_secs(120);
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Upload a WebAssembly program, create or update its container, and wait until it runs
+    Run(Box<specification::Run>),
+    /// List containers and their replicas
+    Ps(Output),
+    /// Capture the complete state of a running replica, and show its digest
+    Snapshot(snapshot::Snapshot),
+    /// Move a running replica to another node, with its memory and its connections
+    Migrate(migrate::Migrate),
+    /// Move all replicas off a node, and wait for its connections to end
+    Drain(drain::Drain),
+    /// Drain and delete a container and its image, whichever exist
+    Rm {
+        /// The name of both
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+    /// List the images
+    Images(Output),
+}
+
+/// `NAME[/N]`: a container, and the number of one of its replicas.
+#[derive(Clone, Debug)]
+pub(crate) struct Replica {
+    name: String,
+    number: Option<u16>,
+}
+
+impl FromStr for Replica {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Replica, String> {
+        let (name, number) = text.split_once('/').unzip();
+        let number = number.map(|number| number.parse().map(NonZeroU16::get)).transpose();
+        let number = number.map_err(|_| "expected NAME/NUMBER, from 1 on")?;
+        Ok(Replica { name: parse_name(name.unwrap_or(text))?, number })
+    }
+}
+
+impl Command {
+    pub(crate) fn run(self, folder: &Folder) -> anyhow::Result<()> {
+        match self {
+            Self::Run(command) => run::run(folder, &command),
+            Self::Ps(output) => list(&enter(folder)?, "/v1/containers", output.is_json),
+            Self::Snapshot(command) => snapshot::take(&enter(folder)?, &command),
+            Self::Migrate(command) => migrate::run(&enter(folder)?, &command),
+            Self::Drain(command) => drain::run(&enter(folder)?, &command),
+            Self::Rm { name } => remove(&enter(folder)?, &name),
+            Self::Images(output) => list(&enter(folder)?, "/v1/images", output.is_json),
+        }
+    }
+}
+
+fn list(description: &Description, path: &str, is_json: bool) -> anyhow::Result<()> {
+    let report = document(api::ask(description, path, None)?)?;
+    let text = if is_json { format!("{report}\n") } else { to_tables(&report) };
+    Ok(write!(stdout(), "{text}")?)
+}
+
+fn remove(description: &Description, name: &str) -> anyhow::Result<()> {
+    let mut deleted = Vec::new();
+    for kind in ["container", "image"] {
+        let path = format!("/v1/{kind}s/{name}");
+        let request = |port| client::call("DELETE", port, &path, ANSWER_WITHIN);
+        if document(api::send(description, request)?)?["result"] != "unchanged" {
+            deleted.push(kind);
+        }
+    }
+    anyhow::ensure!(
+        !deleted.is_empty(),
+        "no container '{name}'; see '{}'",
+        script::on_this_cluster("ps")
+    );
+    Ok(writeln!(stdout(), "deleted {} '{name}'", deleted.join(" and "))?)
+}

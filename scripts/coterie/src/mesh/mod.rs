@@ -1,0 +1,62 @@
+//! The commands for the service mesh.
+
+mod apply;
+mod changes;
+mod config;
+mod manifest;
+mod removals;
+
+use std::io::{Write, stdout};
+
+use launcher::cluster::enter;
+use launcher::cluster::mesh::exposed;
+use launcher::cluster::state::Folder;
+
+use crate::command_line::{Output, Port, parse_name};
+use manifest::Syntax;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Apply the services, instances, routes and canaries of a file, and show the difference
+    ///
+    /// Applies all or nothing, and waits until removed instances may stop.
+    Apply(apply::Apply),
+    /// Print the configuration as a file for 'apply'
+    Get {
+        /// toml or json
+        #[arg(short, long, value_name = "SYNTAX", default_value = "toml")]
+        #[arg(default_value_if("json", "true", "json"))]
+        output: Syntax,
+        /// The same as --output json
+        #[arg(long)]
+        json: bool,
+    },
+    /// Let a port of the host lead to a TCP service, through any running node
+    Expose {
+        /// The name of the service
+        #[arg(value_parser = parse_name)]
+        service: String,
+        #[command(flatten)]
+        host: Port,
+    },
+    /// Close an exposed port again
+    Unexpose(Port),
+    /// List the exposed ports
+    Exposed(Output),
+}
+
+impl Command {
+    pub(crate) fn run(self, folder: Folder) -> anyhow::Result<()> {
+        let text = match self {
+            Self::Apply(options) => return apply::apply(&folder, &options),
+            Self::Expose { service, host } => return exposed::expose(folder, &service, host.port),
+            Self::Unexpose(Port { port }) => return exposed::unexpose(folder, port),
+            Self::Get { output, .. } => {
+                manifest::to_text(&config::exchange(&enter(&folder)?, "", None)?, output)?
+            }
+            Self::Exposed(it) if it.is_json => format!("{}\n", exposed::to_json(&enter(&folder)?)),
+            Self::Exposed(_) => exposed::to_table(&enter(&folder)?),
+        };
+        Ok(write!(stdout(), "{text}")?)
+    }
+}

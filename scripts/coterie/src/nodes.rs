@@ -1,0 +1,98 @@
+//! The commands for one node.
+
+use std::io::{Write, stdout};
+use std::process::ExitCode;
+
+use launcher::cluster::state::{Description, Folder};
+use launcher::cluster::{console, enter, logs, machine, nodes};
+
+use crate::containers::{self, Replica};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Start a stopped node
+    Start(Node),
+    /// Shut a node down
+    Stop(Node),
+    /// Kill a node's machine, like a power failure
+    Kill(Node),
+    /// Pause a node's machine
+    Pause(Node),
+    /// Resume a paused machine
+    Resume(Node),
+    /// Open a node's shell; Ctrl-] detaches
+    ///
+    /// With piped commands, the exit status is 0 if all succeed.
+    Shell(Node),
+    /// Run one shell command; the exit status is 0 if it succeeds
+    Sh {
+        /// The number of the node
+        node: String,
+        /// The command in quotes, such as 'raft status'
+        command: String,
+    },
+    /// Print the log of a node, or the output of a container
+    Logs {
+        /// The number of a node; or a container's first replica, or its replica N
+        #[arg(value_name = "NODE|NAME[/N]", value_parser = parse_source)]
+        source: LogSource,
+        /// Keep printing what is added
+        #[arg(short, long)]
+        follow: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Node {
+    /// The number of the node
+    node: String,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum LogSource {
+    Node(String),
+    Replica(Replica),
+}
+
+/// Nodes have numbers, and containers have names.
+fn parse_source(text: &str) -> Result<LogSource, String> {
+    match text.contains(|letter: char| letter.is_ascii_lowercase() || letter == '/') {
+        true => text.parse().map(LogSource::Replica),
+        false => Ok(LogSource::Node(text.into())),
+    }
+}
+
+impl Command {
+    pub(crate) fn run(self, folder: Folder) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Start(Node { node }) => nodes::start(folder, &node)?,
+            Self::Stop(Node { node }) => nodes::stop(folder, &node)?,
+            Self::Kill(Node { node }) => nodes::kill(folder, &node)?,
+            Self::Pause(Node { node }) => nodes::pause(&enter(&folder)?, &node)?,
+            Self::Resume(Node { node }) => nodes::resume(&enter(&folder)?, &node)?,
+            Self::Shell(Node { node }) => {
+                let node = enter(&folder)?.parse_node(&node)?;
+                return console::attach(&machine::serial_socket(node), node);
+            }
+            Self::Sh { node, command } => return run_in_shell(&enter(&folder)?, &node, &command),
+            Self::Logs { source, follow } => match source {
+                LogSource::Node(node) => logs::show(enter(&folder)?.parse_node(&node)?, follow)?,
+                LogSource::Replica(it) => containers::logs::show(&enter(&folder)?, &it, follow)?,
+            },
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Runs one command on the shell of a node.
+fn run_in_shell(description: &Description, node: &str, command: &str) -> anyhow::Result<ExitCode> {
+    let node = description.parse_node(node)?;
+    let answer = console::run(&machine::serial_socket(node), command)?;
+    let is_success = answer.status == 0;
+    if is_success {
+        write!(stdout(), "{}", answer.output)?;
+    } else {
+        eprint!("{}", answer.output);
+    }
+    Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
