@@ -1,0 +1,167 @@
+//! `apply`: makes the configuration of the mesh agree with a file.
+
+use std::io::{Write, stdout};
+use std::path::PathBuf;
+
+use anyhow::Context;
+use launcher::arguments::timeout;
+use launcher::cluster::enter;
+use launcher::cluster::state::{Description, Folder};
+use launcher::script;
+use serde::Deserialize;
+
+use super::changes::Changes;
+use super::config;
+use super::manifest::Manifest;
+use super::removals;
+
+/// Further ports that are not allowed are only counted.
+const PORT_HINTS_MAX: usize = 5;
+
+/// The arguments of the command.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Apply {
+    /// A TOML or JSON file; - is standard input
+    file: PathBuf,
+    /// Only show the difference
+    #[arg(long = "dry-run")]
+    is_dry_run: bool,
+    /// Also delete what the file does not name
+    #[arg(long = "prune")]
+    prunes: bool,
+    /// Fail if removed instances may not stop after this time (default 10)
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = timeout())]
+    timeout_s: Option<u64>,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    is_json: bool,
+}
+
+impl Apply {
+    fn query(&self) -> &'static str {
+        match (self.is_dry_run, self.prunes) {
+            (false, false) => "",
+            (false, true) => "?prune=true",
+            (true, false) => "?dry_run=true",
+            (true, true) => "?dry_run=true&prune=true",
+        }
+    }
+
+    /// An earlier run may have made the changes, and ended before its instances could stop.
+    fn waits(&self, changes: &Changes) -> bool {
+        !self.is_dry_run && (changes.removed > 0 || self.prunes || self.timeout_s.is_some())
+    }
+
+    fn summary(&self, changes: &Changes) -> String {
+        let plural = if changes.count() == 1 { "" } else { "s" };
+        match changes.count() {
+            0 => "nothing to change".into(),
+            count if self.is_dry_run => format!("dry run: {count} change{plural}, not applied"),
+            count => format!("applied {count} change{plural} as version {}", changes.version),
+        }
+    }
+}
+
+pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
+    // First, while the working directory is the user's.
+    let manifest = Manifest::read(&options.file)?;
+    // That is what a failed command in front of a pipe leaves.
+    anyhow::ensure!(
+        !(options.prunes && manifest.is_blank()),
+        "{} is empty; to delete everything with --prune, apply a file with the line [services]",
+        manifest.name
+    );
+    let description = enter(folder)?;
+    let mut answer = config::exchange(&description, options.query(), Some(&manifest.json))
+        .context(manifest.name.clone())?;
+    let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
+    if !options.is_json {
+        writeln!(stdout(), "{changes}{}", options.summary(&changes))?;
+    }
+    if !options.is_dry_run {
+        hints(&description, &manifest).iter().for_each(|hint| eprintln!("hint: {hint}"));
+    }
+    let waits = options.waits(&changes);
+    let outcome = waits.then(|| removals::wait(&description, options.timeout_s));
+    if options.is_json {
+        outcome.iter().for_each(|outcome| outcome.add_to(&mut answer));
+        writeln!(stdout(), "{answer}")?;
+    }
+    if outcome.map(removals::Outcome::into_result).transpose()?.is_some() && !options.is_json {
+        writeln!(stdout(), "removed instances may stop")?;
+    }
+    Ok(())
+}
+
+/// What is left to do on the host.
+fn hints(description: &Description, manifest: &Manifest) -> Vec<String> {
+    let command = |words: String| script::on_cluster(&description.name, &words);
+    let closed = &manifest.host_ports() - &description.allowed_ports;
+    let allow = |port| {
+        format!("nodes cannot reach host:{port}; run '{}'", command(format!("allow {port}")))
+    };
+    let mut hints: Vec<_> = closed.iter().take(PORT_HINTS_MAX).map(allow).collect();
+    if closed.len() > PORT_HINTS_MAX {
+        hints.push(format!("the same holds for {} more", closed.len() - PORT_HINTS_MAX));
+    }
+    for (port, exposure) in &description.exposed {
+        let service = &exposure.service;
+        if manifest.port_of(service).is_some_and(|new| new != exposure.node_port) {
+            let expose = command(format!("expose {service} {port}"));
+            hints
+                .push(format!("the port of service '{service}' has changed; run '{expose}' again"));
+        } else if let Some(other) = manifest.service_at(exposure.node_port)
+            && other != service
+        {
+            let unexpose = command(format!("unexpose {port}"));
+            hints.push(format!(
+                "port {port} now leads to service '{other}' instead of '{service}'; run '{unexpose}'"
+            ));
+        }
+    }
+    hints
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use launcher::cluster::state::Exposure;
+
+    #[test]
+    fn hints_name_closed_ports_and_outdated_exposures() {
+        let instances = (1..=8).map(|port| format!("i{port}.address = 'host:{port}'\n"));
+        let text =
+            format!("services.db.port = 7001\n[instances.db]\n{}", String::from_iter(instances));
+        let manifest = Manifest::read_from("a.toml", text.as_bytes()).unwrap();
+        let exposure = |node_port| Exposure { service: "db".into(), node_port };
+        let description = Description {
+            allowed_ports: [1].into(),
+            exposed: [(5_000, exposure(7_000)), (5_001, exposure(7_001))].into(),
+            ..Description::example("a")
+        };
+        let hints = hints(&description, &manifest);
+        assert_eq!(hints.len(), PORT_HINTS_MAX + 2, "{hints:?}");
+        assert!(
+            hints[0].ends_with("--name a allow 2'") && hints[5].ends_with("2 more"),
+            "{hints:?}"
+        );
+        assert!(hints[6].contains("expose db 5000"), "{hints:?}");
+    }
+
+    #[test]
+    fn a_hint_says_that_an_exposed_port_leads_to_another_service() {
+        let manifest = Manifest::read_from("a.toml", &b"services.new.port = 7000"[..]).unwrap();
+        let exposed = [(5_000, Exposure { service: "old".into(), node_port: 7_000 })].into();
+        let hints = hints(&Description { exposed, ..Description::example("a") }, &manifest);
+        assert!(
+            hints[0].contains("'new' instead of 'old'") && hints[0].ends_with("unexpose 5000'")
+        );
+    }
+
+    #[test]
+    fn an_empty_file_does_not_prune() {
+        let options = Apply { file: "/dev/null".into(), prunes: true, ..Apply::default() };
+        let error = apply(&Folder::current(), &options).unwrap_err().to_string();
+        assert!(error.starts_with("/dev/null is empty"), "{error}");
+    }
+}
