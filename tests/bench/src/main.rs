@@ -1,89 +1,136 @@
-//! How many proposals a Raft core commits per second: ours, and the crate `raft` 0.7 driven the same way.
-//!
-//! Three members in one process and one thread. Messages are values that change hands, the disk is a vector
-//! that is durable at once, time stands still. A burst of proposals is made at the leader, then everything is
-//! delivered until all three members have applied all of it; so it goes on. What is measured is the core
-//! alone: the cost of agreement without network, disk and encoding. And what the core that survives liars
-//! costs, which is mostly signatures.
+//! `scripts/bench`: runs benchmarks, and prints the results with the test conditions.
 #![forbid(unsafe_code)]
 
-mod liars;
-mod ours;
-mod signatures;
-mod theirs;
+mod bft;
+mod catalogue;
+mod checkout;
+mod clients;
+mod cluster;
+mod compare;
+mod conditions;
+mod console;
+mod containers;
+mod core;
+mod crowd;
+mod figures;
+mod instructions;
+mod load;
+mod machines;
+mod mesh;
+mod meter;
+mod migrate;
+mod net;
+mod overload;
+mod package;
+mod raft;
+mod sched;
+mod sim;
+mod sizes;
+mod soak;
+mod speed;
+mod steady;
+mod tracing;
+mod turns;
+mod upgrade;
+mod wasm;
 
-use std::time::Instant;
+use std::fs;
+use std::io::Write;
+use std::num::{NonZeroU8, NonZeroU32, NonZeroUsize};
+use std::path::PathBuf;
+use std::process::ExitCode;
 
-/// How long a command is.
-const COMMAND_BYTES: usize = 16;
-/// How many commands one measurement commits.
-const COMMANDS: usize = 200_000;
-/// How many measurements of each there are, in turn.
-const ROUNDS: usize = 5;
-/// How many proposals are made before anything is delivered.
-const BURSTS: [usize; 3] = [1, 16, 256];
+use anyhow::Result;
+use clap::Parser;
+use launcher::program::{Daemon, conclude};
+use launcher::{image, script};
 
-/// Three members, the first of which leads.
-trait Group {
-    fn new() -> Self;
-    /// Proposes `count` commands, and delivers until all members have applied them.
-    fn commit(&mut self, count: usize);
+use catalogue::Benchmark;
+
+/// `scripts/bench` prints the same files, so that its help needs no build.
+const HELP: &str = include_str!("help.txt");
+const LIST: &str = include_str!("list.txt");
+
+/// The command line, which `help.txt` describes.
+#[derive(Parser)]
+#[command(disable_help_flag = true, args_override_self = true)]
+struct Arguments {
+    name: Option<String>,
+    /// The parts to run, or the file for `package`.
+    operands: Vec<String>,
+    #[arg(long)]
+    json: bool,
+    #[arg(long)]
+    quick: bool,
+    #[arg(long)]
+    smp: bool,
+    #[arg(long, value_parser = absolute)]
+    against: Option<PathBuf>,
+    #[arg(long, value_parser = absolute)]
+    image: Option<PathBuf>,
+    #[arg(long)]
+    data: Option<PathBuf>,
+    #[arg(long)]
+    modules: Option<NonZeroU32>,
+    #[arg(long)]
+    migrations: Option<NonZeroUsize>,
+    #[arg(long)]
+    containers: Option<NonZeroU8>,
+    #[arg(long)]
+    list: bool,
+    #[arg(long, short)]
+    help: bool,
 }
 
-/// Commands per second.
-fn rate<G: Group>(burst: usize) -> f64 {
-    let mut group = G::new();
-    group.commit(burst);
-    #[allow(clippy::disallowed_methods, reason = "here time is what is measured")]
-    let started = Instant::now();
-    for _ in 0..COMMANDS / burst {
-        group.commit(burst);
+impl Arguments {
+    /// The first value with `--quick`, else the second.
+    fn choose<T>(&self, quick: T, full: T) -> T {
+        if self.quick { quick } else { full }
     }
-    (COMMANDS / burst * burst) as f64 / started.elapsed().as_secs_f64()
+
+    /// The image that is measured.
+    fn image(&self) -> Result<PathBuf> {
+        self.image.clone().map_or_else(|| image::path(false), Ok)
+    }
+
+    /// Whether this part of the benchmark is to run.
+    fn selects(&self, part: &str) -> bool {
+        self.operands.is_empty() || self.operands.iter().any(|name| name == part)
+    }
 }
 
-fn median(mut samples: Vec<f64>) -> f64 {
-    samples.sort_by(f64::total_cmp);
-    samples[samples.len() / 2]
+/// Benchmarks change their working directory.
+fn absolute(path: &str) -> std::io::Result<PathBuf> {
+    fs::canonicalize(path)
 }
 
-fn main() {
-    let mut figures = serde_json::Map::new();
-    for burst in BURSTS {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
-            ours.push(rate::<ours::Ours>(burst));
-            theirs.push(rate::<theirs::Theirs>(burst));
+fn main() -> ExitCode {
+    // Benchmarks start their clusters from this process.
+    if let Some(daemon) = std::env::args_os().nth(1).and_then(|word| Daemon::of(word.to_str()?)) {
+        return daemon.run(std::env::args_os().skip(2).collect());
+    }
+    conclude("bench", run(&Arguments::parse()))
+}
+
+fn run(args: &Arguments) -> Result<ExitCode> {
+    if args.help || args.list {
+        let text = if args.help { &script::help("bench", HELP) } else { LIST };
+        write!(std::io::stdout(), "{text}")?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let figures = match Benchmark::of(args) {
+        Ok(benchmark) => benchmark.run(args)?,
+        Err(error) => {
+            eprintln!(
+                "error: {error}\nTry '{} --help' for more information.",
+                script::call("bench")
+            );
+            return Ok(ExitCode::from(2));
         }
-        let (ours, theirs) = (median(ours), median(theirs));
-        eprintln!(
-            "bursts of {burst}: ours {ours:.0}/s, raft 0.7 {theirs:.0}/s, ratio {:.2}",
-            ours / theirs
-        );
-        figures.insert(format!("core_commits_per_second_burst_{burst}"), ours.round().into());
-        figures.insert(format!("raft_rs_commits_per_second_burst_{burst}"), theirs.round().into());
-        let ratio = (ours / theirs * 100.0).round() / 100.0;
-        figures.insert(format!("core_ratio_burst_{burst}"), ratio.into());
+    };
+    match args.json {
+        true => writeln!(std::io::stdout(), "{}", figures.to_json())?,
+        false => write!(std::io::stdout(), "{}", figures.to_table())?,
     }
-    let signatures = signatures::cost();
-    let liars = liars::cost();
-    for (name, figure) in [
-        ("signature_sign_us", signatures.sign),
-        ("signature_verify_us", signatures.verify),
-        ("signature_verify_in_batch_us", signatures.verify_in_batch),
-        ("bft_decision_processor_ms", liars.processor),
-        ("bft_decision_answered_ms", liars.answered),
-        ("bft_decision_messages", liars.all.messages),
-        ("bft_decision_kib", liars.all.kibibytes),
-        ("bft_decision_signatures", liars.all.verified),
-        ("bft_decision_signed", liars.all.signed),
-        ("bft_answer_messages", liars.early.messages),
-        ("bft_answer_kib", liars.early.kibibytes),
-        ("bft_answer_signatures", liars.early.verified),
-        ("bft_answer_signed", liars.early.signed),
-    ] {
-        eprintln!("{name}: {figure:.1}");
-        figures.insert(name.into(), ((figure * 10.0).round() / 10.0).into());
-    }
-    println!("{}", serde_json::Value::Object(figures));
+    Ok(if figures.is_incomplete() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

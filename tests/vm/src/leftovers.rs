@@ -1,15 +1,14 @@
-//! Finds and stops the processes of a story: the machines and the switch of a cluster have its folder as
-//! working directory, and all others are in the story's session. Names alone are never used.
+//! Finds and stops the processes of a test: the machines and the switch of a cluster have its folder as
+//! working directory, and all others are in the test's session. Names alone are never used.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, Result};
+use harness::wait;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::clock;
 
 /// The state directory for `scripts/cluster`, instead of the user's.
 const STATE_HOME: &str = "target/vm-state";
@@ -27,9 +26,9 @@ pub fn state_home() -> std::io::Result<(&'static str, PathBuf)> {
 /// The prefix of our clusters' names, followed by the process ID of the test run.
 const PREFIX: &str = "vm-test-";
 
-/// The name of the clusters of the test run with this process ID.
-pub fn name_of(process: u32) -> String {
-    format!("{PREFIX}{process}")
+/// The prefix of the clusters in a lane of the test run with this process ID.
+pub fn name_of(process: u32, lane: u16) -> String {
+    format!("{PREFIX}{process}-{lane}")
 }
 
 /// The process ID of the test run that created a cluster, if one did.
@@ -78,8 +77,8 @@ fn select(is_wanted: impl Fn(&Path) -> bool) -> Vec<Pid> {
 ///
 /// # Errors
 /// If a process does not exit.
-pub fn end(what: &str, find: impl Fn() -> Vec<Pid>) -> anyhow::Result<()> {
-    clock::wait(what, Duration::from_secs(10), || {
+pub fn end(what: &str, find: impl Fn() -> Vec<Pid>) -> Result<()> {
+    wait::until(what, Duration::from_secs(10), || {
         let found = find();
         kill_all(&found)?;
         Ok(found.is_empty())
@@ -90,14 +89,14 @@ pub fn end(what: &str, find: impl Fn() -> Vec<Pid>) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If a process cannot be signalled or does not exit.
-pub fn kill_all(pids: &[Pid]) -> anyhow::Result<()> {
+pub fn kill_all(pids: &[Pid]) -> Result<()> {
     for pid in pids {
         match kill(*pid, Signal::SIGKILL) {
             Ok(()) | Err(nix::errno::Errno::ESRCH) => {}
             Err(error) => return Err(error).context(format!("process {pid}")),
         }
     }
-    clock::wait("killed processes exit", Duration::from_secs(10), || {
+    wait::until("killed processes exit", Duration::from_secs(10), || {
         Ok(pids.iter().all(|pid| has_exited(*pid)))
     })
 }
@@ -123,7 +122,7 @@ mod tests {
 
     #[test]
     fn names_say_whose_cluster_it_is() {
-        assert_eq!(process_of(&name_of(17)), Some(17));
+        assert_eq!(process_of(&name_of(17, 0)), Some(17));
         assert_eq!(process_of("vm-test-17-b"), Some(17));
         assert_eq!(process_of("default"), None);
         assert_eq!(process_of("vm-test-x"), None);

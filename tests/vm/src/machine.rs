@@ -1,14 +1,13 @@
 //! Machines that are started without `scripts/cluster`, with a modified copy of its command line.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, Result, ensure};
+use harness::{Cluster, wait};
 use nix::unistd::Pid;
-
-use crate::clock;
 
 /// How long a machine may run that was started with invalid settings.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
@@ -26,20 +25,31 @@ impl Machine {
     ///
     /// # Errors
     /// If the process does not run.
-    pub fn of(process: Pid) -> anyhow::Result<Machine> {
+    pub fn of(process: Pid) -> Result<Machine> {
         let of_process = PathBuf::from(format!("/proc/{process}"));
         let line = fs::read_to_string(of_process.join("cmdline")).context("no such machine")?;
         let words = line.trim_end_matches('\0').split('\0').map(String::from).collect();
         Ok(Machine { words, folder: fs::read_link(of_process.join("cwd"))? })
     }
 
+    /// The command line of a running node, with another number and an empty disk of the default size.
+    pub fn renumbered(cluster: &Cluster, node: u16, number: u16) -> Result<Machine> {
+        let mut machine = Machine::of(cluster.pid(node)?)?;
+        machine.replace(&format!("coterie.id={node}"), &format!("coterie.id={number}"))?;
+        machine.replace(&format!(":00:00:{node:02x}"), &format!(":00:00:{number:02x}"))?;
+        let disk = format!("node-{node}/second.img");
+        File::create(cluster.folder().join(&disk))?.set_len(256 << 20)?;
+        machine.replace(&format!("node-{node}/disk.img"), &disk)?;
+        Ok(machine)
+    }
+
     /// Replaces a text in the command line.
     ///
     /// # Errors
     /// If the command line does not contain it.
-    pub fn replace(&mut self, text: &str, with: &str) -> anyhow::Result<()> {
+    pub fn replace(&mut self, text: &str, with: &str) -> Result<()> {
         let is_there = self.words.iter().any(|word| word.contains(text));
-        anyhow::ensure!(is_there, "there is no '{text}' in the command line of QEMU");
+        ensure!(is_there, "there is no '{text}' in the command line of QEMU");
         self.words.iter_mut().for_each(|word| *word = word.replace(text, with));
         Ok(())
     }
@@ -53,7 +63,7 @@ impl Machine {
     ///
     /// # Errors
     /// If QEMU cannot be started.
-    pub fn start(&self) -> anyhow::Result<Child> {
+    pub fn start(&self) -> Result<Child> {
         println!("$ {}", self.words.join(" "));
         let (program, words) = self.words.split_first().context("an empty command line")?;
         let log =
@@ -67,22 +77,7 @@ impl Machine {
     ///
     /// # Errors
     /// If it does not exit in time.
-    pub fn run(&self) -> anyhow::Result<ExitStatus> {
-        let mut child = self.start()?;
-        let mut status = None;
-        clock::wait("the machine ends", ENDS_WITHIN, || {
-            status = child.try_wait()?;
-            Ok(status.is_some())
-        })?;
-        status.context("no status")
+    pub fn run(&self) -> Result<ExitStatus> {
+        wait::exit("the machine ends", ENDS_WITHIN, &mut self.start()?)
     }
-}
-
-/// A node's serial output, from the directory of its cluster.
-///
-/// # Errors
-/// If the node has never been started.
-pub fn said(folder: &Path, node: u16) -> anyhow::Result<String> {
-    let bytes = fs::read(folder.join(format!("node-{node}/serial.log")))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -1,95 +1,63 @@
-//! `vm`: end-to-end tests ("stories") on virtual machines, which are controlled through `scripts/cluster`.
+//! `vm`: end-to-end tests on virtual machines, which are controlled through `scripts/cluster`.
 //!
-//! They are not `#[test]` functions, because `cargo test` should only need Rust, and a story needs QEMU,
-//! ports and minutes. Each story runs in a process of its own, so that its machines are stopped even if it
-//! panics, hangs or is interrupted.
+//! They are not `#[test]` functions, because `cargo test` should only need Rust, and these need QEMU, ports
+//! and minutes. Each test runs in a process of its own, so that its machines are stopped even if it panics,
+//! hangs or is interrupted.
 #![forbid(unsafe_code)]
 
-mod client;
-mod clock;
-mod cluster;
 mod leftovers;
 mod machine;
 mod pcap;
 mod qmp;
-mod report;
 mod runner;
 mod screen;
 mod session;
-mod stories;
+mod suite;
+mod world;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context;
-use lexopt::ValueExt;
+use anyhow::{Context, Result};
+use clap::Parser;
 
-const HELP: &str = "\
-Runs tests on virtual machines.
+pub(crate) use harness::cluster;
 
-Usage: cargo run -p vm -- [STORY...] [--full] [--resume FILE] [--list] [--keep]
+const AFTER_HELP: &str = "\
+A filter that is the name of a test selects only that test. Tests of the default tier run two at a time, and
+all others alone. Logs of failed tests are kept in target/vm-test/NAME. No machine is left running.";
 
-  STORY          run only these tests
-  --full         run all tests, and not only those that --list marks as default
-  --resume FILE  leave out the tests that this file lists, and add those that pass
-  --list         list the tests
-  --keep         also keep the logs of tests that pass
-  --help         print this help
-
-Logs of failed tests are kept in target/vm-test/STORY. All machines are stopped in any case.
-";
-
-/// The internal option for the child process: runs one story in the cluster of this name.
-const INSIDE: &str = "inside";
-
-fn main() -> ExitCode {
-    match run() {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+/// Runs tests on virtual machines.
+#[derive(Parser, Clone)]
+#[command(after_help = AFTER_HELP)]
+struct Options {
+    #[command(flatten)]
+    libtest: libtest_mimic::Arguments,
+    /// Further filters
+    filters: Vec<String>,
+    /// Without a filter, run all tests and not only the default tier
+    #[arg(long)]
+    full: bool,
+    /// Do not repeat the tests that this file lists, and add those that pass, with their durations
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| std::path::absolute(path))]
+    resume: Option<PathBuf>,
+    /// Also keep the logs of tests that pass
+    #[arg(long)]
+    keep: bool,
+    /// Be the process of one test, in this lane
+    #[arg(long, hide = true)]
+    inside: Option<u16>,
 }
 
-fn run() -> anyhow::Result<ExitCode> {
-    let (mut names, mut is_full, mut inside) = (Vec::new(), false, None);
-    let mut options = runner::Options::default();
-    let mut arguments = lexopt::Parser::from_env();
-    while let Some(argument) = arguments.next()? {
-        match argument {
-            lexopt::Arg::Value(name) => names.push(name.string()?),
-            lexopt::Arg::Long("keep") => options.keeps_logs = true,
-            lexopt::Arg::Long("full") => is_full = true,
-            lexopt::Arg::Long("resume") => {
-                options.passed = Some(std::path::absolute(arguments.value()?)?)
-            }
-            lexopt::Arg::Long("list") => {
-                for story in stories::ALL {
-                    let is_default = stories::BY_DEFAULT.contains(&story.name);
-                    let note = if is_default { " (default)" } else { "" };
-                    println!("{:16} {}{note}", story.name, story.about);
-                }
-                return Ok(ExitCode::SUCCESS);
-            }
-            lexopt::Arg::Long(INSIDE) => inside = Some(arguments.value()?.string()?),
-            lexopt::Arg::Long("help") => {
-                print!("{HELP}");
-                return Ok(ExitCode::SUCCESS);
-            }
-            other => anyhow::bail!("{}\n\n{HELP}", other.unexpected()),
-        }
-    }
+fn main() -> Result<ExitCode> {
+    let mut options = Options::parse();
+    options.filters.extend(options.libtest.filter.take());
     // Socket paths must be short, so they are relative to the root.
-    std::env::set_current_dir(root()).context("cannot enter the root of the repository")?;
-    let chosen = stories::choose(&names, is_full)?;
-    match (inside, chosen.as_slice()) {
-        (Some(cluster), [story]) => runner::tell(story, &cluster),
-        (Some(_), _) => anyhow::bail!("--{INSIDE} takes one story"),
-        (None, chosen) => runner::run_all(chosen, &options),
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+    std::env::set_current_dir(root).context("cannot enter the root of the repository")?;
+    let tests = suite::choose(&options.filters, options.full)?;
+    match options.inside {
+        Some(lane) => runner::run_inside(tests[0], lane),
+        None => runner::run_all(tests, options),
     }
-}
-
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
 }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 /// Little-endian files with timestamps in nanoseconds, and Ethernet as the link type.
 const MAGIC: [u8; 4] = 0xa1b2_3c4d_u32.to_le_bytes();
@@ -31,7 +31,7 @@ pub enum Kind {
 ///
 /// # Errors
 /// If the file is not a capture, or ends in the middle of a frame.
-pub fn frames(file: &[u8]) -> anyhow::Result<Vec<&[u8]>> {
+pub fn frames(file: &[u8]) -> Result<Vec<&[u8]>> {
     ensure!(file.len() >= FILE_HEADER_BYTES && file[..4] == MAGIC, "this is no capture");
     ensure!(word(file, LINK_TYPE.start) == ETHERNET, "this is no capture of Ethernet");
     let (mut rest, mut frames) = (&file[FILE_HEADER_BYTES..], Vec::new());
@@ -60,7 +60,7 @@ fn short(bytes: &[u8], start: usize) -> usize {
 ///
 /// # Errors
 /// If the frame is malformed, or has an unknown protocol.
-pub fn kind(frame: &[u8]) -> anyhow::Result<Kind> {
+pub fn kind(frame: &[u8]) -> Result<Kind> {
     ensure!(frame.len() >= FRAME_BYTES_MIN, "it has {} bytes only", frame.len());
     ensure!(frame[6] & 1 == 0, "its source is a group");
     let payload = &frame[ETHERNET_BYTES..];
@@ -68,19 +68,19 @@ pub fn kind(frame: &[u8]) -> anyhow::Result<Kind> {
         0x0806 => arp(payload),
         0x0800 => ipv4(payload),
         0x88b5 => Ok(Kind::Notice),
-        other => anyhow::bail!("its type is {other:#06x}"),
+        other => bail!("its type is {other:#06x}"),
     }
 }
 
 /// ARP for Ethernet and IPv4 (RFC 826).
-fn arp(packet: &[u8]) -> anyhow::Result<Kind> {
+fn arp(packet: &[u8]) -> Result<Kind> {
     let is_known = packet[..6] == [0, 1, 8, 0, 6, 4] && matches!(short(packet, 6), 1 | 2);
     ensure!(is_known, "ARP that is not understood: {:02x?}", &packet[..8]);
     Ok(Kind::Arp)
 }
 
 /// IPv4 (RFC 791). Bytes after the end of the packet are padding.
-fn ipv4(packet: &[u8]) -> anyhow::Result<Kind> {
+fn ipv4(packet: &[u8]) -> Result<Kind> {
     let header_bytes = usize::from(packet[0] & 15) * 4;
     ensure!(packet[0] >> 4 == 4 && header_bytes >= 20, "its first byte is {:#04x}", packet[0]);
     let length = short(packet, 2);
@@ -106,7 +106,7 @@ fn ipv4(packet: &[u8]) -> anyhow::Result<Kind> {
             ensure!(short(payload, 6) == 0 || is_right(pseudo), "the checksum of UDP is wrong");
             Ok(Kind::Udp)
         }
-        other => anyhow::bail!("protocol {other} with {} bytes", payload.len()),
+        other => bail!("protocol {other} with {} bytes", payload.len()),
     }
 }
 

@@ -1,87 +1,99 @@
-//! Runs stories, each in its own process with a time limit, and cleans up after each.
+//! Runs tests, each in its own process with a time limit, and cleans up after each.
 
 use std::cmp::Reverse;
 use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::process::{CommandExt, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, Result, bail, ensure};
+use harness::{program, wait};
+use launcher::{clock, interrupt};
+use libtest_mimic::{Completion, Trial};
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signal::Signal;
 
-use crate::clock;
+use crate::Options;
 use crate::leftovers::{self, CLUSTERS};
-use crate::report::{Report, Verdict};
-use crate::stories::{BY_DEFAULT, Ending, Story, WITH_ADVERSARY, WITH_GENERATOR, World};
+use crate::suite::{SKIPPED, Skip, Test, Tier, WITH_ADVERSARY, WITH_GENERATOR, World};
 
-/// The exit status of a skipped story. Its last line contains the reason.
-const SKIPPED: u8 = 77;
 /// Where logs are kept.
 const LOGS: &str = "target/vm-test";
-/// The log of a story.
-const STORY_LOG: &str = "story.log";
-/// How many of its lines are printed when the story fails.
+/// How many lines of its log are printed when the test fails.
 const LINES_SHOWN: usize = 12;
 
-/// How many stories run at the same time, if they can.
+/// How many tests run at the same time, if they can.
 pub const LANES: u16 = 2;
 
-/// The options of a run.
-#[derive(Default)]
-pub struct Options {
-    /// Whether the logs of stories that pass are kept as well.
-    pub keeps_logs: bool,
-    /// The file that lists the stories that have passed.
-    pub passed: Option<PathBuf>,
+/// The lanes in which no test runs. Each has its own ports and names of clusters.
+static FREE_LANES: Mutex<Vec<u16>> = Mutex::new(Vec::new());
+
+/// The result of a test that has not failed.
+enum Outcome {
+    Passed,
+    Skipped(String),
 }
 
-/// Runs the stories and prints the result of each.
+/// Runs the tests and prints the result of each.
 ///
 /// # Errors
-/// If the tools or images cannot be built, or a story cannot be started.
-pub fn run_all(stories: &[&Story], options: &Options) -> anyhow::Result<ExitCode> {
-    let mut report = Report::new(options.passed.clone());
-    let mut stories = report.resume(stories);
-    sweep()?;
-    build(&stories)?;
-    let signals = Signals::catch()?;
-    // The longest ones first, so that both lanes end at about the same time.
-    let mut shared: Vec<_> =
-        stories.extract_if(.., |story| BY_DEFAULT.contains(&story.name)).collect();
-    shared.sort_by_key(|story| Reverse(story.limit));
-    let report = Mutex::new(report);
-    for (stories, lanes) in [(shared, LANES), (stories, 1)] {
-        let queue = Mutex::new(stories.into_iter());
-        let run_lane = |lane| {
-            let next = || queue.lock().expect("no lane panics").next();
-            while let Some(story) = next().filter(|_| !signals.have_come()) {
-                let started = clock::now();
-                let verdict = run_one(story, lane, options.keeps_logs, &signals)?;
-                report.lock().expect("no lane panics").add(
-                    story.name,
-                    verdict,
-                    started.elapsed(),
-                )?;
-            }
-            anyhow::Ok(())
-        };
-        std::thread::scope(|scope| {
-            let lanes: Vec<_> =
-                (0..lanes).map(|lane| scope.spawn(move || run_lane(lane))).collect();
-            lanes.into_iter().try_for_each(|lane| lane.join().expect("no lane panics"))
-        })?;
+/// If the tools or images cannot be built, and after Ctrl-C.
+pub fn run_all(tests: Vec<&'static Test>, mut options: Options) -> Result<ExitCode> {
+    if !options.libtest.list {
+        sweep()?;
+        build(&tests)?;
     }
-    let status = report.lock().expect("no lane panics").finish();
-    Ok(if signals.have_come() { ExitCode::FAILURE } else { status })
+    interrupt::watch()?;
+    FREE_LANES.lock().expect("no lane panics").extend(0..LANES);
+    let (mut shared, alone): (Vec<_>, _) =
+        tests.into_iter().partition(|it| it.tier == Tier::Default);
+    // The longest ones first, so that both lanes end at about the same time.
+    shared.sort_by_key(|test| Reverse(test.limit));
+    let lanes = options.libtest.test_threads.unwrap_or(usize::MAX).clamp(1, LANES.into());
+    let mut has_failed = false;
+    for (tests, lanes) in [(shared, lanes), (alone, 1)].into_iter().filter(|it| !it.0.is_empty()) {
+        options.libtest.test_threads = Some(lanes);
+        let trials = tests.into_iter().map(|test| trial(test, options.clone())).collect();
+        has_failed |= libtest_mimic::run(&options.libtest, trials).has_failed();
+        interrupt::check()?;
+    }
+    Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+fn trial(test: &'static Test, options: Options) -> Trial {
+    Trial::ignorable_test(test.name, move || match resume_or_run(test, &options) {
+        Ok(Outcome::Passed) => Ok(Completion::Completed),
+        Ok(Outcome::Skipped(reason)) => Ok(Completion::ignored_with(reason)),
+        Err(error) => Err(format!("{error:#}\nlogs: {LOGS}/{}", test.name).into()),
+    })
+}
+
+fn resume_or_run(test: &Test, options: &Options) -> Result<Outcome> {
+    let passed = options.resume.as_ref().and_then(|file| fs::read_to_string(file).ok());
+    if passed.unwrap_or_default().lines().any(|line| line.split(' ').next() == Some(test.name)) {
+        return Ok(Outcome::Passed);
+    }
+    if interrupt::check().is_err() {
+        return Ok(Outcome::Skipped("interrupted".into()));
+    }
+    let lane = FREE_LANES.lock().expect("no lane panics").pop().context("no lane is free")?;
+    let started = clock::now();
+    let outcome = run_one(test, lane, options.keep);
+    FREE_LANES.lock().expect("no lane panics").push(lane);
+    if let (Ok(Outcome::Passed), Some(file)) = (&outcome, &options.resume) {
+        // One write, because the other lane appends too.
+        let line = format!("{} {:.1?}\n", test.name, started.elapsed());
+        File::options().create(true).append(true).open(file)?.write_all(line.as_bytes())?;
+    }
+    outcome
 }
 
 /// Builds tools and images before the first time limit starts.
-fn build(stories: &[&Story]) -> anyhow::Result<()> {
-    let needs = |names: &[&str]| stories.iter().any(|story| names.contains(&story.name));
+fn build(tests: &[&Test]) -> Result<()> {
+    let needs = |names: &[&str]| tests.iter().any(|test| names.contains(&test.name));
     let commands: [(bool, &[&str]); 5] = [
         (true, &["scripts/image", "--quietly", "--node"]),
         (true, &["scripts/cluster", "list"]),
@@ -90,24 +102,13 @@ fn build(stories: &[&Story]) -> anyhow::Result<()> {
         (needs(&WITH_ADVERSARY), &["scripts/image", "--quietly", "--adversary"]),
     ];
     for (_, words) in commands.iter().filter(|(is_needed, _)| *is_needed) {
-        let built = Command::new(words[0]).args(&words[1..]).stdout(Stdio::null()).status();
-        let built = built.with_context(|| words[0].to_string())?;
-        anyhow::ensure!(built.success(), "{} failed ({built})", words.join(" "));
+        program::run(Command::new(words[0]).args(&words[1..]).stderr(Stdio::inherit()))?;
     }
     Ok(())
 }
 
-fn folder(story: &Story) -> PathBuf {
-    folder_of(story.name)
-}
-
-/// The folder for the files of the story with this name. It is kept if the story fails.
-pub fn folder_of(story: &str) -> PathBuf {
-    Path::new(LOGS).join(story)
-}
-
 /// Removes clusters that a killed run has left behind.
-fn sweep() -> anyhow::Result<()> {
+fn sweep() -> Result<()> {
     for cluster in leftovers::clusters() {
         if leftovers::process_of(&cluster).is_some_and(|process| !leftovers::is_alive(process)) {
             eprintln!("vm: removing {cluster}, which an interrupted run has left behind");
@@ -117,110 +118,64 @@ fn sweep() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run_one(story: &Story, lane: u16, keep: bool, signals: &Signals) -> anyhow::Result<Verdict> {
-    let folder = folder(story);
+fn run_one(test: &Test, lane: u16, keeps_logs: bool) -> Result<Outcome> {
+    let folder = Path::new(LOGS).join(test.name);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
     fs::create_dir_all(&folder).with_context(|| format!("{}", folder.display()))?;
-    let log = folder.join(STORY_LOG);
-    let name = format!("{}-{lane}", leftovers::name_of(std::process::id()));
-    let file = File::create(&log)?;
-    let mut telling = Telling {
-        child: Command::new(std::env::current_exe()?)
-            .args([story.name, "--inside", &name])
-            .envs([leftovers::state_home()?])
-            .env(crate::cluster::LANE, lane.to_string())
-            .stdin(Stdio::null())
-            .stdout(file.try_clone()?)
-            .stderr(file)
-            .spawn()?,
-        name: name.clone(),
-        is_over: false,
-    };
-    let mut verdict = watch(&mut telling.child, story, &log, signals)?;
-    let is_good = matches!(verdict, Verdict::Passed | Verdict::Skipped(_));
-    if keep || !is_good {
-        // The machines are still running, so their logs are complete up to now.
-        clusters_of(&name).iter().try_for_each(|cluster| keep_logs(cluster, &folder))?;
-    }
-    let tidied = telling.end();
-    if let (Err(error), true) = (tidied, is_good) {
-        verdict = Verdict::Failed(format!("    {error:#}"));
-    } else if is_good && !keep {
+    let mut running = RunningTest::start(test, lane, folder.join("test.log"))?;
+    let outcome = running.wait(test.limit);
+    // Stopping the clusters deletes their logs.
+    clusters_of(&running.prefix).iter().for_each(|cluster| copy_logs(cluster, &folder));
+    let stopped = running.stop();
+    let outcome = outcome?;
+    stopped?;
+    if !keeps_logs {
         fs::remove_dir_all(&folder)?;
     }
-    Ok(verdict)
+    Ok(outcome)
 }
 
-/// Waits until a story ends, exceeds its time limit, or is interrupted.
-fn watch(
-    child: &mut Child,
-    story: &Story,
-    log: &Path,
-    signals: &Signals,
-) -> anyhow::Result<Verdict> {
-    let started = clock::now();
-    loop {
-        if let Some(status) = child.try_wait()? {
-            let said = fs::read_to_string(log).unwrap_or_default();
-            return Ok(match status.code() {
-                Some(0) => Verdict::Passed,
-                Some(code) if code == i32::from(SKIPPED) => {
-                    Verdict::Skipped(said.lines().last().unwrap_or_default().to_string())
-                }
-                _ => Verdict::Failed(last_lines(&said)),
-            });
-        }
-        if signals.have_come() {
-            return Ok(Verdict::Interrupted);
-        }
-        if started.elapsed() >= story.limit {
-            let said = last_lines(&fs::read_to_string(log).unwrap_or_default());
-            let limit = story.limit.as_secs();
-            return Ok(Verdict::Failed(format!("{said}\n    timeout after {limit} s")));
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-fn last_lines(text: &str) -> String {
-    let lines: Vec<_> = text.lines().collect();
-    let shown = &lines[lines.len().saturating_sub(LINES_SHOWN)..];
-    shown.iter().map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
-}
-
-/// A running story. Its processes are stopped on drop, even after a panic.
-struct Telling {
+/// The process of a test.
+struct RunningTest {
     child: Child,
-    /// The prefix of its clusters.
-    name: String,
-    is_over: bool,
+    /// How the names of its clusters begin.
+    prefix: String,
+    log: PathBuf,
 }
 
-impl Telling {
-    /// Ends the story's process and everything that it has started.
-    fn end(mut self) -> anyhow::Result<()> {
-        self.is_over = true;
-        self.tidy_up()
+impl RunningTest {
+    fn start(test: &Test, lane: u16, log: PathBuf) -> Result<RunningTest> {
+        let file = File::create(&log)?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args([test.name, "--inside", &lane.to_string()]).envs([leftovers::state_home()?]);
+        let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
+        Ok(RunningTest { child, prefix: leftovers::name_of(std::process::id(), lane), log })
     }
 
-    fn tidy_up(&mut self) -> anyhow::Result<()> {
-        // The child has not been waited for, so its process ID is still valid.
-        let _ = self.child.kill();
-        let session = self.child.id();
-        leftovers::end("the story's processes exit", || leftovers::in_session(session))?;
-        self.child.wait()?;
-        clusters_of(&self.name).iter().try_for_each(|cluster| take_down(cluster))
-    }
-}
-
-impl Drop for Telling {
-    fn drop(&mut self) {
-        if !self.is_over {
-            // Another error is already being reported.
-            let _ = self.tidy_up();
+    /// Waits until the test ends, exceeds its time limit, or is interrupted.
+    fn wait(&mut self, limit: Duration) -> Result<Outcome> {
+        let has_ended = || Ok(self.child.try_wait()?.is_some());
+        let ended = wait::poll("the test ends", limit, Duration::from_millis(20), has_ended);
+        let log = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
+        let lines: Vec<_> = log.lines().collect();
+        let last = |count| lines[lines.len().saturating_sub(count)..].join("\n");
+        match ended.and_then(|()| Ok(self.child.wait()?.code())) {
+            Ok(Some(0)) => Ok(Outcome::Passed),
+            Ok(Some(SKIPPED)) => Ok(Outcome::Skipped(last(1))),
+            Ok(_) => bail!("{}", last(LINES_SHOWN)),
+            Err(error) => bail!("{}\n{error}", last(LINES_SHOWN)),
         }
+    }
+
+    /// Ends the process and everything that it has started.
+    fn stop(mut self) -> Result<()> {
+        // It may have exited already.
+        let _ = self.child.kill();
+        leftovers::end("the test's processes exit", || leftovers::in_session(self.child.id()))?;
+        self.child.wait()?;
+        clusters_of(&self.prefix).iter().try_for_each(|cluster| take_down(cluster))
     }
 }
 
@@ -232,83 +187,46 @@ fn clusters_of(prefix: &str) -> Vec<String> {
 }
 
 /// Stops and deletes a cluster, and checks that no process is left.
-fn take_down(cluster: &str) -> anyhow::Result<()> {
+fn take_down(cluster: &str) -> Result<()> {
     let mut down = Command::new("scripts/cluster");
     down.args(["--name", cluster, "down", "--wipe"]).envs([leftovers::state_home()?]);
-    let output = down.output()?;
+    // In a group of its own, Ctrl-C does not reach it.
+    let result = program::run(down.process_group(0));
     let left = leftovers::in_cluster(cluster);
     leftovers::end("the cluster's processes exit", || leftovers::in_cluster(cluster))?;
     let folder = Path::new(CLUSTERS).join(cluster);
     if folder.exists() {
         fs::remove_dir_all(folder)?;
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "'down --wipe' failed: {}", said.trim());
-    anyhow::ensure!(left.is_empty(), "'down --wipe' left processes behind: {left:?}");
+    result?;
+    ensure!(left.is_empty(), "'down --wipe' left processes behind: {left:?}");
     Ok(())
 }
 
 /// Copies the logs of a cluster's machines, switch and supervisor.
-fn keep_logs(cluster: &str, folder: &Path) -> anyhow::Result<()> {
+fn copy_logs(cluster: &str, folder: &Path) {
     let from = Path::new(CLUSTERS).join(cluster);
-    for entry in fs::read_dir(&from)? {
-        let path = entry?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let logs: &[&str] = match name.as_str() {
-            "switch.log" | "supervisor.log" => &[""],
-            name if name.starts_with("node-") => &["serial.log", "qemu.log"],
-            _ => &[],
-        };
-        for log in logs {
-            let (source, dashed) = match *log {
-                "" => (path.clone(), name.clone()),
-                log => (path.join(log), format!("{name}-{log}")),
-            };
-            // A node that was never started has no log.
-            let _ = fs::copy(source, folder.join(format!("{cluster}-{dashed}")));
-        }
+    let nodes = fs::read_dir(&from).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    let logs =
+        nodes.flat_map(|node| ["serial", "qemu"].map(|it| format!("{}/{it}.log", node.display())));
+    for log in logs.chain(["switch.log".into(), "supervisor.log".into()]) {
+        // Only nodes that were started have logs.
+        let _ =
+            fs::copy(from.join(&log), folder.join(format!("{cluster}-{}", log.replace('/', "-"))));
     }
-    Ok(())
 }
 
-/// Runs one story, in its own process.
+/// Runs one test, in its own process.
 ///
 /// # Errors
-/// If the story fails.
-pub fn tell(story: &Story, cluster: &str) -> anyhow::Result<ExitCode> {
+/// If the process cannot be set up.
+pub fn run_inside(test: &Test, lane: u16) -> Result<ExitCode> {
     // A new session makes all its processes easy to find. If the parent dies, this process ends, too.
     nix::unistd::setsid().context("--inside is an internal option")?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
-    SigSet::all().thread_unblock()?;
-    let mut world = World::new(cluster, story.name);
-    match (story.tell)(&mut world)? {
-        Ending::Good => Ok(ExitCode::SUCCESS),
-        Ending::Skipped(reason) => {
-            println!("skipped: {reason}");
-            Ok(ExitCode::from(SKIPPED))
-        }
-    }
-}
-
-/// Pending SIGINT, SIGTERM and SIGHUP, checked where it is safe to stop.
-struct Signals {
-    pending: SignalFd,
-    has_any_come: AtomicBool,
-}
-
-impl Signals {
-    fn catch() -> anyhow::Result<Signals> {
-        let mut mask = SigSet::empty();
-        for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
-            mask.add(signal);
-        }
-        mask.thread_block()?;
-        let pending = SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-        Ok(Signals { pending, has_any_come: AtomicBool::new(false) })
-    }
-
-    fn have_come(&self) -> bool {
-        let is_new = matches!(self.pending.read_signal(), Ok(Some(_)));
-        self.has_any_come.fetch_or(is_new, Ordering::Relaxed) || is_new
-    }
+    let prefix = leftovers::name_of(parent_id(), lane);
+    let mut world = World::new(Path::new(LOGS).join(test.name), prefix, lane);
+    let Err(error) = (test.run)(&mut world) else { return Ok(ExitCode::SUCCESS) };
+    println!("{error:#}");
+    Ok(if error.is::<Skip>() { ExitCode::from(SKIPPED as u8) } else { ExitCode::FAILURE })
 }

@@ -5,10 +5,9 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, Result, ensure};
+use harness::{Cluster, wait};
 
-use crate::clock;
-use crate::cluster::Cluster;
 use crate::screen::Screen;
 
 /// How long an expected text may take to appear on the screen.
@@ -16,7 +15,7 @@ const SEEN_WITHIN: Duration = Duration::from_secs(10);
 /// The key that detaches: Ctrl-].
 const DETACH: &[u8] = b"\x1d";
 
-/// See the module.
+/// A running `scripts/cluster shell`, and what it has printed.
 pub struct Session {
     child: Child,
     keys: ChildStdin,
@@ -28,7 +27,7 @@ impl Session {
     ///
     /// # Errors
     /// If the script cannot be started.
-    pub fn attach(cluster: &Cluster, node: u16) -> anyhow::Result<Session> {
+    pub fn attach(cluster: &Cluster, node: u16) -> Result<Session> {
         let mut command = cluster.command(&["shell", &node.to_string()]);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let keys = child.stdin.take().context("no keyboard")?;
@@ -49,7 +48,7 @@ impl Session {
     ///
     /// # Errors
     /// If the child has exited.
-    pub fn press(&mut self, keys: &[u8]) -> anyhow::Result<()> {
+    pub fn press(&mut self, keys: &[u8]) -> Result<()> {
         println!("keys: {}", keys.escape_ascii());
         self.keys.write_all(keys)?;
         self.keys.flush()?;
@@ -65,8 +64,8 @@ impl Session {
     ///
     /// # Errors
     /// On a timeout. The error contains the last lines of the screen.
-    pub fn see(&self, what: &str, is_right: impl Fn(&Screen) -> bool) -> anyhow::Result<()> {
-        clock::wait(what, SEEN_WITHIN, || Ok(is_right(&self.screen()))).map_err(|error| {
+    pub fn see(&self, what: &str, is_right: impl Fn(&Screen) -> bool) -> Result<()> {
+        wait::until(what, SEEN_WITHIN, || Ok(is_right(&self.screen()))).map_err(|error| {
             let screen = self.screen();
             let above = screen.above();
             let last = above[above.len().saturating_sub(8)..].join("\n");
@@ -78,7 +77,7 @@ impl Session {
     ///
     /// # Errors
     /// On a timeout.
-    pub fn see_line(&self, line: &str) -> anyhow::Result<()> {
+    pub fn see_line(&self, line: &str) -> Result<()> {
         self.see(&format!("the line '{line}'"), |screen| screen.line() == line)
     }
 
@@ -86,7 +85,7 @@ impl Session {
     ///
     /// # Errors
     /// If there is no prompt in time.
-    pub fn enter(&mut self, prompt: &str) -> anyhow::Result<Vec<String>> {
+    pub fn enter(&mut self, prompt: &str) -> Result<Vec<String>> {
         let before = self.screen().above().len();
         self.press(b"\r")?;
         let is_answered =
@@ -100,17 +99,10 @@ impl Session {
     ///
     /// # Errors
     /// If the script fails or does not exit.
-    pub fn detach(mut self) -> anyhow::Result<()> {
+    pub fn detach(mut self) -> Result<()> {
         self.press(DETACH)?;
-        let mut ended = None;
-        clock::wait("'shell' ends", SEEN_WITHIN, || {
-            ended = self.child.try_wait()?;
-            Ok(ended.is_some())
-        })?;
-        anyhow::ensure!(
-            ended.is_some_and(|status| status.success()),
-            "'shell' ended with {ended:?}"
-        );
+        let status = wait::exit("'shell' ends", SEEN_WITHIN, &mut self.child)?;
+        ensure!(status.success(), "'shell' ended with {status}");
         Ok(())
     }
 }

@@ -1,8 +1,6 @@
 //! Runs a program once in our runtime. Prints the seconds that it took on a line, and then its output.
 //!
 //! Usage: once FILE FUEL_OF_A_SLICE
-//!
-//! `scripts/bench` also builds it against edited copies of the runtime, so it uses no other crate.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::disallowed_methods, reason = "this program measures time")]

@@ -1,0 +1,231 @@
+//! The cluster that is measured. It is created anew for each benchmark.
+
+use std::process::Child;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use harness::{Cluster, TIMEOUT, wait};
+use launcher::cluster::state::{Description, Folder};
+use launcher::cluster::up::{Options, create};
+use launcher::cluster::{launch, status};
+use launcher::{clock, interrupt};
+
+use crate::load;
+
+/// The name of the cluster, which is reserved for benchmarks.
+pub(super) const NAME: &str = "bench";
+/// The number of nodes, and of connections in total, that are tried for the first write after a failure.
+const PROBED_NODES: usize = 3;
+const PROBES: usize = 96;
+/// The longest time for anything to happen in [`wait_until`], and the pause between its polls.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(20);
+
+/// The name of a second cluster, for benchmarks that compare two.
+pub(super) const OTHER: &str = "bench-other";
+/// The same for a third.
+pub(super) const THIRD: &str = "bench-third";
+
+/// A cluster whose machines this process starts and kills itself, so that the time for starting
+/// `scripts/cluster` is in no figure. That needs the cluster's folder as working directory.
+pub struct Testbed {
+    pub description: Description,
+    cluster: Cluster,
+}
+
+impl std::ops::Deref for Testbed {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl Testbed {
+    /// The numbers of its nodes.
+    pub fn nodes(&self) -> impl Iterator<Item = u16> + use<> {
+        self.description.node_numbers()
+    }
+
+    /// The sum of a metric over all nodes.
+    pub fn total(&self, metric: &str) -> Result<f64> {
+        self.nodes().map(|node| self.sample::<f64>(node, metric)).sum()
+    }
+
+    /// Opens ports of the host to nodes that have not started yet.
+    pub fn allow_ports(&mut self, ports: &[u16]) -> Result<()> {
+        self.description.allowed_ports.extend(ports);
+        Folder::of(&self.name)?.save(&self.description)
+    }
+}
+
+/// Stops and deletes the clusters of an earlier benchmark.
+pub(super) fn forget() -> Result<()> {
+    forget_one(THIRD)?;
+    forget_one(OTHER)?;
+    forget_one(NAME)
+}
+
+fn forget_one(name: &str) -> Result<()> {
+    let mut folder = Folder::of(name)?;
+    folder.lock()?;
+    folder.enter()?;
+    if let Some(description) = folder.load()? {
+        launch::stop_all(&description)?;
+    }
+    folder.remove()
+}
+
+/// Creates a cluster with these options and changes to its folder.
+pub(super) fn prepare(name: &str, options: &Options) -> Result<Testbed> {
+    let mut folder = Folder::of(name)?;
+    folder.lock()?;
+    let description = create(&folder, options)?;
+    folder.enter()?;
+    Ok(Testbed { cluster: Cluster::for_benchmark(&description)?, description })
+}
+
+/// Starts all machines of a cluster and waits until they serve clients.
+pub(super) fn start(cluster: &Testbed) -> Result<()> {
+    let mut children = launch::start_all(&cluster.description)?;
+    let nodes: Vec<_> = cluster.nodes().collect();
+    launch::wait_until_serving(&cluster.description, &nodes, &mut children)
+}
+
+/// Creates a cluster, changes to its folder, and waits until it serves.
+pub(super) fn boot(name: &str, options: &Options) -> Result<Testbed> {
+    let cluster = prepare(name, options)?;
+    start(&cluster)?;
+    Ok(cluster)
+}
+
+/// Boots a new cluster. Returns the time until the first acknowledged write, in seconds.
+pub(super) fn timed_start(nodes: u16) -> Result<(Testbed, f64)> {
+    timed_start_with(&Options { nodes: Some(nodes), ..Options::default() })
+}
+
+/// The same with any options.
+pub(super) fn timed_start_with(options: &Options) -> Result<(Testbed, f64)> {
+    forget()?;
+    let cluster = prepare(NAME, options)?;
+    let started = clock::now();
+    let children = launch::start_all(&cluster.description)?;
+    let first_s = first_write(&cluster, children, started)?;
+    Ok((cluster, first_s))
+}
+
+/// Starts all nodes of a stopped cluster. Returns the time until the first acknowledged write, in seconds.
+///
+/// # Errors
+/// If no write is acknowledged.
+pub(super) fn start_again(cluster: &Testbed) -> Result<f64> {
+    let started = clock::now();
+    let mut children = Vec::new();
+    for node in cluster.nodes() {
+        children.push((node, launch::start_node(&cluster.description, node)?));
+    }
+    first_write(cluster, children, started)
+}
+
+/// The time from `started` to the first acknowledged write, in seconds. Then waits until all nodes serve.
+fn first_write(
+    cluster: &Testbed,
+    mut children: Vec<(u16, Child)>,
+    started: Instant,
+) -> Result<f64> {
+    let all: Vec<_> = cluster.nodes().collect();
+    let ports: Vec<_> = all.iter().take(3).map(|node| cluster.resp_port(*node)).collect();
+    let first = load::first_write(&ports, Duration::from_millis(15), started)?;
+    launch::wait_until_serving(&cluster.description, &all, &mut children)?;
+    Ok(first.as_secs_f64())
+}
+
+/// Times of leader failures, in milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Failovers {
+    /// From killing the leader to the next acknowledged write.
+    pub(super) spans_ms: Vec<f64>,
+    /// From candidacy to leadership, as the winner reports it.
+    pub(super) elections_ms: Vec<f64>,
+}
+
+/// Repeatedly kills the leader, waits for the next acknowledged write, and restarts the killed node.
+///
+/// # Errors
+/// If the cluster does not recover.
+pub(super) fn failovers(cluster: &Testbed, times: usize) -> Result<Failovers> {
+    let mut failovers = Failovers::default();
+    for _ in 0..times {
+        interrupt::check()?;
+        let old = leader(cluster)?;
+        let others: Vec<_> =
+            cluster.nodes().filter(|node| *node != old).take(PROBED_NODES).collect();
+        let ports: Vec<_> = others.iter().map(|node| cluster.resp_port(*node)).collect();
+        let probe = load::Probe::new(&ports, PROBES / ports.len())?;
+        let killed = clock::now();
+        launch::kill_nodes([old].into_iter())?;
+        let span = probe.first_accepted(killed)?;
+        failovers.spans_ms.push(span.as_secs_f64() * 1_000.0);
+        let new = leader(cluster)?;
+        failovers.elections_ms.push(last_election_ms(cluster, new)?);
+        restart(cluster, old)?;
+    }
+    Ok(failovers)
+}
+
+/// Restarts a node and waits until it has caught up.
+///
+/// # Errors
+/// If it does not start or catch up.
+pub(super) fn restart(cluster: &Testbed, node: u16) -> Result<()> {
+    let child = launch::start_node(&cluster.description, node)?;
+    launch::wait_until_serving(&cluster.description, &[node], &mut [(node, child)])?;
+    wait_until_caught_up(cluster)
+}
+
+/// The duration of the last election that this node won.
+pub(super) fn last_election_ms(cluster: &Testbed, node: u16) -> Result<f64> {
+    let elections = cluster.json(node, "/v1/raft/elections")?;
+    let won = |election: &&serde_json::Value| {
+        election["candidate"] == node && election["outcome"] == "won"
+    };
+    let last = elections.as_array().into_iter().flatten().rev().find(won);
+    last.and_then(|election| election["duration_ms"].as_f64())
+        .context("the new leader has no record of its election")
+}
+
+/// The current leader.
+///
+/// # Errors
+/// If there is none for ten seconds.
+pub(super) fn leader(cluster: &Testbed) -> Result<u16> {
+    wait::retry("a leader", TIMEOUT, || {
+        status::leader(&status::of(&cluster.description)).context("none is elected")
+    })
+}
+
+/// The Redis port of the current leader.
+pub(super) fn leader_port(cluster: &Testbed) -> Result<u16> {
+    Ok(cluster.resp_port(leader(cluster)?))
+}
+
+/// Waits until all nodes have the same commit index.
+fn wait_until_caught_up(cluster: &Testbed) -> Result<()> {
+    let commit = |node| cluster.raft(node)?["commit_index"].as_u64().context("no commit index");
+    wait::until("all nodes have caught up", Duration::from_secs(30), || {
+        let commits = cluster.nodes().map(commit).collect::<Result<Vec<_>>>()?;
+        Ok(commits.iter().all(|commit| *commit == commits[0]))
+    })
+}
+
+/// Waits until all nodes report that they are healthy.
+pub(super) fn wait_until_healthy(cluster: &Testbed) -> Result<()> {
+    wait_until("all nodes are healthy", || {
+        Ok(status::of(&cluster.description).iter().all(|node| node.health.name == "healthy"))
+    })
+}
+
+/// Polls until something has happened.
+pub(super) fn wait_until(what: &str, holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait::poll(what, WAIT_MAX, POLL_EVERY, holds)
+}

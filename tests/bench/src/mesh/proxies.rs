@@ -1,0 +1,124 @@
+//! The proxies that are compared. Each is the only node of a cluster, so the machine, the switch and the
+//! gateway are the same for all of them, and only the guest differs.
+
+use std::fs;
+use std::path::Path;
+use std::process::Child;
+
+use anyhow::{Context, Result};
+use harness::http::{Generator, Pace};
+use launcher::cluster::process::{self, Role};
+use launcher::cluster::state::Description;
+use launcher::cluster::up::Options;
+use launcher::cluster::{disks, launch, machine, network, supervisor};
+use launcher::image;
+use nix::unistd::Pid;
+
+use crate::checkout;
+use crate::figures::Figures;
+use crate::machines::{self, Testbed};
+
+const SERVICE: &str = "orders";
+/// Linux without the protections that a node lacks too, and with the cheapest clock and page tables. A panic
+/// ends the machine.
+const LINUX_PARAMETERS: &str = "console=ttyS0 quiet panic=-1 oops=panic sysctl.vm.panic_on_oom=1 \
+    mitigations=off nokaslr no5lvl init_on_alloc=0 hardened_usercopy=off randomize_kstack_offset=off audit=0 \
+    apparmor=0 tsc=reliable no_timer_check cryptomgr.notests ipv6.disable=1";
+
+/// A guest with a proxy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Guest {
+    Node,
+    Nginx,
+    Haproxy,
+}
+
+impl Guest {
+    pub(super) const ALL: [Guest; 3] = [Guest::Node, Guest::Nginx, Guest::Haproxy];
+
+    pub(super) fn name(self) -> &'static str {
+        ["node", "nginx", "haproxy"][self as usize]
+    }
+
+    /// Creates its cluster, which may connect to the backend, and changes to its folder.
+    pub(super) fn prepare(self, options: Options, backend: u16) -> Result<Testbed> {
+        let name = [machines::NAME, machines::OTHER, machines::THIRD][self as usize];
+        let mut cluster = machines::prepare(name, &Options { nodes: Some(1), ..options })?;
+        cluster.allow_ports(&[backend])?;
+        Ok(cluster)
+    }
+}
+
+/// Builds the Linux guests unless they exist, and returns the versions of their proxies.
+fn make_guests() -> Result<String> {
+    let root = image::root()?;
+    checkout::script("scripts/peers/proxies", &[])?;
+    let version =
+        |name| fs::read_to_string(root.join(format!("target/peers/proxies/{name}.version")));
+    Ok(format!("nginx {}, HAProxy {}", version("nginx")?.trim(), version("haproxy")?.trim()))
+}
+
+/// Builds the Linux guests unless they exist, and describes them in a condition with this name.
+pub(super) fn provide_guests(figures: &mut Figures, condition: &str) -> Result<()> {
+    let versions = make_guests()?;
+    figures.condition(
+        condition,
+        format!("{versions}; Debian's cloud kernel without mitigations; see scripts/peers"),
+    );
+    Ok(())
+}
+
+/// A running proxy.
+pub(super) struct Proxy {
+    port: u16,
+    pub(super) machine: Pid,
+    /// The switch and the gateway.
+    pub(super) network: Vec<Pid>,
+}
+
+impl Proxy {
+    /// Boots a guest in its cluster, which must be the current one, and waits until it forwards a request.
+    pub(super) fn start(guest: Guest, cluster: &Testbed, backend: u16) -> Result<Proxy> {
+        let mut children = Vec::new();
+        if guest == Guest::Node {
+            machines::start(cluster)?;
+            cluster.mesh(1).register(SERVICE, "a", backend)?;
+        } else {
+            children.push((1, start_linux(guest, &cluster.description, backend)?));
+        }
+        let port = cluster.mesh_port(1);
+        machines::wait_until(&format!("{} forwards a request", guest.name()), || {
+            launch::check_machines(&mut children)?;
+            let has_booted = || {
+                fs::read_to_string(machine::serial_log(1)).is_ok_and(|log| log.contains("linux: "))
+            };
+            let request = || {
+                Generator::connect(port, 1, "GET", SERVICE)?.run(Pace::Closed, |it| it.sent == 0)
+            };
+            Ok((guest == Guest::Node || has_booted())
+                && request().is_ok_and(|tally| tally.failures == 0))
+        })?;
+        let mut running = process::running(Path::new("."));
+        let machine = running.remove(&Role::Node(1)).context("the machine has stopped")?;
+        Ok(Proxy { port, machine, network: running.into_values().collect() })
+    }
+
+    /// Opens so many connections to it.
+    pub(super) fn connect(&self, count: usize) -> Result<Generator> {
+        Generator::connect(self.port, count, "GET", SERVICE)
+    }
+}
+
+fn start_linux(guest: Guest, description: &Description, backend: u16) -> Result<Child> {
+    let peers = image::root()?.join("target/peers");
+    let description = Description { image: peers.join("linux/kernel"), ..description.clone() };
+    fs::create_dir_all(machine::node_folder(1))?;
+    network::start(&description)?;
+    supervisor::reload(Some(1))?;
+    let mut command =
+        machine::command(&description, 1, None, disks::prepare(&description, 1)?, None);
+    // The last `-append` counts.
+    command.arg("-append").arg(format!("{LINUX_PARAMETERS} backend={backend}"));
+    command.arg("-no-reboot").arg("-initrd").arg(peers.join("proxies").join(guest.name()));
+    process::start(&mut command, &machine::node_folder(1).join("qemu.log"))
+}

@@ -1,0 +1,62 @@
+//! Memory and processor time of processes, from /proc.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use launcher::cluster::process;
+use nix::unistd::{Pid, SysconfVar, sysconf};
+
+/// The resident memory of a process, in MiB.
+///
+/// # Errors
+/// If the process has exited.
+pub fn resident_mib(pid: Pid) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());
+    Ok(kib.context("no resident memory in /proc; the process has exited")? / 1024.0)
+}
+
+/// The processor time of a process.
+///
+/// # Errors
+/// If the process has exited.
+pub fn processor_time(pid: Pid) -> Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    // Fields after the name in parentheses; utime and stime are the 12th and 13th of them.
+    let rest = stat.rsplit(')').next().unwrap_or_default();
+    let mut fields = rest.split_whitespace().skip(11);
+    let mut ticks = || fields.next().and_then(|field| field.parse::<u64>().ok());
+    let (user, system) = (ticks().context("utime")?, ticks().context("stime")?);
+    let per_second = sysconf(SysconfVar::CLK_TCK)?.and_then(|ticks| u64::try_from(ticks).ok());
+    Ok(Duration::from_millis((user + system) * 1_000 / per_second.unwrap_or(100)))
+}
+
+/// The largest resident memory of a machine in the current cluster, in MiB.
+///
+/// # Errors
+/// If a machine has exited.
+pub fn largest_machine_mib() -> Result<f64> {
+    let running = process::running(Path::new("."));
+    let machines = running.iter().filter(|(role, _)| role.is_node());
+    let sizes = machines.map(|(_, pid)| resident_mib(*pid)).collect::<Result<Vec<_>, _>>()?;
+    Ok(sizes.into_iter().fold(0.0, f64::max))
+}
+
+/// The processor use of all processes in the current cluster, in percent of one core.
+///
+/// # Errors
+/// If a process exits meanwhile.
+pub fn processor_percent(span: Duration) -> Result<f64> {
+    percent_of(&process::running(Path::new(".")).into_values().collect::<Vec<_>>(), span)
+}
+
+/// The same for these processes.
+pub fn percent_of(processes: &[Pid], span: Duration) -> Result<f64> {
+    let sum = || processes.iter().map(|pid| processor_time(*pid)).sum::<Result<Duration>>();
+    let before = sum()?;
+    std::thread::sleep(span);
+    Ok((sum()? - before).as_secs_f64() / span.as_secs_f64() * 100.0)
+}

@@ -1,0 +1,32 @@
+//! What the VM tests and the benchmarks share: a driver for clusters, clients, backends and waiting.
+//!
+//! All ports are on the loopback interface. Unless a function says otherwise, it fails if a command or
+//! request fails or times out, with an error that is meant for a person.
+#![forbid(unsafe_code)]
+
+pub mod backend;
+pub mod cluster;
+pub mod http;
+pub mod program;
+pub mod resp;
+pub mod tcp;
+pub mod threads;
+pub mod wait;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+pub use cluster::Cluster;
+pub use program::Program;
+
+/// The timeout of a request: longer than a node needs to report that it cannot serve it.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for elections, on a busy host that also translates the machines' code.
+pub const ELECTION_WITHIN: Duration = Duration::from_secs(15);
+
+/// A field of a JSON object, which must be a number.
+pub fn number(object: &Value, name: &str) -> Result<f64> {
+    object[name].as_f64().with_context(|| format!("no number '{name}' in {object}"))
+}

@@ -1,0 +1,281 @@
+//! The list of all tests, and what they share.
+
+mod absence;
+mod alone;
+mod audit;
+mod backups;
+mod browser;
+mod captures;
+mod clock;
+mod containers;
+mod crowded;
+mod curl;
+mod damage;
+mod disk;
+mod expiry;
+mod failures;
+mod floods;
+mod gateway;
+mod habits;
+mod health;
+mod hosts;
+mod http;
+mod hypervisors;
+mod install;
+mod leases;
+mod ledger;
+mod liars;
+mod libraries;
+mod members;
+mod mesh;
+mod metrics;
+mod migration;
+mod netio;
+mod networks;
+mod nonsense;
+mod old_disks;
+mod others;
+mod packets;
+mod pasting;
+mod power;
+mod removals;
+mod rolling;
+mod same_number;
+mod scheduling;
+mod scripts;
+mod serves;
+mod shell;
+mod sizes;
+mod snapshots;
+mod startup;
+mod tracing;
+mod tutorial;
+mod upgrade;
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+pub use crate::world::World;
+
+/// The nodes of a cluster of the default size.
+const NODES: [u16; 3] = [1, 2, 3];
+const SERVER: &str = "target/guests/server.wasm";
+const CHURN: &str = "target/guests/churn.wasm";
+
+/// The exit status of a test or a script for which the host lacks something. Its last line says what.
+pub const SKIPPED: i32 = 77;
+
+/// When a test runs.
+#[derive(PartialEq, Eq)]
+pub enum Tier {
+    /// Always: every service, failover, power loss, damaged disks and old data. These tests use nothing but
+    /// their own clusters and ports, and assert no speed, so two of them can run at the same time.
+    Default,
+    /// With `--full` or by name, and alone.
+    Full,
+}
+
+/// An entry of [`ALL`].
+pub struct Test {
+    pub name: &'static str,
+    pub tier: Tier,
+    /// It fails if it takes longer.
+    pub limit: Duration,
+    pub run: fn(&mut World) -> Result<()>,
+}
+
+const fn default(name: &'static str, limit_s: u64, run: fn(&mut World) -> Result<()>) -> Test {
+    Test { name, tier: Tier::Default, limit: Duration::from_secs(limit_s), run }
+}
+
+const fn full(name: &'static str, limit_s: u64, run: fn(&mut World) -> Result<()>) -> Test {
+    Test { tier: Tier::Full, ..default(name, limit_s, run) }
+}
+
+/// The error that skips a test, with what the host lacks.
+#[derive(Debug, thiserror::Error)]
+#[error("needs {0}")]
+pub struct Skip(&'static str);
+
+/// Skips the test unless the host has `what`.
+fn require(is_there: bool, what: &'static str) -> Result<()> {
+    if is_there { Ok(()) } else { Err(Skip(what).into()) }
+}
+
+fn require_file(path: &str, what: &'static str) -> Result<()> {
+    require(Path::new(path).exists(), what)
+}
+
+fn require_guests() -> Result<()> {
+    [SERVER, CHURN].iter().try_for_each(|file| require_file(file, "tests/guests/build"))
+}
+
+fn require_root() -> Result<()> {
+    require(nix::unistd::geteuid().is_root(), "root")
+}
+
+/// The other two of [`NODES`], in ascending order.
+fn other_nodes(node: u16) -> [u16; 2] {
+    [[2, 3], [1, 3], [1, 2]][usize::from(node) - 1]
+}
+
+/// The tests that boot the adversary's image, which takes minutes to build.
+pub const WITH_ADVERSARY: [&str; 2] = ["liars", "flood"];
+
+/// The tests that boot the packet generator.
+pub const WITH_GENERATOR: [&str; 7] =
+    ["packets", "queues", "virtio-user", "testpmd", "offloads", "rss", "linux"];
+
+/// All tests, with their time limits in seconds.
+pub const ALL: &[Test] = &[
+    default("refusals", 40, alone::refusals),
+    full("moved", 40, alone::moved),
+    default("instructions", 60, alone::instructions),
+    full("firecracker", 90, hypervisors::like_firecracker),
+    full("cloud-hypervisor", 90, hypervisors::like_cloud_hypervisor),
+    full("much-memory", 60, hypervisors::much_memory),
+    full("lease-saved", 120, hypervisors::leader_saved),
+    full("packets", 150, packets::arrive),
+    full("queues", 150, packets::queues),
+    full("virtio-user", 120, others::virtio_user),
+    full("testpmd", 120, others::testpmd),
+    full("offloads", 60, others::offloads),
+    full("rss", 60, others::rss),
+    full("linux", 90, others::linux),
+    full("clock", 60, clock::rate),
+    full("one-core", 240, crowded::one_core),
+    full("wrong-date", 90, expiry::wrong_date),
+    full("suspended", 120, expiry::suspended),
+    default("serves", 40, serves::every_node),
+    default("tutorial", 120, tutorial::works),
+    full("redis-py", 120, libraries::redis_py),
+    full("node-redis", 120, libraries::node_redis),
+    full("ioredis", 120, libraries::ioredis),
+    full("hiredis", 120, libraries::hiredis),
+    full("redis-rs", 60, libraries::redis_rs),
+    full("redis-benchmark", 420, libraries::benchmark),
+    default("trace-error", 60, tracing::error),
+    full("otel-sdk", 240, tracing::sdk),
+    full("collector", 240, tracing::collector),
+    default("leader-killed", 60, failures::leader_killed),
+    default("leader-paused", 60, failures::leader_paused),
+    full("lease", 60, leases::leader_suspended),
+    default("partition", 60, failures::partition),
+    default("power-failure", 90, power::all_at_once),
+    default("snapshots", 90, snapshots::in_place_of_the_log),
+    default("backup", 180, backups::restored),
+    full("recover", 120, backups::recovered),
+    default("recover-old", 90, backups::from_first_release),
+    default("upgrade", 90, upgrade::from_first_release),
+    full("rolling", 240, rolling::from_release),
+    default("rolling-last", 120, rolling::from_last_release),
+    full("rolling-ledger", 300, rolling::large_ledger),
+    full("bad-upgrade", 180, rolling::failures),
+    default("grows", 120, members::grows),
+    default("leader-removed", 120, members::leader_removed),
+    default("wiped", 120, members::wiped),
+    full("add-interrupted", 120, members::add_interrupted),
+    full("founders", 180, removals::founders),
+    full("ledger-gaps", 180, removals::gaps),
+    full("no-majority", 120, removals::without_majority),
+    full("last-image", 120, removals::last_image),
+    full("bad-nodes", 120, startup::bad_nodes),
+    full("frozen", 90, startup::frozen),
+    full("unmounted", 60, startup::unmounted),
+    full("full", 180, disk::full),
+    default("resized", 90, sizes::changed),
+    default("damaged-disk", 60, damage::repaired),
+    default("states-recalled", 120, damage::recalled),
+    full("damaged-everywhere", 120, damage::nowhere),
+    default("ledger", 120, ledger::survives),
+    full("absence", 120, absence::comes_back),
+    default("slow-disk", 90, failures::slow_disks),
+    default("audit", 60, audit::disks),
+    full("liars", 240, liars::outvoted),
+    full("flood", 120, floods::bounded),
+    default("shell", 60, shell::session),
+    full("paste", 180, pasting::loses_nothing),
+    full("console", 90, pasting::is_shared),
+    default("health", 90, health::states),
+    default("token", 120, http::token),
+    full("openapi", 120, http::openapi),
+    default("curl", 60, curl::values),
+    full("browser", 420, browser::three_nodes),
+    full("browser-closed", 180, browser::closed),
+    full("browser-looks", 420, browser::looks),
+    full("browser-32", 600, browser::many_nodes),
+    default("mesh", 180, mesh::serves),
+    full("mesh-failures", 180, mesh::failures::hidden),
+    full("mesh-regions", 90, mesh::regions::spill_over),
+    full("mesh-smallest", 90, mesh::smallest::serves),
+    default("containers", 180, containers::serve),
+    full("containers-memory", 120, containers::share_memory),
+    full("containers-many", 120, containers::many),
+    default("migration", 90, migration::moves),
+    default("scheduling", 90, scheduling::places),
+    default("netio", 60, netio::numbers),
+    full("captures", 60, captures::well_formed),
+    default("nonsense", 40, nonsense::from_clients),
+    default("metrics", 60, metrics::promtool),
+    default("old-disk", 120, old_disks::yesterday),
+    full("old-services", 120, old_disks::services),
+    full("running-copy", 60, old_disks::ledger_only),
+    full("same-number", 60, same_number::impostor),
+    full("twins", 60, same_number::twin),
+    default("gateway", 60, gateway::connections),
+    full("crowd", 60, gateway::crowd),
+    full("socket", 60, networks::socket),
+    default("microvm", 60, networks::microvm),
+    full("rings", 90, networks::rings),
+    full("link", 120, networks::link),
+    full("packed", 90, networks::packed),
+    full("bridge", 60, networks::bridge),
+    full("ovs", 90, networks::ovs),
+    full("hosts-files", 120, hosts::files::are_stable),
+    full("hosts-libvirt", 240, hosts::libvirt::host_dies),
+    full("hosts-systemd", 240, hosts::systemd::moves),
+    full("hosts-nomad", 120, hosts::nomad::runs),
+    full("hosts-kubevirt", 120, hosts::kubevirt::is_valid),
+    default("up-twice", 40, scripts::up_twice),
+    full("habits", 120, habits::survived),
+    full("side-by-side", 60, scripts::side_by_side),
+    full("up-interrupted", 60, scripts::interrupted),
+    full("package", 400, install::package),
+    full("reproducible", 3_600, install::reproducible),
+    full("cargo-install", 1_800, install::with_cargo),
+];
+
+/// The tests that these filters select. Without filters: all of them if `is_full`, else the default tier.
+///
+/// # Errors
+/// If a filter selects nothing.
+pub fn choose(filters: &[String], is_full: bool) -> Result<Vec<&'static Test>> {
+    if filters.is_empty() {
+        return Ok(ALL.iter().filter(|test| is_full || test.tier == Tier::Default).collect());
+    }
+    let selects = |filter: &str, test: &Test| {
+        let is_name = ALL.iter().any(|test| test.name == filter);
+        if is_name { test.name == filter } else { test.name.contains(filter) }
+    };
+    for filter in filters {
+        ensure!(ALL.iter().any(|it| selects(filter, it)), "no test '{filter}'; see --list --full");
+    }
+    Ok(ALL.iter().filter(|test| filters.iter().any(|filter| selects(filter, test))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tests_are_chosen_by_name() {
+        let default_tier = ALL.iter().filter(|test| test.tier == Tier::Default);
+        assert_eq!(choose(&[], false).unwrap().len(), default_tier.count());
+        assert_eq!(choose(&["mesh".into(), "hosts-".into()], false).unwrap().len(), 1 + 5);
+        assert_eq!(choose(&[], true).unwrap().len(), ALL.len());
+        assert_eq!(choose(&["serves".into()], true).unwrap()[0].name, "serves");
+        assert!(choose(&["nothing".into()], false).is_err());
+    }
+}

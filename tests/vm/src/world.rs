@@ -1,0 +1,59 @@
+//! What a test gets from the runner: names and ports for its clusters, and a folder.
+
+use std::net::TcpListener;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use harness::Cluster;
+
+use crate::leftovers::CLUSTERS;
+use crate::runner::LANES;
+
+/// The ports for tests, in blocks. They are below the ephemeral ports, and do not overlap with the defaults
+/// of `scripts/cluster`.
+const PORT_FIRST: u16 = 20_000;
+const PORT_BLOCKS: u16 = 40;
+/// A block counts as free if the ports of so many nodes are.
+const PROBED_NODES: u16 = 6;
+
+/// Creates the clusters of a test.
+pub struct World {
+    /// For the files of the test. It is kept if the test fails.
+    pub folder: PathBuf,
+    prefix: String,
+    lane: u16,
+    clusters: u32,
+}
+
+impl World {
+    /// The names of its clusters begin with `prefix`.
+    pub fn new(folder: PathBuf, prefix: String, lane: u16) -> World {
+        World { folder, prefix, lane, clusters: 0 }
+    }
+
+    /// A cluster with free ports, which has not been started.
+    pub fn cluster(&mut self) -> Result<Cluster> {
+        self.clusters += 1;
+        let name = format!("{}-{}", self.prefix, self.clusters);
+        let first = u16::try_from(std::process::id() % u32::from(PORT_BLOCKS))?;
+        let blocks = (first..PORT_BLOCKS).chain(0..first);
+        // A test in another lane may be about to use ports that are still free.
+        let blocks = blocks.filter(|block| block % LANES == self.lane);
+        // Each block also has the ports 1,000 and 2,000 above it.
+        let bases = blocks.map(|block| PORT_FIRST + block / 10 * 3_000 + block % 10 * 100);
+        let mut candidates = bases.map(|base| Cluster::for_test(name.clone(), base, CLUSTERS));
+        candidates.find(has_free_ports).context("no block of ports is free")
+    }
+
+    /// Starts a cluster with these options for `up`.
+    pub fn boot(&mut self, options: &[&str]) -> Result<Cluster> {
+        let cluster = self.cluster()?;
+        cluster.up(options)?;
+        Ok(cluster)
+    }
+}
+
+fn has_free_ports(cluster: &Cluster) -> bool {
+    let ports = |node| [cluster.resp_port(node), cluster.http_port(node), cluster.mesh_port(node)];
+    (1..=PROBED_NODES).flat_map(ports).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
+}
