@@ -146,8 +146,8 @@ pub(super) fn spans(cluster: &Testbed, nodes: [u16; 3], entries: usize) -> Resul
     for at in 0..entries + nodes.len() {
         interrupt::check()?;
         let sent = clock::now();
-        let place = at % nodes.len();
-        append(&mut nodes[place])?;
+        let index = at % nodes.len();
+        append(&mut nodes[index])?;
         if at >= nodes.len() {
             spans.push((clock::now() - sent).as_secs_f64() * 1_000.0);
         }

@@ -5,7 +5,7 @@ use launcher::image::{self, Image};
 use launcher::{clock, interrupt, script};
 
 use crate::figures::Figures;
-use crate::net::{self, others};
+use crate::net::{self, interop};
 use crate::{
     Arguments, bft, clients, cluster, compare, conditions, console, containers, core, instructions,
     machines, mesh, migrate, overload, package, raft, sched, sim, sizes, soak, speed, tracing,
@@ -69,11 +69,11 @@ impl Benchmark {
             "net" if args.smp => (Packets, net::queues::measure),
             "net" => (Packets, net::measure),
             "peers" => (Packets, net::peers::measure),
-            "virtio-user" => (Interop, others::virtio_user::measure),
-            "testpmd" => (Interop, others::testpmd::measure),
-            "tap" => (Interop, others::tap::measure),
-            "linux" => (Interop, others::linux::measure),
-            "rss" => (Interop, others::rss::measure),
+            "virtio-user" => (Interop, interop::virtio_user::measure),
+            "testpmd" => (Interop, interop::testpmd::measure),
+            "tap" => (Interop, interop::tap::measure),
+            "linux" => (Interop, interop::linux::measure),
+            "rss" => (Interop, interop::rss::measure),
             _ => bail!("unknown benchmark '{name}'; {hint}"),
         };
         check_options(name, args)?;
@@ -98,7 +98,7 @@ impl Benchmark {
         }
         let result = (self.measure)(&mut figures, args);
         if self.kind == Kind::Clusters {
-            machines::forget()?;
+            machines::remove_all()?;
         }
         result.map(|()| figures)
     }
@@ -132,7 +132,7 @@ fn check_options(name: &str, args: &Arguments) -> Result<()> {
 /// Runs the selected parts. One that fails is recorded in the figures, and the others still run.
 pub fn run_parts(figures: &mut Figures, args: &Arguments, parts: &[(&str, Measure)]) -> Result<()> {
     for (name, measure) in parts.iter().filter(|(name, _)| args.selects(name)) {
-        machines::forget()?;
+        machines::remove_all()?;
         let started = clock::now();
         let result = measure(figures, args);
         interrupt::check()?;

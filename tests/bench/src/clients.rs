@@ -46,15 +46,15 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let plan = args.choose(QUICK, FULL);
     let files = IDLE as u64 + 500;
     ensure!(process::raise_file_limit()? >= files, "raise 'ulimit -Hn' to {files} or more");
-    machines::forget()?;
+    machines::remove_all()?;
     let own = boot(machines::NAME, &Options::default())?;
     figures.condition("accelerator", format!("{:?}", own.description.accel).to_lowercase());
     figures.condition("cluster", format!("3 nodes of {} MiB", own.description.memory_mib));
     bursts(&plan, &own, figures)?;
     first_reply(&plan, &own, figures)?;
-    machines::forget()?;
+    machines::remove_all()?;
     throughput(&plan, args.against.as_deref(), figures)?;
-    machines::forget()?;
+    machines::remove_all()?;
     many(&plan, figures)
 }
 

@@ -65,7 +65,7 @@ impl Drop for Browser {
 /// All figures of `scripts/bench console`, for this image or else the ordinary one.
 pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let (loads, span) = args.choose((3, 5), (11, 30));
-    machines::forget()?;
+    machines::remove_all()?;
     let cluster = machines::boot(
         machines::NAME,
         &Options { image: args.image.clone(), ..Options::default() },

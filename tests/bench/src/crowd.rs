@@ -47,7 +47,7 @@ impl Crowd {
     /// the latencies in milliseconds, counted from the time at which each request was due.
     pub(super) fn ask_every_second(&mut self, seconds: u32) -> Result<Vec<f64>> {
         let (streams, started) = (&self.0, clock::now());
-        let (mut is_well, mut latencies_ms) = (vec![true; streams.len()], Vec::new());
+        let (mut is_answered, mut latencies_ms) = (vec![true; streams.len()], Vec::new());
         let (sender, asked) = mpsc::channel();
         std::thread::scope(|scope| {
             scope.spawn(move || {
@@ -55,19 +55,19 @@ impl Crowd {
                     let due =
                         started + Duration::from_secs_f64(number as f64 / streams.len() as f64);
                     std::thread::sleep(due.saturating_duration_since(clock::now()));
-                    let place = number % streams.len();
-                    sender.send((place, due, send(&streams[place]))).expect("all are received");
+                    let index = number % streams.len();
+                    sender.send((index, due, send(&streams[index]))).expect("all are received");
                 }
             });
-            for (place, due, is_sent) in asked {
-                match is_sent && receive(&streams[place], due + TIMEOUT) {
+            for (index, due, is_sent) in asked {
+                match is_sent && receive(&streams[index], due + TIMEOUT) {
                     true => latencies_ms.push(due.elapsed().as_secs_f64() * 1_000.0),
-                    false => is_well[place] = false,
+                    false => is_answered[index] = false,
                 }
             }
         });
-        let mut is_well = is_well.into_iter();
-        self.0.retain(|_| is_well.next() == Some(true));
+        let mut is_answered = is_answered.into_iter();
+        self.0.retain(|_| is_answered.next() == Some(true));
         interrupt::check().map(|()| latencies_ms)
     }
 }

@@ -105,7 +105,7 @@ fn smallest(mut measure: impl FnMut() -> Result<f64>) -> Result<f64> {
 
 /// Boots a single node whose clock counts instructions, one nanosecond each.
 fn boot(image: Option<&Path>) -> Result<Testbed> {
-    machines::forget()?;
+    machines::remove_all()?;
     let options = Options {
         nodes: Some(1),
         services: Some(Services::Both),

@@ -60,13 +60,13 @@ impl Testbed {
 }
 
 /// Stops and deletes the clusters of an earlier benchmark.
-pub(super) fn forget() -> Result<()> {
-    forget_one(THIRD)?;
-    forget_one(OTHER)?;
-    forget_one(NAME)
+pub(super) fn remove_all() -> Result<()> {
+    remove(THIRD)?;
+    remove(OTHER)?;
+    remove(NAME)
 }
 
-fn forget_one(name: &str) -> Result<()> {
+fn remove(name: &str) -> Result<()> {
     let mut folder = Folder::of(name)?;
     folder.lock()?;
     folder.enter()?;
@@ -106,7 +106,7 @@ pub(super) fn timed_start(nodes: u16) -> Result<(Testbed, f64)> {
 
 /// The same with any options.
 pub(super) fn timed_start_with(options: &Options) -> Result<(Testbed, f64)> {
-    forget()?;
+    remove_all()?;
     let cluster = prepare(NAME, options)?;
     let started = clock::now();
     let children = launch::start_all(&cluster.description)?;

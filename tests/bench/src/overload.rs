@@ -41,7 +41,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     figures.condition("failovers", format!("{kills}, beside three clients of the store"));
     let backend = Backend::fixed(0)?;
     let boot = |nodes| {
-        machines::forget()?;
+        machines::remove_all()?;
         let options =
             Options { nodes: Some(nodes), image: Some(args.image()?), ..Options::default() };
         crate::mesh::boot_with_service(&options, "web", &backend)

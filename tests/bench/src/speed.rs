@@ -37,7 +37,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
                  SETs in flight on each"
             ),
         );
-    machines::forget()?;
+    machines::remove_all()?;
     let mut clusters = [start(machines::NAME, None)?, start(machines::OTHER, Some(other))?];
     // Large values first: the first release runs out of memory when it stores them after small ones.
     let names = ["sets_4k_per_second", "other_sets_4k_per_second", "slower_4k_percent"];

@@ -19,12 +19,12 @@ impl Rates {
     ) -> Result<Rates> {
         let count = clusters.len();
         let mut rates = vec![Vec::new(); count];
-        for turn in 0..=turns {
-            for cluster in (0..count).map(|place| (turn + place) % count) {
+        for round in 0..=turns {
+            for cluster in (0..count).map(|index| (round + index) % count) {
                 interrupt::check()?;
                 let started = clock::now();
                 let executed = execute(&mut clusters[cluster])?;
-                if turn > 0 {
+                if round > 0 {
                     rates[cluster].push(executed as f64 / started.elapsed().as_secs_f64());
                 }
             }

@@ -56,7 +56,7 @@ pub(super) fn add_figures(old: &Path, runs: usize, figures: &mut Figures) -> Res
 }
 
 fn run(old: &Path) -> Result<(Duration, Vec<Tally>)> {
-    machines::forget()?;
+    machines::remove_all()?;
     let options = Options { image: Some(old.into()), ..Options::default() };
     let cluster = machines::boot(machines::NAME, &options)?;
     let new = image::path(false)?.to_string_lossy().into_owned();

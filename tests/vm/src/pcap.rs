@@ -139,10 +139,10 @@ mod tests {
     #[test]
     fn a_datagram_is_whole_and_every_flipped_bit_is_found() {
         assert_eq!(kind(&datagram()).unwrap(), Kind::Udp);
-        for place in ETHERNET_BYTES..ETHERNET_BYTES + 30 {
+        for index in ETHERNET_BYTES..ETHERNET_BYTES + 30 {
             let mut frame = datagram();
-            frame[place] ^= 1;
-            assert!(kind(&frame).is_err(), "byte {place}");
+            frame[index] ^= 1;
+            assert!(kind(&frame).is_err(), "byte {index}");
         }
         assert!(kind(&datagram()[..59]).is_err());
     }

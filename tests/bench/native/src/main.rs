@@ -3,11 +3,11 @@
 //! Three members in one process and one thread. Messages are values that change hands, the disk is a vector
 //! that is durable at once, time stands still. A burst of proposals is made at the leader, then everything is
 //! delivered until all three members have applied all of it; so it goes on. What is measured is the core
-//! alone: the cost of agreement without network, disk and encoding. And what the core that survives liars
+//! alone: the cost of agreement without network, disk and encoding. And what the BFT core
 //! costs, which is mostly signatures.
 #![forbid(unsafe_code)]
 
-mod liars;
+mod byzantine;
 mod ours;
 mod signatures;
 mod theirs;
@@ -66,21 +66,21 @@ fn main() {
         figures.insert(format!("core_ratio_burst_{burst}"), ratio.into());
     }
     let signatures = signatures::cost();
-    let liars = liars::cost();
+    let byzantine = byzantine::cost();
     for (name, figure) in [
         ("signature_sign_us", signatures.sign),
         ("signature_verify_us", signatures.verify),
         ("signature_verify_in_batch_us", signatures.verify_in_batch),
-        ("bft_decision_processor_ms", liars.processor),
-        ("bft_decision_answered_ms", liars.answered),
-        ("bft_decision_messages", liars.all.messages),
-        ("bft_decision_kib", liars.all.kibibytes),
-        ("bft_decision_signatures", liars.all.verified),
-        ("bft_decision_signed", liars.all.signed),
-        ("bft_answer_messages", liars.early.messages),
-        ("bft_answer_kib", liars.early.kibibytes),
-        ("bft_answer_signatures", liars.early.verified),
-        ("bft_answer_signed", liars.early.signed),
+        ("bft_decision_processor_ms", byzantine.processor),
+        ("bft_decision_answered_ms", byzantine.answered),
+        ("bft_decision_messages", byzantine.all.messages),
+        ("bft_decision_kib", byzantine.all.kibibytes),
+        ("bft_decision_signatures", byzantine.all.verified),
+        ("bft_decision_signed", byzantine.all.signed),
+        ("bft_answer_messages", byzantine.early.messages),
+        ("bft_answer_kib", byzantine.early.kibibytes),
+        ("bft_answer_signatures", byzantine.early.verified),
+        ("bft_answer_signed", byzantine.early.signed),
     ] {
         eprintln!("{name}: {figure:.1}");
         figures.insert(name.into(), ((figure * 10.0).round() / 10.0).into());

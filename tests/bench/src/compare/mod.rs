@@ -48,7 +48,7 @@ fn take_turns(part: &Part, rounds: usize, images: [&Path; 2]) -> Result<Vec<Comp
         for side in [round % 2, 1 - round % 2] {
             let whose = ["this image", "the other image"][side];
             eprintln!("{}: round {} of {rounds}, {whose}", part.name, round + 1);
-            machines::forget()?;
+            machines::remove_all()?;
             let samples = (part.measure)(images[side]).context(whose)?;
             for (position, (name, unit, value)) in samples.into_iter().enumerate() {
                 let new = || Comparison { name, unit, samples: Default::default() };

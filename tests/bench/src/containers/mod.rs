@@ -54,7 +54,7 @@ fn measure_size(figures: &mut Figures, image: &Path) -> Result<()> {
 
 /// Replaces the previous cluster.
 pub fn boot(image: &Path, nodes: u16, memory_mib: u32) -> Result<Testbed> {
-    machines::forget()?;
+    machines::remove_all()?;
     let (nodes, memory_mib, image) = (Some(nodes), Some(memory_mib), Some(image.into()));
     machines::boot(machines::NAME, &Options { nodes, memory_mib, image, ..Options::default() })
 }

@@ -94,7 +94,7 @@ impl Trials {
     }
 
     fn serve(&self, size_mib: u32, resident_mib: &mut Vec<f64>) -> Result<()> {
-        machines::forget()?;
+        machines::remove_all()?;
         let options = Options { memory_mib: Some(size_mib), ..Options::default() };
         let proxy =
             Proxy::start(self.guest, &self.guest.prepare(options, self.backend)?, self.backend)?;

@@ -17,7 +17,7 @@ use crate::{Arguments, instructions, meter};
 const CONNECTIONS: usize = 64;
 /// Plenty. A node has its default.
 const LINUX_MEMORY_MIB: u32 = 256;
-const TURN: Duration = Duration::from_secs(1);
+const ROUND: Duration = Duration::from_secs(1);
 
 /// A proxy, and what was measured in each of its turns.
 struct Contestant {
@@ -53,7 +53,7 @@ impl Contestant {
 }
 
 fn saturate(generator: &mut Generator) -> Result<Tally> {
-    generator.run(Pace::Closed, |tally| tally.elapsed < TURN)?.without_failures()
+    generator.run(Pace::Closed, |tally| tally.elapsed < ROUND)?.without_failures()
 }
 
 fn processor_us(processes: &[Pid]) -> Result<f64> {
@@ -85,9 +85,9 @@ fn rates(figures: &mut Figures, contestants: &mut [Contestant], turns: usize) ->
     for contestant in &mut *contestants {
         saturate(&mut contestant.generator).context(contestant.name)?;
     }
-    for turn in 0..turns {
-        for place in 0..contestants.len() {
-            contestants[(turn + place) % contestants.len()].take_turn()?;
+    for round in 0..turns {
+        for index in 0..contestants.len() {
+            contestants[(round + index) % contestants.len()].take_turn()?;
         }
     }
     for Contestant { name, rates, machine_us, network_us, .. } in &*contestants {
@@ -123,10 +123,10 @@ fn latencies(
         contestants.iter_mut().map(|it| (it.name, &mut it.generator, Vec::new())).collect();
     paths.push(("direct", direct, Vec::new()));
     let count = paths.len();
-    for place in (0..turns).flat_map(|turn| turn..turn + count) {
-        let (name, generator, latencies_ms) = &mut paths[place % count];
+    for index in (0..turns).flat_map(|round| round..round + count) {
+        let (name, generator, latencies_ms) = &mut paths[index % count];
         let tally = generator
-            .run(Pace::Open(rate), |tally| (tally.sent as f64) < rate * TURN.as_secs_f64());
+            .run(Pace::Open(rate), |tally| (tally.sent as f64) < rate * ROUND.as_secs_f64());
         latencies_ms.extend(tally.and_then(Tally::without_failures).context(*name)?.latencies_ms);
     }
     for percent in [50.0, 99.0] {
@@ -135,8 +135,8 @@ fn latencies(
         let (_, direct_ms) = found.pop().context("no direct path")?;
         figures.add(&format!("direct_p{percent}_ms"), direct_ms, "ms");
         let best_ms = found[1..].iter().map(|(_, ms)| ms - direct_ms).fold(f64::INFINITY, f64::min);
-        for (place, (name, ms)) in found.into_iter().enumerate() {
-            let target = (place == 0).then_some(AtMost((best_ms * 100.0).round() / 100.0));
+        for (index, (name, ms)) in found.into_iter().enumerate() {
+            let target = (index == 0).then_some(AtMost((best_ms * 100.0).round() / 100.0));
             figures
                 .add(&format!("{name}_added_p{percent}_ms"), ms - direct_ms, "ms")
                 .target(target);

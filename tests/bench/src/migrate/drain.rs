@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use launcher::clock;
 
 use super::add_spread;
+use super::clients::{Client, Load, Mode};
 use super::operator::{self, NODES, Size};
 use super::verdict::Verdict;
-use super::visitors::{Crowd, Visitor, Way};
 use crate::figures::Figures;
 use crate::machines::{Testbed, wait_until};
 use crate::{Arguments, containers};
@@ -19,7 +19,7 @@ const NODE_MIB: u32 = 256;
 const PAUSE: Duration = Duration::from_millis(200);
 /// The clients go on for this long when the node is empty.
 const AFTERMATH: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(80);
+const POLL_EVERY: Duration = Duration::from_millis(80);
 
 pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let count = usize::from(args.containers.map_or(args.choose(10, 50), u8::from));
@@ -37,15 +37,15 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     let cluster = containers::boot(&args.image()?, 3, NODE_MIB)?;
     let names: Vec<String> = (0..count).map(|number| format!("c{number}")).collect();
     fill(&cluster, &names.iter().map(String::as_str).collect::<Vec<_>>(), size)?;
-    let visitor = |(number, name): (usize, &String)| {
-        Visitor::new(NODES[number % 3], name, [Way::Stream, Way::Posts][number % 2])
+    let client = |(number, name): (usize, &String)| {
+        Client::new(NODES[number % 3], name, [Mode::Stream, Mode::Posts][number % 2])
     };
-    let visitors: Vec<Visitor> = names.iter().enumerate().map(visitor).collect();
-    let (started, elapsed) = Crowd::during(&visitors, &cluster, PAUSE, |_| {
+    let clients: Vec<Client> = names.iter().enumerate().map(client).collect();
+    let (started, elapsed) = Load::during(&clients, &cluster, PAUSE, |_| {
         let started = clock::now();
         operator::set_drained(&cluster, DRAINED, true)?;
         wait_until("the node is empty", || {
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
             Ok(cluster.running(DRAINED)?.is_empty())
         })?;
         let elapsed = started.elapsed();
@@ -53,10 +53,10 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         Ok((started, elapsed))
     })?;
     figures.add("drain_s", elapsed.as_secs_f64(), "s");
-    Verdict::of(&visitors, &[]).report(figures, "drain", false);
+    Verdict::of(&clients, &[]).report(figures, "drain", false);
     let mut latencies_ms = Vec::new();
-    for visitor in &visitors {
-        let attempts = visitor.attempts();
+    for client in &clients {
+        let attempts = client.attempts();
         let during = attempts.iter().filter(|it| it.ended > started && it.sent < started + elapsed);
         latencies_ms.extend(during.map(|it| (it.ended - it.sent).as_secs_f64() * 1e3));
     }

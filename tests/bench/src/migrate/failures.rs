@@ -9,9 +9,9 @@ use launcher::clock;
 use launcher::cluster::launch;
 use launcher::cluster::process::{self, Role};
 
+use super::clients::{Client, Load, Mode};
 use super::operator::{self, NODES, Size};
 use super::verdict::{Kill, Verdict};
-use super::visitors::{Crowd, Visitor, Way};
 use super::{NONE, add_spread, migrations, show_progress};
 use crate::figures::Figures;
 use crate::machines::{self, Testbed, wait_until};
@@ -55,8 +55,8 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
     );
     let cluster = containers::boot(&args.image()?, 3, 64)?;
     operator::start(&cluster, &[NAME], SIZE)?;
-    let at = |node| [Way::Stream, Way::Posts].map(|way| Visitor::new(node, NAME, way));
-    let visitors: Vec<Visitor> = NODES.into_iter().flat_map(at).collect();
+    let at = |node| [Mode::Stream, Mode::Posts].map(|mode| Client::new(node, NAME, mode));
+    let clients: Vec<Client> = NODES.into_iter().flat_map(at).collect();
     let mut trial = Trial {
         cluster: &cluster,
         prng: Prng::new(clock::since_1970().as_secs()),
@@ -68,11 +68,11 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         survived: 0,
         recoveries_ms: Vec::new(),
     };
-    let result = Crowd::during(&visitors, &cluster, PAUSE, |crowd| {
+    let result = Load::during(&clients, &cluster, PAUSE, |load| {
         for done in 1..=migrations(args) {
             let target = (trial.owner + trial.prng.below(2) as u16) % 3 + 1;
             let result = match done.is_multiple_of(KILL_EVERY) {
-                true => trial.migrate_and_kill(target, crowd),
+                true => trial.migrate_and_kill(target, load),
                 false => trial.migrate(target),
             };
             result.with_context(|| format!("migration {done}"))?;
@@ -80,7 +80,7 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         }
         Ok(())
     });
-    Verdict::of(&visitors, &trial.kills).report(figures, "failures", true);
+    Verdict::of(&clients, &trial.kills).report(figures, "failures", true);
     trial.report(figures);
     result
 }
@@ -98,7 +98,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    fn migrate_and_kill(&mut self, target: u16, crowd: &Crowd<'_>) -> Result<()> {
+    fn migrate_and_kill(&mut self, target: u16, load: &Load<'_>) -> Result<()> {
         let (cluster, source) = (self.cluster, self.owner);
         let node = match self.kills.len() % 4 {
             0 => source,
@@ -114,14 +114,14 @@ impl Trial<'_> {
             // Its report says nothing certain if the leader is killed.
             let call = scope.spawn(|| operator::migrate(cluster, witness, NAME, target));
             std::thread::sleep(delay);
-            crowd.avoid(Some(node));
+            load.avoid(Some(node));
             self.timely += usize::from(!call.is_finished());
             let signalled = clock::now();
             process::end(&[pid], false)?;
             let gone = clock::now();
             let child = launch::start_node(&cluster.description, node)?;
             launch::wait_until_serving(&cluster.description, &[node], &mut [(node, child)])?;
-            crowd.avoid(None);
+            load.avoid(None);
             anyhow::Ok((signalled, gone))
         })?;
         // A node's new session ends the migrations of its old one.
@@ -133,7 +133,7 @@ impl Trial<'_> {
         self.survived += usize::from(has_moved);
         let was_owner = node == if has_moved { target } else { source };
         self.kills.push(Kill { node, was_owner, signalled, gone });
-        crowd.wait_for_answers()?;
+        load.wait_for_answers()?;
         self.recoveries_ms.push(signalled.elapsed().as_secs_f64() * 1e3);
         self.find_owner()
     }

@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 use launcher::clock;
 use serde_json::Value;
 
+use super::clients::{self, Client, Load, Mode};
 use super::operator::{self, REWRITTEN_PERCENT, Size};
 use super::verdict::Verdict;
-use super::visitors::{self, Crowd, Visitor, Way};
 use super::{NONE, add_spread, migrations, show_progress};
 use crate::figures::{Figures, median};
 use crate::{Arguments, containers, machines};
@@ -45,15 +45,15 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
             SIZE.filled_kib >> 10
         ),
     );
-    let visitors = [Visitor::new(third, NAME, Way::Stream)];
-    let periods = Crowd::during(&visitors, &cluster, Duration::ZERO, |crowd| {
+    let clients = [Client::new(third, NAME, Mode::Stream)];
+    let periods = Load::during(&clients, &cluster, Duration::ZERO, |load| {
         let mut periods = Periods::default();
         for done in 1..=migrations(args) {
             let (started, to) = (clock::now(), [home, away][done % 2]);
             let report = operator::migrate(&cluster, third, NAME, to);
             periods.reports.push(report.with_context(|| format!("migration {done}"))?);
             std::thread::sleep(AFTERMATH);
-            crowd.wait_for_answers()?;
+            load.wait_for_answers()?;
             let ended = clock::now();
             periods.migrating.push(started..ended);
             if done.is_multiple_of(CALM_EVERY) {
@@ -65,13 +65,13 @@ pub(super) fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         Ok(periods)
     })?;
     let answers: Vec<Instant> =
-        visitors[0].attempts().iter().filter(|it| it.result.is_ok()).map(|it| it.ended).collect();
+        clients[0].attempts().iter().filter(|it| it.result.is_ok()).map(|it| it.ended).collect();
     let gaps = |all: &[Range<Instant>]| all.iter().map(|it| longest_gap_ms(&answers, it)).collect();
     add_spread(figures, "gap", gaps(&periods.migrating), Some([20.0, 100.0]));
     add_spread(figures, "calm_gap", gaps(&periods.calm), None);
     add_reports(figures, &periods.reports);
-    Verdict::of(&visitors, &[]).report(figures, "gaps", false);
-    let damaged = visitors::verify(&cluster, &visitors[0])?;
+    Verdict::of(&clients, &[]).report(figures, "gaps", false);
+    let damaged = clients::verify(&cluster, &clients[0])?;
     figures.add("gaps_damaged_chunks", damaged.into(), "").target(NONE);
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! `scripts/bench migrate`: what clients notice when containers move between virtual machines.
 
+mod clients;
 mod drain;
 mod failures;
 mod gaps;
 mod operator;
 mod verdict;
-mod visitors;
 
 use anyhow::Result;
 
@@ -42,10 +42,10 @@ fn add_spread(
     if samples_ms.is_empty() {
         return;
     }
-    for (place, (rank, percent)) in
+    for (index, (rank, percent)) in
         [("p50", 50.0), ("p99", 99.0), ("max", 100.0)].iter().enumerate()
     {
-        let target = targets_ms.and_then(|it| it.get(place).copied()).map(Target::AtMost);
+        let target = targets_ms.and_then(|it| it.get(index).copied()).map(Target::AtMost);
         figures
             .add(&format!("{name}_{rank}_ms"), percentile(&samples_ms, *percent), "ms")
             .target(target);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use super::NONE;
-use super::visitors::{Answer, Attempt, Visitor};
+use super::clients::{Answer, Attempt, Client};
 use crate::figures::Figures;
 
 /// So many failures without an excuse are printed.
@@ -47,29 +47,29 @@ pub(super) struct Verdict {
 
 impl Verdict {
     /// Judges all that has happened after each client's first answer.
-    pub(super) fn of(visitors: &[Visitor], kills: &[Kill]) -> Verdict {
+    pub(super) fn of(clients: &[Client], kills: &[Kill]) -> Verdict {
         let mut verdict = Verdict::default();
         let mut counters = BTreeSet::new();
         // For each program, the number of owners that had been killed when it was first asked.
         let mut programs = BTreeMap::new();
-        for visitor in visitors {
-            let attempts = visitor.attempts();
+        for client in clients {
+            let attempts = client.attempts();
             let mut last: Option<(Instant, Answer)> = None;
             for (attempt, number) in attempts.iter().zip(1..) {
                 match (&attempt.result, last) {
                     (Ok(answer), _) => {
                         let is_new = counters.insert((answer.instance, answer.counter));
                         let is_sound = is_new && follows(answer, number, last.map(|it| it.1));
-                        verdict.note_answer(visitor, answer, is_sound);
+                        verdict.note_answer(client, answer, is_sound);
                         let killed =
                             kills.iter().filter(|it| it.was_owner && it.gone < attempt.ended);
-                        let (key, killed) = ((&visitor.service, answer.instance), killed.count());
+                        let (key, killed) = ((&client.service, answer.instance), killed.count());
                         let first = programs.entry(key).or_insert(killed);
                         *first = killed.min(*first);
                         last = Some((attempt.sent, *answer));
                     }
                     (Err(_), Some((served, _))) => {
-                        verdict.note_failure(visitor, attempt, served, kills)
+                        verdict.note_failure(client, attempt, served, kills)
                     }
                     (Err(_), None) => {}
                 }
@@ -81,18 +81,18 @@ impl Verdict {
         verdict
     }
 
-    fn note_answer(&mut self, visitor: &Visitor, answer: &Answer, is_sound: bool) {
+    fn note_answer(&mut self, client: &Client, answer: &Answer, is_sound: bool) {
         self.answered += 1;
         if !is_sound {
             self.repeated += 1;
-            self.complaints.push(format!("{:?} at node {}: {answer:?}", visitor.way, visitor.node));
+            self.complaints.push(format!("{:?} at node {}: {answer:?}", client.mode, client.node));
         }
     }
 
     /// `served` is when the client sent the last request that was answered.
     fn note_failure(
         &mut self,
-        visitor: &Visitor,
+        client: &Client,
         attempt: &Attempt,
         served: Instant,
         kills: &[Kill],
@@ -100,7 +100,7 @@ impl Verdict {
         let Err(failure) = &attempt.result else { return };
         let kill = kills.iter().rfind(|kill| kill.signalled <= attempt.ended);
         let excuse = match kill {
-            Some(kill) if kill.node == visitor.node && attempt.connected < kill.gone => {
+            Some(kill) if kill.node == client.node && attempt.connected < kill.gone => {
                 Excuse::KilledNode
             }
             Some(kill) if kill.was_owner && served < kill.gone => Excuse::KilledOwner,
@@ -109,19 +109,19 @@ impl Verdict {
         self.failed[excuse as usize] += 1;
         self.lost[excuse as usize] += usize::from(failure.has_lost_connection);
         if excuse == Excuse::None {
-            let Visitor { node, service, way, .. } = visitor;
+            let Client { node, service, mode, .. } = client;
             let after = kill.map_or_else(String::new, |kill| {
                 let millis = (attempt.ended - kill.signalled).as_millis();
                 format!(", {millis} ms after node {} was killed", kill.node)
             });
             self.complaints
-                .push(format!("{way:?} to {service} at node {node}{after}: {}", failure.text));
+                .push(format!("{mode:?} to {service} at node {node}{after}: {}", failure.text));
         }
     }
 
     /// Adds the figures, with those of excused failures if there were kills.
     pub(super) fn report(&self, figures: &mut Figures, part: &str, has_kills: bool) {
-        self.complaints.iter().take(SHOWN_MAX).for_each(|complaint| eprintln!("{complaint}"));
+        self.complaints.iter().take(SHOWN_MAX).for_each(|line| eprintln!("{line}"));
         let mut add = |name: &str, count: usize, target| {
             figures.add(&format!("{part}_{name}"), count as f64, "").target(target);
         };
@@ -151,7 +151,7 @@ fn follows(answer: &Answer, number: u32, last: Option<Answer>) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use super::super::visitors::{Failure, Way};
+    use super::super::clients::{Failure, Mode};
     use super::*;
 
     /// A client at node 1 sends a request each second, on a new connection after a failure. A request is
@@ -159,7 +159,7 @@ mod tests {
     fn judge(results: &[Option<(u32, u32)>], node: u16, was_owner: bool) -> Verdict {
         let start = launcher::clock::now();
         let at = |millis: u32| start + Duration::from_millis(millis.into());
-        let (visitor, mut connected) = (Visitor::new(1, "web", Way::Stream), None);
+        let (client, mut connected) = (Client::new(1, "web", Mode::Stream), None);
         for (result, number) in results.iter().zip(1..) {
             let (sent, ended) = (at(number * 1_000), at(number * 1_000 + 500));
             let failure = Failure { has_lost_connection: connected.is_some(), text: String::new() };
@@ -173,9 +173,9 @@ mod tests {
             let since = connected.unwrap_or(sent);
             connected = result.map(|_| since);
             let result = result.map(answer).ok_or(failure);
-            visitor.attempts().push(Attempt { connected: since, sent, ended, result });
+            client.attempts().push(Attempt { connected: since, sent, ended, result });
         }
-        Verdict::of(&[visitor], &[Kill { node, was_owner, signalled: at(2_100), gone: at(2_200) }])
+        Verdict::of(&[client], &[Kill { node, was_owner, signalled: at(2_100), gone: at(2_200) }])
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(super) enum Guest<'a> {
     LinuxTcp(&'a str),
 }
 
-/// The backend of a machine's network card.
+/// The backend of a machine's NIC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Backend {
     /// vhost-user: shared memory.

@@ -1,8 +1,8 @@
 //! Virtio networking: packet rates, cost per packet and round-trip times.
 
-mod apart;
+mod affinity;
 mod guest;
-pub(super) mod others;
+pub(super) mod interop;
 mod paths;
 pub(super) mod peers;
 pub(super) mod queues;
@@ -125,7 +125,7 @@ fn through_switch(plan: &Plan, figures: &mut Figures) -> Result<()> {
     rig.ask(2, "forward")?;
     let status = forward(&rig, plan, figures, ["packet_ns_p50", "packet_ns_p99"])?;
     figures.add("copied_bytes", number(&status, "copied_bytes")?, "").at_most(0.0);
-    if apart::give_processor(rig.machine(2)?, &[rig.machine(1)?, rig.switch()?])? {
+    if affinity::give_processor(rig.machine(2)?, &[rig.machine(1)?, rig.switch()?])? {
         figures.condition("apart", "the forwarder has a processor, sender and switch the rest");
         forward(&rig, plan, figures, ["packet_ns_p50_apart", "packet_ns_p99_apart"])?;
     }

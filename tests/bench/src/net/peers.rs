@@ -97,8 +97,8 @@ fn to_testpmd(plan: &Plan) -> Result<f64> {
     rig.ask(1, &format!("generate {NOBODY} seconds={}", plan.seconds + 3))?;
     std::thread::sleep(Duration::from_secs(plan.seconds + 2));
     // The first and the last second are incomplete.
-    let said = rig.other_said();
-    let rates = said.lines().filter_map(|line| {
+    let printed = rig.testpmd_output();
+    let rates = printed.lines().filter_map(|line| {
         let value = line.split("Rx-pps:").nth(1)?;
         value.split_whitespace().next()?.parse::<f64>().ok()
     });
@@ -119,7 +119,7 @@ fn linux_to_switch(plan: &Plan) -> Result<f64> {
     let mut rig = Rig::new()?;
     rig.start_switch(1, Backend::VhostUser)?;
     rig.start_machine(1, Guest::Linux(Some(NOBODY)), Backend::VhostUser)?;
-    rig.wait_until_said(1, "linux: ready")?;
+    rig.wait_for_output(1, "linux: ready")?;
     rate_into_switch(&rig, plan)
 }
 
@@ -148,9 +148,9 @@ fn linux_through_switch(plan: &Plan) -> Result<f64> {
     let mut rig = Rig::new()?;
     rig.start_switch(2, Backend::VhostUser)?;
     rig.start_machine(2, Guest::Linux(None), Backend::VhostUser)?;
-    rig.wait_until_said(2, "linux: ready")?;
+    rig.wait_for_output(2, "linux: ready")?;
     rig.start_machine(1, Guest::Linux(Some(&mac(2))), Backend::VhostUser)?;
-    rig.wait_until_said(1, "linux: ready")?;
+    rig.wait_for_output(1, "linux: ready")?;
     let (started, before) = (clock::now(), received(&rig)?);
     std::thread::sleep(Duration::from_secs(plan.seconds));
     Ok((received(&rig)? - before) / started.elapsed().as_secs_f64())
@@ -158,12 +158,12 @@ fn linux_through_switch(plan: &Plan) -> Result<f64> {
 
 /// The number of frames in the next report of the second machine.
 fn received(rig: &Rig) -> Result<f64> {
-    let counts = |said: &str| said.matches("linux: received").count();
-    let before = counts(&rig.everything_said(2));
+    let counts = |printed: &str| printed.matches("linux: received").count();
+    let before = counts(&rig.serial_log(2));
     // The last report may be incomplete.
-    let has_reported = || Ok(counts(&rig.everything_said(2)) > before + 1);
+    let has_reported = || Ok(counts(&rig.serial_log(2)) > before + 1);
     wait::poll("the Linux guest reports", TIMEOUT, Duration::from_millis(20), has_reported)?;
-    let log = rig.everything_said(2);
+    let log = rig.serial_log(2);
     let report = log.rsplit("linux: received").nth(1).unwrap_or_default();
     report.trim().parse().with_context(|| format!("invalid report of the Linux guest: '{report}'"))
 }

@@ -27,7 +27,7 @@ const ENDS_WITHIN: Duration = Duration::from_secs(300);
 /// How long machines need to set up their rings before testpmd forwards frames.
 pub(super) const SETTLES: Duration = Duration::from_secs(2);
 
-/// A switch, or a program in its place, and machines.
+/// A switch, or a program that replaces it, and machines.
 pub(super) struct Rig {
     machines: Vec<Program>,
     /// Our switch, or the program that replaces it.
@@ -113,27 +113,27 @@ impl Rig {
         Ok(rig)
     }
 
-    /// Stops the program in the place of our switch, and returns its output.
-    pub(super) fn end_other(&self) -> Result<String> {
+    /// Stops the program that replaces our switch, and returns its output.
+    pub(super) fn stop_testpmd(&self) -> Result<String> {
         process::end(&[self.switch()?], true)?;
-        Ok(self.other_said())
+        Ok(self.testpmd_output())
     }
 
-    /// Starts a program in the place of a machine.
-    pub(super) fn start_in_place(&mut self, number: usize, command: &mut Command) -> Result<()> {
+    /// Starts a program that replaces a machine.
+    pub(super) fn start_driver(&mut self, number: usize, command: &mut Command) -> Result<()> {
         self.machines.push(Program(process::start(command, &self.log(number))?));
         poll("the program connects", || Ok(self.ports()?[number - 1]["plugged"] == true))
             .with_context(|| tail(&self.log(number)))
     }
 
     /// Stops that program, and returns its output.
-    pub(super) fn end_in_place(&self, number: usize) -> Result<String> {
+    pub(super) fn stop_driver(&self, number: usize) -> Result<String> {
         process::end(&[self.machine(number)?], true)?;
         Ok(fs::read_to_string(self.log(number))?)
     }
 
-    /// The output of the program in the place of our switch.
-    pub(super) fn other_said(&self) -> String {
+    /// The output of the program that replaces our switch.
+    pub(super) fn testpmd_output(&self) -> String {
         fs::read_to_string(self.folder.path().join("other.log")).unwrap_or_default()
     }
 
@@ -161,7 +161,7 @@ impl Rig {
     }
 
     /// The log of a machine's serial port.
-    fn said(&self, number: usize) -> PathBuf {
+    fn serial_log_file(&self, number: usize) -> PathBuf {
         self.folder.path().join(format!("{number}.said"))
     }
 
@@ -191,11 +191,11 @@ impl Rig {
             fcntl(tap, FcntlArg::F_SETFD(FdFlag::empty()))?;
         }
         let tap_numbers: Vec<_> = taps.iter().map(AsRawFd::as_raw_fd).collect();
-        command.args(self.card(number, guest, backend, &tap_numbers)?);
+        command.args(self.nic(number, guest, backend, &tap_numbers)?);
         let serial = format!(
             "socket,id=serial,path={},server=on,wait=off,logfile={}",
             self.serial(number).display(),
-            self.said(number).display()
+            self.serial_log_file(number).display()
         );
         let qmp = format!("unix:{},server=on,wait=off", self.qmp(number).display());
         command.args(["-qmp", &qmp]);
@@ -204,7 +204,7 @@ impl Rig {
         Ok(())
     }
 
-    fn card(
+    fn nic(
         &self,
         number: usize,
         guest: Guest<'_>,
@@ -232,40 +232,41 @@ impl Rig {
             words.splice(0..0, ["-chardev".into(), chardev]);
         }
         // Without vectors: see `scripts/launcher/src/cluster/machine.rs`.
-        let mut card =
+        let mut nic =
             format!("virtio-net-pci,id=card,netdev=net,mac={},disable-legacy=on", mac(number));
         if let Guest::Ringed(size) = guest {
-            card += &format!(",rx_queue_size={size},tx_queue_size={size}");
+            nic += &format!(",rx_queue_size={size},tx_queue_size={size}");
         }
         if guest == Guest::Packed {
-            card += ",packed=on";
+            nic += ",packed=on";
         }
-        card += match (guest.processors(), backend) {
+        nic += match (guest.processors(), backend) {
             (1, _) => "",
-            // QEMU's own card supports receive-side scaling.
+            // QEMU's own NIC supports receive-side scaling.
             (_, Backend::Tap) => ",mq=on,rss=on",
             _ => ",mq=on",
         };
-        words.push(card + ",romfile=,vectors=0");
+        words.push(nic + ",romfile=,vectors=0");
         Ok(words)
     }
 
     /// Waits until a machine answers on its shell.
     pub(super) fn wait_until_booted(&self, number: usize) -> Result<()> {
         // Input that arrives before the first output is lost.
-        poll(&format!("machine {number} boots"), || Ok(!self.everything_said(number).is_empty()))?;
+        poll(&format!("machine {number} boots"), || Ok(!self.serial_log(number).is_empty()))?;
         self.ask(number, "status").map(drop)
     }
 
     /// Waits until a text appears in a machine's log.
-    pub(super) fn wait_until_said(&self, number: usize, words: &str) -> Result<()> {
+    pub(super) fn wait_for_output(&self, number: usize, words: &str) -> Result<()> {
         let what = format!("machine {number} prints '{words}'");
-        poll(&what, || Ok(self.everything_said(number).contains(words)))
+        poll(&what, || Ok(self.serial_log(number).contains(words)))
     }
 
     /// The log of a machine's serial port.
-    pub(super) fn everything_said(&self, number: usize) -> String {
-        String::from_utf8_lossy(&fs::read(self.said(number)).unwrap_or_default()).into_owned()
+    pub(super) fn serial_log(&self, number: usize) -> String {
+        String::from_utf8_lossy(&fs::read(self.serial_log_file(number)).unwrap_or_default())
+            .into_owned()
     }
 
     /// Runs a shell command on a machine and returns its JSON output.
@@ -313,8 +314,8 @@ impl Rig {
 
     /// The virtio features that a machine's driver has negotiated, by QEMU's names.
     pub(super) fn negotiated(&self, number: usize) -> Result<Vec<String>> {
-        let card = json!({ "path": "/machine/peripheral/card/virtio-backend" });
-        let status = qmp::execute_with(&self.qmp(number), "x-query-virtio-status", &card)?;
+        let nic = json!({ "path": "/machine/peripheral/card/virtio-backend" });
+        let status = qmp::execute_with(&self.qmp(number), "x-query-virtio-status", &nic)?;
         let names = status["guest-features"]["dev-features"]
             .as_array()
             .context("no features in QEMU's answer")?;

@@ -9,7 +9,7 @@ use super::{Plan, median_of_rounds};
 use crate::figures::{Figures, Target};
 
 /// Offload settings, the names of their figures, and the target.
-const CARDS: [(&str, [&str; 2], Option<Target>); 3] = [
+const NICS: [(&str, [&str; 2], Option<Target>); 3] = [
     ("all", ["tcp_gbit_tso", "tcp_retransmissions_tso"], Some(Target::AtLeast(2.0))),
     ("checksums", ["tcp_gbit_checksums", "tcp_retransmissions_checksums"], None),
     ("none", ["tcp_gbit", "tcp_retransmissions"], None),
@@ -24,7 +24,7 @@ pub(super) fn measure(plan: &Plan, figures: &mut Figures) -> Result<()> {
         "tcp",
         "one connection, MTU 1500, windows of 256 KiB (1 MiB with TSO); the sink checks samples",
     );
-    for (offloads, [rate_name, repeats_name], bar) in CARDS {
+    for (offloads, [rate_name, repeats_name], bar) in NICS {
         let rig = Rig::with_guests(2, Guest::Offloading(offloads), Backend::VhostUser)?;
         let (rate, repeated) = carry(plan, &rig, |result| {
             ensure!(result["tso"] == (offloads == "all"), "unexpected use of TSO: {result}");

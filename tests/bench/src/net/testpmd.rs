@@ -31,12 +31,12 @@ pub(super) fn device(rig: &Rig, ports: usize, mode: &str) -> Command {
     command
 }
 
-/// testpmd with the driver `virtio_user` in the place of a machine; `card` has the device's properties. It
+/// testpmd with the driver `virtio_user` in the place of a machine; `nic` has the device's properties. It
 /// drops received frames (`rxonly`), or sends to `peer` (`txonly`).
-pub(super) fn driver(rig: &Rig, number: usize, card: &str, peer: Option<&str>) -> Command {
+pub(super) fn driver(rig: &Rig, number: usize, nic: &str, peer: Option<&str>) -> Command {
     let mut command = dpdk(number);
     let path = rig.port(number);
-    let device = format!("net_virtio_user0,path={},server=0,queues=1,{card}", path.display());
+    let device = format!("net_virtio_user0,path={},server=0,queues=1,{nic}", path.display());
     command.args(["--vdev", &device]).args(FORWARDING);
     match peer {
         Some(peer) => command.args(["--forward-mode=txonly", &format!("--eth-peer=0,{peer}")]),
@@ -60,8 +60,8 @@ pub(super) struct Counts {
 }
 
 /// Parses the counters.
-pub(super) fn counts(said: &str) -> Result<Counts> {
-    let (_, sums) = said
+pub(super) fn counts(printed: &str) -> Result<Counts> {
+    let (_, sums) = printed
         .split_once("Accumulated forward statistics")
         .context("no final statistics of testpmd")?;
     let count = |name: &str| {
@@ -77,8 +77,9 @@ pub(super) fn counts(said: &str) -> Result<Counts> {
 }
 
 /// The negotiated feature bits of its devices (virtio specification, section 5.1.3).
-pub(super) fn negotiated(said: &str) -> Vec<u64> {
-    let words = said.lines().filter_map(|line| line.split_once("negotiated Virtio features: 0x"));
+pub(super) fn negotiated(printed: &str) -> Vec<u64> {
+    let words =
+        printed.lines().filter_map(|line| line.split_once("negotiated Virtio features: 0x"));
     words.filter_map(|(_, word)| u64::from_str_radix(word.trim(), 16).ok()).collect()
 }
 
@@ -88,12 +89,12 @@ mod tests {
 
     #[test]
     fn what_it_says_is_read() {
-        let said = "VHOST_CONFIG: (1.port) negotiated Virtio features: 0x17020a7a3\n\
+        let printed = "VHOST_CONFIG: (1.port) negotiated Virtio features: 0x17020a7a3\n\
                     Port statistics\n  RX-packets: 7          TX-packets: 7\n\
                     ++ Accumulated forward statistics for all ports++\n  RX-packets: 5081185  \
                     RX-dropped: 0   RX-total: 5081185\n  TX-packets: 12   TX-dropped: 3   TX-total: 15\n";
-        assert_eq!(counts(said).unwrap(), Counts { received: 5_081_185, sent: 12 });
-        assert_eq!(negotiated(said), [0x1_7020_a7a3]);
+        assert_eq!(counts(printed).unwrap(), Counts { received: 5_081_185, sent: 12 });
+        assert_eq!(negotiated(printed), [0x1_7020_a7a3]);
         assert!(counts("Port statistics\n  RX-packets: 7\n").is_err());
     }
 }

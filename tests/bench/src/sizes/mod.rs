@@ -98,7 +98,7 @@ pub fn measure_latency(figures: &mut Figures, args: &Arguments) -> Result<()> {
 
 /// Boots a new cluster of three machines.
 fn boot(memory_mib: u32, disk_mib: u32) -> Result<Testbed> {
-    machines::forget()?;
+    machines::remove_all()?;
     let (memory_mib, disk_mib) = (Some(memory_mib), Some(disk_mib));
     machines::boot(machines::NAME, &Options { memory_mib, disk_mib, ..Options::default() })
 }

@@ -29,26 +29,26 @@ pub(super) fn measure(commands: usize, figures: &mut Figures) -> Result<()> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
-    ask(&mut stream, 0..UNREAD)?;
-    hear(&mut stream, 0..UNREAD)?;
+    send(&mut stream, 0..UNREAD)?;
+    receive(&mut stream, 0..UNREAD)?;
     let wanted = Some(Target::AtLeast(UNREAD as f64));
     figures.add("replies_to_commands_sent_before_reading", UNREAD as f64, "").target(wanted);
     for first in (0..commands).step_by(WINDOW) {
-        ask(&mut stream, first..first + WINDOW)?;
-        hear(&mut stream, first..first + WINDOW)?;
+        send(&mut stream, first..first + WINDOW)?;
+        receive(&mut stream, first..first + WINDOW)?;
     }
     let wanted = Some(Target::AtLeast(commands as f64));
     figures.add("replies_read_as_they_arrive", commands as f64, "").target(wanted);
     Ok(())
 }
 
-fn ask(stream: &mut TcpStream, numbers: std::ops::Range<usize>) -> Result<()> {
+fn send(stream: &mut TcpStream, numbers: std::ops::Range<usize>) -> Result<()> {
     let commands: String = numbers.map(|number| format!("GET {}\r\n", number % 10)).collect();
     Ok(stream.write_all(commands.as_bytes())?)
 }
 
 /// Checks that all replies arrive in order.
-fn hear(stream: &mut TcpStream, numbers: std::ops::Range<usize>) -> Result<()> {
+fn receive(stream: &mut TcpStream, numbers: std::ops::Range<usize>) -> Result<()> {
     let mut reply = vec![0; format!("${VALUE_BYTES}\r\n").len() + VALUE_BYTES + 2];
     for number in numbers {
         stream.read_exact(&mut reply)?;

@@ -17,7 +17,7 @@ const FIGURES: [(&str, &str, Option<Target>); 6] = [
 
 pub(super) fn measure(figures: &mut Figures, seconds: u32) -> Result<()> {
     eprintln!("exporting to a collector");
-    machines::forget()?;
+    machines::remove_all()?;
     let cluster = machines::prepare(machines::NAME, &Default::default())?;
     let words = ["collector", &cluster.port_base.to_string(), machines::NAME, &seconds.to_string()];
     let printed = checkout::script("tests/vm/clients/run", &words)?;

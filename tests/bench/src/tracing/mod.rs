@@ -43,7 +43,7 @@ pub fn measure(figures: &mut Figures, args: &Arguments) -> Result<()> {
         figures.add(&format!("guest_{case}_ns"), harness::number(&guest, case)?, "ns");
     }
     instructions::measure_tracing(figures, args)?;
-    machines::forget()?;
+    machines::remove_all()?;
     let cluster = machines::boot(machines::NAME, &Options::default())?;
     throughput(figures, &cluster, args.choose(2, 40))?;
     accuracy::measure(figures, &cluster, args.choose(20, 500))?;

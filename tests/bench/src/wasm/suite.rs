@@ -37,12 +37,15 @@ pub(super) fn measure(figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// The number of directives, and of places that have failed. A place may fail both whole and in slices.
+/// The number of directives, and of failed locations. One may fail both whole and in slices.
 fn count(printed: &str) -> Option<(usize, usize)> {
     let total =
         printed.lines().find_map(|line| line.split_once(" directives, ")?.0.parse().ok())?;
-    let places = printed.lines().filter_map(|line| Some(line.split_once(": ")?.0));
-    Some((total, places.filter(|place| place.contains(".wast")).collect::<BTreeSet<_>>().len()))
+    let locations = printed.lines().filter_map(|line| Some(line.split_once(": ")?.0));
+    Some((
+        total,
+        locations.filter(|location| location.contains(".wast")).collect::<BTreeSet<_>>().len(),
+    ))
 }
 
 #[cfg(test)]
@@ -50,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_place_that_fails_counts_once() {
+    fn each_location_that_fails_counts_once() {
         let totals = "running 1 test\n12 directives, 3 stops, 4 snapshots\n";
         assert_eq!(count(totals), Some((12, 0)));
         let failures =

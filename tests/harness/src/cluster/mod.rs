@@ -135,8 +135,8 @@ impl Cluster {
     /// Runs a command and returns its output.
     pub fn run(&self, words: &[&str]) -> Result<String> {
         let output = self.attempt(words)?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "'{}' failed: {}", words.join(" "), said.trim());
+        let printed = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "'{}' failed: {}", words.join(" "), printed.trim());
         Ok(String::from_utf8(output.stdout)?)
     }
 

@@ -25,9 +25,9 @@ pub(super) fn expect_end(
     let before = cluster.serial_log(node)?.len();
     let ended = machine.run()?;
     ensure!(ended.code() == Some(status), "the boot ended with {ended}, not {status}");
-    let said = cluster.serial_log(node)?.split_off(before);
-    println!("it said: {}", said.trim());
-    ensure!(said.contains(reason), "it does not say '{reason}'");
+    let printed = cluster.serial_log(node)?.split_off(before);
+    println!("it said: {}", printed.trim());
+    ensure!(printed.contains(reason), "it does not say '{reason}'");
     Ok(())
 }
 
@@ -50,7 +50,7 @@ pub fn refusals(world: &mut World) -> Result<()> {
         bad.replace(text, with)?;
         expect_end(&cluster, 1, &bad, BAD_SETTING, reason)?;
     }
-    spoil_hard_state(&cluster)?;
+    corrupt_hard_state(&cluster)?;
     expect_end(&cluster, 1, &good, BAD_DISK, "the hard state is damaged")
 }
 
@@ -64,7 +64,7 @@ fn empty_disk(cluster: &Cluster, good: &Machine) -> Result<()> {
 }
 
 /// Overwrites both hard states and their copies.
-fn spoil_hard_state(cluster: &Cluster) -> Result<()> {
+fn corrupt_hard_state(cluster: &Cluster) -> Result<()> {
     let path = cluster.disk(1);
     let mut image = fs::read(&path)?;
     let anatomy = Anatomy::new((image.len() / SECTOR_BYTES) as u64)?;

@@ -11,7 +11,7 @@ use serde_json::Value;
 use store::anatomy::Anatomy;
 
 use super::World;
-use super::damage::{look_at, sectors_of, spoil};
+use super::damage::{flip_bit, read_region, sectors_of};
 use crate::leftovers;
 
 const NODES: [u16; 4] = [1, 2, 3, 4];
@@ -40,9 +40,9 @@ pub fn disks(world: &mut World) -> Result<()> {
         })?;
     }
     let output = audit(&cluster, ["node-1/disk.img", KEYS], &[])?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let is_refused = output.status.code() == Some(2) && said.contains("using this disk");
-    ensure!(is_refused, "the disk of a machine that runs: {said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let is_refused = output.status.code() == Some(2) && printed.contains("using this disk");
+    ensure!(is_refused, "the disk of a machine that runs: {printed}");
 
     let pids: Vec<_> = cluster.machines()?.iter().map(|(_, pid)| *pid).collect();
     leftovers::kill_all(&pids)?;
@@ -94,8 +94,9 @@ pub(super) fn verdict(cluster: &Cluster, node: u16, status: i32) -> Result<Value
 fn tamper(disk: &Path) -> Result<()> {
     // The disk has its initial size, so the ledger is in its initial place.
     let [_, entries] = Region::of(sectors_of(disk)?).parts();
-    let image = look_at(disk, &Anatomy::without_snapshots(entries.sectors())?, entries.first())?;
-    let (mut place, _) = image.records[TAMPERED as usize - 1].payload.context("it is empty")?;
-    place.sector += entries.first();
-    spoil(disk, place)
+    let image =
+        read_region(disk, &Anatomy::without_snapshots(entries.sectors())?, entries.first())?;
+    let (mut location, _) = image.records[TAMPERED as usize - 1].payload.context("it is empty")?;
+    location.sector += entries.first();
+    flip_bit(disk, location)
 }

@@ -31,8 +31,8 @@ pub fn well_formed(world: &mut World) -> Result<()> {
 
     let bytes = fs::read(&file)?;
     let mut counts = BTreeMap::new();
-    for (place, frame) in pcap::frames(&bytes)?.into_iter().enumerate() {
-        let kind = pcap::kind(frame).with_context(|| format!("frame {place}: {frame:02x?}"))?;
+    for (index, frame) in pcap::frames(&bytes)?.into_iter().enumerate() {
+        let kind = pcap::kind(frame).with_context(|| format!("frame {index}: {frame:02x?}"))?;
         *counts.entry(kind).or_insert(0_usize) += 1;
     }
     println!("{counts:?}");
@@ -54,8 +54,8 @@ fn by_wireshark(file: &Path) -> Result<()> {
         println!("tshark is not installed; skipping its checks");
         return Ok(());
     };
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "tshark: {said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "tshark: {printed}");
     let found = String::from_utf8_lossy(&output.stdout);
     ensure!(found.trim().is_empty(), "Wireshark finds fault with:\n{found}");
     Ok(())

@@ -25,10 +25,10 @@ pub fn repaired(world: &mut World) -> Result<()> {
     cluster.wait_until_follows(victim, leader)?;
     cluster.control("stop", victim)?;
     let disk = cluster.disk(victim);
-    let image = look(&disk)?;
+    let image = read_log(&disk)?;
     let snapshot = image.snapshots.last().context("a snapshot was taken")?;
-    spoil(&disk, Place { sector: snapshot.data.start, offset: 7 })?;
-    spoil(&disk, payload_of(&image, image.records.len() - 20)?)?;
+    flip_bit(&disk, Place { sector: snapshot.data.start, offset: 7 })?;
+    flip_bit(&disk, payload_of(&image, image.records.len() - 20)?)?;
 
     cluster.control("start", victim)?;
     cluster.wait_until_follows(victim, leader)?;
@@ -44,7 +44,7 @@ pub fn repaired(world: &mut World) -> Result<()> {
     }
     // The repair must be on the disk, so that the node no longer depends on the others.
     cluster.control("stop", victim)?;
-    let image = look(&disk)?;
+    let image = read_log(&disk)?;
     let is_whole = image.records.iter().all(|record| record.is_payload_intact);
     ensure!(is_whole, "the repair is not on the disk");
     Ok(())
@@ -64,12 +64,12 @@ pub fn recalled(world: &mut World) -> Result<()> {
     let victims = other_nodes(leader);
     for victim in &victims {
         let disk = cluster.disk(*victim);
-        let image = look(&disk)?;
+        let image = read_log(&disk)?;
         ensure!(image.snapshots.len() == 2, "there are two snapshots");
         let reaches_back = image.records.first().is_some_and(|record| record.index.0 == 1);
         ensure!(!reaches_back, "the log should have been given up");
         for snapshot in &image.snapshots {
-            spoil(&disk, Place { sector: snapshot.data.start, offset: 7 })?;
+            flip_bit(&disk, Place { sector: snapshot.data.start, offset: 7 })?;
         }
     }
     cluster.control_each("start", &[1, 2, 3])?;
@@ -92,14 +92,14 @@ pub fn nowhere(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--disk-size", "16"])?;
     write_many(&cluster)?;
     cluster.expect(&[1, 2, 3], &format!("key-{}", WRITES - 1), "good")?;
-    let mut spoilt = Vec::new();
+    let mut damaged = Vec::new();
     for node in [1, 2, 3] {
         cluster.control("stop", node)?;
-        let image = look(&cluster.disk(node))?;
-        spoilt.push(payload_of(&image, 100)?);
+        let image = read_log(&cluster.disk(node))?;
+        damaged.push(payload_of(&image, 100)?);
     }
-    for (node, place) in (1..).zip(&spoilt) {
-        spoil(&cluster.disk(node), *place)?;
+    for (node, location) in (1..).zip(&damaged) {
+        flip_bit(&cluster.disk(node), *location)?;
     }
     cluster.control_each("start", &[1, 2, 3])?;
     for node in [1, 2, 3] {
@@ -114,7 +114,7 @@ pub fn nowhere(world: &mut World) -> Result<()> {
     ensure!(answer.is_err(), "a write is accepted by a cluster that lacks an entry");
 
     cluster.control("stop", 2)?;
-    spoil(&cluster.disk(2), spoilt[1])?;
+    flip_bit(&cluster.disk(2), damaged[1])?;
     cluster.control("start", 2)?;
     cluster.leader(None)?;
     cluster.write(1, "after", "good")?;
@@ -131,8 +131,8 @@ fn write_many(cluster: &Cluster) -> Result<()> {
 }
 
 /// Reads the replicated log on the disk of a stopped machine.
-fn look(disk: &Path) -> Result<DiskImage> {
-    look_at(disk, &Anatomy::new(sectors_of(disk)?)?, 0)
+fn read_log(disk: &Path) -> Result<DiskImage> {
+    read_region(disk, &Anatomy::new(sectors_of(disk)?)?, 0)
 }
 
 /// The size of a disk in sectors.
@@ -141,7 +141,7 @@ pub(super) fn sectors_of(disk: &Path) -> Result<u64> {
 }
 
 /// Reads the part of a disk that begins at the sector `first`.
-pub(super) fn look_at(disk: &Path, anatomy: &Anatomy, first: u64) -> Result<DiskImage> {
+pub(super) fn read_region(disk: &Path, anatomy: &Anatomy, first: u64) -> Result<DiskImage> {
     let bytes = fs::read(disk)?;
     let read = |sector: u64| {
         let start = (first + sector) as usize * SECTOR_BYTES;
@@ -157,9 +157,9 @@ fn payload_of(image: &DiskImage, position: usize) -> Result<Place> {
 }
 
 /// Flips a bit. A second call restores it.
-pub(super) fn spoil(disk: &Path, place: Place) -> Result<()> {
+pub(super) fn flip_bit(disk: &Path, location: Place) -> Result<()> {
     let file = fs::File::options().read(true).write(true).open(disk)?;
-    let at = place.sector * SECTOR_BYTES as u64 + place.offset as u64;
+    let at = location.sector * SECTOR_BYTES as u64 + location.offset as u64;
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;
     file.write_all_at(&[byte[0] ^ 1], at)?;

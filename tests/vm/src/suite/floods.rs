@@ -14,7 +14,7 @@ use super::World;
 /// at most by this factor.
 const SLOWER_MAX: u32 = 3;
 /// Node 1 is the primary of the first view. Node 4 is never the primary, because its view is not reached.
-const LIARS: [u16; 2] = [4, 1];
+const FLOODERS: [u16; 2] = [4, 1];
 const ENTRIES: usize = 40;
 /// The first entries are not measured, because QEMU still translates the machines' code.
 const UNCOUNTED: usize = 6;
@@ -33,13 +33,13 @@ struct Pace {
 /// A flooding node slows the others only within the bound.
 pub fn bounded(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--nodes", "4", "--adversary"])?;
-    for liar in LIARS {
-        let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
+    for flooder in FLOODERS {
+        let honest: Vec<u16> = (1..=4).filter(|node| *node != flooder).collect();
         let before = pace(&cluster, &honest)?;
-        cluster.shell(liar, "bft adversary flood")?;
-        leave_primary(&cluster, honest[0], liar)?;
+        cluster.shell(flooder, "bft adversary flood")?;
+        leave_primary(&cluster, honest[0], flooder)?;
         let flooded = pace(&cluster, &honest)?;
-        cluster.shell(liar, "bft adversary off")?;
+        cluster.shell(flooder, "bft adversary off")?;
         // Otherwise, two of four nodes would be distrusted in the next round.
         std::thread::sleep(DOUBT);
         // The speed of the host drifts, so the flood is compared with the time on both sides of it.
@@ -49,8 +49,8 @@ pub fn bounded(world: &mut World) -> Result<()> {
         let ratio =
             |of: fn(&Pace) -> Duration| of(&flooded).as_secs_f64() / of(&calm).as_secs_f64();
         println!(
-            "node {liar} floods: an entry takes {:.1} ms instead of {:.1} at the median, {:.2} and all {:.2} \
-             times as long",
+            "node {flooder} floods: an entry takes {:.1} ms instead of {:.1} at the median, {:.2} and all \
+             {:.2} times as long",
             flooded.median.as_secs_f64() * 1_000.0,
             calm.median.as_secs_f64() * 1_000.0,
             ratio(|pace| pace.median),
@@ -58,16 +58,16 @@ pub fn bounded(world: &mut World) -> Result<()> {
         );
         ensure!(flooded.median <= calm.median * SLOWER_MAX, "the median is beyond the bound");
         ensure!(flooded.all <= calm.all * SLOWER_MAX, "the rate is beyond the bound");
-        floods_were_seen(&cluster, &honest, liar)?;
+        floods_were_seen(&cluster, &honest, flooder)?;
     }
     Ok(())
 }
 
 /// Checks that a flooding node does not stay the primary.
-fn leave_primary(cluster: &Cluster, node: u16, liar: u16) -> Result<()> {
+fn leave_primary(cluster: &Cluster, node: u16, flooder: u16) -> Result<()> {
     let since = clock::now();
-    while cluster.shell_json(node, "bft status")?["primary"].as_u64() == Some(u64::from(liar)) {
-        ensure!(clock::now() - since < WITHIN, "node {liar} is still the primary");
+    while cluster.shell_json(node, "bft status")?["primary"].as_u64() == Some(u64::from(flooder)) {
+        ensure!(clock::now() - since < WITHIN, "node {flooder} is still the primary");
         append(&mut cluster.redis(node)?)?;
     }
     Ok(())
@@ -79,9 +79,9 @@ fn pace(cluster: &Cluster, honest: &[u16]) -> Result<Pace> {
     let mut connections = connections.collect::<Result<Vec<_>>>()?;
     let mut spans = Vec::new();
     for at in 0..UNCOUNTED + ENTRIES {
-        let place = at % connections.len();
+        let index = at % connections.len();
         let since = clock::now();
-        append(&mut connections[place]).with_context(|| format!("node {}", honest[place]))?;
+        append(&mut connections[index]).with_context(|| format!("node {}", honest[index]))?;
         if at >= UNCOUNTED {
             spans.push(clock::now() - since);
         }
@@ -98,13 +98,13 @@ fn append(connection: &mut Connection) -> Result<u64> {
     })
 }
 
-/// Checks that the flood arrived: each honest node has received bad signatures from the liar.
-fn floods_were_seen(cluster: &Cluster, honest: &[u16], liar: u16) -> Result<()> {
+/// Checks that the flood arrived: each honest node has received bad signatures from the flooder.
+fn floods_were_seen(cluster: &Cluster, honest: &[u16], flooder: u16) -> Result<()> {
     for node in honest {
         let status = cluster.shell_json(*node, "bft status")?;
         let named = status["bad_signatures_from"].as_str().unwrap_or_default();
-        let is_named = named.split(' ').any(|one| one == liar.to_string());
-        ensure!(is_named, "node {node} has not heard node {liar}: {status}");
+        let is_named = named.split(' ').any(|one| one == flooder.to_string());
+        ensure!(is_named, "node {node} has not heard node {flooder}: {status}");
     }
     Ok(())
 }

@@ -121,7 +121,7 @@ fn refusals(cluster: &Cluster) -> Result<()> {
     tcp::exchange(cluster.http_port(3), empty, "400 Bad Request")?;
     let status = cluster.shell_json(2, "bft status")?;
     ensure!(status["quorum"] == 3 && status["bad_signatures"] == 0, "{status}");
-    // Only the image of the test 'liars' contains nodes that can lie.
+    // Only the image of the test 'liars' contains Byzantine behaviours.
     cluster.fails(&["sh", "2", "bft adversary silent"], &[])?;
     cluster.shell(2, "bft views")?;
     cluster.shell(2, "bft consensus")?;

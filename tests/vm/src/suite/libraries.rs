@@ -20,17 +20,17 @@ const REPLIES: u64 = 20;
 const BENCHMARK_REQUESTS: &str = "10000";
 
 /// A cluster of three nodes, with its first leader and the follower that the client uses.
-struct Scene {
+struct Fixture {
     cluster: Cluster,
     leader: u16,
     follower: u16,
 }
 
-impl Scene {
-    fn boot(world: &mut World) -> Result<Scene> {
+impl Fixture {
+    fn boot(world: &mut World) -> Result<Fixture> {
         let cluster = world.boot(&[])?;
         let leader = cluster.leader(None)?;
-        Ok(Scene { cluster, leader, follower: leader % 3 + 1 })
+        Ok(Fixture { cluster, leader, follower: leader % 3 + 1 })
     }
 
     fn port(&self) -> String {
@@ -74,9 +74,10 @@ impl Scene {
 
 /// Runs the program of a library, which reconnects.
 fn library(world: &mut World, name: &str, needs: &'static str) -> Result<()> {
-    let scene = Scene::boot(world)?;
+    let fixture = Fixture::boot(world)?;
     let mut command = Command::new("tests/vm/clients/run");
-    let mut program = Program(command.args([name, &scene.port()]).stdout(Stdio::piped()).spawn()?);
+    let mut program =
+        Program(command.args([name, &fixture.port()]).stdout(Stdio::piped()).spawn()?);
     let output = program.0.stdout.take().context("its output")?;
     let mut lines = BufReader::new(output).lines().map_while(Result::ok);
     let Some(first) = lines.next() else {
@@ -87,8 +88,8 @@ fn library(world: &mut World, name: &str, needs: &'static str) -> Result<()> {
     ensure!(first == "1", "the first INCR got '{first}'");
     let (sender, replies) = mpsc::channel();
     thread::spawn(move || lines.try_for_each(|line| sender.send(line)));
-    let last = scene.fail_over(&replies)?;
-    scene.restart(&replies, last)?;
+    let last = fixture.fail_over(&replies)?;
+    fixture.restart(&replies, last)?;
     Ok(())
 }
 
@@ -114,8 +115,8 @@ pub fn hiredis(world: &mut World) -> Result<()> {
 
 /// The crate `redis`, whose connections do not reconnect.
 pub fn redis_rs(world: &mut World) -> Result<()> {
-    let scene = Scene::boot(world)?;
-    let url = format!("redis://127.0.0.1:{}/", scene.port());
+    let fixture = Fixture::boot(world)?;
+    let url = format!("redis://127.0.0.1:{}/", fixture.port());
     let mut connection = redis::Client::open(url)?.get_connection()?;
     let (first,): (u64,) = redis::transaction(&mut connection, &["count"], |connection, pipe| {
         pipe.incr("count", 1).query(connection)
@@ -124,26 +125,26 @@ pub fn redis_rs(world: &mut World) -> Result<()> {
     let (sender, replies) = mpsc::channel();
     let increment = move || connection.incr("count", 1).unwrap_or_else(|error| error.to_string());
     thread::spawn(move || std::iter::repeat_with(increment).try_for_each(|line| sender.send(line)));
-    scene.fail_over(&replies)?;
+    fixture.fail_over(&replies)?;
     Ok(())
 }
 
 /// `redis-benchmark` ends without an error or a warning, and each of its `INCR`s is executed once.
 pub fn benchmark(world: &mut World) -> Result<()> {
     const COUNTER: &str = "counter:__rand_int__";
-    let scene = Scene::boot(world)?;
+    let fixture = Fixture::boot(world)?;
     let requests = std::env::var("REDIS_BENCHMARK_REQUESTS").unwrap_or(BENCHMARK_REQUESTS.into());
     let mut command = Command::new("redis-benchmark");
-    command.args(["-p", &scene.port(), "-t", "set,get,incr,mset", "-n", &requests]);
+    command.args(["-p", &fixture.port(), "-t", "set,get,incr,mset", "-n", &requests]);
     let mut program = Program(command.stderr(Stdio::piped()).spawn()?);
     wait::until("the first INCR", 12 * ELECTION_WITHIN, || {
-        Ok(program.0.try_wait()?.is_some() || scene.read(COUNTER)? > 0)
+        Ok(program.0.try_wait()?.is_some() || fixture.read(COUNTER)? > 0)
     })?;
-    scene.cluster.control("kill", scene.leader)?;
+    fixture.cluster.control("kill", fixture.leader)?;
     let was_running = program.0.try_wait()?.is_none();
-    let said = read_to_string(program.0.stderr.take().context("its messages")?)?;
-    ensure!(program.0.wait()?.success() && said.is_empty(), "redis-benchmark says '{said}'");
-    let count = scene.read(COUNTER)?;
+    let printed = read_to_string(program.0.stderr.take().context("its messages")?)?;
+    ensure!(program.0.wait()?.success() && printed.is_empty(), "redis-benchmark says '{printed}'");
+    let count = fixture.read(COUNTER)?;
     ensure!(count.to_string() == requests, "{requests} INCRs have counted to {count}");
     ensure!(was_running, "it ended before the failover: raise REDIS_BENCHMARK_REQUESTS");
     Ok(())

@@ -94,17 +94,17 @@ pub fn moves(world: &mut World) -> Result<()> {
     let web = json!({ "image": "web", "arguments": [FILLED_KIB, "20"], "resources": resources });
     cluster.put_container("web", &web)?;
     let home = nodes_of(cluster, 1, "web")?[0];
-    let (away, anchor) = (home % 3 + 1, (home + 1) % 3 + 1);
-    let mut stream = Stream::open(cluster, anchor, "web")?;
+    let (away, entry) = (home % 3 + 1, (home + 1) % 3 + 1);
+    let mut stream = Stream::open(cluster, entry, "web")?;
 
     stream.ask_around(|| cluster.run(&["migrate", "web", "--to", &away.to_string()]))?;
-    ensure!(nodes_of(cluster, anchor, "web")? == [away], "it has not moved");
+    ensure!(nodes_of(cluster, entry, "web")? == [away], "it has not moved");
     check_trace(cluster)?;
 
     stream
-        .ask_around(|| kill_in_migration(cluster, anchor, home, home))
+        .ask_around(|| kill_in_migration(cluster, entry, home, home))
         .context("a killed target")?;
-    ensure!(nodes_of(cluster, anchor, "web")? == [away], "it has not stayed");
+    ensure!(nodes_of(cluster, entry, "web")? == [away], "it has not stayed");
 
     stream
         .ask_around(|| {
@@ -113,9 +113,9 @@ pub fn moves(world: &mut World) -> Result<()> {
         })
         .context("a source that is killed after the commit")?;
 
-    kill_in_migration(cluster, anchor, away, home).context("a killed source")?;
+    kill_in_migration(cluster, entry, away, home).context("a killed source")?;
     ensure!(stream.ask_around(|| Ok(())).is_err(), "the program has outlived its machine");
-    let successor = Stream::open(cluster, anchor, "web")?;
+    let successor = Stream::open(cluster, entry, "web")?;
     ensure!(successor.instance != stream.instance, "a copy of the program has gone on");
     Ok(())
 }

@@ -5,6 +5,7 @@ mod alone;
 mod audit;
 mod backups;
 mod browser;
+mod byzantine;
 mod captures;
 mod clock;
 mod containers;
@@ -16,25 +17,24 @@ mod expiry;
 mod failures;
 mod floods;
 mod gateway;
-mod habits;
 mod health;
 mod hosts;
 mod http;
 mod hypervisors;
 mod install;
+mod interop;
+mod invalid_requests;
 mod leases;
 mod ledger;
-mod liars;
 mod libraries;
 mod members;
 mod mesh;
 mod metrics;
 mod migration;
+mod mishaps;
 mod netio;
 mod networks;
-mod nonsense;
 mod old_disks;
-mod others;
 mod packets;
 mod pasting;
 mod power;
@@ -139,11 +139,11 @@ pub const ALL: &[Test] = &[
     full("lease-saved", 120, hypervisors::leader_saved),
     full("packets", 150, packets::arrive),
     full("queues", 150, packets::queues),
-    full("virtio-user", 120, others::virtio_user),
-    full("testpmd", 120, others::testpmd),
-    full("offloads", 60, others::offloads),
-    full("rss", 60, others::rss),
-    full("linux", 90, others::linux),
+    full("virtio-user", 120, interop::virtio_user),
+    full("testpmd", 120, interop::testpmd),
+    full("offloads", 60, interop::offloads),
+    full("rss", 60, interop::rss),
+    full("linux", 90, interop::linux),
     full("clock", 60, clock::rate),
     full("one-core", 240, crowded::one_core),
     full("wrong-date", 90, expiry::wrong_date),
@@ -193,7 +193,7 @@ pub const ALL: &[Test] = &[
     full("absence", 120, absence::comes_back),
     default("slow-disk", 90, failures::slow_disks),
     default("audit", 60, audit::disks),
-    full("liars", 240, liars::outvoted),
+    full("liars", 240, byzantine::outvoted),
     full("flood", 120, floods::bounded),
     default("shell", 60, shell::session),
     full("paste", 180, pasting::loses_nothing),
@@ -217,7 +217,7 @@ pub const ALL: &[Test] = &[
     default("scheduling", 90, scheduling::places),
     default("netio", 60, netio::numbers),
     full("captures", 60, captures::well_formed),
-    default("nonsense", 40, nonsense::from_clients),
+    default("nonsense", 40, invalid_requests::from_clients),
     default("metrics", 60, metrics::promtool),
     default("old-disk", 120, old_disks::yesterday),
     full("old-services", 120, old_disks::services),
@@ -239,7 +239,7 @@ pub const ALL: &[Test] = &[
     full("hosts-nomad", 120, hosts::nomad::runs),
     full("hosts-kubevirt", 120, hosts::kubevirt::is_valid),
     default("up-twice", 40, scripts::up_twice),
-    full("habits", 120, habits::survived),
+    full("habits", 120, mishaps::survived),
     full("side-by-side", 60, scripts::side_by_side),
     full("up-interrupted", 60, scripts::interrupted),
     full("package", 400, install::package),

@@ -17,7 +17,7 @@ const KEPT_BACK_S: f64 = 1.0;
 
 /// Checks the statistics in every view, and that a rate limit takes effect.
 pub fn numbers(world: &mut World) -> Result<()> {
-    // Both cards should have traffic.
+    // Both NICs should have traffic.
     let cluster = world.boot(&["--clients", "user"])?;
     cluster.write(1, "long", &"x".repeat(LONG_BYTES))?;
     cluster.expect(&[1], "long", &"x".repeat(LONG_BYTES))?;
@@ -98,16 +98,16 @@ fn flows(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// All offloads are listed for both cards, whether the cards offer them or not.
+/// All offloads are listed for both NICs, whether the NICs offer them or not.
 fn offloads(cluster: &Cluster) -> Result<()> {
     let offloads = view(cluster, "offloads")?;
-    for card in ["cluster", "outside"] {
-        let rows = rows(&offloads, "card", card);
+    for nic in ["cluster", "outside"] {
+        let rows = rows(&offloads, "card", nic);
         let names: Vec<_> = rows.iter().filter_map(|row| row["offload"].as_str()).collect();
         for name in ["transmit_checksum", "receive_tso_ipv4", "mergeable_buffers"] {
-            ensure!(names.contains(&name), "no {name} of {card}: {offloads}");
+            ensure!(names.contains(&name), "no {name} of {nic}: {offloads}");
         }
-        // Cards do not count segmentation offloads separately for IPv4 and IPv6.
+        // NICs do not count segmentation offloads separately for IPv4 and IPv6.
         let is_counted = |row: &Value| row["used"].is_u64() || row["used"].is_null();
         let are_flags = rows.iter().all(|row| row["offered"].is_boolean() && is_counted(row));
         ensure!(are_flags, "{offloads}");
@@ -118,9 +118,9 @@ fn offloads(cluster: &Cluster) -> Result<()> {
 fn stats(cluster: &Cluster) -> Result<()> {
     let stats = view(cluster, "stats")?;
     for figure in ["received_frames", "sent_frames", "kicks", "interrupts_armed", "polls"] {
-        for card in ["cluster", "outside"] {
-            let count = row(&stats, "figure", figure)?[card].as_u64();
-            ensure!(count > Some(0), "{figure} of {card}: {stats}");
+        for nic in ["cluster", "outside"] {
+            let count = row(&stats, "figure", figure)?[nic].as_u64();
+            ensure!(count > Some(0), "{figure} of {nic}: {stats}");
         }
     }
     for figure in ["dropped_bad_length", "dropped_bad_header", "pool_empty", "dropped_queue_full"] {

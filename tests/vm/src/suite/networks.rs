@@ -10,7 +10,7 @@ use super::{World, gateway, other_nodes, require, require_file, require_root};
 use crate::qmp;
 
 /// Each bus with each backend, because QEMU signals link changes differently.
-const WIRES: [&[&str]; 4] = [
+const VARIANTS: [&[&str]; 4] = [
     &[],
     &["--machine", "microvm"],
     &["--net", "socket"],
@@ -87,15 +87,15 @@ pub fn rings(world: &mut World) -> Result<()> {
 
 /// A node's link is down for a while: the others continue, and it rejoins.
 pub fn link(world: &mut World) -> Result<()> {
-    for options in WIRES {
+    for options in VARIANTS {
         let cluster = world.boot(options)?;
-        comes_back_to_the_wire(&cluster).with_context(|| options.join(" "))?;
+        rejoins(&cluster).with_context(|| options.join(" "))?;
         cluster.run(&["down"])?;
     }
     Ok(())
 }
 
-fn comes_back_to_the_wire(cluster: &Cluster) -> Result<()> {
+fn rejoins(cluster: &Cluster) -> Result<()> {
     let cut_off = cluster.leader(None)?;
     let others = other_nodes(cut_off);
     cluster.write(cut_off, "x", "before")?;
@@ -137,14 +137,14 @@ pub fn packed(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// Nodes log the virtqueue format of their cards at each start.
+/// Nodes log the virtqueue format of their NICs at each start.
 fn are_packed(cluster: &Cluster, nodes: &[u16]) -> Result<()> {
     for node in nodes {
-        let said = cluster.serial_log(*node)?;
-        for card in ["card of the cluster", "card of the clients"] {
-            let line = said.lines().rev().find(|line| line.contains(card));
+        let printed = cluster.serial_log(*node)?;
+        for nic in ["card of the cluster", "card of the clients"] {
+            let line = printed.lines().rev().find(|line| line.contains(nic));
             let is_packed = line.is_some_and(|line| line.contains("packed rings"));
-            ensure!(is_packed, "the {card} of node {node}: {line:?}");
+            ensure!(is_packed, "the {nic} of node {node}: {line:?}");
         }
     }
     Ok(())
@@ -152,10 +152,10 @@ fn are_packed(cluster: &Cluster, nodes: &[u16]) -> Result<()> {
 
 fn has_rings(cluster: &Cluster, size: u16) -> Result<()> {
     let status = cluster.shell_json(1, "netio status")?;
-    let of = |card: usize| {
-        ["receive_ring", "transmit_ring"].map(|ring| status["cards"][card][ring].as_u64())
+    let of = |nic: usize| {
+        ["receive_ring", "transmit_ring"].map(|ring| status["cards"][nic][ring].as_u64())
     };
-    // The card for clients keeps the default size.
+    // The NIC for clients keeps the default size.
     let is_so = of(0) == [Some(size.into()); 2] && of(1) == [Some(256); 2];
     ensure!(is_so, "rings of {size}: {status}");
     Ok(())

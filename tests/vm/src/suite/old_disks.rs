@@ -139,7 +139,7 @@ fn is_rejected(cluster: &Cluster) -> Result<()> {
         let (status, text) = cluster.page(3, page)?;
         ensure!(status == 503 && text.contains("reject"), "{page}: {status} {text}");
     }
-    let said = cluster.run(&["status"])? + &cluster.run(&["logs", "3"])?;
-    ensure!(said.contains("rejected") && said.contains("has lost state"), "{said}");
+    let printed = cluster.run(&["status"])? + &cluster.run(&["logs", "3"])?;
+    ensure!(printed.contains("rejected") && printed.contains("has lost state"), "{printed}");
     Ok(())
 }

@@ -91,9 +91,9 @@ fn failures_are_reported(cluster: &Cluster) -> Result<()> {
     let input =
         format!("kv set a 1\nkv set a {}\nkv set a é\ndance\nkv set b 2\n", "x".repeat(5_000));
     let output = pipe(cluster, input.as_bytes())?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.code() == Some(1), "{said}");
-    ensure!(said.contains("3 of 5 lines failed; the first is line 2"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.code() == Some(1), "{printed}");
+    ensure!(printed.contains("3 of 5 lines failed; the first is line 2"), "{printed}");
     cluster.expect(&[1], "a", "1")?;
     cluster.expect(&[1], "b", "2")
 }
@@ -111,8 +111,8 @@ fn restarts_lose_nothing(cluster: &Cluster) -> Result<()> {
 
     let mut machine = Machine::of(cluster.pid(1)?)?;
     let output = pipe(cluster, b"poweroff\nkv set a 4\n")?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(!output.status.success() && said.contains("after line 1"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    ensure!(!output.status.success() && printed.contains("after line 1"), "{printed}");
 
     // The machine waits for the connection, so the input is there before its first instruction.
     machine.replace("serial.sock,server=on,wait=off", "serial.sock,server=on,wait=on")?;
@@ -138,7 +138,7 @@ pub fn is_shared(world: &mut World) -> Result<()> {
     cluster.run(&["remove", "2"])?;
     session.press(b"y3")?;
     let answer = session.enter("node1>")?;
-    ensure!(answer.iter().any(|line| line == "3"), "the typed line was spoilt: {answer:?}");
+    ensure!(answer.iter().any(|line| line == "3"), "the typed line was garbled: {answer:?}");
     session.detach()?;
 
     let stranger = port(&cluster)?;

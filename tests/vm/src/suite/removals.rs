@@ -106,9 +106,9 @@ pub fn without_majority(world: &mut World) -> Result<()> {
     // What a `remove` leaves behind that was killed while it waited for the answer.
     fs::write(cluster.folder().join(format!("node-{victim}/removing")), "delete-disk")?;
     cluster.control("kill", other)?;
-    let said =
+    let printed =
         cluster.fails(&["remove", &number], &["unknown", &format!("remove {victim}' again")])?;
-    ensure!(!said.contains("is not removed"), "an earlier attempt may still succeed");
+    ensure!(!printed.contains("is not removed"), "an earlier attempt may still succeed");
     cluster.control("start", other)?;
     cluster.write(leader, "x", "2")?;
     cluster.run(&["sh", &own, &format!("raft remove {victim}")])?;

@@ -63,8 +63,8 @@ pub fn from_release(world: &mut World) -> Result<()> {
     upgrade::everything(&cluster).context("after the upgrade")?;
     cluster.fails(&["upgrade", "--rollback"], &["old image cannot read"])?;
     let machines = cluster.machines()?;
-    let said = cluster.fails(&["upgrade", "--image", RELEASED], &[])?;
-    ensure!(said.contains("too old") && cluster.machines()? == machines, "{said}");
+    let printed = cluster.fails(&["upgrade", "--image", RELEASED], &[])?;
+    ensure!(printed.contains("too old") && cluster.machines()? == machines, "{printed}");
     ensure!(run(&cluster, &[])?["result"] == "unchanged", "a second upgrade restarts nodes");
     Ok(())
 }
@@ -128,19 +128,22 @@ pub fn failures(world: &mut World) -> Result<()> {
         (&["upgrade", "--image", "nowhere"], "there is no image"),
         (&["upgrade", "--rollback"], "no upgrade to roll back"),
     ] {
-        let said = cluster.fails(words, &[])?;
-        ensure!(said.contains(wanted) && cluster.machines()? == machines, "{said}");
+        let printed = cluster.fails(words, &[])?;
+        ensure!(printed.contains(wanted) && cluster.machines()? == machines, "{printed}");
     }
     cluster.control("kill", 3)?;
-    let said = cluster.fails(&["upgrade", "--image", &other], &[])?;
-    ensure!(said.contains("node 3 is stopped") && cluster.machines()? == machines[..2], "{said}");
+    let printed = cluster.fails(&["upgrade", "--image", &other], &[])?;
+    ensure!(
+        printed.contains("node 3 is stopped") && cluster.machines()? == machines[..2],
+        "{printed}"
+    );
     cluster.control("start", 3)?;
 
     cluster.run_guest("churn", "churn", "--memory 2 -- 64 20")?;
     let unanswered = under_load(cluster, &[1, 2, 3], || {
-        let said = cluster.fails(&["upgrade", "--image", &broken, "--timeout", "20"], &[])?;
-        ensure!(said.contains("It runs the old image again"), "{said}");
-        ensure!(!said.contains("not finished"), "{said}");
+        let printed = cluster.fails(&["upgrade", "--image", &broken, "--timeout", "20"], &[])?;
+        ensure!(printed.contains("It runs the old image again"), "{printed}");
+        ensure!(!printed.contains("not finished"), "{printed}");
         let instance = Stream::open(cluster, 1, "churn")?.instance();
         kill_while_draining(cluster, &other)?;
         interrupt_after_one_node(cluster, &other)?;
@@ -180,15 +183,15 @@ fn kill_while_draining(cluster: &Cluster, image: &str) -> Result<()> {
 fn interrupt_after_one_node(cluster: &Cluster, image: &str) -> Result<()> {
     let mut child =
         cluster.command(&["upgrade", "--image", image]).stderr(Stdio::piped()).spawn()?;
-    let (pid, mut said) = (Pid::from_raw(child.id().try_into()?), String::new());
+    let (pid, mut printed) = (Pid::from_raw(child.id().try_into()?), String::new());
     for line in BufReader::new(child.stderr.take().context("no pipe")?).lines() {
-        said = line?;
-        println!("{said}");
-        if said.contains("is healthy with the new image") {
+        printed = line?;
+        println!("{printed}");
+        if printed.contains("is healthy with the new image") {
             kill(pid, Signal::SIGINT)?;
         }
     }
-    ensure!(!child.wait()?.success() && said.contains("Finish it with"), "{said}");
+    ensure!(!child.wait()?.success() && printed.contains("Finish it with"), "{printed}");
     Ok(())
 }
 

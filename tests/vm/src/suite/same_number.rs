@@ -11,9 +11,9 @@ use crate::machine::Machine;
 
 /// The gateway cannot tell two machines with one address apart; QEMU's user network reaches each.
 const OPTIONS: &[&str] = &["--nodes", "5", "--clients", "user"];
-/// The number that is used twice, and the node whose place the second machine takes.
+/// The number that is used twice, and the node that the second machine replaces.
 const NUMBER: u16 = 1;
-const PLACE: u16 = 5;
+const REPLACED: u16 = 5;
 /// The other nodes, which are a majority.
 const OTHERS: [u16; 3] = [2, 3, 4];
 /// How long both machines run.
@@ -26,7 +26,7 @@ pub fn impostor(world: &mut World) -> Result<()> {
     cluster.control("kill", NUMBER)?;
     cluster.control("start", NUMBER)?;
     cluster.write(OTHERS[0], "count", "0")?;
-    wait_until_well(&cluster)?;
+    wait_until_healthy(&cluster)?;
     meet(&cluster, "stale", &OTHERS)
 }
 
@@ -40,25 +40,25 @@ pub fn twin(world: &mut World) -> Result<()> {
         leader = cluster.leader(Some(leader))?;
     }
     cluster.write(OTHERS[0], "count", "0")?;
-    wait_until_well(&cluster)?;
+    wait_until_healthy(&cluster)?;
     // Only a node that receives messages from the first machine can detect the second one. Followers send
     // each other few messages.
     meet(&cluster, "twin", &[leader])?;
-    let said = cluster.raft(leader)?["same_number"].clone();
+    let printed = cluster.raft(leader)?["same_number"].clone();
     let text = format!("has the number {NUMBER}");
-    let is_said = said.as_str().is_some_and(|said| said.contains(&text));
-    ensure!(is_said, "the leader shows {said} of two machines with one number");
+    let is_reported = printed.as_str().is_some_and(|printed| printed.contains(&text));
+    ensure!(is_reported, "the leader shows {printed} of two machines with one number");
     Ok(())
 }
 
 /// Runs both machines for a while. The witnesses must refuse the second one's frames for this cause.
 fn meet(cluster: &Cluster, cause: &str, witnesses: &[u16]) -> Result<()> {
-    let mut impostor = Machine::renumbered(cluster, PLACE, NUMBER)?;
+    let mut impostor = Machine::renumbered(cluster, REPLACED, NUMBER)?;
     // The second machine also takes part in the ledger, with the keys of that number.
-    impostor.replace(&format!("keys/node-{PLACE}"), &format!("keys/node-{NUMBER}"))?;
-    cluster.control("kill", PLACE)?;
-    cluster.leader(Some(PLACE))?;
-    [NUMBER, PLACE].iter().try_for_each(|place| cluster.unpin(*place))?;
+    impostor.replace(&format!("keys/node-{REPLACED}"), &format!("keys/node-{NUMBER}"))?;
+    cluster.control("kill", REPLACED)?;
+    cluster.leader(Some(REPLACED))?;
+    [NUMBER, REPLACED].iter().try_for_each(|node| cluster.unpin(*node))?;
 
     let mut child = impostor.start()?;
     let count = count_meanwhile(cluster)?;
@@ -66,7 +66,7 @@ fn meet(cluster: &Cluster, cause: &str, witnesses: &[u16]) -> Result<()> {
     child.kill()?;
     child.wait()?;
     // The first machine has lost nothing, and is healthy again.
-    wait_until_well(cluster)?;
+    wait_until_healthy(cluster)?;
     cluster.expect(&[NUMBER, 2, 3, 4], "count", &count.to_string())
 }
 
@@ -94,14 +94,14 @@ fn is_noticed(cluster: &Cluster, cause: &str, witnesses: &[u16]) -> Result<()> {
     }
     let superseded = "coterie_link_frames_refused_total{cause=\"superseded\"}";
     wait::until("the second machine says what is wrong", ELECTION_WITHIN, || {
-        let counted = cluster.metric(PLACE, superseded)?;
-        let log = cluster.run(&["logs", &PLACE.to_string()])?;
+        let counted = cluster.metric(REPLACED, superseded)?;
+        let log = cluster.run(&["logs", &REPLACED.to_string()])?;
         Ok(counted > 0 && log.contains("another machine has its number"))
     })
 }
 
-fn wait_until_well(cluster: &Cluster) -> Result<()> {
-    wait::until("the node that had the number first is well", ELECTION_WITHIN, || {
+fn wait_until_healthy(cluster: &Cluster) -> Result<()> {
+    wait::until("the node that had the number first is healthy", ELECTION_WITHIN, || {
         Ok(cluster.page(NUMBER, "/healthz")?.0 == 200)
     })
 }

@@ -50,8 +50,8 @@ fn respect_constraints(cluster: &Cluster) -> Result<()> {
     ensure!(nodes_of(cluster, 1, "model")? == [2], "it is not with the GPUs");
     let greedy = ["run", CHURN, "--name", "greedy", "--gpus", "2", "--dry-run"];
     let refusal = cluster.attempt(&greedy)?;
-    let said = program::text(&refusal);
-    ensure!(!refusal.status.success() && said.contains("GPU"), "a third GPU is handed out");
+    let printed = program::text(&refusal);
+    ensure!(!refusal.status.success() && printed.contains("GPU"), "a third GPU is handed out");
     cluster.http(1).call("PUT", "/v1/groups/zones", r#"{"rule":"spread","domain":"zone"}"#)?;
     run(cluster, "pair", &["--replicas", "2", "--group", "zones"])?;
     let nodes = nodes_of(cluster, 1, "pair")?;

@@ -11,30 +11,30 @@ use super::World;
 use crate::leftovers;
 
 /// How long a script may take to clean up.
-const TIDIES_WITHIN: Duration = Duration::from_secs(15);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A second `up` reports running nodes, starts missing ones, and changes nothing else.
 pub fn up_twice(world: &mut World) -> Result<()> {
     let cluster = world.boot(&["--nodes", "2"])?;
     let before = cluster.machines()?;
-    let said = cluster.up(&[])?;
-    ensure!(said.contains("is already running"), "a second 'up' says: {said}");
+    let printed = cluster.up(&[])?;
+    ensure!(printed.contains("is already running"), "a second 'up' says: {printed}");
     ensure!(cluster.machines()? == before, "a second 'up' has started machines");
     cluster.fails(&["up", "--nodes", "5"], &["has 2 nodes"])?;
 
     cluster.control("stop", 2)?;
     let status = cluster.status()?;
     ensure!(status["nodes"][1]["state"] == "stopped", "after 'stop': {status}");
-    let said = cluster.up(&[])?;
-    ensure!(said.contains("nodes [1] are already running"), "'up' with one missing: {said}");
+    let printed = cluster.up(&[])?;
+    ensure!(printed.contains("nodes [1] are already running"), "'up' with one missing: {printed}");
     let after = cluster.machines()?;
     ensure!(after.len() == 2 && after[0] == before[0], "{before:?} became {after:?}");
 
     output_and_errors(&cluster)?;
     cluster.run(&["down"])?;
     is_down(&cluster)?;
-    let said = cluster.run(&["status"])?;
-    ensure!(said.matches("stopped").count() == 2, "after 'down': {said}");
+    let printed = cluster.run(&["status"])?;
+    ensure!(printed.matches("stopped").count() == 2, "after 'down': {printed}");
     Ok(())
 }
 
@@ -91,7 +91,7 @@ pub fn interrupted(world: &mut World) -> Result<()> {
     let group = Pid::from_raw(i32::try_from(script.id())?);
     machines_appear(&cluster)?;
     killpg(group, Signal::SIGINT)?;
-    let status = wait::exit("'up' ends after Ctrl-C", TIDIES_WITHIN, &mut script)?;
+    let status = wait::exit("'up' ends after Ctrl-C", CLEANUP_TIMEOUT, &mut script)?;
     ensure!(!status.success(), "'up' was interrupted, and succeeded");
     is_down(&cluster)?;
 
@@ -114,7 +114,7 @@ pub fn interrupted(world: &mut World) -> Result<()> {
 
 /// Waits until the switch, the supervisor and two machines are running.
 fn machines_appear(cluster: &Cluster) -> Result<()> {
-    wait::until("machines appear", TIDIES_WITHIN, || {
+    wait::until("machines appear", CLEANUP_TIMEOUT, || {
         Ok(leftovers::in_cluster(&cluster.name).len() >= 4)
     })
 }

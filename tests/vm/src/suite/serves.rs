@@ -17,7 +17,7 @@ pub fn every_node(world: &mut World) -> Result<()> {
     for node in nodes {
         cluster.expect(&nodes, &format!("of-{node}"), &node.to_string())?;
         let health = cluster.page(node, "/healthz")?;
-        ensure!(health.0 == 200, "node {node} is not well: {health:?}");
+        ensure!(health.0 == 200, "node {node} is not healthy: {health:?}");
         // All nodes increment the same counter.
         let count: u16 = redis::cmd("INCR").arg("turns").query(&mut cluster.redis(node)?)?;
         ensure!(count == node, "the counter is {count} after {node} increments");

@@ -16,13 +16,13 @@ pub fn session(world: &mut World) -> Result<()> {
     let cluster = world.boot(&[])?;
     let leader = cluster.leader(None)?;
     let node = other_nodes(leader)[0];
-    of_programs(&cluster, node)?;
-    of_specifications(&cluster, leader)?;
+    scripted(&cluster, node)?;
+    raft_trace(&cluster, leader)?;
 
     let prompt = format!("node{node}>");
     let mut session = Session::attach(&cluster, node)?;
     session.see_line(&prompt)?;
-    of_a_person(&mut session, &prompt)?;
+    interactive(&mut session, &prompt)?;
     log_lines_do_not_garble(&cluster, &mut session, &prompt, leader)?;
     session.detach()?;
     // The session has released the serial port.
@@ -30,7 +30,7 @@ pub fn session(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-fn of_programs(cluster: &Cluster, node: u16) -> Result<()> {
+fn scripted(cluster: &Cluster, node: u16) -> Result<()> {
     let node_word = node.to_string();
     let sh = |command: &str| cluster.attempt(&["sh", &node_word, command]);
     let shown: Value = serde_json::from_slice(&sh("raft status --json")?.stdout)?;
@@ -49,13 +49,13 @@ fn of_programs(cluster: &Cluster, node: u16) -> Result<()> {
 }
 
 /// `raft trace` prints each step of Raft on the console as a JSON object, until it is turned off.
-fn of_specifications(cluster: &Cluster, leader: u16) -> Result<()> {
+fn raft_trace(cluster: &Cluster, leader: u16) -> Result<()> {
     let leader_word = leader.to_string();
     cluster.run(&["sh", &leader_word, "raft trace on"])?;
     cluster.write(leader, "traced", "yes")?;
     let traced = || -> Result<Vec<String>> {
-        let said = cluster.serial_log(leader)?;
-        let starts = said.lines().filter_map(|line| Some(&line[line.find("{\"event\":")?..]));
+        let printed = cluster.serial_log(leader)?;
+        let starts = printed.lines().filter_map(|line| Some(&line[line.find("{\"event\":")?..]));
         Ok(starts.map(str::to_owned).collect())
     };
     // QEMU may garble its log while a client is attached, so the next one waits for this line.
@@ -110,7 +110,7 @@ fn shape(value: &Value) -> Value {
     }
 }
 
-fn of_a_person(session: &mut Session, prompt: &str) -> Result<()> {
+fn interactive(session: &mut Session, prompt: &str) -> Result<()> {
     // Tab completes a word. If there are several candidates, a second Tab lists them.
     session.press(b"r\t")?;
     session.see("completion: raft or reboot", |screen| screen.line().ends_with("> r"))?;
@@ -184,6 +184,6 @@ fn log_lines_do_not_garble(
     session.see_line(&format!("{half}me"))?;
     // There may be more log messages before the answer.
     let answer = session.enter(prompt)?;
-    ensure!(answer.iter().any(|line| line == "Bob"), "the line was spoilt: {answer:?}");
+    ensure!(answer.iter().any(|line| line == "Bob"), "the line was garbled: {answer:?}");
     Ok(())
 }

@@ -58,9 +58,9 @@ pub fn bad_nodes(world: &mut World) -> Result<()> {
     fs::remove_file(cluster.disk(2))?;
     File::create(&disk)?;
     let since = clock::now();
-    let said = cluster.fails(&["up"], &["is missing", "is empty", "recover --from 1"])?;
+    let printed = cluster.fails(&["up"], &["is missing", "is empty", "recover --from 1"])?;
     ensure!(clock::now() - since < AT_ONCE, "it has waited for a majority");
-    ensure!(!said.contains("replace it"), "replacing needs a majority");
+    ensure!(!printed.contains("replace it"), "replacing needs a majority");
     ensure!(running(&cluster)? == [1], "the healthy node does not run");
     Ok(())
 }
@@ -76,8 +76,8 @@ pub fn unmounted(world: &mut World) -> Result<()> {
     fs::rename(&volume, &away)?;
     for has_mount_point in [false, true] {
         for command in [&["up", "--disk-size", "512"][..], &["start", "1"], &["remove", "1"]] {
-            let said = cluster.fails(command, &["not mounted"])?;
-            ensure!(!said.contains("lost"), "the disks are not lost");
+            let printed = cluster.fails(command, &["not mounted"])?;
+            ensure!(!printed.contains("lost"), "the disks are not lost");
         }
         ensure!(cluster.run(&["status"])?.contains("not mounted"));
         let files = fs::read_dir(&volume).map(Iterator::count).ok();

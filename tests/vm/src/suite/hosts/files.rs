@@ -37,7 +37,7 @@ const MISTAKES: [(&str, &str); 14] = [
 /// Exporting again changes only what was asked for, and a mistake changes nothing.
 pub fn are_stable(world: &mut World) -> Result<()> {
     let export = Export::new(world, "libvirt")?;
-    let config = export.scene.join("cluster.toml");
+    let config = export.directory.join("cluster.toml");
     fs::write(&config, CONFIG)?;
     let options = ["--config", config.to_str().context("not UTF-8")?, "--disk-dir", "/<a> & 'b'"];
     ensure!(

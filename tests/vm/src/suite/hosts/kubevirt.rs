@@ -47,7 +47,7 @@ fn hook_works(export: &Export, machine: &Value) -> Result<()> {
             Command::new("python3").args(["-c", hook, "--vmi", &instance, "--domain", domain]),
         )
     };
-    let (domain, file) = (run(DOMAIN)?, export.scene.join("domain.xml"));
+    let (domain, file) = (run(DOMAIN)?, export.directory.join("domain.xml"));
     ensure!(domain.contains("opt/coterie/keys,file=/var/run/kubevirt-private/secret/secrets/keys"));
     ensure!(run(&domain)? == domain, "the hook adds its options twice");
     fs::write(&file, domain)?;

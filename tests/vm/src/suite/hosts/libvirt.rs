@@ -18,7 +18,7 @@ pub fn host_dies(world: &mut World) -> Result<()> {
     let report = export.run(&OPTIONS.split(' ').collect::<Vec<_>>())?;
     ensure!(report["warnings"][0] == "the loss of host a (nodes 1, 3) would cost the majority");
     validate(&export)?;
-    let first_disk = export.scene.join("node-2.img");
+    let first_disk = export.directory.join("node-2.img");
     program::copy_disk(&export.path("hosts/b/node-2.img"), &first_disk)?;
     let (a, b) = (export.boot('a')?, export.boot('b')?);
     a.connect(&b)?;
@@ -75,7 +75,7 @@ fn validate(export: &Export) -> Result<()> {
 
 /// The node gets another image and more memory, and holds back new formats until it is told otherwise.
 fn is_upgraded(export: &Export, b: &Host) -> Result<()> {
-    let image = export.scene.join("image");
+    let image = export.directory.join("image");
     fs::write(&image, [fs::read("target/coterie-node")?, b"another".into()].concat())?;
     export.run(&["--memory", "96", "--image", &image.to_string_lossy()])?;
     b.install()?;

@@ -30,17 +30,17 @@ pub struct Export {
     pub cluster: Cluster,
     tool: &'static str,
     /// The folder of the test.
-    pub scene: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl Export {
     pub fn new(world: &mut World, tool: &'static str) -> Result<Export> {
-        let scene = std::path::absolute(&world.folder)?;
-        Ok(Export { cluster: world.cluster()?, tool, scene })
+        let directory = std::path::absolute(&world.folder)?;
+        Ok(Export { cluster: world.cluster()?, tool, directory })
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
-        self.scene.join("export").join(file)
+        self.directory.join("export").join(file)
     }
 
     /// Runs `export` with these options, and returns its report.
@@ -62,7 +62,7 @@ impl Export {
 
     /// Boots the host with this name: a has the address 192.0.2.1, b the next, and so on.
     pub fn boot(&self, name: char) -> Result<Host> {
-        let (folder, number) = (self.scene.join(name.to_string()), name as u8 - b'a' + 1);
+        let (folder, number) = (self.directory.join(name.to_string()), name as u8 - b'a' + 1);
         let mut unshare = Command::new("unshare")
             .args(["--net", "--mount", "--pid", "--mount-proc", "--kill-child"])
             .arg("tests/vm/hosts/boot")

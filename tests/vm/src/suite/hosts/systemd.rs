@@ -117,7 +117,7 @@ impl Unit {
             text.lines().find_map(|line| line.strip_prefix("ExecStart=")).context("no command")?;
         // Except for these, the shell reads the quotes of a unit as systemd does.
         let line = line.replace("%%", "%").replace("$$", "\\$");
-        let log = export.scene.join(format!("node-{node}.log"));
+        let log = export.directory.join(format!("node-{node}.log"));
         let output = File::create(&log)?;
         let mut command = host.command(&format!("echo $$ >/run/node-{node}.pid && exec {line}"));
         Ok(Unit(command.stdout(output.try_clone()?).stderr(output).spawn()?, log))

@@ -76,7 +76,7 @@ impl<'a> Lone<'a> {
     }
 
     /// Its serial output so far.
-    pub fn said(&self) -> String {
+    pub fn printed(&self) -> String {
         let bytes = fs::read(self.cluster.folder().join("serial.log")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
@@ -84,7 +84,7 @@ impl<'a> Lone<'a> {
     /// Waits until it serves, and checks that it is the `count`th machine to do so with this disk.
     pub fn expect_start(&self, count: u64) -> Result<()> {
         let serves = || Ok(self.cluster.raft(1)?["role"] == "leader");
-        wait::until("the node leads", ELECTION_WITHIN, serves).with_context(|| self.said())?;
+        wait::until("the node leads", ELECTION_WITHIN, serves).with_context(|| self.printed())?;
         let found: u64 = redis::cmd("INCR").arg("starts").query(&mut self.cluster.redis(1)?)?;
         ensure!(found == count, "the disk has seen {found} starts, not {count}");
         Ok(())
@@ -104,8 +104,8 @@ impl<'a> Lone<'a> {
     /// Waits until QEMU exits, and checks its status.
     pub fn expect_end(&mut self, status: i32) -> Result<()> {
         let ended = wait::exit("the machine ends", ENDS_WITHIN, &mut self.qemu.0);
-        let ended = ended.with_context(|| self.said())?;
-        ensure!(ended.code() == Some(status), "{ended}, not {status}: {}", self.said());
+        let ended = ended.with_context(|| self.printed())?;
+        ensure!(ended.code() == Some(status), "{ended}, not {status}: {}", self.printed());
         Ok(())
     }
 }

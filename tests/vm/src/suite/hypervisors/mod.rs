@@ -85,7 +85,7 @@ pub fn like_firecracker(world: &mut World) -> Result<()> {
     let words = "coterie.reads=lease coterie.clock=continuous";
     let machine = Lone::start(&cluster, Model { words, ..BARE })?;
     machine.expect_start(2)?;
-    ensure!(machine.said().contains("reads do not use the lease"), "{}", machine.said());
+    ensure!(machine.printed().contains("reads do not use the lease"), "{}", machine.printed());
     drop(machine);
 
     // A node that cannot run says why, and ends as well.
@@ -94,7 +94,7 @@ pub fn like_firecracker(world: &mut World) -> Result<()> {
         let options = &format!("{more} -device isa-debug-exit,iobase=0x600,iosize=1");
         let mut machine = Lone::start(&cluster, Model { options, ..BARE })?;
         machine.expect_end(status_after(0x34))?;
-        ensure!(machine.said().contains(reason), "not '{reason}': {}", machine.said());
+        ensure!(machine.printed().contains(reason), "not '{reason}': {}", machine.printed());
     }
     Ok(())
 }
@@ -141,7 +141,7 @@ pub fn much_memory(world: &mut World) -> Result<()> {
     cluster.expect(&[1], "x", "large")?;
     let capacity = sizes::capacity(&cluster)?;
     ensure!(capacity > 1 << 30, "it stores only {capacity} bytes");
-    let said = cluster.serial_log(1)?;
-    ensure!(said.contains("2048 MiB of memory lie above 4 GiB"), "it says: {said}");
+    let printed = cluster.serial_log(1)?;
+    ensure!(printed.contains("2048 MiB of memory lie above 4 GiB"), "it says: {printed}");
     Ok(())
 }

@@ -103,8 +103,8 @@ fn install(account: &Account, checkouts: [&Path; 2], options: &str) -> Result<Pa
     let program = usr.join("bin/coterie");
     account.provide(&program)?;
     let version = run(Command::new("dpkg-deb").arg("--field").arg(&deb).arg("Version"))?;
-    let said = account.run(&["--version"])?;
-    ensure!(said.starts_with(&format!("coterie {} (image ", version.trim())), "{said}");
+    let printed = account.run(&["--version"])?;
+    ensure!(printed.starts_with(&format!("coterie {} (image ", version.trim())), "{printed}");
     Ok(program)
 }
 
@@ -134,9 +134,9 @@ fn first_use(account: &Account) -> Result<()> {
     let refusal = text(&account.attempt(&["up", "--adversary"])?);
     ensure!(refusal.contains("in a checkout"), "the test image: {refusal}");
 
-    let said = account.up()?;
+    let printed = account.up()?;
     let shell = format!(" coterie --name {} shell ", account.cluster.name);
-    ensure!(said.contains(&shell) && !said.contains("scripts/"), "up says: {said}");
+    ensure!(printed.contains(&shell) && !printed.contains("scripts/"), "up says: {printed}");
     account.cluster.write(1, "greeting", "hello")?;
     account.cluster.expect(&NODES, "greeting", "hello")?;
     ensure!(errors(account, &[])?.is_empty(), "the ports of a running cluster are its own");
@@ -187,8 +187,8 @@ fn newer_version(account: &mut Account, program: &Path) -> Result<()> {
     // The suggested command names the directory.
     let refusal = text(&account.attempt(&["ps"])?);
     let up = refusal.split_once(" with '").and_then(|(_, rest)| rest.rsplit_once('\''));
-    let said = account.enter(up.with_context(|| format!("no command in: {refusal}"))?.0)?;
-    ensure!(said.contains("keeps the image of another version"), "up says: {said}");
+    let printed = account.enter(up.with_context(|| format!("no command in: {refusal}"))?.0)?;
+    ensure!(printed.contains("keeps the image of another version"), "up says: {printed}");
     ensure!(image(account)?.file_name() == old.file_name(), "the image was replaced");
     account.run(&["upgrade"])?;
     ensure!(image(account)?.file_name() != old.file_name(), "the upgrade has kept the image");

@@ -15,8 +15,9 @@ pub fn curl(words: &[&str]) -> Result<Vec<u8>> {
     println!("$ curl {}", words.join(" "));
     let options = ["-q", "-sS", "--fail-with-body", "--max-time", "90"];
     let output = Command::new("curl").args(options).args(words).output().context("curl")?;
-    let [said, body] = [&output.stderr, &output.stdout].map(|bytes| String::from_utf8_lossy(bytes));
-    ensure!(output.status.success(), "curl {}: {}: {body:.200}", words.join(" "), said.trim());
+    let [printed, body] =
+        [&output.stderr, &output.stdout].map(|bytes| String::from_utf8_lossy(bytes));
+    ensure!(output.status.success(), "curl {}: {}: {body:.200}", words.join(" "), printed.trim());
     Ok(output.stdout)
 }
 

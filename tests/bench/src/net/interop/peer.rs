@@ -20,7 +20,7 @@ const REPORT_BYTES: usize = 32;
 
 /// Timeouts of the connection and of reads and writes.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(10);
-const SPEAKS_WITHIN: Duration = Duration::from_secs(20);
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A sink's report on the received bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,8 +59,8 @@ fn pattern() -> Vec<u8> {
 /// Sends chunks to a sink and returns its report.
 pub(super) fn send(to: SocketAddr, chunks: u64) -> Result<Report> {
     let mut stream = TcpStream::connect_timeout(&to, CONNECTS_WITHIN)?;
-    stream.set_read_timeout(Some(SPEAKS_WITHIN))?;
-    stream.set_write_timeout(Some(SPEAKS_WITHIN))?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     let pattern = pattern();
     for _ in 0..chunks {
         interrupt::check()?;
@@ -82,7 +82,7 @@ pub(super) fn receive(listener: &TcpListener) -> Result<Report> {
     listener.set_nonblocking(true)?;
     let (mut stream, _) =
         wait::retry("the source connects", CONNECTS_WITHIN, || Ok(listener.accept()?))?;
-    stream.set_read_timeout(Some(SPEAKS_WITHIN))?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
     let (pattern, mut chunk) = (pattern(), vec![0; CHUNK_BYTES]);
     let mut report = Report { bytes: 0, misplaced: 0 };
     loop {

@@ -27,11 +27,11 @@ const LINUX_BYTES_MIN: f64 = 4e6;
 pub fn virtio_user(_: &mut World) -> Result<()> {
     require_testpmd()?;
     let figures = bench(&["virtio-user", "--json"])?;
-    for card in ["mergeable", "single", "packed_wanted"] {
-        let sent = number(&figures, &format!("sent_{card}"))?;
-        let delivered = number(&figures, &format!("delivered_{card}"))?;
-        ensure!(sent > SWITCHED_MIN, "hardly anything was sent: {figures}");
-        ensure!(delivered > SWITCHED_MIN, "hardly anything arrived: {figures}");
+    for nic in ["mergeable", "single", "packed_wanted"] {
+        let sent = number(&figures, &format!("sent_{nic}"))?;
+        let delivered = number(&figures, &format!("delivered_{nic}"))?;
+        ensure!(sent > SWITCHED_MIN, "too little was sent: {figures}");
+        ensure!(delivered > SWITCHED_MIN, "too little arrived: {figures}");
     }
     Ok(())
 }
@@ -42,29 +42,29 @@ pub fn testpmd(_: &mut World) -> Result<()> {
     let figures = bench(&["testpmd", "--json"])?;
     for rings in ["split", "packed"] {
         let counted = number(&figures, &format!("counted_{rings}"))?;
-        ensure!(counted > COUNTED_MIN, "hardly anything was sent: {figures}");
+        ensure!(counted > COUNTED_MIN, "too little was sent: {figures}");
         let carried = number(&figures, &format!("carried_{rings}"))?;
-        ensure!(carried > CARRIED_MIN, "hardly anything was carried: {figures}");
+        ensure!(carried > CARRIED_MIN, "too little was carried: {figures}");
     }
     Ok(())
 }
 
-/// TCP with the host's kernel in both directions. QEMU's card and a TAP device execute the offloads.
+/// TCP with the host's kernel in both directions. QEMU's NIC and a TAP device execute the offloads.
 pub fn offloads(_: &mut World) -> Result<()> {
     require_tap()?;
     let figures = bench(&["tap", "--json"])?;
     let get = |name| number(&figures, name);
     for direction in ["received_bytes", "sent_bytes"] {
-        ensure!(get(direction)? > HOST_BYTES_MIN, "hardly anything came: {figures}");
+        ensure!(get(direction)? > HOST_BYTES_MIN, "too little came: {figures}");
     }
     ensure!(
         get("received_frames")? < get("received_frames_if_small")?,
-        "the card hands up no large segments: {figures}"
+        "the NIC delivers no large segments: {figures}"
     );
-    the_card_worked(&figures)
+    check_offloads(&figures)
 }
 
-/// QEMU's card distributes flows among a machine's queue pairs. Each flow must stay on one pair.
+/// QEMU's NIC distributes flows among a machine's queue pairs. Each flow must stay on one pair.
 pub fn rss(_: &mut World) -> Result<()> {
     require_tap()?;
     require_file("target/coterie-pktgen-smp", "the SMP image (scripts/image --smp)")?;
@@ -87,13 +87,13 @@ pub fn linux(_: &mut World) -> Result<()> {
     require_file("target/peers/linux/kernel", "the Linux guest (scripts/peers/linux)")?;
     let figures = bench(&["linux", "--json"])?;
     ensure!(number(&figures, "there_and_back_bytes")? > LINUX_BYTES_MIN, "{figures}");
-    the_card_worked(&figures)
+    check_offloads(&figures)
 }
 
-/// Checks that the card did all segmentation, and that it computed and verified checksums without errors.
-fn the_card_worked(figures: &serde_json::Value) -> Result<()> {
+/// Checks that the NIC did all segmentation, and that it computed and verified checksums without errors.
+fn check_offloads(figures: &serde_json::Value) -> Result<()> {
     for name in ["cut_by_card", "summed_by_card", "verified_by_card"] {
-        ensure!(number(figures, name)? > 0.0, "the card has not {name}: {figures}");
+        ensure!(number(figures, name)? > 0.0, "{name} is zero: {figures}");
     }
     for name in ["cut_here", "bad_checksum"] {
         ensure!(number(figures, name)? == 0.0, "{name}: {figures}");

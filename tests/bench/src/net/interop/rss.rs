@@ -1,4 +1,4 @@
-//! Receive-side scaling: QEMU's own card distributes flows among a machine's queue pairs as our driver
+//! Receive-side scaling: QEMU's own NIC distributes flows among a machine's queue pairs as our driver
 //! configures it. Uses a multi-queue TAP device.
 
 use anyhow::{Context, Result, bail, ensure};

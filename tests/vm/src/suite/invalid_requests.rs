@@ -79,7 +79,7 @@ fn over_http(cluster: &Cluster, bystander: &mut Connection) -> Result<()> {
     let counted = refused()? - before;
     ensure!(counted >= 3, "{counted} refusals were counted");
     let health = cluster.page(1, "/healthz")?;
-    ensure!(health.0 == 200, "the node is not well: {health:?}");
+    ensure!(health.0 == 200, "the node is not healthy: {health:?}");
     Ok(())
 }
 

@@ -15,12 +15,12 @@ use launcher::clock;
 use crate::machines::Testbed;
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// How a client reaches the program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Way {
+pub(super) enum Mode {
     /// With `CONNECT`, so that it has one connection to the program.
     Stream,
     /// With requests that the proxy forwards, and may not repeat.
@@ -57,16 +57,16 @@ pub(super) struct Attempt {
 
 /// A client, and all that it has seen.
 #[derive(Debug)]
-pub(super) struct Visitor {
+pub(super) struct Client {
     pub(super) node: u16,
     pub(super) service: String,
-    pub(super) way: Way,
+    pub(super) mode: Mode,
     pub(super) attempts: Mutex<Vec<Attempt>>,
 }
 
-impl Visitor {
-    pub(super) fn new(node: u16, service: &str, way: Way) -> Visitor {
-        Visitor { node, service: service.into(), way, attempts: Mutex::default() }
+impl Client {
+    pub(super) fn new(node: u16, service: &str, mode: Mode) -> Client {
+        Client { node, service: service.into(), mode, attempts: Mutex::default() }
     }
 
     pub(super) fn attempts(&self) -> std::sync::MutexGuard<'_, Vec<Attempt>> {
@@ -75,31 +75,31 @@ impl Visitor {
 }
 
 /// Clients at work.
-pub(super) struct Crowd<'a> {
-    visitors: &'a [Visitor],
+pub(super) struct Load<'a> {
+    clients: &'a [Client],
     cluster: &'a Testbed,
     pause: Duration,
     /// The node to which no new connections are made, or 0.
     avoided: AtomicU16,
 }
 
-impl Crowd<'_> {
+impl Load<'_> {
     /// Lets the clients send requests, with this pause after each answer, while `work` runs. All are answered
     /// before it begins and after it has ended.
     pub(super) fn during<T>(
-        visitors: &[Visitor],
+        clients: &[Client],
         cluster: &Testbed,
         pause: Duration,
-        work: impl FnOnce(&Crowd<'_>) -> Result<T>,
+        work: impl FnOnce(&Load<'_>) -> Result<T>,
     ) -> Result<T> {
-        let crowd = &Crowd { visitors, cluster, pause, avoided: 0.into() };
+        let load = &Load { clients, cluster, pause, avoided: 0.into() };
         let visit = |id, stop: &Stop| {
-            crowd.visit(id, stop);
+            load.visit(id, stop);
             Ok(())
         };
-        let (result, _) = threads::during(0..visitors.len(), visit, || {
-            crowd.wait_for_answers()?;
-            work(crowd).and_then(|result| crowd.wait_for_answers().map(|()| result))
+        let (result, _) = threads::during(0..clients.len(), visit, || {
+            load.wait_for_answers()?;
+            work(load).and_then(|result| load.wait_for_answers().map(|()| result))
         })?;
         Ok(result)
     }
@@ -112,60 +112,60 @@ impl Crowd<'_> {
     /// Waits until each client has an answer to a request that it sends from now on.
     pub(super) fn wait_for_answers(&self) -> Result<()> {
         let since = clock::now();
-        for visitor in self.visitors {
+        for client in self.clients {
             loop {
-                let last = visitor.attempts().last().cloned();
+                let last = client.attempts().last().cloned();
                 if last.as_ref().is_some_and(|it| it.sent >= since && it.result.is_ok()) {
                     break;
                 }
-                let Visitor { node, way, .. } = visitor;
-                ensure!(since.elapsed() < ANSWERED_WITHIN, "{way:?} at node {node}: {last:?}");
+                let Client { node, mode, .. } = client;
+                ensure!(since.elapsed() < ANSWERED_WITHIN, "{mode:?} at node {node}: {last:?}");
                 launcher::interrupt::check()?;
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_EVERY);
             }
         }
         Ok(())
     }
 
     fn visit(&self, id: usize, stop: &Stop) {
-        let visitor = &self.visitors[id];
+        let client = &self.clients[id];
         let (mut connection, mut connected) = (None, clock::now());
         // The clients are spread over the pause.
-        std::thread::sleep(self.pause.mul_f64(id as f64 / self.visitors.len() as f64));
+        std::thread::sleep(self.pause.mul_f64(id as f64 / self.clients.len() as f64));
         while !stop.is_set() {
             let (sent, was_open) = (clock::now(), connection.is_some());
-            if !was_open && self.avoided.load(SeqCst) == visitor.node {
-                std::thread::sleep(LOOK_EVERY);
+            if !was_open && self.avoided.load(SeqCst) == client.node {
+                std::thread::sleep(POLL_EVERY);
                 continue;
             }
             connected = if was_open { connected } else { sent };
-            let path = format!("/{id}/{}", visitor.attempts().len() + 1);
-            let port = self.cluster.mesh_port(visitor.node);
-            let result = ask(&mut connection, port, visitor, &path).map_err(|error| Failure {
+            let path = format!("/{id}/{}", client.attempts().len() + 1);
+            let port = self.cluster.mesh_port(client.node);
+            let result = ask(&mut connection, port, client, &path).map_err(|error| Failure {
                 has_lost_connection: was_open && error.is::<std::io::Error>(),
                 text: format!("{error:#}"),
             });
             let pause = if result.is_ok() { self.pause } else { RETRY_AFTER };
-            visitor.attempts().push(Attempt { connected, sent, ended: clock::now(), result });
+            client.attempts().push(Attempt { connected, sent, ended: clock::now(), result });
             std::thread::sleep(pause);
         }
     }
 }
 
 /// Lets the program check every byte of its memory. Returns the number of chunks that it has found damaged.
-pub(super) fn verify(cluster: &Testbed, visitor: &Visitor) -> Result<u32> {
-    let port = cluster.mesh_port(visitor.node);
-    Ok(ask(&mut None, port, visitor, "/255/0/verify")?.damaged)
+pub(super) fn verify(cluster: &Testbed, client: &Client) -> Result<u32> {
+    let port = cluster.mesh_port(client.node);
+    Ok(ask(&mut None, port, client, "/255/0/verify")?.damaged)
 }
 
 /// Sends a request, on a new connection if there is none. The connection is kept if it can take another.
 fn ask(
     kept: &mut Option<Connection>,
     port: u16,
-    Visitor { service, way, .. }: &Visitor,
+    Client { service, mode, .. }: &Client,
     path: &str,
 ) -> Result<Answer> {
-    let mut connection = kept.take().map_or_else(|| connect(port, service, *way), Ok)?;
+    let mut connection = kept.take().map_or_else(|| connect(port, service, *mode), Ok)?;
     let request = format!("POST {path} HTTP/1.1\r\nHost: {service}\r\nContent-Length: 0\r\n\r\n");
     let response = exchange(&mut connection, &request)?;
     let body = response.lines().last().unwrap_or_default();
@@ -179,9 +179,9 @@ fn ask(
     Ok(Answer { instance, counter, number, previous, damaged })
 }
 
-fn connect(port: u16, service: &str, way: Way) -> Result<Connection> {
+fn connect(port: u16, service: &str, mode: Mode) -> Result<Connection> {
     let mut connection = Connection::new(tcp::connect(port, TIMEOUT)?)?;
-    if way == Way::Stream {
+    if mode == Mode::Stream {
         let request = format!("CONNECT {service}:80 HTTP/1.1\r\nHost: {service}:80\r\n\r\n");
         exchange(&mut connection, &request).context("CONNECT")?;
     }

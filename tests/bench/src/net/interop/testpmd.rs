@@ -39,9 +39,9 @@ pub fn measure(figures: &mut Figures, _: &Arguments) -> Result<()> {
 fn into_device(guest: Guest<'_>, is_packed: bool) -> Result<f64> {
     let rig = Rig::with_testpmd(1, guest, "rxonly")?;
     let sent = number(&rig.measure(1, &format!("generate {NOBODY} seconds=1"))?, "sent")?;
-    let said = rig.end_other()?;
-    are_rings(&said, 1, is_packed)?;
-    let received = testpmd::counts(&said)?.received as f64;
+    let printed = rig.stop_testpmd()?;
+    are_rings(&printed, 1, is_packed)?;
+    let received = testpmd::counts(&printed)?.received as f64;
     let is_all = (sent..=sent + QUESTIONS_MAX).contains(&received);
     ensure!(is_all, "the machine sent {sent} frames, testpmd counted {received}");
     Ok(received)
@@ -55,13 +55,13 @@ fn between(guest: Guest<'_>, is_packed: bool) -> Result<f64> {
         result["lost"] == 0 && result["reordered"] == 0,
         "frames were lost or reordered: {result}"
     );
-    are_rings(&rig.end_other()?, 2, is_packed)?;
+    are_rings(&rig.stop_testpmd()?, 2, is_packed)?;
     number(&result, "delivered")
 }
 
 /// Checks the virtqueue format in testpmd's log.
-fn are_rings(said: &str, machines: usize, is_packed: bool) -> Result<()> {
-    let negotiated = testpmd::negotiated(said);
+fn are_rings(printed: &str, machines: usize, is_packed: bool) -> Result<()> {
+    let negotiated = testpmd::negotiated(printed);
     ensure!(negotiated.len() >= machines, "no negotiated features in the log of testpmd");
     // Only the last negotiation of each device counts; the firmware may have done an earlier one.
     let are_right =

@@ -29,12 +29,12 @@ pub fn measure(figures: &mut Figures, _: &Arguments) -> Result<()> {
     let sink = rig.ask(1, "tcp sink")?;
     let sink = sink["address"].as_str().context("no address in the answer to 'tcp sink'")?;
     rig.start_machine(2, Guest::LinuxTcp(sink), Backend::VhostUser)?;
-    rig.wait_until_said(2, "linux: ready")?;
+    rig.wait_for_output(2, "linux: ready")?;
     are_negotiated(&word(&rig, "linux: features ")?)?;
 
     // Linux closes the connection without a report.
     rig.ask(1, &format!("tcp source {LINUX} 5201 2"))?;
-    rig.wait_until_said(2, "linux: reported")?;
+    rig.wait_for_output(2, "linux: reported")?;
     let kept: f64 = word(&rig, "linux: kept ")?.parse()?;
     ensure!(kept == KEPT_BYTES, "Linux received only {kept} bytes");
     let report = hex::decode(word(&rig, "linux: report ")?).map_err(anyhow::Error::msg)?;
@@ -54,8 +54,8 @@ pub fn measure(figures: &mut Figures, _: &Arguments) -> Result<()> {
 
 /// The rest of the last line with these words in the log of Linux.
 fn word(rig: &Rig, words: &str) -> Result<String> {
-    let said = rig.everything_said(2);
-    let line = said.lines().rev().find_map(|line| line.split_once(words));
+    let printed = rig.serial_log(2);
+    let line = printed.lines().rev().find_map(|line| line.split_once(words));
     let (_, rest) = line.with_context(|| format!("no '{words}' in the log of the Linux guest"))?;
     Ok(rest.trim().to_owned())
 }

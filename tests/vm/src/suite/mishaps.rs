@@ -18,9 +18,9 @@ pub fn survived(world: &mut World) -> Result<()> {
 
     let machines = cluster.machines()?;
     kill_switch_and_supervisor(&cluster)?;
-    let complaint = cluster.fails(&["status", "--check"], &[])?;
-    ensure!(complaint.contains("does not serve"), "without a switch: {complaint}");
-    ensure!(complaint.contains("supervisor"), "without a supervisor: {complaint}");
+    let errors = cluster.fails(&["status", "--check"], &[])?;
+    ensure!(errors.contains("does not serve"), "without a switch: {errors}");
+    ensure!(errors.contains("supervisor"), "without a supervisor: {errors}");
     cluster.up(&[])?;
     ensure!(cluster.machines()? == machines, "'up' has restarted machines");
     cluster.expect(&[1, 2], "x", "1")?;

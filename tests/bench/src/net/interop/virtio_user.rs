@@ -13,7 +13,7 @@ use crate::net::rig::{Backend, Rig, mac};
 use crate::net::testpmd;
 
 /// The drivers' settings and the names of the figures.
-const CARDS: [(&str, [&str; 2]); 3] = [
+const NICS: [(&str, [&str; 2]); 3] = [
     ("mrg_rxbuf=1", ["sent_mergeable", "delivered_mergeable"]),
     ("mrg_rxbuf=0", ["sent_single", "delivered_single"]),
     // Our switch only offers split virtqueues, which the driver must accept.
@@ -37,32 +37,32 @@ const NOTICES: u64 = 1;
 /// If a frame is lost or not counted.
 pub fn measure(figures: &mut Figures, _: &Arguments) -> Result<()> {
     testpmd::require()?;
-    for (card, [sent, delivered]) in CARDS {
-        let counts = run(card).with_context(|| card.to_owned())?;
+    for (nic, [sent, delivered]) in NICS {
+        let counts = run(nic).with_context(|| nic.to_owned())?;
         figures.add(sent, counts.sent as f64, "");
         figures.add(delivered, counts.received as f64, "");
     }
     Ok(())
 }
 
-fn run(card: &str) -> Result<testpmd::Counts> {
+fn run(nic: &str) -> Result<testpmd::Counts> {
     let mut rig = Rig::new()?;
     rig.start_switch(2, Backend::VhostUser)?;
-    let own = |number| format!("{card},mac={}", mac(number));
+    let own = |number| format!("{nic},mac={}", mac(number));
     let mut sink = testpmd::driver(&rig, SINK, &own(SINK), None);
-    rig.start_in_place(SINK, &mut sink)?;
+    rig.start_driver(SINK, &mut sink)?;
     let mut source = testpmd::driver(&rig, SOURCE, &own(SOURCE), Some(&mac(SINK)));
-    rig.start_in_place(SOURCE, &mut source)?;
+    rig.start_driver(SOURCE, &mut source)?;
 
     let deadline = clock::now() + ENDS_WITHIN;
     while rig.frames_in(SOURCE)? < ENOUGH && clock::now() < deadline {
         interrupt::check()?;
         std::thread::sleep(Duration::from_millis(100));
     }
-    let sent = testpmd::counts(&rig.end_in_place(SOURCE)?)?.sent;
+    let sent = testpmd::counts(&rig.stop_driver(SOURCE)?)?.sent;
     std::thread::sleep(SETTLES);
     let ports = rig.ports()?;
-    let received = testpmd::counts(&rig.end_in_place(SINK)?)?.received;
+    let received = testpmd::counts(&rig.stop_driver(SINK)?)?.received;
 
     let taken = count(&ports, SOURCE, "frames_in")?;
     let (given, dropped) = (count(&ports, SINK, "frames_out")?, sum(&ports, SINK, "dropped"));
