@@ -32,28 +32,4 @@ impl Bug {
     pub fn parse(name: &str) -> Option<Bug> {
         Bug::all().find(|bug| bug.name().eq_ignore_ascii_case(name))
     }
-
-    /// The bug, if it is in consensus.
-    pub fn of_raft(self) -> Option<raft::Mutant> {
-        match self {
-            Bug::Raft(mutant) => Some(mutant),
-            _ => None,
-        }
-    }
-
-    /// The bug, if it is in the key-value service.
-    pub fn of_kv(self) -> Option<kv::Mutant> {
-        match self {
-            Bug::Kv(mutant) => Some(mutant),
-            _ => None,
-        }
-    }
-
-    /// The bug, if it is in what runs containers.
-    pub fn of_containers(self) -> Option<node::ContainerMutant> {
-        match self {
-            Bug::Containers(mutant) => Some(mutant),
-            _ => None,
-        }
-    }
 }

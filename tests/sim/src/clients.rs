@@ -149,7 +149,7 @@ impl Clients {
         if let Some(question) = self.clients[client].unanswered.take()
             && self.prng.chance(1, 2)
         {
-            self.counts.note(Kind::Retries);
+            self.counts.increment(Kind::Retries);
             return question;
         }
         if self.entries.is_some() && self.services.chance(1, LEDGER_EVERY) {
@@ -219,7 +219,7 @@ impl Clients {
         let Pending { question, call, .. } = self.clients[client].pending.take()?;
         if question.key >= LEDGER {
             match self.check_answer(question, reply) {
-                Some(kind) => self.counts.note(kind),
+                Some(kind) => self.counts.increment(kind),
                 None => self.note_unknown(client, question),
             }
             return Some(client);
@@ -229,9 +229,9 @@ impl Clients {
                 let history = self.histories.entry(question.key).or_default();
                 history[call].answered = Some((now, outcome));
                 let is_read = question.operation == Operation::Get;
-                self.counts.note(if is_read { Kind::Reads } else { Kind::Writes });
+                self.counts.increment(if is_read { Kind::Reads } else { Kind::Writes });
                 if question.key == VISITS {
-                    self.counts.note(Kind::ServiceCommands);
+                    self.counts.increment(Kind::ServiceCommands);
                 }
             }
             None => self.note_unknown(client, question),
@@ -262,7 +262,7 @@ impl Clients {
     }
 
     fn note_unknown(&mut self, client: usize, question: Question) {
-        self.counts.note(Kind::Unknown);
+        self.counts.increment(Kind::Unknown);
         self.clients[client].unanswered = Some(question);
     }
 
@@ -314,8 +314,8 @@ impl Clients {
     }
 
     /// The counts of the clients' events.
-    pub fn counts(&self) -> Counts {
-        self.counts
+    pub fn counts(&self) -> &Counts {
+        &self.counts
     }
 }
 

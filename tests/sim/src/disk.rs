@@ -149,7 +149,7 @@ impl SimDisk {
     fn flush_span(&mut self) -> (Duration, Duration) {
         let temper = &self.temper;
         if self.prng.chance(temper.slow_per_mille, 1_000) {
-            self.counts.note(Kind::SlowFlushes);
+            self.counts.increment(Kind::SlowFlushes);
             return (temper.flush_max, temper.slow_max.max(temper.flush_max));
         }
         (temper.flush_min, temper.flush_max)
@@ -197,7 +197,7 @@ impl SimDisk {
     }
 
     fn make_durable(&mut self, covers: &BTreeSet<u64>) {
-        self.counts.note(Kind::Flushes);
+        self.counts.increment(Kind::Flushes);
         for entry in self.unflushed.extract_if(.., |entry| covers.contains(&entry.write)) {
             let before = self.durable.insert(entry.sector, entry.bytes);
             self.previous.insert(entry.sector, before.unwrap_or(NEVER_WRITTEN));
@@ -242,7 +242,7 @@ impl SimDisk {
             return None;
         }
         self.reads_to_misread = READS_BETWEEN_MISREADS;
-        self.counts.note(Kind::ReadsMisdirected);
+        self.counts.increment(Kind::ReadsMisdirected);
         Some((place, other))
     }
 
@@ -314,8 +314,8 @@ impl SimDisk {
     }
 
     /// What has happened on the disk so far.
-    pub fn counts(&self) -> Counts {
-        self.counts
+    pub fn counts(&self) -> &Counts {
+        &self.counts
     }
 }
 

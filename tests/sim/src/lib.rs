@@ -10,11 +10,13 @@
 //! injected faults of each kind is in [`counts`].
 //!
 //! Reading order: [`plan`] (which faults are injected), [`world`] (the simulated cluster), its parts
-//! [`network`], [`disk`], [`machine`] and [`clients`], the checks in [`checkers`] and [`linearizability`],
+//! [`disk`], [`machine`] and [`clients`], the checks in [`checkers`] and [`linearizability`],
 //! then [`runner`] (many seeds), [`report`] (their results) and [`trace`] (the events of one run).
 //!
 //! Some runs also have [`containers`]. The ledger's consensus also has a simulator of its own, with Byzantine
 //! replicas: [`liars`].
+//!
+//! The event queue, the network, the counters and the threads that run seeds are those of [`simkit`].
 #![forbid(unsafe_code)]
 
 pub mod bug;
@@ -29,11 +31,9 @@ pub mod liars;
 pub mod linearizability;
 pub mod local_clock;
 pub mod machine;
-pub mod network;
 pub mod plan;
 pub mod report;
 pub mod runner;
 pub mod soak;
-pub mod swarm;
 pub mod trace;
 pub mod world;

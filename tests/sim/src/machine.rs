@@ -162,10 +162,10 @@ impl Machine {
         assert!(self.node.is_none(), "it is off");
         self.life += 1;
         if self.calendar_ahead_ms != 0 {
-            self.counts.note(Kind::CalendarsSet);
+            self.counts.increment(Kind::CalendarsSet);
         }
         if self.life > 1 {
-            self.counts.note(Kind::Restarts);
+            self.counts.increment(Kind::Restarts);
         }
         let settings = Settings {
             tracing: Tracing { sampling: Sampling(Some(trace::Policy::ALL)), ..Tracing::default() },
@@ -213,7 +213,14 @@ impl Machine {
         if let Some(restores_every) = self.restores_every {
             node.slicer().enable(!seed, restores_every);
         }
-        self.node = Some(self.with_bug(node));
+        assert!(self.bug.is_none() || cfg!(feature = "mutants"), "bugs need the feature `mutants`");
+        #[cfg(feature = "mutants")]
+        match self.bug {
+            Some(Bug::Kv(mutant)) => node.put_in(Some(mutant)),
+            Some(Bug::Containers(mutant)) => node.slicer().put_in(Some(mutant)),
+            Some(Bug::Raft(_)) | None => {}
+        }
+        self.node = Some(node);
     }
 
     fn raft_config(&self, usual: raft::Config) -> raft::Config {
@@ -224,27 +231,14 @@ impl Machine {
             backs_off: self.tuning.backs_off,
             suspects_silence: self.tuning.suspects_silence,
             #[cfg(feature = "mutants")]
-            mutant: self.bug.and_then(Bug::of_raft),
+            mutant: if let Some(Bug::Raft(mutant)) = self.bug { Some(mutant) } else { None },
             ..usual
         }
     }
 
-    #[cfg(feature = "mutants")]
-    fn with_bug(&self, mut node: Node) -> Node {
-        node.put_in(self.bug.and_then(Bug::of_kv));
-        node.slicer().put_in(self.bug.and_then(Bug::of_containers));
-        node
-    }
-
-    #[cfg(not(feature = "mutants"))]
-    fn with_bug(&self, node: Node) -> Node {
-        assert!(self.bug.is_none(), "bugs are put in by the feature `mutants`");
-        node
-    }
-
     /// Simulates a power failure.
     pub fn crash(&mut self) {
-        self.counts.note(Kind::Crashes);
+        self.counts.increment(Kind::Crashes);
         self.count_node();
         (self.node, self.wake, self.paused_until, self.hang) = (None, None, None, None);
         self.stuck.clear();
@@ -280,7 +274,7 @@ impl Machine {
     /// The counts of the machine and its disk. Must be called once, at the end of the run.
     pub fn take_counts(&mut self) -> Counts {
         self.count_node();
-        let mut counts = self.counts;
+        let mut counts = self.counts.clone();
         counts += self.disk.counts();
         counts
     }

@@ -2,16 +2,16 @@
 //! disks, to find memory that grows without bound. There are no checkers, because these need more memory over
 //! time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use base::{Duration, Instant, NodeId, Prng};
 use bytes::Bytes;
 use net::addresses::node_of_mac;
 use node::{Card, Node, Output, RequestId};
+use simkit::{Conditions, Network, Queue};
 
 use crate::disk::DiskTemper;
 use crate::machine::Machine;
-use crate::network::{Network, Weather};
 use crate::plan::{Plan, Profile, Tuning, node};
 
 const NODES: u16 = 3;
@@ -51,8 +51,7 @@ pub struct Soak {
     prng: Prng,
     machines: Vec<Machine>,
     network: Network,
-    queue: BTreeMap<(Instant, u64), Event>,
-    events: u64,
+    queue: Queue<Event>,
     waiting: BTreeSet<(NodeId, RequestId)>,
     executed: u64,
     refused: u64,
@@ -83,9 +82,8 @@ impl Soak {
         let mut soak = Soak {
             now: Instant::ORIGIN,
             machines: (1..=NODES).map(machine).collect(),
-            network: Network::new(Weather::calm(), seed),
-            queue: BTreeMap::new(),
-            events: 0,
+            network: Network::new(Conditions::calm(), seed),
+            queue: Queue::default(),
             waiting: BTreeSet::new(),
             executed: 0,
             refused: 0,
@@ -166,7 +164,8 @@ impl Soak {
     }
 
     fn step(&mut self) {
-        let ((at, _), event) = self.queue.pop_first().expect("something is always due");
+        let next = self.queue.next_due().and_then(|due| self.queue.pop(due));
+        let (at, event) = next.expect("something is always due");
         self.now = self.now.max(at);
         let now = self.now;
         let (Event::Frame { to: id, .. } | Event::Disk { id, .. } | Event::Wake { id, .. }) =
@@ -205,7 +204,7 @@ impl Soak {
                 Output::Transmit(_, frame) => self.transmit(id, &frame),
                 Output::Disk(request) => {
                     let (operation, delay) = self.machines[position].disk.submit(request);
-                    self.push(now + delay, Event::Disk { id, operation });
+                    self.queue.push(now + delay, Event::Disk { id, operation });
                 }
                 Output::Console(_) => {}
                 Output::Answer(request, reply) => {
@@ -224,23 +223,15 @@ impl Soak {
             && machine.wake.is_none_or(|known| at < known)
         {
             machine.wake = Some(at);
-            self.push(at, Event::Wake { id, at });
+            self.queue.push(at, Event::Wake { id, at });
         }
     }
 
     fn transmit(&mut self, from: NodeId, bytes: &[u8]) {
         let mac = bytes.first_chunk::<6>().copied().unwrap_or_default();
         let Some(to) = node_of_mac(mac) else { return };
-        let (queue, events) = (&mut self.queue, &mut self.events);
-        self.network.send((from, to), bytes, self.now, |at, bytes| {
-            *events += 1;
-            queue.insert((at, *events), Event::Frame { to, bytes });
-        });
-    }
-
-    fn push(&mut self, at: Instant, event: Event) {
-        self.events += 1;
-        self.queue.insert((at, self.events), event);
+        let arrive = |at, bytes| self.queue.push(at, Event::Frame { to, bytes });
+        self.network.send((from, to), bytes, self.now, arrive);
     }
 }
 

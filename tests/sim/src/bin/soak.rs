@@ -1,41 +1,26 @@
 //! `soak`: executes millions of commands, and reports how much the nodes store.
 #![forbid(unsafe_code)]
 
-use std::process::ExitCode;
-
 use anyhow::{Context, Result};
+use clap::Parser;
 use sim::soak::Soak;
 
-const HELP: &str = "\
-Runs three whole nodes through millions of commands, and says what they hold meanwhile.
-
-Usage: soak [COMMANDS]     (default 10000000; 512 bytes each)
-
-Prints a JSON object a tenth of the way: commands, seconds of the cluster's time, bytes of this
-process in memory (three nodes and three simulated disks), bytes and entries of the fullest node.";
+/// Runs three whole nodes through millions of commands, and reports how much they store.
+///
+/// Prints 20 JSON objects along the way: commands, simulated seconds, resident bytes of this process (three
+/// nodes and three simulated disks), and bytes and entries of the fullest node.
+#[derive(Parser)]
+struct Arguments {
+    /// The number of commands, of 512 bytes each
+    #[arg(default_value_t = 10_000_000)]
+    commands: u64,
+}
 
 /// The number of reports.
 const PARTS: u64 = 20;
 
-fn main() -> ExitCode {
-    match run() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error:#}\n\n{HELP}");
-            ExitCode::from(2)
-        }
-    }
-}
-
-fn run() -> Result<()> {
-    let commands = match std::env::args().nth(1).as_deref() {
-        None => 10_000_000,
-        Some("--help" | "-h") => {
-            println!("{HELP}");
-            return Ok(());
-        }
-        Some(word) => word.parse().context("COMMANDS is a number")?,
-    };
+fn main() -> Result<()> {
+    let Arguments { commands } = Arguments::parse();
     let mut soak = Soak::new(1);
     for part in 1..=PARTS {
         soak.run_until(commands * part / PARTS);

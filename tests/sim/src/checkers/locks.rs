@@ -128,7 +128,7 @@ fn scaled(span: Duration, ppm: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::swarm::caught;
+    use simkit::seeds::caught;
 
     fn at(millis: u64) -> Reading {
         let (now, worked) = (Instant::from_millis(millis), Duration::from_millis(millis));

@@ -173,7 +173,7 @@ fn check_tree(trace: &[Edge], may_lack_parents: bool) {
 mod tests {
     use super::*;
     use crate::plan::node;
-    use crate::swarm::caught;
+    use simkit::seeds::caught;
 
     #[test]
     fn what_is_not_a_tree_is_found() {

@@ -63,16 +63,13 @@ fn show(checkers: &mut Checkers, sight: &Sight) -> News {
 
 /// The violation that the checkers find in these states, if any.
 fn verdict(sights: &[Sight]) -> Option<String> {
-    let looked = std::panic::catch_unwind(|| {
+    let looked = simkit::seeds::caught(|| {
         let mut checkers = Checkers::default();
         sights.iter().for_each(|sight| {
             show(&mut checkers, sight);
         });
     });
-    looked.err().map(|panic| match panic.downcast::<String>() {
-        Ok(text) => *text,
-        Err(panic) => panic.downcast_ref::<&str>().expect("panics are texts").to_string(),
-    })
+    looked.err()
 }
 
 fn assert_found(sights: &[Sight], property: &str) {

@@ -111,7 +111,7 @@ impl Operator {
         self.changes.pop_front();
         self.has_made_first_request = false;
         counts.add(Kind::Updates, text.contains("updating").into());
-        counts.note(if wish.is_some() { Kind::Uploads } else { Kind::Deletions });
+        counts.increment(if wish.is_some() { Kind::Uploads } else { Kind::Deletions });
         self.acknowledged.remove(&app);
         self.acknowledged.extend(wish.map(|wish| (app, wish)));
     }

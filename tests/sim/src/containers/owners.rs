@@ -38,7 +38,7 @@ pub fn check(key: &str, value: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::swarm::caught;
+    use simkit::seeds::caught;
 
     #[test]
     fn overlaps_and_lost_or_repeated_writes_are_found() {

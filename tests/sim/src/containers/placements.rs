@@ -114,7 +114,7 @@ impl Placements {
 }
 
 fn count(ended: &Move, counts: &mut Counts) {
-    counts.note(match (ended.ending, ended.reason) {
+    counts.increment(match (ended.ending, ended.reason) {
         (Ending::Moved, Reason::Request) => Kind::MovedOnRequest,
         (Ending::Moved, Reason::Drain) => Kind::MovedByDrain,
         (Ending::Moved, Reason::Preemption) => Kind::MovedByPreemption,

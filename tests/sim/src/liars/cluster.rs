@@ -1,11 +1,10 @@
 //! A group of replicas with their disks, the network and the time, all determined by a seed.
 
-use std::collections::BTreeMap;
-
 use base::{ClusterId, Duration, Instant, NodeId, Prng};
 use bft::{Adversary, BftNode, Config, FaultBound, Lie, Message, Record, SigningRecord, Ticket};
 use bytes::Bytes;
 use crypto::{Keyring, SigningKey};
+use simkit::Queue;
 
 use super::checkers::Checkers;
 use super::copy::Copy;
@@ -38,8 +37,7 @@ pub struct Cluster {
     /// … and their size in bytes.
     pub bytes: u64,
     pub(super) prng: Prng,
-    queue: BTreeMap<(Instant, u64), Happening>,
-    next_happening: u64,
+    pub(super) queue: Queue<Happening>,
 }
 
 /// The secret key of the replica with this slot.
@@ -95,8 +93,7 @@ impl Cluster {
             messages: 0,
             bytes: 0,
             prng: Prng::new(seed),
-            queue: BTreeMap::new(),
-            next_happening: 0,
+            queue: Queue::default(),
         };
         (0..replicas).for_each(|slot| cluster.add_copy(slot));
         cluster
@@ -182,7 +179,7 @@ impl Cluster {
         let copy = &mut self.copies[place];
         let restored = copy.restored(record);
         copy.start(config, restored, seed, now);
-        self.counts.note(Kind::Restarts);
+        self.counts.increment(Kind::Restarts);
         self.settle(place);
     }
 
@@ -191,19 +188,6 @@ impl Cluster {
     pub fn part(&mut self, groups: Vec<u32>) {
         self.counts.add(Kind::Partitions, u64::from(!groups.is_empty()));
         self.network.groups = groups;
-    }
-
-    pub(super) fn schedule(&mut self, at: Instant, happening: Happening) {
-        self.next_happening += 1;
-        self.queue.insert((at, self.next_happening), happening);
-    }
-
-    /// When the last pending write of this copy completes, if there is one.
-    pub(super) fn last_write(&self, place: usize) -> Option<Instant> {
-        self.queue.iter().rev().find_map(|((at, _), happening)| match happening {
-            Happening::Written { place: its, .. } if *its == place => Some(*at),
-            Happening::Written { .. } | Happening::Arrives { .. } => None,
-        })
     }
 
     /// Runs for this time.
@@ -226,12 +210,11 @@ impl Cluster {
                 .enumerate()
                 .filter_map(|(place, copy)| Some((due(copy)?, place)));
             let timer = timer.min();
-            let arrival = self.queue.first_key_value().map(|((at, _), _)| *at);
+            let arrival = self.queue.next_due();
             let next = Instant::earliest([timer.map(|(at, _)| at), arrival]);
             let Some(next) = next.filter(|next| *next < end) else { return false };
             self.now = self.now.max(next);
-            if arrival == Some(next) {
-                let (_, happening) = self.queue.pop_first().unwrap();
+            if let Some((_, happening)) = self.queue.pop(next) {
                 self.happen(happening);
             } else {
                 let (_, place) = timer.unwrap();

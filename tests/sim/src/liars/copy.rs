@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::Instant;
 use bft::{Adversary, BftNode, Event, Record, Restored, Sequence, SigningRecord, ViewNumber};
 use bytes::Bytes;
 
@@ -35,6 +36,8 @@ pub struct Copy {
     pub(super) life: u64,
     /// The number of records that are being written.
     pub(super) writing: usize,
+    /// When the last write completes.
+    pub(super) last_write: Instant,
 }
 
 impl Copy {
@@ -53,6 +56,7 @@ impl Copy {
             incoming: Vec::new(),
             life: 0,
             writing: 0,
+            last_write: Instant::ORIGIN,
         }
     }
 
@@ -76,7 +80,7 @@ impl Copy {
         if self.node.is_none() {
             return;
         }
-        counts.note(Kind::Crashes);
+        counts.increment(Kind::Crashes);
         counts.add(Kind::RecordsLost, self.writing as u64);
         self.count_node(counts);
         (self.node, self.writing) = (None, 0);
@@ -101,7 +105,7 @@ impl Copy {
         config: bft::Config,
         restored: Restored,
         seed: u64,
-        now: base::Instant,
+        now: Instant,
     ) {
         let node = BftNode::restore(config, signing_key(self.slot), restored, seed, now);
         self.node = Some(node.expect("the configuration is good"));

@@ -1,18 +1,22 @@
 //! The simulated network, which loses, delays and duplicates messages.
 
 use base::{Duration, Instant, Prng};
+use simkit::Conditions;
 
 use super::counts::{Counts, Kind};
+
+/// The conditions once the network is stable.
+pub const STABLE: Conditions = Conditions {
+    delay_min: Duration::from_micros(200),
+    delay_max: Duration::from_millis(2),
+    ..Conditions::calm()
+};
 
 /// The behavior of the network until it is stable.
 #[derive(Clone, Debug)]
 pub struct Network {
-    /// The number of messages per thousand that are lost …
-    pub lost: u64,
-    /// … and that are duplicated.
-    pub doubled: u64,
-    /// The maximum latency.
-    pub delay_max: Duration,
+    /// Loss, duplication and latency.
+    pub conditions: Conditions,
     /// The group of each copy, by its place. Only copies in the same group are connected.
     pub groups: Vec<u32>,
     /// From this time on, no message is lost, latency is low, and all copies are connected.
@@ -22,19 +26,15 @@ pub struct Network {
 impl Network {
     /// A network that is stable from the beginning.
     pub fn calm() -> Network {
-        Network {
-            lost: 0,
-            doubled: 0,
-            delay_max: Duration::from_millis(2),
-            groups: Vec::new(),
-            stable_from: Instant::ORIGIN,
-        }
+        Network { conditions: STABLE, groups: Vec::new(), stable_from: Instant::ORIGIN }
     }
 
     /// A network that loses this number of messages per thousand until it is stable.
     pub fn stormy(lost: u64, stable_from: Instant) -> Network {
         let delay_max = Duration::from_millis(80);
-        Network { lost, doubled: 50, delay_max, groups: Vec::new(), stable_from }
+        let conditions =
+            Conditions { loss_per_mille: lost, duplicate_per_mille: 50, delay_max, ..STABLE };
+        Network { conditions, groups: Vec::new(), stable_from }
     }
 
     /// When the copies of a message arrive. There may be none, one or two.
@@ -45,22 +45,17 @@ impl Network {
         prng: &mut Prng,
         counts: &mut Counts,
     ) -> Vec<Instant> {
-        let low = Duration::from_micros(200);
         if now >= self.stable_from {
-            return vec![now + prng.duration_between(low, Duration::from_millis(2))];
+            return vec![now + STABLE.draw_delay(prng)];
         }
         let group = |place: usize| self.groups.get(place).copied().unwrap_or(0);
         if group(from) != group(to) {
-            counts.note(Kind::Blocked);
+            counts.increment(Kind::Blocked);
             return Vec::new();
         }
-        if prng.chance(self.lost, 1000) {
-            counts.note(Kind::Lost);
-            return Vec::new();
-        }
-        let is_doubled = prng.chance(self.doubled, 1000);
-        counts.add(Kind::Doubled, is_doubled.into());
-        let copies = 1 + usize::from(is_doubled);
-        (0..copies).map(|_| now + prng.duration_between(low, self.delay_max)).collect()
+        let copies = self.conditions.draw_copies(prng);
+        counts.add(Kind::Lost, u64::from(copies == 0));
+        counts.add(Kind::Doubled, u64::from(copies == 2));
+        (0..copies).map(|_| now + self.conditions.draw_delay(prng)).collect()
     }
 }

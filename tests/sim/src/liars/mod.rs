@@ -9,7 +9,7 @@
 //! execute all requests of clients.
 //!
 //! Reading order: [`plan`], [`cluster`] with [`copy`], [`faults`] and [`machine`], [`checkers`], [`twins`],
-//! [`run`], [`seeds`].
+//! [`run`].
 
 pub mod checkers;
 pub mod cluster;
@@ -20,7 +20,6 @@ pub mod machine;
 mod outputs;
 pub mod plan;
 pub mod run;
-pub mod seeds;
 pub mod twins;
 
 pub use counts::{Counts, Kind};

@@ -29,12 +29,12 @@ impl Cluster {
             Output::Persist(persist) => {
                 let at = self.now + Duration::from_micros(self.prng.between(100, 3_000));
                 // The disk completes writes in order.
-                let last = self.last_write(place);
-                let at = last.map_or(at, |last| last.max(at));
+                let at = at.max(self.copies[place].last_write);
+                self.copies[place].last_write = at;
                 let life = self.copies[place].life;
                 let (ticket, records) = (persist.ticket, persist.records);
                 self.copies[place].writing += records.len();
-                self.schedule(at, Happening::Written { place, life, ticket, records });
+                self.queue.push(at, Happening::Written { place, life, ticket, records });
             }
             Output::Apply { sequence, batch, certificate } => {
                 let (group, quorums) = (self.config.keyring.clone(), self.config.quorums);
@@ -127,7 +127,7 @@ impl Cluster {
         self.counts.add(Kind::Twinned, copy.is_twin.into());
         let said = match &mut copy.adversary {
             Some(adversary) => {
-                self.counts.note(Kind::Lied(adversary.lie()));
+                self.counts.increment(Kind::Lied(adversary.lie()));
                 adversary.tamper(to, &message, &mut self.prng)
             }
             None => {
@@ -153,7 +153,7 @@ impl Cluster {
             let arrivals = self.network.arrivals((place, to), now, prng, counts);
             for at in arrivals {
                 let bytes = said.bytes.clone();
-                self.schedule(at + late, Happening::Arrives { from, to, bytes });
+                self.queue.push(at + late, Happening::Arrives { from, to, bytes });
             }
         }
     }

@@ -2,6 +2,9 @@
 
 use base::{Duration, Instant, Prng};
 use bft::{FaultBound, Lie, Quorums};
+use simkit::Conditions;
+
+use super::faults::STABLE;
 
 /// How a replica misbehaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,12 +24,8 @@ pub struct Plan {
     pub liars: Vec<(usize, Liar)>,
     /// An honest replica that restarts once with a damaged signing record.
     pub damaged: Option<usize>,
-    /// The number of messages per thousand that are lost …
-    pub lost: u64,
-    /// … and that are duplicated, until the network is stable.
-    pub doubled: u64,
-    /// The maximum latency until then.
-    pub delay_max: Duration,
+    /// The conditions of the network until it is stable.
+    pub conditions: Conditions,
     /// The probability per round that a partition begins or ends, per mille.
     pub parted: u64,
     /// The probability per round that a replica crashes or restarts, per mille.
@@ -59,16 +58,16 @@ impl Plan {
         let has_room = liars.len() < replicas - quorums.quorum();
         let damaged = (has_room && prng.chance(1, 2)).then(|| draw(&mut prng));
         let mut often = |max: u64| if prng.chance(1, 3) { 0 } else { prng.between(1, max) };
-        let (lost, doubled, parted, crashing) = (often(200), often(100), often(150), often(150));
+        let (loss_per_mille, duplicate_per_mille) = (often(200), often(100));
+        let (parted, crashing) = (often(150), often(150));
+        let delay_max = Duration::from_millis(prng.between(2, 80));
         Plan {
             replicas,
             liars,
             damaged,
-            lost,
-            doubled,
+            conditions: Conditions { loss_per_mille, duplicate_per_mille, delay_max, ..STABLE },
             parted,
             crashing,
-            delay_max: Duration::from_millis(prng.between(2, 80)),
             round_max: Duration::from_millis(prng.between(20, 300)),
             stable_from: Instant::from_millis(prng.between(1_000, 5_000)),
         }

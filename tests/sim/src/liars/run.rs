@@ -1,7 +1,7 @@
 //! Runs a plan.
 
 use base::{Duration, Prng};
-use bft::{Config, SigningRecord};
+use bft::{Mutant, SigningRecord};
 
 use super::cluster::Cluster;
 use super::counts::{Counts, Kind};
@@ -12,23 +12,26 @@ use super::plan::{Liar, Plan};
 /// The time limit for executing all requests on all replicas, once the network is stable.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
 
-/// Runs a plan.
+/// Runs the plan of a seed, optionally with a bug in every replica.
 ///
 /// # Panics
 /// If a property is violated.
-pub fn run(seed: u64, plan: &Plan, change: impl Fn(&mut Config)) -> Counts {
+pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
+    assert!(bug.is_none() || cfg!(feature = "mutants"), "planted bugs need the feature `mutants`");
+    let plan = &Plan::of_seed(seed);
     let mut prng = Prng::new(seed);
     let network = Network {
-        lost: plan.lost,
-        doubled: plan.doubled,
-        delay_max: plan.delay_max,
+        conditions: plan.conditions.clone(),
         groups: Vec::new(),
         stable_from: plan.stable_from,
     };
     let mut cluster = Cluster::with(plan.replicas, prng.next_u64(), network, |config| {
         // The groups are too small to do that by default.
         config.vouches = seed % 2 == 1;
-        change(config);
+        #[cfg(feature = "mutants")]
+        {
+            config.mutant = bug;
+        }
     });
     for (place, liar) in &plan.liars {
         match liar {
@@ -75,7 +78,7 @@ fn make_trouble(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
             }
         }
         if prng.chance(plan.crashing, 8_000) {
-            cluster.counts.note(Kind::PowerCuts);
+            cluster.counts.increment(Kind::PowerCuts);
             (0..cluster.copies.len()).for_each(|place| cluster.crash(place));
             (0..cluster.copies.len()).for_each(|place| start(cluster, place));
         }
@@ -84,7 +87,7 @@ fn make_trouble(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
         {
             cluster.crash(place);
             let view = prng.chance(1, 2).then_some(cluster.copies[place].recorded_view());
-            cluster.counts.note(Kind::RecordsDamaged);
+            cluster.counts.increment(Kind::RecordsDamaged);
             cluster.restart(place, Some(SigningRecord::Damaged { view }));
         }
         let round = prng.duration_between(Duration::from_millis(1), plan.round_max);

@@ -23,7 +23,7 @@ fn groups(code: u32) -> Vec<u32> {
 pub fn run(twin: usize, first: u32, second: u32, change: impl Fn(&mut Config)) {
     let round = Duration::from_millis(900);
     let mut network = Network::stormy(0, Instant::from_millis(1_800));
-    network.delay_max = Duration::from_millis(4);
+    network.conditions.delay_max = Duration::from_millis(4);
     network.groups = groups(first);
     let seed = u64::from(first * PARTITIONS + second) * 4 + twin as u64;
     let mut cluster = Cluster::with(4, seed, network, change);

@@ -9,9 +9,9 @@ mod topology;
 mod trouble;
 
 use base::{ClusterId, Duration, NodeId, Prng};
+use simkit::Conditions;
 
 use crate::disk::DiskTemper;
-use crate::network::Weather;
 pub use overload::Load;
 use profile::CLOCK_ERROR_MAX_PPM;
 pub use profile::Profile;
@@ -47,7 +47,7 @@ pub struct Plan {
     /// The approximate average time between two random faults.
     pub pause: Duration,
     /// The conditions of the network.
-    pub weather: Weather,
+    pub network: Conditions,
     /// The behavior of the disks.
     pub temper: DiskTemper,
     /// The nodes' own options.
@@ -149,7 +149,7 @@ impl Plan {
             think_max: Duration::from_millis(prng.between(2, 20)),
             trouble,
             pause,
-            weather: moderate_weather(prng),
+            network: moderate_network(prng),
             temper: moderate_temper(prng),
             tuning: Tuning {
                 append_entries_max: [1, 2, 512, 512][prng.below(4) as usize],
@@ -200,10 +200,10 @@ impl Plan {
     }
 }
 
-fn moderate_weather(prng: &mut Prng) -> Weather {
+fn moderate_network(prng: &mut Prng) -> Conditions {
     let per_mille =
         |prng: &mut Prng, most: u64| if prng.chance(1, 2) { prng.below(most) } else { 0 };
-    Weather {
+    Conditions {
         delay_min: Duration::from_micros(50),
         delay_max: Duration::from_micros(prng.between(200, 5_000)),
         loss_per_mille: per_mille(prng, 30),
@@ -250,7 +250,7 @@ mod tests {
         let plans: Vec<Plan> = (0..1_000).map(Plan::new).collect();
         let mut profiles = BTreeMap::new();
         plans.iter().for_each(|plan| *profiles.entry(plan.profile).or_insert(0) += 1);
-        assert_eq!(profiles.len(), Profile::ALL.len(), "{profiles:?}");
+        assert_eq!(profiles.len(), Profile::all().count(), "{profiles:?}");
         for nodes in [1, 3, 5, 7, 32] {
             assert!(plans.iter().any(|plan| plan.nodes == nodes), "{nodes} nodes");
         }

@@ -2,6 +2,7 @@
 //! et al., "Swarm testing", 2012).
 
 use base::{Duration, Prng, limits};
+use clap::ValueEnum;
 
 use super::{Act, Moment, Plan, Reaction, Topology, Trouble, Who};
 
@@ -9,7 +10,8 @@ use super::{Act, Moment, Plan, Reaction, Topology, Trouble, Who};
 pub(super) const CLOCK_ERROR_MAX_PPM: u64 = limits::LEASE_CLOCK_ERROR_MAX_PERCENT * 10_000;
 
 /// What a run focuses on.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
+#[value(rename_all = "lower")]
 pub enum Profile {
     /// Hardly any faults.
     Calm,
@@ -82,37 +84,8 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 25] = [
-        Profile::Calm,
-        Profile::Lossy,
-        Profile::Partitions,
-        Profile::PowerCuts,
-        Profile::Voters,
-        Profile::Ackers,
-        Profile::Figure8,
-        Profile::Pauses,
-        Profile::OneWay,
-        Profile::SlowDisks,
-        Profile::Partial,
-        Profile::HungDisks,
-        Profile::Clocks,
-        Profile::Leases,
-        Profile::PausedLeases,
-        Profile::Orders,
-        Profile::Mixed,
-        Profile::Rot,
-        Profile::Alone,
-        Profile::Members,
-        Profile::Large,
-        Profile::Containers,
-        Profile::Backups,
-        Profile::Operators,
-        Profile::Overload,
-    ];
-
-    /// The profile with this name, as `Debug` prints it, ignoring case.
-    pub fn parse(name: &str) -> Option<Profile> {
-        Profile::ALL.into_iter().find(|profile| format!("{profile:?}").eq_ignore_ascii_case(name))
+    pub fn all() -> impl Iterator<Item = Profile> {
+        Profile::value_variants().iter().copied()
     }
 
     /// Draws one of the common profiles. Large clusters take long to simulate, so they are rare.
@@ -121,9 +94,10 @@ impl Profile {
         if prng.chance(1, LARGE_EVERY) {
             return Profile::Large;
         }
+        // The common profiles are those before `Members`.
+        let common = &Profile::value_variants()[..Profile::Members as usize];
         // Half of the calm runs are replaced by runs with membership changes.
-        let others = Profile::ALL.len() as u64 - 6;
-        match Profile::ALL[prng.below(others) as usize] {
+        match common[prng.below(common.len() as u64) as usize] {
             Profile::Calm if prng.chance(1, 2) => Profile::Members,
             other => other,
         }
@@ -172,10 +146,10 @@ fn shape_calm(plan: &mut Plan) {
 }
 
 fn shape_lossy(plan: &mut Plan, prng: &mut Prng) {
-    plan.weather.delay_max = Duration::from_micros(prng.between(1_000, 30_000));
-    plan.weather.loss_per_mille = prng.between(50, 200);
-    plan.weather.duplicate_per_mille = prng.between(50, 200);
-    plan.weather.corrupt_per_mille = prng.between(10, 60);
+    plan.network.delay_max = Duration::from_micros(prng.between(1_000, 30_000));
+    plan.network.loss_per_mille = prng.between(50, 200);
+    plan.network.duplicate_per_mille = prng.between(50, 200);
+    plan.network.corrupt_per_mille = prng.between(10, 60);
     plan.troubles = vec![
         (2, Trouble::Late),
         (1, Trouble::Deaf),
@@ -214,7 +188,7 @@ fn shape_voters(plan: &mut Plan, prng: &mut Prng) {
     plan.temper.flush_max = Duration::from_millis(prng.between(5, 30));
     plan.temper.lost_per_mille = 900;
     plan.temper.torn_per_mille = 50;
-    plan.weather.loss_per_mille = prng.between(0, 100);
+    plan.network.loss_per_mille = prng.between(0, 100);
     plan.troubles = vec![
         (4, Trouble::CutOff(Who::Leader)),
         (2, Trouble::Power(Who::Leader)),
@@ -226,7 +200,7 @@ fn shape_voters(plan: &mut Plan, prng: &mut Prng) {
 
 /// Acknowledgements must be faster than the disk.
 fn shape_ackers(plan: &mut Plan, prng: &mut Prng) {
-    plan.weather.delay_max = Duration::from_micros(prng.between(200, 1_000));
+    plan.network.delay_max = Duration::from_micros(prng.between(200, 1_000));
     plan.temper.flush_min = Duration::from_millis(1);
     plan.temper.flush_max = Duration::from_millis(prng.between(5, 30));
     plan.temper.lost_per_mille = 800;
@@ -282,7 +256,7 @@ fn shape_one_way(plan: &mut Plan) {
 }
 
 fn shape_slow_disks(plan: &mut Plan, prng: &mut Prng) {
-    plan.weather.delay_max = Duration::from_micros(prng.between(200, 1_000));
+    plan.network.delay_max = Duration::from_micros(prng.between(200, 1_000));
     plan.temper.flush_min = Duration::from_millis(prng.between(1, 10));
     plan.temper.flush_max = Duration::from_millis(prng.between(20, 120));
     plan.temper.slow_per_mille = prng.between(5, 40);
@@ -357,8 +331,8 @@ fn shape_leases(plan: &mut Plan, prng: &mut Prng) {
     plan.think_max = Duration::from_millis(1);
     plan.trouble = Duration::from_millis(prng.between(2_000, 4_000));
     plan.pause = Duration::from_millis(prng.between(150, 400));
-    plan.weather.delay_max = Duration::from_micros(prng.between(200, 1_000));
-    plan.weather.loss_per_mille = 0;
+    plan.network.delay_max = Duration::from_micros(prng.between(200, 1_000));
+    plan.network.loss_per_mille = 0;
     plan.temper.flush_max = Duration::from_micros(prng.between(200, 1_000));
     plan.troubles = vec![
         (5, Trouble::CutOff(Who::Leader)),

@@ -10,7 +10,7 @@ use kv::Reply;
 use node::RequestId;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use crate::checkers::Checkers;
 use crate::counts::Kind;
 use crate::ledger::{self, Entries};
@@ -193,7 +193,7 @@ impl World {
         self.time.locks.note_restored();
         let link = backup.manifest().ledgers.last().map(|ledger| ledger.end.to_entry());
         self.clients.note_restored(job.began, job.copied, link);
-        self.counts.note(Kind::BackupsRestored);
+        self.counts.increment(Kind::BackupsRestored);
         self.trace
             .tell(self.now, || format!("{} new nodes continue at entry {index}", shape.nodes));
         self.ids().for_each(|id| self.start(id));
@@ -210,7 +210,7 @@ impl World {
         if let Some(entries) = acknowledged {
             let (keys, file) = self.earlier_ledgers.last().expect("backup: the ledger is missing");
             entries.check_archive(keys, file);
-            self.counts.note(Kind::LedgersContinued);
+            self.counts.increment(Kind::LedgersContinued);
         }
     }
 
@@ -218,7 +218,7 @@ impl World {
     fn end_cluster(&mut self) {
         self.ids().for_each(|id| self.crash(id));
         for mut machine in std::mem::take(&mut self.machines) {
-            self.counts += machine.take_counts();
+            self.counts += &machine.take_counts();
         }
         self.counts.add(Kind::Elections, self.checkers.leaders().len() as u64);
         self.queue

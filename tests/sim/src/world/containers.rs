@@ -7,7 +7,7 @@ use node::Card;
 use serde_json::Value;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use crate::containers::http::{Request, Response};
 use crate::containers::programs::{self, App};
 use crate::containers::survey::Survey;

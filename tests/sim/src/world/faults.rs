@@ -3,7 +3,7 @@
 use base::{Duration, NodeId, limits};
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use crate::counts::Kind;
 use crate::plan::{Act, Moment, Topology, Trouble, Who};
 
@@ -52,7 +52,7 @@ impl World {
             }
             Trouble::Split => {
                 let (left, right) = self.halves();
-                self.counts.note(Kind::Partitions);
+                self.counts.increment(Kind::Partitions);
                 self.network.partition(&[left, right]);
             }
             Trouble::CutOff(who) => {
@@ -61,7 +61,7 @@ impl World {
             }
             Trouble::Deaf => {
                 let (a, b) = (self.choose(Who::Anyone), self.choose(Who::Anyone));
-                self.counts.note(Kind::OneWayBlocks);
+                self.counts.increment(Kind::OneWayBlocks);
                 self.network.block(a, b);
             }
             Trouble::Late => {
@@ -69,7 +69,7 @@ impl World {
                 let is_very = self.prng.chance(1, 8);
                 let most_ms = if is_very { VERY_LATE_MAX_MS } else { LATE_MAX_MS };
                 let extra = Duration::from_millis(self.prng.between(1, most_ms));
-                self.counts.note(Kind::SlowWays);
+                self.counts.increment(Kind::SlowWays);
                 self.network.slow_down(a, b, extra);
             }
             Trouble::OneWaySplit => self.split_one_way(),
@@ -115,7 +115,7 @@ impl World {
     /// Blocks all messages from one half of the nodes to the other, but not in the opposite direction.
     fn split_one_way(&mut self) {
         let (heard, unheard) = self.halves();
-        self.counts.note(Kind::OneWaySplits);
+        self.counts.increment(Kind::OneWaySplits);
         for &from in &unheard {
             heard.iter().for_each(|to| self.network.block(from, *to));
         }
@@ -138,7 +138,7 @@ impl World {
 
     /// Blocks all links that are not part of the topology, and unblocks the others.
     pub fn arrange_line(&mut self, topology: Topology, line: &[NodeId]) {
-        self.counts.note(match topology {
+        self.counts.increment(match topology {
             Topology::Bridge => Kind::Bridges,
             Topology::Chain => Kind::Chains,
             Topology::Ring => Kind::Rings,
@@ -191,7 +191,7 @@ impl World {
         let span = self.prng.duration_between(least, most);
         // QEMU's `stop` also halts the machine's clock. Suspending the QEMU process does not.
         if !self.plan.tuning.lease_reads && self.prng.chance(1, 2) {
-            self.counts.note(Kind::ClocksHalted);
+            self.counts.increment(Kind::ClocksHalted);
             let now = self.now;
             self.machine_mut(id).clock.halt(now);
         }
@@ -203,7 +203,7 @@ impl World {
         if self.about_to_pause.take_if(|it| *it == id).is_some() && self.is_troubled {
             let span = self.prng.duration_between(ELECTION, PAUSE_MAX);
             self.stand_still(id, span);
-            let answered = self.now + self.plan.weather.delay_max.times(2);
+            let answered = self.now + self.plan.network.delay_max.times(2);
             self.queue.push(answered, Event::Act(Deed { act: Act::CutOff, id }));
         }
     }
@@ -211,9 +211,9 @@ impl World {
     /// Pauses a node for this time. Its clock continues.
     pub fn stand_still(&mut self, id: NodeId, span: Duration) {
         let until = self.now + span;
-        self.counts.note(Kind::Pauses);
+        self.counts.increment(Kind::Pauses);
         if self.machine(id).is_leader() && span > ELECTION {
-            self.counts.note(Kind::LeadersAsleep);
+            self.counts.increment(Kind::LeadersAsleep);
         }
         self.trace.tell(self.now, || format!("node {id} stands still for {} ms", span.as_millis()));
         self.machine_mut(id).paused_until = Some(until);
@@ -234,7 +234,7 @@ impl World {
     /// Partitions these nodes from the others, and restores all other links.
     pub(super) fn cut_off(&mut self, group: &[NodeId]) {
         let others: Vec<NodeId> = self.ids().filter(|id| !group.contains(id)).collect();
-        self.counts.note(Kind::CutOffs);
+        self.counts.increment(Kind::CutOffs);
         self.trace.tell(self.now, || format!("nodes {group:?} are cut off"));
         self.network.heal();
         self.network.partition(&[group.to_vec(), others]);
@@ -317,7 +317,7 @@ impl World {
 
     /// Blocks all messages from this node, and restores all other links.
     fn mute(&mut self, id: NodeId) {
-        self.counts.note(Kind::OneWayBlocks);
+        self.counts.increment(Kind::OneWayBlocks);
         self.trace.tell(self.now, || format!("node {id} is not heard any more"));
         self.network.heal();
         self.ids().filter(|other| *other != id).for_each(|other| self.network.block(id, other));

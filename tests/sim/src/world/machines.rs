@@ -4,7 +4,7 @@ use base::{Duration, NodeId, limits};
 use node::Stop;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use crate::counts::Kind;
 use crate::machine::Hang;
 use crate::plan::Who;
@@ -27,7 +27,7 @@ impl World {
             return;
         }
         let until = self.now + self.prng.duration_between(HANG_MIN, HANG_MAX);
-        self.counts.note(Kind::DiskHangs);
+        self.counts.increment(Kind::DiskHangs);
         self.trace.tell(self.now, || format!("node {id}'s disk hangs until {until}"));
         self.machine_mut(id).hang = Some(Hang::Until(until));
         self.queue.push(until, Event::DiskGoesOn { id, until });
@@ -36,7 +36,7 @@ impl World {
     /// Starts a machine with a disk that hangs for this time.
     pub fn start_with_hung_disk(&mut self, id: NodeId, span: Duration) {
         let until = self.now + span;
-        self.counts.note(Kind::DiskHangs);
+        self.counts.increment(Kind::DiskHangs);
         self.machine_mut(id).hang = Some(Hang::Until(until));
         self.queue.push(until, Event::DiskGoesOn { id, until });
         self.start(id);
@@ -52,7 +52,7 @@ impl World {
 
     /// Hangs this node's disk until its machine loses power.
     pub fn lose_disk_of(&mut self, id: NodeId) {
-        self.counts.note(Kind::DisksLost);
+        self.counts.increment(Kind::DisksLost);
         self.trace.tell(self.now, || format!("node {id}'s disk hangs for ever"));
         self.machine_mut(id).hang = Some(Hang::UntilPowerCut);
     }
@@ -123,7 +123,7 @@ impl World {
 
     /// Handles the end of a node. The power is cut immediately, which is the worst case.
     pub(super) fn take_stop(&mut self, id: NodeId, stop: Stop) {
-        self.counts.note(Kind::Stops);
+        self.counts.increment(Kind::Stops);
         match stop {
             Stop::PowerOff => self.crash(id),
             Stop::Restart => self.interrupt(id, REBOOT_MAX),

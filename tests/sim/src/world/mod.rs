@@ -2,13 +2,13 @@
 
 mod backups;
 mod containers;
+mod event;
 mod faults;
 mod harm;
 mod machines;
 mod members;
 mod operators;
 mod processor;
-mod queue;
 mod recovery;
 mod rot;
 mod steps;
@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Instant, LogIndex, NodeId, Prng, Term};
 use node::Node;
+use simkit::{Network, Queue};
 
 use crate::bug::Bug;
 use crate::checkers::{Checkers, Spans};
@@ -27,16 +28,15 @@ use crate::containers::Users;
 use crate::containers::placements::Placements;
 use crate::counts::{Counts, Kind};
 use crate::machine::Machine;
-use crate::network::Network;
 use crate::plan::{Plan, node};
 use crate::trace::Trace;
-use queue::{Event, Queue};
+use event::Event;
 
 /// The wall-clock time at the beginning of a run.
 const WALL_MS: u64 = 1_700_000_000_000;
 
 /// The results of a run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
     /// The simulated time.
     pub simulated: Duration,
@@ -103,7 +103,7 @@ pub struct World {
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
-    queue: Queue,
+    queue: Queue<Event>,
     processor: processor::Processor,
     costs: Costs,
     /// Events for paused nodes, in order.
@@ -142,7 +142,7 @@ impl World {
         let machines: Vec<Machine> = (1..=plan.nodes).map(machine).collect();
         let mut world = World {
             now: Instant::ORIGIN,
-            network: Network::new(plan.weather.clone(), prng.next_u64()),
+            network: Network::new(plan.network.clone(), prng.next_u64()),
             clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
             users: plan
                 .restores_every
@@ -238,9 +238,9 @@ impl World {
         (temper.flush_min, temper.flush_max) = (span, span);
     }
 
-    /// The events so far.
-    pub fn trace(&self) -> &Trace {
-        &self.trace
+    /// Ends the run, and returns its events.
+    pub fn into_trace(self) -> Trace {
+        self.trace
     }
 
     /// The number of terms that had a leader.
@@ -272,11 +272,14 @@ impl World {
     }
 
     fn summary(&mut self) -> Summary {
-        let mut counts = self.counts;
-        counts += self.network.counts();
+        let mut counts = self.counts.clone();
+        self.network
+            .counts()
+            .iter()
+            .for_each(|(event, times)| counts.add(Kind::Frames(event), times));
         counts += self.clients.counts();
-        self.users.iter().for_each(|users| counts += users.counts);
-        self.machines.iter_mut().for_each(|machine| counts += machine.take_counts());
+        self.users.iter().for_each(|users| counts += &users.counts);
+        self.machines.iter_mut().for_each(|machine| counts += &machine.take_counts());
         let leaders: Vec<&NodeId> = self.checkers.leaders().values().collect();
         let changes = leaders.windows(2).filter(|pair| pair[0] != pair[1]).count();
         counts.add(Kind::Elections, leaders.len() as u64);

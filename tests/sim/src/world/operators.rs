@@ -12,7 +12,7 @@ use node::{Beginning, Node};
 use store::anatomy::Anatomy;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use super::recovery::RECOVERY;
 use crate::counts::Kind;
 use crate::disk::DiskCopy;
@@ -120,7 +120,7 @@ impl World {
         let draw = self.prng.below(choices.len().max(1) as u64) as usize;
         let Some(&(id, witness)) = choices.get(draw) else { return };
         self.trace.tell(self.now, || format!("node {id} gets an old disk; node {witness} knows"));
-        self.counts.note(Kind::DisksRolledBack);
+        self.counts.increment(Kind::DisksRolledBack);
         self.restore();
         self.crash(id);
         let copy = self.operators.copies.remove(&id).expect("it was chosen for its copy");
@@ -136,7 +136,7 @@ impl World {
     fn hinder(&mut self, lost: NodeId, witness: NodeId) {
         let others: Vec<NodeId> = self.ids().filter(|id| ![lost, witness].contains(id)).collect();
         if self.prng.chance(1, 2) {
-            self.counts.note(Kind::WitnessesRestarted);
+            self.counts.increment(Kind::WitnessesRestarted);
             self.interrupt(witness, WITNESS_LATE_MAX);
         }
         for other in others {
@@ -195,7 +195,7 @@ impl World {
         if !self.gone.contains(&leaving) {
             self.retire(leaving);
         }
-        self.counts.note(Kind::MembersReplaced);
+        self.counts.increment(Kind::MembersReplaced);
         self.operators.copies.remove(&leaving);
         self.operators.lost.take_if(|lost| *lost == leaving);
         self.operators.leaving = None;

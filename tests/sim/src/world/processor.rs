@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use base::{Duration, Instant, NodeId};
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 
 /// A scheduler passes a node over in one of so many turns.
 const PASSED_OVER_EVERY: u64 = 8;

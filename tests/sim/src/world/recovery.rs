@@ -3,14 +3,14 @@
 use base::{Duration, NodeId, Term};
 use bytes::Bytes;
 use node::Node;
+use simkit::Conditions;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use super::steps::is_up;
 use crate::disk::DiskTemper;
 use crate::ledger::Entries;
 use crate::machine::Machine;
-use crate::network::Weather;
 
 /// After all faults have ended, there must be a leader, and all clients must have their answers, within this
 /// time.
@@ -139,7 +139,7 @@ impl World {
     /// Lazowska et al., "Quantitative system performance", 1984, chapter 5: X >= N / (Z + N D)). The work:
     /// the leader reads headers, then bodies; the follower writes, then flushes.
     fn transfer_max(&self, entries: u64) -> Duration {
-        let (wire, disk) = (Weather::calm(), DiskTemper::calm());
+        let (wire, disk) = (Conditions::calm(), DiskTemper::calm());
         let entries_max = self.plan.tuning.append_entries_max as u64;
         let in_flight = self.plan.tuning.append_in_flight_max as u64;
         let work = disk.access_max.times(3) + disk.flush_max;
@@ -149,7 +149,7 @@ impl World {
 
     fn end_trouble(&mut self) {
         (self.is_troubled, self.are_clients_busy) = (false, false);
-        self.network.set_weather(Weather::calm());
+        self.network.set_conditions(Conditions::calm());
         self.machines.iter_mut().for_each(|machine| machine.disk.set_temper(DiskTemper::calm()));
         self.end_stops();
         self.restore();
@@ -270,8 +270,6 @@ impl World {
 
 #[cfg(test)]
 mod tests {
-    use std::panic::{AssertUnwindSafe, catch_unwind};
-
     use super::*;
     use crate::plan::{Plan, Profile, Tuning, node};
     use crate::trace::Trace;
@@ -291,7 +289,7 @@ mod tests {
             nodes: 3,
             clients: 16,
             think_max: Duration::from_millis(1),
-            weather: Weather::calm(),
+            network: Conditions::calm(),
             temper: DiskTemper::calm(),
             troubles: Vec::new(),
             tuning,
@@ -301,11 +299,7 @@ mod tests {
         world.run_for(Duration::from_millis(500));
         world.end_trouble();
         spoil(&mut world);
-        let checked = catch_unwind(AssertUnwindSafe(|| world.check_liveness()));
-        checked.err().map(|panic| match panic.downcast::<String>() {
-            Ok(text) => *text,
-            Err(panic) => panic.downcast_ref::<&str>().expect("panics are texts").to_string(),
-        })
+        simkit::seeds::caught(|| world.check_liveness()).err()
     }
 
     fn follower(world: &World) -> NodeId {
@@ -321,7 +315,7 @@ mod tests {
         world.run_for(Duration::from_secs(4));
         world.end_trouble();
         // Even without delays, sending the entries one by one takes longer than a node may take to answer.
-        let (wire, disk, lag) = (Weather::calm(), DiskTemper::calm(), world.lag_max());
+        let (wire, disk, lag) = (Conditions::calm(), DiskTemper::calm(), world.lag_max());
         let append = wire.delay_min.times(2) + disk.access_min.times(3) + disk.flush_min;
         assert!(append.times(lag) > ANSWER, "{lag} entries");
         behind

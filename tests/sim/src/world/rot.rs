@@ -36,13 +36,13 @@ impl World {
             let Some(fault) = draw_fault(&mut self.prng, disk, image) else { continue };
             let undo = self.inflict(id, &fault.after);
             if self.is_survivable(&before) {
-                self.counts.note(fault.kind);
+                self.counts.increment(fault.kind);
                 let sectors: Vec<u64> = fault.after.iter().map(|(sector, _)| *sector).collect();
                 let kind = fault.kind;
                 self.trace.tell(self.now, || format!("node {id}'s disk: {kind:?} {sectors:?}"));
                 return;
             }
-            self.counts.note(Kind::FaultsUndone);
+            self.counts.increment(Kind::FaultsUndone);
             self.inflict(id, &undo);
         }
     }

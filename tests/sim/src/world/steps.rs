@@ -10,7 +10,7 @@ use node::{Card, Node, Output};
 use raft::{Configuration, RaftNode};
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use crate::checkers::{Checkers, Look, News, Terms};
 use crate::counts::Kind;
 use crate::machine::Hang;
@@ -50,17 +50,7 @@ impl World {
             Event::Arrival { to: id, .. } | Event::DiskDone { id, .. } | Event::Wake { id, .. } => {
                 Some(*id)
             }
-            Event::Client { .. }
-            | Event::Turn { .. }
-            | Event::Users
-            | Event::Locks
-            | Event::Operators
-            | Event::Trouble
-            | Event::Backup
-            | Event::Act(_)
-            | Event::Resume { .. }
-            | Event::DiskGoesOn { .. }
-            | Event::Power { .. } => None,
+            _ => None,
         };
         if let Some(id) = concerned
             && self.machine(id).paused_until.is_some()
@@ -359,7 +349,7 @@ impl World {
 
     fn take_news(&mut self, id: NodeId, news: News) {
         if news.was_cut {
-            self.counts.note(Kind::Truncations);
+            self.counts.increment(Kind::Truncations);
             self.trace.tell(self.now, || format!("node {id} cuts its log"));
         }
         if let Some(candidate) = news.voted_for {

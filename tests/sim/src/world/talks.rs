@@ -98,7 +98,7 @@ impl World {
         if life(self.scars(anchor)) != life(watched.anchors[&anchor].0) {
             // A client that only waits would never learn that.
             watched.talk.abort(&mut self.users().host);
-            self.counts.note(Kind::StreamsCut);
+            self.counts.increment(Kind::StreamsCut);
             return None;
         }
         let Some(end) = watched.talk.advance(&mut self.users().host, now) else {
@@ -115,7 +115,7 @@ impl World {
                     has_excuse,
                     "streams: a connection is cut without a fault at its nodes: {watched:?}"
                 );
-                self.counts.note(Kind::StreamsCut);
+                self.counts.increment(Kind::StreamsCut);
             }
         }
         None

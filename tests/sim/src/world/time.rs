@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kv::Reply;
 use node::Node;
 
-use super::queue::Event;
+use super::event::Event;
 use super::{WALL_MS, World};
 use crate::checkers::locks::{Locks, Reading};
 use crate::counts::Kind;
@@ -90,7 +90,7 @@ impl World {
         self.machine_mut(id).calendar_ahead_ms = ahead_ms;
         self.time.misdated.insert(id);
         if self.machine(id).is_on() {
-            self.counts.note(Kind::CalendarsStepped);
+            self.counts.increment(Kind::CalendarsStepped);
         }
     }
 
@@ -98,7 +98,7 @@ impl World {
     pub(super) fn twitch(&mut self, who: Who) {
         let id = self.choose(who);
         let span = self.prng.duration_between(Duration::from_millis(1), TWITCH_MAX);
-        self.counts.note(Kind::ClockTwitches);
+        self.counts.increment(Kind::ClockTwitches);
         self.leap_by(id, span);
     }
 
@@ -114,7 +114,7 @@ impl World {
         machine.leaps += 1;
         if machine.is_on() {
             machine.wake = Some(now);
-            self.counts.note(Kind::ClockLeaps);
+            self.counts.increment(Kind::ClockLeaps);
             self.queue.push(now, Event::Wake { id, at: now });
         }
     }
@@ -130,7 +130,7 @@ impl World {
     /// simulated time passes. Wall clocks go on; monotonic clocks do that under KVM.
     pub fn suspend(&mut self, span: Duration, clocks_go_on: bool) {
         self.trace.tell(self.now, || format!("all machines sleep for {span}"));
-        self.counts.note(Kind::Suspensions);
+        self.counts.increment(Kind::Suspensions);
         self.time.slept = self.time.slept + span;
         self.ids().filter(|_| clocks_go_on).for_each(|id| self.leap_by(id, span));
     }

@@ -11,9 +11,9 @@ fn a_restored_cluster_has_all_that_was_acknowledged() {
     let options = Options { profile: Some(Profile::Backups), ..Options::default() };
     let (mut counts, mut most) = (Counts::default(), 0);
     for seed in 100..112 {
-        let run = runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}"));
-        most = most.max(run.summary.counts.get(Kind::LedgersContinued));
-        counts += run.summary.counts;
+        let run = runner::run(seed, &options);
+        most = most.max(run.passed().counts.get(Kind::LedgersContinued));
+        counts += &run.passed().counts;
     }
     assert!(counts.get(Kind::BackupsRestored) >= 8 && most >= 2, "\n{counts}");
 }

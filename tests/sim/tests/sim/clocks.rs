@@ -3,10 +3,10 @@
 use base::{Duration, NodeId};
 use kv::Reply;
 use sim::disk::DiskTemper;
-use sim::network::Weather;
 use sim::plan::{Plan, Profile};
 use sim::trace::Trace;
 use sim::world::World;
+use simkit::Conditions;
 
 const DAYS_400_MS: i64 = 400 * 86_400_000;
 const SECOND: Duration = Duration::from_secs(1);
@@ -14,8 +14,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// A cluster with a leader and exact clocks. Only the test injects faults.
 fn cluster(nodes: u16) -> World {
     let plan = Plan::with_profile(1, Some(Profile::Calm));
-    let (weather, temper) = (Weather::calm(), DiskTemper::calm());
-    let mut plan = Plan { nodes, clients: 0, troubles: Vec::new(), weather, temper, ..plan };
+    let (network, temper) = (Conditions::calm(), DiskTemper::calm());
+    let mut plan = Plan { nodes, clients: 0, troubles: Vec::new(), network, temper, ..plan };
     (plan.tuning.clock_error_max_ppm, plan.tuning.lease_reads) = (0, false);
     let mut world = World::new(plan, None, 1, Trace::new(false));
     world.run_for(SECOND.times(2));

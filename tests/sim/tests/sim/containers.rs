@@ -2,10 +2,10 @@
 
 use sim::counts::{Counts, Kind};
 use sim::disk::DiskTemper;
-use sim::network::Weather;
 use sim::plan::{Plan, Profile};
 use sim::trace::Trace;
 use sim::world::World;
+use simkit::Conditions;
 
 #[test]
 fn restores_and_migrations_cut_no_connection_and_restart_no_program() {
@@ -13,14 +13,14 @@ fn restores_and_migrations_cut_no_connection_and_restart_no_program() {
     for seed in 0..2 {
         let plan = Plan {
             trouble: base::Duration::from_secs(6),
-            weather: Weather::calm(),
+            network: Conditions::calm(),
             temper: DiskTemper::calm(),
             troubles: Vec::new(),
             reactions: Vec::new(),
             restores_every: Some(2),
             ..Plan::with_profile(seed, Some(Profile::Containers))
         };
-        counts += World::of_seed(seed, plan, None, Trace::new(false)).run().counts;
+        counts += &World::of_seed(seed, plan, None, Trace::new(false)).run().counts;
     }
     let seen = [
         Kind::RestoresInRequests,

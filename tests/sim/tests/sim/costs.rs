@@ -1,18 +1,18 @@
 //! Costs that can be counted without a clock. If one grows, every cluster becomes slower.
 
 use base::Duration;
-use sim::network::Weather;
 use sim::plan::{Plan, Profile};
 use sim::trace::Trace;
 use sim::world::{Costs, World};
+use simkit::Conditions;
 
 /// A cluster with all services that has finished starting. Frames that are sent together arrive together.
 fn settled(nodes: u16) -> World {
     let plan = Plan::with_profile(1, Some(Profile::Calm));
     let delay = Duration::from_micros(100);
-    let weather = Weather { delay_min: delay, delay_max: delay, ..Weather::calm() };
+    let network = Conditions { delay_min: delay, delay_max: delay, ..Conditions::calm() };
     let mut plan =
-        Plan { nodes, weather, clients: 0, troubles: Vec::new(), has_ledger: true, ..plan };
+        Plan { nodes, network, clients: 0, troubles: Vec::new(), has_ledger: true, ..plan };
     (plan.tuning.clock_error_max_ppm, plan.tuning.snapshot_entries) = (0, 100_000);
     (plan.tuning.append_entries_max, plan.tuning.append_in_flight_max) = (512, 16);
     (plan.tuning.entry_cache_max_bytes, plan.tuning.lease_reads) = (1 << 23, false);

@@ -10,6 +10,7 @@ mod large;
 mod liars;
 mod members;
 mod memory;
+mod mesh_core;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod overload;

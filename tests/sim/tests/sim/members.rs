@@ -234,8 +234,8 @@ fn whatever_fails_meanwhile_members_come_and_go() {
     let options = Options { profile: Some(Profile::Members), ..Options::default() };
     let mut changes = Changes::default();
     for seed in (0..60).chain([222]) {
-        let success = runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}"));
-        let Changes { joins, removals, joint } = success.summary.changes;
+        let run = runner::run(seed, &options);
+        let Changes { joins, removals, joint } = run.passed().changes;
         changes.joins += joins;
         changes.removals += removals;
         changes.joint += joint;

@@ -1,11 +1,11 @@
 //! Clusters whose processor or disks are too slow.
 
 use base::Duration;
-use sim::network::Weather;
 use sim::plan::{Plan, Profile};
 use sim::runner::{self, Options};
 use sim::trace::Trace;
 use sim::world::World;
+use simkit::Conditions;
 
 const SEEDS: std::ops::Range<u64> = 0..12;
 
@@ -13,7 +13,7 @@ const SEEDS: std::ops::Range<u64> = 0..12;
 fn overload_causes_no_election_storm() {
     let options = Options { profile: Some(Profile::Overload), ..Options::default() };
     for seed in SEEDS {
-        runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}"));
+        runner::run(seed, &options).passed();
     }
 }
 
@@ -21,7 +21,7 @@ fn overload_causes_no_election_storm() {
 #[test]
 fn nor_does_it_while_the_first_leader_is_elected() {
     assert_eq!(Plan::with_profile(2036, None).profile, Profile::Overload);
-    runner::run(2036, &Options::default()).unwrap_or_else(|failure| panic!("{failure}"));
+    runner::run(2036, &Options::default()).passed();
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn wait_for_leader(world: &mut World, other_than: &[base::NodeId], seconds: u64)
 fn slow_disks_do_not_prevent_an_election() {
     for (seed, is_only_one) in SEEDS.zip([false, true].into_iter().cycle()) {
         let plan = Plan::with_profile(seed, Some(Profile::Calm));
-        let plan = Plan { nodes: 3, troubles: Vec::new(), weather: Weather::calm(), ..plan };
+        let plan = Plan { nodes: 3, troubles: Vec::new(), network: Conditions::calm(), ..plan };
         let mut world = World::new(plan, None, seed, Trace::new(false));
         world.run_for(Duration::from_secs(2));
         let old = wait_for_leader(&mut world, &[], 1);

@@ -3,10 +3,10 @@
 
 use base::{Duration, NodeId, Prng, limits};
 use sim::counts::Kind;
-use sim::network::Weather;
 use sim::plan::{Plan, Profile, Tuning};
 use sim::trace::Trace;
 use sim::world::World;
+use simkit::Conditions;
 
 fn plan(seed: u64, profile: Profile, suspects_silence: bool) -> Plan {
     let plan = Plan::with_profile(seed, Some(profile));
@@ -21,7 +21,7 @@ fn leader(world: &World) -> NodeId {
 /// The time until there is another leader, after the leader was paused at some moment.
 fn replaced_after(seed: u64, suspects_silence: bool) -> Duration {
     let plan = plan(seed, Profile::Calm, suspects_silence);
-    let plan = Plan { clients: 0, weather: Weather::calm(), ..plan };
+    let plan = Plan { clients: 0, network: Conditions::calm(), ..plan };
     let mut world = World::new(plan, None, seed, Trace::new(false));
     world.run_for(Duration::from_millis(1_000 + 7 * seed));
     let (old, since) = (leader(&world), world.now());

@@ -206,7 +206,7 @@ mod tests {
     use base::limits::CONTAINER_FUEL_PER_CPU_MILLI;
 
     use super::*;
-    use crate::swarm::caught;
+    use simkit::seeds::caught;
 
     #[test]
     fn the_sum_needs_more_than_its_burst_and_any_difference_is_found() {

@@ -13,7 +13,9 @@ use specification::{Specification, Totals};
 
 fn transitions(seed: u64, profile: Option<Profile>) -> Vec<String> {
     let options = Options { keeps_transitions: true, profile, ..Options::default() };
-    runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}")).transitions
+    let run = runner::run(seed, &options);
+    run.passed();
+    run.trace.transitions().to_vec()
 }
 
 /// Checks the trace of a run. Returns what was checked.

@@ -1,25 +1,21 @@
 //! Planted bugs. A green run means nothing unless the checkers find them.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::ops::Range;
 
 use base::{Duration, Instant, Prng};
 use bft::{Config, Mutant};
+use simkit::seeds::failures;
 
 use bft::Lie;
 use sim::liars::cluster::Cluster;
 use sim::liars::faults::Network;
 use sim::liars::twins;
 
-/// The message of the first run that fails. `None` if all pass.
-fn first_finding(runs: impl Iterator<Item = Box<dyn FnOnce()>>) -> Option<String> {
-    for run in runs {
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(run)) {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).into()));
-            return Some(text.unwrap_or_default());
-        }
-    }
-    None
+/// Checks that a seed fails, and that the first one to do so violates this property.
+#[track_caller]
+fn assert_found(property: &str, seeds: Range<u64>, run: impl Fn(u64)) {
+    let (seed, message) = failures(seeds, run).next().expect("a seed finds the bug");
+    assert!(message.contains(property), "seed {seed}: {message}");
 }
 
 fn with(mutant: Mutant) -> impl Fn(&mut Config) {
@@ -93,76 +89,51 @@ fn equivocated_and_left(seed: u64, change: impl Fn(&mut Config)) {
 
 #[test]
 fn votes_before_the_disk_has_them_are_found() {
-    let run = || with_liar(Lie::Silent, 1, with(Mutant::NoPersistBeforeVote));
-    let found = first_finding([Box::new(run) as Box<dyn FnOnce()>].into_iter());
-    assert!(found.is_some_and(|text| text.contains("not on the disk")));
+    let run = |seed| with_liar(Lie::Silent, seed, with(Mutant::NoPersistBeforeVote));
+    assert_found("not on the disk", 1..2, run);
 }
 
 #[test]
 fn two_votes_in_one_view_are_found() {
-    let runs = (0..20).map(|seed| {
-        Box::new(move || with_liar(Lie::Replay, seed, with(Mutant::AcceptTwice)))
-            as Box<dyn FnOnce()>
+    assert_found("votes twice", 0..20 + 64, |seed| match (seed as u32).checked_sub(20) {
+        None => with_liar(Lie::Replay, seed, with(Mutant::AcceptTwice)),
+        Some(code) => twins::run(0, code % 16, code / 16, with(Mutant::AcceptTwice)),
     });
-    let runs = runs.chain((0..64).map(|code| {
-        let run = move || twins::run(0, code % 16, code / 16, with(Mutant::AcceptTwice));
-        Box::new(run) as Box<dyn FnOnce()>
-    }));
-    let found = first_finding(runs);
-    assert!(found.as_ref().is_some_and(|text| text.contains("votes twice")), "{found:?}");
 }
 
 #[test]
 fn view_changes_that_forget_are_found() {
-    let runs = (0..200).map(|seed| {
-        Box::new(move || parted(seed, with(Mutant::ForgetPrepared))) as Box<dyn FnOnce()>
-    });
     // There may be two decisions, or none at all, because replicas that remember the first batch vote for no
     // other.
-    assert!(first_finding(runs).is_some());
+    assert!(failures(0..200, |seed| parted(seed, with(Mutant::ForgetPrepared))).next().is_some());
 }
 
 /// A decision that only a fast quorum knows is recovered in a view change, because its voters report their
 /// votes.
 #[test]
 fn votes_that_are_forgotten_are_found() {
-    let runs = (0..400).map(|seed| {
-        Box::new(move || decided_and_left(seed, with(Mutant::ForgetVotes))) as Box<dyn FnOnce()>
-    });
-    let found = first_finding(runs);
-    assert!(found.as_ref().is_some_and(|text| text.contains("agreement")), "{found:?}");
+    assert_found("agreement", 0..400, |seed| decided_and_left(seed, with(Mutant::ForgetVotes)));
 }
 
 #[test]
 fn certificates_that_are_not_looked_at_are_found() {
-    let runs = (0..20).map(|seed| {
-        let run = move || with_liar(Lie::Forge, seed, with(Mutant::TrustCertificates));
-        Box::new(run) as Box<dyn FnOnce()>
-    });
-    let found = first_finding(runs);
-    assert!(found.as_ref().is_some_and(|text| text.contains("anybody can check")), "{found:?}");
+    let run = |seed| with_liar(Lie::Forge, seed, with(Mutant::TrustCertificates));
+    assert_found("anybody can check", 0..20, run);
 }
 
 /// A quorum that is one too small lets the unmodified code fork: q = 2 of N = 4 with f = 1.
 #[test]
 fn a_quorum_that_is_too_small_forks() {
-    let runs = (0..twins::PARTITIONS).map(|partition| {
-        let change = |config: &mut Config| config.quorums = config.quorums.too_small();
-        Box::new(move || twins::run(0, partition, partition, change)) as Box<dyn FnOnce()>
-    });
-    let found = first_finding(runs);
-    assert!(found.as_ref().is_some_and(|text| text.contains("agreement")), "{found:?}");
+    let change = |config: &mut Config| config.quorums = config.quorums.too_small();
+    let run = |partition| twins::run(0, partition as u32, partition as u32, change);
+    assert_found("agreement", 0..twins::PARTITIONS.into(), run);
 }
 
 /// A fast quorum that is one too small loses a decision: F = 3 of N = 4 with f = 1.
 #[test]
 fn a_fast_quorum_that_is_too_small_forks() {
-    let runs = (0..20).map(|seed| {
-        let change = |config: &mut Config| config.quorums = config.quorums.too_fast();
-        Box::new(move || equivocated_and_left(seed, change)) as Box<dyn FnOnce()>
-    });
-    let found = first_finding(runs);
-    assert!(found.as_ref().is_some_and(|text| text.contains("agreement")), "{found:?}");
+    let change = |config: &mut Config| config.quorums = config.quorums.too_fast();
+    assert_found("agreement", 0..20, |seed| equivocated_and_left(seed, change));
 }
 
 /// The same runs pass without a bug.

@@ -102,9 +102,9 @@ fn a_replica_that_missed_little_fetches_decisions() {
 #[test]
 fn a_replica_that_is_overtaken_by_a_checkpoint_fetches_decisions() {
     for seed in 0..10 {
-        let (delay_max, stable_from) = (Duration::from_millis(15), Instant::from_millis(60_000));
-        let mut cluster =
-            Cluster::new(4, seed, Network { delay_max, stable_from, ..Network::calm() });
+        let mut network = Network { stable_from: Instant::from_millis(60_000), ..Network::calm() };
+        network.conditions.delay_max = Duration::from_millis(15);
+        let mut cluster = Cluster::new(4, seed, network);
         for at in 0..200 {
             cluster.submit(1 + at % 2);
             cluster.run(Duration::from_millis(30));

@@ -128,7 +128,7 @@ fn old_reports_cost_neither_the_view_nor_the_fast_path() {
     let mut cluster = Cluster::new(32, 7, Network::calm());
     (0..4).for_each(|place| cluster.say_gone(place));
     cluster.run(Duration::from_secs(60));
-    cluster.network.delay_max = Duration::from_millis(200);
+    cluster.network.conditions.delay_max = Duration::from_millis(200);
     cluster.network.stable_from = cluster.now + Duration::from_secs(1);
     for place in 4..8 {
         cluster.submit(place);
@@ -171,9 +171,10 @@ fn a_primary_that_is_silent_costs_one_timeout() {
 #[test]
 fn replicas_that_answer_one_after_the_other_are_waited_for() {
     let late = Instant::ORIGIN + Duration::from_secs(60);
-    let slow = Network { delay_max: Duration::from_millis(300), ..Network::stormy(0, late) };
+    let mut slow = Network { stable_from: late, ..Network::calm() };
+    slow.conditions.delay_max = Duration::from_millis(300);
     for seed in 0..8 {
-        let mut cluster = Cluster::with(32, seed, Network { doubled: 0, ..slow.clone() }, |_| {});
+        let mut cluster = Cluster::with(32, seed, slow.clone(), |_| {});
         cluster.submit(0);
         cluster.expect_everything(Duration::from_secs(2));
         cluster.run(Duration::from_secs(1));

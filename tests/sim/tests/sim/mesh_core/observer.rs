@@ -12,10 +12,10 @@ use proxy::{
     Routing, Target,
 };
 
-use crate::breaker::{Error, Model, Record};
-use crate::bridge::ENTRANCE_PORT;
-use crate::context::{Bug, Count};
-use crate::settings::SERVICES;
+use super::breaker::{Error, Model, Record};
+use super::bridge::ENTRANCE_PORT;
+use super::context::{Bug, Count};
+use super::settings::SERVICES;
 
 pub struct Request {
     inner: mesh::Request,

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use base::{Duration, Instant};
 use proxy::testing::{Listener, PeerState};
 
-use crate::context::{Bug, Context, Count, Scenario};
-use crate::http::{self, Framing, Head};
-use crate::node::Node;
-use crate::socket::Socket;
+use super::context::{Bug, Context, Count, Scenario};
+use super::http::{self, Framing, Head};
+use super::node::Node;
+use super::socket::Socket;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Condition {

@@ -4,12 +4,12 @@
 use base::Instant;
 use mesh::Output;
 use mesh::registry::{Command, Registry};
+use simkit::{Conditions, Queue};
 
-use crate::context::{Context, Count};
-use crate::node::{Node, node_id};
+use super::context::{Context, Count};
+use super::node::{Node, node_id};
 
 struct Message {
-    due: Instant,
     from: usize,
     to: usize,
     bytes: Vec<u8>,
@@ -27,10 +27,10 @@ pub struct Cluster {
     /// The nodes that are cut off from the majority.
     minority: Vec<usize>,
     heals_at: Instant,
-    loss_percent: u64,
+    network: Conditions,
     /// The average time that each node takes for a command.
     lags_ms: Vec<u64>,
-    messages: Vec<Message>,
+    messages: Queue<Message>,
 }
 
 impl Cluster {
@@ -44,15 +44,18 @@ impl Cluster {
             leader: Some(0),
             minority: Vec::new(),
             heals_at: Instant::ORIGIN,
-            loss_percent: context.pick(&[0, 5, 30]),
+            network: Conditions {
+                loss_per_mille: context.pick(&[0, 50, 300]),
+                ..Conditions::calm()
+            },
             lags_ms: (0..size).map(|_| context.pick(&[10, 30, 150])).collect(),
-            messages: Vec::new(),
+            messages: Queue::default(),
         }
     }
 
     /// Commits a command of the operator, and returns the length of the log with it.
     pub fn commit(&mut self, command: &Command, context: &Context) -> usize {
-        context.log(format_args!("operator: {}", crate::settings::describe(command)));
+        context.log(format_args!("operator: {}", super::settings::describe(command)));
         let bytes = command.encode();
         self.registry.apply(&bytes).expect("the operator's commands are valid");
         self.log.push((bytes, self.registry.save()));
@@ -90,7 +93,7 @@ impl Cluster {
             let candidate = context.index(self.nodes.len());
             self.leader = Some(candidate).filter(|it| !self.minority.contains(it));
         }
-        for message in self.messages.extract_if(.., |it| it.due <= context.now) {
+        while let Some((_, message)) = self.messages.pop(context.now) {
             let mesh = self.nodes[message.to].mesh();
             let result = mesh.handle_message(node_id(message.from), &message.bytes, context.now);
             result.expect("nodes understand each other");
@@ -180,22 +183,20 @@ impl Cluster {
             Output::Send { to, message } => {
                 let to = (0..self.nodes.len()).find(|index| node_id(*index) == to);
                 let to = to.filter(|to| *to != from).expect("messages go to other members");
-                if context.is_chaotic() && context.prng.chance(self.loss_percent, 100) {
+                if context.is_chaotic() && self.network.draw_loss(&mut context.prng) {
                     context.count(Count::MessageLoss);
                 } else if self.can_reach(from, to) {
-                    self.messages.push(Message {
-                        due: context.after(0, 20),
-                        from,
-                        to,
-                        bytes: message,
-                    });
+                    // Messages that arrive in the same step keep their order.
+                    let steps = context.prng.between(0, 20).div_ceil(context.tick.as_millis());
+                    let due = context.now + context.tick.times(steps.max(1));
+                    self.messages.push(due, Message { from, to, bytes: message });
                 }
             }
             Output::Propose(command) if self.has_quorum(from) => {
                 let before = self.registry.instance_count();
                 let result = self.registry.apply(&command);
                 context.log(format_args!("node {} proposes a command: {result:?}", from + 1));
-                context.add(Count::Expiry, (before - self.registry.instance_count()) as u64);
+                context.counts.add(Count::Expiry, (before - self.registry.instance_count()) as u64);
                 self.log.push((command, self.registry.save()));
             }
             Output::Propose(_) => {}

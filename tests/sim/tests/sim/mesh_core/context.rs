@@ -1,9 +1,10 @@
 //! What all parts of a run share: its time, its chance, and the counts of what has happened.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use base::{Duration, Instant, Prng};
+use simkit::{Counts, counters};
 
 /// Which faults a run has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,29 +29,17 @@ pub enum Bug {
     AnswerPreviousRequest,
 }
 
-macro_rules! counts {
-    ($($name:ident),* $(,)?) => {
-        /// A fault or a reaction that the runs must not miss.
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        pub enum Count { $($name),* }
-
-        impl Count {
-            pub const ALL: &[Count] = &[$(Count::$name),*];
-        }
-    };
+counters! {
+    /// A fault or a reaction that the runs must not miss.
+    pub enum Count {
+        InstanceCrash, InstanceHang, InstanceSlowdown, InstanceErrors, InstanceCutOff, InstanceFlakiness,
+        IdleClose, EarlyResponse, MessageLoss, Partition, RegionPartition,
+        SpillOver, RegionLost, ServiceDeletion, LeaderChange, NodeRestart, SnapshotInstall,
+        ClientCancel, ClientStall, RouteChange, PolicyChange, CanaryStart, CanaryVerdict, Renewal, Expiry,
+        MayStop, DrainTimeout, Served, ServedOverHttp2, ServedOverTcp, Refused, RateLimited, Cut, Retry,
+        Resent, Hedge, Mirrored, Eviction, Unhealthy, BreakerOpened, BreakerClosed,
+    }
 }
-
-counts! {
-    InstanceCrash, InstanceHang, InstanceSlowdown, InstanceErrors, InstanceCutOff, InstanceFlakiness,
-    IdleClose, EarlyResponse, MessageLoss, Partition, RegionPartition,
-    SpillOver, RegionLost, ServiceDeletion, LeaderChange, NodeRestart, SnapshotInstall,
-    ClientCancel, ClientStall, RouteChange, PolicyChange, CanaryStart, CanaryVerdict, Renewal, Expiry,
-    MayStop, DrainTimeout, Served, ServedOverHttp2, ServedOverTcp, Refused, RateLimited, Cut, Retry,
-    Resent, Hedge, Mirrored, Eviction, Unhealthy, BreakerOpened, BreakerClosed,
-}
-
-/// How often things have happened. Those that have not are missing.
-pub type Tally = BTreeMap<Count, u64>;
 
 pub struct Context {
     pub scenario: Scenario,
@@ -61,7 +50,7 @@ pub struct Context {
     pub prng: Prng,
     /// Whether the time of faults and changes has not ended yet.
     pub is_stormy: bool,
-    pub tally: Tally,
+    pub counts: Counts<Count>,
     /// The `POST` requests that have reached an instance, with its service.
     pub posts: BTreeSet<(u64, &'static str)>,
     last_number: u64,
@@ -78,10 +67,10 @@ impl Context {
             tick: Duration::from_millis(prng.between(3, 10)),
             prng,
             is_stormy: true,
-            tally: Tally::new(),
+            counts: Counts::default(),
             posts: BTreeSet::new(),
             last_number: 0,
-            is_logging: std::env::var_os("MESH_LOG").is_some(),
+            is_logging: std::env::var_os("SIM_LOG").is_some(),
         }
     }
 
@@ -115,13 +104,7 @@ impl Context {
     }
 
     pub fn count(&mut self, count: Count) {
-        self.add(count, 1);
-    }
-
-    pub fn add(&mut self, count: Count, times: u64) {
-        if times > 0 {
-            *self.tally.entry(count).or_default() += times;
-        }
+        self.counts.increment(count);
     }
 
     pub fn log(&self, line: fmt::Arguments<'_>) {

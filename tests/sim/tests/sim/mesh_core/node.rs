@@ -9,9 +9,9 @@ use mesh::{Event, HealthStatus, Output, ServiceMesh};
 use proxy::testing::MemoryNetwork;
 use proxy::{Config, Proxy};
 
-use crate::context::{Bug, Context, Count, Scenario};
-use crate::observer::Observer;
-use crate::settings::ORDERS;
+use super::context::{Bug, Context, Count, Scenario};
+use super::observer::Observer;
+use super::settings::ORDERS;
 
 /// A proxy that needs more turns than this without any input is spinning.
 const TURNS_MAX: usize = 1_000;
@@ -94,8 +94,8 @@ impl Node {
             }
         }
         self.take_outputs(context);
-        context.add(Count::Eviction, self.totals().0 - evicted);
-        context.add(Count::Mirrored, self.totals().1 - mirrored);
+        context.counts.add(Count::Eviction, self.totals().0 - evicted);
+        context.counts.add(Count::Mirrored, self.totals().1 - mirrored);
         self.observer.counts.drain(..).for_each(|count| context.count(count));
     }
 
@@ -125,19 +125,23 @@ impl Node {
     fn note(&mut self, event: &Event, context: &mut Context) {
         match event {
             Event::Health(id, status, _) => {
-                context.add(Count::Unhealthy, (*status == HealthStatus::Unhealthy).into());
+                context.counts.add(Count::Unhealthy, (*status == HealthStatus::Unhealthy).into());
                 self.observer.handle_health(id.as_str(), *status, context.now);
             }
             Event::Breaker(_, reason) => {
                 let unreported = &mut self.observer.unreported;
                 let expected = (!unreported.is_empty()).then(|| unreported.remove(0));
                 assert_eq!(Some(*reason), expected, "a breaker has named the wrong reason");
-                context.add(Count::BreakerOpened, (reason.state() == BreakerState::Open).into());
-                context.add(Count::BreakerClosed, (reason.state() == BreakerState::Closed).into());
+                context
+                    .counts
+                    .add(Count::BreakerOpened, (reason.state() == BreakerState::Open).into());
+                context
+                    .counts
+                    .add(Count::BreakerClosed, (reason.state() == BreakerState::Closed).into());
             }
             Event::Canary(..) => context.count(Count::CanaryVerdict),
             Event::Region(state) => {
-                context.add(Count::RegionLost, (*state != RegionState::Fresh).into())
+                context.counts.add(Count::RegionLost, (*state != RegionState::Fresh).into())
             }
             Event::PanicStarted | Event::PanicEnded => {}
         }

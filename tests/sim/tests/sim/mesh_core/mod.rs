@@ -16,7 +16,7 @@
 //! - Requests leave their region only if they must, and only once (`observer`).
 //! - In the end all instances are healthy, and all counters return to zero (`region`).
 //!
-//! `MESH_SEEDS=100..200` runs other seeds, and `MESH_LOG=1` prints what happens.
+//! `SIM_SEEDS=100..200` runs other seeds, and `SIM_LOG=1` prints what happens.
 
 mod breaker;
 mod bridge;
@@ -34,42 +34,20 @@ mod socket;
 mod world;
 
 use std::ops::Range;
-use std::panic::catch_unwind;
 
-use context::{Bug, Count, Scenario, Tally};
+use simkit::seeds;
 
-/// Runs a seed. A failure is the message of the checker that has fired.
-fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Result<Tally, String> {
-    catch_unwind(|| world::run(scenario, bug, seed)).map_err(|panic| {
-        let text = panic.downcast_ref::<&str>().map(|text| text.to_string());
-        text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default()
-    })
-}
-
-fn chosen_seeds() -> Option<Range<u64>> {
-    let text = std::env::var("MESH_SEEDS").ok()?;
-    let parse = |(start, end): (&str, &str)| Some(start.parse().ok()?..end.parse().ok()?);
-    Some(text.split_once("..").and_then(parse).expect("MESH_SEEDS must look like 100..200"))
-}
+use context::{Bug, Count, Scenario};
+use world::run;
 
 /// Runs many seeds. Each of `expected` must happen in the default ones.
 fn sweep(scenario: Scenario, default_seeds: Range<u64>, expected: &[Count]) {
-    let (mut total, mut failures) = (Tally::new(), Vec::new());
-    for seed in chosen_seeds().unwrap_or(default_seeds) {
-        match run(scenario, None, seed) {
-            Ok(tally) => tally.into_iter().for_each(|(key, n)| *total.entry(key).or_default() += n),
-            Err(message) => failures.push(format!("MESH_SEEDS={seed}..{}: {message}", seed + 1)),
-        }
-    }
-    println!("{scenario:?}: {total:?}");
-    assert!(failures.is_empty(), "{} seeds have failed:\n{}", failures.len(), failures.join("\n"));
-    let missing: Vec<_> = expected.iter().filter(|count| !total.contains_key(count)).collect();
-    assert!(missing.is_empty() || chosen_seeds().is_some(), "these never happened: {missing:?}");
+    seeds::sweep(default_seeds, expected, |seed| run(scenario, None, seed));
 }
 
 #[test]
 fn the_mesh_survives_all_faults() {
-    sweep(Scenario::Chaos, 0..20, Count::ALL);
+    sweep(Scenario::Chaos, 0..20, &Count::all());
 }
 
 #[test]
@@ -89,8 +67,9 @@ fn a_seed_always_has_the_same_run() {
 
 #[track_caller]
 fn assert_found(scenario: Scenario, bug: Bug, message: &str) {
-    let is_found = |seed| run(scenario, Some(bug), seed).is_err_and(|text| text.contains(message));
-    assert!((0..100).any(is_found), "no checker has said '{message}' about {bug:?}");
+    let mut failures = seeds::failures(0..100, |seed| run(scenario, Some(bug), seed));
+    let is_found = failures.any(|(_, text)| text.contains(message));
+    assert!(is_found, "no checker has said '{message}' about {bug:?}");
 }
 
 #[test]

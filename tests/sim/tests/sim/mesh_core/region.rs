@@ -9,15 +9,15 @@ use mesh::federation::RegionState;
 use mesh::registry::Command;
 use proxy::testing::Listener;
 
-use crate::bridge::{self, ENTRANCE_PORT, RELAY_PORT, TUNNEL_PORT};
-use crate::client::Client;
-use crate::cluster::Cluster;
-use crate::context::{Context, Count, Scenario};
-use crate::instance::Condition;
-use crate::node::Node;
-use crate::operator::{Operator, Stage};
-use crate::settings::{self, ORDERS, OTHER_REGION, RELAY, SERVICES, SHADOW, TUNNEL, name};
-use crate::socket::Socket;
+use super::bridge::{self, ENTRANCE_PORT, RELAY_PORT, TUNNEL_PORT};
+use super::client::Client;
+use super::cluster::Cluster;
+use super::context::{Context, Count, Scenario};
+use super::instance::Condition;
+use super::node::Node;
+use super::operator::{Operator, Stage};
+use super::settings::{self, ORDERS, OTHER_REGION, RELAY, SERVICES, SHADOW, TUNNEL, name};
+use super::socket::Socket;
 
 const AILMENTS: [(Condition, Count); 6] = [
     (Condition::Crashed, Count::InstanceCrash),

@@ -6,11 +6,11 @@ use base::{Duration, Instant};
 use mesh::MESH_PORT;
 use proxy::testing::PeerState;
 
-use crate::context::{Context, Count, Scenario};
-use crate::http::{self, Framing, Head};
-use crate::node::Node;
-use crate::settings::{ORDERS, RELAY, SHADOW, TUNNEL_SERVICE_PORT};
-use crate::socket::Socket;
+use super::context::{Context, Count, Scenario};
+use super::http::{self, Framing, Head};
+use super::node::Node;
+use super::settings::{ORDERS, RELAY, SHADOW, TUNNEL_SERVICE_PORT};
+use super::socket::Socket;
 
 /// No request takes this long, with the timeouts that the routes have.
 const PATIENCE: Duration = Duration::from_secs(40);

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use mesh::MESH_PORT;
 use proxy::testing::PeerState;
 
-use crate::node::Node;
-use crate::region::Region;
-use crate::socket::Socket;
+use super::node::Node;
+use super::region::Region;
+use super::socket::Socket;
 
 /// The bytes in transit in each direction.
 const TRANSIT_BYTES: usize = 2_048;

@@ -1,11 +1,12 @@
 //! One or two regions, and the phases of a run.
 
 use base::{Duration, Instant};
+use simkit::Counts;
 
-use crate::bridge::Bridge;
-use crate::client::Client;
-use crate::context::{Bug, Context, Count, Scenario, Tally};
-use crate::region::Region;
+use super::bridge::Bridge;
+use super::client::Client;
+use super::context::{Bug, Context, Count, Scenario};
+use super::region::Region;
 
 const STORM: Duration = Duration::from_secs(12);
 
@@ -25,7 +26,7 @@ struct World {
 }
 
 /// Runs a seed, and panics if a checker fires.
-pub fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Tally {
+pub fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Counts<Count> {
     let mut world = World::new(Context::new(scenario, bug, seed));
     while world.context.now < Instant::ORIGIN + STORM {
         world.step();
@@ -46,7 +47,7 @@ pub fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Tally {
 
     world.regions.iter_mut().for_each(|region| region.shut_down(&world.context));
     world.run_while(|region, _| region.leftovers());
-    world.context.tally
+    world.context.counts
 }
 
 impl World {

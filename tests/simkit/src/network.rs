@@ -4,11 +4,31 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Instant, NodeId, Prng};
 
-use crate::counts::{Counts, Kind};
+use crate::{Counts, counters};
+
+counters! {
+    /// What a [`Network`] counts.
+    pub enum FrameEvent {
+        /// Frames that nodes sent.
+        Sent,
+        /// Frames that were lost at random.
+        Lost,
+        /// Frames on links with additional latency.
+        Delayed,
+        /// Frames that were duplicated.
+        Duplicated,
+        /// Frames in which a bit was flipped.
+        Corrupted,
+        /// Frames that were dropped because of a partition or a one-link block.
+        Blocked,
+        /// Frames that arrived before one that was sent earlier on the same link.
+        Overtaking,
+    }
+}
 
 /// The conditions of the network. Probabilities are per mille of the frames.
 #[derive(Clone, Debug)]
-pub struct Weather {
+pub struct Conditions {
     /// The minimum latency.
     pub delay_min: Duration,
     /// The maximum latency. Frames can overtake each other, because each has its own latency.
@@ -21,10 +41,10 @@ pub struct Weather {
     pub corrupt_per_mille: u64,
 }
 
-impl Weather {
+impl Conditions {
     /// A network without faults, with a latency of less than a millisecond.
-    pub fn calm() -> Weather {
-        Weather {
+    pub const fn calm() -> Conditions {
+        Conditions {
             delay_min: Duration::from_micros(100),
             delay_max: Duration::from_micros(500),
             loss_per_mille: 0,
@@ -32,33 +52,51 @@ impl Weather {
             corrupt_per_mille: 0,
         }
     }
+
+    /// Draws whether a message is lost.
+    pub fn draw_loss(&self, prng: &mut Prng) -> bool {
+        prng.chance(self.loss_per_mille, 1_000)
+    }
+
+    /// Draws how many copies of a message arrive: none, one or two.
+    pub fn draw_copies(&self, prng: &mut Prng) -> usize {
+        if self.draw_loss(prng) {
+            return 0;
+        }
+        1 + usize::from(prng.chance(self.duplicate_per_mille, 1_000))
+    }
+
+    /// Draws the latency of one copy.
+    pub fn draw_delay(&self, prng: &mut Prng) -> Duration {
+        prng.duration_between(self.delay_min, self.delay_max)
+    }
 }
 
 /// A link from one node to another, in this direction only.
-type Way = (NodeId, NodeId);
+type Link = (NodeId, NodeId);
 
 /// The network.
 #[derive(Debug)]
 pub struct Network {
     prng: Prng,
-    weather: Weather,
+    conditions: Conditions,
     /// Links that are blocked.
-    blocked: BTreeSet<Way>,
+    blocked: BTreeSet<Link>,
     /// Links with additional latency.
-    slow: BTreeMap<Way, Duration>,
+    slow: BTreeMap<Link, Duration>,
     /// When the last frame arrives on each link.
-    latest: BTreeMap<Way, Instant>,
+    latest: BTreeMap<Link, Instant>,
     /// Buffers of delivered frames, for reuse.
     spare: Vec<Vec<u8>>,
-    counts: Counts,
+    counts: Counts<FrameEvent>,
 }
 
 impl Network {
     /// A network with these conditions.
-    pub fn new(weather: Weather, seed: u64) -> Network {
+    pub fn new(conditions: Conditions, seed: u64) -> Network {
         Network {
             prng: Prng::new(seed),
-            weather,
+            conditions,
             blocked: BTreeSet::new(),
             slow: BTreeMap::new(),
             latest: BTreeMap::new(),
@@ -70,35 +108,35 @@ impl Network {
     /// Sends a frame. Calls `arrive` with the time of arrival for each copy that is delivered.
     pub fn send(
         &mut self,
-        (from, to): Way,
+        (from, to): Link,
         bytes: &[u8],
         now: Instant,
         mut arrive: impl FnMut(Instant, Vec<u8>),
     ) {
-        self.counts.note(Kind::FramesSent);
+        self.counts.increment(FrameEvent::Sent);
         if self.blocked.contains(&(from, to)) {
-            return self.counts.note(Kind::FramesBlocked);
+            return self.counts.increment(FrameEvent::Blocked);
         }
-        if self.prng.chance(self.weather.loss_per_mille, 1_000) {
-            return self.counts.note(Kind::FramesLost);
+        let copies = self.conditions.draw_copies(&mut self.prng);
+        if copies == 0 {
+            return self.counts.increment(FrameEvent::Lost);
         }
         let extra = self.slow.get(&(from, to)).copied().unwrap_or_default();
         if extra > Duration::ZERO {
-            self.counts.note(Kind::FramesDelayed);
+            self.counts.increment(FrameEvent::Delayed);
         }
-        let is_twice = self.prng.chance(self.weather.duplicate_per_mille, 1_000);
-        if is_twice {
-            self.counts.note(Kind::FramesDuplicated);
+        if copies > 1 {
+            self.counts.increment(FrameEvent::Duplicated);
         }
-        for _ in 0..=u8::from(is_twice) {
-            let delay = self.prng.duration_between(self.weather.delay_min, self.weather.delay_max);
+        for _ in 0..copies {
+            let delay = self.conditions.draw_delay(&mut self.prng);
             let mut copy = self.spare.pop().unwrap_or_default();
             copy.extend_from_slice(bytes);
             self.perhaps_corrupt(&mut copy);
             let at = now + delay + extra;
             let latest = self.latest.entry((from, to)).or_default();
             if at < *latest {
-                self.counts.note(Kind::FramesOvertaking);
+                self.counts.increment(FrameEvent::Overtaking);
             }
             *latest = at.max(*latest);
             arrive(at, copy);
@@ -112,8 +150,8 @@ impl Network {
     }
 
     fn perhaps_corrupt(&mut self, bytes: &mut [u8]) {
-        if !bytes.is_empty() && self.prng.chance(self.weather.corrupt_per_mille, 1_000) {
-            self.counts.note(Kind::FramesCorrupted);
+        if !bytes.is_empty() && self.prng.chance(self.conditions.corrupt_per_mille, 1_000) {
+            self.counts.increment(FrameEvent::Corrupted);
             let position = self.prng.below(bytes.len() as u64) as usize;
             bytes[position] ^= 1 << self.prng.below(8);
         }
@@ -155,31 +193,34 @@ impl Network {
     }
 
     /// Changes the conditions.
-    pub fn set_weather(&mut self, weather: Weather) {
-        self.weather = weather;
+    pub fn set_conditions(&mut self, conditions: Conditions) {
+        self.conditions = conditions;
     }
 
     /// What has happened to frames so far.
-    pub fn counts(&self) -> Counts {
-        self.counts
+    pub fn counts(&self) -> &Counts<FrameEvent> {
+        &self.counts
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::node;
+
+    fn node(number: u16) -> NodeId {
+        NodeId::new(number).unwrap()
+    }
 
     fn arrivals(network: &mut Network, from: u16, to: u16) -> Vec<(Instant, Vec<u8>)> {
         let mut arrived = Vec::new();
-        let way = (node(from), node(to));
-        network.send(way, &[1; 60], Instant::ORIGIN, |at, bytes| arrived.push((at, bytes)));
+        let link = (node(from), node(to));
+        network.send(link, &[1; 60], Instant::ORIGIN, |at, bytes| arrived.push((at, bytes)));
         arrived
     }
 
     #[test]
     fn a_block_has_a_direction_and_a_partition_has_two() {
-        let mut network = Network::new(Weather::calm(), 1);
+        let mut network = Network::new(Conditions::calm(), 1);
         network.block(node(1), node(2));
         assert_eq!(arrivals(&mut network, 1, 2).len(), 0);
         assert_eq!(arrivals(&mut network, 2, 1).len(), 1);
@@ -187,25 +228,25 @@ mod tests {
         assert_eq!(arrivals(&mut network, 3, 1).len() + arrivals(&mut network, 1, 3).len(), 0);
         network.heal();
         assert_eq!(arrivals(&mut network, 1, 2).len(), 1);
-        assert_eq!(network.counts().get(Kind::FramesBlocked), 3);
+        assert_eq!(network.counts().get(FrameEvent::Blocked), 3);
     }
 
     #[test]
-    fn every_fault_of_the_weather_fires() {
-        let storm = Weather {
+    fn every_random_fault_occurs() {
+        let faulty = Conditions {
             loss_per_mille: 300,
             duplicate_per_mille: 300,
             corrupt_per_mille: 300,
-            ..Weather::calm()
+            ..Conditions::calm()
         };
-        let mut network = Network::new(storm, 1);
+        let mut network = Network::new(faulty, 1);
         network.slow_down(node(1), node(2), Duration::from_millis(50));
         let all: Vec<_> = (0..100).flat_map(|_| arrivals(&mut network, 1, 2)).collect();
         let counts = network.counts();
-        let [lost, twice] = [Kind::FramesLost, Kind::FramesDuplicated].map(|kind| counts.get(kind));
+        let [lost, twice] = [FrameEvent::Lost, FrameEvent::Duplicated].map(|kind| counts.get(kind));
         assert_eq!(all.len() as u64, 100 - lost + twice);
         let corrupted = all.iter().filter(|(_, bytes)| *bytes != [1; 60]).count();
-        assert_eq!(corrupted as u64, counts.get(Kind::FramesCorrupted));
+        assert_eq!(corrupted as u64, counts.get(FrameEvent::Corrupted));
         assert!(lost > 10 && twice > 10 && corrupted > 10);
         assert!(all.iter().all(|(at, _)| *at >= Instant::from_millis(50)));
     }

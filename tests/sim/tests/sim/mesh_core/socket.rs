@@ -3,7 +3,7 @@
 use proxy::StreamId;
 use proxy::testing::{MemoryNetwork, PeerState};
 
-use crate::node::Node;
+use super::node::Node;
 
 pub struct Socket {
     /// The index of the node in its cluster.

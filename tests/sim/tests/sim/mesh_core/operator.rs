@@ -5,10 +5,10 @@ use mesh::config::Name;
 use mesh::registry::{Command, Drain, Renewal, Verdict};
 use mesh::{Output, ServiceInstance};
 
-use crate::cluster::Cluster;
-use crate::context::{Bug, Context, Count, Scenario};
-use crate::instance::Instance;
-use crate::settings::{self, name};
+use super::cluster::Cluster;
+use super::context::{Bug, Context, Count, Scenario};
+use super::instance::Instance;
+use super::settings::{self, name};
 
 const TTL_SECONDS: u32 = 2;
 const RENEW_EVERY: Duration = Duration::from_millis(500);
@@ -144,7 +144,7 @@ impl Operator {
     pub fn handle_answer(&mut self, answer: &Output, cluster: &mut Cluster, context: &mut Context) {
         match (answer, self.stage) {
             (Output::Renewed { token, renewal }, Stage::Registered) if *token == self.token => {
-                context.add(Count::Renewal, (*renewal == Renewal::Renewed).into());
+                context.counts.add(Count::Renewal, (*renewal == Renewal::Renewed).into());
                 if *renewal == Renewal::Lapsed {
                     self.register(cluster, context);
                 }

@@ -7,7 +7,7 @@ use mesh::registry::Command;
 use mesh::{ServiceInstance, TrafficPolicy};
 use serde_json::{Value, json};
 
-use crate::context::{Context, Scenario};
+use super::context::{Context, Scenario};
 
 /// The main service.
 pub const ORDERS: &str = "orders";

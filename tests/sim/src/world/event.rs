@@ -1,0 +1,37 @@
+//! The events of the simulated cluster.
+
+use base::{Instant, NodeId};
+use node::Card;
+
+/// A future event.
+#[derive(Debug)]
+pub(super) enum Event {
+    /// A frame arrives.
+    Arrival { to: NodeId, card: Card, bytes: Vec<u8> },
+    /// A disk operation completes.
+    DiskDone { id: NodeId, life: u64, operation: u64 },
+    /// A node's timeout expires, unless the node has set another one since.
+    Wake { id: NodeId, at: Instant },
+    /// A node gets the processor that it shares with the others.
+    Turn { id: NodeId },
+    /// A client sends its next request.
+    Client { client: usize },
+    /// The users of containers continue their requests.
+    Users,
+    /// The locks are checked, and another one may be taken.
+    Locks,
+    /// The operators go on with the replacement of a member.
+    Operators,
+    /// A random fault is injected.
+    Trouble,
+    /// A backup takes its next step.
+    Backup,
+    /// A reaction to a critical moment is carried out.
+    Act(super::faults::Deed),
+    /// A pause ends, unless it has been extended since.
+    Resume { id: NodeId, until: Instant },
+    /// A disk hang ends, unless it has been extended since.
+    DiskGoesOn { id: NodeId, until: Instant },
+    /// The power of a machine is restored.
+    Power { id: NodeId, life: u64 },
+}
