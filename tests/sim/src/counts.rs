@@ -2,6 +2,8 @@
 
 use simkit::{FrameEvent, counters};
 
+use crate::mesh::MeshEvent;
+
 /// How often each kind of event occurred.
 pub type Counts = simkit::Counts<Kind>;
 
@@ -197,5 +199,7 @@ counters! {
         PipesMoved,
         /// Connections that a fault has cut.
         StreamsCut,
+        /// Changes to the mesh, and requests through it.
+        Mesh(MeshEvent) in MeshEvent::all(),
     }
 }

@@ -13,8 +13,8 @@
 //! [`disk`], [`machine`] and [`clients`], the checks in [`checkers`] and [`linearizability`],
 //! then [`runner`] (many seeds), [`report`] (their results) and [`trace`] (the events of one run).
 //!
-//! Some runs also have [`containers`]. The ledger's consensus also has a simulator of its own, with Byzantine
-//! replicas: [`liars`].
+//! Some runs also have [`containers`], or traffic through the [`mesh`]. The ledger's consensus also has a
+//! simulator of its own, with Byzantine replicas: [`liars`].
 //!
 //! The event queue, the network, the counters and the threads that run seeds are those of [`simkit`].
 #![forbid(unsafe_code)]
@@ -26,11 +26,13 @@ pub mod clock;
 pub mod containers;
 pub mod counts;
 pub mod disk;
+pub mod http;
 pub mod ledger;
 pub mod liars;
 pub mod linearizability;
 pub mod local_clock;
 pub mod machine;
+pub mod mesh;
 pub mod plan;
 pub mod report;
 pub mod runner;

@@ -5,9 +5,9 @@ use node::{Beginning, Hardware, ImageHardware, Node, Reads, Region, Sampling, Se
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
 
 use crate::bug::Bug;
-use crate::containers::http;
 use crate::counts::{Counts, Kind};
 use crate::disk::SimDisk;
+use crate::http;
 use crate::ledger;
 use crate::local_clock::LocalClock;
 use crate::plan::{Plan, Tuning, node};
@@ -76,6 +76,7 @@ pub struct Machine {
     /// The disk buffer for images.
     image_blocks: Pool,
     restores_every: Option<u64>,
+    has_outside: bool,
     tuning: Tuning,
     bug: Option<Bug>,
     counts: Counts,
@@ -124,6 +125,7 @@ impl Machine {
             cluster: plan.cluster,
             image_blocks: Pool::on_heap(1, ImageHardware::BLOCK_BYTES),
             restores_every: plan.restores_every,
+            has_outside: plan.has_outside(),
             tuning: plan.tuning,
             bug,
             counts: Counts::default(),
@@ -176,7 +178,7 @@ impl Machine {
             cluster: self.cluster,
             beginning: self.beginning.clone(),
             may_format: !self.is_formatted,
-            outside: self.restores_every.map(|_| http::outside(self.id)),
+            outside: self.has_outside.then(|| http::outside(self.id)),
             without_flush: false,
             reads: if self.tuning.lease_reads { Reads::Lease } else { Reads::Index },
             has_continuous_clock: false,

@@ -3,9 +3,8 @@
 //! The nodes give each slice random fuel, and often replace a program by its own snapshot. [`programs`]
 //! checks that nothing shows this, [`owners`] that a replica has one owner at a time, and [`survey`] that the
 //! cluster ends up as the [`operator`] wants it. The [`mover`] migrates replicas while clients [`talk`] to
-//! them, and [`placements`] follows that in the log. Users reach the nodes through [`http`].
+//! them, and [`placements`] follows that in the log. Users reach the nodes through [`crate::http`].
 
-pub mod http;
 pub mod mover;
 pub mod operator;
 pub mod owners;
@@ -17,7 +16,7 @@ pub mod talk;
 use base::{Duration, Instant, NodeId, Prng};
 
 use crate::counts::{Counts, Kind};
-use http::{Call, Host, Request, Response};
+use crate::http::{Call, Host, Request, Response};
 use mover::Mover;
 use operator::Operator;
 use programs::App;
@@ -60,7 +59,7 @@ impl Users {
     pub fn new(seed: u64, nodes: u16, expect_faults: bool) -> Users {
         let mut prng = Prng::new(seed);
         Users {
-            host: Host::new(prng.next_u64()),
+            host: Host::new(prng.next_u64(), Vec::new()),
             operator: Operator::new(&mut prng),
             counts: Counts::default(),
             mover: Mover::new(nodes, prng.next_u64()),

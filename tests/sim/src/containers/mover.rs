@@ -2,9 +2,9 @@
 
 use base::{Duration, Instant, NodeId, Prng};
 
-use super::http::{Call, Host, Request};
 use super::programs::App;
 use crate::counts::{Counts, Kind};
+use crate::http::{Call, Host, Request};
 
 /// The longest time from a response to the next request.
 const PAUSE_MAX: Duration = Duration::from_millis(250);

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::Prng;
 use serde_json::json;
 
-use super::http::{Request, Response};
 use super::programs::{App, VERSIONS};
 use crate::counts::{Counts, Kind};
+use crate::http::{Request, Response};
 
 const REPLICAS_MAX: u64 = 3;
 

@@ -3,8 +3,8 @@
 use base::{Duration, Instant, NodeId, Prng};
 use net::host::ConnectionId;
 
-use super::http::Host;
 use super::programs::App;
+use crate::http::Host;
 
 /// The longest time for which a client goes on sending.
 const LASTS_MAX: Duration = Duration::from_secs(5);

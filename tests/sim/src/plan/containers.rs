@@ -49,7 +49,8 @@ fn draw_reactions(chance_per_mille: u64, prng: &mut Prng) -> Vec<Reaction> {
     reactions
 }
 
-fn random_troubles() -> Vec<(u64, Trouble)> {
+/// Most faults of machines, disks, clocks and links.
+pub(super) fn random_troubles() -> Vec<(u64, Trouble)> {
     vec![
         (3, Trouble::Oversleep(Who::Anyone)),
         (3, Trouble::OversleepWithWrites),

@@ -2,6 +2,7 @@
 
 mod backups;
 mod containers;
+mod mesh;
 mod operators;
 mod overload;
 mod profile;
@@ -186,6 +187,11 @@ impl Plan {
         ]);
     }
 
+    /// Whether the nodes have a second network interface, for users of containers or of the mesh.
+    pub fn has_outside(&self) -> bool {
+        self.restores_every.is_some() || self.profile == Profile::Mesh
+    }
+
     /// Draws the next random fault.
     pub fn next_trouble(&self, prng: &mut Prng) -> Trouble {
         let total: u64 = self.troubles.iter().map(|(weight, _)| weight).sum();
@@ -250,7 +256,11 @@ mod tests {
         let plans: Vec<Plan> = (0..1_000).map(Plan::new).collect();
         let mut profiles = BTreeMap::new();
         plans.iter().for_each(|plan| *profiles.entry(plan.profile).or_insert(0) += 1);
-        assert_eq!(profiles.len(), Profile::all().count(), "{profiles:?}");
+        assert_eq!(
+            profiles.len(),
+            Profile::all().filter(|it| *it != Profile::Mesh).count(),
+            "{profiles:?}"
+        );
         for nodes in [1, 3, 5, 7, 32] {
             assert!(plans.iter().any(|plan| plan.nodes == nodes), "{nodes} nodes");
         }

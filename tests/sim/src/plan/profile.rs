@@ -63,6 +63,8 @@ pub enum Profile {
     Operators,
     /// Nodes that share a processor which is too slow for them.
     Overload,
+    /// Requests through the mesh, while its registry changes and nodes fail. No seed selects it by itself.
+    Mesh,
 }
 
 impl Profile {
@@ -129,6 +131,7 @@ impl Profile {
             Profile::Large => shape_large(plan),
             Profile::Containers => super::containers::shape(plan, prng),
             Profile::Backups => super::backups::shape(plan, prng),
+            Profile::Mesh => super::mesh::shape(plan, prng),
             Profile::Overload => super::overload::shape(plan, prng),
             Profile::Operators => super::operators::shape(plan, prng),
         }

@@ -1,47 +1,18 @@
-//! Connects the users of containers to the nodes, and checks containers after the faults have ended.
+//! Checks containers while they run, and after the faults have ended.
 
-use base::limits::SCHED_LEASE_MS;
-use base::{Duration, NodeId};
-use net::addresses::outside_mac;
-use node::Card;
-use serde_json::Value;
+use base::NodeId;
 
 use super::World;
-use super::event::Event;
-use crate::containers::http::{Request, Response};
 use crate::containers::programs::{self, App};
 use crate::containers::survey::Survey;
 use crate::containers::{Users, mover, owners, visit};
 use crate::counts::Kind;
+use crate::http::Response;
 use crate::plan::Moment;
-
-/// How often the users' machine works.
-const TICK: Duration = Duration::from_millis(4);
-/// After the faults, each goal must be reached within this time. Leases and uploads may time out first.
-const CONVERGENCE: Duration = Duration::from_millis(4 * SCHED_LEASE_MS);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 impl World {
     pub(super) fn users(&mut self) -> &mut Users {
         self.users.as_mut().expect("the plan has containers")
-    }
-
-    /// Lets the users work, and sends their frames.
-    pub(super) fn serve_users(&mut self) {
-        let (id, now, are_busy) = (self.anyone(), self.now, self.are_clients_busy);
-        let machine = self.machine(id);
-        let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
-        let id = (is_ready && machine.paused_until.is_none()).then_some(id);
-        self.users().advance(id, are_busy, now);
-        self.serve_talks(id.filter(|_| are_busy));
-        for frame in self.users().host.flush(now) {
-            let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
-            for to in self.ids().filter(is_for) {
-                let bytes = frame.to_vec();
-                self.queue.push(now, Event::Arrival { to, card: Card::Outside, bytes });
-            }
-        }
-        self.queue.push(now + TICK, Event::Users);
     }
 
     /// Checks the programs that have run or ended on a node, and its scheduler's state.
@@ -96,18 +67,6 @@ impl World {
         }
     }
 
-    /// Repeats an attempt until it succeeds, which it must in time.
-    fn insist<T>(&mut self, attempt: impl Fn(&mut World) -> Result<T, String>) -> T {
-        let end = self.now + CONVERGENCE;
-        loop {
-            match attempt(self) {
-                Ok(result) => return result,
-                Err(problem) => assert!(self.now < end, "liveness of containers: {problem}"),
-            }
-            self.run_for(LOOK_EVERY);
-        }
-    }
-
     /// What the nodes report, if that is what the operator wants.
     fn survey(&mut self) -> Result<Survey, String> {
         if let Some(request) = self.users().operator.request() {
@@ -134,24 +93,6 @@ impl World {
         }
         let text = String::from_utf8_lossy(&response.body);
         Err(format!("node {id} answers for {app:?}: {} {text}", response.status))
-    }
-
-    fn get(&mut self, id: NodeId, path: &str) -> Result<Value, String> {
-        let Response { status, body } = self.fetch(id, &Request::new(format!("GET {path}")));
-        let report = serde_json::from_slice(&body).ok().filter(|_| status == 200);
-        report.ok_or_else(|| format!("node {id} answers {path} with {status}"))
-    }
-
-    fn fetch(&mut self, id: NodeId, request: &Request) -> Response {
-        let now = self.now;
-        let mut call = self.users().host.call(id, request, now);
-        loop {
-            let now = self.now;
-            if let Some(response) = self.users().host.advance(&mut call, now) {
-                return response;
-            }
-            self.run_for(TICK);
-        }
     }
 
     /// The value of the key with the name of an app.

@@ -16,7 +16,7 @@ pub(super) enum Event {
     Turn { id: NodeId },
     /// A client sends its next request.
     Client { client: usize },
-    /// The users of containers continue their requests.
+    /// The users of containers or of the mesh continue their requests.
     Users,
     /// The locks are checked, and another one may be taken.
     Locks,

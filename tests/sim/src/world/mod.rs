@@ -7,7 +7,9 @@ mod faults;
 mod harm;
 mod machines;
 mod members;
+mod mesh;
 mod operators;
+mod outside;
 mod processor;
 mod recovery;
 mod rot;
@@ -28,7 +30,8 @@ use crate::containers::Users;
 use crate::containers::placements::Placements;
 use crate::counts::{Counts, Kind};
 use crate::machine::Machine;
-use crate::plan::{Plan, node};
+use crate::mesh::Workload;
+use crate::plan::{Plan, Profile, node};
 use crate::trace::Trace;
 use event::Event;
 
@@ -94,6 +97,8 @@ pub struct World {
     placements: Placements,
     /// Their lasting connections.
     talks: talks::Talks,
+    /// The users and backends of the mesh, if the plan has any.
+    mesh: Option<Workload>,
     /// The backup that is being taken, or waits to be restored.
     backup: Option<backups::Job>,
     /// The files of the ledgers of earlier clusters, with their keys.
@@ -149,6 +154,7 @@ impl World {
                 .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.troubles.is_empty())),
             placements: Placements::default(),
             talks: talks::Talks::default(),
+            mesh: (plan.profile == Profile::Mesh).then(|| Workload::new(prng.fork())),
             backup: None,
             earlier_ledgers: Vec::new(),
             time: time::Time::new(&plan),
@@ -278,6 +284,8 @@ impl World {
             .iter()
             .for_each(|(event, times)| counts.add(Kind::Frames(event), times));
         counts += self.clients.counts();
+        let mesh = self.mesh.iter().flat_map(|mesh| mesh.counts.iter());
+        mesh.for_each(|(event, times)| counts.add(Kind::Mesh(event), times));
         self.users.iter().for_each(|users| counts += &users.counts);
         self.machines.iter_mut().for_each(|machine| counts += &machine.take_counts());
         let leaders: Vec<&NodeId> = self.checkers.leaders().values().collect();

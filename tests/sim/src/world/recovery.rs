@@ -39,6 +39,9 @@ impl World {
         if self.users.is_some() {
             self.check_containers();
         }
+        if self.mesh.is_some() {
+            self.check_mesh();
+        }
         self.clients.check();
         self.check_ledger();
         self.check_spans();
@@ -106,8 +109,8 @@ impl World {
         self.recovery = self.now.since(start);
         let terms = self.checkers.leaders().len();
         self.run_until(self.now + CALM);
-        if self.users.is_some() {
-            // Programs go on writing.
+        if self.plan.has_outside() {
+            // Programs and users go on writing.
             self.run_while(AGREEMENT, |world| !world.is_agreed());
         }
         assert!(self.checkers.leaders().len() == terms, "liveness: an election for no reason");
@@ -245,7 +248,7 @@ impl World {
         if self.plan.has_locks {
             self.queue.push(self.now, Event::Locks);
         }
-        if self.users.is_some() {
+        if self.plan.has_outside() {
             self.queue.push(self.now, Event::Users);
         }
     }

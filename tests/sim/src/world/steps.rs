@@ -191,6 +191,7 @@ impl World {
         let (now, seed) = (self.now, self.prng.next_u64());
         let unix_ms = self.unix_ms();
         self.machine_mut(id).start(seed, unix_ms, now);
+        self.mesh.iter_mut().for_each(|mesh| mesh.registry.handle_restart(id));
         self.trace.mix(now, START, id, &[]);
         self.trace.tell(now, || format!("node {id} starts"));
         if self.trace.keeps_transitions()
@@ -232,9 +233,7 @@ impl World {
             assert!(outputs < OUTPUTS_AT_ONCE_MAX, "liveness: node {id} never comes to an end");
             match output {
                 Output::Transmit(Card::Cluster, frame) => self.transmit(id, &frame),
-                Output::Transmit(Card::Outside, frame) => {
-                    self.users().host.handle_frame(&frame, now)
-                }
+                Output::Transmit(Card::Outside, frame) => self.host().handle_frame(&frame, now),
                 Output::Disk(request) => {
                     self.costs.flushes += u64::from(request.operation == block::Operation::Flush);
                     let machine = self.machine_mut(id);

@@ -11,6 +11,7 @@ mod liars;
 mod members;
 mod memory;
 mod mesh_core;
+mod mesh_nodes;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod overload;

@@ -1,11 +1,15 @@
 //! A machine with HTTP clients, on the network of the nodes' outside cards. That network has no faults.
 
+use std::net::Ipv4Addr;
+
 use base::{Duration, Instant, NodeId};
 use net::addresses::GATEWAY_MAC;
 use net::host::{Config, ConnectionId, HostStack};
 use node::Outside;
 use pool::{Frame, PAGE_BYTES, Pool};
 
+/// The address of the machine.
+pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 254);
 const PACKET_BUFFERS: usize = 128;
 /// A client gives up after this time.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -62,26 +66,26 @@ pub struct Call {
 /// The machine.
 #[derive(Debug)]
 pub struct Host {
-    pub(super) stack: HostStack,
+    pub(crate) stack: HostStack,
     packets: Pool,
 }
 
 impl Host {
-    /// A machine without connections.
-    pub fn new(seed: u64) -> Host {
+    /// A machine without connections, which listens on these ports.
+    pub fn new(seed: u64, ports: Vec<u16>) -> Host {
         let config = Config {
             mac: GATEWAY_MAC,
-            address: [10, 0, 2, 254].into(),
+            address: HOST_ADDRESS,
             prefix: 24,
             gateway: None,
-            ports: Vec::new(),
+            ports,
             mtu: 1_500,
         };
         let packets = Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES);
         Host { stack: HostStack::new(config, packets.clone(), seed, Instant::ORIGIN), packets }
     }
 
-    pub(super) fn connect(&mut self, id: NodeId, port: u16) -> ConnectionId {
+    pub(crate) fn connect(&mut self, id: NodeId, port: u16) -> ConnectionId {
         let connection = self.stack.connect((outside(id).address, port).into());
         connection.expect("there is room for a connection")
     }
@@ -110,12 +114,7 @@ impl Host {
     pub fn advance(&mut self, call: &mut Call, now: Instant) -> Option<Response> {
         self.stack.poll(now);
         call.unsent.drain(..self.stack.send(call.connection, &call.unsent));
-        while self.stack.readable(call.connection) > 0 {
-            self.stack.receive(call.connection, |bytes| {
-                call.received.extend(bytes);
-                bytes.len()
-            });
-        }
+        self.receive(call.connection, &mut call.received);
         let mut is_over = now >= call.until;
         is_over |= !call.received.is_empty() && self.stack.is_finished(call.connection);
         is_over |= self.stack.remote(call.connection).is_none();
@@ -123,6 +122,16 @@ impl Host {
             self.stack.abort(call.connection);
             Response::parse(&call.received).unwrap_or_default()
         })
+    }
+
+    /// Appends all bytes that have arrived on a connection.
+    pub(crate) fn receive(&mut self, connection: ConnectionId, buffer: &mut Vec<u8>) {
+        while self.stack.readable(connection) > 0 {
+            self.stack.receive(connection, |bytes| {
+                buffer.extend(bytes);
+                bytes.len()
+            });
+        }
     }
 
     /// Takes a frame from a node.

@@ -1,0 +1,18 @@
+//! The profile with traffic through the mesh.
+
+use base::{Duration, Prng};
+
+use super::{Plan, Trouble, Who, containers};
+
+/// Adapts a moderate plan. Clients of the store are slow, so that much of the log belongs to the mesh.
+pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
+    plan.nodes = plan.nodes.min(5);
+    plan.think_max = Duration::from_millis(200);
+    plan.pause = Duration::from_millis(prng.between(300, 900));
+    // Nodes that were away must often get the registry from a snapshot.
+    plan.tuning.snapshot_entries = if prng.chance(3, 4) { 10 } else { 300 };
+    plan.trouble = Duration::from_millis(prng.between(6_000, 10_000));
+    plan.troubles = containers::random_troubles();
+    // A removal only completes while all nodes work, and a restart tests what was stored.
+    plan.troubles.extend([(16, Trouble::Restore), (6, Trouble::Power(Who::Anyone))]);
+}

@@ -1,0 +1,76 @@
+//! Connects the machine of the users to the nodes, and sends the HTTP requests of the final checks.
+
+use base::limits::SCHED_LEASE_MS;
+use base::{Duration, NodeId};
+use net::addresses::outside_mac;
+use node::Card;
+use serde_json::Value;
+
+use super::World;
+use super::event::Event;
+use crate::http::{Host, Request, Response};
+
+/// How often the users' machine works.
+const TICK: Duration = Duration::from_millis(4);
+/// After the faults, each goal must be reached within this time. Leases and uploads may time out first.
+const CONVERGENCE: Duration = Duration::from_millis(4 * SCHED_LEASE_MS);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+impl World {
+    /// The machine of the users.
+    pub(super) fn host(&mut self) -> &mut Host {
+        if self.mesh.is_some() { &mut self.mesh().host } else { &mut self.users().host }
+    }
+
+    /// Lets the users work, and sends their frames.
+    pub(super) fn serve_users(&mut self) {
+        let (id, now, are_busy) = (self.anyone(), self.now, self.are_clients_busy);
+        let machine = self.machine(id);
+        let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
+        let id = (is_ready && machine.paused_until.is_none()).then_some(id);
+        if let Some(mesh) = &mut self.mesh {
+            mesh.advance(id.filter(|_| are_busy), now);
+        } else {
+            self.users().advance(id, are_busy, now);
+            self.serve_talks(id.filter(|_| are_busy));
+        }
+        for frame in self.host().flush(now) {
+            let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
+            for to in self.ids().filter(is_for) {
+                let bytes = frame.to_vec();
+                self.queue.push(now, Event::Arrival { to, card: Card::Outside, bytes });
+            }
+        }
+        self.queue.push(now + TICK, Event::Users);
+    }
+
+    /// Repeats an attempt until it succeeds, which it must in time.
+    pub(super) fn insist<T>(&mut self, attempt: impl Fn(&mut World) -> Result<T, String>) -> T {
+        let end = self.now + CONVERGENCE;
+        loop {
+            match attempt(self) {
+                Ok(result) => return result,
+                Err(problem) => assert!(self.now < end, "liveness: {problem}"),
+            }
+            self.run_for(LOOK_EVERY);
+        }
+    }
+
+    pub(super) fn get(&mut self, id: NodeId, path: &str) -> Result<Value, String> {
+        let Response { status, body } = self.fetch(id, &Request::new(format!("GET {path}")));
+        let report = serde_json::from_slice(&body).ok().filter(|_| status == 200);
+        report.ok_or_else(|| format!("node {id} answers {path} with {status}"))
+    }
+
+    pub(super) fn fetch(&mut self, id: NodeId, request: &Request) -> Response {
+        let now = self.now;
+        let mut call = self.host().call(id, request, now);
+        loop {
+            let now = self.now;
+            if let Some(response) = self.host().advance(&mut call, now) {
+                return response;
+            }
+            self.run_for(TICK);
+        }
+    }
+}
