@@ -122,6 +122,11 @@ impl Plan {
         plan
     }
 
+    /// A calm plan without random faults, for tests that inject their own.
+    pub fn quiet(seed: u64, nodes: u16) -> Plan {
+        Plan { nodes, troubles: Vec::new(), ..Plan::with_profile(seed, Some(Profile::Calm)) }
+    }
+
     /// Draws the clock drift, and enables reads by lease in some runs. Clocks do not jump then, as leases
     /// require.
     fn draw_clocks(&mut self, prng: &mut Prng) {

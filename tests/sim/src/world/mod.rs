@@ -141,7 +141,11 @@ pub struct World {
 
 impl World {
     /// A cluster for this plan, with all machines on. `seed` determines what the plan leaves open.
-    pub fn new(plan: Plan, bug: Option<Bug>, seed: u64, trace: Trace) -> World {
+    pub fn new(plan: Plan, seed: u64) -> World {
+        World::build(plan, None, seed, Trace::default())
+    }
+
+    fn build(plan: Plan, bug: Option<Bug>, seed: u64, trace: Trace) -> World {
         let mut prng = Prng::new(seed);
         let machine = |number| Machine::new(node(number), &plan, bug, prng.next_u64());
         let machines: Vec<Machine> = (1..=plan.nodes).map(machine).collect();
@@ -192,7 +196,7 @@ impl World {
 
     /// The cluster for a seed.
     pub fn of_seed(seed: u64, plan: Plan, bug: Option<Bug>, trace: Trace) -> World {
-        World::new(plan, bug, !seed, trace)
+        World::build(plan, bug, !seed, trace)
     }
 
     /// Runs both phases of the plan.
@@ -263,6 +267,14 @@ impl World {
     /// The nodes that consider themselves leaders.
     pub fn leaders(&self) -> impl Iterator<Item = NodeId> {
         self.machines.iter().filter(|machine| machine.is_leader()).map(|machine| machine.id)
+    }
+
+    /// The first of them.
+    ///
+    /// # Panics
+    /// If there is none.
+    pub fn leader(&self) -> NodeId {
+        self.leaders().next().expect("there is a leader")
     }
 
     fn machine(&self, id: NodeId) -> &Machine {

@@ -259,11 +259,6 @@ impl World {
         raft.map_or(Term(0), raft::RaftNode::term)
     }
 
-    /// Cuts the power of a machine until it is started again.
-    pub fn power_off(&mut self, id: NodeId) {
-        self.crash(id);
-    }
-
     /// Ends all faults, and checks that the cluster recovers.
     pub fn insist_on_recovery(&mut self) -> super::Summary {
         self.recover();
@@ -275,7 +270,6 @@ impl World {
 mod tests {
     use super::*;
     use crate::plan::{Plan, Profile, Tuning, node};
-    use crate::trace::Trace;
 
     /// Runs three nodes for half a second without faults, and then `spoil`. Returns the violation that the
     /// liveness check finds. Entries are sent one by one.
@@ -298,7 +292,7 @@ mod tests {
             tuning,
             ..plan
         };
-        let mut world = World::new(plan, None, 1, Trace::new(false));
+        let mut world = World::new(plan, 1);
         world.run_for(Duration::from_millis(500));
         world.end_trouble();
         spoil(&mut world);
@@ -312,7 +306,7 @@ mod tests {
     /// Stops a follower while clients write, and starts it again.
     fn leave_behind(world: &mut World) -> NodeId {
         let behind = follower(world);
-        world.power_off(behind);
+        world.crash(behind);
         world.are_clients_busy = true;
         world.start_clients();
         world.run_for(Duration::from_secs(4));
@@ -359,7 +353,7 @@ mod tests {
     fn a_node_that_does_not_get_on_is_not_alive() {
         let text = verdict(|world| {
             let behind = leave_behind(world);
-            let leader = world.leaders().next().expect("there was no trouble");
+            let leader = world.leader();
             world.network.slow_down(leader, behind, Duration::from_millis(5));
         });
         assert!(text.is_some_and(|text| text.contains("not caught up")));

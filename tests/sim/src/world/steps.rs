@@ -203,7 +203,7 @@ impl World {
     }
 
     /// Cuts the power of a machine.
-    pub(super) fn crash(&mut self, id: NodeId) {
+    pub fn crash(&mut self, id: NodeId) {
         if !self.machine(id).is_on() {
             return;
         }

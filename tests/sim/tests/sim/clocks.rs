@@ -4,7 +4,6 @@ use base::{Duration, NodeId};
 use kv::Reply;
 use sim::disk::DiskTemper;
 use sim::plan::{Plan, Profile};
-use sim::trace::Trace;
 use sim::world::World;
 use simkit::Conditions;
 
@@ -17,28 +16,24 @@ fn cluster(nodes: u16) -> World {
     let (network, temper) = (Conditions::calm(), DiskTemper::calm());
     let mut plan = Plan { nodes, clients: 0, troubles: Vec::new(), network, temper, ..plan };
     (plan.tuning.clock_error_max_ppm, plan.tuning.lease_reads) = (0, false);
-    let mut world = World::new(plan, None, 1, Trace::new(false));
+    let mut world = World::new(plan, 1);
     world.run_for(SECOND.times(2));
     world
 }
 
-fn leader(world: &World) -> NodeId {
-    world.leaders().next().expect("one leads")
-}
-
 fn follower(world: &World) -> NodeId {
-    world.ids().find(|id| *id != leader(world)).expect("there are several")
+    world.ids().find(|id| *id != world.leader()).expect("there are several")
 }
 
 fn transfer(world: &mut World, to: NodeId) {
-    world.type_line(leader(world), &format!("raft transfer {to}"));
+    world.type_line(world.leader(), &format!("raft transfer {to}"));
     while world.leaders().all(|id| id != to) {
         world.run_for(Duration::from_micros(100));
     }
 }
 
 fn set(world: &mut World, line: &str) {
-    assert_eq!(world.command(leader(world), &format!("SET {line}")), Reply::Ok);
+    assert_eq!(world.command(world.leader(), &format!("SET {line}")), Reply::Ok);
 }
 
 fn number(world: &mut World, id: NodeId, line: &str) -> i64 {
@@ -79,7 +74,7 @@ fn a_leader_whose_wall_clock_is_400_days_off_changes_nothing_and_is_reported() {
         set(&mut world, "lock held PX 60000");
         let (odd, since) = (follower(&world), world.now());
         let date = number(&mut world, odd, "PEXPIRETIME lock");
-        world.power_off(odd);
+        world.crash(odd);
         world.set_calendar(odd, ahead_ms);
         world.power_on(odd);
         world.run_for(SECOND);
@@ -110,10 +105,10 @@ fn a_leader_whose_wall_clock_is_400_days_off_changes_nothing_and_is_reported() {
 fn one_wrong_wall_clock_does_not_overrule_one_right_one() {
     for ahead_ms in [DAYS_400_MS, -DAYS_400_MS] {
         let mut world = cluster(3);
-        let (odd, first) = (follower(&world), leader(&world));
+        let (odd, first) = (follower(&world), world.leader());
         world.set_calendar(odd, ahead_ms);
         transfer(&mut world, odd);
-        world.power_off(first);
+        world.crash(first);
         world.suspend(SECOND.times(30_000), false);
         world.run_for(SECOND.times(2));
         set_until(&mut world, "dated", 10_000);
@@ -131,7 +126,7 @@ fn a_lock_after_a_suspension_outlasts_a_restart() {
         world.run_for(SECOND);
         set(&mut world, "after held PX 20000");
         let restarted = follower(&world);
-        world.power_off(restarted);
+        world.crash(restarted);
         world.power_on(restarted);
         world.run_for(SECOND);
         let since = world.now();
@@ -153,7 +148,7 @@ fn a_night_without_power_does_not_count_and_the_first_date_after_it_is_right() {
         world.ids().for_each(|id| world.set_calendar(id, -step_ms));
         set(&mut world, "lock held PX 20000");
         world.run_for(Duration::from_millis(5_500));
-        world.ids().for_each(|id| world.power_off(id));
+        world.ids().for_each(|id| world.crash(id));
         world.ids().for_each(|id| world.set_calendar(id, 0));
         world.suspend(SECOND.times(30_000), false);
         world.ids().for_each(|id| world.power_on(id));
@@ -177,8 +172,8 @@ fn a_night_without_power_does_not_count_and_the_first_date_after_it_is_right() {
 fn time_without_a_majority_does_not_count() {
     let mut world = cluster(3);
     set(&mut world, "lock held PX 5000");
-    let first = leader(&world);
-    world.ids().filter(|id| *id != first).for_each(|id| world.power_off(id));
+    let first = world.leader();
+    world.ids().filter(|id| *id != first).for_each(|id| world.crash(id));
     world.run_for(SECOND.times(10));
     world.ids().filter(|id| *id != first).for_each(|id| world.power_on(id));
     world.run_for(SECOND);
@@ -234,7 +229,7 @@ fn a_jump_of_the_only_clock_does_not_count() {
     for jump_ms in [151, 1_000, 86_400_000] {
         let mut world = cluster(1);
         set(&mut world, "lock held PX 5000");
-        world.leap_by(leader(&world), Duration::from_millis(jump_ms));
+        world.leap_by(world.leader(), Duration::from_millis(jump_ms));
         world.run_for(SECOND);
         expect_ttl(&mut world, "lock", 4_000, 50);
         expect_date(&mut world);
@@ -246,12 +241,12 @@ fn a_leader_whose_clock_races_in_small_jumps_is_held_back() {
     for nodes in [3, 5] {
         let mut world = cluster(nodes);
         set(&mut world, "lock held PX 20000");
-        let racing = leader(&world);
+        let racing = world.leader();
         for _ in 0..1_000 {
             world.leap_by(racing, Duration::from_millis(20));
             world.run_for(Duration::from_millis(10));
         }
-        assert_eq!(leader(&world), racing);
+        assert_eq!(world.leader(), racing);
         expect_ttl(&mut world, "lock", 9_700, 300);
     }
 }

@@ -2,7 +2,6 @@
 
 use base::Duration;
 use sim::plan::{Plan, Profile};
-use sim::trace::Trace;
 use sim::world::{Costs, World};
 use simkit::Conditions;
 
@@ -18,7 +17,7 @@ fn settled(nodes: u16) -> World {
     (plan.tuning.entry_cache_max_bytes, plan.tuning.lease_reads) = (1 << 23, false);
     plan.temper.flush_max = Duration::from_micros(300);
     plan.temper.access_max = plan.temper.access_min;
-    let mut world = World::new(plan, None, 1, Trace::new(false));
+    let mut world = World::new(plan, 1);
     world.run_for(Duration::from_secs(20));
     world.take_costs();
     world
@@ -47,7 +46,7 @@ fn a_write_costs_two_frames_and_a_flush_for_each_follower_in_a_quorum() {
     const WRITES: u64 = 300;
     for (nodes, needed) in [(3, 1), (32, 17)] {
         let mut world = settled(nodes);
-        let leader = world.leaders().next().expect("one leads");
+        let leader = world.leader();
         for _ in 0..WRITES {
             world.begin_write(leader);
             world.run_for(Duration::from_millis(1));

@@ -3,8 +3,7 @@
 
 use base::{Duration, NodeId, limits};
 use sim::counts::Kind;
-use sim::plan::{Plan, Profile, Topology};
-use sim::trace::Trace;
+use sim::plan::{Plan, Topology};
 use sim::world::World;
 
 /// A cluster with a leader. Only the test injects faults.
@@ -14,25 +13,15 @@ fn quiet_cluster(nodes: u16) -> World {
 
 /// The network and the disks always have the same plan. The seed determines the random numbers of the nodes.
 fn quiet_cluster_from(seed: u64, nodes: u16) -> World {
-    let plan = Plan::with_profile(1, Some(Profile::Calm));
-    let mut world = World::new(
-        Plan { nodes, clients: 0, troubles: Vec::new(), ..plan },
-        None,
-        seed,
-        Trace::new(false),
-    );
+    let mut world = World::new(Plan { clients: 0, ..Plan::quiet(1, nodes) }, seed);
     world.run_for(Duration::from_secs(1));
     assert!(world.leaders().next().is_some());
     world
 }
 
-fn leader(world: &World) -> NodeId {
-    world.leaders().next().expect("one leads")
-}
-
 /// All nodes in a line, with the leader at this position.
 fn line(world: &World, place: usize) -> Vec<NodeId> {
-    let leader = leader(world);
+    let leader = world.leader();
     let mut line: Vec<NodeId> = world.ids().filter(|id| *id != leader).collect();
     line.insert(place, leader);
     line
@@ -44,11 +33,11 @@ fn a_leader_that_a_majority_hears_stays_in_a_partial_partition() {
         [(Topology::Bridge, 5, 0), (Topology::Chain, 3, 1), (Topology::Ring, 5, 2)]
     {
         let mut world = quiet_cluster(nodes);
-        let (before, terms) = (leader(&world), world.terms_with_leaders());
+        let (before, terms) = (world.leader(), world.terms_with_leaders());
         let line = line(&world, place);
         world.arrange_line(topology, &line);
         world.run_for(Duration::from_secs(2));
-        assert_eq!(leader(&world), before, "{topology:?}");
+        assert_eq!(world.leader(), before, "{topology:?}");
         assert_eq!(world.terms_with_leaders(), terms, "{topology:?}: nobody disturbs it");
         world.ask(before);
         world.insist_on_recovery();
@@ -61,7 +50,7 @@ fn a_leader_that_no_majority_hears_is_replaced_in_a_partial_partition() {
     // but not in these.
     for (topology, nodes, place) in [(Topology::Chain, 5, 0), (Topology::Chain, 7, 6)] {
         let mut world = quiet_cluster(nodes);
-        let before = leader(&world);
+        let before = world.leader();
         let line = line(&world, place);
         world.arrange_line(topology, &line);
         world.run_for(Duration::from_secs(2));
@@ -73,13 +62,13 @@ fn a_leader_that_no_majority_hears_is_replaced_in_a_partial_partition() {
 #[test]
 fn a_leader_whose_disk_finishes_nothing_makes_way_for_another() {
     let mut world = quiet_cluster(3);
-    let before = leader(&world);
+    let before = world.leader();
     world.lose_disk_of(before);
     // A write that cannot become durable on the leader reveals that its disk hangs.
     let others: Vec<NodeId> = world.ids().filter(|id| *id != before).collect();
     world.ask(others[0]);
     world.run_for(Duration::from_millis(limits::PERSIST_STALL_MAX_MS + 500));
-    let after = leader(&world);
+    let after = world.leader();
     assert_ne!(after, before);
     others.iter().for_each(|id| world.ask(*id));
     let summary = world.insist_on_recovery();
@@ -89,11 +78,11 @@ fn a_leader_whose_disk_finishes_nothing_makes_way_for_another() {
 #[test]
 fn a_follower_whose_disk_finishes_nothing_holds_nobody_up() {
     let mut world = quiet_cluster(3);
-    let lost = world.ids().find(|id| *id != leader(&world)).expect("two follow");
+    let lost = world.ids().find(|id| *id != world.leader()).expect("two follow");
     world.lose_disk_of(lost);
     for _ in 0..20 {
         world.run_for(Duration::from_millis(50));
-        world.ask(leader(&world));
+        world.ask(world.leader());
     }
     let summary = world.insist_on_recovery();
     assert_eq!(summary.counts.get(Kind::LeaderChanges), 0);
@@ -102,14 +91,14 @@ fn a_follower_whose_disk_finishes_nothing_holds_nobody_up() {
 #[test]
 fn an_order_to_hand_over_or_to_stop_is_obeyed_at_once() {
     let mut world = quiet_cluster(3);
-    let before = leader(&world);
+    let before = world.leader();
     world.type_line(before, "raft transfer");
     world.run_for(Duration::from_millis(100));
-    let between = leader(&world);
+    let between = world.leader();
     assert_ne!(between, before);
     world.type_line(between, "poweroff");
     world.run_for(Duration::from_millis(100));
-    let after = leader(&world);
+    let after = world.leader();
     assert_ne!(after, between);
     world.ask(after);
     let summary = world.insist_on_recovery();
@@ -122,8 +111,8 @@ fn an_order_to_hand_over_or_to_stop_is_obeyed_at_once() {
 #[test]
 fn a_node_whose_disk_is_long_in_coming_takes_part_in_the_end() {
     let mut world = quiet_cluster(5);
-    let late = world.ids().find(|id| *id != leader(&world)).expect("four follow");
-    world.power_off(late);
+    let late = world.ids().find(|id| *id != world.leader()).expect("four follow");
+    world.crash(late);
     world.start_with_hung_disk(late, Duration::from_secs(10));
     world.run_for(Duration::from_secs(11));
     world.ask(late);
@@ -137,10 +126,10 @@ fn a_node_that_is_elected_while_it_stops_hands_over() {
     let mut elected = 0;
     for seed in 0..40 {
         let mut world = quiet_cluster_from(seed, 5);
-        let gone = leader(&world);
+        let gone = world.leader();
         let place = seed as usize % 4;
         let stopping = world.ids().filter(|id| *id != gone).nth(place).expect("four follow");
-        world.power_off(gone);
+        world.crash(gone);
         world.begin_write(stopping);
         world.order(stopping, "poweroff");
         for _ in 0..60 {

@@ -3,7 +3,6 @@
 use base::{Duration, NodeId};
 use sim::counts::Kind;
 use sim::plan::{Plan, Profile};
-use sim::trace::Trace;
 use sim::world::World;
 
 const NODES: usize = 32;
@@ -12,7 +11,7 @@ const NODES: usize = 32;
 fn quiet_cluster() -> World {
     let plan = Plan::with_profile(1, Some(Profile::Large));
     assert_eq!(usize::from(plan.nodes), NODES);
-    World::new(Plan { troubles: Vec::new(), ..plan }, None, 1, Trace::new(false))
+    World::new(Plan { troubles: Vec::new(), ..plan }, 1)
 }
 
 #[test]
@@ -26,7 +25,7 @@ fn a_large_cluster_outlives_the_loss_of_a_minority() {
     // Stops the leader, and as many other nodes as a majority can spare.
     let others = world.ids().filter(|id| *id != leaders[0]);
     let lost: Vec<NodeId> = leaders.iter().copied().chain(others).take((NODES - 1) / 2).collect();
-    lost.iter().for_each(|id| world.power_off(*id));
+    lost.iter().for_each(|id| world.crash(*id));
     world.run_for(Duration::from_secs(1));
     assert!(world.leaders().next().is_some_and(|leader| !lost.contains(&leader)));
     world.ids().filter(|id| !lost.contains(id)).for_each(|id| world.ask(id));

@@ -4,16 +4,14 @@ use base::{Duration, NodeId};
 use raft::Change;
 use sim::plan::{Plan, Profile, node};
 use sim::runner::{self, Options};
-use sim::trace::Trace;
 use sim::world::{Changes, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A cluster with clients. The seed determines the network and the disks, but only the test injects faults.
 fn cluster(nodes: u16, seed: u64) -> World {
-    let plan = Plan::with_profile(seed, Some(Profile::Calm));
-    let plan = Plan { nodes, troubles: Vec::new(), reactions: Vec::new(), ..plan };
-    let mut world = World::new(plan, None, seed, Trace::new(false));
+    let plan = Plan::quiet(seed, nodes);
+    let mut world = World::new(plan, seed);
     world.start_clients();
     world.run_for(SECOND);
     world
@@ -54,7 +52,7 @@ fn a_node_joins_while_writes_go_on_and_counts_from_then_on() {
         let new = world.add(others(&world, leader)[0]);
         wait_for_vote(&mut world, new, seed);
         // Three of four voters are a majority.
-        world.power_off(leader);
+        world.crash(leader);
         world.run_for(SECOND);
         world.ask(new);
         world.power_on(leader);
@@ -69,10 +67,9 @@ fn a_node_joins_while_writes_go_on_and_counts_from_then_on() {
 fn a_new_node_waits_for_the_snapshot_that_is_being_taken() {
     const VALUE_BYTES: usize = 100 * 1024;
     const KEYS: usize = 50;
-    let plan = Plan::with_profile(1, Some(Profile::Calm));
-    let mut plan = Plan { nodes: 3, troubles: Vec::new(), reactions: Vec::new(), ..plan };
+    let mut plan = Plan::quiet(1, 3);
     plan.tuning.snapshot_entries = 40;
-    let mut world = World::new(plan, None, 1, Trace::new(false));
+    let mut world = World::new(plan, 1);
     let leader = leader(&mut world);
     let (mut values, mut has_older) = (0, false);
     loop {
@@ -99,12 +96,12 @@ fn a_node_that_is_interrupted_on_its_way_in_goes_on() {
         let new = world.add(node(1 + (seed % 3) as u16));
         for millis in [1 + seed, 3 * seed, 10 * seed] {
             world.run_for(Duration::from_millis(millis));
-            world.power_off(new);
+            world.crash(new);
             world.run_for(Duration::from_millis(20));
             world.power_on(new);
         }
         // The node's contact is off for a while, and may be the leader.
-        world.power_off(node(1));
+        world.crash(node(1));
         world.run_for(Duration::from_millis(500));
         world.power_on(node(1));
         wait_for_vote(&mut world, new, seed);
@@ -128,7 +125,7 @@ fn the_leader_is_removed_by_any_node_and_is_quiet() {
         assert!(text.contains("removed"), "seed {seed}: {text}");
         // After a restart, the removed node must not disturb the others.
         let term = world.term(new);
-        world.power_off(old);
+        world.crash(old);
         world.power_on(old);
         world.run_for(SECOND.times(2));
         assert_eq!((world.term(new), leader(&mut world)), (term, new), "seed {seed}");
@@ -143,7 +140,7 @@ fn a_node_that_was_removed_while_it_was_off_is_told() {
     let mut world = cluster(3, 1);
     let leader = leader(&mut world);
     let away = others(&world, leader)[0];
-    world.power_off(away);
+    world.crash(away);
     let (text, status) = world.order(leader, &format!("raft remove {away}"));
     assert_eq!(status, 0, "{text}");
     world.run_for(SECOND);
@@ -164,7 +161,7 @@ fn a_removal_just_after_the_majority_has_failed_never_takes_effect() {
         let mut world = cluster(3, seed);
         let leader = leader(&mut world);
         let lost = others(&world, leader);
-        lost.iter().for_each(|id| world.power_off(*id));
+        lost.iter().for_each(|id| world.crash(*id));
         let (text, status) = world.order(leader, &format!("raft remove {}", lost[1]));
         assert!(status == 1 && text.contains("is not removed"), "seed {seed}: {text}");
         lost.iter().for_each(|id| world.power_on(*id));
@@ -178,7 +175,7 @@ fn a_removal_just_after_the_majority_has_failed_never_takes_effect() {
 fn a_member_that_was_away_meets_a_group_of_others() {
     let mut world = cluster(3, 2);
     let away = node(3);
-    world.power_off(away);
+    world.crash(away);
     for _ in 0..2 {
         let contact = leader(&mut world);
         let new = world.add(contact);

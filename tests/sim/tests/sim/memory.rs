@@ -17,7 +17,7 @@ fn leader(world: &mut World) -> NodeId {
     while world.leaders().next().is_none() {
         world.run_for(Duration::from_millis(1));
     }
-    world.leaders().next().expect("somebody leads")
+    world.leader()
 }
 
 fn write(world: &mut World, fail: &dyn Fn(&mut World)) {
@@ -35,7 +35,7 @@ fn snapshot(world: &mut World, fail: &dyn Fn(&mut World)) {
 fn catch_up(world: &mut World, fail: &dyn Fn(&mut World)) {
     let leader = leader(world);
     let away = world.ids().find(|id| *id != leader).expect("there are others");
-    world.power_off(away);
+    world.crash(away);
     (0..4 * SNAPSHOT_ENTRIES).for_each(|_| world.ask(leader));
     world.power_on(away);
     fail(world);
@@ -45,7 +45,7 @@ fn catch_up(world: &mut World, fail: &dyn Fn(&mut World)) {
 fn election(world: &mut World, fail: &dyn Fn(&mut World)) {
     let old = leader(world);
     fail(world);
-    world.power_off(old);
+    world.crash(old);
     let new = leader(world);
     world.ask(new);
 }

@@ -48,15 +48,14 @@ fn wait_for_leader(world: &mut World, other_than: &[base::NodeId], seconds: u64)
 #[test]
 fn slow_disks_do_not_prevent_an_election() {
     for (seed, is_only_one) in SEEDS.zip([false, true].into_iter().cycle()) {
-        let plan = Plan::with_profile(seed, Some(Profile::Calm));
-        let plan = Plan { nodes: 3, troubles: Vec::new(), network: Conditions::calm(), ..plan };
-        let mut world = World::new(plan, None, seed, Trace::new(false));
+        let plan = Plan { network: Conditions::calm(), ..Plan::quiet(seed, 3) };
+        let mut world = World::new(plan, seed);
         world.run_for(Duration::from_secs(2));
         let old = wait_for_leader(&mut world, &[], 1);
         let others: Vec<_> = world.ids().filter(|id| *id != old).collect();
         let slow = if is_only_one { &others[seed as usize / 2 % 2..][..1] } else { &others };
         slow.iter().for_each(|id| world.slow_disk_down(*id, Duration::from_millis(500)));
-        world.power_off(old);
+        world.crash(old);
         let new = wait_for_leader(&mut world, &[old], 10);
         world.run_for(Duration::from_secs(20));
         assert_eq!(

@@ -15,7 +15,7 @@ fn an_entry_that_no_disk_holds_is_not_forgotten() {
         let ids: Vec<_> = world.ids().collect();
         ids.iter().cycle().take(12).for_each(|id| world.ask(*id));
         world.run_for(Duration::from_secs(1));
-        ids.iter().for_each(|id| world.power_off(*id));
+        ids.iter().for_each(|id| world.crash(*id));
         let lost = world.destroy_an_entry();
         assert!(world.committed() > lost);
         ids.iter().for_each(|id| world.power_on(*id));
@@ -65,7 +65,7 @@ fn a_state_that_no_disk_holds_is_not_made_up() {
         let (mut world, victim) = lost_state(seed);
         let ids: Vec<_> = world.ids().collect();
         for id in ids.iter().filter(|id| **id != victim) {
-            world.power_off(*id);
+            world.crash(*id);
             world.damage_snapshots(*id);
         }
         ids.iter().for_each(|id| world.power_on(*id));

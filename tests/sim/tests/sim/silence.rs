@@ -4,7 +4,6 @@
 use base::{Duration, NodeId, Prng, limits};
 use sim::counts::Kind;
 use sim::plan::{Plan, Profile, Tuning};
-use sim::trace::Trace;
 use sim::world::World;
 use simkit::Conditions;
 
@@ -14,17 +13,13 @@ fn plan(seed: u64, profile: Profile, suspects_silence: bool) -> Plan {
     Plan { nodes: 3, tuning, troubles: Vec::new(), reactions: Vec::new(), ..plan }
 }
 
-fn leader(world: &World) -> NodeId {
-    world.leaders().next().expect("one leads")
-}
-
 /// The time until there is another leader, after the leader was paused at some moment.
 fn replaced_after(seed: u64, suspects_silence: bool) -> Duration {
     let plan = plan(seed, Profile::Calm, suspects_silence);
     let plan = Plan { clients: 0, network: Conditions::calm(), ..plan };
-    let mut world = World::new(plan, None, seed, Trace::new(false));
+    let mut world = World::new(plan, seed);
     world.run_for(Duration::from_millis(1_000 + 7 * seed));
-    let (old, since) = (leader(&world), world.now());
+    let (old, since) = (world.leader(), world.now());
     world.stand_still(old, Duration::from_secs(1));
     while world.leaders().all(|id| id == old) {
         world.run_for(Duration::from_millis(1));
@@ -55,7 +50,7 @@ fn a_leader_that_stands_still_is_replaced_before_the_election_timeout() {
 /// paused for a moment several times per second. Also returns the number of pauses.
 fn leaders_under_load(seed: u64, suspects_silence: bool) -> (usize, u64) {
     let plan = plan(seed, Profile::SlowDisks, suspects_silence);
-    let mut world = World::new(plan, None, seed, Trace::new(false));
+    let mut world = World::new(plan, seed);
     world.start_clients();
     world.run_for(Duration::from_secs(1));
     let mut prng = Prng::new(seed);

@@ -2,7 +2,7 @@
 
 use base::{Duration, NodeId};
 use serde_json::{Value, json};
-use sim::plan::{Plan, Profile};
+use sim::plan::Plan;
 use sim::trace::Trace;
 use sim::world::World;
 
@@ -16,20 +16,15 @@ struct Scene {
 
 impl Scene {
     fn start(nodes: u16, sampling: &str) -> Scene {
-        let mut plan = Plan {
-            nodes,
-            troubles: Vec::new(),
-            has_ledger: true,
-            ..Plan::with_profile(1, Some(Profile::Calm))
-        };
+        let mut plan = Plan { has_ledger: true, ..Plan::quiet(1, nodes) };
         plan.tuning.snapshot_entries = 50;
-        let mut world = World::new(plan, None, 1, Trace::new(false));
+        let mut world = World::new(plan, 1);
         world.run_for(Duration::from_secs(3));
         world.spans.is_sampling_changed = true;
         world
             .ids()
             .for_each(|id| assert_eq!(world.order(id, &format!("trace sampling {sampling}")).1, 0));
-        let leader = world.leaders().next().unwrap();
+        let leader = world.leader();
         let here = world.ids().filter(|id| *id != leader).last().unwrap();
         Scene { world, leader, here }
     }
@@ -93,7 +88,7 @@ fn a_trace_that_is_kept_afterwards_is_as_complete_as_a_sampled_one() {
 #[test]
 fn a_failover_keeps_the_requests_that_it_delays_and_marks_the_dead_node() {
     let mut scene = Scene::start(3, "0%");
-    scene.world.power_off(scene.leader);
+    scene.world.crash(scene.leader);
     scene.world.ask(scene.here);
     let (write, dead) = (scene.latest("SET"), scene.leader.get());
     assert_eq!(write["spans"][0]["attributes"]["coterie.trigger"], "failover");
@@ -138,7 +133,7 @@ fn waiting_in_a_traffic_class_is_shown() {
 fn snapshots_and_view_changes_have_spans_and_latencies_are_merged() {
     let mut scene = Scene::start(4, "0%");
     let primary = scene.world.ids().next().unwrap();
-    scene.world.power_off(primary);
+    scene.world.crash(primary);
     scene.ask("ledger append a");
     (0..100).for_each(|_| scene.world.ids().skip(1).for_each(|id| scene.world.ask(id)));
     scene.world.power_on(primary);

@@ -2,7 +2,6 @@
 
 use base::{Duration, NodeId};
 use sim::plan::{Plan, Profile};
-use sim::trace::Trace;
 use sim::world::World;
 
 /// Three nodes that take a snapshot after this number of entries. Only the test injects faults.
@@ -11,7 +10,7 @@ pub fn quiet_cluster(seed: u64, snapshot_entries: u64) -> World {
     let mut plan = Plan { nodes: 3, troubles: Vec::new(), ..plan };
     plan.temper.misread_per_mille = 0;
     plan.tuning.snapshot_entries = snapshot_entries;
-    let mut world = World::new(plan, None, seed, Trace::new(false));
+    let mut world = World::new(plan, seed);
     world.run_for(Duration::from_secs(2));
     world
 }
@@ -34,19 +33,19 @@ pub fn tails_of_two_leaders(seed: u64) -> (World, usize) {
     let ids: Vec<NodeId> = world.ids().collect();
     let first = leader(&mut world);
     let others: Vec<NodeId> = ids.iter().copied().filter(|id| *id != first).collect();
-    others.iter().for_each(|id| world.power_off(*id));
+    others.iter().for_each(|id| world.crash(*id));
     world.begin_write(first);
     // Before the marker on the disk covers the entry, damage looks like a torn write.
     world.run_for(Duration::from_millis(400));
-    world.power_off(first);
+    world.crash(first);
     others.iter().for_each(|id| world.power_on(*id));
     world.run_for(Duration::from_millis(100));
     let second = leader(&mut world);
-    others.iter().filter(|id| **id != second).for_each(|id| world.power_off(*id));
+    others.iter().filter(|id| **id != second).for_each(|id| world.crash(*id));
     world.begin_write(second);
     // Before the marker on the disk covers the entry, damage looks like a torn write.
     world.run_for(Duration::from_millis(400));
-    world.power_off(second);
+    world.crash(second);
     let damaged = [first, second].map(|id| world.damage_tail(id));
     (world, damaged.into_iter().filter(|is_damaged| *is_damaged).count())
 }
@@ -58,7 +57,7 @@ pub fn lost_state(seed: u64) -> (World, NodeId) {
     ids.iter().cycle().take(60).for_each(|id| world.ask(*id));
     world.run_for(Duration::from_secs(1));
     let victim = ids[seed as usize % ids.len()];
-    world.power_off(victim);
+    world.crash(victim);
     world.damage_snapshots(victim);
     (world, victim)
 }
