@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_told() {
+    fn a_stale_read_is_reported() {
         let mut clients = Clients::new(1, false, 1);
         let write = ask(&mut clients, 0, Operation::Set(5), 1);
         clients.note_answer(node(1), write, &Reply::Ok, Instant::from_millis(2));

@@ -27,25 +27,25 @@ counters! {
         /// Links that were blocked in one direction.
         OneWayBlocks,
         /// Links that got additional latency.
-        SlowWays,
+        SlowLinks,
         /// Nodes that were paused.
         Pauses,
         /// Leaders that were paused for longer than an election takes.
-        LeadersAsleep,
+        LeadersPaused,
         /// Pauses in which the clock was halted, too.
         ClocksHalted,
         /// Clocks that jumped forward.
-        ClockLeaps,
+        ClockJumps,
         /// Pauses and clock jumps that nodes detected.
         TimeJumps,
         /// Leaders that were suspected because they were silent.
         Silences,
         /// Nodes that started with a wrong wall clock.
-        CalendarsSet,
+        WallClocksWrong,
         /// Wall clocks that were set while their node ran.
-        CalendarsStepped,
+        WallClocksStepped,
         /// Clock jumps that are too short to be detected.
-        ClockTwitches,
+        SmallClockJumps,
         /// Suspensions of all machines.
         Suspensions,
         /// Locks that expired on time.
@@ -91,17 +91,17 @@ counters! {
         /// Snapshots from leaders that replaced a node's log.
         SnapshotsInstalled,
         /// Payloads in which a bit was flipped on disk.
-        RottenPayloads,
+        CorruptPayloads,
         /// Payload sectors that were overwritten with random bytes.
         GarbledBodies,
         /// Headers that were damaged.
-        RottenHeaders,
+        CorruptHeaders,
         /// Copies of headers that were damaged.
-        RottenHeaderCopies,
+        CorruptHeaderCopies,
         /// Copies of superblocks and hard states that were damaged.
-        RottenFronts,
+        CorruptFronts,
         /// Sectors of snapshots that were damaged.
-        RottenSnapshots,
+        CorruptSnapshots,
         /// Sectors whose last write was lost, though it was flushed.
         WritesLost,
         /// Sectors whose last write went to another sector instead.

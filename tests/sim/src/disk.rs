@@ -20,7 +20,7 @@ const NEVER_WRITTEN: Sector = [0; SECTOR_BYTES];
 
 /// The disk's behavior. Probabilities are per mille of the operations, or of the sectors in a power failure.
 #[derive(Clone, Debug)]
-pub struct DiskTemper {
+pub struct DiskModel {
     /// The minimum duration of a read or write …
     pub access_min: Duration,
     /// … and its maximum.
@@ -66,7 +66,7 @@ pub struct DiskCopy(BTreeMap<u64, Sector>);
 #[derive(Debug)]
 pub struct SimDisk {
     prng: Prng,
-    pub(crate) temper: DiskTemper,
+    pub(crate) model: DiskModel,
     capacity_sectors: u64,
     durable: BTreeMap<u64, Sector>,
     /// The previous content of durable sectors, which is still there if a write is lost.
@@ -81,10 +81,10 @@ pub struct SimDisk {
     counts: Counts,
 }
 
-impl DiskTemper {
+impl DiskModel {
     /// A fast disk without faults.
-    pub fn calm() -> DiskTemper {
-        DiskTemper {
+    pub fn calm() -> DiskModel {
+        DiskModel {
             access_min: Duration::from_micros(20),
             access_max: Duration::from_micros(100),
             flush_min: Duration::from_micros(50),
@@ -100,10 +100,10 @@ impl DiskTemper {
 
 impl SimDisk {
     /// An empty disk.
-    pub fn new(capacity_sectors: u64, temper: DiskTemper, seed: u64) -> SimDisk {
+    pub fn new(capacity_sectors: u64, model: DiskModel, seed: u64) -> SimDisk {
         SimDisk {
             prng: Prng::new(seed),
-            temper,
+            model,
             capacity_sectors,
             durable: BTreeMap::new(),
             previous: BTreeMap::new(),
@@ -130,11 +130,11 @@ impl SimDisk {
         let write = self.next_write;
         let mut covers = BTreeSet::new();
         let (shortest, longest) = match request.operation {
-            Operation::Read { .. } => (self.temper.access_min, self.temper.access_max),
+            Operation::Read { .. } => (self.model.access_min, self.model.access_max),
             Operation::Write { sector, sectors } => {
                 self.next_write += 1;
                 self.take_sectors(write, sector, sectors, &request);
-                (self.temper.access_min, self.temper.access_max)
+                (self.model.access_min, self.model.access_max)
             }
             Operation::Flush => {
                 covers.clone_from(&self.completed_writes);
@@ -147,12 +147,12 @@ impl SimDisk {
 
     /// The minimum and the maximum duration of the next flush.
     fn flush_span(&mut self) -> (Duration, Duration) {
-        let temper = &self.temper;
-        if self.prng.chance(temper.slow_per_mille, 1_000) {
+        let model = &self.model;
+        if self.prng.chance(model.slow_per_mille, 1_000) {
             self.counts.increment(Kind::SlowFlushes);
-            return (temper.flush_max, temper.slow_max.max(temper.flush_max));
+            return (model.flush_max, model.slow_max.max(model.flush_max));
         }
-        (temper.flush_min, temper.flush_max)
+        (model.flush_min, model.flush_max)
     }
 
     fn take_sectors(&mut self, write: u64, sector: u64, sectors: u32, request: &BlockRequest) {
@@ -220,8 +220,8 @@ impl SimDisk {
         {
             room.copy_from_slice(self.current(sector));
         }
-        if let Some((place, other)) = self.draw_misread(sector, sectors) {
-            let start = place as usize * SECTOR_BYTES;
+        if let Some((position, other)) = self.draw_misread(sector, sectors) {
+            let start = position as usize * SECTOR_BYTES;
             buffer[start..start + SECTOR_BYTES].copy_from_slice(&other);
         }
         Ok(())
@@ -231,19 +231,19 @@ impl SimDisk {
     /// content.
     fn draw_misread(&mut self, first: u64, sectors: u32) -> Option<(u64, Sector)> {
         self.reads_to_misread = self.reads_to_misread.saturating_sub(1);
-        let chance = self.temper.misread_per_mille;
+        let chance = self.model.misread_per_mille;
         if chance == 0 || self.reads_to_misread > 0 || !self.prng.chance(chance, 1_000) {
             return None;
         }
-        let place = self.prng.below(u64::from(sectors));
+        let position = self.prng.below(u64::from(sectors));
         let skip = self.prng.below(self.durable.len().max(1) as u64) as usize;
         let other = *self.durable.values().nth(skip)?;
-        if other == *self.current(first + place) {
+        if other == *self.current(first + position) {
             return None;
         }
         self.reads_to_misread = READS_BETWEEN_MISREADS;
         self.counts.increment(Kind::ReadsMisdirected);
-        Some((place, other))
+        Some((position, other))
     }
 
     fn current(&self, sector: u64) -> &[u8; SECTOR_BYTES] {
@@ -259,12 +259,12 @@ impl SimDisk {
         let (mut has_lost, mut has_torn) = (false, false);
         for entry in std::mem::take(&mut self.unflushed) {
             let draw = self.prng.below(1_000);
-            if draw < self.temper.lost_per_mille {
+            if draw < self.model.lost_per_mille {
                 has_lost = true;
                 continue;
             }
             let mut bytes = entry.bytes;
-            if draw < self.temper.lost_per_mille + self.temper.torn_per_mille {
+            if draw < self.model.lost_per_mille + self.model.torn_per_mille {
                 has_torn = true;
                 let cut = self.prng.below(SECTOR_BYTES as u64) as usize;
                 let old = self.durable.get(&entry.sector);
@@ -289,8 +289,8 @@ impl SimDisk {
     }
 
     /// Changes the behavior.
-    pub fn set_temper(&mut self, temper: DiskTemper) {
-        self.temper = temper;
+    pub fn set_model(&mut self, model: DiskModel) {
+        self.model = model;
     }
 
     /// The durable content of a sector.
@@ -342,8 +342,8 @@ mod tests {
 
     use super::*;
 
-    fn temper(lost_per_mille: u64) -> DiskTemper {
-        DiskTemper {
+    fn model(lost_per_mille: u64) -> DiskModel {
+        DiskModel {
             access_min: Duration::from_micros(20),
             access_max: Duration::from_micros(100),
             flush_min: Duration::from_micros(100),
@@ -370,7 +370,7 @@ mod tests {
     #[test]
     fn only_what_was_complete_before_a_flush_survives_it() {
         let pool = Pool::on_heap(4, PAGE_BYTES);
-        let mut disk = SimDisk::new(16, temper(1_000), 1);
+        let mut disk = SimDisk::new(16, model(1_000), 1);
         let first = write(&mut disk, &pool, 1, 1);
         let second = write(&mut disk, &pool, 2, 2);
         assert!(disk.complete(first).unwrap().result.is_ok());
@@ -387,7 +387,7 @@ mod tests {
     #[test]
     fn a_read_that_goes_astray_gives_another_sector_once() {
         let pool = Pool::on_heap(4, PAGE_BYTES);
-        let mut disk = SimDisk::new(16, DiskTemper { misread_per_mille: 1_000, ..temper(0) }, 1);
+        let mut disk = SimDisk::new(16, DiskModel { misread_per_mille: 1_000, ..model(0) }, 1);
         for sector in 0..8 {
             let operation = write(&mut disk, &pool, sector, 1 + sector as u8);
             assert!(disk.complete(operation).unwrap().result.is_ok());
@@ -409,7 +409,7 @@ mod tests {
     #[test]
     fn a_request_outside_the_disk_is_refused() {
         let pool = Pool::on_heap(1, PAGE_BYTES);
-        let mut disk = SimDisk::new(16, temper(0), 1);
+        let mut disk = SimDisk::new(16, model(0), 1);
         let beyond = write(&mut disk, &pool, 16, 1);
         assert_eq!(disk.complete(beyond).unwrap().result, Err(BlockError::OutOfRange));
         assert!(disk.unflushed.is_empty());

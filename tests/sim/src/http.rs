@@ -1,4 +1,4 @@
-//! A machine with HTTP clients, on the network of the nodes' outside cards. That network has no faults.
+//! A machine with HTTP clients, on the network of the nodes' outside NICs. That network has no faults.
 
 use std::net::Ipv4Addr;
 
@@ -12,9 +12,9 @@ use pool::{Frame, PAGE_BYTES, Pool};
 pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 254);
 const PACKET_BUFFERS: usize = 128;
 /// A client gives up after this time.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The address of a node's outside card.
+/// The address of a node's outside NIC.
 pub fn outside(id: NodeId) -> Outside {
     Outside { address: [10, 0, 2, id.get() as u8], prefix: 24, gateway: None }
 }
@@ -37,7 +37,7 @@ impl Request {
     }
 }
 
-/// What a client has received when its connection has ended, or its patience.
+/// What a client has received when its connection has ended or timed out.
 #[derive(Debug, Default)]
 pub struct Response {
     /// The status, or 0 if the header is incomplete.
@@ -106,7 +106,7 @@ impl Host {
             connection,
             unsent: [head.as_bytes(), body].concat(),
             received: Vec::new(),
-            until: now + PATIENCE,
+            until: now + TIMEOUT,
         }
     }
 

@@ -14,12 +14,13 @@
 //! then [`runner`] (many seeds), [`report`] (their results) and [`trace`] (the events of one run).
 //!
 //! Some runs also have [`containers`], or traffic through the [`mesh`]. The ledger's consensus also has a
-//! simulator of its own, with Byzantine replicas: [`liars`].
+//! simulator of its own, with Byzantine replicas: [`byzantine`].
 //!
 //! The event queue, the network, the counters and the threads that run seeds are those of [`simkit`].
 #![forbid(unsafe_code)]
 
 pub mod bug;
+pub mod byzantine;
 pub mod checkers;
 pub mod clients;
 pub mod clock;
@@ -28,7 +29,6 @@ pub mod counts;
 pub mod disk;
 pub mod http;
 pub mod ledger;
-pub mod liars;
 pub mod linearizability;
 pub mod local_clock;
 pub mod machine;

@@ -52,7 +52,7 @@ impl LocalClock {
     }
 
     /// Jumps forward.
-    pub fn leap(&mut self, span: Duration) {
+    pub fn jump_clock(&mut self, span: Duration) {
         self.ahead = self.ahead + span;
     }
 
@@ -62,7 +62,7 @@ impl LocalClock {
     }
 
     /// Continues from where the clock was halted, if it was.
-    pub fn go_on(&mut self, now: Instant) {
+    pub fn resume(&mut self, now: Instant) {
         if let Some(halted) = self.halted.take() {
             self.behind = self.behind + self.at(now).since(halted);
         }
@@ -106,12 +106,12 @@ mod tests {
     #[test]
     fn a_clock_that_has_halted_goes_on_from_there() {
         let mut clock = LocalClock::default();
-        clock.leap(Duration::from_millis(5));
+        clock.jump_clock(Duration::from_millis(5));
         clock.halt(ms(10));
         assert_eq!(clock.at(ms(90)), ms(15));
-        clock.go_on(ms(100));
+        clock.resume(ms(100));
         assert_eq!((clock.at(ms(100)), clock.at(ms(101))), (ms(15), ms(16)));
-        clock.go_on(ms(200));
+        clock.resume(ms(200));
         assert_eq!(clock.at(ms(200)), ms(115), "it had not halted again");
     }
 }

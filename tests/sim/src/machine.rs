@@ -45,7 +45,7 @@ pub struct Machine {
     /// Disk buffers for both logs of the ledger.
     ledger_blocks: [Pool; 2],
     /// The number of starts. Events from before the latest start are ignored.
-    pub life: u64,
+    pub boot: u64,
     /// When the node's next timeout is due. Other wake-ups are ignored.
     pub wake: Option<Instant>,
     /// When the node last had something to do.
@@ -61,9 +61,9 @@ pub struct Machine {
     /// The clock.
     pub clock: LocalClock,
     /// How often it has jumped.
-    pub leaps: u64,
+    pub clock_jumps: u64,
     /// How far the wall clock is ahead of simulated time, in milliseconds.
-    pub calendar_ahead_ms: i64,
+    pub wall_ahead_ms: i64,
     /// When the node reads the wall clock next, by its own clock.
     pub wall_due: Instant,
     /// Whether the node has finished a startup, which formats the disk. It must not be formatted again.
@@ -100,12 +100,12 @@ impl Machine {
         let errors = (plan.tuning.clock_error_min_ppm, plan.tuning.clock_error_max_ppm);
         Machine {
             id,
-            disk: SimDisk::new(DISK_SECTORS, plan.temper.clone(), seed),
+            disk: SimDisk::new(DISK_SECTORS, plan.disk_model.clone(), seed),
             node: None,
             packets: Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES),
             blocks: Pool::on_heap(BLOCK_BUFFERS, BLOCK_BUFFER_BYTES),
             ledger_blocks: [4, 4].map(|buffers| Pool::on_heap(buffers, BLOCK_BUFFER_BYTES)),
-            life: 0,
+            boot: 0,
             wake: None,
             woken_at: Instant::ORIGIN,
             paused_until: None,
@@ -113,8 +113,8 @@ impl Machine {
             stuck: Vec::new(),
             is_stopping: false,
             clock: LocalClock::draw(errors, &mut Prng::new(!seed)),
-            leaps: 0,
-            calendar_ahead_ms: 0,
+            clock_jumps: 0,
+            wall_ahead_ms: 0,
             wall_due: Instant::ORIGIN,
             is_formatted: false,
             ledger: match &beginning {
@@ -162,11 +162,11 @@ impl Machine {
     /// Starts the machine. Both times are simulated time, without the errors of the machine's clocks.
     pub fn start(&mut self, seed: u64, wall_ms: u64, now: Instant) {
         assert!(self.node.is_none(), "it is off");
-        self.life += 1;
-        if self.calendar_ahead_ms != 0 {
-            self.counts.increment(Kind::CalendarsSet);
+        self.boot += 1;
+        if self.wall_ahead_ms != 0 {
+            self.counts.increment(Kind::WallClocksWrong);
         }
-        if self.life > 1 {
+        if self.boot > 1 {
             self.counts.increment(Kind::Restarts);
         }
         let settings = Settings {
@@ -186,11 +186,11 @@ impl Machine {
             path: None,
             ring_size: base::limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
-            patience: self.tuning.patience,
+            patience: self.tuning.admission_timeout,
             holds_formats: false,
             access: node::Access::default(),
             snapshot_entries: self.tuning.snapshot_entries,
-            wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
+            wall_ms: wall_ms.saturating_add_signed(self.wall_ahead_ms),
         };
         let hardware = Hardware {
             images: self.restores_every.and_then(|_| {

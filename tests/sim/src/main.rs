@@ -12,7 +12,7 @@ use sim::bug::Bug;
 use sim::plan::Profile;
 use sim::report::Totals;
 use sim::runner::{self, Options, Run};
-use sim::{clock, liars};
+use sim::{byzantine, clock};
 use simkit::{Counts, seeds};
 
 /// Runs complete nodes on simulated networks and disks, with faults that are derived from a seed.
@@ -108,9 +108,9 @@ fn parse_mutant(name: &str) -> Result<bft::Mutant> {
 fn run_byzantine(arguments: &Arguments, bug: Option<bft::Mutant>) -> bool {
     let &Arguments { seed: only, jobs, keep_going, verbose, .. } = arguments;
     let range = only.map_or(arguments.seeds.clone(), |seed| seed..seed + 1);
-    only.inspect(|seed| println!("{:#?}", liars::Plan::of_seed(*seed)));
+    only.inspect(|seed| println!("{:#?}", byzantine::Plan::of_seed(*seed)));
     let (mut total, mut passed, mut failed) = (Counts::default(), 0, Vec::new());
-    let run = |seed| (seed, seeds::caught(|| liars::run::run(seed, bug)));
+    let run = |seed| (seed, seeds::caught(|| byzantine::run::run(seed, bug)));
     let report = |(seed, result)| match result {
         Ok(counts) => {
             if verbose {

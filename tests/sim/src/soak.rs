@@ -10,7 +10,7 @@ use net::addresses::node_of_mac;
 use node::{Card, Node, Output, RequestId};
 use simkit::{Conditions, Network, Queue};
 
-use crate::disk::DiskTemper;
+use crate::disk::DiskModel;
 use crate::machine::Machine;
 use crate::plan::{Plan, Profile, Tuning, node};
 
@@ -63,9 +63,9 @@ impl Soak {
         let mut prng = Prng::new(seed);
         let plan = Plan {
             nodes: NODES,
-            temper: DiskTemper::calm(),
+            disk_model: DiskModel::calm(),
             tuning: Tuning {
-                patience: node::admission::PATIENCE,
+                admission_timeout: node::admission::PATIENCE,
                 append_entries_max: 512,
                 append_in_flight_max: 16,
                 entry_cache_max_bytes: 1 << 20,

@@ -69,7 +69,7 @@ impl Trace {
     }
 
     /// Records a line of text, if text is recorded.
-    pub fn tell(&mut self, now: Instant, text: impl FnOnce() -> String) {
+    pub fn log(&mut self, now: Instant, text: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
             let micros = now.as_micros();
             lines.push(format!("{:>4}.{:06} {}", micros / 1_000_000, micros % 1_000_000, text()));
@@ -175,9 +175,9 @@ mod tests {
     #[test]
     fn lines_are_kept_on_demand() {
         let mut silent = Trace::new(false);
-        silent.tell(Instant::ORIGIN, || unreachable!("nobody reads it"));
+        silent.log(Instant::ORIGIN, || unreachable!("nobody reads it"));
         let mut trace = Trace::new(true);
-        trace.tell(Instant::from_millis(1_234), || "node 1 starts".into());
+        trace.log(Instant::from_millis(1_234), || "node 1 starts".into());
         assert_eq!(trace.lines(), ["   1.234000 node 1 starts"]);
         assert_eq!(describe(b"short"), "5 bytes that are no frame of the cluster");
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use base::{LogIndex, Term};
 
-use super::Look;
+use super::Observation;
 
 /// An entry that was committed.
 #[derive(Clone, Copy, Debug)]
@@ -36,9 +36,9 @@ impl Commits {
     /// Checks the entries after `known` that a node considers committed.
     pub(super) fn check<'a>(
         &mut self,
-        look: &Look<'_>,
+        look: &Observation<'_>,
         known: LogIndex,
-        leaders: impl Iterator<Item = Look<'a>> + Clone,
+        leaders: impl Iterator<Item = Observation<'a>> + Clone,
     ) {
         let id = look.id;
         assert!(look.commit <= look.last, "node {id} committed what it does not have");
@@ -62,12 +62,12 @@ impl Commits {
     }
 
     /// Checks that a new leader has all entries that were committed in earlier terms.
-    pub(super) fn check_completeness(&self, leader: &Look<'_>) {
+    pub(super) fn check_completeness(&self, leader: &Observation<'_>) {
         let indices = (1..=self.entries.len() as u64).map(LogIndex);
         indices.for_each(|index| self.check_entry(leader, index));
     }
 
-    fn check_entry(&self, leader: &Look<'_>, index: LogIndex) {
+    fn check_entry(&self, leader: &Observation<'_>, index: LogIndex) {
         let Committed { term, known_in } = self.entries[index.0 as usize - 1];
         let (id, leads) = (leader.id, leader.term);
         assert!(
@@ -77,7 +77,7 @@ impl Commits {
     }
 
     /// Checks that nodes have the same state after the same entries.
-    pub(super) fn check_state(&mut self, look: &Look<'_>, state: impl FnOnce() -> u64) {
+    pub(super) fn check_state(&mut self, look: &Observation<'_>, state: impl FnOnce() -> u64) {
         let (id, applied) = (look.id, look.applied);
         assert!(applied <= look.commit, "node {id} applied entry {applied}, not committed yet");
         if applied == LogIndex(0) {

@@ -25,7 +25,7 @@ pub struct Reading {
     /// How long they have been suspended in all.
     pub slept: Duration,
     /// The sum of the clock jumps that are too short for a node to tell them from waiting.
-    pub twitched: Duration,
+    pub small_jumps: Duration,
     /// How long the cluster has been committing entries.
     pub worked: Duration,
     /// The number of terms with a leader.
@@ -116,7 +116,7 @@ impl Lock {
     /// The most that the cluster may have counted since the client asked.
     fn age_max(&self, at: Reading, drift_ppm: u64) -> Duration {
         let ran = scaled(at.now.since(self.asked.now), MILLION + drift_ppm);
-        let age = ran + (at.twitched - self.asked.twitched) + ROUNDING;
+        let age = ran + (at.small_jumps - self.asked.small_jumps) + ROUNDING;
         if self.is_dated { age + (at.slept - self.asked.slept) + DATE_ERROR_MAX } else { age }
     }
 }

@@ -2,7 +2,7 @@
 
 use base::{LogIndex, Term};
 
-use super::Look;
+use super::Observation;
 
 /// What is known about an entry with a certain index and term.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +26,7 @@ impl Logs {
     /// Checks the new entries of a log.
     pub(super) fn check(
         &mut self,
-        look: &Look<'_>,
+        look: &Observation<'_>,
         from: LogIndex,
         content: impl Fn(LogIndex) -> Option<u64>,
     ) {
@@ -42,7 +42,7 @@ impl Logs {
         }
     }
 
-    fn note(&mut self, look: &Look<'_>, index: LogIndex, fact: Fact) {
+    fn note(&mut self, look: &Observation<'_>, index: LogIndex, fact: Fact) {
         let (id, Fact { term, before, content }) = (look.id, fact);
         let known = &mut self.facts[index.0 as usize - 1];
         let Some(known) = known.iter_mut().find(|known| known.term == term) else {

@@ -34,11 +34,11 @@ pub type Terms = [(LogIndex, Term)];
 
 /// The state of a node after a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Look<'a> {
+pub struct Observation<'a> {
     /// The node.
     pub id: NodeId,
     /// The number of its starts.
-    pub life: u64,
+    pub boot: u64,
     /// The node's term.
     pub term: Term,
     /// The node's vote in that term.
@@ -62,7 +62,7 @@ pub struct Look<'a> {
 /// The state of a node when it was last examined.
 #[derive(Clone, Debug)]
 struct Seen {
-    life: u64,
+    boot: u64,
     term: Term,
     vote: Option<NodeId>,
     is_leader: bool,
@@ -75,9 +75,9 @@ struct Seen {
 }
 
 impl Seen {
-    fn new(look: &Look<'_>, terms: Vec<(LogIndex, Term)>) -> Seen {
+    fn new(look: &Observation<'_>, terms: Vec<(LogIndex, Term)>) -> Seen {
         Seen {
-            life: look.life,
+            boot: look.boot,
             term: look.term,
             vote: look.vote,
             is_leader: look.is_leader,
@@ -90,10 +90,10 @@ impl Seen {
         }
     }
 
-    fn as_look(&self, id: NodeId) -> Look<'_> {
-        Look {
+    fn as_look(&self, id: NodeId) -> Observation<'_> {
+        Observation {
             id,
-            life: self.life,
+            boot: self.boot,
             term: self.term,
             vote: self.vote,
             is_leader: self.is_leader,
@@ -107,7 +107,7 @@ impl Seen {
     }
 }
 
-impl Look<'_> {
+impl Observation<'_> {
     /// The term of an entry, if it is in the log.
     fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index > self.last {
@@ -119,16 +119,17 @@ impl Look<'_> {
 
     /// The first index at which two logs differ. If one is a prefix of the other, this is the index after its
     /// end.
-    fn first_difference(&self, other: &Look<'_>) -> LogIndex {
+    fn first_difference(&self, other: &Observation<'_>) -> LogIndex {
         let same = self.terms.iter().zip(other.terms).take_while(|(a, b)| a == b).count();
-        let end = |look: &Look<'_>| look.terms.get(same).map_or(look.last.next(), |run| run.0);
+        let end =
+            |look: &Observation<'_>| look.terms.get(same).map_or(look.last.next(), |run| run.0);
         end(self).min(end(other))
     }
 }
 
 /// What has changed since the last examination of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct News {
+pub struct Transitions {
     /// The node has voted for another node.
     pub voted_for: Option<NodeId>,
     /// The node has become a leader.
@@ -184,23 +185,23 @@ impl Checkers {
     /// If a property is violated.
     pub fn look(
         &mut self,
-        look: &Look<'_>,
+        look: &Observation<'_>,
         content: impl Fn(LogIndex) -> Option<u64>,
         state: impl FnOnce() -> u64,
         has_quorum: impl FnOnce(&BTreeSet<NodeId>) -> bool,
-    ) -> News {
+    ) -> Transitions {
         if self.nodes.get(&look.id).is_some_and(|seen| seen.as_look(look.id) == *look) {
-            return News::default();
+            return Transitions::default();
         }
         let seen = self.nodes.remove(&look.id);
         let before = seen.as_ref().map(|seen| seen.as_look(look.id));
-        let same_life = before.filter(|before| before.life == look.life);
-        if let (Some(before), None) = (&before, &same_life) {
+        let same_boot = before.filter(|before| before.boot == look.boot);
+        if let (Some(before), None) = (&before, &same_boot) {
             check_restart(before, look);
         }
-        let changed_from = same_life.map_or(LogIndex(1), |before| before.first_difference(look));
-        let was_cut = same_life.is_some_and(|before| changed_from <= before.last);
-        let led = same_life.is_some_and(|before| before.is_leader && before.term == look.term);
+        let changed_from = same_boot.map_or(LogIndex(1), |before| before.first_difference(look));
+        let was_cut = same_boot.is_some_and(|before| changed_from <= before.last);
+        let led = same_boot.is_some_and(|before| before.is_leader && before.term == look.term);
         if look.is_leader && led {
             let id = look.id;
             assert!(!was_cut, "leader append-only: node {id} cut its log at {changed_from}");
@@ -209,28 +210,28 @@ impl Checkers {
             self.check_leader(look);
         }
         self.logs.check(look, changed_from, content);
-        let committed = same_life.map_or(LogIndex(0), |before| before.commit);
+        let committed = same_boot.map_or(LogIndex(0), |before| before.commit);
         let leaders = self.nodes.iter().map(|(id, seen)| seen.as_look(*id));
         self.commits.check(look, committed, leaders.filter(|look| look.is_leader));
         let has_committed = look.is_leader && look.commit > committed;
         if has_committed {
             self.check_durability(look, has_quorum);
         }
-        if same_life.is_none_or(|before| before.applied != look.applied) {
+        if same_boot.is_none_or(|before| before.applied != look.applied) {
             self.commits.check_state(look, state);
         }
         let had_voted =
-            same_life.is_some_and(|before| (before.term, before.vote) == (look.term, look.vote));
+            same_boot.is_some_and(|before| (before.term, before.vote) == (look.term, look.vote));
         let voted_for = look.vote.filter(|vote| *vote != look.id && !had_voted);
         // Usually the list of terms has not changed, and is reused.
         let terms = seen.filter(|seen| seen.terms == look.terms).map(|seen| seen.terms);
         self.nodes.insert(look.id, Seen::new(look, terms.unwrap_or_else(|| look.terms.to_vec())));
         let is_first_commit = has_committed && self.committed_in.insert(look.term);
         let was_elected = look.is_leader && !led;
-        News { voted_for, was_elected, has_committed, is_first_commit, was_cut }
+        Transitions { voted_for, was_elected, has_committed, is_first_commit, was_cut }
     }
 
-    fn check_leader(&mut self, look: &Look<'_>) {
+    fn check_leader(&mut self, look: &Observation<'_>) {
         let term = look.term;
         let known = *self.leaders.entry(term).or_insert(look.id);
         let id = look.id;
@@ -241,12 +242,13 @@ impl Checkers {
     /// Checks that a committed entry is on the disks of a majority, including machines that are off.
     fn check_durability(
         &self,
-        look: &Look<'_>,
+        look: &Observation<'_>,
         has_quorum: impl FnOnce(&BTreeSet<NodeId>) -> bool,
     ) {
         let wanted = look.term_at(look.commit);
-        let has_it =
-            |other: &Look<'_>| other.durable >= look.commit && other.term_at(look.commit) == wanted;
+        let has_it = |other: &Observation<'_>| {
+            other.durable >= look.commit && other.term_at(look.commit) == wanted
+        };
         let others = self.nodes.iter().filter(|(id, seen)| has_it(&seen.as_look(**id)));
         let own = has_it(look).then_some(look.id);
         let holders: BTreeSet<NodeId> = others.map(|(id, _)| *id).chain(own).collect();
@@ -274,11 +276,11 @@ impl Checkers {
 }
 
 /// Checks that a restarted node still has everything that was on its disk.
-fn check_restart(before: &Look<'_>, look: &Look<'_>) {
-    let durable = Look { last: before.durable.min(before.last), ..*before };
+fn check_restart(before: &Observation<'_>, look: &Observation<'_>) {
+    let durable = Observation { last: before.durable.min(before.last), ..*before };
     let terms: Vec<_> =
         durable.terms.iter().copied().filter(|(first, _)| *first <= durable.last).collect();
-    let durable = Look { terms: &terms, ..durable };
+    let durable = Observation { terms: &terms, ..durable };
     let (id, kept) = (look.id, durable.first_difference(look));
     // A snapshot may have replaced conflicting entries.
     assert!(

@@ -11,7 +11,7 @@ use base::{LogIndex, NodeId, Term};
 use node::FinishedSpans;
 use trace::{Span, SpanId, TraceId};
 
-use super::Look;
+use super::Observation;
 
 /// What the checker keeps of a span.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -33,7 +33,7 @@ pub struct Spans {
     /// The number of spans that each running node has handed over.
     collected: BTreeMap<NodeId, u64>,
     /// The start in which each node's disk was last examined.
-    lives: BTreeMap<NodeId, u64>,
+    boots: BTreeMap<NodeId, u64>,
     /// The entries after `committed` that are known to have reached a disk.
     on_disk: BTreeSet<(LogIndex, Term, NodeId)>,
     committed: LogIndex,
@@ -105,9 +105,9 @@ impl Spans {
     ///
     /// # Panics
     /// If it has committed an entry for which too few nodes have shown a disk span.
-    pub fn look(&mut self, look: &Look<'_>, has_quorum: impl Fn(&BTreeSet<NodeId>) -> bool) {
+    pub fn look(&mut self, look: &Observation<'_>, has_quorum: impl Fn(&BTreeSet<NodeId>) -> bool) {
         let term_at = |index| look.term_at(index).expect("the log has it");
-        if self.lives.insert(look.id, look.life) != Some(look.life) {
+        if self.boots.insert(look.id, look.boot) != Some(look.boot) {
             let found = (self.committed.0 + 1..=look.durable.min(look.last).0).map(LogIndex);
             self.on_disk.extend(found.map(|index| (index, term_at(index), look.id)));
         }
@@ -214,9 +214,9 @@ mod tests {
             let (id, term, terms, base) =
                 (node(1), Term(1), &[(LogIndex(1), Term(1))], LogIndex(0));
             let (durable, commit, applied) = (last, last, last);
-            let look = Look {
+            let look = Observation {
                 id,
-                life: 1,
+                boot: 1,
                 term,
                 vote: None,
                 is_leader: true,

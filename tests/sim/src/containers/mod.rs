@@ -2,7 +2,7 @@
 //!
 //! The nodes give each slice random fuel, and often replace a program by its own snapshot. [`programs`]
 //! checks that nothing shows this, [`owners`] that a replica has one owner at a time, and [`survey`] that the
-//! cluster ends up as the [`operator`] wants it. The [`mover`] migrates replicas while clients [`talk`] to
+//! cluster ends up as the [`operator`] wants it. The [`mover`] migrates replicas while clients [`stream`] to
 //! them, and [`placements`] follows that in the log. Users reach the nodes through [`crate::http`].
 
 pub mod mover;
@@ -10,8 +10,8 @@ pub mod operator;
 pub mod owners;
 pub mod placements;
 pub mod programs;
+pub mod stream;
 pub mod survey;
-pub mod talk;
 
 use base::{Duration, Instant, NodeId, Prng};
 

@@ -13,7 +13,7 @@ const REPLICAS_MAX: u64 = 3;
 
 /// What a container should be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Wish {
+pub struct Desired {
     /// The version of its image.
     pub version: u64,
     /// The number of its replicas.
@@ -26,9 +26,9 @@ pub struct Operator {
     /// The settings and groups that are still to be put, before anything else.
     preparations: Vec<Request>,
     /// The changes that are still to be made; `None` deletes. Each takes two requests.
-    changes: VecDeque<(App, Option<Wish>)>,
+    changes: VecDeque<(App, Option<Desired>)>,
     has_made_first_request: bool,
-    acknowledged: BTreeMap<App, Wish>,
+    acknowledged: BTreeMap<App, Desired>,
     /// Those with a request whose outcome is unknown. It may take effect after later ones.
     doubtful: BTreeSet<App>,
 }
@@ -39,7 +39,7 @@ impl Operator {
         let apps = App::ALL.into_iter().filter(|app| *app != App::Giant);
         Operator {
             preparations: draw_preparations(prng),
-            changes: apps.map(|app| (app, Some(draw_wish(app, prng)))).collect(),
+            changes: apps.map(|app| (app, Some(draw_desired(app, prng)))).collect(),
             has_made_first_request: false,
             acknowledged: BTreeMap::new(),
             doubtful: BTreeSet::new(),
@@ -58,7 +58,7 @@ impl Operator {
         let app = app[prng.below(app.len() as u64) as usize];
         let deletes =
             self.acknowledged.contains_key(&app) && (app == App::Giant || prng.chance(1, 4));
-        self.changes.push_back((app, (!deletes).then(|| draw_wish(app, prng))));
+        self.changes.push_back((app, (!deletes).then(|| draw_desired(app, prng))));
     }
 
     /// Decides to delete everything.
@@ -71,11 +71,11 @@ impl Operator {
         if let Some(request) = self.preparations.last() {
             return Some(request.clone());
         }
-        let (app, wish) = *self.changes.front()?;
-        let (route, body) = match (wish, self.has_made_first_request) {
-            (Some(wish), false) => ("PUT /v1/images", app.image(wish.version).to_vec()),
-            (Some(wish), true) => {
-                ("PUT /v1/containers", app.specification(wish.replicas).to_string().into())
+        let (app, desired) = *self.changes.front()?;
+        let (route, body) = match (desired, self.has_made_first_request) {
+            (Some(desired), false) => ("PUT /v1/images", app.image(desired.version).to_vec()),
+            (Some(desired), true) => {
+                ("PUT /v1/containers", app.specification(desired.replicas).to_string().into())
             }
             (None, false) => ("DELETE /v1/containers", Vec::new()),
             (None, true) => ("DELETE /v1/images", Vec::new()),
@@ -88,7 +88,7 @@ impl Operator {
     /// # Panics
     /// If a node has refused the request for no reason.
     pub fn handle_response(&mut self, response: &Response, counts: &mut Counts) {
-        let (app, wish) = self.changes[0];
+        let (app, desired) = self.changes[0];
         let text = String::from_utf8_lossy(&response.body);
         if let Some(Request { line, .. }) = self.preparations.last() {
             assert!(
@@ -103,7 +103,7 @@ impl Operator {
             0 | 500.. => _ = self.doubtful.insert(app),
             // An earlier request has deleted the image meanwhile.
             409 if self.doubtful.contains(&app) => self.has_made_first_request = false,
-            status => panic!("containers: {app:?}, {wish:?} is refused: {status} {text}"),
+            status => panic!("containers: {app:?}, {desired:?} is refused: {status} {text}"),
         }
         if response.status != 200 || !std::mem::replace(&mut self.has_made_first_request, true) {
             return;
@@ -111,13 +111,13 @@ impl Operator {
         self.changes.pop_front();
         self.has_made_first_request = false;
         counts.add(Kind::Updates, text.contains("updating").into());
-        counts.increment(if wish.is_some() { Kind::Uploads } else { Kind::Deletions });
+        counts.increment(if desired.is_some() { Kind::Uploads } else { Kind::Deletions });
         self.acknowledged.remove(&app);
-        self.acknowledged.extend(wish.map(|wish| (app, wish)));
+        self.acknowledged.extend(desired.map(|desired| (app, desired)));
     }
 
     /// Whether the cluster may have this container, or none, once all changes are acknowledged.
-    pub fn accepts(&self, app: App, found: Option<Wish>) -> bool {
+    pub fn accepts(&self, app: App, found: Option<Desired>) -> bool {
         // All requests for these ask for the same.
         let is_open = self.doubtful.contains(&app) && !app.is_constant();
         is_open || self.acknowledged.get(&app) == found.as_ref()
@@ -145,7 +145,7 @@ fn draw_preparations(prng: &mut Prng) -> Vec<Request> {
     bodies.map(put).into()
 }
 
-fn draw_wish(app: App, prng: &mut Prng) -> Wish {
+fn draw_desired(app: App, prng: &mut Prng) -> Desired {
     let most = if matches!(app, App::Sum | App::Web) { REPLICAS_MAX } else { 1 };
-    Wish { version: prng.below(VERSIONS), replicas: prng.between(1, most) }
+    Desired { version: prng.below(VERSIONS), replicas: prng.between(1, most) }
 }

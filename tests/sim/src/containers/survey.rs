@@ -7,7 +7,7 @@ use base::limits::SCHED_IMAGE_COPIES;
 use crypto::Digest;
 use serde_json::Value;
 
-use super::operator::{Operator, Wish};
+use super::operator::{Desired, Operator};
 use super::programs::{App, VERSIONS};
 
 /// The answers of the nodes.
@@ -62,7 +62,7 @@ impl Survey {
             let is_it =
                 |it: &u64| text(row, "image").ends_with(&Digest::of(app.image(*it)).to_string());
             let version = (0..VERSIONS).find(is_it).expect("the image was uploaded");
-            Wish { version, replicas: row["wanted"].as_u64().expect("it is a number") }
+            Desired { version, replicas: row["wanted"].as_u64().expect("it is a number") }
         });
         let is_ready = row.is_none_or(|row| row["condition"] == "ready");
         require(is_ready && operator.accepts(app, found), || {

@@ -2,7 +2,7 @@
 
 use base::Prng;
 
-use super::{Plan, Trouble, Who};
+use super::{Fault, Plan, Target};
 
 /// One run in this many has the profile.
 const BACKUPS_EVERY: u64 = 64;
@@ -17,13 +17,13 @@ pub(super) fn is_drawn(seed: u64) -> bool {
 pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.has_ledger = prng.chance(1, 2);
     plan.nodes = plan.nodes.min(5);
-    plan.troubles = vec![
-        (6, Trouble::Backup),
-        (2, Trouble::Power(Who::Anyone)),
-        (1, Trouble::Power(Who::Leader)),
-        (1, Trouble::CutOff(Who::Anyone)),
-        (1, Trouble::Pause(Who::Anyone)),
-        (1, Trouble::HangDisk(Who::Anyone)),
-        (3, Trouble::Restore),
+    plan.faults = vec![
+        (6, Fault::Backup),
+        (2, Fault::Power(Target::Anyone)),
+        (1, Fault::Power(Target::Leader)),
+        (1, Fault::CutOff(Target::Anyone)),
+        (1, Fault::Pause(Target::Anyone)),
+        (1, Fault::HangDisk(Target::Anyone)),
+        (3, Fault::Restore),
     ];
 }

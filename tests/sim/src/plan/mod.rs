@@ -2,22 +2,22 @@
 
 mod backups;
 mod containers;
+mod fault;
 mod mesh;
 mod operators;
 mod overload;
 mod profile;
 mod topology;
-mod trouble;
 
 use base::{ClusterId, Duration, NodeId, Prng};
 use simkit::Conditions;
 
-use crate::disk::DiskTemper;
+use crate::disk::DiskModel;
+pub use fault::{Action, Fault, Moment, Reaction, Target};
 pub use overload::Load;
 use profile::CLOCK_ERROR_MAX_PPM;
 pub use profile::Profile;
 pub use topology::Topology;
-pub use trouble::{Act, Moment, Reaction, Trouble, Who};
 
 /// One run in this many has reads by lease, whatever its profile.
 const LEASES_EVERY: u64 = 4;
@@ -26,7 +26,7 @@ const LEASES_EVERY: u64 = 4;
 const LEDGER_EVERY: u64 = 6;
 
 /// In one run in this many, starts wait for silent members as long as usual.
-const PATIENCE_EVERY: u64 = 5;
+const ADMISSION_TIMEOUT_EVERY: u64 = 5;
 
 /// The options of a run, derived from its seed.
 #[derive(Clone, Debug)]
@@ -44,24 +44,24 @@ pub struct Plan {
     /// The maximum time that a client waits between two requests.
     pub think_max: Duration,
     /// The duration of the first phase, in which faults are injected.
-    pub trouble: Duration,
+    pub fault_phase: Duration,
     /// The approximate average time between two random faults.
-    pub pause: Duration,
+    pub fault_interval: Duration,
     /// The conditions of the network.
     pub network: Conditions,
     /// The behavior of the disks.
-    pub temper: DiskTemper,
+    pub disk_model: DiskModel,
     /// The nodes' own options.
     pub tuning: Tuning,
     /// The random faults, with their relative probabilities.
-    pub troubles: Vec<(u64, Trouble)>,
+    pub faults: Vec<(u64, Fault)>,
     /// The faults at critical moments.
     pub reactions: Vec<Reaction>,
     /// Whether the nodes run the ledger, and clients append to it.
     pub has_ledger: bool,
     /// Whether a client takes locks, whose expiry is checked.
     pub has_locks: bool,
-    /// If users run containers: after one in how many of its turns a program is replaced by its snapshot.
+    /// If users run containers: after one in how many of its slices a program is replaced by its snapshot.
     pub restores_every: Option<u64>,
     /// What the work of nodes costs, if they share a processor. Otherwise it takes no time.
     pub load: Option<Load>,
@@ -87,7 +87,7 @@ pub struct Tuning {
     pub backs_off: bool,
     /// How long a start waits for members that do not answer. Without waiting, nodes are back soon enough for
     /// many faults to matter.
-    pub patience: Duration,
+    pub admission_timeout: Duration,
     /// The minimum clock drift, too fast or too slow, in parts per million …
     pub clock_error_min_ppm: u64,
     /// … and the maximum.
@@ -116,25 +116,25 @@ impl Plan {
         // from a given profile change the plan, and expect the store alone.
         plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
-        if !is_given && seed.is_multiple_of(PATIENCE_EVERY) {
-            plan.tuning.patience = node::admission::PATIENCE;
+        if !is_given && seed.is_multiple_of(ADMISSION_TIMEOUT_EVERY) {
+            plan.tuning.admission_timeout = node::admission::PATIENCE;
         }
         plan
     }
 
     /// A calm plan without random faults, for tests that inject their own.
     pub fn quiet(seed: u64, nodes: u16) -> Plan {
-        Plan { nodes, troubles: Vec::new(), ..Plan::with_profile(seed, Some(Profile::Calm)) }
+        Plan { nodes, faults: Vec::new(), ..Plan::with_profile(seed, Some(Profile::Calm)) }
     }
 
     /// Draws the clock drift, and enables reads by lease in some runs. Clocks do not jump then, as leases
     /// require.
     fn draw_clocks(&mut self, prng: &mut Prng) {
         let tuning = &mut self.tuning;
-        let has_leaps = self.has_locks;
-        tuning.lease_reads |= !has_leaps && prng.chance(1, LEASES_EVERY);
+        let has_jumps = self.has_locks;
+        tuning.lease_reads |= !has_jumps && prng.chance(1, LEASES_EVERY);
         if tuning.lease_reads {
-            self.troubles.retain(|(_, trouble)| !matches!(trouble, Trouble::Leap(_)));
+            self.faults.retain(|(_, fault)| !matches!(fault, Fault::ClockJump(_)));
         }
         if prng.chance(1, 2) {
             tuning.clock_error_max_ppm = CLOCK_ERROR_MAX_PPM;
@@ -144,8 +144,8 @@ impl Plan {
     /// A plan with a moderate amount of everything, which the profile modifies.
     fn moderate(profile: Profile, prng: &mut Prng) -> Plan {
         let clients = prng.between(2, 6) as usize;
-        let trouble = Duration::from_millis(prng.between(1_000, 3_000));
-        let pause = Duration::from_millis(prng.between(100, 600));
+        let fault_phase = Duration::from_millis(prng.between(1_000, 3_000));
+        let fault_interval = Duration::from_millis(prng.between(100, 600));
         Plan {
             profile,
             cluster: ClusterId(1),
@@ -153,10 +153,10 @@ impl Plan {
             clients,
             readers: 0,
             think_max: Duration::from_millis(prng.between(2, 20)),
-            trouble,
-            pause,
+            fault_phase,
+            fault_interval,
             network: moderate_network(prng),
-            temper: moderate_temper(prng),
+            disk_model: moderate_disk(prng),
             tuning: Tuning {
                 append_entries_max: [1, 2, 512, 512][prng.below(4) as usize],
                 append_in_flight_max: [1, 2, 16, 16][prng.below(4) as usize],
@@ -165,11 +165,11 @@ impl Plan {
                 lease_reads: false,
                 suspects_silence: true,
                 backs_off: true,
-                patience: Duration::ZERO,
+                admission_timeout: Duration::ZERO,
                 clock_error_min_ppm: 0,
                 clock_error_max_ppm: 0,
             },
-            troubles: Vec::new(),
+            faults: Vec::new(),
             reactions: Vec::new(),
             has_ledger: false,
             has_locks: false,
@@ -181,14 +181,14 @@ impl Plan {
     /// Adds locks, and all faults of clocks with a total weight of 16. Reads by lease would not survive them.
     pub fn add_clock_faults(&mut self) {
         (self.has_locks, self.tuning.lease_reads) = (true, false);
-        self.troubles.extend([
-            (3, Trouble::Leap(Who::Leader)),
-            (2, Trouble::Leap(Who::Follower)),
-            (1, Trouble::Twitch(Who::Anyone)),
-            (2, Trouble::SetCalendar(Who::Leader)),
-            (2, Trouble::SetCalendar(Who::Anyone)),
-            (2, Trouble::Pause(Who::Anyone)),
-            (4, Trouble::Suspend),
+        self.faults.extend([
+            (3, Fault::ClockJump(Target::Leader)),
+            (2, Fault::ClockJump(Target::Follower)),
+            (1, Fault::SmallClockJump(Target::Anyone)),
+            (2, Fault::SetWallClock(Target::Leader)),
+            (2, Fault::SetWallClock(Target::Anyone)),
+            (2, Fault::Pause(Target::Anyone)),
+            (4, Fault::Suspend),
         ]);
     }
 
@@ -198,16 +198,16 @@ impl Plan {
     }
 
     /// Draws the next random fault.
-    pub fn next_trouble(&self, prng: &mut Prng) -> Trouble {
-        let total: u64 = self.troubles.iter().map(|(weight, _)| weight).sum();
+    pub fn next_fault(&self, prng: &mut Prng) -> Fault {
+        let total: u64 = self.faults.iter().map(|(weight, _)| weight).sum();
         let mut draw = prng.below(total.max(1));
-        for &(weight, trouble) in &self.troubles {
+        for &(weight, fault) in &self.faults {
             match draw.checked_sub(weight) {
                 Some(rest) => draw = rest,
-                None => return trouble,
+                None => return fault,
             }
         }
-        Trouble::Mend
+        Fault::Heal
     }
 }
 
@@ -223,9 +223,9 @@ fn moderate_network(prng: &mut Prng) -> Conditions {
     }
 }
 
-fn moderate_temper(prng: &mut Prng) -> DiskTemper {
+fn moderate_disk(prng: &mut Prng) -> DiskModel {
     let lost_per_mille = prng.below(700);
-    DiskTemper {
+    DiskModel {
         access_min: Duration::from_micros(20),
         access_max: Duration::from_micros(prng.between(50, 1_000)),
         flush_min: Duration::from_micros(50),
@@ -272,14 +272,14 @@ mod tests {
     }
 
     #[test]
-    fn trouble_is_drawn_by_weight() {
-        let troubles = vec![(0, Trouble::Blackout), (1, Trouble::Split), (3, Trouble::Mend)];
-        let plan = Plan { troubles, ..Plan::new(1) };
+    fn faults_are_drawn_by_weight() {
+        let faults = vec![(0, Fault::Blackout), (1, Fault::Split), (3, Fault::Heal)];
+        let plan = Plan { faults, ..Plan::new(1) };
         let mut prng = Prng::new(1);
-        let drawn: Vec<Trouble> = (0..400).map(|_| plan.next_trouble(&mut prng)).collect();
-        let count = |wanted| drawn.iter().filter(|trouble| **trouble == wanted).count();
-        assert_eq!(count(Trouble::Blackout), 0);
-        assert!((50..150).contains(&count(Trouble::Split)), "{}", count(Trouble::Split));
-        assert_eq!(count(Trouble::Split) + count(Trouble::Mend), 400);
+        let drawn: Vec<Fault> = (0..400).map(|_| plan.next_fault(&mut prng)).collect();
+        let count = |wanted| drawn.iter().filter(|fault| **fault == wanted).count();
+        assert_eq!(count(Fault::Blackout), 0);
+        assert!((50..150).contains(&count(Fault::Split)), "{}", count(Fault::Split));
+        assert_eq!(count(Fault::Split) + count(Fault::Heal), 400);
     }
 }

@@ -2,7 +2,7 @@
 
 use base::{Duration, Prng};
 
-use super::{Act, Moment, Plan, Reaction, Trouble, Who};
+use super::{Action, Fault, Moment, Plan, Reaction, Target};
 
 /// One run in this many has the profile.
 const OPERATORS_EVERY: u64 = 25;
@@ -19,26 +19,26 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.has_ledger = prng.chance(1, LEDGER_EVERY);
     // A ledger of four survives the loss of a founder.
     plan.nodes = if plan.has_ledger { 4 } else { [3, 3, 3, 4, 5][prng.below(5) as usize] };
-    plan.trouble = Duration::from_millis(prng.between(4_000, 8_000));
-    plan.pause = Duration::from_millis(prng.between(60, 200));
+    plan.fault_phase = Duration::from_millis(prng.between(4_000, 8_000));
+    plan.fault_interval = Duration::from_millis(prng.between(60, 200));
     plan.think_max = Duration::from_millis(prng.between(10, 60));
-    plan.tuning.patience = node::admission::PATIENCE;
-    plan.troubles = vec![
-        (3, Trouble::CopyDisk(Who::Anyone)),
-        (1, Trouble::CopyDisk(Who::Leader)),
-        (4, Trouble::RollBack),
-        (1 + prng.below(2), Trouble::Replace(Who::Anyone)),
-        (prng.below(2), Trouble::Replace(Who::Leader)),
-        (1 + prng.below(2), Trouble::Power(Who::Anyone)),
-        (prng.below(2), Trouble::Blackout),
-        (1 + prng.below(2), Trouble::CutOff(Who::Anyone)),
-        (prng.below(2), Trouble::Split),
-        (prng.below(3), Trouble::Backup),
-        (1, Trouble::HandOver),
-        (5, Trouble::Restore),
+    plan.tuning.admission_timeout = node::admission::PATIENCE;
+    plan.faults = vec![
+        (3, Fault::CopyDisk(Target::Anyone)),
+        (1, Fault::CopyDisk(Target::Leader)),
+        (4, Fault::RollBack),
+        (1 + prng.below(2), Fault::Replace(Target::Anyone)),
+        (prng.below(2), Fault::Replace(Target::Leader)),
+        (1 + prng.below(2), Fault::Power(Target::Anyone)),
+        (prng.below(2), Fault::Blackout),
+        (1 + prng.below(2), Fault::CutOff(Target::Anyone)),
+        (prng.below(2), Fault::Split),
+        (prng.below(3), Fault::Backup),
+        (1, Fault::HandOver),
+        (5, Fault::Restore),
     ];
     // Half of the faults would be those of clocks otherwise.
-    plan.troubles.iter_mut().for_each(|(weight, _)| *weight *= 2);
+    plan.faults.iter_mut().for_each(|(weight, _)| *weight *= 2);
     plan.add_clock_faults();
     if prng.chance(1, 2) {
         let delay_max = Duration::from_millis(1);
@@ -46,7 +46,7 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
             moment: Moment::Voted,
             chance_per_mille: 100,
             delay_max,
-            act: Act::Crash,
+            act: Action::Crash,
         });
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn is_drawn(seed: u64) -> bool {
 
 pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.nodes = [3, 5, 9, 17][prng.below(4) as usize];
-    plan.trouble = Duration::from_secs(20);
+    plan.fault_phase = Duration::from_secs(20);
     plan.network = simkit::Conditions::calm();
     plan.load = Some(Load {
         per_turn: Duration::from_micros(prng.between(300, 1_500)),

@@ -4,7 +4,7 @@
 use base::{Duration, Prng, limits};
 use clap::ValueEnum;
 
-use super::{Act, Moment, Plan, Reaction, Topology, Trouble, Who};
+use super::{Action, Fault, Moment, Plan, Reaction, Target, Topology};
 
 /// The maximum clock drift that leases tolerate, in parts per million.
 pub(super) const CLOCK_ERROR_MAX_PPM: u64 = limits::LEASE_CLOCK_ERROR_MAX_PERCENT * 10_000;
@@ -48,7 +48,8 @@ pub enum Profile {
     /// A random mixture of faults.
     Mixed,
     /// Disks that damage or lose durable data.
-    Rot,
+    #[value(alias = "rot")]
+    Corruption,
     /// A single node.
     Alone,
     /// Nodes that join and members that are removed, while machines and the network fail.
@@ -125,7 +126,7 @@ impl Profile {
             Profile::PausedLeases => shape_paused_leases(plan, prng),
             Profile::Orders => shape_orders(plan, prng),
             Profile::Mixed => shape_mixed(plan, prng),
-            Profile::Rot => shape_rot(plan, prng),
+            Profile::Corruption => shape_corruption(plan, prng),
             Profile::Alone => shape_alone(plan),
             Profile::Members => shape_members(plan, prng),
             Profile::Large => shape_large(plan),
@@ -138,14 +139,14 @@ impl Profile {
     }
 }
 
-fn reaction(moment: Moment, chance_per_mille: u64, delay_max_us: u64, act: Act) -> Reaction {
+fn reaction(moment: Moment, chance_per_mille: u64, delay_max_us: u64, act: Action) -> Reaction {
     Reaction { moment, chance_per_mille, delay_max: Duration::from_micros(delay_max_us), act }
 }
 
 fn shape_calm(plan: &mut Plan) {
-    plan.trouble = Duration::from_millis(1_000);
-    plan.troubles = vec![(1, Trouble::CutOff(Who::Leader)), (1, Trouble::Mend)];
-    plan.pause = Duration::from_millis(600);
+    plan.fault_phase = Duration::from_millis(1_000);
+    plan.faults = vec![(1, Fault::CutOff(Target::Leader)), (1, Fault::Heal)];
+    plan.fault_interval = Duration::from_millis(600);
 }
 
 fn shape_lossy(plan: &mut Plan, prng: &mut Prng) {
@@ -153,170 +154,171 @@ fn shape_lossy(plan: &mut Plan, prng: &mut Prng) {
     plan.network.loss_per_mille = prng.between(50, 200);
     plan.network.duplicate_per_mille = prng.between(50, 200);
     plan.network.corrupt_per_mille = prng.between(10, 60);
-    plan.troubles = vec![
-        (2, Trouble::Late),
-        (1, Trouble::Deaf),
-        (1, Trouble::Power(Who::Anyone)),
-        (2, Trouble::Restore),
+    plan.faults = vec![
+        (2, Fault::SlowLink),
+        (1, Fault::BlockLink),
+        (1, Fault::Power(Target::Anyone)),
+        (2, Fault::Restore),
     ];
 }
 
 fn shape_partitions(plan: &mut Plan) {
-    plan.troubles = vec![
-        (4, Trouble::CutOff(Who::Leader)),
-        (3, Trouble::Split),
-        (1, Trouble::Deaf),
-        (1, Trouble::Late),
-        (2, Trouble::Mend),
+    plan.faults = vec![
+        (4, Fault::CutOff(Target::Leader)),
+        (3, Fault::Split),
+        (1, Fault::BlockLink),
+        (1, Fault::SlowLink),
+        (2, Fault::Heal),
     ];
 }
 
 fn shape_power_cuts(plan: &mut Plan, prng: &mut Prng) {
-    plan.pause = Duration::from_millis(prng.between(100, 300));
-    plan.troubles = vec![
-        (3, Trouble::Power(Who::Leader)),
-        (2, Trouble::Power(Who::Anyone)),
-        (1, Trouble::Blackout),
-        (3, Trouble::Restore),
+    plan.fault_interval = Duration::from_millis(prng.between(100, 300));
+    plan.faults = vec![
+        (3, Fault::Power(Target::Leader)),
+        (2, Fault::Power(Target::Anyone)),
+        (1, Fault::Blackout),
+        (3, Fault::Restore),
     ];
     plan.reactions = vec![
-        reaction(Moment::Answered, prng.between(5, 30), 0, Act::Crash),
-        reaction(Moment::Elected, prng.between(50, 300), 2_000, Act::Crash),
+        reaction(Moment::Answered, prng.between(5, 30), 0, Action::Crash),
+        reaction(Moment::Elected, prng.between(50, 300), 2_000, Action::Crash),
     ];
 }
 
 /// Needs many votes, and flushes that take long.
 fn shape_voters(plan: &mut Plan, prng: &mut Prng) {
-    plan.temper.flush_min = Duration::from_millis(2);
-    plan.temper.flush_max = Duration::from_millis(prng.between(5, 30));
-    plan.temper.lost_per_mille = 900;
-    plan.temper.torn_per_mille = 50;
+    plan.disk_model.flush_min = Duration::from_millis(2);
+    plan.disk_model.flush_max = Duration::from_millis(prng.between(5, 30));
+    plan.disk_model.lost_per_mille = 900;
+    plan.disk_model.torn_per_mille = 50;
     plan.network.loss_per_mille = prng.between(0, 100);
-    plan.troubles = vec![
-        (4, Trouble::CutOff(Who::Leader)),
-        (2, Trouble::Power(Who::Leader)),
-        (2, Trouble::Deaf),
-        (2, Trouble::Restore),
+    plan.faults = vec![
+        (4, Fault::CutOff(Target::Leader)),
+        (2, Fault::Power(Target::Leader)),
+        (2, Fault::BlockLink),
+        (2, Fault::Restore),
     ];
-    plan.reactions = vec![reaction(Moment::Voted, prng.between(200, 700), 500, Act::CrashVoter)];
+    plan.reactions = vec![reaction(Moment::Voted, prng.between(200, 700), 500, Action::CrashVoter)];
 }
 
 /// Acknowledgements must be faster than the disk.
 fn shape_ackers(plan: &mut Plan, prng: &mut Prng) {
     plan.network.delay_max = Duration::from_micros(prng.between(200, 1_000));
-    plan.temper.flush_min = Duration::from_millis(1);
-    plan.temper.flush_max = Duration::from_millis(prng.between(5, 30));
-    plan.temper.lost_per_mille = 800;
-    plan.temper.torn_per_mille = 100;
-    plan.troubles = vec![
-        (2, Trouble::CutOff(Who::Follower)),
-        (1, Trouble::Power(Who::Leader)),
-        (1, Trouble::Blackout),
-        (3, Trouble::Restore),
+    plan.disk_model.flush_min = Duration::from_millis(1);
+    plan.disk_model.flush_max = Duration::from_millis(prng.between(5, 30));
+    plan.disk_model.lost_per_mille = 800;
+    plan.disk_model.torn_per_mille = 100;
+    plan.faults = vec![
+        (2, Fault::CutOff(Target::Follower)),
+        (1, Fault::Power(Target::Leader)),
+        (1, Fault::Blackout),
+        (3, Fault::Restore),
     ];
-    plan.reactions = vec![reaction(Moment::Committed, prng.between(5, 40), 200, Act::CrashOthers)];
+    plan.reactions =
+        vec![reaction(Moment::Committed, prng.between(5, 40), 200, Action::CrashOthers)];
 }
 
 /// Leaders must be elected and then not be heard, so that each has entries that no other node has. Appends
 /// carry single entries, because otherwise a leader's own entry would arrive together with the old ones.
 fn shape_figure_8(plan: &mut Plan, prng: &mut Prng) {
     plan.nodes = if prng.chance(3, 4) { 3 } else { 5 };
-    plan.trouble = Duration::from_millis(prng.between(3_000, 5_000));
+    plan.fault_phase = Duration::from_millis(prng.between(3_000, 5_000));
     plan.tuning.append_entries_max = 1;
     plan.tuning.append_in_flight_max = if prng.chance(2, 3) { 1 } else { 2 };
-    plan.pause = Duration::from_millis(prng.between(400, 800));
-    plan.troubles = vec![
-        (3, Trouble::CutOff(Who::Leader)),
-        (1, Trouble::Power(Who::Leader)),
-        (1, Trouble::Restore),
+    plan.fault_interval = Duration::from_millis(prng.between(400, 800));
+    plan.faults = vec![
+        (3, Fault::CutOff(Target::Leader)),
+        (1, Fault::Power(Target::Leader)),
+        (1, Fault::Restore),
     ];
     plan.reactions = vec![
-        reaction(Moment::Voted, prng.between(100, 600), 0, Act::MuteCandidate),
-        reaction(Moment::FirstCommitted, prng.between(200, 800), 0, Act::CrashOthers),
-        reaction(Moment::Elected, prng.between(0, 200), 3_000, Act::CutOff),
-        reaction(Moment::Elected, prng.between(0, 100), 0, Act::LeaveOne),
+        reaction(Moment::Voted, prng.between(100, 600), 0, Action::MuteCandidate),
+        reaction(Moment::FirstCommitted, prng.between(200, 800), 0, Action::CrashOthers),
+        reaction(Moment::Elected, prng.between(0, 200), 3_000, Action::CutOff),
+        reaction(Moment::Elected, prng.between(0, 100), 0, Action::LeaveOne),
     ];
 }
 
 fn shape_pauses(plan: &mut Plan) {
-    plan.troubles = vec![
-        (4, Trouble::Pause(Who::Leader)),
-        (2, Trouble::Pause(Who::Anyone)),
-        (1, Trouble::CutOff(Who::Leader)),
-        (1, Trouble::Late),
-        (1, Trouble::Mend),
+    plan.faults = vec![
+        (4, Fault::Pause(Target::Leader)),
+        (2, Fault::Pause(Target::Anyone)),
+        (1, Fault::CutOff(Target::Leader)),
+        (1, Fault::SlowLink),
+        (1, Fault::Heal),
     ];
 }
 
 fn shape_one_way(plan: &mut Plan) {
-    plan.pause = Duration::from_millis(150);
-    plan.troubles = vec![
-        (5, Trouble::Deaf),
-        (2, Trouble::Late),
-        (1, Trouble::Power(Who::Anyone)),
-        (2, Trouble::Restore),
+    plan.fault_interval = Duration::from_millis(150);
+    plan.faults = vec![
+        (5, Fault::BlockLink),
+        (2, Fault::SlowLink),
+        (1, Fault::Power(Target::Anyone)),
+        (2, Fault::Restore),
     ];
 }
 
 fn shape_slow_disks(plan: &mut Plan, prng: &mut Prng) {
     plan.network.delay_max = Duration::from_micros(prng.between(200, 1_000));
-    plan.temper.flush_min = Duration::from_millis(prng.between(1, 10));
-    plan.temper.flush_max = Duration::from_millis(prng.between(20, 120));
-    plan.temper.slow_per_mille = prng.between(5, 40);
-    plan.temper.slow_max = Duration::from_millis(prng.between(200, 1_000));
-    plan.troubles = vec![
-        (3, Trouble::CutOff(Who::Leader)),
-        (2, Trouble::Power(Who::Leader)),
-        (1, Trouble::Blackout),
-        (3, Trouble::Restore),
+    plan.disk_model.flush_min = Duration::from_millis(prng.between(1, 10));
+    plan.disk_model.flush_max = Duration::from_millis(prng.between(20, 120));
+    plan.disk_model.slow_per_mille = prng.between(5, 40);
+    plan.disk_model.slow_max = Duration::from_millis(prng.between(200, 1_000));
+    plan.faults = vec![
+        (3, Fault::CutOff(Target::Leader)),
+        (2, Fault::Power(Target::Leader)),
+        (1, Fault::Blackout),
+        (3, Fault::Restore),
     ];
 }
 
 /// In a ring of three, all nodes can reach each other, so most clusters are larger.
 fn shape_partial(plan: &mut Plan, prng: &mut Prng) {
     plan.nodes = [3, 5, 5, 7][prng.below(4) as usize];
-    plan.troubles = vec![
-        (3, Trouble::Arrange(Topology::Bridge)),
-        (3, Trouble::Arrange(Topology::Chain)),
-        (3, Trouble::Arrange(Topology::Ring)),
-        (3, Trouble::OneWaySplit),
-        (1, Trouble::Power(Who::Leader)),
-        (1, Trouble::Late),
-        (2, Trouble::Restore),
+    plan.faults = vec![
+        (3, Fault::Arrange(Topology::Bridge)),
+        (3, Fault::Arrange(Topology::Chain)),
+        (3, Fault::Arrange(Topology::Ring)),
+        (3, Fault::OneWaySplit),
+        (1, Fault::Power(Target::Leader)),
+        (1, Fault::SlowLink),
+        (2, Fault::Restore),
     ];
     if prng.chance(1, 2) {
-        plan.reactions = vec![reaction(Moment::Elected, prng.below(200), 3_000, Act::CutOff)];
+        plan.reactions = vec![reaction(Moment::Elected, prng.below(200), 3_000, Action::CutOff)];
     }
 }
 
 fn shape_hung_disks(plan: &mut Plan, prng: &mut Prng) {
-    plan.trouble = Duration::from_millis(prng.between(3_000, 5_000));
-    plan.pause = Duration::from_millis(prng.between(400, 1_000));
-    plan.troubles = vec![
-        (4, Trouble::HangDisk(Who::Leader)),
-        (2, Trouble::HangDisk(Who::Follower)),
-        (3, Trouble::LoseDisk(Who::Leader)),
-        (1, Trouble::LoseDisk(Who::Follower)),
-        (1, Trouble::Power(Who::Anyone)),
-        (1, Trouble::Mend),
-        (2, Trouble::Restore),
+    plan.fault_phase = Duration::from_millis(prng.between(3_000, 5_000));
+    plan.fault_interval = Duration::from_millis(prng.between(400, 1_000));
+    plan.faults = vec![
+        (4, Fault::HangDisk(Target::Leader)),
+        (2, Fault::HangDisk(Target::Follower)),
+        (3, Fault::LoseDisk(Target::Leader)),
+        (1, Fault::LoseDisk(Target::Follower)),
+        (1, Fault::Power(Target::Anyone)),
+        (1, Fault::Heal),
+        (2, Fault::Restore),
     ];
     plan.reactions = vec![
-        reaction(Moment::Voted, prng.below(200), 500, Act::HangDisk),
-        reaction(Moment::Elected, prng.below(200), 5_000, Act::HangDisk),
+        reaction(Moment::Voted, prng.below(200), 500, Action::HangDisk),
+        reaction(Moment::Elected, prng.below(200), 5_000, Action::HangDisk),
     ];
 }
 
 fn shape_clocks(plan: &mut Plan, prng: &mut Prng) {
     plan.nodes = if prng.chance(1, 6) { 1 } else { plan.nodes };
-    plan.trouble = Duration::from_millis(prng.between(2_000, 5_000));
-    plan.troubles = vec![
-        (3, Trouble::Power(Who::Leader)),
-        (2, Trouble::Power(Who::Anyone)),
-        (1, Trouble::Blackout),
-        (2, Trouble::HandOver),
-        (1, Trouble::CutOff(Who::Leader)),
-        (5, Trouble::Restore),
+    plan.fault_phase = Duration::from_millis(prng.between(2_000, 5_000));
+    plan.faults = vec![
+        (3, Fault::Power(Target::Leader)),
+        (2, Fault::Power(Target::Anyone)),
+        (1, Fault::Blackout),
+        (2, Fault::HandOver),
+        (1, Fault::CutOff(Target::Leader)),
+        (5, Fault::Restore),
     ];
     plan.add_clock_faults();
 }
@@ -332,71 +334,71 @@ fn shape_leases(plan: &mut Plan, prng: &mut Prng) {
     plan.readers = plan.nodes;
     plan.clients = 16;
     plan.think_max = Duration::from_millis(1);
-    plan.trouble = Duration::from_millis(prng.between(2_000, 4_000));
-    plan.pause = Duration::from_millis(prng.between(150, 400));
+    plan.fault_phase = Duration::from_millis(prng.between(2_000, 4_000));
+    plan.fault_interval = Duration::from_millis(prng.between(150, 400));
     plan.network.delay_max = Duration::from_micros(prng.between(200, 1_000));
     plan.network.loss_per_mille = 0;
-    plan.temper.flush_max = Duration::from_micros(prng.between(200, 1_000));
-    plan.troubles = vec![
-        (5, Trouble::CutOff(Who::Leader)),
-        (4, Trouble::Pause(Who::Leader)),
-        (1, Trouble::Pause(Who::Anyone)),
-        (1, Trouble::Late),
-        (1, Trouble::HandOver),
-        (1, Trouble::Power(Who::Follower)),
-        (3, Trouble::Restore),
+    plan.disk_model.flush_max = Duration::from_micros(prng.between(200, 1_000));
+    plan.faults = vec![
+        (5, Fault::CutOff(Target::Leader)),
+        (4, Fault::Pause(Target::Leader)),
+        (1, Fault::Pause(Target::Anyone)),
+        (1, Fault::SlowLink),
+        (1, Fault::HandOver),
+        (1, Fault::Power(Target::Follower)),
+        (3, Fault::Restore),
     ];
 }
 
 fn shape_paused_leases(plan: &mut Plan, prng: &mut Prng) {
     shape_leases(plan, prng);
-    plan.troubles.push((4, Trouble::PauseAfterHeartbeat));
+    plan.faults.push((4, Fault::PauseAfterHeartbeat));
 }
 
 fn shape_orders(plan: &mut Plan, prng: &mut Prng) {
-    plan.pause = Duration::from_millis(prng.between(100, 400));
-    plan.troubles = vec![
-        (5, Trouble::HandOver),
-        (2, Trouble::Stop(Who::Leader)),
-        (2, Trouble::Stop(Who::Anyone)),
-        (1, Trouble::Power(Who::Anyone)),
-        (1, Trouble::Deaf),
-        (1, Trouble::HangDisk(Who::Follower)),
-        (3, Trouble::Restore),
+    plan.fault_interval = Duration::from_millis(prng.between(100, 400));
+    plan.faults = vec![
+        (5, Fault::HandOver),
+        (2, Fault::Stop(Target::Leader)),
+        (2, Fault::Stop(Target::Anyone)),
+        (1, Fault::Power(Target::Anyone)),
+        (1, Fault::BlockLink),
+        (1, Fault::HangDisk(Target::Follower)),
+        (3, Fault::Restore),
     ];
-    plan.reactions = vec![reaction(Moment::Elected, prng.below(150), 3_000, Act::Crash)];
+    plan.reactions = vec![reaction(Moment::Elected, prng.below(150), 3_000, Action::Crash)];
 }
 
 fn shape_mixed(plan: &mut Plan, prng: &mut Prng) {
     let mut weight = || prng.below(5);
-    plan.troubles = vec![
-        (weight(), Trouble::Power(Who::Anyone)),
-        (weight(), Trouble::Power(Who::Leader)),
-        (weight() / 3, Trouble::Blackout),
-        (weight(), Trouble::Split),
-        (weight(), Trouble::CutOff(Who::Leader)),
-        (weight(), Trouble::Deaf),
-        (weight(), Trouble::Late),
-        (weight(), Trouble::Pause(Who::Anyone)),
-        (weight() / 2, Trouble::Arrange(Topology::Bridge)),
-        (weight() / 2, Trouble::Arrange(Topology::Chain)),
-        (weight() / 2, Trouble::OneWaySplit),
-        (weight() / 2, Trouble::HangDisk(Who::Anyone)),
-        (weight() / 4, Trouble::LoseDisk(Who::Anyone)),
-        (weight() / 2, Trouble::Leap(Who::Anyone)),
-        (weight() / 2, Trouble::HandOver),
-        (weight() / 4, Trouble::Stop(Who::Anyone)),
-        (weight(), Trouble::Mend),
-        (1 + weight(), Trouble::Restore),
+    plan.faults = vec![
+        (weight(), Fault::Power(Target::Anyone)),
+        (weight(), Fault::Power(Target::Leader)),
+        (weight() / 3, Fault::Blackout),
+        (weight(), Fault::Split),
+        (weight(), Fault::CutOff(Target::Leader)),
+        (weight(), Fault::BlockLink),
+        (weight(), Fault::SlowLink),
+        (weight(), Fault::Pause(Target::Anyone)),
+        (weight() / 2, Fault::Arrange(Topology::Bridge)),
+        (weight() / 2, Fault::Arrange(Topology::Chain)),
+        (weight() / 2, Fault::OneWaySplit),
+        (weight() / 2, Fault::HangDisk(Target::Anyone)),
+        (weight() / 4, Fault::LoseDisk(Target::Anyone)),
+        (weight() / 2, Fault::ClockJump(Target::Anyone)),
+        (weight() / 2, Fault::HandOver),
+        (weight() / 4, Fault::Stop(Target::Anyone)),
+        (weight(), Fault::Heal),
+        (1 + weight(), Fault::Restore),
     ];
-    plan.temper.slow_per_mille = prng.below(10);
-    plan.temper.slow_max = Duration::from_millis(300);
+    plan.disk_model.slow_per_mille = prng.below(10);
+    plan.disk_model.slow_max = Duration::from_millis(300);
     let moments = [
-        (Moment::Voted, 300, Act::CrashVoter),
-        (Moment::Elected, 200, Act::CutOff),
-        (Moment::Committed, 20, Act::CutOff),
-        (Moment::Committed, 10, Act::CrashOthers),
-        (Moment::Answered, 10, Act::Crash),
+        (Moment::Voted, 300, Action::CrashVoter),
+        (Moment::Elected, 200, Action::CutOff),
+        (Moment::Committed, 20, Action::CutOff),
+        (Moment::Committed, 10, Action::CrashOthers),
+        (Moment::Answered, 10, Action::Crash),
     ];
     for (moment, most_per_mille, act) in moments {
         if prng.chance(1, 3) {
@@ -406,53 +408,53 @@ fn shape_mixed(plan: &mut Plan, prng: &mut Prng) {
 }
 
 /// Damaged data must be read, so nodes restart often and keep little in memory.
-fn shape_rot(plan: &mut Plan, prng: &mut Prng) {
-    plan.trouble = Duration::from_millis(prng.between(2_000, 5_000));
-    plan.pause = Duration::from_millis(prng.between(40, 200));
-    plan.temper.misread_per_mille = prng.below(20);
+fn shape_corruption(plan: &mut Plan, prng: &mut Prng) {
+    plan.fault_phase = Duration::from_millis(prng.between(2_000, 5_000));
+    plan.fault_interval = Duration::from_millis(prng.between(40, 200));
+    plan.disk_model.misread_per_mille = prng.below(20);
     plan.tuning.entry_cache_max_bytes = [64, 64, 1_024][prng.below(3) as usize];
-    plan.troubles = vec![
-        (8, Trouble::Rot),
-        (2, Trouble::Power(Who::Anyone)),
-        (2, Trouble::Power(Who::Leader)),
-        (1, Trouble::Blackout),
-        (1, Trouble::CutOff(Who::Leader)),
-        (1, Trouble::Mend),
-        (3, Trouble::Restore),
+    plan.faults = vec![
+        (8, Fault::Corruption),
+        (2, Fault::Power(Target::Anyone)),
+        (2, Fault::Power(Target::Leader)),
+        (1, Fault::Blackout),
+        (1, Fault::CutOff(Target::Leader)),
+        (1, Fault::Heal),
+        (3, Fault::Restore),
     ];
 }
 
 fn shape_alone(plan: &mut Plan) {
     plan.nodes = 1;
-    plan.troubles = vec![
-        (3, Trouble::Power(Who::Anyone)),
-        (1, Trouble::Blackout),
-        (1, Trouble::Pause(Who::Anyone)),
-        (2, Trouble::Restore),
+    plan.faults = vec![
+        (3, Fault::Power(Target::Anyone)),
+        (1, Fault::Blackout),
+        (1, Fault::Pause(Target::Anyone)),
+        (2, Fault::Restore),
     ];
-    plan.reactions = vec![reaction(Moment::Answered, 10, 0, Act::Crash)];
+    plan.reactions = vec![reaction(Moment::Answered, 10, 0, Action::Crash)];
 }
 
 /// There are many other faults, but not so many that no membership change succeeds.
 fn shape_members(plan: &mut Plan, prng: &mut Prng) {
     plan.nodes = [1, 3, 3, 5][prng.below(4) as usize];
-    plan.trouble = Duration::from_millis(prng.between(2_000, 5_000));
-    plan.pause = Duration::from_millis(prng.between(80, 250));
-    plan.troubles = vec![
-        (4, Trouble::Join),
-        (2, Trouble::Remove(Who::Anyone)),
-        (1, Trouble::Remove(Who::Leader)),
-        (2, Trouble::Exchange),
-        (1 + prng.below(3), Trouble::Power(Who::Anyone)),
-        (prng.below(2), Trouble::Power(Who::Leader)),
-        (prng.below(2), Trouble::Blackout),
-        (prng.below(3), Trouble::CutOff(Who::Leader)),
-        (prng.below(2), Trouble::Split),
-        (4, Trouble::Restore),
+    plan.fault_phase = Duration::from_millis(prng.between(2_000, 5_000));
+    plan.fault_interval = Duration::from_millis(prng.between(80, 250));
+    plan.faults = vec![
+        (4, Fault::Join),
+        (2, Fault::Remove(Target::Anyone)),
+        (1, Fault::Remove(Target::Leader)),
+        (2, Fault::Exchange),
+        (1 + prng.below(3), Fault::Power(Target::Anyone)),
+        (prng.below(2), Fault::Power(Target::Leader)),
+        (prng.below(2), Fault::Blackout),
+        (prng.below(3), Fault::CutOff(Target::Leader)),
+        (prng.below(2), Fault::Split),
+        (4, Fault::Restore),
     ];
     if prng.chance(1, 2) {
         let most_per_mille = prng.below(40);
-        plan.reactions.push(reaction(Moment::Committed, most_per_mille, 1_000, Act::Crash));
+        plan.reactions.push(reaction(Moment::Committed, most_per_mille, 1_000, Action::Crash));
     }
 }
 
@@ -460,16 +462,16 @@ fn shape_members(plan: &mut Plan, prng: &mut Prng) {
 fn shape_large(plan: &mut Plan) {
     plan.nodes = 32;
     plan.clients = 3;
-    plan.trouble = Duration::from_millis(1_500);
-    plan.pause = Duration::from_millis(60);
-    plan.troubles = vec![
-        (4, Trouble::Power(Who::Follower)),
-        (2, Trouble::Power(Who::Leader)),
-        (2, Trouble::Deaf),
-        (1, Trouble::CutOff(Who::Leader)),
-        (1, Trouble::Arrange(Topology::Bridge)),
-        (1, Trouble::HangDisk(Who::Leader)),
-        (1, Trouble::HandOver),
-        (2, Trouble::Mend),
+    plan.fault_phase = Duration::from_millis(1_500);
+    plan.fault_interval = Duration::from_millis(60);
+    plan.faults = vec![
+        (4, Fault::Power(Target::Follower)),
+        (2, Fault::Power(Target::Leader)),
+        (2, Fault::BlockLink),
+        (1, Fault::CutOff(Target::Leader)),
+        (1, Fault::Arrange(Topology::Bridge)),
+        (1, Fault::HangDisk(Target::Leader)),
+        (1, Fault::HandOver),
+        (2, Fault::Heal),
     ];
 }

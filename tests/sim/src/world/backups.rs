@@ -18,7 +18,7 @@ use crate::machine::{MEMORY_BYTES, Machine};
 use crate::plan::node;
 
 /// How often the operator looks at the cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 /// A backup starts over unless it has the state by then. Calls that overlap with it may be in it or not, and
 /// too many of those would take the checker of linearizability too long.
 const STATE_WITHIN: Duration = Duration::from_millis(30);
@@ -56,11 +56,11 @@ impl std::fmt::Debug for Job {
 }
 
 impl World {
-    /// See [`crate::plan::Trouble::Backup`].
+    /// See [`crate::plan::Fault::Backup`].
     pub fn begin_backup(&mut self) {
         if self.backup.is_none() {
             self.ask_for_backup();
-            self.queue.push(self.now + LOOK_EVERY, Event::Backup);
+            self.queue.push(self.now + POLL_EVERY, Event::Backup);
         }
     }
 
@@ -68,13 +68,13 @@ impl World {
     fn ask_for_backup(&mut self) {
         let (id, now) = (self.anyone(), self.now);
         let machine = self.machine_mut(id);
-        let (local, life, is_paused) =
-            (machine.local(now), machine.life, machine.paused_until.is_some());
+        let (local, boot, is_paused) =
+            (machine.local(now), machine.boot, machine.paused_until.is_some());
         let Some(node) = machine.node.as_mut().filter(|it| it.kv().is_some() && !is_paused) else {
             return;
         };
         let request = node.execute(["EXISTS", "backup"].map(Bytes::from).to_vec(), local);
-        let (entries, stage) = (self.clients.entries().cloned(), Stage::Asked((id, life), request));
+        let (entries, stage) = (self.clients.entries().cloned(), Stage::Asked((id, boot), request));
         self.backup = Some(Job { began: now, copied: now, entries, stage });
         self.drain(id);
     }
@@ -84,7 +84,7 @@ impl World {
         let machine = &self.machines[usize::from(id.get()) - 1];
         if let Some(Job { stage, .. }) = &mut self.backup
             && let Stage::Asked(asked, awaited) = *stage
-            && (asked, awaited) == ((id, machine.life), request)
+            && (asked, awaited) == ((id, machine.boot), request)
             && let Reply::Integer(_) = reply
             && let Some(raft) = machine.node.as_ref().and_then(node::Node::raft)
         {
@@ -94,8 +94,8 @@ impl World {
 
     /// Takes the next step of the backup.
     pub(super) fn advance_backup(&mut self) {
-        let Some(mut job) = self.backup.take().filter(|_| self.is_troubled) else { return };
-        let mut pause = LOOK_EVERY;
+        let Some(mut job) = self.backup.take().filter(|_| self.injects_faults) else { return };
+        let mut pause = POLL_EVERY;
         job.stage = match job.stage {
             Stage::Asked(..) | Stage::Answered(..) if self.now > job.began + STATE_WITHIN => {
                 return self.begin_backup();
@@ -125,10 +125,10 @@ impl World {
         self.queue.push(self.now + pause, Event::Backup);
     }
 
-    fn has_on_disk(&self, (id, life): (NodeId, u64), commit: LogIndex) -> bool {
+    fn has_on_disk(&self, (id, boot): (NodeId, u64), commit: LogIndex) -> bool {
         let machine = self.machine(id);
         let raft = machine.node.as_ref().and_then(node::Node::raft);
-        machine.life == life && raft.is_some_and(|raft| raft.persisted_index() >= commit)
+        machine.boot == boot && raft.is_some_and(|raft| raft.persisted_index() >= commit)
     }
 
     /// `None` if the disk is damaged, as the plan allows.
@@ -137,7 +137,7 @@ impl World {
         let disk = NodeDisk::open(&machine.disk, cluster, id);
         let replayed = match disk.and_then(|disk| disk.replay(Some(commit), MEMORY_BYTES)) {
             Ok(replayed) => replayed,
-            Err(_) if self.plan.troubles.iter().any(|it| it.1 == crate::plan::Trouble::Rot) => {
+            Err(_) if self.plan.faults.iter().any(|it| it.1 == crate::plan::Fault::Corruption) => {
                 return None;
             }
             Err(error) => panic!("backup: the disk of node {id}: {error:#}"),
@@ -168,7 +168,7 @@ impl World {
         let mut file = Cursor::default();
         let manifest =
             collector.write(&mut file).unwrap_or_else(|error| panic!("backup: {error:#}"));
-        self.trace.tell(self.now, || format!("a backup is written: {manifest:?}"));
+        self.trace.log(self.now, || format!("a backup is written: {manifest:?}"));
         manifest.missing.is_empty().then(|| file.into_inner())
     }
 
@@ -194,17 +194,16 @@ impl World {
         let link = backup.manifest().ledgers.last().map(|ledger| ledger.end.to_entry());
         self.clients.note_restored(job.began, job.copied, link);
         self.counts.increment(Kind::BackupsRestored);
-        self.trace
-            .tell(self.now, || format!("{} new nodes continue at entry {index}", shape.nodes));
+        self.trace.log(self.now, || format!("{} new nodes continue at entry {index}", shape.nodes));
         self.ids().for_each(|id| self.start(id));
     }
 
     /// Keeps the ledgers for later backups, and checks that the last one has these entries.
     fn keep_ledgers(&mut self, backup: &mut Backup<Cursor<&[u8]>>, acknowledged: Option<&Entries>) {
         self.earlier_ledgers.clear();
-        for (place, summary) in backup.manifest().ledgers.clone().into_iter().enumerate() {
+        for (position, summary) in backup.manifest().ledgers.clone().into_iter().enumerate() {
             let mut file = Vec::new();
-            backup.copy_ledger(place, &mut file).expect("it is in memory");
+            backup.copy_ledger(position, &mut file).expect("it is in memory");
             self.earlier_ledgers.push((summary.keys().expect("they were verified"), file));
         }
         if let Some(entries) = acknowledged {
@@ -222,7 +221,7 @@ impl World {
         }
         self.counts.add(Kind::Elections, self.checkers.leaders().len() as u64);
         self.queue
-            .retain(|event| matches!(event, Event::Client { .. } | Event::Trouble | Event::Locks));
+            .retain(|event| matches!(event, Event::Client { .. } | Event::Fault | Event::Locks));
         self.operators = Default::default();
         self.removals_open.clear();
         self.gone.clear();

@@ -16,7 +16,7 @@ impl World {
     }
 
     /// Checks the programs that have run or ended on a node, and its scheduler's state.
-    pub(super) fn look_at_programs(&mut self, id: NodeId) {
+    pub(super) fn inspect_programs(&mut self, id: NodeId) {
         let Some(report) = self.node_mut(id).map(|node| node.slicer().take_report()) else {
             return;
         };
@@ -41,26 +41,26 @@ impl World {
 
     /// Checks that everything that is wanted runs and works, and that nothing runs once it is deleted.
     pub(super) fn check_containers(&mut self) {
-        self.insist(|world| match world.talks.are_all_over() {
+        self.eventually(|world| match world.streams.are_all_over() {
             true => Ok(()),
-            false => Err(format!("a connection hangs: {}", world.talks.describe())),
+            false => Err(format!("a connection hangs: {}", world.streams.describe())),
         });
-        let survey = self.insist(World::survey);
+        let survey = self.eventually(World::survey);
         let has_web = survey.has(App::Web);
         for app in [App::Sum, App::Web, App::Relay] {
             if survey.has(app) && (app != App::Relay || has_web) {
-                self.insist(|world| world.visit(app));
+                self.eventually(|world| world.visit(app));
             }
         }
         for app in App::OWNERS {
             let before = self.value_of(app).len();
-            self.insist(|world| match world.value_of(app).len() > before {
+            self.eventually(|world| match world.value_of(app).len() > before {
                 true => Ok(()),
                 false => Err(format!("{app:?} does not write")),
             });
         }
         self.users().operator.plan_deletions();
-        self.insist(World::survey);
+        self.eventually(World::survey);
         for app in App::OWNERS {
             let owners = owners::check(app.name(), &self.value_of(app));
             self.counts.add(Kind::Takeovers, owners - 1);

@@ -9,7 +9,7 @@ pub(super) enum Event {
     /// A frame arrives.
     Arrival { to: NodeId, card: Card, bytes: Vec<u8> },
     /// A disk operation completes.
-    DiskDone { id: NodeId, life: u64, operation: u64 },
+    DiskDone { id: NodeId, boot: u64, operation: u64 },
     /// A node's timeout expires, unless the node has set another one since.
     Wake { id: NodeId, at: Instant },
     /// A node gets the processor that it shares with the others.
@@ -23,15 +23,15 @@ pub(super) enum Event {
     /// The operators go on with the replacement of a member.
     Operators,
     /// A random fault is injected.
-    Trouble,
+    Fault,
     /// A backup takes its next step.
     Backup,
     /// A reaction to a critical moment is carried out.
-    Act(super::faults::Deed),
+    Action(super::faults::PendingAction),
     /// A pause ends, unless it has been extended since.
     Resume { id: NodeId, until: Instant },
     /// A disk hang ends, unless it has been extended since.
-    DiskGoesOn { id: NodeId, until: Instant },
+    DiskResumes { id: NodeId, until: Instant },
     /// The power of a machine is restored.
-    Power { id: NodeId, life: u64 },
+    Power { id: NodeId, boot: u64 },
 }

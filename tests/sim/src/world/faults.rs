@@ -5,7 +5,7 @@ use base::{Duration, NodeId, limits};
 use super::World;
 use super::event::Event;
 use crate::counts::Kind;
-use crate::plan::{Act, Moment, Topology, Trouble, Who};
+use crate::plan::{Action, Fault, Moment, Target, Topology};
 
 /// The maximum duration of a short power failure. It ends before the other nodes have elected a leader.
 const OFF_MAX: Duration = Duration::from_millis(60);
@@ -14,8 +14,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// … and the maximum.
 const PAUSE_MAX: Duration = Duration::from_millis(900);
 /// The same for pauses in which the lease of a node's containers may end.
-const OVERSLEEP_MIN: Duration = Duration::from_millis(limits::SCHED_LEASE_MS - 1_500);
-const OVERSLEEP_MAX: Duration = Duration::from_millis(limits::SCHED_LEASE_MS + 2_500);
+const LONG_PAUSE_MIN: Duration = Duration::from_millis(limits::SCHED_LEASE_MS - 1_500);
+const LONG_PAUSE_MAX: Duration = Duration::from_millis(limits::SCHED_LEASE_MS + 2_500);
 /// Followers start an election at most this long after the last message of the leader.
 const ELECTION: Duration = Duration::from_millis(limits::ELECTION_TIMEOUT_MAX_MS);
 /// The usual maximum of the additional latency of a slow link …
@@ -25,90 +25,93 @@ const VERY_LATE_MAX_MS: u64 = 1_000;
 
 /// A reaction that will be carried out, and the node that it concerns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Deed {
-    act: Act,
+pub(super) struct PendingAction {
+    act: Action,
     id: NodeId,
 }
 
 impl World {
     /// Injects the next fault of the plan, and schedules another.
-    pub(super) fn make_next_trouble(&mut self) {
-        let trouble = self.plan.next_trouble(&mut self.prng);
+    pub(super) fn inject_next_fault(&mut self) {
+        let fault = self.plan.next_fault(&mut self.prng);
         if !self.awaits_rejection() {
-            self.trace.tell(self.now, || format!("trouble: {trouble:?}"));
-            self.suffer(trouble);
+            self.trace.log(self.now, || format!("fault: {fault:?}"));
+            self.inject(fault);
         }
-        let pause = self.plan.pause.as_nanos();
+        let pause = self.plan.fault_interval.as_nanos();
         let pause = Duration::from_nanos(self.prng.between(pause / 4, pause * 2));
-        self.queue.push(self.now + pause, Event::Trouble);
+        self.queue.push(self.now + pause, Event::Fault);
     }
 
-    fn suffer(&mut self, trouble: Trouble) {
-        match trouble {
-            Trouble::Power(who) => self.switch(who),
-            Trouble::Blackout => {
+    fn inject(&mut self, fault: Fault) {
+        match fault {
+            Fault::Power(target) => self.switch(target),
+            Fault::Blackout => {
                 self.ids().for_each(|id| self.crash(id));
                 self.ids().for_each(|id| self.start(id));
             }
-            Trouble::Split => {
+            Fault::Split => {
                 let (left, right) = self.halves();
                 self.counts.increment(Kind::Partitions);
                 self.network.partition(&[left, right]);
             }
-            Trouble::CutOff(who) => {
-                let id = self.choose(who);
+            Fault::CutOff(target) => {
+                let id = self.choose(target);
                 self.cut_off(&[id]);
             }
-            Trouble::Deaf => {
-                let (a, b) = (self.choose(Who::Anyone), self.choose(Who::Anyone));
+            Fault::BlockLink => {
+                let (a, b) = (self.choose(Target::Anyone), self.choose(Target::Anyone));
                 self.counts.increment(Kind::OneWayBlocks);
                 self.network.block(a, b);
             }
-            Trouble::Late => {
-                let (a, b) = (self.choose(Who::Anyone), self.choose(Who::Anyone));
+            Fault::SlowLink => {
+                let (a, b) = (self.choose(Target::Anyone), self.choose(Target::Anyone));
                 let is_very = self.prng.chance(1, 8);
                 let most_ms = if is_very { VERY_LATE_MAX_MS } else { LATE_MAX_MS };
                 let extra = Duration::from_millis(self.prng.between(1, most_ms));
-                self.counts.increment(Kind::SlowWays);
+                self.counts.increment(Kind::SlowLinks);
                 self.network.slow_down(a, b, extra);
             }
-            Trouble::OneWaySplit => self.split_one_way(),
-            Trouble::Arrange(topology) => self.arrange(topology),
-            Trouble::Pause(who) => {
-                let id = self.choose(who);
+            Fault::OneWaySplit => self.split_one_way(),
+            Fault::Arrange(topology) => self.arrange(topology),
+            Fault::Pause(target) => {
+                let id = self.choose(target);
                 self.pause(id, PAUSE_MIN, PAUSE_MAX);
             }
-            Trouble::Oversleep(who) => {
-                let id = self.choose(who);
-                self.pause(id, OVERSLEEP_MIN, OVERSLEEP_MAX);
+            Fault::LongPause(target) => {
+                let id = self.choose(target);
+                self.pause(id, LONG_PAUSE_MIN, LONG_PAUSE_MAX);
             }
-            Trouble::OversleepWithWrites => {
+            Fault::LongPauseWithWrites => {
                 let id = self.anyone();
                 self.cut_off(&[id]);
-                self.queue.push(self.now + ELECTION, Event::Act(Deed { act: Act::Oversleep, id }));
+                self.queue.push(
+                    self.now + ELECTION,
+                    Event::Action(PendingAction { act: Action::LongPause, id }),
+                );
             }
-            Trouble::PauseAfterHeartbeat => self.about_to_pause = Some(self.choose(Who::Leader)),
-            Trouble::HangDisk(who) => {
-                let id = self.choose(who);
+            Fault::PauseAfterHeartbeat => self.about_to_pause = Some(self.choose(Target::Leader)),
+            Fault::HangDisk(target) => {
+                let id = self.choose(target);
                 self.hang_disk(id);
             }
-            Trouble::LoseDisk(who) => self.lose_disk(who),
-            Trouble::Leap(who) => self.leap(who),
-            Trouble::SetCalendar(who) => self.disturb_calendar(who),
-            Trouble::Twitch(who) => self.twitch(who),
-            Trouble::Suspend => self.suspend_for_a_while(),
-            Trouble::HandOver => self.hand_over(),
-            Trouble::Stop(who) => self.order_stop(who),
-            Trouble::Join => self.join_somebody(),
-            Trouble::Remove(who) => self.remove_somebody(who),
-            Trouble::Exchange => self.exchange_some(),
-            Trouble::CopyDisk(who) => self.copy_disk(who),
-            Trouble::RollBack => self.roll_back(),
-            Trouble::Replace(who) => self.replace_somebody(who),
-            Trouble::Mend => self.network.heal(),
-            Trouble::Restore => self.restore(),
-            Trouble::Rot => self.rot(),
-            Trouble::Backup => self.begin_backup(),
+            Fault::LoseDisk(target) => self.lose_disk(target),
+            Fault::ClockJump(target) => self.jump_clock(target),
+            Fault::SetWallClock(target) => self.disturb_wall_clock(target),
+            Fault::SmallClockJump(target) => self.nudge_clock(target),
+            Fault::Suspend => self.suspend_for_a_while(),
+            Fault::HandOver => self.hand_over(),
+            Fault::Stop(target) => self.order_stop(target),
+            Fault::Join => self.join_somebody(),
+            Fault::Remove(target) => self.remove_somebody(target),
+            Fault::Exchange => self.exchange_some(),
+            Fault::CopyDisk(target) => self.copy_disk(target),
+            Fault::RollBack => self.roll_back(),
+            Fault::Replace(target) => self.replace_somebody(target),
+            Fault::Heal => self.network.heal(),
+            Fault::Restore => self.restore(),
+            Fault::Corruption => self.corrupt_disk(),
+            Fault::Backup => self.begin_backup(),
         }
     }
 
@@ -132,7 +135,7 @@ impl World {
         for last in (1..line.len()).rev() {
             line.swap(last, self.prng.below(last as u64 + 1) as usize);
         }
-        self.trace.tell(self.now, || format!("{topology:?} of {line:?}"));
+        self.trace.log(self.now, || format!("{topology:?} of {line:?}"));
         self.arrange_line(topology, &line);
     }
 
@@ -160,12 +163,12 @@ impl World {
         self.ids().nth(draw).expect("one of them")
     }
 
-    pub(super) fn choose(&mut self, who: Who) -> NodeId {
+    pub(super) fn choose(&mut self, target: Target) -> NodeId {
         let any = self.anyone();
-        match who {
-            Who::Anyone => any,
-            Who::Leader => self.leaders().next().unwrap_or(any),
-            Who::Follower => {
+        match target {
+            Target::Anyone => any,
+            Target::Leader => self.leaders().next().unwrap_or(any),
+            Target::Follower => {
                 let follows = |id: &NodeId| !self.machine(*id).is_leader();
                 let followers: Vec<NodeId> = self.ids().filter(follows).collect();
                 let draw = self.prng.below(followers.len().max(1) as u64) as usize;
@@ -175,8 +178,8 @@ impl World {
     }
 
     /// Cuts or restores the power of a machine. In large clusters, a majority stays on.
-    fn switch(&mut self, who: Who) {
-        let id = self.choose(who);
+    fn switch(&mut self, target: Target) {
+        let id = self.choose(target);
         if !self.machine(id).is_on() {
             return self.start(id);
         }
@@ -195,27 +198,27 @@ impl World {
             let now = self.now;
             self.machine_mut(id).clock.halt(now);
         }
-        self.stand_still(id, span);
+        self.pause_for(id, span);
     }
 
     /// The timer of a node's Raft has fired, so a leader has just sent heartbeats.
     pub(super) fn pause_after_heartbeat(&mut self, id: NodeId) {
-        if self.about_to_pause.take_if(|it| *it == id).is_some() && self.is_troubled {
+        if self.about_to_pause.take_if(|it| *it == id).is_some() && self.injects_faults {
             let span = self.prng.duration_between(ELECTION, PAUSE_MAX);
-            self.stand_still(id, span);
+            self.pause_for(id, span);
             let answered = self.now + self.plan.network.delay_max.times(2);
-            self.queue.push(answered, Event::Act(Deed { act: Act::CutOff, id }));
+            self.queue.push(answered, Event::Action(PendingAction { act: Action::CutOff, id }));
         }
     }
 
     /// Pauses a node for this time. Its clock continues.
-    pub fn stand_still(&mut self, id: NodeId, span: Duration) {
+    pub fn pause_for(&mut self, id: NodeId, span: Duration) {
         let until = self.now + span;
         self.counts.increment(Kind::Pauses);
         if self.machine(id).is_leader() && span > ELECTION {
-            self.counts.increment(Kind::LeadersAsleep);
+            self.counts.increment(Kind::LeadersPaused);
         }
-        self.trace.tell(self.now, || format!("node {id} stands still for {} ms", span.as_millis()));
+        self.trace.log(self.now, || format!("node {id} is paused for {} ms", span.as_millis()));
         self.machine_mut(id).paused_until = Some(until);
         self.queue.push(until, Event::Resume { id, until });
     }
@@ -225,7 +228,7 @@ impl World {
         let now = self.now;
         let machine = self.machine_mut(id);
         machine.paused_until = None;
-        machine.clock.go_on(now);
+        machine.clock.resume(now);
         for (_, event) in self.held.extract_if(.., |(held, _)| *held == id) {
             self.queue.push(self.now, event);
         }
@@ -235,7 +238,7 @@ impl World {
     pub(super) fn cut_off(&mut self, group: &[NodeId]) {
         let others: Vec<NodeId> = self.ids().filter(|id| !group.contains(id)).collect();
         self.counts.increment(Kind::CutOffs);
-        self.trace.tell(self.now, || format!("nodes {group:?} are cut off"));
+        self.trace.log(self.now, || format!("nodes {group:?} are cut off"));
         self.network.heal();
         self.network.partition(&[group.to_vec(), others]);
     }
@@ -245,7 +248,7 @@ impl World {
         self.network.heal();
         for id in self.ids() {
             self.resume(id);
-            self.mend_disk(id);
+            self.repair_disk(id);
             if !self.machine(id).is_on() {
                 self.start(id);
             }
@@ -254,7 +257,7 @@ impl World {
 
     /// Called at critical moments of a node. Schedules the reactions of the plan, each with its probability.
     pub(super) fn react(&mut self, moment: Moment, id: NodeId) {
-        if !self.is_troubled {
+        if !self.injects_faults {
             return;
         }
         for position in 0..self.plan.reactions.len() {
@@ -263,48 +266,48 @@ impl World {
                 continue;
             }
             let delay = Duration::from_nanos(self.prng.between(0, reaction.delay_max.as_nanos()));
-            let deed = Event::Act(Deed { act: reaction.act, id });
-            self.queue.push(self.now + delay, deed);
+            let action = Event::Action(PendingAction { act: reaction.act, id });
+            self.queue.push(self.now + delay, action);
         }
     }
 
-    pub(super) fn act(&mut self, Deed { act, id }: Deed) {
+    pub(super) fn act(&mut self, PendingAction { act, id }: PendingAction) {
         if self.awaits_rejection() {
             return;
         }
-        self.trace.tell(self.now, || format!("reaction at node {id}: {act:?}"));
+        self.trace.log(self.now, || format!("reaction at node {id}: {act:?}"));
         match act {
-            Act::Crash => self.interrupt(id, OFF_MAX),
-            Act::CrashLeader => {
-                let leader = self.choose(Who::Leader);
+            Action::Crash => self.interrupt(id, OFF_MAX),
+            Action::CrashLeader => {
+                let leader = self.choose(Target::Leader);
                 self.interrupt(leader, OFF_MAX);
             }
-            Act::Pause => self.pause(id, PAUSE_MIN, PAUSE_MAX),
-            Act::CutOff => self.cut_off(&[id]),
-            Act::HangDisk => self.hang_disk(id),
-            Act::Oversleep => {
-                self.pause(id, OVERSLEEP_MIN, OVERSLEEP_MAX);
+            Action::Pause => self.pause(id, PAUSE_MIN, PAUSE_MAX),
+            Action::CutOff => self.cut_off(&[id]),
+            Action::HangDisk => self.hang_disk(id),
+            Action::LongPause => {
+                self.pause(id, LONG_PAUSE_MIN, LONG_PAUSE_MAX);
                 self.network.heal();
             }
-            Act::CrashVoter => {
+            Action::CrashVoter => {
                 if let Some(candidate) = self.candidate_of(id) {
                     self.interrupt(id, OFF_MAX);
                     self.cut_off(&[candidate]);
                 }
             }
-            Act::MuteCandidate => {
+            Action::MuteCandidate => {
                 if let Some(candidate) = self.candidate_of(id) {
                     self.mute(candidate);
                 }
             }
-            Act::CrashOthers => {
+            Action::CrashOthers => {
                 self.ids()
                     .filter(|other| *other != id)
                     .for_each(|other| self.interrupt(other, OFF_MAX));
                 self.cut_off(&[id]);
             }
-            Act::LeaveOne => {
-                let friend = self.choose(Who::Follower);
+            Action::LeaveOne => {
+                let friend = self.choose(Target::Follower);
                 self.cut_off(&[id, friend]);
             }
         }
@@ -318,7 +321,7 @@ impl World {
     /// Blocks all messages from this node, and restores all other links.
     fn mute(&mut self, id: NodeId) {
         self.counts.increment(Kind::OneWayBlocks);
-        self.trace.tell(self.now, || format!("node {id} is not heard any more"));
+        self.trace.log(self.now, || format!("node {id} is not heard any more"));
         self.network.heal();
         self.ids().filter(|other| *other != id).for_each(|other| self.network.block(id, other));
     }
@@ -327,9 +330,9 @@ impl World {
     pub(super) fn interrupt(&mut self, id: NodeId, off_max: Duration) {
         if self.machine(id).is_on() {
             self.crash(id);
-            let life = self.machine(id).life;
+            let boot = self.machine(id).boot;
             let span = self.prng.duration_between(Duration::from_millis(1), off_max);
-            self.queue.push(self.now + span, Event::Power { id, life });
+            self.queue.push(self.now + span, Event::Power { id, boot });
         }
     }
 }

@@ -7,16 +7,16 @@ use super::World;
 use super::event::Event;
 use crate::counts::Kind;
 use crate::machine::Hang;
-use crate::plan::Who;
+use crate::plan::Target;
 
 /// The minimum duration of a disk hang …
 const HANG_MIN: Duration = Duration::from_millis(20);
 /// … and the maximum, unless it is permanent. A leader steps down earlier than that.
 const HANG_MAX: Duration = Duration::from_millis(limits::PERSIST_STALL_MAX_MS + 1_000);
 /// The minimum of a clock jump …
-const LEAP_MIN: Duration = Duration::from_millis(20);
+const JUMP_MIN: Duration = Duration::from_millis(20);
 /// … and the maximum, as after a pause of the whole machine. It is longer than any timeout.
-const LEAP_MAX: Duration = Duration::from_secs(10);
+const JUMP_MAX: Duration = Duration::from_secs(10);
 /// The maximum time that a machine needs to reboot.
 const REBOOT_MAX: Duration = Duration::from_millis(60);
 
@@ -28,9 +28,9 @@ impl World {
         }
         let until = self.now + self.prng.duration_between(HANG_MIN, HANG_MAX);
         self.counts.increment(Kind::DiskHangs);
-        self.trace.tell(self.now, || format!("node {id}'s disk hangs until {until}"));
+        self.trace.log(self.now, || format!("node {id}'s disk hangs until {until}"));
         self.machine_mut(id).hang = Some(Hang::Until(until));
-        self.queue.push(until, Event::DiskGoesOn { id, until });
+        self.queue.push(until, Event::DiskResumes { id, until });
     }
 
     /// Starts a machine with a disk that hangs for this time.
@@ -38,13 +38,13 @@ impl World {
         let until = self.now + span;
         self.counts.increment(Kind::DiskHangs);
         self.machine_mut(id).hang = Some(Hang::Until(until));
-        self.queue.push(until, Event::DiskGoesOn { id, until });
+        self.queue.push(until, Event::DiskResumes { id, until });
         self.start(id);
     }
 
     /// Hangs a disk until its machine loses power.
-    pub(super) fn lose_disk(&mut self, who: Who) {
-        let id = self.choose(who);
+    pub(super) fn lose_disk(&mut self, target: Target) {
+        let id = self.choose(target);
         if self.machine(id).is_on() {
             self.lose_disk_of(id);
         }
@@ -53,7 +53,7 @@ impl World {
     /// Hangs this node's disk until its machine loses power.
     pub fn lose_disk_of(&mut self, id: NodeId) {
         self.counts.increment(Kind::DisksLost);
-        self.trace.tell(self.now, || format!("node {id}'s disk hangs for ever"));
+        self.trace.log(self.now, || format!("node {id}'s disk hangs for ever"));
         self.machine_mut(id).hang = Some(Hang::UntilPowerCut);
     }
 
@@ -62,14 +62,14 @@ impl World {
         let now = self.now;
         let machine = self.machine_mut(id);
         machine.hang = None;
-        let (life, stuck) = (machine.life, std::mem::take(&mut machine.stuck));
+        let (boot, stuck) = (machine.boot, std::mem::take(&mut machine.stuck));
         for operation in stuck {
-            self.queue.push(now, Event::DiskDone { id, life, operation });
+            self.queue.push(now, Event::DiskDone { id, boot, operation });
         }
     }
 
     /// Ends a disk hang, with a power failure if necessary.
-    pub(super) fn mend_disk(&mut self, id: NodeId) {
+    pub(super) fn repair_disk(&mut self, id: NodeId) {
         match self.machine(id).hang {
             None => {}
             Some(Hang::Until(_)) => self.release_disk(id),
@@ -78,11 +78,11 @@ impl World {
     }
 
     /// Makes a node's clock jump forward, which may expire its timeouts.
-    pub(super) fn leap(&mut self, who: Who) {
-        let id = self.choose(who);
-        let most = if self.prng.chance(1, 4) { LEAP_MAX } else { LEAP_MIN.times(30) };
-        let span = self.prng.duration_between(LEAP_MIN, most);
-        self.leap_by(id, span);
+    pub(super) fn jump_clock(&mut self, target: Target) {
+        let id = self.choose(target);
+        let most = if self.prng.chance(1, 4) { JUMP_MAX } else { JUMP_MIN.times(30) };
+        let span = self.prng.duration_between(JUMP_MIN, most);
+        self.jump_clock_by(id, span);
     }
 
     /// Orders the leader to transfer its leadership.
@@ -94,8 +94,8 @@ impl World {
     }
 
     /// Orders a node to power off or to reboot.
-    pub(super) fn order_stop(&mut self, who: Who) {
-        let id = self.choose(who);
+    pub(super) fn order_stop(&mut self, target: Target) {
+        let id = self.choose(target);
         let order = if self.prng.chance(1, 2) { "poweroff" } else { "reboot" };
         let is_heard = self.machine(id).is_on() && self.machine(id).paused_until.is_none();
         self.machine_mut(id).is_stopping |= is_heard;
@@ -110,7 +110,7 @@ impl World {
         }
         let Some(node) = self.node_mut(id) else { return };
         node.handle_console(format!("{line}\r").as_bytes(), local);
-        self.trace.tell(self.now, || format!("node {id} is told: {line}"));
+        self.trace.log(self.now, || format!("node {id} is told: {line}"));
         self.drain(id);
     }
 

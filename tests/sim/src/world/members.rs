@@ -6,7 +6,7 @@ use raft::{Change, ChangeError, Configuration, RaftNode};
 
 use super::World;
 use crate::machine::Machine;
-use crate::plan::{Who, node};
+use crate::plan::{Target, node};
 
 /// The maximum number of machines at the same time, if nodes join at random …
 const PRESENT_MAX: usize = 8;
@@ -18,7 +18,7 @@ const LEFT_MIN: usize = 2;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(4);
 
 impl World {
-    /// See [`crate::plan::Trouble::Join`].
+    /// See [`crate::plan::Fault::Join`].
     pub(super) fn join_somebody(&mut self) {
         if self.ids().count() < PRESENT_MAX && self.plan.nodes < EVER_MAX {
             let contact = self.anyone();
@@ -26,9 +26,9 @@ impl World {
         }
     }
 
-    /// See [`crate::plan::Trouble::Remove`].
-    pub(super) fn remove_somebody(&mut self, who: Who) {
-        let (leaving, asked) = (self.choose(who), self.anyone());
+    /// See [`crate::plan::Fault::Remove`].
+    pub(super) fn remove_somebody(&mut self, target: Target) {
+        let (leaving, asked) = (self.choose(target), self.anyone());
         let Some(node) = self.node_mut(asked) else { return };
         let voters = node.raft().map_or(0, |raft| raft.configuration().voters.len());
         if voters > LEFT_MIN {
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// See [`crate::plan::Trouble::Exchange`].
+    /// See [`crate::plan::Fault::Exchange`].
     pub(super) fn exchange_some(&mut self) {
         let Some(leader) = self.leaders().next() else { return };
         let voters = self.configuration(leader).voters;

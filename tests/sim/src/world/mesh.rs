@@ -13,27 +13,27 @@ impl World {
 
     /// Checks that all nodes have the acknowledged registry, accept changes, and serve every service.
     pub(super) fn check_mesh(&mut self) {
-        self.insist(|world| world.mesh().is_idle().then_some(()).ok_or("a request hangs".into()));
+        self.eventually(|world| {
+            world.mesh().is_idle().then_some(()).ok_or("a request hangs".into())
+        });
         while let Some(operation) = self.mesh().registry.next_setup() {
             let id = self.anyone();
-            self.insist(|world| world.operate(id, operation));
+            self.eventually(|world| world.operate(id, operation));
         }
         for id in self.ids() {
             Item::all()
-                .for_each(|item| self.insist(|world| world.operate(id, Operation::Get(item))));
+                .for_each(|item| self.eventually(|world| world.operate(id, Operation::Get(item))));
         }
-        self.insist(World::compare_registries);
+        self.eventually(World::compare_registries);
         for id in self.ids() {
             for service in 0..SERVICES.len() {
-                self.insist(|world| world.probe(id, service, false));
-                self.insist(|world| world.probe(id, service, true));
+                self.eventually(|world| world.probe(id, service, false));
+                self.eventually(|world| world.probe(id, service, true));
             }
         }
-        for (item, id) in Item::all()
-            .filter(|item| item.is_optional())
-            .zip(Vec::from_iter(self.ids()).iter().cycle())
-        {
-            self.insist(|world| world.operate(*id, Operation::Delete(item)));
+        for item in Item::all().filter(|item| item.is_optional()) {
+            let id = self.anyone();
+            self.eventually(|world| world.operate(id, Operation::Delete(item)));
         }
     }
 

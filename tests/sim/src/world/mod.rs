@@ -2,9 +2,10 @@
 
 mod backups;
 mod containers;
+mod corruption;
+mod damage;
 mod event;
 mod faults;
-mod harm;
 mod machines;
 mod members;
 mod mesh;
@@ -12,9 +13,8 @@ mod operators;
 mod outside;
 mod processor;
 mod recovery;
-mod rot;
 mod steps;
-mod talks;
+mod streams;
 mod time;
 
 use std::collections::BTreeSet;
@@ -96,7 +96,7 @@ pub struct World {
     /// Where the log has put their replicas.
     placements: Placements,
     /// Their lasting connections.
-    talks: talks::Talks,
+    streams: streams::Streams,
     /// The users and backends of the mesh, if the plan has any.
     mesh: Option<Workload>,
     /// The backup that is being taken, or waits to be restored.
@@ -123,7 +123,7 @@ pub struct World {
     steps_now: u64,
     counts: Counts,
     recovery: Duration,
-    is_troubled: bool,
+    injects_faults: bool,
     are_clients_busy: bool,
     /// A request of the simulator itself, and its answer.
     awaited: Option<(NodeId, node::RequestId)>,
@@ -155,9 +155,9 @@ impl World {
             clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
             users: plan
                 .restores_every
-                .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.troubles.is_empty())),
+                .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.faults.is_empty())),
             placements: Placements::default(),
-            talks: talks::Talks::default(),
+            streams: streams::Streams::default(),
             mesh: (plan.profile == Profile::Mesh).then(|| Workload::new(prng.fork())),
             backup: None,
             earlier_ledgers: Vec::new(),
@@ -178,7 +178,7 @@ impl World {
             steps_now: 0,
             counts: Counts::default(),
             recovery: Duration::ZERO,
-            is_troubled: true,
+            injects_faults: true,
             are_clients_busy: true,
             awaited: None,
             found: None,
@@ -205,19 +205,19 @@ impl World {
     /// If a property is violated. The message names the property, and the seed reproduces the run.
     pub fn run(&mut self) -> Summary {
         self.spans.keep_trees();
-        self.make_trouble();
+        self.inject_faults();
         self.check_overload();
         self.recover();
         self.summary()
     }
 
     /// Runs the first phase.
-    fn make_trouble(&mut self) {
+    fn inject_faults(&mut self) {
         self.start_clients();
         // The first fault may occur while the nodes are still formatting their disks.
-        let first = self.prng.duration_between(Duration::ZERO, self.plan.pause);
-        self.queue.push(self.now + first, Event::Trouble);
-        self.run_until(self.now + self.plan.trouble);
+        let first = self.prng.duration_between(Duration::ZERO, self.plan.fault_interval);
+        self.queue.push(self.now + first, Event::Fault);
+        self.run_until(self.now + self.plan.fault_phase);
     }
 
     /// Processes all events until `end`.
@@ -243,9 +243,9 @@ impl World {
 
     /// From now on, each request to the disk of this node takes so long.
     pub fn slow_disk_down(&mut self, id: NodeId, span: Duration) {
-        let temper = &mut self.machine_mut(id).disk.temper;
-        (temper.access_min, temper.access_max) = (span, span);
-        (temper.flush_min, temper.flush_max) = (span, span);
+        let disk_model = &mut self.machine_mut(id).disk.model;
+        (disk_model.access_min, disk_model.access_max) = (span, span);
+        (disk_model.flush_min, disk_model.flush_max) = (span, span);
     }
 
     /// Ends the run, and returns its events.

@@ -16,7 +16,7 @@ use super::event::Event;
 use super::recovery::RECOVERY;
 use crate::counts::Kind;
 use crate::disk::DiskCopy;
-use crate::plan::Who;
+use crate::plan::Target;
 
 /// A cluster with fewer voters cannot replace one.
 const VOTERS_MIN: usize = 3;
@@ -64,9 +64,9 @@ pub(super) struct Operators {
 }
 
 impl World {
-    /// See [`crate::plan::Trouble::CopyDisk`].
-    pub(super) fn copy_disk(&mut self, who: Who) {
-        let id = self.choose(who);
+    /// See [`crate::plan::Fault::CopyDisk`].
+    pub(super) fn copy_disk(&mut self, target: Target) {
+        let id = self.choose(target);
         let machine = self.machine(id);
         let Some(raft) = machine.node.as_ref().and_then(Node::raft) else { return };
         let Some((age, _)) = self.notes_of(id) else { return };
@@ -106,7 +106,7 @@ impl World {
         self.plan.has_ledger && matches!(self.machine(id).beginning, Beginning::Founds(_))
     }
 
-    /// See [`crate::plan::Trouble::RollBack`].
+    /// See [`crate::plan::Fault::RollBack`].
     pub(super) fn roll_back(&mut self) {
         let mut choices = Vec::new();
         for (id, copy) in self.operators.copies.iter().filter(|(id, _)| self.can_spare(**id)) {
@@ -119,7 +119,7 @@ impl World {
         }
         let draw = self.prng.below(choices.len().max(1) as u64) as usize;
         let Some(&(id, witness)) = choices.get(draw) else { return };
-        self.trace.tell(self.now, || format!("node {id} gets an old disk; node {witness} knows"));
+        self.trace.log(self.now, || format!("node {id} gets an old disk; node {witness} knows"));
         self.counts.increment(Kind::DisksRolledBack);
         self.restore();
         self.crash(id);
@@ -163,10 +163,10 @@ impl World {
         true
     }
 
-    /// See [`crate::plan::Trouble::Replace`]. A rejected node goes first, and one replacement is finished
+    /// See [`crate::plan::Fault::Replace`]. A rejected node goes first, and one replacement is finished
     /// before the next.
-    pub(super) fn replace_somebody(&mut self, who: Who) {
-        let id = self.choose(who);
+    pub(super) fn replace_somebody(&mut self, target: Target) {
+        let id = self.choose(target);
         if self.can_spare(id) {
             self.operators.has_lost_founder |= self.is_in_ledger(id);
             self.operators.leaving = Some(id);
@@ -175,13 +175,13 @@ impl World {
         } else {
             return;
         }
-        self.go_on_replacing();
+        self.continue_replacing();
     }
 
     /// Orders the removal again, or adds a node if it is done.
-    pub(super) fn go_on_replacing(&mut self) {
+    pub(super) fn continue_replacing(&mut self) {
         let Some(leaving) = self.operators.leaving else { return };
-        if self.is_troubled && self.awaits_rejection() {
+        if self.injects_faults && self.awaits_rejection() {
             return self.queue.push(self.now + ORDER_EVERY, Event::Operators);
         }
         let others: Vec<NodeId> = self.ids().filter(|id| *id != leaving).collect();
@@ -208,7 +208,7 @@ impl World {
             self.run_for(ORDER_EVERY);
         }
         if self.operators.leaving.is_none() && self.operators.lost.is_some() {
-            self.replace_somebody(Who::Anyone);
+            self.replace_somebody(Target::Anyone);
         }
         self.run_while(RECOVERY.times(2), |world| world.operators.leaving.is_some());
         assert_eq!(self.operators.leaving, None, "liveness: a member cannot be removed");

@@ -14,7 +14,7 @@ use crate::http::{Host, Request, Response};
 const TICK: Duration = Duration::from_millis(4);
 /// After the faults, each goal must be reached within this time. Leases and uploads may time out first.
 const CONVERGENCE: Duration = Duration::from_millis(4 * SCHED_LEASE_MS);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 impl World {
     /// The machine of the users.
@@ -32,7 +32,7 @@ impl World {
             mesh.advance(id.filter(|_| are_busy), now);
         } else {
             self.users().advance(id, are_busy, now);
-            self.serve_talks(id.filter(|_| are_busy));
+            self.serve_streams(id.filter(|_| are_busy));
         }
         for frame in self.host().flush(now) {
             let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
@@ -45,14 +45,14 @@ impl World {
     }
 
     /// Repeats an attempt until it succeeds, which it must in time.
-    pub(super) fn insist<T>(&mut self, attempt: impl Fn(&mut World) -> Result<T, String>) -> T {
+    pub(super) fn eventually<T>(&mut self, attempt: impl Fn(&mut World) -> Result<T, String>) -> T {
         let end = self.now + CONVERGENCE;
         loop {
             match attempt(self) {
                 Ok(result) => return result,
                 Err(problem) => assert!(self.now < end, "liveness: {problem}"),
             }
-            self.run_for(LOOK_EVERY);
+            self.run_for(POLL_EVERY);
         }
     }
 

@@ -28,7 +28,7 @@ impl World {
     /// Queues an input of a node until its turn. Returns it if the node need not wait.
     pub(super) fn wait_for_processor(&mut self, id: NodeId, event: Event) -> Option<Event> {
         let is_waiting = self.processor.inputs.contains_key(&id);
-        let Some(load) = self.plan.load.filter(|_| self.is_troubled || is_waiting) else {
+        let Some(load) = self.plan.load.filter(|_| self.injects_faults || is_waiting) else {
             return Some(event);
         };
         if matches!(event, Event::Wake { at, .. } if self.machine(id).wake != Some(at)) {

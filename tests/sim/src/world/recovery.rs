@@ -8,7 +8,7 @@ use simkit::Conditions;
 use super::World;
 use super::event::Event;
 use super::steps::is_up;
-use crate::disk::DiskTemper;
+use crate::disk::DiskModel;
 use crate::ledger::Entries;
 use crate::machine::Machine;
 
@@ -25,12 +25,12 @@ pub const AGREEMENT: Duration = Duration::from_secs(3);
 /// Then nothing may change for this long, which is more than the longest election timeout.
 pub const CALM: Duration = Duration::from_millis(500);
 /// How often conditions are checked.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 impl World {
     pub(super) fn recover(&mut self) {
-        self.trace.tell(self.now, || "everything is mended".into());
-        self.end_trouble();
+        self.trace.log(self.now, || "all faults end".into());
+        self.end_faults();
         self.finish_operations();
         self.check_liveness();
         if self.plan.profile == crate::plan::Profile::Operators {
@@ -78,7 +78,7 @@ impl World {
             // The node may still be fetching the entry from others.
             while found != expected && self.now < end {
                 found = self.request(*id, words.clone());
-                self.run_for(LOOK_EVERY);
+                self.run_for(POLL_EVERY);
             }
             assert_eq!(found, expected, "ledger: node {id} lacks what was acknowledged: {words:?}");
         }
@@ -142,7 +142,7 @@ impl World {
     /// Lazowska et al., "Quantitative system performance", 1984, chapter 5: X >= N / (Z + N D)). The work:
     /// the leader reads headers, then bodies; the follower writes, then flushes.
     fn transfer_max(&self, entries: u64) -> Duration {
-        let (wire, disk) = (Conditions::calm(), DiskTemper::calm());
+        let (wire, disk) = (Conditions::calm(), DiskModel::calm());
         let entries_max = self.plan.tuning.append_entries_max as u64;
         let in_flight = self.plan.tuning.append_in_flight_max as u64;
         let work = disk.access_max.times(3) + disk.flush_max;
@@ -150,10 +150,10 @@ impl World {
         window.times(entries.div_ceil(entries_max * in_flight))
     }
 
-    fn end_trouble(&mut self) {
-        (self.is_troubled, self.are_clients_busy) = (false, false);
+    fn end_faults(&mut self) {
+        (self.injects_faults, self.are_clients_busy) = (false, false);
         self.network.set_conditions(Conditions::calm());
-        self.machines.iter_mut().for_each(|machine| machine.disk.set_temper(DiskTemper::calm()));
+        self.machines.iter_mut().for_each(|machine| machine.disk.set_model(DiskModel::calm()));
         self.end_stops();
         self.restore();
     }
@@ -162,7 +162,7 @@ impl World {
     pub(super) fn run_while(&mut self, bound: Duration, is_wrong: impl Fn(&World) -> bool) {
         let end = self.now + bound;
         while self.now < end && is_wrong(self) {
-            self.run_until((self.now + LOOK_EVERY).min(end));
+            self.run_until((self.now + POLL_EVERY).min(end));
         }
     }
 
@@ -260,7 +260,7 @@ impl World {
     }
 
     /// Ends all faults, and checks that the cluster recovers.
-    pub fn insist_on_recovery(&mut self) -> super::Summary {
+    pub fn check_recovery(&mut self) -> super::Summary {
         self.recover();
         self.summary()
     }
@@ -287,14 +287,14 @@ mod tests {
             clients: 16,
             think_max: Duration::from_millis(1),
             network: Conditions::calm(),
-            temper: DiskTemper::calm(),
-            troubles: Vec::new(),
+            disk_model: DiskModel::calm(),
+            faults: Vec::new(),
             tuning,
             ..plan
         };
         let mut world = World::new(plan, 1);
         world.run_for(Duration::from_millis(500));
-        world.end_trouble();
+        world.end_faults();
         spoil(&mut world);
         simkit::seeds::caught(|| world.check_liveness()).err()
     }
@@ -310,9 +310,9 @@ mod tests {
         world.are_clients_busy = true;
         world.start_clients();
         world.run_for(Duration::from_secs(4));
-        world.end_trouble();
+        world.end_faults();
         // Even without delays, sending the entries one by one takes longer than a node may take to answer.
-        let (wire, disk, lag) = (Conditions::calm(), DiskTemper::calm(), world.lag_max());
+        let (wire, disk, lag) = (Conditions::calm(), DiskModel::calm(), world.lag_max());
         let append = wire.delay_min.times(2) + disk.access_min.times(3) + disk.flush_min;
         assert!(append.times(lag) > ANSWER, "{lag} entries");
         behind
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_far_behind_has_the_time_that_the_way_up_takes() {
+    fn a_node_that_is_far_behind_gets_time_to_catch_up() {
         let text = verdict(|world| {
             leave_behind(world);
         });
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_get_on_is_not_alive() {
+    fn a_node_that_makes_no_progress_is_not_alive() {
         let text = verdict(|world| {
             let behind = leave_behind(world);
             let leader = world.leader();

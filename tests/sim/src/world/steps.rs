@@ -11,7 +11,7 @@ use raft::{Configuration, RaftNode};
 
 use super::World;
 use super::event::Event;
-use crate::checkers::{Checkers, Look, News, Terms};
+use crate::checkers::{Checkers, Observation, Terms, Transitions};
 use crate::counts::Kind;
 use crate::machine::Hang;
 use crate::plan::Moment;
@@ -71,29 +71,29 @@ impl World {
                 self.arrive(to, card, &bytes);
                 self.network.take_back(bytes);
             }
-            Event::DiskDone { id, life, operation } => self.finish(id, life, operation),
+            Event::DiskDone { id, boot, operation } => self.finish(id, boot, operation),
             Event::Wake { id, at } => self.wake(id, at),
             Event::Client { client } => self.call(client),
             Event::Users => self.serve_users(),
             Event::Backup => self.advance_backup(),
             Event::Locks => self.tend_locks(),
-            Event::Operators => self.go_on_replacing(),
-            Event::Trouble if self.is_troubled => self.make_next_trouble(),
-            Event::Act(deed) if self.is_troubled => self.act(deed),
-            Event::Trouble | Event::Act(_) => {}
+            Event::Operators => self.continue_replacing(),
+            Event::Fault if self.injects_faults => self.inject_next_fault(),
+            Event::Action(action) if self.injects_faults => self.act(action),
+            Event::Fault | Event::Action(_) => {}
             Event::Resume { id, until } => {
                 if self.machine(id).paused_until == Some(until) {
                     self.resume(id);
                 }
             }
-            Event::DiskGoesOn { id, until } => {
+            Event::DiskResumes { id, until } => {
                 if self.machine(id).hang == Some(Hang::Until(until)) {
                     self.release_disk(id);
                 }
             }
-            Event::Power { id, life } => {
+            Event::Power { id, boot } => {
                 let machine = self.machine(id);
-                if machine.life == life && !machine.is_on() {
+                if machine.boot == boot && !machine.is_on() {
                     self.start(id);
                 }
             }
@@ -109,14 +109,14 @@ impl World {
         frame.append_copy(bytes);
         node.handle_frame(card, frame, local);
         self.trace.mix(now, ARRIVAL, to, bytes);
-        self.trace.tell(now, || format!("node {to} hears {}", trace::describe(bytes)));
+        self.trace.log(now, || format!("node {to} hears {}", trace::describe(bytes)));
         self.drain(to);
     }
 
-    fn finish(&mut self, id: NodeId, life: u64, operation: u64) {
+    fn finish(&mut self, id: NodeId, boot: u64, operation: u64) {
         let now = self.now;
         let machine = self.machine_mut(id);
-        if machine.life != life {
+        if machine.boot != boot {
             return;
         }
         if machine.hang.is_some() {
@@ -128,7 +128,7 @@ impl World {
         let done = completion.operation;
         node.handle_completion(completion, local);
         self.trace.mix(now, DISK_DONE, id, &operation.to_le_bytes());
-        self.trace.tell(now, || format!("node {id}'s disk has done {done:?}"));
+        self.trace.log(now, || format!("node {id}'s disk has done {done:?}"));
         self.drain(id);
     }
 
@@ -172,7 +172,7 @@ impl World {
             let request = node.execute(question.words(), local);
             self.clients.note_call(client, id, request, question, now);
             self.trace.mix(now, CALL, id, &client.to_le_bytes());
-            self.trace.tell(now, || format!("client {client} asks node {id}: {question:?}"));
+            self.trace.log(now, || format!("client {client} asks node {id}: {question:?}"));
             self.drain(id);
         }
     }
@@ -193,7 +193,7 @@ impl World {
         self.machine_mut(id).start(seed, unix_ms, now);
         self.mesh.iter_mut().for_each(|mesh| mesh.registry.handle_restart(id));
         self.trace.mix(now, START, id, &[]);
-        self.trace.tell(now, || format!("node {id} starts"));
+        self.trace.log(now, || format!("node {id} starts"));
         if self.trace.keeps_transitions()
             && let Some(node) = self.node_mut(id)
         {
@@ -214,7 +214,7 @@ impl World {
         self.machine_mut(id).crash();
         self.resume(id);
         self.trace.mix(self.now, CRASH, id, &[]);
-        self.trace.tell(self.now, || format!("node {id} loses power"));
+        self.trace.log(self.now, || format!("node {id} loses power"));
         let lost = self.clients.note_crash(id);
         lost.into_iter().for_each(|client| self.wake_client(client));
     }
@@ -238,8 +238,8 @@ impl World {
                     self.costs.flushes += u64::from(request.operation == block::Operation::Flush);
                     let machine = self.machine_mut(id);
                     let (operation, delay) = machine.disk.submit(request);
-                    let life = machine.life;
-                    self.queue.push(now + delay, Event::DiskDone { id, life, operation });
+                    let boot = machine.boot;
+                    self.queue.push(now + delay, Event::DiskDone { id, boot, operation });
                 }
                 Output::Console(text) => {
                     self.trace.take_console(&text);
@@ -247,7 +247,7 @@ impl World {
                     if let Some((_, heard)) = self.heard.as_mut().filter(|(from, _)| *from == id) {
                         heard.extend_from_slice(&text);
                     }
-                    self.trace.tell(now, || {
+                    self.trace.log(now, || {
                         format!("node {id} says {}", String::from_utf8_lossy(&text).trim())
                     });
                 }
@@ -268,10 +268,10 @@ impl World {
         }
         self.collect_spans(id);
         if self.users.is_some() {
-            self.look_at_programs(id);
+            self.inspect_programs(id);
         }
         if self.plan.has_locks {
-            self.look_at_locks(id);
+            self.inspect_locks(id);
         }
         self.look(id);
         self.schedule_wake(id);
@@ -284,7 +284,7 @@ impl World {
     }
 
     fn take_answer(&mut self, id: NodeId, request: node::RequestId, reply: kv::Reply) {
-        self.trace.tell(self.now, || format!("node {id} answers {reply:?}"));
+        self.trace.log(self.now, || format!("node {id} answers {reply:?}"));
         self.note_answer_for_backup(id, request, &reply);
         if self.awaited == Some((id, request)) {
             self.awaited = None;
@@ -332,7 +332,7 @@ impl World {
         }
         let (Some(raft), Some(kv)) = (node.raft(), node.kv()) else { return };
         let terms = terms_of(raft, &self.checkers, &mut self.terms);
-        let look = look_at(id, machine.life, terms, raft, kv);
+        let look = observe(id, machine.boot, terms, raft, kv);
         let content = |index: LogIndex| {
             let payload = &raft.entry_in_memory(index)?.payload;
             Some(trace::fingerprint(payload.kind(), &payload.bytes()))
@@ -343,16 +343,16 @@ impl World {
         };
         let news = self.checkers.look(&look, content, || kv.machine().digest(), has_quorum);
         self.spans.look(&look, has_quorum);
-        self.take_news(id, news);
+        self.handle_transitions(id, news);
     }
 
-    fn take_news(&mut self, id: NodeId, news: News) {
+    fn handle_transitions(&mut self, id: NodeId, news: Transitions) {
         if news.was_cut {
             self.counts.increment(Kind::Truncations);
-            self.trace.tell(self.now, || format!("node {id} cuts its log"));
+            self.trace.log(self.now, || format!("node {id} cuts its log"));
         }
         if let Some(candidate) = news.voted_for {
-            self.trace.tell(self.now, || format!("node {id} votes for {candidate}"));
+            self.trace.log(self.now, || format!("node {id} votes for {candidate}"));
             self.react(Moment::Voted, id);
         }
         if news.was_elected {
@@ -402,16 +402,16 @@ fn is_majority(configuration: &Configuration, holders: &BTreeSet<NodeId>) -> boo
         && majority(&configuration.voters_outgoing)
 }
 
-fn look_at<'a>(
+fn observe<'a>(
     id: NodeId,
-    life: u64,
+    boot: u64,
     terms: &'a Terms,
     raft: &RaftNode,
     kv: &KvService,
-) -> Look<'a> {
-    Look {
+) -> Observation<'a> {
+    Observation {
         id,
-        life,
+        boot,
         term: raft.term(),
         vote: raft.vote(),
         is_leader: raft.is_leader(),

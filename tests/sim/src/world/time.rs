@@ -11,17 +11,17 @@ use super::event::Event;
 use super::{WALL_MS, World};
 use crate::checkers::locks::{Locks, Reading};
 use crate::counts::Kind;
-use crate::plan::{Plan, Who};
+use crate::plan::{Plan, Target};
 
 /// A node cannot tell a jump of up to this from waiting.
-const TWITCH_MAX: Duration = Duration::from_millis(limits::TIME_JUMP_MIN_MS);
+const SMALL_JUMP_MAX: Duration = Duration::from_millis(limits::TIME_JUMP_MIN_MS);
 /// The maximum errors of wall clocks: seconds, minutes or years.
-const CALENDAR_MAX_MS: [u64; 3] = [5_000, 600_000, 20 * 365 * 86_400_000];
+const WALL_ERROR_MAX_MS: [u64; 3] = [5_000, 600_000, 20 * 365 * 86_400_000];
 /// The maximum durations of suspensions.
 const SLEEP_MAX_S: [u64; 3] = [1, 30, 50_000];
-/// How often the progress of the cluster is looked at, and in how many of these turns a lock is taken once.
-const TURN: Duration = Duration::from_millis(20);
-const TURNS_PER_LOCK: u64 = 5;
+/// How often the progress of the cluster is looked at, and in how many of these ticks a lock is taken once.
+const TICK: Duration = Duration::from_millis(20);
+const TICKS_PER_LOCK: u64 = 5;
 const TTL_MIN_MS: u64 = 20;
 const TTL_MAX_MS: u64 = 3_000;
 /// All locks must have expired this long after the cluster has recovered.
@@ -35,9 +35,9 @@ pub(super) struct Time {
     count: u64,
     /// See [`Reading`].
     slept: Duration,
-    twitched: Duration,
+    small_jumps: Duration,
     worked: Duration,
-    /// The last committed entry in the previous turn.
+    /// The last committed entry in the previous tick.
     committed: LogIndex,
     /// The machines whose wall clocks have been wrong.
     misdated: BTreeSet<NodeId>,
@@ -49,7 +49,7 @@ impl Time {
             locks: Locks::new(plan.tuning.clock_error_max_ppm),
             count: 0,
             slept: Duration::ZERO,
-            twitched: Duration::ZERO,
+            small_jumps: Duration::ZERO,
             worked: Duration::ZERO,
             committed: LogIndex(0),
             misdated: BTreeSet::new(),
@@ -70,58 +70,58 @@ impl World {
         let local = machine.local(now);
         if let Some(node) = machine.node.as_mut().filter(|_| local >= machine.wall_due) {
             machine.wall_due = local + Node::WALL_CLOCK_EVERY;
-            let shown_ms = unix_ms.saturating_add_signed(machine.calendar_ahead_ms);
+            let shown_ms = unix_ms.saturating_add_signed(machine.wall_ahead_ms);
             node.handle_wall_clock(shown_ms / 1_000, local);
         }
     }
 
     /// Sets a machine's wall clock to a wrong time, or to the right one again.
-    pub(super) fn disturb_calendar(&mut self, who: Who) {
-        let id = self.choose(who);
-        let most_ms = CALENDAR_MAX_MS[self.prng.below(3) as usize];
+    pub(super) fn disturb_wall_clock(&mut self, target: Target) {
+        let id = self.choose(target);
+        let most_ms = WALL_ERROR_MAX_MS[self.prng.below(3) as usize];
         let error_ms = self.prng.between(0, most_ms).cast_signed();
         let ahead_ms = [0, error_ms, error_ms, -error_ms, -error_ms][self.prng.below(5) as usize];
-        self.set_calendar(id, ahead_ms);
+        self.set_wall_clock(id, ahead_ms);
     }
 
     /// Sets a machine's wall clock this far ahead of the true time.
-    pub fn set_calendar(&mut self, id: NodeId, ahead_ms: i64) {
-        self.trace.tell(self.now, || format!("node {id}'s wall clock is {ahead_ms} ms ahead"));
-        self.machine_mut(id).calendar_ahead_ms = ahead_ms;
+    pub fn set_wall_clock(&mut self, id: NodeId, ahead_ms: i64) {
+        self.trace.log(self.now, || format!("node {id}'s wall clock is {ahead_ms} ms ahead"));
+        self.machine_mut(id).wall_ahead_ms = ahead_ms;
         self.time.misdated.insert(id);
         if self.machine(id).is_on() {
-            self.counts.increment(Kind::CalendarsStepped);
+            self.counts.increment(Kind::WallClocksStepped);
         }
     }
 
     /// Makes a node's clock jump forward by too little for the node to notice.
-    pub(super) fn twitch(&mut self, who: Who) {
-        let id = self.choose(who);
-        let span = self.prng.duration_between(Duration::from_millis(1), TWITCH_MAX);
-        self.counts.increment(Kind::ClockTwitches);
-        self.leap_by(id, span);
+    pub(super) fn nudge_clock(&mut self, target: Target) {
+        let id = self.choose(target);
+        let span = self.prng.duration_between(Duration::from_millis(1), SMALL_JUMP_MAX);
+        self.counts.increment(Kind::SmallClockJumps);
+        self.jump_clock_by(id, span);
     }
 
     /// Makes a node's clock jump forward, which may expire its timeouts.
-    pub fn leap_by(&mut self, id: NodeId, span: Duration) {
+    pub fn jump_clock_by(&mut self, id: NodeId, span: Duration) {
         let now = self.now;
-        self.trace.tell(now, || format!("node {id}'s clock leaps by {} ms", span.as_millis()));
-        if span <= TWITCH_MAX {
-            self.time.twitched = self.time.twitched + span;
+        self.trace.log(now, || format!("node {id}'s clock clock_jumps by {} ms", span.as_millis()));
+        if span <= SMALL_JUMP_MAX {
+            self.time.small_jumps = self.time.small_jumps + span;
         }
         let machine = self.machine_mut(id);
-        machine.clock.leap(span);
-        machine.leaps += 1;
+        machine.clock.jump_clock(span);
+        machine.clock_jumps += 1;
         if machine.is_on() {
             machine.wake = Some(now);
-            self.counts.increment(Kind::ClockLeaps);
+            self.counts.increment(Kind::ClockJumps);
             self.queue.push(now, Event::Wake { id, at: now });
         }
     }
 
     pub(super) fn suspend_for_a_while(&mut self) {
         let most = Duration::from_secs(SLEEP_MAX_S[self.prng.below(3) as usize]);
-        let span = self.prng.duration_between(TWITCH_MAX.times(2), most);
+        let span = self.prng.duration_between(SMALL_JUMP_MAX.times(2), most);
         let clocks_go_on = self.prng.chance(1, 2);
         self.suspend(span, clocks_go_on);
     }
@@ -129,15 +129,21 @@ impl World {
     /// Suspends all machines together with their network and their disks, like a laptop that sleeps. So no
     /// simulated time passes. Wall clocks go on; monotonic clocks do that under KVM.
     pub fn suspend(&mut self, span: Duration, clocks_go_on: bool) {
-        self.trace.tell(self.now, || format!("all machines sleep for {span}"));
+        self.trace.log(self.now, || format!("all machines sleep for {span}"));
         self.counts.increment(Kind::Suspensions);
         self.time.slept = self.time.slept + span;
-        self.ids().filter(|_| clocks_go_on).for_each(|id| self.leap_by(id, span));
+        self.ids().filter(|_| clocks_go_on).for_each(|id| self.jump_clock_by(id, span));
     }
 
     fn reading(&self) -> Reading {
-        let Time { slept, twitched, worked, .. } = self.time;
-        Reading { now: self.now, slept, twitched, worked, terms: self.terms_with_leaders() as u64 }
+        let Time { slept, small_jumps, worked, .. } = self.time;
+        Reading {
+            now: self.now,
+            slept,
+            small_jumps,
+            worked,
+            terms: self.terms_with_leaders() as u64,
+        }
     }
 
     /// Checks the locks, and sometimes takes another.
@@ -147,13 +153,13 @@ impl World {
         }
         let committed = self.checkers.committed();
         if std::mem::replace(&mut self.time.committed, committed) < committed {
-            self.time.worked = self.time.worked + TURN;
+            self.time.worked = self.time.worked + TICK;
         }
         self.time.locks.check_lateness(self.reading());
-        if self.prng.chance(1, TURNS_PER_LOCK) {
+        if self.prng.chance(1, TICKS_PER_LOCK) {
             self.take_lock();
         }
-        self.queue.push(self.now + TURN, Event::Locks);
+        self.queue.push(self.now + TICK, Event::Locks);
     }
 
     fn take_lock(&mut self) {
@@ -173,7 +179,7 @@ impl World {
         self.time.count += 1;
         let key = format!("lock:{}", self.time.count);
         let line = format!("SET {key} held NX {unit} {time}");
-        self.trace.tell(self.now, || format!("a client asks node {id}: {line}"));
+        self.trace.log(self.now, || format!("a client asks node {id}: {line}"));
         self.time.locks.note_asked(key, Duration::from_millis(ttl_ms), is_dated, self.reading());
         if let Some(node) = self.node_mut(id) {
             node.execute(words(&line), local);
@@ -182,7 +188,7 @@ impl World {
     }
 
     /// Checks which locks a node has.
-    pub(super) fn look_at_locks(&mut self, id: NodeId) {
+    pub(super) fn inspect_locks(&mut self, id: NodeId) {
         let (at, machine) = (self.reading(), &self.machines[usize::from(id.get()) - 1]);
         let kv = machine.node.as_ref().and_then(Node::kv);
         if let Some(kv) = kv.filter(|kv| !kv.machine().is_restoring()) {
@@ -196,7 +202,7 @@ impl World {
     pub(super) fn outlast_locks(&mut self) {
         let end = self.now + EXPIRY;
         while self.time.locks.are_held() && self.now < end {
-            self.run_for(TURN);
+            self.run_for(TICK);
         }
         assert!(!self.time.locks.are_held(), "locks: one expires late: {:?}", self.time.locks);
         let keys = self.time.locks.take_keys();

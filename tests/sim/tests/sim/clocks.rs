@@ -2,7 +2,7 @@
 
 use base::{Duration, NodeId};
 use kv::Reply;
-use sim::disk::DiskTemper;
+use sim::disk::DiskModel;
 use sim::plan::{Plan, Profile};
 use sim::world::World;
 use simkit::Conditions;
@@ -13,8 +13,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// A cluster with a leader and exact clocks. Only the test injects faults.
 fn cluster(nodes: u16) -> World {
     let plan = Plan::with_profile(1, Some(Profile::Calm));
-    let (network, temper) = (Conditions::calm(), DiskTemper::calm());
-    let mut plan = Plan { nodes, clients: 0, troubles: Vec::new(), network, temper, ..plan };
+    let (network, disk_model) = (Conditions::calm(), DiskModel::calm());
+    let mut plan = Plan { nodes, clients: 0, faults: Vec::new(), network, disk_model, ..plan };
     (plan.tuning.clock_error_max_ppm, plan.tuning.lease_reads) = (0, false);
     let mut world = World::new(plan, 1);
     world.run_for(SECOND.times(2));
@@ -75,7 +75,7 @@ fn a_leader_whose_wall_clock_is_400_days_off_changes_nothing_and_is_reported() {
         let (odd, since) = (follower(&world), world.now());
         let date = number(&mut world, odd, "PEXPIRETIME lock");
         world.crash(odd);
-        world.set_calendar(odd, ahead_ms);
+        world.set_wall_clock(odd, ahead_ms);
         world.power_on(odd);
         world.run_for(SECOND);
         transfer(&mut world, odd);
@@ -90,7 +90,7 @@ fn a_leader_whose_wall_clock_is_400_days_off_changes_nothing_and_is_reported() {
         for id in world.ids() {
             assert!(world.order(id, "raft status").0.contains(&warning));
         }
-        world.set_calendar(odd, 0);
+        world.set_wall_clock(odd, 0);
         world.run_for(SECOND.times(2));
         for id in world.ids() {
             assert!(!world.order(id, "raft status").0.contains("wall clock"));
@@ -106,7 +106,7 @@ fn one_wrong_wall_clock_does_not_overrule_one_right_one() {
     for ahead_ms in [DAYS_400_MS, -DAYS_400_MS] {
         let mut world = cluster(3);
         let (odd, first) = (follower(&world), world.leader());
-        world.set_calendar(odd, ahead_ms);
+        world.set_wall_clock(odd, ahead_ms);
         transfer(&mut world, odd);
         world.crash(first);
         world.suspend(SECOND.times(30_000), false);
@@ -145,11 +145,11 @@ fn a_night_without_power_does_not_count_and_the_first_date_after_it_is_right() {
     for (nodes, step_ms) in [(1, 0), (3, 0), (3, -DAYS_400_MS)] {
         let mut world = cluster(nodes);
         // The offset in the log may also be ahead: all hosts had a wrong date, which was corrected.
-        world.ids().for_each(|id| world.set_calendar(id, -step_ms));
+        world.ids().for_each(|id| world.set_wall_clock(id, -step_ms));
         set(&mut world, "lock held PX 20000");
         world.run_for(Duration::from_millis(5_500));
         world.ids().for_each(|id| world.crash(id));
-        world.ids().for_each(|id| world.set_calendar(id, 0));
+        world.ids().for_each(|id| world.set_wall_clock(id, 0));
         world.suspend(SECOND.times(30_000), false);
         world.ids().for_each(|id| world.power_on(id));
         // Until the leader has replayed its log, it does not know that all members support dates.
@@ -229,7 +229,7 @@ fn a_jump_of_the_only_clock_does_not_count() {
     for jump_ms in [151, 1_000, 86_400_000] {
         let mut world = cluster(1);
         set(&mut world, "lock held PX 5000");
-        world.leap_by(world.leader(), Duration::from_millis(jump_ms));
+        world.jump_clock_by(world.leader(), Duration::from_millis(jump_ms));
         world.run_for(SECOND);
         expect_ttl(&mut world, "lock", 4_000, 50);
         expect_date(&mut world);
@@ -243,7 +243,7 @@ fn a_leader_whose_clock_races_in_small_jumps_is_held_back() {
         set(&mut world, "lock held PX 20000");
         let racing = world.leader();
         for _ in 0..1_000 {
-            world.leap_by(racing, Duration::from_millis(20));
+            world.jump_clock_by(racing, Duration::from_millis(20));
             world.run_for(Duration::from_millis(10));
         }
         assert_eq!(world.leader(), racing);

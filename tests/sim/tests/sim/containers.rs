@@ -1,7 +1,7 @@
 //! Containers without faults: only slices, restores and migrations disturb them, and nobody must notice.
 
 use sim::counts::{Counts, Kind};
-use sim::disk::DiskTemper;
+use sim::disk::DiskModel;
 use sim::plan::{Plan, Profile};
 use sim::trace::Trace;
 use sim::world::World;
@@ -12,10 +12,10 @@ fn restores_and_migrations_cut_no_connection_and_restart_no_program() {
     let mut counts = Counts::default();
     for seed in 0..2 {
         let plan = Plan {
-            trouble: base::Duration::from_secs(6),
+            fault_phase: base::Duration::from_secs(6),
             network: Conditions::calm(),
-            temper: DiskTemper::calm(),
-            troubles: Vec::new(),
+            disk_model: DiskModel::calm(),
+            faults: Vec::new(),
             reactions: Vec::new(),
             restores_every: Some(2),
             ..Plan::with_profile(seed, Some(Profile::Containers))

@@ -11,12 +11,12 @@ fn settled(nodes: u16) -> World {
     let delay = Duration::from_micros(100);
     let network = Conditions { delay_min: delay, delay_max: delay, ..Conditions::calm() };
     let mut plan =
-        Plan { nodes, network, clients: 0, troubles: Vec::new(), has_ledger: true, ..plan };
+        Plan { nodes, network, clients: 0, faults: Vec::new(), has_ledger: true, ..plan };
     (plan.tuning.clock_error_max_ppm, plan.tuning.snapshot_entries) = (0, 100_000);
     (plan.tuning.append_entries_max, plan.tuning.append_in_flight_max) = (512, 16);
     (plan.tuning.entry_cache_max_bytes, plan.tuning.lease_reads) = (1 << 23, false);
-    plan.temper.flush_max = Duration::from_micros(300);
-    plan.temper.access_max = plan.temper.access_min;
+    plan.disk_model.flush_max = Duration::from_micros(300);
+    plan.disk_model.access_max = plan.disk_model.access_min;
     let mut world = World::new(plan, 1);
     world.run_for(Duration::from_secs(20));
     world.take_costs();

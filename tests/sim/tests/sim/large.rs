@@ -11,7 +11,7 @@ const NODES: usize = 32;
 fn quiet_cluster() -> World {
     let plan = Plan::with_profile(1, Some(Profile::Large));
     assert_eq!(usize::from(plan.nodes), NODES);
-    World::new(Plan { troubles: Vec::new(), ..plan }, 1)
+    World::new(Plan { faults: Vec::new(), ..plan }, 1)
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn a_large_cluster_outlives_the_loss_of_a_minority() {
     assert!(world.leaders().next().is_some_and(|leader| !lost.contains(&leader)));
     world.ids().filter(|id| !lost.contains(id)).for_each(|id| world.ask(id));
 
-    let summary = world.insist_on_recovery();
+    let summary = world.check_recovery();
     assert_eq!(summary.counts.get(Kind::Crashes), 15);
     assert!(summary.counts.get(Kind::LeaderChanges) >= 1);
     assert!(summary.entries > 60, "what was asked is in the log: {} entries", summary.entries);

@@ -1,13 +1,14 @@
 //! Scenarios in the simulator, and tests of the simulator itself. One program is built sooner than many.
 
 mod backups;
+mod byzantine;
 mod clocks;
 mod conformance;
 mod containers;
+mod corruption;
 mod costs;
-mod hardships;
+mod faults;
 mod large;
-mod liars;
 mod members;
 mod memory;
 mod mesh_core;
@@ -15,8 +16,7 @@ mod mesh_nodes;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod overload;
-mod rot;
 mod runs;
-mod scenes;
+mod scenarios;
 mod silence;
 mod tracing;

@@ -56,7 +56,7 @@ fn a_node_joins_while_writes_go_on_and_counts_from_then_on() {
         world.run_for(SECOND);
         world.ask(new);
         world.power_on(leader);
-        let summary = world.insist_on_recovery();
+        let summary = world.check_recovery();
         assert!(summary.entries > 50, "seed {seed}: {} entries", summary.entries);
         assert_eq!(world.configuration(new).voters, [1, 2, 3, 4].map(node));
     }
@@ -105,7 +105,7 @@ fn a_node_that_is_interrupted_on_its_way_in_goes_on() {
         world.run_for(Duration::from_millis(500));
         world.power_on(node(1));
         wait_for_vote(&mut world, new, seed);
-        world.insist_on_recovery();
+        world.check_recovery();
     }
 }
 
@@ -130,7 +130,7 @@ fn the_leader_is_removed_by_any_node_and_is_quiet() {
         world.run_for(SECOND.times(2));
         assert_eq!((world.term(new), leader(&mut world)), (term, new), "seed {seed}");
         world.retire(old);
-        world.insist_on_recovery();
+        world.check_recovery();
     }
 }
 
@@ -151,7 +151,7 @@ fn a_node_that_was_removed_while_it_was_off_is_told() {
     let (text, status) = world.order(away, "raft remove 1");
     assert_eq!(status, 1, "{text}");
     world.retire(away);
-    world.insist_on_recovery();
+    world.check_recovery();
 }
 
 /// The leader has not noticed yet that it is alone.
@@ -165,7 +165,7 @@ fn a_removal_just_after_the_majority_has_failed_never_takes_effect() {
         let (text, status) = world.order(leader, &format!("raft remove {}", lost[1]));
         assert!(status == 1 && text.contains("is not removed"), "seed {seed}: {text}");
         lost.iter().for_each(|id| world.power_on(*id));
-        world.insist_on_recovery();
+        world.check_recovery();
         assert_eq!(world.configuration(leader).voters, [1, 2, 3].map(node), "seed {seed}");
     }
 }
@@ -191,7 +191,7 @@ fn a_member_that_was_away_meets_a_group_of_others() {
     world.power_on(away);
     world.run_for(SECOND.times(2));
     world.ask(away);
-    world.insist_on_recovery();
+    world.check_recovery();
     assert_eq!(world.configuration(away).voters, [3, 4, 5].map(node));
 }
 
@@ -218,7 +218,7 @@ fn a_joint_change_meets_a_power_cut() {
             assert_eq!(configuration.voters.len(), 5, "seed {seed}: never in between");
             undone += 1;
         }
-        world.insist_on_recovery();
+        world.check_recovery();
     }
     assert!(done > 5 && undone > 5, "both happen: {done} done, {undone} undone");
 }
@@ -257,5 +257,5 @@ fn what_cannot_be_is_refused_with_a_reason() {
     world.run_for(SECOND);
     refused(&mut world, "raft remove 2", "no leader is known");
     world.mend();
-    world.insist_on_recovery();
+    world.check_recovery();
 }

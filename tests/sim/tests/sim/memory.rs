@@ -1,6 +1,6 @@
 //! Refused memory reservations. Whichever reservation fails, nothing is lost and the cluster recovers.
 
-use crate::scenes;
+use crate::scenarios;
 
 use base::{Duration, NodeId, limits};
 use sim::world::World;
@@ -54,12 +54,12 @@ fn election(world: &mut World, fail: &dyn Fn(&mut World)) {
 /// reservations.
 fn fail_each(scene: Scene) -> u64 {
     for number in 0..RESERVATIONS_MAX {
-        let mut world = scenes::quiet_cluster(1, SNAPSHOT_ENTRIES);
+        let mut world = scenarios::quiet_cluster(1, SNAPSHOT_ENTRIES);
         scene(&mut world, &|world| {
             world.ids().for_each(|id| world.fail_reservation(id, number));
         });
         let is_beyond = world.ids().all(|id| world.has_reservation_to_fail(id));
-        world.insist_on_recovery();
+        world.check_recovery();
         if is_beyond {
             return number;
         }
@@ -89,7 +89,7 @@ fn any_reservation_may_fail_during_an_election() {
 
 #[test]
 fn a_write_that_its_link_has_no_room_for_is_retried_soon() {
-    let mut world = scenes::quiet_cluster(1, 1_000);
+    let mut world = scenarios::quiet_cluster(1, 1_000);
     let leader = leader(&mut world);
     let follower = world.ids().find(|id| *id != leader).expect("there are others");
     world.run_for(Duration::from_secs(1));

@@ -6,7 +6,7 @@
 
 use base::Duration;
 use sim::bug::Bug;
-use sim::plan::{Act, Moment, Plan, Profile, Reaction, Trouble, Who};
+use sim::plan::{Action, Fault, Moment, Plan, Profile, Reaction, Target};
 use sim::trace::Trace;
 use sim::world::World;
 use simkit::seeds;
@@ -68,11 +68,12 @@ found! {
     two_votes_in_a_term:
         Bug::Raft(raft::Mutant::VoteTwice), Some(Profile::Figure8), "election safety";
     a_damaged_entry_that_is_taken_for_absent:
-        Bug::Raft(raft::Mutant::DamagedIsAbsent), Some(Profile::Rot), "leader completeness";
+        Bug::Raft(raft::Mutant::DamagedIsAbsent), Some(Profile::Corruption), "leader completeness";
     an_acknowledgement_of_what_is_damaged:
-        Bug::Raft(raft::Mutant::AcknowledgesDamaged), Some(Profile::Rot), "acknowledged entries are not damaged";
+        Bug::Raft(raft::Mutant::AcknowledgesDamaged), Some(Profile::Corruption),
+        "acknowledged entries are not damaged";
     a_damaged_entry_that_is_let_go_because_one_denies_it:
-        Bug::Raft(raft::Mutant::LetsGoOnOneDenial), Some(Profile::Rot), "leader completeness";
+        Bug::Raft(raft::Mutant::LetsGoOnOneDenial), Some(Profile::Corruption), "leader completeness";
     a_lease_that_is_kept_across_a_pause:
         Bug::Raft(raft::Mutant::LeaseKeptAcrossPause), Some(Profile::PausedLeases), "linearizability";
     a_pause_that_counts_as_elapsed_time:
@@ -84,7 +85,8 @@ found! {
     a_migration_that_is_committed_before_its_state_is_complete:
         Bug::Containers(node::ContainerMutant::CommitsEarly), Some(Profile::Containers), "complete state";
     a_reset_of_a_tunnel_that_has_moved:
-        Bug::Containers(node::ContainerMutant::ResetsAnyEpoch), Some(Profile::Containers), "cut without a fault";
+        Bug::Containers(node::ContainerMutant::ResetsAnyEpoch), Some(Profile::Containers),
+        "cut without a fault";
 }
 
 /// A successor must be elected and must write within the few milliseconds by which the clocks disagree.
@@ -96,8 +98,8 @@ fn a_lease_that_is_as_long_as_the_promise_by_the_wrong_clock() {
         plan.tuning.clock_error_min_ppm = plan.tuning.clock_error_max_ppm;
         (plan.tuning.suspects_silence, plan.tuning.backs_off) = (true, false);
         let moment = Duration::from_micros(200);
-        (plan.network.delay_max, plan.temper.flush_max) = (moment, moment);
-        plan.troubles = vec![(1, Trouble::CutOff(Who::Leader))];
+        (plan.network.delay_max, plan.disk_model.flush_max) = (moment, moment);
+        plan.faults = vec![(1, Fault::CutOff(Target::Leader))];
         plan.reactions.clear();
     });
 }
@@ -108,8 +110,8 @@ fn a_lease_that_is_as_long_as_the_promise_by_the_wrong_clock() {
 fn a_write_of_a_replica_whose_epoch_has_ended() {
     let bug = Bug::Containers(node::ContainerMutant::WritesWithoutFence);
     assert_found(Some(Profile::Containers), bug, "one owner", |plan| {
-        (plan.nodes, plan.troubles) = (3, vec![(1, Trouble::OversleepWithWrites)]);
-        (plan.trouble, plan.pause) = (Duration::from_secs(30), Duration::from_secs(8));
+        (plan.nodes, plan.faults) = (3, vec![(1, Fault::LongPauseWithWrites)]);
+        (plan.fault_phase, plan.fault_interval) = (Duration::from_secs(30), Duration::from_secs(8));
         plan.tuning.lease_reads = false;
         plan.reactions.clear();
     });
@@ -122,8 +124,8 @@ fn a_source_that_goes_on_without_asking_the_log() {
     assert_found(Some(Profile::Containers), bug, "one owner", |plan| {
         let (moment, delay_max) = (Moment::Frozen, Duration::from_millis(2));
         plan.reactions =
-            vec![Reaction { moment, chance_per_mille: 300, delay_max, act: Act::CutOff }];
-        (plan.troubles, plan.pause) = (vec![(1, Trouble::Mend)], Duration::from_secs(3));
+            vec![Reaction { moment, chance_per_mille: 300, delay_max, act: Action::CutOff }];
+        (plan.faults, plan.fault_interval) = (vec![(1, Fault::Heal)], Duration::from_secs(3));
     });
 }
 

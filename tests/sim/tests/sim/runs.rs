@@ -1,6 +1,6 @@
 //! Tests of the simulator itself: runs are deterministic, and every kind of fault occurs.
 
-use crate::scenes;
+use crate::scenarios;
 
 use std::ops::Range;
 
@@ -36,10 +36,10 @@ fn every_fault_fires() {
     }
     // This needs two leaders with unreplicated entries that are damaged on both, which is rare in random
     // runs.
-    let (mut world, _) = scenes::tails_of_two_leaders(1);
-    counts += &world.insist_on_recovery().counts;
-    let (mut world, _) = scenes::lost_state(1);
-    counts += &world.insist_on_recovery().counts;
+    let (mut world, _) = scenarios::tails_of_two_leaders(1);
+    counts += &world.check_recovery().counts;
+    let (mut world, _) = scenarios::lost_state(1);
+    counts += &world.check_recovery().counts;
     let containers = Options { profile: Some(Profile::Containers), ..Options::default() };
     for seed in OF_CONTAINERS {
         if counts.missing(&Kind::all()).is_empty() {
@@ -80,7 +80,7 @@ fn a_trace_can_be_read() {
     run.passed();
     let lines = run.trace.lines();
     for wanted in
-        ["starts", "Append of term", "votes for", "is the leader of term", "trouble: ", "asks node"]
+        ["starts", "Append of term", "votes for", "is the leader of term", "fault: ", "asks node"]
     {
         assert!(lines.iter().any(|line| line.contains(wanted)), "{wanted}");
     }

@@ -10,7 +10,7 @@ use simkit::Conditions;
 fn plan(seed: u64, profile: Profile, suspects_silence: bool) -> Plan {
     let plan = Plan::with_profile(seed, Some(profile));
     let tuning = Tuning { suspects_silence, lease_reads: false, ..plan.tuning };
-    Plan { nodes: 3, tuning, troubles: Vec::new(), reactions: Vec::new(), ..plan }
+    Plan { nodes: 3, tuning, faults: Vec::new(), reactions: Vec::new(), ..plan }
 }
 
 /// The time until there is another leader, after the leader was paused at some moment.
@@ -20,7 +20,7 @@ fn replaced_after(seed: u64, suspects_silence: bool) -> Duration {
     let mut world = World::new(plan, seed);
     world.run_for(Duration::from_millis(1_000 + 7 * seed));
     let (old, since) = (world.leader(), world.now());
-    world.stand_still(old, Duration::from_secs(1));
+    world.pause_for(old, Duration::from_secs(1));
     while world.leaders().all(|id| id == old) {
         world.run_for(Duration::from_millis(1));
     }
@@ -58,11 +58,11 @@ fn leaders_under_load(seed: u64, suspects_silence: bool) -> (usize, u64) {
         let ids: Vec<NodeId> = world.ids().collect();
         let id = ids[prng.below(ids.len() as u64) as usize];
         let span = prng.duration_between(Duration::from_millis(5), Duration::from_millis(70));
-        world.stand_still(id, span);
+        world.pause_for(id, span);
         world.run_for(Duration::from_millis(100));
     }
     let leaders = world.terms_with_leaders();
-    let counts = world.insist_on_recovery().counts;
+    let counts = world.check_recovery().counts;
     (leaders, counts.get(Kind::Pauses))
 }
 

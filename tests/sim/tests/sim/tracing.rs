@@ -3,7 +3,6 @@
 use base::{Duration, NodeId};
 use serde_json::{Value, json};
 use sim::plan::Plan;
-use sim::trace::Trace;
 use sim::world::World;
 
 /// A quiet cluster with a ledger.

@@ -39,8 +39,8 @@ fn every_step_of_many_runs_is_one_that_the_specification_allows() {
         totals += check(seed, &transitions(seed, profile));
     }
     // Traces without events would conform, too.
-    let Totals { lives, leaders, commits, votes, appends, snapshots } = totals;
-    assert!(lives > 200 && leaders > 60 && votes > 150, "{totals:?}");
+    let Totals { boots, leaders, commits, votes, appends, snapshots } = totals;
+    assert!(boots > 200 && leaders > 60 && votes > 150, "{totals:?}");
     assert!(commits > 3_000 && appends > 6_000 && snapshots > 10, "{totals:?}");
 }
 

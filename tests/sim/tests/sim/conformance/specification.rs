@@ -8,7 +8,7 @@ use super::event::{Event, Message, Node, Role};
 /// The number of events that were checked.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Totals {
-    pub lives: u64,
+    pub boots: u64,
     pub leaders: u64,
     pub commits: u64,
     pub votes: u64,
@@ -18,7 +18,7 @@ pub struct Totals {
 
 impl AddAssign for Totals {
     fn add_assign(&mut self, more: Totals) {
-        self.lives += more.lives;
+        self.boots += more.boots;
         self.leaders += more.leaders;
         self.commits += more.commits;
         self.votes += more.votes;
@@ -136,7 +136,7 @@ impl Specification {
 
     /// A node starts or restarts. It must still know what it has told others.
     fn begin(&mut self, event: &Event, known: &mut Known) -> Verdict {
-        self.totals.lives += 1;
+        self.totals.boots += 1;
         require(event.role == Role::Follower, "a node starts as a follower")?;
         require(event.term >= known.revealed, "a node has forgotten its term")?;
         let vote = known.votes.get(&event.term);
@@ -183,7 +183,7 @@ impl Specification {
                 require(leader == Some(&event.node), "the leader of that term says so")?;
                 require(
                     message.term < event.term || event.role == Role::Leader,
-                    "who says so leads, unless its term has passed",
+                    "the sender leads, unless its term has passed",
                 )?;
             }
             "MsgVote" => {
@@ -198,7 +198,7 @@ impl Specification {
             }
             "MsgVoteResp" => require(
                 message.term < event.term || event.vote.as_ref() != Some(&message.to),
-                "who was voted for is told so",
+                "the candidate is told of the vote",
             )?,
             "MsgAppResp" if !message.reject && message.term == event.term => {
                 require(message.index <= event.log, "it has what it confirms")?;

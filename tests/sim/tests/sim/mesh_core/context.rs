@@ -49,7 +49,7 @@ pub struct Context {
     pub tick: Duration,
     pub prng: Prng,
     /// Whether the time of faults and changes has not ended yet.
-    pub is_stormy: bool,
+    pub injects_faults: bool,
     pub counts: Counts<Count>,
     /// The `POST` requests that have reached an instance, with its service.
     pub posts: BTreeSet<(u64, &'static str)>,
@@ -66,7 +66,7 @@ impl Context {
             now: Instant::ORIGIN,
             tick: Duration::from_millis(prng.between(3, 10)),
             prng,
-            is_stormy: true,
+            injects_faults: true,
             counts: Counts::default(),
             posts: BTreeSet::new(),
             last_number: 0,
@@ -76,7 +76,7 @@ impl Context {
 
     /// Whether any fault may be injected now.
     pub fn is_chaotic(&self) -> bool {
-        self.is_stormy && self.scenario == Scenario::Chaos
+        self.injects_faults && self.scenario == Scenario::Chaos
     }
 
     /// A number that the run has not used before.

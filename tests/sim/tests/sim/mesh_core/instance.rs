@@ -93,7 +93,7 @@ impl Instance {
         });
     }
 
-    pub fn fall_ill(&mut self, condition: Condition, context: &mut Context) {
+    pub fn begin_fault(&mut self, condition: Condition, context: &mut Context) {
         context.log(format_args!("instance {} is {condition:?}", self.address));
         (self.condition, self.recovers_at) = (condition, context.after(100, 5_000));
     }

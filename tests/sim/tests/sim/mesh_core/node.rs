@@ -13,8 +13,8 @@ use super::context::{Bug, Context, Count, Scenario};
 use super::observer::Observer;
 use super::settings::ORDERS;
 
-/// A proxy that needs more turns than this without any input is spinning.
-const TURNS_MAX: usize = 1_000;
+/// A proxy that needs more iterations than this without any input is spinning.
+const ITERATIONS_MAX: usize = 1_000;
 
 /// The tables of a mesh without services keep some of their capacity.
 const EMPTY_MESH_MAX_BYTES: usize = 16 * 1_024;
@@ -85,8 +85,8 @@ impl Node {
             return;
         }
         let (evicted, mirrored) = self.totals();
-        for turn in 0.. {
-            assert!(turn < TURNS_MAX, "the proxy never rests");
+        for iteration in 0.. {
+            assert!(iteration < ITERATIONS_MAX, "the proxy never becomes idle");
             self.network.step(&mut self.proxy, &mut self.observer, now);
             self.take_outputs(context);
             if !self.network.step(&mut self.proxy, &mut self.observer, now) {

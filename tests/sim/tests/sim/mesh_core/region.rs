@@ -19,7 +19,7 @@ use super::operator::{Operator, Stage};
 use super::settings::{self, ORDERS, OTHER_REGION, RELAY, SERVICES, SHADOW, TUNNEL, name};
 use super::socket::Socket;
 
-const AILMENTS: [(Condition, Count); 6] = [
+const FAULTS: [(Condition, Count); 6] = [
     (Condition::Crashed, Count::InstanceCrash),
     (Condition::Hung, Count::InstanceHang),
     (Condition::CutOff, Count::InstanceCutOff),
@@ -93,8 +93,8 @@ impl Region {
 
     /// Returns the streams that its nodes have opened to other nodes, with their addresses.
     pub fn step(&mut self, context: &mut Context) -> Vec<(Socket, SocketAddr)> {
-        if context.is_stormy {
-            self.afflict_instance(context);
+        if context.injects_faults {
+            self.inject_instance_fault(context);
             self.replace_instance(context);
             self.change_settings(context);
         }
@@ -124,7 +124,7 @@ impl Region {
         self.clients.iter_mut().for_each(|client| client.begin(&mut self.cluster.nodes, context));
     }
 
-    /// An instance that may be harmed or replaced.
+    /// An instance that may get a fault or be replaced.
     fn victim(&self, context: &mut Context) -> Option<usize> {
         let first = if context.scenario == Scenario::Crashes { SURVIVORS } else { 0 };
         let is_registered = |index: &usize| self.operators[*index].stage == Stage::Registered;
@@ -132,16 +132,16 @@ impl Region {
         (!candidates.is_empty()).then(|| context.pick(&candidates))
     }
 
-    fn afflict_instance(&mut self, context: &mut Context) {
+    fn inject_instance_fault(&mut self, context: &mut Context) {
         let scenario = context.scenario;
         let (condition, count) = match scenario {
-            Scenario::Chaos if context.once_in(1_000) => context.pick(&AILMENTS),
-            Scenario::Crashes if context.once_in(700) => AILMENTS[0],
+            Scenario::Chaos if context.once_in(1_000) => context.pick(&FAULTS),
+            Scenario::Crashes if context.once_in(700) => FAULTS[0],
             _ => return,
         };
         if let Some(index) = self.victim(context) {
             context.count(count);
-            self.operators[index].instance.fall_ill(condition, context);
+            self.operators[index].instance.begin_fault(condition, context);
         }
     }
 
@@ -228,7 +228,7 @@ impl Region {
     }
 
     /// Chooses settings with which all instances get traffic from all nodes.
-    pub fn calm_down(&mut self, context: &mut Context) {
+    pub fn end_faults(&mut self, context: &mut Context) {
         self.cluster.commit(&Command::DeleteCanary { name: name(ORDERS) }, context);
         for service in SERVICES {
             self.cluster.commit(&settings::policy(service, context), context);
@@ -240,7 +240,7 @@ impl Region {
     }
 
     /// What has not recovered from the faults yet.
-    pub fn ailment(&self, now: Instant) -> Option<String> {
+    pub fn health_problem(&self, now: Instant) -> Option<String> {
         let is_unsettled = |it: &&Operator| match it.stage {
             Stage::Registered => {
                 !it.is_in_registry(&self.cluster) || it.instance.condition != Condition::Well
@@ -266,7 +266,7 @@ impl Region {
     }
 
     /// A node that cannot use the other region.
-    pub fn estrangement(&self, now: Instant) -> Option<String> {
+    pub fn federation_problem(&self, now: Instant) -> Option<String> {
         let is_estranged = |node: &&Node| {
             let regions = node.observer.mesh.federation().regions();
             regions.iter().any(|region| region.state(now) != RegionState::Fresh)

@@ -84,7 +84,7 @@ pub fn policy(service: &str, context: &mut Context) -> Command {
         policy["panic_percent"] = context.pick(&[0, 0, 50]).into();
         policy["requests_max"] = context.pick(&[0, 0, 0, 3]).into();
     }
-    if !context.is_stormy {
+    if !context.injects_faults {
         // Only traffic closes a breaker, so every instance must get some.
         (policy["balancing"], policy["subset_size"]) = ("round_robin".into(), 0.into());
     }

@@ -8,7 +8,7 @@ use super::client::Client;
 use super::context::{Bug, Context, Count, Scenario};
 use super::region::Region;
 
-const STORM: Duration = Duration::from_secs(12);
+const FAULT_PHASE: Duration = Duration::from_secs(12);
 
 /// Each of the later phases must reach its goal within this time.
 const PHASE_MAX: Duration = Duration::from_secs(60);
@@ -28,16 +28,16 @@ struct World {
 /// Runs a seed, and panics if a checker fires.
 pub fn run(scenario: Scenario, bug: Option<Bug>, seed: u64) -> Counts<Count> {
     let mut world = World::new(Context::new(scenario, bug, seed));
-    while world.context.now < Instant::ORIGIN + STORM {
+    while world.context.now < Instant::ORIGIN + FAULT_PHASE {
         world.step();
     }
 
-    world.context.is_stormy = false;
-    world.regions.iter_mut().for_each(|region| region.calm_down(&mut world.context));
-    world.run_while(Region::ailment);
+    world.context.injects_faults = false;
+    world.regions.iter_mut().for_each(|region| region.end_faults(&mut world.context));
+    world.run_while(Region::health_problem);
     // A node that is short of memory may go on refusing the requests for its summary.
     if world.regions.iter().flat_map(|it| &it.cluster.nodes).all(|node| !node.is_short_of_memory) {
-        world.run_while(Region::estrangement);
+        world.run_while(Region::federation_problem);
     }
 
     world.has_traffic = false;

@@ -17,7 +17,7 @@ const WINDOW_BYTES: u64 = 120_000;
 /// … but not those between [`App::Pipe`] and it, which would wait for each other.
 const PIPED_WINDOW_BYTES: u64 = 12_000;
 
-/// How a talk has ended.
+/// How a stream has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     /// The program has never answered.
@@ -30,11 +30,11 @@ pub enum End {
 
 /// A client with a `CONNECT` stream.
 #[derive(Debug)]
-pub struct Talk {
+pub struct Stream {
     /// [`App::Echo`] or [`App::Pipe`].
     pub app: App,
     /// The node that has accepted the connection.
-    pub anchor: NodeId,
+    pub entry_node: NodeId,
     /// The bytes that were sent …
     pub sent: u64,
     /// … and those that have come back.
@@ -52,16 +52,16 @@ pub struct Talk {
     prng: Prng,
 }
 
-impl Talk {
+impl Stream {
     /// Connects to an app through a node.
-    pub fn new(host: &mut Host, app: App, anchor: NodeId, seed: u64, now: Instant) -> Talk {
+    pub fn new(host: &mut Host, app: App, entry_node: NodeId, seed: u64, now: Instant) -> Stream {
         let (mut prng, name) = (Prng::new(seed), app.name());
-        Talk {
+        Stream {
             app,
-            anchor,
+            entry_node,
             sent: 0,
             echoed: 0,
-            connection: host.connect(anchor, node::MESH_PORT),
+            connection: host.connect(entry_node, node::MESH_PORT),
             request: format!("CONNECT {name}:80 HTTP/1.1\r\nHost: {name}:80\r\n\r\n").into(),
             head: Vec::new(),
             began: now,
@@ -109,10 +109,10 @@ impl Talk {
             if !self.head.ends_with(b"\r\n\r\n") {
                 self.head.push(byte);
             } else if self.head.starts_with(b"HTTP/1.1 200") {
-                let Talk { app, anchor, sent, echoed, .. } = *self;
+                let Stream { app, entry_node, sent, echoed, .. } = *self;
                 assert!(
                     echoed < sent && byte == self.byte_at(echoed),
-                    "exactly once: byte {echoed} of {sent} from {app:?} through node {anchor} is wrong"
+                    "exactly once: byte {echoed} of {sent} from {app:?} through node {entry_node} is wrong"
                 );
                 self.echoed += 1;
             }

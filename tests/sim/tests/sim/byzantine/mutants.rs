@@ -7,9 +7,9 @@ use bft::{Config, Mutant};
 use simkit::seeds::failures;
 
 use bft::Lie;
-use sim::liars::cluster::Cluster;
-use sim::liars::faults::Network;
-use sim::liars::twins;
+use sim::byzantine::cluster::Cluster;
+use sim::byzantine::network::Network;
+use sim::byzantine::twins;
 
 /// Checks that a seed fails, and that the first one to do so violates this property.
 #[track_caller]
@@ -22,10 +22,10 @@ fn with(mutant: Mutant) -> impl Fn(&mut Config) {
     move |config| config.mutant = Some(mutant)
 }
 
-/// Four replicas, one of which is a liar.
-fn with_liar(lie: Lie, seed: u64, change: impl Fn(&mut Config)) {
+/// Four replicas, one of which is a Byzantine replica.
+fn with_byzantine(behaviour: Lie, seed: u64, change: impl Fn(&mut Config)) {
     let mut cluster = Cluster::with(4, seed, Network::calm(), change);
-    cluster.make_liar(0, lie);
+    cluster.make_byzantine(0, behaviour);
     for at in 0..20 {
         cluster.submit(1 + at % 3);
         cluster.run(Duration::from_millis(50));
@@ -34,9 +34,9 @@ fn with_liar(lie: Lie, seed: u64, change: impl Fn(&mut Config)) {
 }
 
 /// Four honest replicas with frequently changing partitions.
-fn parted(seed: u64, change: impl Fn(&mut Config)) {
+fn partitioned(seed: u64, change: impl Fn(&mut Config)) {
     let mut prng = Prng::new(seed);
-    let network = Network::stormy(100, Instant::from_millis(20_000));
+    let network = Network::lossy(100, Instant::from_millis(20_000));
     let mut cluster = Cluster::with(4, seed, network, change);
     for at in 0..40 {
         cluster.network.groups = (0..4).map(|_| u32::from(prng.chance(1, 4))).collect();
@@ -52,17 +52,17 @@ fn decided_and_left(seed: u64, change: impl Fn(&mut Config)) {
     let mut prng = Prng::new(seed);
     let network = Network { stable_from: Instant::from_millis(8_000), ..Network::calm() };
     let mut cluster = Cluster::with(4, seed, network, change);
-    cluster.make_liar(1 + prng.below(3) as usize, Lie::Forge);
+    cluster.make_byzantine(1 + prng.below(3) as usize, Lie::Forge);
     cluster.submit(0);
     let is_decided = |cluster: &Cluster| !cluster.copies[0].machine.executed.is_empty();
     let end = cluster.now + Duration::from_micros(prng.between(500, 20_000));
     cluster.run_until(end, is_decided);
-    cluster.part(vec![1, 0, 0, 0]);
-    for place in 1..4 {
-        cluster.submit(place);
+    cluster.partition(vec![1, 0, 0, 0]);
+    for index in 1..4 {
+        cluster.submit(index);
     }
     cluster.run(Duration::from_secs(6));
-    cluster.part(Vec::new());
+    cluster.partition(Vec::new());
     cluster.expect_everything(Duration::from_secs(20));
 }
 
@@ -73,30 +73,30 @@ fn equivocated_and_left(seed: u64, change: impl Fn(&mut Config)) {
     let network = Network { stable_from: Instant::from_millis(8_000), ..Network::calm() };
     let mut cluster = Cluster::with(4, seed, network, change);
     cluster.add_twin(0);
-    cluster.part(vec![0, 0, 0, 1, 1]);
+    cluster.partition(vec![0, 0, 0, 1, 1]);
     // Either of the two requests may be the one that is decided.
     let (first, second) = if seed.is_multiple_of(2) { (1, 3) } else { (3, 1) };
     cluster.submit(first);
     cluster.submit(second);
     let is_decided = |cluster: &Cluster| !cluster.copies[1].machine.executed.is_empty();
     assert!(cluster.run_until(Instant::from_millis(200), is_decided));
-    cluster.part(vec![1, 1, 0, 0, 0]);
+    cluster.partition(vec![1, 1, 0, 0, 0]);
     cluster.submit(2);
     cluster.run(Duration::from_secs(6));
-    cluster.part(Vec::new());
+    cluster.partition(Vec::new());
     cluster.expect_everything(Duration::from_secs(20));
 }
 
 #[test]
 fn votes_before_the_disk_has_them_are_found() {
-    let run = |seed| with_liar(Lie::Silent, seed, with(Mutant::NoPersistBeforeVote));
+    let run = |seed| with_byzantine(Lie::Silent, seed, with(Mutant::NoPersistBeforeVote));
     assert_found("not on the disk", 1..2, run);
 }
 
 #[test]
 fn two_votes_in_one_view_are_found() {
     assert_found("votes twice", 0..20 + 64, |seed| match (seed as u32).checked_sub(20) {
-        None => with_liar(Lie::Replay, seed, with(Mutant::AcceptTwice)),
+        None => with_byzantine(Lie::Replay, seed, with(Mutant::AcceptTwice)),
         Some(code) => twins::run(0, code % 16, code / 16, with(Mutant::AcceptTwice)),
     });
 }
@@ -105,7 +105,9 @@ fn two_votes_in_one_view_are_found() {
 fn view_changes_that_forget_are_found() {
     // There may be two decisions, or none at all, because replicas that remember the first batch vote for no
     // other.
-    assert!(failures(0..200, |seed| parted(seed, with(Mutant::ForgetPrepared))).next().is_some());
+    assert!(
+        failures(0..200, |seed| partitioned(seed, with(Mutant::ForgetPrepared))).next().is_some()
+    );
 }
 
 /// A decision that only a fast quorum knows is recovered in a view change, because its voters report their
@@ -117,7 +119,7 @@ fn votes_that_are_forgotten_are_found() {
 
 #[test]
 fn certificates_that_are_not_looked_at_are_found() {
-    let run = |seed| with_liar(Lie::Forge, seed, with(Mutant::TrustCertificates));
+    let run = |seed| with_byzantine(Lie::Forge, seed, with(Mutant::TrustCertificates));
     assert_found("anybody can check", 0..20, run);
 }
 
@@ -144,7 +146,7 @@ fn without_a_bug_nothing_is_found() {
         equivocated_and_left(seed, |_| {});
     }
     for seed in 0..10 {
-        parted(seed, |_| {});
-        with_liar(Lie::Forge, seed, |_| {});
+        partitioned(seed, |_| {});
+        with_byzantine(Lie::Forge, seed, |_| {});
     }
 }

@@ -17,7 +17,7 @@ pub const STABLE: Conditions = Conditions {
 pub struct Network {
     /// Loss, duplication and latency.
     pub conditions: Conditions,
-    /// The group of each copy, by its place. Only copies in the same group are connected.
+    /// The group of each copy, by its index. Only copies in the same group are connected.
     pub groups: Vec<u32>,
     /// From this time on, no message is lost, latency is low, and all copies are connected.
     pub stable_from: Instant,
@@ -30,7 +30,7 @@ impl Network {
     }
 
     /// A network that loses this number of messages per thousand until it is stable.
-    pub fn stormy(lost: u64, stable_from: Instant) -> Network {
+    pub fn lossy(lost: u64, stable_from: Instant) -> Network {
         let delay_max = Duration::from_millis(80);
         let conditions =
             Conditions { loss_per_mille: lost, duplicate_per_mille: 50, delay_max, ..STABLE };
@@ -48,14 +48,14 @@ impl Network {
         if now >= self.stable_from {
             return vec![now + STABLE.draw_delay(prng)];
         }
-        let group = |place: usize| self.groups.get(place).copied().unwrap_or(0);
+        let group = |index: usize| self.groups.get(index).copied().unwrap_or(0);
         if group(from) != group(to) {
             counts.increment(Kind::Blocked);
             return Vec::new();
         }
         let copies = self.conditions.draw_copies(prng);
         counts.add(Kind::Lost, u64::from(copies == 0));
-        counts.add(Kind::Doubled, u64::from(copies == 2));
+        counts.add(Kind::Duplicated, u64::from(copies == 2));
         (0..copies).map(|_| now + self.conditions.draw_delay(prng)).collect()
     }
 }

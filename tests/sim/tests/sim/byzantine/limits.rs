@@ -5,9 +5,9 @@ use base::{Duration, Instant, NodeId, limits};
 use bft::{Batch, BftNode, Message, Output, PhaseState, Sequence, ViewNumber, Vote};
 use bytes::Bytes;
 use crypto::{Digest, Signature};
-use sim::liars::cluster::Cluster;
-use sim::liars::faults::Network;
-use sim::liars::machine;
+use sim::byzantine::cluster::Cluster;
+use sim::byzantine::machine;
+use sim::byzantine::network::Network;
 
 /// How many messages a peer sends: the permitted number, one more, and a flood.
 const OFTEN: [u64; 3] = [1, 2, 20_000];
@@ -60,7 +60,7 @@ fn flooded(messages: impl Iterator<Item = Message>) -> bft::Counters {
     counters
 }
 
-/// If there are two votes for the same place, both are verified, and count as one offence. A peer is muted
+/// If there are two votes for the same slot, both are verified, and count as one offence. A peer is muted
 /// after this many offences.
 const VERIFIED_MAX: u64 = 2 * limits::BFT_BAD_SIGNATURES_MAX as u64;
 
@@ -100,7 +100,7 @@ fn votes_on_a_checkpoint() {
 }
 
 #[test]
-fn words_of_a_view_that_is_left() {
+fn messages_of_an_abandoned_view() {
     for often in OFTEN {
         let leaving = |number: u64| Message::Leaving {
             view: ViewNumber(1 + number),
@@ -164,13 +164,13 @@ fn sent(node: &mut BftNode) -> Vec<Message> {
 }
 
 /// A replica that has left its view tells this to peers that do not know it yet, but only a limited number of
-/// times. Otherwise, two liars that replay messages could cause endless answers.
+/// times. Otherwise, two Byzantine replicas that replay messages could cause endless answers.
 #[test]
-fn old_words_to_one_that_has_left_its_view() {
+fn old_messages_to_a_replica_that_has_left_its_view() {
     for often in OFTEN {
         let plain = Network { stable_from: Instant::from_millis(60_000), ..Network::calm() };
         let mut cluster = Cluster::new(4, 3, plain);
-        cluster.part(vec![0, 0, 0, 1]);
+        cluster.partition(vec![0, 0, 0, 1]);
         cluster.submit(3);
         cluster.run(Duration::from_secs(3));
         let (now, node) = (cluster.now, cluster.copies[3].node.as_mut().unwrap());

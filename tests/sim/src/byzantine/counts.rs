@@ -9,8 +9,8 @@ pub type Counts = simkit::Counts<Kind>;
 counters! {
     /// What is counted.
     pub enum Kind {
-        /// Messages of honest code that a liar of this kind replaced.
-        Lied(Lie) in Lie::ALL,
+        /// Messages of honest code that a Byzantine replica of this kind replaced.
+        Tampered(Lie) in Lie::ALL,
         /// Messages of a replica with a twin.
         Twinned,
         /// Messages that were sent …
@@ -18,7 +18,7 @@ counters! {
         /// … that were lost at random …
         Lost,
         /// … that were duplicated …
-        Doubled,
+        Duplicated,
         /// … and that were blocked by a partition.
         Blocked,
         /// Partitions.

@@ -1,9 +1,9 @@
 //! Random runs: a seed determines its run, and every kind of fault occurs.
 
-use sim::liars::Kind;
-use sim::liars::run::run;
+use sim::byzantine::Kind;
+use sim::byzantine::run::run;
 
-/// Enough seeds for every kind of liar and fault.
+/// Enough seeds for every kind of Byzantine replica and fault.
 const SEEDS: u64 = 60;
 
 #[test]

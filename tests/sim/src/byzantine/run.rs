@@ -5,9 +5,9 @@ use bft::{Mutant, SigningRecord};
 
 use super::cluster::Cluster;
 use super::counts::{Counts, Kind};
-use super::faults::Network;
 use super::machine;
-use super::plan::{Liar, Plan};
+use super::network::Network;
+use super::plan::{Attack, Plan};
 
 /// The time limit for executing all requests on all replicas, once the network is stable.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
@@ -33,18 +33,18 @@ pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
             config.mutant = bug;
         }
     });
-    for (place, liar) in &plan.liars {
-        match liar {
-            Liar::Adversary(lie) => cluster.make_liar(*place, *lie),
-            Liar::Twin => cluster.add_twin(*place),
+    for (index, attacker) in &plan.byzantine {
+        match attacker {
+            Attack::Adversary(behaviour) => cluster.make_byzantine(*index, *behaviour),
+            Attack::Twin => cluster.add_twin(*index),
         }
     }
-    make_trouble(&mut cluster, plan, &mut prng);
-    for place in 0..cluster.copies.len() {
-        start(&mut cluster, place);
+    inject_faults(&mut cluster, plan, &mut prng);
+    for index in 0..cluster.copies.len() {
+        start(&mut cluster, index);
     }
-    // Some requests were only sent to liars, or were lost in a crash. Clients send them again to another
-    // replica.
+    // Some requests were only sent to Byzantine replicas, or were lost in a crash. Clients send them again to
+    // another replica.
     let asked = (0..plan.replicas).find(|at| is_sound(plan, *at)).expect("most are honest");
     for number in 0..cluster.checkers.submitted {
         cluster.submit_again(asked, machine::request(number));
@@ -53,42 +53,42 @@ pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
     cluster.take_counts()
 }
 
-/// Whether a replica neither lies nor abstains.
-fn is_sound(plan: &Plan, place: usize) -> bool {
-    plan.damaged != Some(place) && plan.liars.iter().all(|(liar, _)| *liar != place)
+/// Whether a replica is honest and does not abstain.
+fn is_sound(plan: &Plan, index: usize) -> bool {
+    plan.damaged != Some(index) && plan.byzantine.iter().all(|(attacker, _)| *attacker != index)
 }
 
 /// Sends requests and injects faults in rounds, until the network is stable.
-fn make_trouble(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
+fn inject_faults(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
     let copies = cluster.copies.len() as u64;
     let mut damaged = plan.damaged;
     while cluster.now < plan.stable_from {
         cluster.submit(prng.below(plan.replicas as u64) as usize);
-        if prng.chance(plan.parted, 1_000) {
+        if prng.chance(plan.partitioned, 1_000) {
             let is_heal = !cluster.network.groups.is_empty() && prng.chance(1, 2);
             let groups = (0..copies).map(|_| u32::from(prng.chance(1, 3))).collect();
-            cluster.part(if is_heal { Vec::new() } else { groups });
+            cluster.partition(if is_heal { Vec::new() } else { groups });
         }
         if prng.chance(plan.crashing, 1_000) {
-            let place = prng.below(copies) as usize;
-            if cluster.copies[place].node.is_none() {
-                start(cluster, place);
+            let index = prng.below(copies) as usize;
+            if cluster.copies[index].node.is_none() {
+                start(cluster, index);
             } else {
-                cluster.crash(place);
+                cluster.crash(index);
             }
         }
         if prng.chance(plan.crashing, 8_000) {
             cluster.counts.increment(Kind::PowerCuts);
-            (0..cluster.copies.len()).for_each(|place| cluster.crash(place));
-            (0..cluster.copies.len()).for_each(|place| start(cluster, place));
+            (0..cluster.copies.len()).for_each(|index| cluster.crash(index));
+            (0..cluster.copies.len()).for_each(|index| start(cluster, index));
         }
         if prng.chance(1, 10)
-            && let Some(place) = damaged.take()
+            && let Some(index) = damaged.take()
         {
-            cluster.crash(place);
-            let view = prng.chance(1, 2).then_some(cluster.copies[place].recorded_view());
+            cluster.crash(index);
+            let view = prng.chance(1, 2).then_some(cluster.copies[index].recorded_view());
             cluster.counts.increment(Kind::RecordsDamaged);
-            cluster.restart(place, Some(SigningRecord::Damaged { view }));
+            cluster.restart(index, Some(SigningRecord::Damaged { view }));
         }
         let round = prng.duration_between(Duration::from_millis(1), plan.round_max);
         cluster.run(round);
@@ -96,8 +96,8 @@ fn make_trouble(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
 }
 
 /// Starts a replica if it is off. A signing record that was damaged stays damaged.
-fn start(cluster: &mut Cluster, place: usize) {
-    if cluster.copies[place].node.is_none() {
-        cluster.restart(place, None);
+fn start(cluster: &mut Cluster, index: usize) {
+    if cluster.copies[index].node.is_none() {
+        cluster.restart(index, None);
     }
 }

@@ -6,7 +6,7 @@ use super::Topology;
 
 /// The target of a fault, which is chosen when the fault is injected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Who {
+pub enum Target {
     /// Any node.
     Anyone,
     /// A leader, or any node if there is none.
@@ -17,66 +17,66 @@ pub enum Who {
 
 /// A random fault, or the end of earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trouble {
+pub enum Fault {
     /// Cuts the power of a machine, or restores it if it is off.
-    Power(Who),
+    Power(Target),
     /// Cuts the power of all machines, and restores it immediately.
     Blackout,
     /// Partitions the nodes into two groups.
     Split,
     /// Partitions a node from all others, and restores all other links.
-    CutOff(Who),
+    CutOff(Target),
     /// Blocks a link in one direction.
-    Deaf,
+    BlockLink,
     /// Adds latency to a link in one direction.
-    Late,
+    SlowLink,
     /// Blocks the links from one half of the nodes to the other, but not in the opposite direction.
     OneWaySplit,
     /// Only leaves the links of a topology.
     Arrange(Topology),
     /// Pauses a node for a while.
-    Pause(Who),
+    Pause(Target),
     /// Pauses a node for about as long as the lease of its containers lasts, or longer.
-    Oversleep(Who),
+    LongPause(Target),
     /// The same just after a partition, which ends then. The node wakes up with writes that nobody has seen.
-    OversleepWithWrites,
+    LongPauseWithWrites,
     /// Pauses the leader right after its next heartbeat, and partitions it once the answers are on their way.
     /// It gets them when it resumes, but does not hear of its successor.
     PauseAfterHeartbeat,
     /// Hangs a disk for a while.
-    HangDisk(Who),
+    HangDisk(Target),
     /// Hangs a disk until its machine loses power.
-    LoseDisk(Who),
+    LoseDisk(Target),
     /// Makes a node's clock jump forward.
-    Leap(Who),
+    ClockJump(Target),
     /// Sets a machine's wall clock forward or back.
-    SetCalendar(Who),
+    SetWallClock(Target),
     /// Makes a node's clock jump forward by too little for the node to notice.
-    Twitch(Who),
+    SmallClockJump(Target),
     /// Suspends all machines together, for up to a night. Their monotonic clocks stop or jump.
     Suspend,
     /// Orders the leader to transfer its leadership.
     HandOver,
     /// Orders a node to power off or to reboot.
-    Stop(Who),
+    Stop(Target),
     /// Adds a machine whose node asks a member to join, unless there are many.
     Join,
     /// Removes a member through the console of any node, unless few would be left.
-    Remove(Who),
+    Remove(Target),
     /// Demotes two voters at once through the leader, or removes them if enough are left.
     Exchange,
     /// Copies the disk of a running machine.
-    CopyDisk(Who),
+    CopyDisk(Target),
     /// Starts a node on such a copy, if another member has recorded something later.
     RollBack,
     /// Removes a member, and then adds a node.
-    Replace(Who),
+    Replace(Target),
     /// Restores all links.
-    Mend,
+    Heal,
     /// Restores all links, and starts all machines.
     Restore,
     /// Damages data on a disk that is still available elsewhere.
-    Rot,
+    Corruption,
     /// Backs up the cluster, and a little later continues the run on a new one that is restored from the
     /// file. Not for runs with containers.
     Backup,
@@ -105,7 +105,7 @@ pub enum Moment {
 
 /// A fault at such a moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Act {
+pub enum Action {
     /// The node loses power for a short time.
     Crash,
     /// The leader does, whichever node that is.
@@ -125,7 +125,7 @@ pub enum Act {
     /// The node's disk hangs for a while.
     HangDisk,
     /// The node is paused for about as long as a lease of containers lasts, and all links are restored.
-    Oversleep,
+    LongPause,
 }
 
 /// A fault that is injected at a critical moment.
@@ -138,5 +138,5 @@ pub struct Reaction {
     /// The maximum delay.
     pub delay_max: Duration,
     /// The fault.
-    pub act: Act,
+    pub act: Action,
 }

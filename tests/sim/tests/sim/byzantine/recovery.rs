@@ -3,9 +3,9 @@
 use base::{Duration, Instant, Prng, limits};
 use bft::{Event, Lie, Sequence, SigningRecord};
 
-use sim::liars::cluster::Cluster;
-use sim::liars::faults::Network;
-use sim::liars::machine;
+use sim::byzantine::cluster::Cluster;
+use sim::byzantine::machine;
+use sim::byzantine::network::Network;
 
 const SECOND: Duration = Duration::from_millis(1_000);
 
@@ -16,24 +16,24 @@ fn crashes_at_any_time() {
     for seed in 0..20 {
         let mut prng = Prng::new(seed);
         let stable_from = Instant::from_millis(8_000);
-        let mut cluster = Cluster::new(4, seed, Network::stormy(50, stable_from));
+        let mut cluster = Cluster::new(4, seed, Network::lossy(50, stable_from));
         for at in 0..60 {
             cluster.submit(at % 4);
             cluster.run(Duration::from_millis(prng.between(1, 120)));
-            let place = prng.below(4) as usize;
-            if cluster.copies[place].node.is_none() {
-                cluster.restart(place, None);
+            let index = prng.below(4) as usize;
+            if cluster.copies[index].node.is_none() {
+                cluster.restart(index, None);
             } else if prng.chance(1, 4) {
-                cluster.crash(place);
+                cluster.crash(index);
             }
             if prng.chance(1, 20) {
-                (0..4).for_each(|place| cluster.crash(place));
-                (0..4).for_each(|place| cluster.restart(place, None));
+                (0..4).for_each(|index| cluster.crash(index));
+                (0..4).for_each(|index| cluster.restart(index, None));
             }
         }
-        for place in 0..4 {
-            if cluster.copies[place].node.is_none() {
-                cluster.restart(place, None);
+        for index in 0..4 {
+            if cluster.copies[index].node.is_none() {
+                cluster.restart(index, None);
             }
         }
         // Requests that a replica had not forwarded are lost in its crash. Clients send them again.
@@ -48,7 +48,7 @@ fn crashes_at_any_time() {
 /// A primary that restarts repeats its proposal and counts its own vote again. A backup is off, so there is
 /// no quorum without the primary.
 #[test]
-fn a_primary_that_starts_anew_goes_on() {
+fn a_restarted_primary_continues() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(4, seed, Network::calm());
         cluster.crash(3);
@@ -131,14 +131,14 @@ fn a_replica_that_waits_alone_for_another_view_follows() {
             cluster.run(SECOND);
         }
         assert_eq!(cluster.node(3).status().view.0, 2);
-        cluster.make_liar(2, Lie::Withhold);
-        cluster.part(vec![0, 0, 0, 1]);
+        cluster.make_byzantine(2, Lie::Withhold);
+        cluster.partition(vec![0, 0, 0, 1]);
         cluster.submit(3);
         cluster.run(SECOND.times(3));
         let status = cluster.node(3).status();
         assert!(status.view.0 == 3 && !status.is_active, "{status:?}");
 
-        cluster.part(Vec::new());
+        cluster.partition(Vec::new());
         for at in 0..40 {
             cluster.submit(at % 2);
             cluster.run(Duration::from_millis(50));
@@ -238,7 +238,7 @@ fn an_idle_group_says_little_and_wakes_with_the_first_request() {
     cluster.run(SECOND.times(2)); // All replicas exchange their status.
 
     let received = |cluster: &Cluster| -> u64 {
-        (0..4).map(|place| cluster.node(place).status().counters.received).sum()
+        (0..4).map(|index| cluster.node(index).status().counters.received).sum()
     };
     let before = received(&cluster);
     cluster.run(SECOND.times(10));
@@ -258,13 +258,13 @@ fn a_decision_that_only_the_lost_primary_knew_is_executed() {
     for replicas in [3, 4, 7] {
         let mut cluster = Cluster::new(replicas, 1, Network::calm());
         cluster.submit(0);
-        let has_executed = |cluster: &Cluster, place| cluster.node(place).executed() > Sequence(0);
+        let has_executed = |cluster: &Cluster, index| cluster.node(index).executed() > Sequence(0);
         assert!(cluster.run_until(Instant::from_millis(100), |cluster| has_executed(cluster, 0)));
-        (0..replicas).for_each(|place| cluster.crash(place));
+        (0..replicas).for_each(|index| cluster.crash(index));
         cluster.run(Duration::from_millis(20));
-        (1..replicas).for_each(|place| cluster.restart(place, None));
-        assert!((1..replicas).all(|place| !has_executed(&cluster, place)));
-        let is_known = |cluster: &Cluster| (1..replicas).all(|place| has_executed(cluster, place));
+        (1..replicas).for_each(|index| cluster.restart(index, None));
+        assert!((1..replicas).all(|index| !has_executed(&cluster, index)));
+        let is_known = |cluster: &Cluster| (1..replicas).all(|index| has_executed(cluster, index));
         assert!(cluster.run_until(cluster.now + SECOND.times(10), is_known), "of {replicas}");
     }
 }
@@ -277,9 +277,9 @@ fn a_backup_that_is_cut_off_after_its_vote_stays() {
     cluster.submit(0);
     let has_voted = |cluster: &Cluster| !cluster.copies[3].disk.is_empty();
     assert!(cluster.run_until(Instant::from_millis(100), has_voted));
-    cluster.part(vec![0, 0, 0, 1]);
+    cluster.partition(vec![0, 0, 0, 1]);
     cluster.run(SECOND.times(10));
     assert_eq!(cluster.node(3).executed(), Sequence(0));
     cluster.expect_everything(SECOND.times(3));
-    assert!((0..4).all(|place| cluster.node(place).status().view.0 == 0));
+    assert!((0..4).all(|index| cluster.node(index).status().view.0 == 0));
 }

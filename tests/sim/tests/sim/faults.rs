@@ -20,27 +20,27 @@ fn quiet_cluster_from(seed: u64, nodes: u16) -> World {
 }
 
 /// All nodes in a line, with the leader at this position.
-fn line(world: &World, place: usize) -> Vec<NodeId> {
+fn line(world: &World, position: usize) -> Vec<NodeId> {
     let leader = world.leader();
     let mut line: Vec<NodeId> = world.ids().filter(|id| *id != leader).collect();
-    line.insert(place, leader);
+    line.insert(position, leader);
     line
 }
 
 #[test]
 fn a_leader_that_a_majority_hears_stays_in_a_partial_partition() {
-    for (topology, nodes, place) in
+    for (topology, nodes, position) in
         [(Topology::Bridge, 5, 0), (Topology::Chain, 3, 1), (Topology::Ring, 5, 2)]
     {
         let mut world = quiet_cluster(nodes);
         let (before, terms) = (world.leader(), world.terms_with_leaders());
-        let line = line(&world, place);
+        let line = line(&world, position);
         world.arrange_line(topology, &line);
         world.run_for(Duration::from_secs(2));
         assert_eq!(world.leader(), before, "{topology:?}");
         assert_eq!(world.terms_with_leaders(), terms, "{topology:?}: nobody disturbs it");
         world.ask(before);
-        world.insist_on_recovery();
+        world.check_recovery();
     }
 }
 
@@ -48,14 +48,14 @@ fn a_leader_that_a_majority_hears_stays_in_a_partial_partition() {
 fn a_leader_that_no_majority_hears_is_replaced_in_a_partial_partition() {
     // Only one other node can reach a leader at the end of a chain. That is a majority in a chain of three,
     // but not in these.
-    for (topology, nodes, place) in [(Topology::Chain, 5, 0), (Topology::Chain, 7, 6)] {
+    for (topology, nodes, position) in [(Topology::Chain, 5, 0), (Topology::Chain, 7, 6)] {
         let mut world = quiet_cluster(nodes);
         let before = world.leader();
-        let line = line(&world, place);
+        let line = line(&world, position);
         world.arrange_line(topology, &line);
         world.run_for(Duration::from_secs(2));
         assert!(world.leaders().all(|id| id != before), "{topology:?} of {nodes}");
-        world.insist_on_recovery();
+        world.check_recovery();
     }
 }
 
@@ -71,7 +71,7 @@ fn a_leader_whose_disk_finishes_nothing_makes_way_for_another() {
     let after = world.leader();
     assert_ne!(after, before);
     others.iter().for_each(|id| world.ask(*id));
-    let summary = world.insist_on_recovery();
+    let summary = world.check_recovery();
     assert_eq!(summary.counts.get(Kind::DiskStalls), 1);
 }
 
@@ -84,7 +84,7 @@ fn a_follower_whose_disk_finishes_nothing_holds_nobody_up() {
         world.run_for(Duration::from_millis(50));
         world.ask(world.leader());
     }
-    let summary = world.insist_on_recovery();
+    let summary = world.check_recovery();
     assert_eq!(summary.counts.get(Kind::LeaderChanges), 0);
 }
 
@@ -101,7 +101,7 @@ fn an_order_to_hand_over_or_to_stop_is_obeyed_at_once() {
     let after = world.leader();
     assert_ne!(after, between);
     world.ask(after);
-    let summary = world.insist_on_recovery();
+    let summary = world.check_recovery();
     let counts = summary.counts;
     assert_eq!([Kind::HandOvers, Kind::Stops].map(|kind| counts.get(kind)), [2, 1]);
 }
@@ -109,14 +109,14 @@ fn an_order_to_hand_over_or_to_stop_is_obeyed_at_once() {
 /// Regression test: frames that arrived while the disk was being read took all buffers, and each frame needed
 /// another one (found by seed 6142).
 #[test]
-fn a_node_whose_disk_is_long_in_coming_takes_part_in_the_end() {
+fn a_node_whose_disk_hangs_at_boot_joins_eventually() {
     let mut world = quiet_cluster(5);
     let late = world.ids().find(|id| *id != world.leader()).expect("four follow");
     world.crash(late);
     world.start_with_hung_disk(late, Duration::from_secs(10));
     world.run_for(Duration::from_secs(11));
     world.ask(late);
-    world.insist_on_recovery();
+    world.check_recovery();
 }
 
 /// Regression test: a node that still had to answer a write was elected after it was ordered to stop, and
@@ -127,8 +127,8 @@ fn a_node_that_is_elected_while_it_stops_hands_over() {
     for seed in 0..40 {
         let mut world = quiet_cluster_from(seed, 5);
         let gone = world.leader();
-        let place = seed as usize % 4;
-        let stopping = world.ids().filter(|id| *id != gone).nth(place).expect("four follow");
+        let position = seed as usize % 4;
+        let stopping = world.ids().filter(|id| *id != gone).nth(position).expect("four follow");
         world.crash(gone);
         world.begin_write(stopping);
         world.order(stopping, "poweroff");
@@ -141,7 +141,7 @@ fn a_node_that_is_elected_while_it_stops_hands_over() {
                 assert!(world.leaders().any(|id| id != stopping && id != gone), "{stopping}");
             }
         }
-        world.insist_on_recovery();
+        world.check_recovery();
     }
     assert!(elected > 0, "one of them was elected");
 }

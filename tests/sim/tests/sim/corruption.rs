@@ -1,11 +1,11 @@
 //! Rare disk damage: some that the nodes can only repair together, and some that a cluster cannot survive.
 
-use crate::scenes;
+use crate::scenarios;
 
 use base::Duration;
 use sim::counts::Kind;
 
-use scenes::{lost_state, quiet_cluster, tails_of_two_leaders};
+use scenarios::{lost_state, quiet_cluster, tails_of_two_leaders};
 
 /// The cluster stops and every node reports why, instead of continuing without the entry.
 #[test]
@@ -39,7 +39,7 @@ fn nodes_that_wait_for_each_other_let_go_of_what_was_never_committed() {
         let (mut world, damaged) = tails_of_two_leaders(seed);
         let ids: Vec<_> = world.ids().collect();
         ids.iter().for_each(|id| world.power_on(*id));
-        let summary = world.insist_on_recovery();
+        let summary = world.check_recovery();
         assert!(damaged > 0, "seed {seed}");
         void += summary.counts.get(Kind::EntriesVoid);
     }
@@ -53,7 +53,7 @@ fn a_node_without_a_state_has_it_from_another() {
         world.power_on(victim);
         world.run_for(Duration::from_secs(1));
         assert_eq!(world.damage_of(victim).expect("it has read its disk").state, None);
-        let summary = world.insist_on_recovery();
+        let summary = world.check_recovery();
         assert_eq!(summary.counts.get(Kind::StatesRecalled), 1, "seed {seed}");
     }
 }

@@ -11,21 +11,21 @@ impl World {
     /// # Panics
     /// If no entry with a payload is in the logs of all disks.
     pub fn destroy_an_entry(&mut self) -> LogIndex {
-        let images = self.look_at_disks();
+        let images = self.inspect_disks();
         let last = self.checkers.committed();
         let payloads = |index: LogIndex| -> Option<Vec<(NodeId, Place)>> {
-            let place = |(id, image): (&NodeId, &DiskImage)| {
+            let position = |(id, image): (&NodeId, &DiskImage)| {
                 let is_it = |record: &&RecordImage| record.index == index;
                 Some((*id, image.records.iter().find(is_it)?.payload?.0))
             };
-            images.iter().map(place).collect()
+            images.iter().map(position).collect()
         };
         let found = (1..=last.0).map(LogIndex).find_map(|index| Some((index, payloads(index)?)));
-        let (index, places) = found.expect("an entry is on all disks");
-        for (id, place) in places {
-            let mut bytes = self.machine(id).disk.stored(place.sector);
-            bytes[place.offset] ^= 1;
-            self.inflict(id, &[(place.sector, bytes)]);
+        let (index, positions) = found.expect("an entry is on all disks");
+        for (id, position) in positions {
+            let mut bytes = self.machine(id).disk.stored(position.sector);
+            bytes[position.offset] ^= 1;
+            self.inflict(id, &[(position.sector, bytes)]);
         }
         index
     }
@@ -55,12 +55,12 @@ impl World {
     /// Damages the payload of a node's last entry, if it has one and the cluster can survive that. Returns
     /// whether it was damaged.
     pub fn damage_tail(&mut self, id: NodeId) -> bool {
-        let before = self.look_at_disks();
+        let before = self.inspect_disks();
         let last = before.get(&id).and_then(|image| image.records.last());
-        let Some((place, _)) = last.and_then(|record| record.payload) else { return false };
-        let mut bytes = self.machine(id).disk.stored(place.sector);
-        bytes[place.offset] ^= 1;
-        let undo = self.inflict(id, &[(place.sector, bytes)]);
+        let Some((position, _)) = last.and_then(|record| record.payload) else { return false };
+        let mut bytes = self.machine(id).disk.stored(position.sector);
+        bytes[position.offset] ^= 1;
+        let undo = self.inflict(id, &[(position.sector, bytes)]);
         let is_survivable = self.is_survivable(&before);
         if !is_survivable {
             self.inflict(id, &undo);
@@ -73,7 +73,7 @@ impl World {
     /// # Panics
     /// If it has none, or if its log still begins with the first entry.
     pub fn damage_snapshots(&mut self, id: NodeId) {
-        let image = self.look_at_disks().remove(&id).expect("it holds a store");
+        let image = self.inspect_disks().remove(&id).expect("it holds a store");
         assert!(image.first > LogIndex(1) && !image.snapshots.is_empty());
         for snapshot in image.snapshots {
             let mut bytes = self.machine(id).disk.stored(snapshot.data.start);

@@ -4,11 +4,11 @@ use base::{Duration, Instant, Prng};
 use bft::{FaultBound, Lie, Quorums};
 use simkit::Conditions;
 
-use super::faults::STABLE;
+use super::network::STABLE;
 
 /// How a replica misbehaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Liar {
+pub enum Attack {
     /// It modifies its messages.
     Adversary(Lie),
     /// It runs twice with the same key.
@@ -20,14 +20,14 @@ pub enum Liar {
 pub struct Plan {
     /// The number of replicas.
     pub replicas: usize,
-    /// The liars, up to the maximum number that the group tolerates.
-    pub liars: Vec<(usize, Liar)>,
+    /// The Byzantine replicas, up to the maximum number that the group tolerates.
+    pub byzantine: Vec<(usize, Attack)>,
     /// An honest replica that restarts once with a damaged signing record.
     pub damaged: Option<usize>,
     /// The conditions of the network until it is stable.
     pub conditions: Conditions,
     /// The probability per round that a partition begins or ends, per mille.
-    pub parted: u64,
+    pub partitioned: u64,
     /// The probability per round that a replica crashes or restarts, per mille.
     pub crashing: u64,
     /// The maximum duration of a round.
@@ -42,31 +42,32 @@ impl Plan {
         let mut prng = Prng::new(seed ^ 0x1135);
         let replicas = [4, 4, 4, 5, 7, 8][prng.below(6) as usize];
         let quorums = Quorums::of(replicas, FaultBound::Quarter).expect("there are such groups");
-        let mut places: Vec<usize> = (0..replicas).collect();
+        let mut indexes: Vec<usize> = (0..replicas).collect();
         let mut draw = |prng: &mut Prng| {
-            let at = prng.below(places.len() as u64) as usize;
-            places.swap_remove(at)
+            let at = prng.below(indexes.len() as u64) as usize;
+            indexes.swap_remove(at)
         };
-        let liars = prng.below(quorums.liars() as u64 * 4 + 1).div_ceil(4) as usize;
-        let liars = (0..liars).map(|_| {
-            let lie = Lie::ALL[prng.below(Lie::ALL.len() as u64) as usize];
-            let liar = if prng.chance(1, 8) { Liar::Twin } else { Liar::Adversary(lie) };
-            (draw(&mut prng), liar)
+        let byzantine = prng.below(quorums.liars() as u64 * 4 + 1).div_ceil(4) as usize;
+        let byzantine = (0..byzantine).map(|_| {
+            let behaviour = Lie::ALL[prng.below(Lie::ALL.len() as u64) as usize];
+            let attacker =
+                if prng.chance(1, 8) { Attack::Twin } else { Attack::Adversary(behaviour) };
+            (draw(&mut prng), attacker)
         });
-        let liars: Vec<_> = liars.collect();
-        // An abstaining replica does not contribute to a quorum, just like a liar.
-        let has_room = liars.len() < replicas - quorums.quorum();
+        let byzantine: Vec<_> = byzantine.collect();
+        // An abstaining replica does not contribute to a quorum, just like a Byzantine replica.
+        let has_room = byzantine.len() < replicas - quorums.quorum();
         let damaged = (has_room && prng.chance(1, 2)).then(|| draw(&mut prng));
         let mut often = |max: u64| if prng.chance(1, 3) { 0 } else { prng.between(1, max) };
         let (loss_per_mille, duplicate_per_mille) = (often(200), often(100));
-        let (parted, crashing) = (often(150), often(150));
+        let (partitioned, crashing) = (often(150), often(150));
         let delay_max = Duration::from_millis(prng.between(2, 80));
         Plan {
             replicas,
-            liars,
+            byzantine,
             damaged,
             conditions: Conditions { loss_per_mille, duplicate_per_mille, delay_max, ..STABLE },
-            parted,
+            partitioned,
             crashing,
             round_max: Duration::from_millis(prng.between(20, 300)),
             stable_from: Instant::from_millis(prng.between(1_000, 5_000)),

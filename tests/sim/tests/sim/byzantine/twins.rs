@@ -1,6 +1,6 @@
 //! All scenarios with twins in a group of four.
 
-use sim::liars::twins::{PARTITIONS, run};
+use sim::byzantine::twins::{PARTITIONS, run};
 
 /// Every replica has a twin in turn, including the primaries of all views that occur, with every pair of
 /// partitions.

@@ -1,4 +1,4 @@
-//! Properties that must hold as long as there are no more liars than the group tolerates.
+//! Properties that must hold as long as there are no more Byzantine replicas than the group tolerates.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Scenarios of the ledger's consensus, most of them with liars. `sim --liars` runs random ones.
+//! Scenarios of the ledger's consensus, most of them with Byzantine replicas. `sim --byzantine` runs random
+//! ones.
 
 mod groups;
 mod limits;

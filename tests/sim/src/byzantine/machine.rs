@@ -20,7 +20,7 @@ fn seal(number: u64) -> [u8; 8] {
     digest.0[..8].try_into().unwrap()
 }
 
-/// The number of a client's request. `None` if a liar made it up.
+/// The number of a client's request. `None` if a Byzantine replica made it up.
 pub fn number(request: &[u8]) -> Option<u64> {
     let (number, rest) = request.split_first_chunk::<8>()?;
     let number = u64::from_le_bytes(*number);

@@ -13,24 +13,24 @@ use super::World;
 use crate::counts::Kind;
 use crate::disk::{Sector, SimDisk};
 use crate::machine::DISK_SECTORS;
-use crate::plan::Who;
+use crate::plan::Target;
 
 /// The maximum number of attempts to find a survivable fault.
 const TRIES_MAX: usize = 6;
 
 /// A fault: its kind, and the content of the affected sectors.
 #[derive(Debug)]
-struct Fault {
+struct Corruption {
     kind: Kind,
     after: Vec<(u64, Sector)>,
 }
 
 impl World {
     /// Damages a disk in a way that the cluster can survive.
-    pub(super) fn rot(&mut self) {
+    pub(super) fn corrupt_disk(&mut self) {
         for _ in 0..TRIES_MAX {
-            let id = self.choose(Who::Anyone);
-            let before = self.look_at_disks();
+            let id = self.choose(Target::Anyone);
+            let before = self.inspect_disks();
             let Some(image) = before.get(&id) else { return };
             let disk = &self.machines[usize::from(id.get()) - 1].disk;
             let Some(fault) = draw_fault(&mut self.prng, disk, image) else { continue };
@@ -39,7 +39,7 @@ impl World {
                 self.counts.increment(fault.kind);
                 let sectors: Vec<u64> = fault.after.iter().map(|(sector, _)| *sector).collect();
                 let kind = fault.kind;
-                self.trace.tell(self.now, || format!("node {id}'s disk: {kind:?} {sectors:?}"));
+                self.trace.log(self.now, || format!("node {id}'s disk: {kind:?} {sectors:?}"));
                 return;
             }
             self.counts.increment(Kind::FaultsUndone);
@@ -57,7 +57,7 @@ impl World {
     }
 
     /// Reads all disks that contain a store.
-    pub(super) fn look_at_disks(&self) -> BTreeMap<NodeId, DiskImage> {
+    pub(super) fn inspect_disks(&self) -> BTreeMap<NodeId, DiskImage> {
         let anatomy = Anatomy::new(DISK_SECTORS).expect("the disks are large enough");
         let look = |machine: &crate::machine::Machine| {
             Some((machine.id, anatomy.look(&|sector| machine.disk.stored(sector))?))
@@ -68,7 +68,7 @@ impl World {
     /// Whether every disk still has the data that other nodes cannot provide, and every entry is intact
     /// somewhere. Entries that a majority never had may be lost.
     pub(super) fn is_survivable(&self, before: &BTreeMap<NodeId, DiskImage>) -> bool {
-        let all = self.look_at_disks();
+        let all = self.inspect_disks();
         let after = &all;
         let tells_the_same = |(id, image): (&NodeId, &DiskImage)| {
             after.get(id).is_some_and(|after| {
@@ -172,63 +172,63 @@ fn holds(image: &DiskImage, index: LogIndex, term: Term) -> bool {
         return true;
     }
     let Some(first) = image.records.first() else { return false };
-    let place = index.0.checked_sub(first.index.0);
-    let record = place.and_then(|place| image.records.get(place as usize));
+    let position = index.0.checked_sub(first.index.0);
+    let record = position.and_then(|position| image.records.get(position as usize));
     record.is_some_and(|record| record.term == term && record.is_payload_intact)
 }
 
 /// Draws a random fault for a disk.
-fn draw_fault(prng: &mut Prng, disk: &SimDisk, image: &DiskImage) -> Option<Fault> {
+fn draw_fault(prng: &mut Prng, disk: &SimDisk, image: &DiskImage) -> Option<Corruption> {
     let record = (!image.records.is_empty())
         .then(|| &image.records[prng.below(image.records.len() as u64) as usize]);
     let payload = record.and_then(|record| record.payload);
     match prng.below(13) {
         0 | 1 => {
             let (first, _) = payload?;
-            flip(prng, disk, first, 8, Kind::RottenPayloads)
+            flip(prng, disk, first, 8, Kind::CorruptPayloads)
         }
         2 => {
             let (_, last) = payload?;
             garble(prng, disk, last.sector, Kind::GarbledBodies)
         }
-        3 => flip(prng, disk, record?.slot, 64 * 8, Kind::RottenHeaders),
-        4 => garble(prng, disk, record?.slot.sector, Kind::RottenHeaders),
-        5 => flip(prng, disk, record?.copy, 64 * 8, Kind::RottenHeaderCopies),
+        3 => flip(prng, disk, record?.slot, 64 * 8, Kind::CorruptHeaders),
+        4 => garble(prng, disk, record?.slot.sector, Kind::CorruptHeaders),
+        5 => flip(prng, disk, record?.copy, 64 * 8, Kind::CorruptHeaderCopies),
         // The newest entries may be uncommitted.
         6 => {
             let (first, _) = image.records.last()?.payload?;
-            flip(prng, disk, first, 8, Kind::RottenPayloads)
+            flip(prng, disk, first, 8, Kind::CorruptPayloads)
         }
         7 => {
             let copies = image.fronts[prng.below(image.fronts.len() as u64) as usize];
             let sector = copies[prng.below(2) as usize];
-            garble(prng, disk, sector, Kind::RottenFronts)
+            garble(prng, disk, sector, Kind::CorruptFronts)
         }
         8 => {
             let heads = &image.snapshots.last()?.heads;
             let sector = heads[prng.below(2) as usize].start;
-            garble(prng, disk, sector, Kind::RottenSnapshots)
+            garble(prng, disk, sector, Kind::CorruptSnapshots)
         }
         9 => {
-            let after: Vec<Fault> = image
+            let after: Vec<Corruption> = image
                 .snapshots
                 .iter()
-                .filter_map(|it| garble(prng, disk, it.data.start, Kind::RottenSnapshots))
+                .filter_map(|it| garble(prng, disk, it.data.start, Kind::CorruptSnapshots))
                 .collect();
             let after = after.into_iter().flat_map(|fault| fault.after).collect();
-            Some(Fault { kind: Kind::RottenSnapshots, after })
+            Some(Corruption { kind: Kind::CorruptSnapshots, after })
         }
         10 => {
             let count = image.snapshots.len() as u64;
             let data = &image.snapshots.get(prng.below(count.max(1)) as usize)?.data;
             let sector = data.start + prng.below(data.end.saturating_sub(data.start).max(1));
-            garble(prng, disk, sector, Kind::RottenSnapshots)
+            garble(prng, disk, sector, Kind::CorruptSnapshots)
         }
         11 => {
             let (first, _) = payload?;
             let bytes = disk.before(first.sector)?;
             is_open(disk, first.sector)?;
-            Some(Fault { kind: Kind::WritesLost, after: vec![(first.sector, bytes)] })
+            Some(Corruption { kind: Kind::WritesLost, after: vec![(first.sector, bytes)] })
         }
         _ => {
             let (first, _) = payload?;
@@ -243,30 +243,36 @@ fn is_open(disk: &SimDisk, sector: u64) -> Option<()> {
     disk.is_settled(sector).then_some(())
 }
 
-/// Flips one of the `bits` bits that begin at `place`.
-fn flip(prng: &mut Prng, disk: &SimDisk, place: Place, bits: u64, kind: Kind) -> Option<Fault> {
-    is_open(disk, place.sector)?;
-    let bit = place.offset as u64 * 8 + prng.below(bits);
-    let mut bytes = disk.stored(place.sector);
+/// Flips one of the `bits` bits that begin at `position`.
+fn flip(
+    prng: &mut Prng,
+    disk: &SimDisk,
+    position: Place,
+    bits: u64,
+    kind: Kind,
+) -> Option<Corruption> {
+    is_open(disk, position.sector)?;
+    let bit = position.offset as u64 * 8 + prng.below(bits);
+    let mut bytes = disk.stored(position.sector);
     let byte = bytes.get_mut((bit / 8) as usize)?;
     *byte ^= 1 << (bit % 8);
-    Some(Fault { kind, after: vec![(place.sector, bytes)] })
+    Some(Corruption { kind, after: vec![(position.sector, bytes)] })
 }
 
 /// Fills a sector with random bytes.
-fn garble(prng: &mut Prng, disk: &SimDisk, sector: u64, kind: Kind) -> Option<Fault> {
+fn garble(prng: &mut Prng, disk: &SimDisk, sector: u64, kind: Kind) -> Option<Corruption> {
     is_open(disk, sector)?;
     let mut bytes = disk.stored(sector);
     bytes.iter_mut().for_each(|byte| *byte = prng.next_u64() as u8);
-    Some(Fault { kind, after: vec![(sector, bytes)] })
+    Some(Corruption { kind, after: vec![(sector, bytes)] })
 }
 
 /// Simulates a misdirected write: the data is in the wrong sector, and the right one has its previous
 /// content.
-fn misdirect(disk: &SimDisk, meant: u64, hit: u64) -> Option<Fault> {
+fn misdirect(disk: &SimDisk, meant: u64, hit: u64) -> Option<Corruption> {
     is_open(disk, meant)?;
     is_open(disk, hit)?;
     let (bytes, before) = (disk.stored(meant), disk.before(meant)?);
     let after = vec![(hit, bytes), (meant, before)];
-    (meant != hit).then_some(Fault { kind: Kind::WritesMisdirected, after })
+    (meant != hit).then_some(Corruption { kind: Kind::WritesMisdirected, after })
 }

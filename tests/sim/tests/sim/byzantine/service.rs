@@ -1,11 +1,11 @@
-//! Groups without liars.
+//! Groups without Byzantine replicas.
 
 use base::{Duration, Instant};
 use bft::{PhaseState, Sequence, ViewNumber};
 
-use sim::liars::cluster::Cluster;
-use sim::liars::copy::Copy;
-use sim::liars::faults::Network;
+use sim::byzantine::cluster::Cluster;
+use sim::byzantine::network::Network;
+use sim::byzantine::replica::Replica;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,12 +24,12 @@ fn a_request_is_decided_by_everybody() {
 }
 
 fn verified(cluster: &Cluster) -> u64 {
-    let verified = |copy: &Copy| copy.node.as_ref().unwrap().status().counters.verified;
+    let verified = |copy: &Replica| copy.node.as_ref().unwrap().status().counters.verified;
     cluster.honest().map(verified).sum()
 }
 
 fn decided_fast(cluster: &Cluster) -> u64 {
-    let fast = |copy: &Copy| copy.node.as_ref().unwrap().status().counters.decided_fast;
+    let fast = |copy: &Replica| copy.node.as_ref().unwrap().status().counters.decided_fast;
     cluster.honest().map(fast).sum()
 }
 
@@ -56,7 +56,7 @@ fn messages_are_few() {
 #[test]
 fn messages_are_few_when_some_are_silent() {
     let mut cluster = Cluster::new(32, 1, Network::calm());
-    (6..9).for_each(|place| cluster.crash(place));
+    (6..9).for_each(|index| cluster.crash(index));
     cluster.submit(5);
     cluster.expect_everything(SECOND);
     cluster.run(Duration::from_millis(300));
@@ -77,7 +77,7 @@ fn messages_are_few_when_some_are_silent() {
 #[test]
 fn two_of_32_are_not_waited_for() {
     let mut cluster = Cluster::new(32, 1, Network::calm());
-    (6..8).for_each(|place| cluster.crash(place));
+    (6..8).for_each(|index| cluster.crash(index));
     for number in 1..4 {
         let began = cluster.now;
         cluster.submit(5);
@@ -112,7 +112,7 @@ fn an_answer_waits_for_few_signatures() {
 fn replicas_that_are_silent_are_asked_last() {
     for (replicas, silent) in [(4, 1), (8, 2), (32, 8)] {
         let mut cluster = Cluster::new(replicas, 4, Network::calm());
-        (1..=silent).for_each(|place| cluster.crash(place));
+        (1..=silent).for_each(|index| cluster.crash(index));
         let mut slow = 0;
         for _ in 0..2 * replicas {
             let began = cluster.now;
@@ -144,9 +144,9 @@ fn replicas_that_fall_silent_by_turns_delay_and_do_not_stop() {
         let gone = [1 + at % 7, 1 + (at + 3) % 7];
         cluster.submit(0);
         cluster.run(Duration::from_micros(300 * at as u64 % 4_000));
-        gone.iter().for_each(|place| cluster.crash(*place));
+        gone.iter().for_each(|index| cluster.crash(*index));
         cluster.expect_everything(Duration::from_millis(700));
-        gone.iter().for_each(|place| cluster.restart(*place, None));
+        gone.iter().for_each(|index| cluster.restart(*index, None));
         cluster.expect_everything(SECOND);
     }
     assert_eq!(cluster.node(0).status().view, ViewNumber(0));
@@ -176,7 +176,7 @@ fn many_requests_are_ordered_in_batches_and_the_window_moves() {
 fn a_lossy_network_delays_and_does_not_stop() {
     for seed in 0..12 {
         let stable_from = Instant::from_millis(6_000);
-        let mut cluster = Cluster::new(4, seed, Network::stormy(200, stable_from));
+        let mut cluster = Cluster::new(4, seed, Network::lossy(200, stable_from));
         for at in 0..40 {
             cluster.submit(at % 4);
             cluster.run(Duration::from_millis(100));

@@ -5,40 +5,40 @@ use bft::{Event, Message, Output, Said};
 use bytes::Bytes;
 use crypto::Digest;
 
-use super::cluster::{Cluster, Happening};
-use super::copy::Copy;
+use super::cluster::{Cluster, SimEvent};
 use super::counts::Kind;
 use super::machine::Machine;
+use super::replica::Replica;
 
 impl Cluster {
     /// Carries out all pending outputs of a replica, and checks them.
-    pub(super) fn settle(&mut self, place: usize) {
-        while let Some(node) = &mut self.copies[place].node {
+    pub(super) fn settle(&mut self, index: usize) {
+        while let Some(node) = &mut self.copies[index].node {
             node.check_invariants();
             let Some(output) = node.poll_output() else { break };
-            self.carry_out(place, output);
+            self.carry_out(index, output);
         }
     }
 
-    fn carry_out(&mut self, place: usize, output: Output) {
+    fn carry_out(&mut self, index: usize, output: Output) {
         match output {
             Output::Send { to, message } => {
                 let to = self.config.keyring.slot(to).unwrap();
-                self.send(place, to, message);
+                self.send(index, to, message);
             }
             Output::Persist(persist) => {
                 let at = self.now + Duration::from_micros(self.prng.between(100, 3_000));
                 // The disk completes writes in order.
-                let at = at.max(self.copies[place].last_write);
-                self.copies[place].last_write = at;
-                let life = self.copies[place].life;
+                let at = at.max(self.copies[index].last_write);
+                self.copies[index].last_write = at;
+                let boot = self.copies[index].boot;
                 let (ticket, records) = (persist.ticket, persist.records);
-                self.copies[place].writing += records.len();
-                self.queue.push(at, Happening::Written { place, life, ticket, records });
+                self.copies[index].writing += records.len();
+                self.queue.push(at, SimEvent::Written { index, boot, ticket, records });
             }
             Output::Apply { sequence, batch, certificate } => {
                 let (group, quorums) = (self.config.keyring.clone(), self.config.quorums);
-                let copy = &mut self.copies[place];
+                let copy = &mut self.copies[index];
                 if copy.is_honest() {
                     let group = (&group, quorums);
                     self.checkers.applies(&copy.machine, sequence, &batch, &certificate, group);
@@ -50,18 +50,18 @@ impl Cluster {
                 copy.node.as_mut().unwrap().handle_applied(sequence);
             }
             Output::TakeCheckpoint { sequence } => {
-                let copy = &mut self.copies[place];
+                let copy = &mut self.copies[index];
                 let snapshot = copy.machine.snapshot();
                 let digest = Digest::of(&snapshot);
                 copy.snapshots.insert(sequence, snapshot);
                 copy.node.as_mut().unwrap().handle_checkpoint(sequence, digest);
             }
             Output::Stable { certificate } => {
-                let copy = &mut self.copies[place];
+                let copy = &mut self.copies[index];
                 copy.snapshots = copy.snapshots.split_off(&certificate.sequence);
             }
             Output::ReadState { peer, sequence, offset, max_bytes } => {
-                let copy = &mut self.copies[place];
+                let copy = &mut self.copies[index];
                 let Some(all) = copy.snapshots.get(&sequence) else { return };
                 let from = usize::try_from(offset).unwrap_or(usize::MAX).min(all.len());
                 // Small parts, so that a state consists of several.
@@ -72,37 +72,37 @@ impl Cluster {
                 }
             }
             Output::StoreState { certificate, offset, bytes, is_last } => {
-                self.store_state(place, &certificate, offset, &bytes, is_last);
+                self.store_state(index, &certificate, offset, &bytes, is_last);
             }
             Output::Event(event) => {
-                self.expect_liar(place, &event);
-                self.copies[place].events.push(event);
+                self.check_accusation(index, &event);
+                self.copies[index].events.push(event);
             }
         }
     }
 
     /// Checks that honest replicas never accuse an honest replica.
-    fn expect_liar(&self, place: usize, event: &Event) {
+    fn check_accusation(&self, index: usize, event: &Event) {
         let (Event::Equivocation { primary: named, .. } | Event::FalseVote { from: named, .. }) =
             event
         else {
             return;
         };
-        let is_named = |copy: &&Copy| self.config.keyring.member(copy.slot) == Some(*named);
+        let is_named = |copy: &&Replica| self.config.keyring.member(copy.slot) == Some(*named);
         let is_right = self.copies.iter().filter(is_named).all(|copy| !copy.is_honest());
-        assert!(is_right || !self.copies[place].is_honest(), "an honest replica is named: {event}");
+        assert!(is_right || !self.copies[index].is_honest(), "an honest replica is named: {event}");
     }
 
     fn store_state(
         &mut self,
-        place: usize,
+        index: usize,
         certificate: &bft::QuorumCertificate,
         offset: u64,
         bytes: &Bytes,
         is_last: bool,
     ) {
         let (sequence, now) = (certificate.sequence, self.now);
-        let copy = &mut self.copies[place];
+        let copy = &mut self.copies[index];
         if offset == 0 {
             copy.incoming.clear();
         }
@@ -119,15 +119,15 @@ impl Cluster {
         node.handle_state_installed(sequence, now);
     }
 
-    fn send(&mut self, place: usize, to: usize, message: Message) {
-        let copy = &mut self.copies[place];
+    fn send(&mut self, index: usize, to: usize, message: Message) {
+        let copy = &mut self.copies[index];
         if copy.is_honest() {
             self.checkers.sends(copy.slot, &message, &copy.disk);
         }
         self.counts.add(Kind::Twinned, copy.is_twin.into());
         let said = match &mut copy.adversary {
             Some(adversary) => {
-                self.counts.increment(Kind::Lied(adversary.lie()));
+                self.counts.increment(Kind::Tampered(adversary.lie()));
                 adversary.tamper(to, &message, &mut self.prng)
             }
             None => {
@@ -139,21 +139,21 @@ impl Cluster {
         for said in said {
             self.messages += 1;
             self.bytes += said.bytes.len() as u64;
-            self.put_on_wire(place, &said);
+            self.put_on_wire(index, &said);
         }
     }
 
     /// Sends a message to every copy of the recipient.
-    fn put_on_wire(&mut self, place: usize, said: &Said) {
+    fn put_on_wire(&mut self, index: usize, said: &Said) {
         let Said { from, to, late, .. } = *said;
-        let places: Vec<usize> =
+        let indexes: Vec<usize> =
             (0..self.copies.len()).filter(|at| self.copies[*at].slot == to).collect();
-        for to in places {
+        for to in indexes {
             let (now, prng, counts) = (self.now, &mut self.prng, &mut self.counts);
-            let arrivals = self.network.arrivals((place, to), now, prng, counts);
+            let arrivals = self.network.arrivals((index, to), now, prng, counts);
             for at in arrivals {
                 let bytes = said.bytes.clone();
-                self.queue.push(at + late, Happening::Arrives { from, to, bytes });
+                self.queue.push(at + late, SimEvent::Arrives { from, to, bytes });
             }
         }
     }

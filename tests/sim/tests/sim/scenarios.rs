@@ -6,9 +6,9 @@ use sim::world::World;
 
 /// Three nodes that take a snapshot after this number of entries. Only the test injects faults.
 pub fn quiet_cluster(seed: u64, snapshot_entries: u64) -> World {
-    let plan = Plan::with_profile(seed, Some(Profile::Rot));
-    let mut plan = Plan { nodes: 3, troubles: Vec::new(), ..plan };
-    plan.temper.misread_per_mille = 0;
+    let plan = Plan::with_profile(seed, Some(Profile::Corruption));
+    let mut plan = Plan { nodes: 3, faults: Vec::new(), ..plan };
+    plan.disk_model.misread_per_mille = 0;
     plan.tuning.snapshot_entries = snapshot_entries;
     let mut world = World::new(plan, seed);
     world.run_for(Duration::from_secs(2));

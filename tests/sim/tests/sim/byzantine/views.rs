@@ -2,8 +2,8 @@
 
 use base::{Duration, Instant, limits};
 use bft::{Lie, ViewNumber};
-use sim::liars::cluster::Cluster;
-use sim::liars::faults::Network;
+use sim::byzantine::cluster::Cluster;
+use sim::byzantine::network::Network;
 
 /// The number of signatures that all running replicas have verified.
 fn verified(cluster: &Cluster) -> u64 {
@@ -11,8 +11,8 @@ fn verified(cluster: &Cluster) -> u64 {
 }
 
 /// The number of signatures that this replica has verified.
-fn of(cluster: &Cluster, place: usize) -> u64 {
-    cluster.node(place).status().counters.verified
+fn of(cluster: &Cluster, index: usize) -> u64 {
+    cluster.node(index).status().counters.verified
 }
 
 fn is_everywhere(cluster: &Cluster, view: u64) -> bool {
@@ -43,13 +43,13 @@ fn a_primary_that_is_said_to_be_gone_is_replaced_at_once() {
     let mut cluster = large();
     let (began, before) = (cluster.now, verified(&cluster));
     cluster.crash(0);
-    cluster.say_gone(0);
+    cluster.report_unreachable(0);
     cluster.submit(31);
     let all = cluster.checkers.submitted;
     let is_answered = |cluster: &Cluster| cluster.copies[31].machine.executed.len() as u64 == all;
-    let patience = cluster.config.gone_after;
+    let wait = cluster.config.gone_after;
     assert!(cluster.run_until(began + Duration::from_millis(200), is_answered));
-    assert!(cluster.now.since(began) < patience + Duration::from_millis(40), "{}", cluster.now);
+    assert!(cluster.now.since(began) < wait + Duration::from_millis(40), "{}", cluster.now);
     // The new primary verifies 20 view changes. 20 others verify those of 21 replicas and the new view. A
     // decision needs 460 verifications.
     let cost = verified(&cluster) - before;
@@ -68,7 +68,7 @@ fn primaries_that_are_killed_in_turn_are_replaced_at_once() {
     for primary in 0..5 {
         let (began, before) = (cluster.now, verified(&cluster) - of(&cluster, primary));
         cluster.crash(primary);
-        cluster.say_gone(primary);
+        cluster.report_unreachable(primary);
         cluster.submit(31);
         cluster.expect_everything(Duration::from_millis(500));
         assert!(cluster.now.since(began) < Duration::from_millis(300), "{primary}");
@@ -90,7 +90,7 @@ fn a_primary_that_is_killed_when_it_has_answered_is_replaced_as_soon() {
         let before = verified(&cluster) - of(&cluster, primary);
         let began = cluster.now;
         cluster.crash(primary);
-        cluster.say_gone(primary);
+        cluster.report_unreachable(primary);
         cluster.submit(31);
         let all = cluster.checkers.submitted;
         let is_answered =
@@ -110,7 +110,7 @@ fn a_group_that_was_never_used_keeps_its_view_until_it_is() {
     for (returns, view) in [(true, 0), (false, 1)] {
         let mut cluster = Cluster::new(4, 7, Network::calm());
         cluster.crash(0);
-        cluster.say_gone(0);
+        cluster.report_unreachable(0);
         cluster.run(Duration::from_secs(5));
         if returns {
             cluster.restart(0, None);
@@ -126,12 +126,12 @@ fn a_group_that_was_never_used_keeps_its_view_until_it_is() {
 #[test]
 fn old_reports_cost_neither_the_view_nor_the_fast_path() {
     let mut cluster = Cluster::new(32, 7, Network::calm());
-    (0..4).for_each(|place| cluster.say_gone(place));
+    (0..4).for_each(|index| cluster.report_unreachable(index));
     cluster.run(Duration::from_secs(60));
     cluster.network.conditions.delay_max = Duration::from_millis(200);
     cluster.network.stable_from = cluster.now + Duration::from_secs(1);
-    for place in 4..8 {
-        cluster.submit(place);
+    for index in 4..8 {
+        cluster.submit(index);
     }
     cluster.expect_everything(Duration::from_secs(3));
     assert!(is_everywhere(&cluster, 0));
@@ -145,7 +145,7 @@ fn a_primary_that_is_falsely_said_to_be_gone_stays() {
     for replicas in [4, 8, 32] {
         let mut cluster = Cluster::new(replicas, 7, Network::calm());
         for _ in 0..20 {
-            cluster.say_gone(0);
+            cluster.report_unreachable(0);
             cluster.submit(2);
             cluster.run(Duration::from_millis(60));
         }
@@ -196,7 +196,7 @@ fn what_is_decided_goes_on_without_votes() {
         // The primary has only sent the decision to the replica that waits for it.
         cluster.crash(0);
         let signed = cluster.node(knows).status().counters.signed;
-        cluster.say_gone(0);
+        cluster.report_unreachable(0);
         cluster.expect_everything(Duration::from_secs(2));
         cluster.submit(3);
         cluster.expect_everything(Duration::from_secs(2));
@@ -209,7 +209,7 @@ fn what_is_decided_goes_on_without_votes() {
 /// The time that each entry takes in milliseconds, while the first primary delays all its messages.
 fn spans_with_delays(replicas: usize, entries: usize) -> (Cluster, Vec<u64>) {
     let mut cluster = Cluster::new(replicas, 8, Network::calm());
-    cluster.make_liar(0, Lie::Delay);
+    cluster.make_byzantine(0, Lie::Delay);
     let mut spans = Vec::new();
     for at in 0..entries {
         let began = cluster.now;
@@ -226,8 +226,8 @@ fn spans_with_delays(replicas: usize, entries: usize) -> (Cluster, Vec<u64>) {
 }
 
 /// A slow primary cannot be distinguished from a busy one until an entry takes longer than the progress
-/// timeout. That entry is the last slow one. The liar is then a backup, and causes one short delay per
-/// interval in which it is asked last.
+/// timeout. That entry is the last slow one. The Byzantine replica is then a backup, and causes one short
+/// delay per interval in which it is asked last.
 #[test]
 fn a_primary_that_delays_is_deposed() {
     for replicas in [4, 8, 32] {
@@ -238,8 +238,8 @@ fn a_primary_that_delays_is_deposed() {
         assert!(deposed < 5, "{replicas}: {spans:?}");
         let slow = spans[deposed..].iter().filter(|span| **span > 150).count() as u64;
         assert!(slow <= 1 + lasted / limits::BFT_DOUBT_MS, "{replicas}: {spans:?}");
-        let patience = cluster.config.relay_after + timeout;
-        assert!(spans[deposed] < patience.as_millis() + 300, "{replicas}: {spans:?}");
+        let wait = cluster.config.relay_after + timeout;
+        assert!(spans[deposed] < wait.as_millis() + 300, "{replicas}: {spans:?}");
         let mut views = cluster.honest().map(|copy| copy.node.as_ref().unwrap().status().view);
         assert!(views.all(|view| view == ViewNumber(1)), "it stays deposed");
     }

@@ -12,7 +12,7 @@ use super::machine::Machine;
 
 /// A running copy of a replica, with its state machine and disk. Twins are two copies of the same replica.
 #[derive(Debug)]
-pub struct Copy {
+pub struct Replica {
     /// The slot of the replica.
     pub slot: usize,
     /// The replica, while it is on.
@@ -23,9 +23,9 @@ pub struct Copy {
     pub disk: Vec<Record>,
     /// Snapshots of the state at checkpoints.
     pub snapshots: BTreeMap<Sequence, Bytes>,
-    /// Modifies its messages, if it is a liar.
+    /// Modifies its messages, if it is a Byzantine replica.
     pub adversary: Option<Adversary>,
-    /// Whether it has a twin. It is then a liar, although it runs unmodified code.
+    /// Whether it has a twin. It is then a Byzantine replica, although it runs unmodified code.
     pub is_twin: bool,
     /// Whether its signing record was damaged, which is permanent.
     pub is_damaged: bool,
@@ -33,17 +33,17 @@ pub struct Copy {
     pub events: Vec<Event>,
     pub(super) incoming: Vec<u8>,
     /// The number of its restarts. Writes from before a restart are lost.
-    pub(super) life: u64,
+    pub(super) boot: u64,
     /// The number of records that are being written.
     pub(super) writing: usize,
     /// When the last write completes.
     pub(super) last_write: Instant,
 }
 
-impl Copy {
+impl Replica {
     /// A copy of the replica with this slot. It is off and has an empty disk.
-    pub(super) fn new(slot: usize) -> Copy {
-        Copy {
+    pub(super) fn new(slot: usize) -> Replica {
+        Replica {
             slot,
             node: None,
             machine: Machine::default(),
@@ -54,13 +54,13 @@ impl Copy {
             is_damaged: false,
             events: Vec::new(),
             incoming: Vec::new(),
-            life: 0,
+            boot: 0,
             writing: 0,
             last_write: Instant::ORIGIN,
         }
     }
 
-    /// Whether it neither lies nor has a twin.
+    /// Whether it has neither an adversary nor a twin.
     pub fn is_honest(&self) -> bool {
         self.adversary.is_none() && !self.is_twin
     }
@@ -84,7 +84,7 @@ impl Copy {
         counts.add(Kind::RecordsLost, self.writing as u64);
         self.count_node(counts);
         (self.node, self.writing) = (None, 0);
-        self.life += 1;
+        self.boot += 1;
     }
 
     /// The state that it restarts with. `record` replaces its signing record.
@@ -119,8 +119,8 @@ impl Copy {
             counts.add(Kind::ViewsLeft, status.counters.views_left);
             counts.add(Kind::StatesInstalled, status.counters.states_installed);
             counts.add(Kind::BadSignatures, status.counters.bad_signatures);
-            let liars = self.node.as_ref().map(BftNode::liars).unwrap_or_default();
-            counts.add(Kind::Convicted, liars.proven.len() as u64);
+            let byzantine = self.node.as_ref().map(BftNode::liars).unwrap_or_default();
+            counts.add(Kind::Convicted, byzantine.proven.len() as u64);
         }
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use base::{Duration, NodeId};
 use bft::{BftNode, Lie, Message, Output, QuorumCertificate, Sequence, ViewNumber, VoterSet};
 use crypto::{Digest, Signature};
-use sim::liars::cluster::Cluster;
-use sim::liars::faults::Network;
+use sim::byzantine::cluster::Cluster;
+use sim::byzantine::network::Network;
 
 fn id(slot: usize) -> NodeId {
     NodeId::new(u16::try_from(slot).unwrap() + 1).unwrap()
@@ -21,12 +21,12 @@ fn decide(cluster: &mut Cluster, count: u64) {
     decide_at(cluster, 1, count);
 }
 
-fn decide_at(cluster: &mut Cluster, place: usize, count: u64) {
+fn decide_at(cluster: &mut Cluster, index: usize, count: u64) {
     for _ in 0..count {
-        let next = cluster.node(place).executed().next();
-        cluster.submit(place);
+        let next = cluster.node(index).executed().next();
+        cluster.submit(index);
         let end = cluster.now + Duration::from_secs(1);
-        assert!(cluster.run_until(end, |cluster| cluster.node(place).executed() == next));
+        assert!(cluster.run_until(end, |cluster| cluster.node(index).executed() == next));
         cluster.run(Duration::from_millis(100));
     }
 }
@@ -81,12 +81,12 @@ fn a_checkpoint_of_32_replicas_is_vouched_for() {
 /// The first backups are the first vouchers.
 #[test]
 fn lying_vouchers_delay_no_client_and_keep_nobody_behind() {
-    for lie in Lie::ALL {
+    for behaviour in Lie::ALL {
         let mut cluster = Cluster::new(12, 2, Network::calm());
-        (2..5).for_each(|place| cluster.make_liar(place, lie));
+        (2..5).for_each(|index| cluster.make_byzantine(index, behaviour));
         decide(&mut cluster, 10);
         cluster.expect_everything(Duration::from_secs(2));
-        assert_eq!(cluster.node(1).status().view, ViewNumber(0), "{lie:?}");
+        assert_eq!(cluster.node(1).status().view, ViewNumber(0), "{behaviour:?}");
     }
 }
 

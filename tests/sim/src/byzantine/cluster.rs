@@ -7,14 +7,14 @@ use crypto::{Keyring, SigningKey};
 use simkit::Queue;
 
 use super::checkers::Checkers;
-use super::copy::Copy;
 use super::counts::{Counts, Kind};
-use super::faults::Network;
+use super::network::Network;
+use super::replica::Replica;
 
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     Arrives { from: usize, to: usize, bytes: Bytes },
-    Written { place: usize, life: u64, ticket: Ticket, records: Vec<Record> },
+    Written { index: usize, boot: u64, ticket: Ticket, records: Vec<Record> },
 }
 
 /// A simulated group.
@@ -23,7 +23,7 @@ pub struct Cluster {
     /// The configuration of all replicas, which only differ in `id`.
     pub config: Config,
     /// The replicas, followed by the second copies of twins.
-    pub copies: Vec<Copy>,
+    pub copies: Vec<Replica>,
     /// The simulated time.
     pub now: Instant,
     /// The behavior of the network.
@@ -37,7 +37,7 @@ pub struct Cluster {
     /// … and their size in bytes.
     pub bytes: u64,
     pub(super) prng: Prng,
-    pub(super) queue: Queue<Happening>,
+    pub(super) queue: Queue<SimEvent>,
 }
 
 /// The secret key of the replica with this slot.
@@ -100,7 +100,7 @@ impl Cluster {
     }
 
     fn add_copy(&mut self, slot: usize) {
-        let mut copy = Copy::new(slot);
+        let mut copy = Replica::new(slot);
         let (seed, now) = (self.prng.next_u64(), self.now);
         let config = self.config_of(slot);
         let node = BftNode::new(config, signing_key(slot), seed, now);
@@ -112,9 +112,9 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is no such replica.
-    pub fn add_twin(&mut self, place: usize) {
-        self.add_copy(self.copies[place].slot);
-        for twin in [place, self.copies.len() - 1] {
+    pub fn add_twin(&mut self, index: usize) {
+        self.add_copy(self.copies[index].slot);
+        for twin in [index, self.copies.len() - 1] {
             self.copies[twin].is_twin = true;
         }
     }
@@ -127,40 +127,41 @@ impl Cluster {
         Config { id: self.config.keyring.member(slot).unwrap(), ..self.config.clone() }
     }
 
-    /// Makes this replica lie from now on.
+    /// Makes this replica Byzantine from now on.
     ///
     /// # Panics
     /// If there is no such replica.
-    pub fn make_liar(&mut self, place: usize, lie: Lie) {
-        let slot = self.copies[place].slot;
+    pub fn make_byzantine(&mut self, index: usize, behaviour: Lie) {
+        let slot = self.copies[index].slot;
         let keyring = self.config.keyring.clone();
-        self.copies[place].adversary = Some(Adversary::new(lie, slot, signing_key(slot), keyring));
+        self.copies[index].adversary =
+            Some(Adversary::new(behaviour, slot, signing_key(slot), keyring));
     }
 
     /// Sends a new request to this replica. Returns the number of the request.
-    pub fn submit(&mut self, place: usize) -> u64 {
+    pub fn submit(&mut self, index: usize) -> u64 {
         let request = self.checkers.request();
-        self.submit_again(place, request);
+        self.submit_again(index, request);
         self.checkers.submitted - 1
     }
 
     /// Sends an earlier request again.
-    pub fn submit_again(&mut self, place: usize, request: Bytes) {
+    pub fn submit_again(&mut self, index: usize, request: Bytes) {
         let now = self.now;
-        if let Some(node) = &mut self.copies[place].node {
+        if let Some(node) = &mut self.copies[index].node {
             let _ = node.propose(request, now);
         }
-        self.settle(place);
+        self.settle(index);
     }
 
     /// Cuts the power of a replica, which loses unfinished writes.
-    pub fn crash(&mut self, place: usize) {
-        self.copies[place].crash(&mut self.counts);
+    pub fn crash(&mut self, index: usize) {
+        self.copies[index].crash(&mut self.counts);
     }
 
     /// Makes the network report this replica as lost to all others, whether that is true or not.
-    pub fn say_gone(&mut self, place: usize) {
-        let (now, gone) = (self.now, self.config.keyring.member(self.copies[place].slot));
+    pub fn report_unreachable(&mut self, index: usize) {
+        let (now, gone) = (self.now, self.config.keyring.member(self.copies[index].slot));
         for told in 0..self.copies.len() {
             if let (Some(node), Some(gone)) = (&mut self.copies[told].node, gone) {
                 node.handle_peer_unreachable(gone, now);
@@ -173,19 +174,19 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is no such replica.
-    pub fn restart(&mut self, place: usize, record: Option<SigningRecord>) {
+    pub fn restart(&mut self, index: usize, record: Option<SigningRecord>) {
         let (seed, now) = (self.prng.next_u64(), self.now);
-        let config = self.config_of(self.copies[place].slot);
-        let copy = &mut self.copies[place];
+        let config = self.config_of(self.copies[index].slot);
+        let copy = &mut self.copies[index];
         let restored = copy.restored(record);
         copy.start(config, restored, seed, now);
         self.counts.increment(Kind::Restarts);
-        self.settle(place);
+        self.settle(index);
     }
 
     /// Partitions the network into these groups until it is stable. Without groups, all replicas are
     /// connected.
-    pub fn part(&mut self, groups: Vec<u32>) {
+    pub fn partition(&mut self, groups: Vec<u32>) {
         self.counts.add(Kind::Partitions, u64::from(!groups.is_empty()));
         self.network.groups = groups;
     }
@@ -203,33 +204,33 @@ impl Cluster {
     /// If a property is violated.
     pub fn run_until(&mut self, end: Instant, holds: impl Fn(&Cluster) -> bool) -> bool {
         while !holds(self) {
-            let due = |copy: &Copy| copy.node.as_ref().and_then(BftNode::poll_timeout);
+            let due = |copy: &Replica| copy.node.as_ref().and_then(BftNode::poll_timeout);
             let timer = self
                 .copies
                 .iter()
                 .enumerate()
-                .filter_map(|(place, copy)| Some((due(copy)?, place)));
+                .filter_map(|(index, copy)| Some((due(copy)?, index)));
             let timer = timer.min();
             let arrival = self.queue.next_due();
             let next = Instant::earliest([timer.map(|(at, _)| at), arrival]);
             let Some(next) = next.filter(|next| *next < end) else { return false };
             self.now = self.now.max(next);
-            if let Some((_, happening)) = self.queue.pop(next) {
-                self.happen(happening);
+            if let Some((_, event)) = self.queue.pop(next) {
+                self.handle(event);
             } else {
-                let (_, place) = timer.unwrap();
+                let (_, index) = timer.unwrap();
                 let now = self.now;
-                self.copies[place].node.as_mut().unwrap().handle_timeout(now);
-                self.settle(place);
+                self.copies[index].node.as_mut().unwrap().handle_timeout(now);
+                self.settle(index);
             }
         }
         true
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn handle(&mut self, event: SimEvent) {
         let now = self.now;
-        match happening {
-            Happening::Arrives { from, to, bytes } => {
+        match event {
+            SimEvent::Arrives { from, to, bytes } => {
                 if let Some(adversary) = &mut self.copies[to].adversary {
                     adversary.hear(&bytes, &mut self.prng);
                 }
@@ -240,20 +241,20 @@ impl Cluster {
                     self.settle(to);
                 }
             }
-            Happening::Written { place, life, ticket, records } => {
-                let copy = &mut self.copies[place];
-                if let Some(node) = copy.node.as_mut().filter(|_| copy.life == life) {
+            SimEvent::Written { index, boot, ticket, records } => {
+                let copy = &mut self.copies[index];
+                if let Some(node) = copy.node.as_mut().filter(|_| copy.boot == boot) {
                     copy.writing -= records.len();
                     copy.disk.extend(records);
                     node.handle_persisted(ticket, now);
-                    self.settle(place);
+                    self.settle(index);
                 }
             }
         }
     }
 
     /// The running honest replicas.
-    pub fn honest(&self) -> impl Iterator<Item = &Copy> {
+    pub fn honest(&self) -> impl Iterator<Item = &Replica> {
         self.copies.iter().filter(|copy| copy.is_honest() && copy.node.is_some())
     }
 
@@ -293,12 +294,12 @@ impl Cluster {
         }
     }
 
-    /// The replica at this place.
+    /// The replica with this index.
     ///
     /// # Panics
     /// If the replica is off.
-    pub fn node(&self, place: usize) -> &BftNode {
-        self.copies[place].node.as_ref().expect("it runs")
+    pub fn node(&self, index: usize) -> &BftNode {
+        self.copies[index].node.as_ref().expect("it runs")
     }
 
     /// What has happened. Must only be called once, at the end.
