@@ -1,5 +1,6 @@
 //! A simulated machine: its disk, which survives power failures, and its node, which does not.
 
+use containers_service::Containers;
 use base::{ClusterId, Instant, NodeId, Prng};
 use containers_service::Containers;
 use ledger_service::Region;
@@ -8,9 +9,9 @@ use pool::{PAGE_BYTES, Pool, PoolStatistics};
 use store::Kind;
 
 use crate::bug::Bug;
-use crate::containers::http;
 use crate::counts::{Counts, Kind};
 use crate::disk::SimDisk;
+use crate::http;
 use crate::ledger;
 use crate::local_clock::LocalClock;
 use crate::plan::{Plan, Tuning, node};
@@ -48,7 +49,7 @@ pub struct Machine {
     /// Disk buffers for both logs of the ledger.
     ledger_blocks: [Pool; 2],
     /// The number of starts. Events from before the latest start are ignored.
-    pub life: u64,
+    pub boot: u64,
     /// When the node's next timeout is due. Other wake-ups are ignored.
     pub wake: Option<Instant>,
     /// When the node last had something to do.
@@ -64,9 +65,9 @@ pub struct Machine {
     /// The clock.
     pub clock: LocalClock,
     /// How often it has jumped.
-    pub leaps: u64,
+    pub clock_jumps: u64,
     /// How far the wall clock is ahead of simulated time, in milliseconds.
-    pub calendar_ahead_ms: i64,
+    pub wall_ahead_ms: i64,
     /// When the node reads the wall clock next, by its own clock.
     pub wall_due: Instant,
     /// Whether the node has finished a startup, which formats the disk. It must not be formatted again.
@@ -79,6 +80,7 @@ pub struct Machine {
     /// The disk buffer for images.
     image_blocks: Pool,
     restores_every: Option<u64>,
+    has_outside: bool,
     tuning: Tuning,
     bug: Option<Bug>,
     counts: Counts,
@@ -102,12 +104,12 @@ impl Machine {
         let errors = (plan.tuning.clock_error_min_ppm, plan.tuning.clock_error_max_ppm);
         Machine {
             id,
-            disk: SimDisk::new(DISK_SECTORS, plan.temper.clone(), seed),
+            disk: SimDisk::new(DISK_SECTORS, plan.disk_model.clone(), seed),
             node: None,
             packets: Pool::on_heap(PACKET_BUFFERS, PAGE_BYTES),
             blocks: Pool::on_heap(BLOCK_BUFFERS, BLOCK_BUFFER_BYTES),
             ledger_blocks: [4, 4].map(|buffers| Pool::on_heap(buffers, BLOCK_BUFFER_BYTES)),
-            life: 0,
+            boot: 0,
             wake: None,
             woken_at: Instant::ORIGIN,
             paused_until: None,
@@ -115,8 +117,8 @@ impl Machine {
             stuck: Vec::new(),
             is_stopping: false,
             clock: LocalClock::draw(errors, &mut Prng::new(!seed)),
-            leaps: 0,
-            calendar_ahead_ms: 0,
+            clock_jumps: 0,
+            wall_ahead_ms: 0,
             wall_due: Instant::ORIGIN,
             is_formatted: false,
             ledger: match &beginning {
@@ -127,6 +129,7 @@ impl Machine {
             cluster: plan.cluster,
             image_blocks: Pool::on_heap(1, containers_service::DEFINITION.volumes[0].buffer_bytes),
             restores_every: plan.restores_every,
+            has_outside: plan.has_outside(),
             tuning: plan.tuning,
             bug,
             counts: Counts::default(),
@@ -163,12 +166,12 @@ impl Machine {
     /// Starts the machine. Both times are simulated time, without the errors of the machine's clocks.
     pub fn start(&mut self, seed: u64, wall_ms: u64, now: Instant) {
         assert!(self.node.is_none(), "it is off");
-        self.life += 1;
-        if self.calendar_ahead_ms != 0 {
-            self.counts.note(Kind::CalendarsSet);
+        self.boot += 1;
+        if self.wall_ahead_ms != 0 {
+            self.counts.increment(Kind::WallClocksWrong);
         }
-        if self.life > 1 {
-            self.counts.note(Kind::Restarts);
+        if self.boot > 1 {
+            self.counts.increment(Kind::Restarts);
         }
         let settings = Settings {
             tracing: Tracing { sampling: Sampling(Some(trace::Policy::ALL)), ..Tracing::default() },
@@ -179,7 +182,7 @@ impl Machine {
             cluster: self.cluster,
             beginning: self.beginning.clone(),
             may_format: !self.is_formatted,
-            outside: self.restores_every.map(|_| http::outside(self.id)),
+            outside: self.has_outside.then(|| http::outside(self.id)),
             without_flush: false,
             reads: if self.tuning.lease_reads { Reads::Lease } else { Reads::Index },
             has_continuous_clock: false,
@@ -187,11 +190,11 @@ impl Machine {
             path: None,
             ring_size: base::limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
-            patience: self.tuning.patience,
+            patience: self.tuning.admission_timeout,
             holds_formats: false,
             access: node::Access::default(),
             snapshot_entries: self.tuning.snapshot_entries,
-            wall_ms: wall_ms.saturating_add_signed(self.calendar_ahead_ms),
+            wall_ms: wall_ms.saturating_add_signed(self.wall_ahead_ms),
         };
         let hardware = Hardware {
             volumes: Vec::new(),
@@ -217,7 +220,14 @@ impl Machine {
                 .slicer()
                 .enable(!seed, restores_every);
         }
-        self.node = Some(self.with_bug(node));
+        assert!(self.bug.is_none() || cfg!(feature = "mutants"), "bugs need the feature `mutants`");
+        #[cfg(feature = "mutants")]
+        match self.bug {
+            Some(Bug::Kv(mutant)) => node.put_in(Some(mutant)),
+            Some(Bug::Containers(mutant)) => node.service_mut::<Containers>().expect("it always runs").slicer().put_in(Some(mutant)),
+            Some(Bug::Raft(_)) | None => {}
+        }
+        self.node = Some(node);
     }
 
     fn raft_config(&self, usual: raft::Config) -> raft::Config {
@@ -228,30 +238,14 @@ impl Machine {
             backs_off: self.tuning.backs_off,
             suspects_silence: self.tuning.suspects_silence,
             #[cfg(feature = "mutants")]
-            mutant: self.bug.and_then(Bug::of_raft),
+            mutant: if let Some(Bug::Raft(mutant)) = self.bug { Some(mutant) } else { None },
             ..usual
         }
     }
 
-    #[cfg(feature = "mutants")]
-    fn with_bug(&self, mut node: Node) -> Node {
-        node.put_in(self.bug.and_then(Bug::of_kv));
-        node.service_mut::<Containers>()
-            .expect("it always runs")
-            .slicer()
-            .put_in(self.bug.and_then(Bug::of_containers));
-        node
-    }
-
-    #[cfg(not(feature = "mutants"))]
-    fn with_bug(&self, node: Node) -> Node {
-        assert!(self.bug.is_none(), "bugs are put in by the feature `mutants`");
-        node
-    }
-
     /// Simulates a power failure.
     pub fn crash(&mut self) {
-        self.counts.note(Kind::Crashes);
+        self.counts.increment(Kind::Crashes);
         self.count_node();
         (self.node, self.wake, self.paused_until, self.hang) = (None, None, None, None);
         self.stuck.clear();
@@ -287,7 +281,7 @@ impl Machine {
     /// The counts of the machine and its disk. Must be called once, at the end of the run.
     pub fn take_counts(&mut self) -> Counts {
         self.count_node();
-        let mut counts = self.counts;
+        let mut counts = self.counts.clone();
         counts += self.disk.counts();
         counts
     }

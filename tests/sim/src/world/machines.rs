@@ -4,19 +4,19 @@ use base::{Duration, NodeId, limits};
 use node::Stop;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use crate::counts::Kind;
 use crate::machine::Hang;
-use crate::plan::Who;
+use crate::plan::Target;
 
 /// The minimum duration of a disk hang …
 const HANG_MIN: Duration = Duration::from_millis(20);
 /// … and the maximum, unless it is permanent. A leader steps down earlier than that.
 const HANG_MAX: Duration = Duration::from_millis(limits::PERSIST_STALL_MAX_MS + 1_000);
 /// The minimum of a clock jump …
-const LEAP_MIN: Duration = Duration::from_millis(20);
+const JUMP_MIN: Duration = Duration::from_millis(20);
 /// … and the maximum, as after a pause of the whole machine. It is longer than any timeout.
-const LEAP_MAX: Duration = Duration::from_secs(10);
+const JUMP_MAX: Duration = Duration::from_secs(10);
 /// The maximum time that a machine needs to reboot.
 const REBOOT_MAX: Duration = Duration::from_millis(60);
 
@@ -27,24 +27,24 @@ impl World {
             return;
         }
         let until = self.now + self.prng.duration_between(HANG_MIN, HANG_MAX);
-        self.counts.note(Kind::DiskHangs);
-        self.trace.tell(self.now, || format!("node {id}'s disk hangs until {until}"));
+        self.counts.increment(Kind::DiskHangs);
+        self.trace.log(self.now, || format!("node {id}'s disk hangs until {until}"));
         self.machine_mut(id).hang = Some(Hang::Until(until));
-        self.queue.push(until, Event::DiskGoesOn { id, until });
+        self.queue.push(until, Event::DiskResumes { id, until });
     }
 
     /// Starts a machine with a disk that hangs for this time.
     pub fn start_with_hung_disk(&mut self, id: NodeId, span: Duration) {
         let until = self.now + span;
-        self.counts.note(Kind::DiskHangs);
+        self.counts.increment(Kind::DiskHangs);
         self.machine_mut(id).hang = Some(Hang::Until(until));
-        self.queue.push(until, Event::DiskGoesOn { id, until });
+        self.queue.push(until, Event::DiskResumes { id, until });
         self.start(id);
     }
 
     /// Hangs a disk until its machine loses power.
-    pub(super) fn lose_disk(&mut self, who: Who) {
-        let id = self.choose(who);
+    pub(super) fn lose_disk(&mut self, target: Target) {
+        let id = self.choose(target);
         if self.machine(id).is_on() {
             self.lose_disk_of(id);
         }
@@ -52,8 +52,8 @@ impl World {
 
     /// Hangs this node's disk until its machine loses power.
     pub fn lose_disk_of(&mut self, id: NodeId) {
-        self.counts.note(Kind::DisksLost);
-        self.trace.tell(self.now, || format!("node {id}'s disk hangs for ever"));
+        self.counts.increment(Kind::DisksLost);
+        self.trace.log(self.now, || format!("node {id}'s disk hangs for ever"));
         self.machine_mut(id).hang = Some(Hang::UntilPowerCut);
     }
 
@@ -62,14 +62,14 @@ impl World {
         let now = self.now;
         let machine = self.machine_mut(id);
         machine.hang = None;
-        let (life, stuck) = (machine.life, std::mem::take(&mut machine.stuck));
+        let (boot, stuck) = (machine.boot, std::mem::take(&mut machine.stuck));
         for operation in stuck {
-            self.queue.push(now, Event::DiskDone { id, life, operation });
+            self.queue.push(now, Event::DiskDone { id, boot, operation });
         }
     }
 
     /// Ends a disk hang, with a power failure if necessary.
-    pub(super) fn mend_disk(&mut self, id: NodeId) {
+    pub(super) fn repair_disk(&mut self, id: NodeId) {
         match self.machine(id).hang {
             None => {}
             Some(Hang::Until(_)) => self.release_disk(id),
@@ -78,11 +78,11 @@ impl World {
     }
 
     /// Makes a node's clock jump forward, which may expire its timeouts.
-    pub(super) fn leap(&mut self, who: Who) {
-        let id = self.choose(who);
-        let most = if self.prng.chance(1, 4) { LEAP_MAX } else { LEAP_MIN.times(30) };
-        let span = self.prng.duration_between(LEAP_MIN, most);
-        self.leap_by(id, span);
+    pub(super) fn jump_clock(&mut self, target: Target) {
+        let id = self.choose(target);
+        let most = if self.prng.chance(1, 4) { JUMP_MAX } else { JUMP_MIN.times(30) };
+        let span = self.prng.duration_between(JUMP_MIN, most);
+        self.jump_clock_by(id, span);
     }
 
     /// Orders the leader to transfer its leadership.
@@ -94,8 +94,8 @@ impl World {
     }
 
     /// Orders a node to power off or to reboot.
-    pub(super) fn order_stop(&mut self, who: Who) {
-        let id = self.choose(who);
+    pub(super) fn order_stop(&mut self, target: Target) {
+        let id = self.choose(target);
         let order = if self.prng.chance(1, 2) { "poweroff" } else { "reboot" };
         let is_heard = self.machine(id).is_on() && self.machine(id).paused_until.is_none();
         self.machine_mut(id).is_stopping |= is_heard;
@@ -110,7 +110,7 @@ impl World {
         }
         let Some(node) = self.node_mut(id) else { return };
         node.handle_console(format!("{line}\r").as_bytes(), local);
-        self.trace.tell(self.now, || format!("node {id} is told: {line}"));
+        self.trace.log(self.now, || format!("node {id} is told: {line}"));
         self.drain(id);
     }
 
@@ -123,7 +123,7 @@ impl World {
 
     /// Handles the end of a node. The power is cut immediately, which is the worst case.
     pub(super) fn take_stop(&mut self, id: NodeId, stop: Stop) {
-        self.counts.note(Kind::Stops);
+        self.counts.increment(Kind::Stops);
         match stop {
             Stop::PowerOff => self.crash(id),
             Stop::Restart => self.interrupt(id, REBOOT_MAX),

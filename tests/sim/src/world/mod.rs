@@ -2,23 +2,26 @@
 
 mod backups;
 mod containers;
+mod corruption;
+mod damage;
+mod event;
 mod faults;
-mod harm;
 mod machines;
 mod members;
+mod mesh;
 mod operators;
+mod outside;
 mod processor;
-mod queue;
 mod recovery;
-mod rot;
 mod steps;
-mod talks;
+mod streams;
 mod time;
 
 use std::collections::BTreeSet;
 
 use base::{Duration, Instant, LogIndex, NodeId, Prng, Term};
 use node::Node;
+use simkit::{Network, Queue};
 
 use crate::bug::Bug;
 use crate::checkers::{Checkers, Spans};
@@ -27,16 +30,16 @@ use crate::containers::Users;
 use crate::containers::placements::Placements;
 use crate::counts::{Counts, Kind};
 use crate::machine::Machine;
-use crate::network::Network;
-use crate::plan::{Plan, node};
+use crate::mesh::Workload;
+use crate::plan::{Plan, Profile, node};
 use crate::trace::Trace;
-use queue::{Event, Queue};
+use event::Event;
 
 /// The wall-clock time at the beginning of a run.
 const WALL_MS: u64 = 1_700_000_000_000;
 
 /// The results of a run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
     /// The simulated time.
     pub simulated: Duration,
@@ -93,7 +96,9 @@ pub struct World {
     /// Where the log has put their replicas.
     placements: Placements,
     /// Their lasting connections.
-    talks: talks::Talks,
+    streams: streams::Streams,
+    /// The users and backends of the mesh, if the plan has any.
+    mesh: Option<Workload>,
     /// The backup that is being taken, or waits to be restored.
     backup: Option<backups::Job>,
     /// The files of the ledgers of earlier clusters, with their keys.
@@ -103,7 +108,7 @@ pub struct World {
     checkers: Checkers,
     /// The spans of all nodes.
     pub spans: Spans,
-    queue: Queue,
+    queue: Queue<Event>,
     processor: processor::Processor,
     costs: Costs,
     /// Events for paused nodes, in order.
@@ -118,7 +123,7 @@ pub struct World {
     steps_now: u64,
     counts: Counts,
     recovery: Duration,
-    is_troubled: bool,
+    injects_faults: bool,
     are_clients_busy: bool,
     /// A request of the simulator itself, and its answer.
     awaited: Option<(NodeId, node::RequestId)>,
@@ -136,19 +141,24 @@ pub struct World {
 
 impl World {
     /// A cluster for this plan, with all machines on. `seed` determines what the plan leaves open.
-    pub fn new(plan: Plan, bug: Option<Bug>, seed: u64, trace: Trace) -> World {
+    pub fn new(plan: Plan, seed: u64) -> World {
+        World::build(plan, None, seed, Trace::default())
+    }
+
+    fn build(plan: Plan, bug: Option<Bug>, seed: u64, trace: Trace) -> World {
         let mut prng = Prng::new(seed);
         let machine = |number| Machine::new(node(number), &plan, bug, prng.next_u64());
         let machines: Vec<Machine> = (1..=plan.nodes).map(machine).collect();
         let mut world = World {
             now: Instant::ORIGIN,
-            network: Network::new(plan.weather.clone(), prng.next_u64()),
+            network: Network::new(plan.network.clone(), prng.next_u64()),
             clients: Clients::new(plan.clients, plan.has_ledger, prng.next_u64()),
             users: plan
                 .restores_every
-                .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.troubles.is_empty())),
+                .map(|_| Users::new(prng.next_u64(), plan.nodes, !plan.faults.is_empty())),
             placements: Placements::default(),
-            talks: talks::Talks::default(),
+            streams: streams::Streams::default(),
+            mesh: (plan.profile == Profile::Mesh).then(|| Workload::new(prng.fork())),
             backup: None,
             earlier_ledgers: Vec::new(),
             time: time::Time::new(&plan),
@@ -168,7 +178,7 @@ impl World {
             steps_now: 0,
             counts: Counts::default(),
             recovery: Duration::ZERO,
-            is_troubled: true,
+            injects_faults: true,
             are_clients_busy: true,
             awaited: None,
             found: None,
@@ -186,7 +196,7 @@ impl World {
 
     /// The cluster for a seed.
     pub fn of_seed(seed: u64, plan: Plan, bug: Option<Bug>, trace: Trace) -> World {
-        World::new(plan, bug, !seed, trace)
+        World::build(plan, bug, !seed, trace)
     }
 
     /// Runs both phases of the plan.
@@ -195,19 +205,19 @@ impl World {
     /// If a property is violated. The message names the property, and the seed reproduces the run.
     pub fn run(&mut self) -> Summary {
         self.spans.keep_trees();
-        self.make_trouble();
+        self.inject_faults();
         self.check_overload();
         self.recover();
         self.summary()
     }
 
     /// Runs the first phase.
-    fn make_trouble(&mut self) {
+    fn inject_faults(&mut self) {
         self.start_clients();
         // The first fault may occur while the nodes are still formatting their disks.
-        let first = self.prng.duration_between(Duration::ZERO, self.plan.pause);
-        self.queue.push(self.now + first, Event::Trouble);
-        self.run_until(self.now + self.plan.trouble);
+        let first = self.prng.duration_between(Duration::ZERO, self.plan.fault_interval);
+        self.queue.push(self.now + first, Event::Fault);
+        self.run_until(self.now + self.plan.fault_phase);
     }
 
     /// Processes all events until `end`.
@@ -233,14 +243,14 @@ impl World {
 
     /// From now on, each request to the disk of this node takes so long.
     pub fn slow_disk_down(&mut self, id: NodeId, span: Duration) {
-        let temper = &mut self.machine_mut(id).disk.temper;
-        (temper.access_min, temper.access_max) = (span, span);
-        (temper.flush_min, temper.flush_max) = (span, span);
+        let disk_model = &mut self.machine_mut(id).disk.model;
+        (disk_model.access_min, disk_model.access_max) = (span, span);
+        (disk_model.flush_min, disk_model.flush_max) = (span, span);
     }
 
-    /// The events so far.
-    pub fn trace(&self) -> &Trace {
-        &self.trace
+    /// Ends the run, and returns its events.
+    pub fn into_trace(self) -> Trace {
+        self.trace
     }
 
     /// The number of terms that had a leader.
@@ -259,6 +269,14 @@ impl World {
         self.machines.iter().filter(|machine| machine.is_leader()).map(|machine| machine.id)
     }
 
+    /// The first of them.
+    ///
+    /// # Panics
+    /// If there is none.
+    pub fn leader(&self) -> NodeId {
+        self.leaders().next().expect("there is a leader")
+    }
+
     fn machine(&self, id: NodeId) -> &Machine {
         &self.machines[usize::from(id.get()) - 1]
     }
@@ -272,11 +290,16 @@ impl World {
     }
 
     fn summary(&mut self) -> Summary {
-        let mut counts = self.counts;
-        counts += self.network.counts();
+        let mut counts = self.counts.clone();
+        self.network
+            .counts()
+            .iter()
+            .for_each(|(event, times)| counts.add(Kind::Frames(event), times));
         counts += self.clients.counts();
-        self.users.iter().for_each(|users| counts += users.counts);
-        self.machines.iter_mut().for_each(|machine| counts += machine.take_counts());
+        let mesh = self.mesh.iter().flat_map(|mesh| mesh.counts.iter());
+        mesh.for_each(|(event, times)| counts.add(Kind::Mesh(event), times));
+        self.users.iter().for_each(|users| counts += &users.counts);
+        self.machines.iter_mut().for_each(|machine| counts += &machine.take_counts());
         let leaders: Vec<&NodeId> = self.checkers.leaders().values().collect();
         let changes = leaders.windows(2).filter(|pair| pair[0] != pair[1]).count();
         counts.add(Kind::Elections, leaders.len() as u64);

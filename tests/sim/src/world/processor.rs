@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use base::{Duration, Instant, NodeId};
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 
 /// A scheduler passes a node over in one of so many turns.
 const PASSED_OVER_EVERY: u64 = 8;
@@ -28,7 +28,7 @@ impl World {
     /// Queues an input of a node until its turn. Returns it if the node need not wait.
     pub(super) fn wait_for_processor(&mut self, id: NodeId, event: Event) -> Option<Event> {
         let is_waiting = self.processor.inputs.contains_key(&id);
-        let Some(load) = self.plan.load.filter(|_| self.is_troubled || is_waiting) else {
+        let Some(load) = self.plan.load.filter(|_| self.injects_faults || is_waiting) else {
             return Some(event);
         };
         if matches!(event, Event::Wake { at, .. } if self.machine(id).wake != Some(at)) {

@@ -3,14 +3,14 @@
 use base::{Duration, NodeId, Term};
 use bytes::Bytes;
 use node::Node;
+use simkit::Conditions;
 
 use super::World;
-use super::queue::Event;
+use super::event::Event;
 use super::steps::is_up;
-use crate::disk::DiskTemper;
+use crate::disk::DiskModel;
 use crate::ledger::Entries;
 use crate::machine::Machine;
-use crate::network::Weather;
 
 /// After all faults have ended, there must be a leader, and all clients must have their answers, within this
 /// time.
@@ -25,12 +25,12 @@ pub const AGREEMENT: Duration = Duration::from_secs(3);
 /// Then nothing may change for this long, which is more than the longest election timeout.
 pub const CALM: Duration = Duration::from_millis(500);
 /// How often conditions are checked.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 impl World {
     pub(super) fn recover(&mut self) {
-        self.trace.tell(self.now, || "everything is mended".into());
-        self.end_trouble();
+        self.trace.log(self.now, || "all faults end".into());
+        self.end_faults();
         self.finish_operations();
         self.check_liveness();
         if self.plan.profile == crate::plan::Profile::Operators {
@@ -38,6 +38,9 @@ impl World {
         }
         if self.users.is_some() {
             self.check_containers();
+        }
+        if self.mesh.is_some() {
+            self.check_mesh();
         }
         self.clients.check();
         self.check_ledger();
@@ -75,7 +78,7 @@ impl World {
             // The node may still be fetching the entry from others.
             while found != expected && self.now < end {
                 found = self.request(*id, words.clone());
-                self.run_for(LOOK_EVERY);
+                self.run_for(POLL_EVERY);
             }
             assert_eq!(found, expected, "ledger: node {id} lacks what was acknowledged: {words:?}");
         }
@@ -106,8 +109,8 @@ impl World {
         self.recovery = self.now.since(start);
         let terms = self.checkers.leaders().len();
         self.run_until(self.now + CALM);
-        if self.users.is_some() {
-            // Programs go on writing.
+        if self.plan.has_outside() {
+            // Programs and users go on writing.
             self.run_while(AGREEMENT, |world| !world.is_agreed());
         }
         assert!(self.checkers.leaders().len() == terms, "liveness: an election for no reason");
@@ -139,7 +142,7 @@ impl World {
     /// Lazowska et al., "Quantitative system performance", 1984, chapter 5: X >= N / (Z + N D)). The work:
     /// the leader reads headers, then bodies; the follower writes, then flushes.
     fn transfer_max(&self, entries: u64) -> Duration {
-        let (wire, disk) = (Weather::calm(), DiskTemper::calm());
+        let (wire, disk) = (Conditions::calm(), DiskModel::calm());
         let entries_max = self.plan.tuning.append_entries_max as u64;
         let in_flight = self.plan.tuning.append_in_flight_max as u64;
         let work = disk.access_max.times(3) + disk.flush_max;
@@ -147,10 +150,10 @@ impl World {
         window.times(entries.div_ceil(entries_max * in_flight))
     }
 
-    fn end_trouble(&mut self) {
-        (self.is_troubled, self.are_clients_busy) = (false, false);
-        self.network.set_weather(Weather::calm());
-        self.machines.iter_mut().for_each(|machine| machine.disk.set_temper(DiskTemper::calm()));
+    fn end_faults(&mut self) {
+        (self.injects_faults, self.are_clients_busy) = (false, false);
+        self.network.set_conditions(Conditions::calm());
+        self.machines.iter_mut().for_each(|machine| machine.disk.set_model(DiskModel::calm()));
         self.end_stops();
         self.restore();
     }
@@ -159,7 +162,7 @@ impl World {
     pub(super) fn run_while(&mut self, bound: Duration, is_wrong: impl Fn(&World) -> bool) {
         let end = self.now + bound;
         while self.now < end && is_wrong(self) {
-            self.run_until((self.now + LOOK_EVERY).min(end));
+            self.run_until((self.now + POLL_EVERY).min(end));
         }
     }
 
@@ -245,7 +248,7 @@ impl World {
         if self.plan.has_locks {
             self.queue.push(self.now, Event::Locks);
         }
-        if self.users.is_some() {
+        if self.plan.has_outside() {
             self.queue.push(self.now, Event::Users);
         }
     }
@@ -256,13 +259,8 @@ impl World {
         raft.map_or(Term(0), raft::RaftNode::term)
     }
 
-    /// Cuts the power of a machine until it is started again.
-    pub fn power_off(&mut self, id: NodeId) {
-        self.crash(id);
-    }
-
     /// Ends all faults, and checks that the cluster recovers.
-    pub fn insist_on_recovery(&mut self) -> super::Summary {
+    pub fn check_recovery(&mut self) -> super::Summary {
         self.recover();
         self.summary()
     }
@@ -270,11 +268,8 @@ impl World {
 
 #[cfg(test)]
 mod tests {
-    use std::panic::{AssertUnwindSafe, catch_unwind};
-
     use super::*;
     use crate::plan::{Plan, Profile, Tuning, node};
-    use crate::trace::Trace;
 
     /// Runs three nodes for half a second without faults, and then `spoil`. Returns the violation that the
     /// liveness check finds. Entries are sent one by one.
@@ -291,21 +286,17 @@ mod tests {
             nodes: 3,
             clients: 16,
             think_max: Duration::from_millis(1),
-            weather: Weather::calm(),
-            temper: DiskTemper::calm(),
-            troubles: Vec::new(),
+            network: Conditions::calm(),
+            disk_model: DiskModel::calm(),
+            faults: Vec::new(),
             tuning,
             ..plan
         };
-        let mut world = World::new(plan, None, 1, Trace::new(false));
+        let mut world = World::new(plan, 1);
         world.run_for(Duration::from_millis(500));
-        world.end_trouble();
+        world.end_faults();
         spoil(&mut world);
-        let checked = catch_unwind(AssertUnwindSafe(|| world.check_liveness()));
-        checked.err().map(|panic| match panic.downcast::<String>() {
-            Ok(text) => *text,
-            Err(panic) => panic.downcast_ref::<&str>().expect("panics are texts").to_string(),
-        })
+        simkit::seeds::caught(|| world.check_liveness()).err()
     }
 
     fn follower(world: &World) -> NodeId {
@@ -315,13 +306,13 @@ mod tests {
     /// Stops a follower while clients write, and starts it again.
     fn leave_behind(world: &mut World) -> NodeId {
         let behind = follower(world);
-        world.power_off(behind);
+        world.crash(behind);
         world.are_clients_busy = true;
         world.start_clients();
         world.run_for(Duration::from_secs(4));
-        world.end_trouble();
+        world.end_faults();
         // Even without delays, sending the entries one by one takes longer than a node may take to answer.
-        let (wire, disk, lag) = (Weather::calm(), DiskTemper::calm(), world.lag_max());
+        let (wire, disk, lag) = (Conditions::calm(), DiskModel::calm(), world.lag_max());
         let append = wire.delay_min.times(2) + disk.access_min.times(3) + disk.flush_min;
         assert!(append.times(lag) > ANSWER, "{lag} entries");
         behind
@@ -351,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_far_behind_has_the_time_that_the_way_up_takes() {
+    fn a_node_that_is_far_behind_gets_time_to_catch_up() {
         let text = verdict(|world| {
             leave_behind(world);
         });
@@ -359,10 +350,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_get_on_is_not_alive() {
+    fn a_node_that_makes_no_progress_is_not_alive() {
         let text = verdict(|world| {
             let behind = leave_behind(world);
-            let leader = world.leaders().next().expect("there was no trouble");
+            let leader = world.leader();
             world.network.slow_down(leader, behind, Duration::from_millis(5));
         });
         assert!(text.is_some_and(|text| text.contains("not caught up")));

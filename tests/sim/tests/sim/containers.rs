@@ -1,26 +1,26 @@
 //! Containers without faults: only slices, restores and migrations disturb them, and nobody must notice.
 
 use sim::counts::{Counts, Kind};
-use sim::disk::DiskTemper;
-use sim::network::Weather;
+use sim::disk::DiskModel;
 use sim::plan::{Plan, Profile};
 use sim::trace::Trace;
 use sim::world::World;
+use simkit::Conditions;
 
 #[test]
 fn restores_and_migrations_cut_no_connection_and_restart_no_program() {
     let mut counts = Counts::default();
     for seed in 0..2 {
         let plan = Plan {
-            trouble: base::Duration::from_secs(6),
-            weather: Weather::calm(),
-            temper: DiskTemper::calm(),
-            troubles: Vec::new(),
+            fault_phase: base::Duration::from_secs(6),
+            network: Conditions::calm(),
+            disk_model: DiskModel::calm(),
+            faults: Vec::new(),
             reactions: Vec::new(),
             restores_every: Some(2),
             ..Plan::with_profile(seed, Some(Profile::Containers))
         };
-        counts += World::of_seed(seed, plan, None, Trace::new(false)).run().counts;
+        counts += &World::of_seed(seed, plan, None, Trace::new(false)).run().counts;
     }
     let seen = [
         Kind::RestoresInRequests,

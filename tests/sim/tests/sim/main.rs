@@ -1,20 +1,22 @@
 //! Scenarios in the simulator, and tests of the simulator itself. One program is built sooner than many.
 
 mod backups;
+mod byzantine;
 mod clocks;
 mod conformance;
 mod containers;
+mod corruption;
 mod costs;
-mod hardships;
+mod faults;
 mod large;
-mod liars;
 mod members;
 mod memory;
+mod mesh_core;
+mod mesh_nodes;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod overload;
-mod rot;
 mod runs;
-mod scenes;
+mod scenarios;
 mod silence;
 mod tracing;

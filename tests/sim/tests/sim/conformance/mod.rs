@@ -13,7 +13,9 @@ use specification::{Specification, Totals};
 
 fn transitions(seed: u64, profile: Option<Profile>) -> Vec<String> {
     let options = Options { keeps_transitions: true, profile, ..Options::default() };
-    runner::run(seed, &options).unwrap_or_else(|failure| panic!("{failure}")).transitions
+    let run = runner::run(seed, &options);
+    run.passed();
+    run.trace.transitions().to_vec()
 }
 
 /// Checks the trace of a run. Returns what was checked.
@@ -37,8 +39,8 @@ fn every_step_of_many_runs_is_one_that_the_specification_allows() {
         totals += check(seed, &transitions(seed, profile));
     }
     // Traces without events would conform, too.
-    let Totals { lives, leaders, commits, votes, appends, snapshots } = totals;
-    assert!(lives > 200 && leaders > 60 && votes > 150, "{totals:?}");
+    let Totals { boots, leaders, commits, votes, appends, snapshots } = totals;
+    assert!(boots > 200 && leaders > 60 && votes > 150, "{totals:?}");
     assert!(commits > 3_000 && appends > 6_000 && snapshots > 10, "{totals:?}");
 }
 

@@ -1,0 +1,315 @@
+//! A group of replicas with their disks, the network and the time, all determined by a seed.
+
+use base::{ClusterId, Duration, Instant, NodeId, Prng};
+use bft::{Adversary, BftNode, Config, FaultBound, Lie, Message, Record, SigningRecord, Ticket};
+use bytes::Bytes;
+use crypto::{Keyring, SigningKey};
+use simkit::Queue;
+
+use super::checkers::Checkers;
+use super::counts::{Counts, Kind};
+use super::network::Network;
+use super::replica::Replica;
+
+#[derive(Debug)]
+pub(super) enum SimEvent {
+    Arrives { from: usize, to: usize, bytes: Bytes },
+    Written { index: usize, boot: u64, ticket: Ticket, records: Vec<Record> },
+}
+
+/// A simulated group.
+#[derive(Debug)]
+pub struct Cluster {
+    /// The configuration of all replicas, which only differ in `id`.
+    pub config: Config,
+    /// The replicas, followed by the second copies of twins.
+    pub copies: Vec<Replica>,
+    /// The simulated time.
+    pub now: Instant,
+    /// The behavior of the network.
+    pub network: Network,
+    /// The checked properties.
+    pub checkers: Checkers,
+    /// What has happened so far.
+    pub counts: Counts,
+    /// The number of messages that were sent …
+    pub messages: u64,
+    /// … and their size in bytes.
+    pub bytes: u64,
+    pub(super) prng: Prng,
+    pub(super) queue: Queue<SimEvent>,
+}
+
+/// The secret key of the replica with this slot.
+///
+/// # Panics
+/// If the slot is too large.
+pub fn signing_key(slot: usize) -> SigningKey {
+    SigningKey::take(&mut [u8::try_from(slot).unwrap() + 1; 32])
+}
+
+/// The keys of a group of this size.
+///
+/// # Panics
+/// If there can be no group of this size.
+pub fn keyring(replicas: usize) -> Keyring {
+    let member = |slot: usize| {
+        let id = NodeId::new(u16::try_from(slot).unwrap() + 1).unwrap();
+        (id, signing_key(slot).verifying_key())
+    };
+    Keyring::new(ClusterId(7), 1, (0..replicas).map(member).collect()).unwrap()
+}
+
+impl Cluster {
+    /// A group with the default configuration.
+    pub fn new(replicas: usize, seed: u64, network: Network) -> Cluster {
+        Cluster::with(replicas, seed, network, |_| {})
+    }
+
+    /// A group with a modified configuration.
+    ///
+    /// # Panics
+    /// If the configuration is invalid.
+    pub fn with(
+        replicas: usize,
+        seed: u64,
+        network: Network,
+        change: impl Fn(&mut Config),
+    ) -> Cluster {
+        let id = NodeId::new(1).unwrap();
+        let mut config = Config::new(id, keyring(replicas), FaultBound::Quarter).unwrap();
+        // Small values, so that short runs reach these limits.
+        config.checkpoint_every = 8;
+        config.window = 16;
+        config.in_flight_max = 4;
+        change(&mut config);
+        let mut cluster = Cluster {
+            config,
+            copies: Vec::new(),
+            now: Instant::ORIGIN,
+            network,
+            checkers: Checkers::default(),
+            counts: Counts::default(),
+            messages: 0,
+            bytes: 0,
+            prng: Prng::new(seed),
+            queue: Queue::default(),
+        };
+        (0..replicas).for_each(|slot| cluster.add_copy(slot));
+        cluster
+    }
+
+    fn add_copy(&mut self, slot: usize) {
+        let mut copy = Replica::new(slot);
+        let (seed, now) = (self.prng.next_u64(), self.now);
+        let config = self.config_of(slot);
+        let node = BftNode::new(config, signing_key(slot), seed, now);
+        copy.node = Some(node.expect("the configuration is good"));
+        self.copies.push(copy);
+    }
+
+    /// Adds a second copy of this replica, with the same key.
+    ///
+    /// # Panics
+    /// If there is no such replica.
+    pub fn add_twin(&mut self, index: usize) {
+        self.add_copy(self.copies[index].slot);
+        for twin in [index, self.copies.len() - 1] {
+            self.copies[twin].is_twin = true;
+        }
+    }
+
+    /// The configuration of the replica with this slot.
+    ///
+    /// # Panics
+    /// If there is no such slot.
+    pub fn config_of(&self, slot: usize) -> Config {
+        Config { id: self.config.keyring.member(slot).unwrap(), ..self.config.clone() }
+    }
+
+    /// Makes this replica Byzantine from now on.
+    ///
+    /// # Panics
+    /// If there is no such replica.
+    pub fn make_byzantine(&mut self, index: usize, behaviour: Lie) {
+        let slot = self.copies[index].slot;
+        let keyring = self.config.keyring.clone();
+        self.copies[index].adversary =
+            Some(Adversary::new(behaviour, slot, signing_key(slot), keyring));
+    }
+
+    /// Sends a new request to this replica. Returns the number of the request.
+    pub fn submit(&mut self, index: usize) -> u64 {
+        let request = self.checkers.request();
+        self.submit_again(index, request);
+        self.checkers.submitted - 1
+    }
+
+    /// Sends an earlier request again.
+    pub fn submit_again(&mut self, index: usize, request: Bytes) {
+        let now = self.now;
+        if let Some(node) = &mut self.copies[index].node {
+            let _ = node.propose(request, now);
+        }
+        self.settle(index);
+    }
+
+    /// Cuts the power of a replica, which loses unfinished writes.
+    pub fn crash(&mut self, index: usize) {
+        self.copies[index].crash(&mut self.counts);
+    }
+
+    /// Makes the network report this replica as lost to all others, whether that is true or not.
+    pub fn report_unreachable(&mut self, index: usize) {
+        let (now, gone) = (self.now, self.config.keyring.member(self.copies[index].slot));
+        for told in 0..self.copies.len() {
+            if let (Some(node), Some(gone)) = (&mut self.copies[told].node, gone) {
+                node.handle_peer_unreachable(gone, now);
+                self.settle(told);
+            }
+        }
+    }
+
+    /// Restarts a replica with the data on its disk, or with `record` as its signing record.
+    ///
+    /// # Panics
+    /// If there is no such replica.
+    pub fn restart(&mut self, index: usize, record: Option<SigningRecord>) {
+        let (seed, now) = (self.prng.next_u64(), self.now);
+        let config = self.config_of(self.copies[index].slot);
+        let copy = &mut self.copies[index];
+        let restored = copy.restored(record);
+        copy.start(config, restored, seed, now);
+        self.counts.increment(Kind::Restarts);
+        self.settle(index);
+    }
+
+    /// Partitions the network into these groups until it is stable. Without groups, all replicas are
+    /// connected.
+    pub fn partition(&mut self, groups: Vec<u32>) {
+        self.counts.add(Kind::Partitions, u64::from(!groups.is_empty()));
+        self.network.groups = groups;
+    }
+
+    /// Runs for this time.
+    pub fn run(&mut self, span: Duration) {
+        let end = self.now + span;
+        self.run_until(end, |_| false);
+        self.now = end;
+    }
+
+    /// Runs until `end` or until a condition holds. Returns whether it holds.
+    ///
+    /// # Panics
+    /// If a property is violated.
+    pub fn run_until(&mut self, end: Instant, holds: impl Fn(&Cluster) -> bool) -> bool {
+        while !holds(self) {
+            let due = |copy: &Replica| copy.node.as_ref().and_then(BftNode::poll_timeout);
+            let timer = self
+                .copies
+                .iter()
+                .enumerate()
+                .filter_map(|(index, copy)| Some((due(copy)?, index)));
+            let timer = timer.min();
+            let arrival = self.queue.next_due();
+            let next = Instant::earliest([timer.map(|(at, _)| at), arrival]);
+            let Some(next) = next.filter(|next| *next < end) else { return false };
+            self.now = self.now.max(next);
+            if let Some((_, event)) = self.queue.pop(next) {
+                self.handle(event);
+            } else {
+                let (_, index) = timer.unwrap();
+                let now = self.now;
+                self.copies[index].node.as_mut().unwrap().handle_timeout(now);
+                self.settle(index);
+            }
+        }
+        true
+    }
+
+    fn handle(&mut self, event: SimEvent) {
+        let now = self.now;
+        match event {
+            SimEvent::Arrives { from, to, bytes } => {
+                if let Some(adversary) = &mut self.copies[to].adversary {
+                    adversary.hear(&bytes, &mut self.prng);
+                }
+                let from = self.config.keyring.member(from).unwrap();
+                let copy = &mut self.copies[to];
+                if let (Some(node), Ok(message)) = (&mut copy.node, Message::decode(&bytes)) {
+                    node.handle_message(from, message, now);
+                    self.settle(to);
+                }
+            }
+            SimEvent::Written { index, boot, ticket, records } => {
+                let copy = &mut self.copies[index];
+                if let Some(node) = copy.node.as_mut().filter(|_| copy.boot == boot) {
+                    copy.writing -= records.len();
+                    copy.disk.extend(records);
+                    node.handle_persisted(ticket, now);
+                    self.settle(index);
+                }
+            }
+        }
+    }
+
+    /// The running honest replicas.
+    pub fn honest(&self) -> impl Iterator<Item = &Replica> {
+        self.copies.iter().filter(|copy| copy.is_honest() && copy.node.is_some())
+    }
+
+    /// Whether all running honest replicas have executed all requests, and have the same state.
+    ///
+    /// # Panics
+    /// If no honest replica is running.
+    pub fn has_executed_everything(&self) -> bool {
+        let all = usize::try_from(self.checkers.submitted).unwrap();
+        let mut honest = self.honest().map(|copy| &copy.machine);
+        let first = honest.next().expect("somebody is honest");
+        first.executed.len() == all && honest.all(|machine| machine.chain == first.chain)
+    }
+
+    /// Checks liveness: once the network is stable, all requests must be executed on all replicas within this
+    /// time.
+    ///
+    /// # Panics
+    /// If they are not.
+    pub fn expect_everything(&mut self, within: Duration) {
+        let end = self.now.max(self.network.stable_from) + within;
+        let is_done = self.run_until(end, Cluster::has_executed_everything);
+        if !is_done {
+            let all: Vec<_> = self
+                .copies
+                .iter()
+                .map(|copy| {
+                    let status = copy.node.as_ref().map(BftNode::status);
+                    format!("{} {} {status:?}", copy.slot, copy.machine.executed.len())
+                })
+                .collect();
+            panic!(
+                "{} submitted, not executed by all:\n{}",
+                self.checkers.submitted,
+                all.join("\n")
+            );
+        }
+    }
+
+    /// The replica with this index.
+    ///
+    /// # Panics
+    /// If the replica is off.
+    pub fn node(&self, index: usize) -> &BftNode {
+        self.copies[index].node.as_ref().expect("it runs")
+    }
+
+    /// What has happened. Must only be called once, at the end.
+    pub fn take_counts(&mut self) -> Counts {
+        for copy in &self.copies {
+            copy.count_node(&mut self.counts);
+        }
+        self.counts.add(Kind::Decisions, self.checkers.certificates);
+        self.counts.add(Kind::Votes, self.checkers.votes);
+        self.counts.add(Kind::Sent, self.messages);
+        core::mem::take(&mut self.counts)
+    }
+}

@@ -1,0 +1,51 @@
+//! The faults and events that are counted.
+
+use bft::Lie;
+use simkit::counters;
+
+/// How often each kind of event occurred.
+pub type Counts = simkit::Counts<Kind>;
+
+counters! {
+    /// What is counted.
+    pub enum Kind {
+        /// Messages of honest code that a Byzantine replica of this kind replaced.
+        Tampered(Lie) in Lie::ALL,
+        /// Messages of a replica with a twin.
+        Twinned,
+        /// Messages that were sent …
+        Sent,
+        /// … that were lost at random …
+        Lost,
+        /// … that were duplicated …
+        Duplicated,
+        /// … and that were blocked by a partition.
+        Blocked,
+        /// Partitions.
+        Partitions,
+        /// Replicas that lost power …
+        Crashes,
+        /// … and the records that they lost because the writes were unfinished.
+        RecordsLost,
+        /// Power failures of all replicas at once.
+        PowerCuts,
+        /// Restarts of replicas.
+        Restarts,
+        /// Signing records that were damaged before a restart.
+        RecordsDamaged,
+        /// Decisions that honest replicas executed, with certificates that were checked …
+        Decisions,
+        /// … and how many of them needed only one phase.
+        DecidedFast,
+        /// Votes of honest replicas, which were checked.
+        Votes,
+        /// Views that honest replicas left.
+        ViewsLeft,
+        /// States that honest replicas received from others.
+        StatesInstalled,
+        /// Bad signatures that honest replicas detected.
+        BadSignatures,
+        /// Replicas that were proven to have equivocated.
+        Convicted,
+    }
+}

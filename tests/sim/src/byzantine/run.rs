@@ -1,0 +1,103 @@
+//! Runs a plan.
+
+use base::{Duration, Prng};
+use bft::{Mutant, SigningRecord};
+
+use super::cluster::Cluster;
+use super::counts::{Counts, Kind};
+use super::machine;
+use super::network::Network;
+use super::plan::{Attack, Plan};
+
+/// The time limit for executing all requests on all replicas, once the network is stable.
+const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
+
+/// Runs the plan of a seed, optionally with a bug in every replica.
+///
+/// # Panics
+/// If a property is violated.
+pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
+    assert!(bug.is_none() || cfg!(feature = "mutants"), "planted bugs need the feature `mutants`");
+    let plan = &Plan::of_seed(seed);
+    let mut prng = Prng::new(seed);
+    let network = Network {
+        conditions: plan.conditions.clone(),
+        groups: Vec::new(),
+        stable_from: plan.stable_from,
+    };
+    let mut cluster = Cluster::with(plan.replicas, prng.next_u64(), network, |config| {
+        // The groups are too small to do that by default.
+        config.vouches = seed % 2 == 1;
+        #[cfg(feature = "mutants")]
+        {
+            config.mutant = bug;
+        }
+    });
+    for (index, attacker) in &plan.byzantine {
+        match attacker {
+            Attack::Adversary(behaviour) => cluster.make_byzantine(*index, *behaviour),
+            Attack::Twin => cluster.add_twin(*index),
+        }
+    }
+    inject_faults(&mut cluster, plan, &mut prng);
+    for index in 0..cluster.copies.len() {
+        start(&mut cluster, index);
+    }
+    // Some requests were only sent to Byzantine replicas, or were lost in a crash. Clients send them again to
+    // another replica.
+    let asked = (0..plan.replicas).find(|at| is_sound(plan, *at)).expect("most are honest");
+    for number in 0..cluster.checkers.submitted {
+        cluster.submit_again(asked, machine::request(number));
+    }
+    cluster.expect_everything(RECOVERS_WITHIN);
+    cluster.take_counts()
+}
+
+/// Whether a replica is honest and does not abstain.
+fn is_sound(plan: &Plan, index: usize) -> bool {
+    plan.damaged != Some(index) && plan.byzantine.iter().all(|(attacker, _)| *attacker != index)
+}
+
+/// Sends requests and injects faults in rounds, until the network is stable.
+fn inject_faults(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
+    let copies = cluster.copies.len() as u64;
+    let mut damaged = plan.damaged;
+    while cluster.now < plan.stable_from {
+        cluster.submit(prng.below(plan.replicas as u64) as usize);
+        if prng.chance(plan.partitioned, 1_000) {
+            let is_heal = !cluster.network.groups.is_empty() && prng.chance(1, 2);
+            let groups = (0..copies).map(|_| u32::from(prng.chance(1, 3))).collect();
+            cluster.partition(if is_heal { Vec::new() } else { groups });
+        }
+        if prng.chance(plan.crashing, 1_000) {
+            let index = prng.below(copies) as usize;
+            if cluster.copies[index].node.is_none() {
+                start(cluster, index);
+            } else {
+                cluster.crash(index);
+            }
+        }
+        if prng.chance(plan.crashing, 8_000) {
+            cluster.counts.increment(Kind::PowerCuts);
+            (0..cluster.copies.len()).for_each(|index| cluster.crash(index));
+            (0..cluster.copies.len()).for_each(|index| start(cluster, index));
+        }
+        if prng.chance(1, 10)
+            && let Some(index) = damaged.take()
+        {
+            cluster.crash(index);
+            let view = prng.chance(1, 2).then_some(cluster.copies[index].recorded_view());
+            cluster.counts.increment(Kind::RecordsDamaged);
+            cluster.restart(index, Some(SigningRecord::Damaged { view }));
+        }
+        let round = prng.duration_between(Duration::from_millis(1), plan.round_max);
+        cluster.run(round);
+    }
+}
+
+/// Starts a replica if it is off. A signing record that was damaged stays damaged.
+fn start(cluster: &mut Cluster, index: usize) {
+    if cluster.copies[index].node.is_none() {
+        cluster.restart(index, None);
+    }
+}
