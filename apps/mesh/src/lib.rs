@@ -13,7 +13,6 @@ extern crate alloc;
 
 pub mod balancer;
 pub mod canary;
-pub mod config;
 pub mod detector;
 pub mod federation;
 pub mod registry;
@@ -21,6 +20,7 @@ pub mod routing;
 mod service_mesh;
 
 pub use config::{HealthStatus, LoadBalancingPolicy, ServiceInstance, TrafficPolicy};
+pub use meshconfig as config;
 pub use service_mesh::{
     Attempt, Counters, Event, Explained, Host, MESH_PORT, Output, Request, ServiceMesh,
 };

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::limits::{SCHED_CONSTRAINTS_MAX, SCHED_GPUS_MAX, SCHED_LABELS_MAX_BYTES};
+use serde::{Deserialize, Serialize};
 
 use crate::Name;
 use crate::encoding::record;
@@ -12,7 +13,8 @@ use crate::encoding::record;
 pub const GPU_MILLIS: u16 = 1_000;
 
 /// An amount of each resource. For a replica it is both what is reserved and what it may use.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(default = "ResourceRequirement::of_replica", deny_unknown_fields)]
 pub struct ResourceRequirement {
     /// Thousandths of a processor.
     pub cpu_millis: u64,
@@ -48,6 +50,11 @@ impl ResourceRequirement {
             gpus: 0,
             gpu_millis: GPU_MILLIS,
         }
+    }
+
+    /// What a replica gets by default.
+    pub(crate) const fn of_replica() -> Self {
+        ResourceRequirement::new(50, 1 << 20, 1 << 20)
     }
 
     /// The amounts that do not belong to a device, indexed by [`CPU`] and the like.

@@ -36,8 +36,6 @@ pub struct Counters {
     pub lapses: u64,
     /// Commands that it has proposed.
     pub proposals: u64,
-    /// Renewals that it has granted as the leader.
-    pub grants: u64,
     /// Expiries of leases that it has proposed as the leader.
     pub expiries: u64,
     /// Slices in which it has planned as the leader.

@@ -187,7 +187,6 @@ impl Detector {
                 self.weigh(index, HealthStatus::Unhealthy);
             }
             ProbeResult::NotRun => {
-                self.counters.probes_not_run += 1;
                 self.abstain(index);
             }
         }

@@ -190,7 +190,6 @@ impl Detector {
             return Ok(());
         };
         self.observe(now);
-        self.counters.messages_received += 1;
         match message {
             Message::Report { kind, role, digest, down } => {
                 self.handle_role(from, role);
@@ -324,7 +323,6 @@ impl Detector {
             if bytes.is_empty() {
                 bytes = message.encode();
             }
-            self.counters.messages_sent += 1;
             self.outputs.push_back(Output::Send { to: self.id_of(slot), message: bytes.clone() });
         }
     }

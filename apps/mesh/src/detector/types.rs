@@ -97,8 +97,6 @@ pub struct Counters {
     pub probes: u64,
     /// Probes that have failed, without the discarded ones.
     pub probes_failed: u64,
-    /// Probes for which there was no room.
-    pub probes_not_run: u64,
     /// Timeouts that were discarded because this node was paused or starved.
     pub timeouts_discarded: u64,
     /// Failures of live traffic that have led to a check.
@@ -111,8 +109,4 @@ pub struct Counters {
     pub repairs: u64,
     /// How often a peer has stopped answering.
     pub peers_lost: u64,
-    /// Messages to other nodes.
-    pub messages_sent: u64,
-    /// Messages from other nodes.
-    pub messages_received: u64,
 }

@@ -1,5 +1,6 @@
 //! The commands of the registry, and their form in the log.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,8 +17,7 @@ use super::encoding::{
 };
 use super::{LeaseId, Refusal};
 use crate::config::{
-    Canary, ConfigError, Manifest, Name, NameMap, Phase, Region, RouteTable, ServiceInstance,
-    TrafficPolicy,
+    Canary, ConfigError, Manifest, Name, Phase, Region, RouteTable, ServiceInstance, TrafficPolicy,
 };
 use crate::federation::Token;
 
@@ -210,17 +210,21 @@ fn write_manifest(writer: &mut Writer<'_>, manifest: &Manifest) {
     write_section(writer, &manifest.canaries, Canary::to_json);
     write_section(writer, &manifest.regions, Region::to_json);
     write_count(writer, manifest.instances.len());
-    for (service, instances) in manifest.instances.iter() {
+    for (service, instances) in &manifest.instances {
         write_name(writer, service);
         write_count(writer, instances.len());
-        for (id, instance) in instances.iter() {
+        for (id, instance) in instances {
             write_name(writer, id);
             write_instance(writer, instance);
         }
     }
 }
 
-fn write_section<T>(writer: &mut Writer<'_>, section: &NameMap<T>, to_json: fn(&T) -> String) {
+fn write_section<T>(
+    writer: &mut Writer<'_>,
+    section: &BTreeMap<Name, T>,
+    to_json: fn(&T) -> String,
+) {
     write_count(writer, section.len());
     section.iter().for_each(|(name, settings)| write_named(writer, name, &to_json(settings)));
 }
@@ -254,8 +258,7 @@ fn read_manifest(reader: &mut Reader<'_>) -> Result<Manifest, Refusal> {
     })?;
     let mut instances_left = MESH_INSTANCES_MAX;
     for _ in 0..read_count(reader, MESH_SERVICES_MAX)? {
-        let instances =
-            manifest.instances.get_or_insert_with(&read_name(reader)?, NameMap::default);
+        let instances = manifest.instances.entry(read_name(reader)?).or_default();
         let count = read_count(reader, instances_left)?;
         instances_left -= count;
         for _ in 0..count {

@@ -1,6 +1,7 @@
 //! Stages the changes of one command, so that it takes effect as a whole or not at all.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
@@ -13,7 +14,7 @@ use super::state::Counters;
 use super::usage::Usage;
 use super::{Effect, LeaseId, Prune, Refusal, RefusalKind, Registry, Route, Service};
 use crate::config::{
-    Canary, ConfigError, InstanceKey, Manifest, Name, NameMap, Phase, Region, Registered, Release,
+    Canary, ConfigError, InstanceKey, Manifest, Name, Phase, Region, Registered, Release,
     RouteTable, ServiceInstance, TrafficPolicy,
 };
 use crate::federation::Token;
@@ -22,14 +23,14 @@ use crate::federation::Token;
 pub(super) struct Edit<'a> {
     base: &'a Registry,
     /// An empty entry stands for one that is deleted.
-    pub(super) staged: NameMap<Entry>,
+    pub(super) staged: BTreeMap<Name, Entry>,
     pub(super) counters: Counters,
     pub(super) token: Option<Token>,
 }
 
 impl<'a> Edit<'a> {
     pub(super) fn new(base: &'a Registry) -> Edit<'a> {
-        Edit { base, staged: NameMap::default(), counters: base.counters, token: base.token }
+        Edit { base, staged: BTreeMap::new(), counters: base.counters, token: base.token }
     }
 
     /// The entry as it is with the changes so far.
@@ -38,7 +39,7 @@ impl<'a> Edit<'a> {
     }
 
     fn stage(&mut self, name: &Name) -> &mut Entry {
-        self.staged.get_or_insert_with(name, || self.base.entry(name.as_str()).clone())
+        self.staged.entry(name.clone()).or_insert_with(|| self.base.entry(name.as_str()).clone())
     }
 
     /// Moves on to the next version, which all changes of the edit share.
@@ -252,25 +253,25 @@ impl<'a> Edit<'a> {
         if prune == Prune::Yes {
             self.prune(manifest);
         }
-        for (name, policy) in manifest.services.iter() {
+        for (name, policy) in &manifest.services {
             self.put_service(name, policy);
         }
-        for (name, instances) in manifest.instances.iter() {
-            let is_implied = manifest.services.get(name.as_str()).is_none();
+        for (name, instances) in &manifest.instances {
+            let is_implied = !manifest.services.contains_key(name);
             if is_implied && (prune == Prune::Yes || self.entry(name).service.is_none()) {
                 self.put_service(name, &TrafficPolicy::default());
             }
-            for (id, instance) in instances.iter() {
+            for (id, instance) in instances {
                 self.put_instance(name, id, instance)?;
             }
         }
-        for (name, table) in manifest.routes.iter() {
+        for (name, table) in &manifest.routes {
             self.put_route(name, table);
         }
-        for (name, region) in manifest.regions.iter() {
+        for (name, region) in &manifest.regions {
             self.put_region(name, region);
         }
-        for (name, canary) in manifest.canaries.iter() {
+        for (name, canary) in &manifest.canaries {
             if self.entry(name).release().is_none_or(|old| old.canary != *canary) {
                 self.start_canary(name, canary)
                     .map_err(|error| error.within(&format!("canaries.{name}")))?;
@@ -284,26 +285,25 @@ impl<'a> Edit<'a> {
     }
 
     fn prune(&mut self, manifest: &Manifest) {
-        for (name, entry) in self.base.entries.iter() {
+        for (name, entry) in &self.base.entries {
             let listed = manifest.instances.get(name.as_str());
             for Registered { id, instance, .. } in entry.instances() {
-                if instance.ttl_seconds.is_none()
-                    && listed.is_none_or(|ids| ids.get(id.as_str()).is_none())
+                if instance.ttl_seconds.is_none() && listed.is_none_or(|ids| !ids.contains_key(id))
                 {
                     self.delete_instance(name, id);
                 }
             }
-            let is_named = listed.is_some() || manifest.services.get(name.as_str()).is_some();
+            let is_named = listed.is_some() || manifest.services.contains_key(name);
             if !is_named && self.entry(name).instances().is_empty() {
                 self.delete_service(name);
             }
-            if manifest.routes.get(name.as_str()).is_none() {
+            if !manifest.routes.contains_key(name) {
                 self.delete_route(name);
             }
-            if manifest.regions.get(name.as_str()).is_none() {
+            if !manifest.regions.contains_key(name) {
                 self.delete_region(name);
             }
-            if manifest.canaries.get(name.as_str()).is_none() {
+            if !manifest.canaries.contains_key(name) {
                 self.delete_canary(name);
             }
         }
@@ -313,7 +313,7 @@ impl<'a> Edit<'a> {
     /// swap two ports or replace the contents of a full registry.
     pub(super) fn check(&self) -> Result<Usage, Refusal> {
         let mut usage = self.base.usage;
-        for (name, entry) in self.staged.iter() {
+        for (name, entry) in &self.staged {
             check_sizes(name, entry)?;
             self.check_port(name, entry)?;
             usage =

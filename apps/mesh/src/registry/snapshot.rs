@@ -76,9 +76,9 @@ impl Registry {
     pub fn restore(&mut self, state: &[u8]) -> Result<(), DecodeError> {
         let mut restored = if state.is_empty() { Registry::new() } else { read_registry(state)? };
         restored.changed = core::mem::take(&mut self.changed);
-        for (name, _) in self.entries.iter().chain(restored.entries.iter()) {
+        for name in self.entries.keys().chain(restored.entries.keys()) {
             if self.entries.get(name.as_str()) != restored.entries.get(name.as_str()) {
-                restored.changed.insert(name.clone(), ());
+                restored.changed.insert(name.clone());
             }
         }
         *self = restored;

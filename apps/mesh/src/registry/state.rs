@@ -1,5 +1,6 @@
 //! The state of the registry: reading it, and applying commands to it.
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 
 use super::edit::Edit;
@@ -7,7 +8,7 @@ use super::entry::{Entry, StoredRelease};
 use super::interner::Interner;
 use super::usage::{Resource, SHARED_OVERHEAD_BYTES, Usage};
 use super::{Applied, Command, Effect, LeaseId, Refusal, RefusalKind, Route, Service};
-use crate::config::{Manifest, Name, NameMap, Region, Registered, Release, ServiceInstance};
+use crate::config::{Manifest, Name, Region, Registered, Release, ServiceInstance};
 use crate::federation::Token;
 
 /// The replicated numbers that only grow.
@@ -23,12 +24,12 @@ pub(super) struct Counters {
 /// All services, instances, route tables and canary releases. Every node has a copy.
 #[derive(Debug, Default)]
 pub struct Registry {
-    pub(super) entries: NameMap<Entry>,
+    pub(super) entries: BTreeMap<Name, Entry>,
     pub(super) counters: Counters,
     pub(super) token: Option<Token>,
     pub(super) usage: Usage,
     pub(super) interner: Interner,
-    pub(super) changed: NameMap<()>,
+    pub(super) changed: BTreeSet<Name>,
 }
 
 impl Registry {
@@ -117,7 +118,7 @@ impl Registry {
     /// Takes a name whose service, leases, route table, release or region has changed or vanished. Each name
     /// is remembered once, so call this until it returns `None` after commands and after a restore.
     pub fn poll_changed(&mut self) -> Option<Name> {
-        self.changed.pop().map(|(name, ())| name)
+        self.changed.pop_last()
     }
 
     /// Executes an encoded [`Command`]. The bytes can be anything.
@@ -131,14 +132,14 @@ impl Registry {
         let Edit { mut staged, counters, token, .. } = edit;
         (self.counters, self.usage) = (counters, usage);
         self.token = token.filter(|_| usage.get(Resource::Regions) > 0);
-        while let Some((name, mut entry)) = staged.pop() {
+        while let Some((name, mut entry)) = staged.pop_last() {
             if entry.is_empty() {
                 self.entries.remove(name.as_str());
             } else {
                 self.interner.compact(&mut entry);
                 self.entries.insert(name.clone(), entry);
             }
-            self.changed.insert(name, ());
+            self.changed.insert(name);
         }
         Ok(applied)
     }
@@ -195,13 +196,13 @@ impl Registry {
     /// a TTL are left out: they register themselves, and a file should not bring them back.
     pub fn to_manifest(&self) -> Manifest {
         let mut manifest = Manifest::default();
-        for (name, entry) in self.entries.iter() {
+        for (name, entry) in &self.entries {
             if let Some(policy) = entry.policy() {
                 manifest.services.insert(name.clone(), policy.clone());
             }
             for Registered { id, instance, .. } in entry.instances() {
                 if instance.ttl_seconds.is_none() {
-                    let instances = manifest.instances.get_or_insert_with(name, NameMap::default);
+                    let instances = manifest.instances.entry(name.clone()).or_default();
                     instances.insert(id.clone(), instance.clone());
                 }
             }

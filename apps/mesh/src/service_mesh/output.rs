@@ -95,14 +95,3 @@ impl fmt::Display for Event {
         }
     }
 }
-
-impl HealthStatus {
-    /// Its name in the API.
-    pub fn name(self) -> &'static str {
-        match self {
-            HealthStatus::Healthy => "healthy",
-            HealthStatus::Unhealthy => "unhealthy",
-            HealthStatus::Degraded => "degraded",
-        }
-    }
-}

@@ -127,7 +127,6 @@ impl Lease {
         }
         if let Some(sent) = latest {
             self.deadline = now + LEASE;
-            outbox.counters.grants += 1;
             outbox.send(node, Message::Grant { session: self.session, sent });
         }
     }

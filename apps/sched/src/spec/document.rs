@@ -1,148 +1,141 @@
-//! Reads JSON documents field by field, so that an error can name its place.
+//! Reads JSON documents into types with derives, with errors that name their field.
 
 use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use alloc::string::{String, ToString};
+use core::fmt;
 
 use base::limits::SCHED_JSON_MAX_BYTES;
-use serde_json::{Map, Value};
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, Error, Expected, IntoDeserializer, Unexpected, Visitor};
+use serde::{Deserializer, Serialize, forward_to_deserialize_any};
+use serde_json::Value;
 
 use super::SpecError;
-use crate::Name;
 
 pub(super) type Parsed<T> = Result<T, SpecError>;
 
-/// Parses an object that has no other fields than these.
-pub(super) fn parse(json: &[u8], known: &[&str]) -> Parsed<Object> {
+pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Parsed<T> {
+    serde_path_to_error::deserialize(Strict(&tree(json)?)).map_err(|error| {
+        let is_nested = error.path().iter().next().is_some();
+        let path = if is_nested { error.path().to_string() } else { String::new() };
+        SpecError::new(&path, &error.inner().problem)
+    })
+}
+
+fn tree(json: &[u8]) -> Parsed<Value> {
     if json.len() > SCHED_JSON_MAX_BYTES {
         let problem = format!("must have at most {SCHED_JSON_MAX_BYTES} bytes of JSON");
         return Err(SpecError::new("", &problem));
     }
-    let value = serde_json::from_slice(json)
+    let tree = serde_json::from_slice(json)
         .map_err(|error| SpecError::new("", &format!("malformed JSON: {error}")))?;
-    if let Some(path) = super::repeats::first(json) {
-        return Err(SpecError::new(&path, "appears twice"));
-    }
-    Field { path: String::new(), value }.object(known)
+    super::repeats::first(json).map_or(Ok(tree), |path| Err(SpecError::new(&path, "appears twice")))
 }
 
-pub(super) fn object<'a>(fields: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
-    let mut map = Map::new();
-    for (name, value) in fields {
-        map.insert(name.into(), value);
-    }
-    Value::Object(map)
+pub(super) fn to_json(document: &impl Serialize) -> Value {
+    // Only a map with keys that are not strings could fail.
+    serde_json::to_value(document).unwrap_or_default()
 }
 
-pub(super) fn list(names: &[Name]) -> Value {
-    names.iter().map(Name::as_str).collect()
+/// Says what was expected in the terms of JSON, not of Rust.
+impl Error for SpecError {
+    fn custom<T: fmt::Display>(problem: T) -> SpecError {
+        SpecError::new("", &problem.to_string())
+    }
+
+    fn invalid_type(_: Unexpected<'_>, expected: &dyn Expected) -> SpecError {
+        let expected = expected.to_string();
+        let plain = match expected.as_str() {
+            "u16" => "a whole number from 0 to 65535",
+            "u32" => "a whole number from 0 to 4294967295",
+            "u64" => "a whole number from 0 to 18446744073709551615",
+            "a boolean" => "true or false",
+            "a sequence" => "a list",
+            "a map" => "an object",
+            other => other,
+        };
+        SpecError::custom(format!("expected {plain}"))
+    }
+
+    fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> SpecError {
+        SpecError::invalid_type(found, expected)
+    }
+
+    fn unknown_variant(_: &str, variants: &[&str]) -> SpecError {
+        let (last, others) = variants.split_last().unwrap_or((&"", &[]));
+        SpecError::custom(format!("expected {} or {last}", others.join(", ")))
+    }
+
+    fn unknown_field(_: &str, fields: &[&str]) -> SpecError {
+        SpecError::custom(format!("unknown field, expected one of {}", fields.join(", ")))
+    }
 }
 
-pub(super) fn join(path: &str, name: &str) -> String {
-    if path.is_empty() { name.into() } else { format!("{path}.{name}") }
-}
+/// Unlike the deserializer of `serde_json`, it takes a null field as left out, only an object as a struct,
+/// and only a string as an enum.
+struct Strict<'a>(&'a Value);
 
-/// A value, and where it is in the document.
-pub(super) struct Field {
-    path: String,
-    value: Value,
-}
+impl<'de> Deserializer<'de> for Strict<'de> {
+    type Error = SpecError;
 
-impl Field {
-    pub(super) fn error(&self, problem: &str) -> SpecError {
-        SpecError::new(&self.path, problem)
-    }
-
-    pub(super) fn text(&self) -> Parsed<&str> {
-        self.value.as_str().ok_or_else(|| self.error("expected a string"))
-    }
-
-    pub(super) fn name(&self) -> Parsed<Name> {
-        self.text()?.parse().map_err(|problem| self.error(problem))
-    }
-
-    /// The place of its text among these words.
-    pub(super) fn word(&self, words: &[&str; 3]) -> Parsed<usize> {
-        let [first, second, third] = words;
-        let place = words.iter().position(|word| self.value == *word);
-        place.ok_or_else(|| self.error(&format!("expected {first}, {second} or {third}")))
-    }
-
-    /// `T` is an unsigned integer.
-    pub(super) fn number<T: TryFrom<u64>>(&self) -> Parsed<T> {
-        let max = u64::MAX >> (64 - 8 * size_of::<T>());
-        let number = self.value.as_u64().and_then(|number| T::try_from(number).ok());
-        number.ok_or_else(|| self.error(&format!("expected a whole number from 0 to {max}")))
-    }
-
-    pub(super) fn list<T>(self, read: fn(&Field) -> Parsed<T>) -> Parsed<Vec<T>> {
-        let Value::Array(values) = self.value else { return Err(self.error("expected a list")) };
-        let mut elements = Vec::new();
-        for (index, value) in values.into_iter().enumerate() {
-            elements.push(read(&Field { path: format!("{}[{index}]", self.path), value })?);
-        }
-        Ok(elements)
-    }
-
-    /// The fields of an object with any names, in the order of those.
-    pub(super) fn entries(self) -> Parsed<Vec<(String, Field)>> {
-        let Object { path, fields } = self.any_object()?;
-        let mut entries: Vec<(String, Field)> = Vec::new();
-        for (name, value) in fields {
-            let field = Field { path: join(&path, &name), value };
-            entries.insert(entries.partition_point(|(other, _)| *other < name), (name, field));
-        }
-        Ok(entries)
-    }
-
-    fn any_object(self) -> Parsed<Object> {
-        match self.value {
-            Value::Object(fields) => Ok(Object { path: self.path, fields }),
-            _ => Err(self.error("expected an object")),
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Parsed<V::Value> {
+        match self.0 {
+            Value::Bool(flag) => visitor.visit_bool(*flag),
+            Value::String(text) => visitor.visit_str(text),
+            Value::Array(list) => visitor.visit_seq(SeqDeserializer::new(list.iter().map(Strict))),
+            Value::Object(map) => visitor.visit_map(MapDeserializer::new(map.iter().map(entry))),
+            other => match other.as_u64() {
+                Some(number) => visitor.visit_u64(number),
+                // No field takes a negative number or a fraction.
+                None => visitor.visit_unit(),
+            },
         }
     }
 
-    pub(super) fn object(self, known: &[&str]) -> Parsed<Object> {
-        let object = self.any_object()?;
-        if let Some(name) = object.fields.keys().find(|name| !known.contains(&name.as_str())) {
-            let problem = format!("unknown field, expected one of {}", known.join(", "));
-            return Err(SpecError::new(&join(&object.path, name), &problem));
-        }
-        Ok(object)
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Parsed<V::Value> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        known: &[&str],
+        visitor: V,
+    ) -> Parsed<V::Value> {
+        visitor.visit_map(MapDeserializer::new(fields(self.0, known)?))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Parsed<V::Value> {
+        visitor.visit_enum(self.0.as_str().unwrap_or_default().into_deserializer())
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit unit_struct
+        newtype_struct seq tuple tuple_struct map identifier ignored_any
     }
 }
 
-pub(super) struct Object {
-    path: String,
-    fields: Map<String, Value>,
+impl<'de> IntoDeserializer<'de, SpecError> for Strict<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
 }
 
-impl Object {
-    /// A null counts as left out.
-    pub(super) fn take(&mut self, name: &str) -> Option<Field> {
-        let value = self.fields.get_mut(name).map(Value::take).filter(|value| !value.is_null())?;
-        Some(Field { path: join(&self.path, name), value })
-    }
+type Entry<'a> = (&'a str, Strict<'a>);
 
-    pub(super) fn set<T: TryFrom<u64>>(&mut self, name: &str, number: &mut T) -> Parsed<()> {
-        if let Some(field) = self.take(name) {
-            *number = field.number()?;
-        }
-        Ok(())
-    }
+fn entry<'a>((name, value): (&'a String, &'a Value)) -> Entry<'a> {
+    (name, Strict(value))
+}
 
-    pub(super) fn number(&mut self, name: &str) -> Parsed<Option<u16>> {
-        self.take(name).map(|field| field.number()).transpose()
-    }
-
-    pub(super) fn set_flag(&mut self, name: &str, flag: &mut bool) -> Parsed<()> {
-        if let Some(field) = self.take(name) {
-            *flag = field.value.as_bool().ok_or_else(|| field.error("expected true or false"))?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn names(&mut self, name: &str) -> Parsed<Vec<Name>> {
-        self.take(name).map_or(Ok(Vec::new()), |field| field.list(Field::name))
-    }
+/// The fields of an object, without the known ones that are null.
+fn fields<'a>(value: &'a Value, known: &[&str]) -> Parsed<impl Iterator<Item = Entry<'a>>> {
+    let map = value.as_object().ok_or_else(|| SpecError::new("", "expected an object"))?;
+    Ok(map.iter().map(entry).filter(|(name, value)| !value.0.is_null() || !known.contains(name)))
 }

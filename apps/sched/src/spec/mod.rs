@@ -13,6 +13,8 @@ mod validate;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use serde::{Deserialize, Serialize};
+
 pub use image::ImageReference;
 pub use placement::{Constraints, Group, PlacementGroup, SchedulingStrategy, Settings};
 pub use validate::SpecError;
@@ -66,7 +68,7 @@ impl Default for Template {
         Template {
             arguments: Vec::new(),
             environment: Vec::new(),
-            resources: ResourceRequirement::new(50, 1 << 20, 1 << 20),
+            resources: ResourceRequirement::of_replica(),
             constraints: Constraints::default(),
             restart: RestartPolicy::Always,
             ports: alloc::vec![80],
@@ -76,7 +78,8 @@ impl Default for Template {
 }
 
 /// When a program that has ended is started again. One whose node was lost always is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum RestartPolicy {
     /// However it has ended.
     Always,
@@ -89,7 +92,8 @@ pub enum RestartPolicy {
 choice!(RestartPolicy { 0 => Always, 1 => OnFailure, 2 => Never });
 
 /// How the owner of a replica checks its first port.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct HealthCheck {
     /// The path for a `GET`. Without one, a check only opens a connection.
     pub path: Option<String>,

@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use serde::{Deserialize, Serialize};
+
 use crate::Name;
 use crate::encoding::{choice, record};
 
@@ -21,7 +23,8 @@ pub struct Constraints {
 record!(Constraints { labels, gpu_models, groups, partition });
 
 /// How a node is chosen among those that may take a replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum SchedulingStrategy {
     /// The one with the lowest number.
     FirstFit,
@@ -34,8 +37,16 @@ pub enum SchedulingStrategy {
 
 choice!(SchedulingStrategy { 0 => FirstFit, 1 => BestFit, 2 => BinPack });
 
+impl SchedulingStrategy {
+    /// Its name in JSON.
+    pub fn as_str(self) -> &'static str {
+        ["first_fit", "best_fit", "bin_pack"][self as usize]
+    }
+}
+
 /// How the members of a group are distributed over its domains.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "rule", rename_all = "snake_case")]
 pub enum PlacementGroup {
     /// Evenly.
     Spread {
@@ -59,14 +70,27 @@ choice!(PlacementGroup {
     2 => Partition { partitions },
 });
 
+impl PlacementGroup {
+    /// Its name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            PlacementGroup::Spread { .. } => "spread",
+            PlacementGroup::Cluster => "cluster",
+            PlacementGroup::Partition { .. } => "partition",
+        }
+    }
+}
+
 /// Rules for the replicas of the containers that name it. They are checked when a replica gets a node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Group {
     /// The rule among its own members, if it has one.
+    #[serde(flatten)]
     pub rule: Option<PlacementGroup>,
     /// Nodes with the same value of this label are one domain. Without it, a node is a domain of its own.
     pub domain: Option<Name>,
     /// Whether a replica waits rather than break a rule. Otherwise it breaks as few as it can.
+    #[serde(rename = "hard")]
     pub is_hard: bool,
     /// No member gets a node unless there are so many with one then: all or nothing.
     pub members_min: u16,
@@ -92,13 +116,15 @@ impl Group {
 }
 
 /// The settings of the whole cluster. Memory, disk space and GPUs are never oversubscribed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Settings {
     /// Replicas may ask for this much of a node's CPU …
     pub cpu_percent: u16,
     /// … and of its bandwidth.
     pub bandwidth_percent: u16,
     /// Whether the controller moves replicas to improve the packing, and to mend the rules of groups.
+    #[serde(rename = "defragment")]
     pub defragments: bool,
     /// It leaves a replica alone for this long after it has got its node, or has failed to move.
     pub settle_ms: u32,

@@ -1,4 +1,4 @@
-//! Finds a field that appears twice in a JSON object. The parser would keep the last one without a word.
+//! Finds a field that appears twice in a JSON object. The parser would silently keep the last one.
 //!
 //! A visitor for `serde` would put a second copy of the parser into the image.
 
@@ -12,9 +12,9 @@ pub(super) fn first(json: &[u8]) -> Option<String> {
     // For each open object: its fields so far, and the name of the latest.
     let mut objects: Vec<(Map<String, Value>, String)> = Vec::new();
     let (mut bytes, mut latest_string) = (json.iter().enumerate(), 0..0);
-    while let Some((place, byte)) = bytes.next() {
+    while let Some((offset, byte)) = bytes.next() {
         match byte {
-            b'"' => latest_string = place..end_of_string(&mut bytes)?,
+            b'"' => latest_string = offset..end_of_string(&mut bytes)?,
             b'{' => objects.push(Default::default()),
             b'}' => _ = objects.pop(),
             b':' => {
@@ -22,10 +22,8 @@ pub(super) fn first(json: &[u8]) -> Option<String> {
                 let (fields, latest) = objects.last_mut()?;
                 *latest = name.as_str()?.into();
                 if fields.insert(latest.clone(), Value::Null).is_some() {
-                    let names = objects.iter().map(|(_, name)| name);
-                    return Some(
-                        names.fold(String::new(), |path, it| super::document::join(&path, it)),
-                    );
+                    let names: Vec<&str> = objects.iter().map(|(_, name)| name.as_str()).collect();
+                    return Some(names.join("."));
                 }
             }
             _ => {}
@@ -34,11 +32,11 @@ pub(super) fn first(json: &[u8]) -> Option<String> {
     None
 }
 
-/// Skips the rest of a string, and returns the place behind it.
+/// Skips the rest of a string, and returns the offset behind it.
 fn end_of_string<'a>(bytes: &mut impl Iterator<Item = (usize, &'a u8)>) -> Option<usize> {
     loop {
         match bytes.next()? {
-            (place, b'"') => return Some(place + 1),
+            (offset, b'"') => return Some(offset + 1),
             (_, b'\\') => _ = bytes.next(),
             _ => {}
         }

@@ -208,7 +208,7 @@ impl Policy {
     }
 }
 
-fn reject(is_wrong: bool, field: &str, problem: &str) -> Result<(), SpecError> {
+pub(super) fn reject(is_wrong: bool, field: &str, problem: &str) -> Result<(), SpecError> {
     if is_wrong { Err(SpecError::new(field, problem)) } else { Ok(()) }
 }
 

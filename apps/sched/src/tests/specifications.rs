@@ -47,7 +47,7 @@ fn every_field_is_written_back() {
     assert_eq!(parsed.template.restart, RestartPolicy::OnFailure);
     assert_eq!(parse_with(specification("one", 1).to_json()), Ok(specification("one", 1)));
     assert_eq!(
-        parse_with(json!({"check": null, "status": {"ready": 1}})),
+        parse_with(json!({"check": null, "ports": null, "status": {"ready": 1}})),
         Ok(specification("one", 1))
     );
 }
@@ -85,6 +85,10 @@ fn errors_name_the_field_and_the_problem() {
         assert!(error.starts_with(expected), "{error}");
     }
     for (fields, expected) in [
+        (r#""update": [1]"#, "update: expected an object"),
+        (r#""update": {"surge": null, "soon": null}"#, "update.soon: unknown field"),
+        (r#""environment": {"A": null}"#, "environment.A: expected a string"),
+        (r#""restart": {"never": null}"#, "restart: expected always"),
         (r#""replicas": -1"#, "replicas: expected a whole number from 0 to 65535"),
         (r#""replicas": 1.5"#, "replicas: expected a whole number"),
         (r#""arguments": "a""#, "arguments: expected a list"),

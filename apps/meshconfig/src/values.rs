@@ -14,7 +14,7 @@ use base::limits::MESH_LIST_MAX;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::parse::too_many;
+use crate::parse::too_many;
 
 /// The address of an instance: `IP:PORT`, or `host:PORT` for a program on the host's loopback interface.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -110,7 +110,7 @@ impl Labels {
     }
 
     /// The inverse of [`Labels::as_lines`], or `None` if it cannot have returned these lines.
-    pub(crate) fn from_lines(lines: &str) -> Option<Labels> {
+    pub fn from_lines(lines: &str) -> Option<Labels> {
         let mut previous_key = "";
         for line in lines.split_inclusive('\n') {
             let line = line.strip_suffix('\n')?;
@@ -124,7 +124,7 @@ impl Labels {
     }
 
     /// Their storage, which may be replaced by an equal string.
-    pub(crate) fn storage(&mut self) -> Option<&mut Rc<str>> {
+    pub fn storage(&mut self) -> Option<&mut Rc<str>> {
         self.0.as_mut()
     }
 

@@ -7,9 +7,9 @@ use base::limits::{
     MESH_STEPS_MAX, NODE_ID_MAX,
 };
 
-use super::error::{Validity, at_most, element, in_range, nested, require};
-use super::validate_service::{DAY_SECONDS, HOUR_MS, MINUTE_MS};
-use super::{
+use crate::error::{Validity, at_most, element, in_range, nested, require};
+use crate::validate_service::{DAY_SECONDS, HOUR_MS, MINUTE_MS};
+use crate::{
     Canary, FieldChanges, Labels, Match, Name, PathMatch, RateLimit, Redirect, Retries, RouteTable,
     Rule, Trial, syntax,
 };
@@ -29,7 +29,7 @@ impl RouteTable {
 
     /// The heap memory of the table without the characters of its strings. Replicated decisions depend on it,
     /// so it counts with fixed sizes instead of those that the compiler has chosen.
-    pub(crate) fn structure_bytes(&self) -> usize {
+    pub fn structure_bytes(&self) -> usize {
         let rule_bytes = |rule: &Rule| {
             let removed = rule.request_headers.remove.len() + rule.response_headers.remove.len();
             512 + 160 * rule.matches.len()
@@ -264,7 +264,7 @@ impl Canary {
     }
 
     /// Checks that the requests to `host`, which has this table, can go to instances outside the canary.
-    pub(crate) fn validate_baseline(&self, host: &Name, table: Option<&RouteTable>) -> Validity {
+    pub fn validate_baseline(&self, host: &Name, table: Option<&RouteTable>) -> Validity {
         let differs = |service: Option<&Name>, metadata: &Labels| {
             service.unwrap_or(host) != self.to.service.as_ref().unwrap_or(host)
                 || !metadata.includes(&self.to.metadata)

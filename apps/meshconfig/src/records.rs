@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use super::{Canary, Name, Phase, ServiceInstance};
+use crate::{Canary, Name, Phase, ServiceInstance};
 
 /// Identifies an instance among those of all services, on all nodes. An instance that is registered anew, or
 /// changes its address, gets a new key.

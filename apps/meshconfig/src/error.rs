@@ -7,7 +7,7 @@ use core::ops::RangeInclusive;
 use serde::Serialize;
 
 /// The result of a validation.
-pub(super) type Validity = Result<(), ConfigError>;
+pub(crate) type Validity = Result<(), ConfigError>;
 
 /// Says which setting is wrong, and why.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, thiserror::Error)]
@@ -36,18 +36,18 @@ impl ConfigError {
     }
 }
 
-pub(super) fn require(condition: bool, field: &str, problem: &str) -> Validity {
+pub(crate) fn require(condition: bool, field: &str, problem: &str) -> Validity {
     if condition { Ok(()) } else { Err(ConfigError::new(field, problem)) }
 }
 
-pub(super) fn in_range(field: &str, value: u32, range: RangeInclusive<u32>) -> Validity {
+pub(crate) fn in_range(field: &str, value: u32, range: RangeInclusive<u32>) -> Validity {
     if range.contains(&value) {
         return Ok(());
     }
     Err(ConfigError::new(field, &format!("must be between {} and {}", range.start(), range.end())))
 }
 
-pub(super) fn at_most(field: &str, count: usize, max: usize, unit: &str) -> Validity {
+pub(crate) fn at_most(field: &str, count: usize, max: usize, unit: &str) -> Validity {
     if count <= max {
         return Ok(());
     }
@@ -55,11 +55,11 @@ pub(super) fn at_most(field: &str, count: usize, max: usize, unit: &str) -> Vali
 }
 
 /// Puts the result for a nested object under its field.
-pub(super) fn nested(field: &str, validity: Validity) -> Validity {
+pub(crate) fn nested(field: &str, validity: Validity) -> Validity {
     validity.map_err(|error| error.within(field))
 }
 
 /// Puts the result for an element under its list.
-pub(super) fn element(list: &str, index: usize, validity: Validity) -> Validity {
+pub(crate) fn element(list: &str, index: usize, validity: Validity) -> Validity {
     validity.map_err(|error| error.within(&format!("{list}[{index}]")))
 }

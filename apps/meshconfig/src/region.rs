@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use base::limits::MESH_REGION_ADDRESSES_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::Address;
-use super::error::{Validity, at_most, require};
-use super::parse::list;
+use crate::Address;
+use crate::error::{Validity, at_most, require};
+use crate::parse::list;
 
 /// How to reach another region.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

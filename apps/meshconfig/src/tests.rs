@@ -3,7 +3,7 @@
 use base::Prng;
 use serde_json::{Value, json};
 
-use super::{Canary, ConfigError, Manifest, RouteTable, ServiceInstance, TrafficPolicy};
+use crate::{Canary, ConfigError, Manifest, RouteTable, ServiceInstance, TrafficPolicy};
 
 /// A manifest in compact form that uses every field.
 fn everything() -> Value {

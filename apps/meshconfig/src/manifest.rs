@@ -1,5 +1,6 @@
 //! A description of many services, instances, routes and canaries, which is applied as a whole.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
@@ -9,26 +10,29 @@ use base::limits::{
 };
 use serde::{Deserialize, Deserializer};
 
-use super::error::{Validity, at_most};
-use super::name_map::MapVisitor;
-use super::{Canary, Name, NameMap, Region, RouteTable, ServiceInstance, TrafficPolicy};
+use crate::error::{Validity, at_most};
+use crate::parse::{MapVisitor, map};
+use crate::{Canary, Name, Region, RouteTable, ServiceInstance, TrafficPolicy};
 
 /// The contents of a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Manifest {
     /// Policies by service.
-    pub services: NameMap<TrafficPolicy>,
+    #[serde(deserialize_with = "map")]
+    pub services: BTreeMap<Name, TrafficPolicy>,
     /// Instances by service and ID.
     #[serde(deserialize_with = "bounded_instances")]
-    pub instances: NameMap<NameMap<ServiceInstance>>,
+    pub instances: BTreeMap<Name, BTreeMap<Name, ServiceInstance>>,
     /// Route tables by host name.
     #[serde(deserialize_with = "bounded_routes")]
-    pub routes: NameMap<RouteTable>,
+    pub routes: BTreeMap<Name, RouteTable>,
     /// Canaries by host name.
-    pub canaries: NameMap<Canary>,
+    #[serde(deserialize_with = "map")]
+    pub canaries: BTreeMap<Name, Canary>,
     /// Other regions by name.
-    pub regions: NameMap<Region>,
+    #[serde(deserialize_with = "map")]
+    pub regions: BTreeMap<Name, Region>,
 }
 
 impl Manifest {
@@ -38,24 +42,24 @@ impl Manifest {
     /// The first field that is wrong.
     pub fn validate(&self) -> Validity {
         at_most("services", self.services.len(), MESH_SERVICES_MAX, "entries")?;
-        for (name, policy) in self.services.iter() {
+        for (name, policy) in &self.services {
             entry("services", name, policy.validate())?;
         }
-        for (service, instances) in self.instances.iter() {
+        for (service, instances) in &self.instances {
             let section = format!("instances.{service}");
             at_most(&section, instances.len(), MESH_SERVICE_INSTANCES_MAX, "entries")?;
-            for (id, instance) in instances.iter() {
+            for (id, instance) in instances {
                 entry(&section, id, instance.validate())?;
             }
         }
-        for (name, table) in self.routes.iter() {
+        for (name, table) in &self.routes {
             entry("routes", name, table.validate())?;
         }
-        for (name, canary) in self.canaries.iter() {
+        for (name, canary) in &self.canaries {
             entry("canaries", name, canary.validate())?;
         }
         at_most("regions", self.regions.len(), MESH_REGIONS_MAX, "entries")?;
-        for (name, region) in self.regions.iter() {
+        for (name, region) in &self.regions {
             entry("regions", name, region.validate())?;
         }
         Ok(())
@@ -63,7 +67,7 @@ impl Manifest {
 
     /// The compact JSON form, which parses to the same value.
     pub fn to_json(&self) -> String {
-        let instances = |instances: &NameMap<_>| object(instances, ServiceInstance::to_json);
+        let instances = |instances: &BTreeMap<Name, _>| object(instances, ServiceInstance::to_json);
         let sections = [
             ("services", object(&self.services, TrafficPolicy::to_json)),
             ("instances", object(&self.instances, instances)),
@@ -83,7 +87,7 @@ fn entry(section: &str, name: &Name, validity: Validity) -> Validity {
     validity.map_err(|error| error.within(&format!("{section}.{name}")))
 }
 
-fn object<T>(map: &NameMap<T>, to_json: fn(&T) -> String) -> String {
+fn object<T>(map: &BTreeMap<Name, T>, to_json: fn(&T) -> String) -> String {
     let mut json = String::from("{");
     map.iter().for_each(|(name, value)| push_member(&mut json, name.as_str(), &to_json(value)));
     json + "}"
@@ -98,24 +102,31 @@ fn push_member(json: &mut String, key: &str, value: &str) {
 // The messages below state these limits.
 const _: () = assert!(MESH_INSTANCES_MAX == 4_096 && MESH_ROUTES_MEMORY_MAX_BYTES == 512 * 1_024);
 
+/// The instances of one service.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Instances(#[serde(deserialize_with = "map")] BTreeMap<Name, ServiceInstance>);
+
 fn bounded_instances<'de, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<NameMap<NameMap<ServiceInstance>>, D::Error> {
+) -> Result<BTreeMap<Name, BTreeMap<Name, ServiceInstance>>, D::Error> {
     let mut count = 0;
-    deserializer.deserialize_map(MapVisitor(&mut |instances: &NameMap<_>| {
+    deserializer.deserialize_map(MapVisitor(&mut |Instances(instances)| {
         count += instances.len();
-        (count <= MESH_INSTANCES_MAX).then_some(()).ok_or("there are more than 4096 instances")
+        (count <= MESH_INSTANCES_MAX)
+            .then_some(instances)
+            .ok_or("there are more than 4096 instances")
     }))
 }
 
 fn bounded_routes<'de, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<NameMap<RouteTable>, D::Error> {
+) -> Result<BTreeMap<Name, RouteTable>, D::Error> {
     let mut bytes = 0;
-    deserializer.deserialize_map(MapVisitor(&mut |table: &RouteTable| {
+    deserializer.deserialize_map(MapVisitor(&mut |table: RouteTable| {
         bytes += table.structure_bytes();
         (bytes <= MESH_ROUTES_MEMORY_MAX_BYTES)
-            .then_some(())
+            .then_some(table)
             .ok_or("the route tables need more than 512 KiB of memory; use fewer rules")
     }))
 }

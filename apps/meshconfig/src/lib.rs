@@ -1,11 +1,15 @@
-//! What users register: services, instances, routes and canaries, with their JSON form.
+//! What users register in the mesh: services, instances, routes and canaries, with their JSON form.
 //!
-//! Fields that are left out have their default, and unknown fields are errors.
+//! Fields that are left out have their default, and unknown fields are errors. The crate `mesh` exports
+//! this one as `mesh::config`.
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
 
 mod compact;
 mod error;
 mod manifest;
-mod name_map;
 mod parse;
 mod records;
 mod region;
@@ -19,11 +23,9 @@ mod validate_service;
 mod values;
 
 pub use base::Name;
-pub(crate) use compact::compact_field;
-pub use compact::to_tree;
+pub use compact::{compact_field, to_tree};
 pub use error::ConfigError;
 pub use manifest::Manifest;
-pub use name_map::NameMap;
 pub use parse::in_plain_words;
 pub use records::{InstanceKey, Registered, Release};
 pub use region::Region;

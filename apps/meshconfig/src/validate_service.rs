@@ -2,12 +2,12 @@
 
 use base::limits::MESH_SERVICE_INSTANCES_MAX;
 
-use super::error::{Validity, in_range, nested, require};
-use super::{Breaker, HealthCheck, Protocol, RequestKey, ServiceInstance, TrafficPolicy, syntax};
+use crate::error::{Validity, in_range, nested, require};
+use crate::{Breaker, HealthCheck, Protocol, RequestKey, ServiceInstance, TrafficPolicy, syntax};
 
-pub(super) const MINUTE_MS: u32 = 60_000;
-pub(super) const HOUR_MS: u32 = 60 * MINUTE_MS;
-pub(super) const DAY_SECONDS: u32 = 24 * 60 * 60;
+pub(crate) const MINUTE_MS: u32 = 60_000;
+pub(crate) const HOUR_MS: u32 = 60 * MINUTE_MS;
+pub(crate) const DAY_SECONDS: u32 = 24 * 60 * 60;
 
 /// The ports on which a node listens itself.
 const NODE_PORTS: [u16; 3] = [80, 6379, 8080];

@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Address, Labels, Name};
+use crate::{Address, Labels, Name};
 
 /// The settings of a service: how its instances are reached, chosen and checked.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -247,4 +247,15 @@ pub enum HealthStatus {
     Unhealthy,
     /// It has answered a check with status 429, and gets traffic only when healthy instances are not enough.
     Degraded,
+}
+
+impl HealthStatus {
+    /// Its name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            HealthStatus::Healthy => "healthy",
+            HealthStatus::Unhealthy => "unhealthy",
+            HealthStatus::Degraded => "degraded",
+        }
+    }
 }

@@ -9,8 +9,8 @@ use base::limits::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::parse::list;
-use super::{Labels, Name, RequestKey};
+use crate::parse::list;
+use crate::{Labels, Name, RequestKey};
 
 /// The rules for the requests to one host name. Without a table, they go to the service with that name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 
 use base::limits::{MESH_LIST_MAX, MESH_METADATA_MAX_BYTES};
 
-use super::error::{Validity, at_most, nested, require};
-use super::{Labels, Name, RequestKey};
+use crate::error::{Validity, at_most, nested, require};
+use crate::{Labels, Name, RequestKey};
 
 const TOKEN_MAX_BYTES: usize = 64;
 const HOST_MAX_BYTES: usize = 253;
@@ -26,7 +26,7 @@ const RESERVED_FIELDS: [&str; 12] = [
 ];
 
 /// A token of RFC 9110, such as a method or the name of a cookie.
-pub(super) fn token(field: &str, text: &str) -> Validity {
+pub(crate) fn token(field: &str, text: &str) -> Validity {
     at_most(field, text.len(), TOKEN_MAX_BYTES, "bytes")?;
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     require(
@@ -36,7 +36,7 @@ pub(super) fn token(field: &str, text: &str) -> Validity {
     )
 }
 
-pub(super) fn header_name(field: &str, name: &str) -> Validity {
+pub(crate) fn header_name(field: &str, name: &str) -> Validity {
     token(field, name)?;
     require(
         !RESERVED_FIELDS.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)),
@@ -45,7 +45,7 @@ pub(super) fn header_name(field: &str, name: &str) -> Validity {
     )
 }
 
-pub(super) fn headers(field: &str, headers: &Labels) -> Validity {
+pub(crate) fn headers(field: &str, headers: &Labels) -> Validity {
     at_most(field, headers.iter().count(), MESH_LIST_MAX, "entries")?;
     for (index, (name, value)) in headers.iter().enumerate() {
         let is_repeated =
@@ -70,7 +70,7 @@ fn header_value(field: &str, value: &str) -> Validity {
 }
 
 /// A path that may have a query.
-pub(super) fn target(field: &str, target: &str) -> Validity {
+pub(crate) fn target(field: &str, target: &str) -> Validity {
     at_most(field, target.len(), TEXT_MAX_BYTES, "bytes")?;
     require(target.starts_with('/'), field, "must start with /")?;
     let is_allowed =
@@ -91,7 +91,7 @@ pub(super) fn target(field: &str, target: &str) -> Validity {
 }
 
 /// A path in normal form.
-pub(super) fn path(field: &str, path: &str) -> Validity {
+pub(crate) fn path(field: &str, path: &str) -> Validity {
     target(field, path)?;
     require(!path.contains('?'), field, "must not have a query")?;
     require(
@@ -102,7 +102,7 @@ pub(super) fn path(field: &str, path: &str) -> Validity {
 }
 
 /// A host name or an IPv4 address, with an optional port.
-pub(super) fn host(field: &str, authority: &str) -> Validity {
+pub(crate) fn host(field: &str, authority: &str) -> Validity {
     at_most(field, authority.len(), HOST_MAX_BYTES, "bytes")?;
     let (host, port) = authority.split_once(':').unwrap_or((authority, "80"));
     let is_port = !port.starts_with(['+', '0']) && port.parse::<u16>().is_ok();
@@ -113,7 +113,7 @@ pub(super) fn host(field: &str, authority: &str) -> Validity {
     )
 }
 
-pub(super) fn query(field: &str, parameters: &Labels) -> Validity {
+pub(crate) fn query(field: &str, parameters: &Labels) -> Validity {
     at_most(field, parameters.iter().count(), MESH_LIST_MAX, "entries")?;
     for (name, value) in parameters.iter() {
         nested(field, parameter_name(name, name))?;
@@ -132,7 +132,7 @@ fn parameter_name(field: &str, name: &str) -> Validity {
     )
 }
 
-pub(super) fn request_key(field: &str, key: &RequestKey) -> Validity {
+pub(crate) fn request_key(field: &str, key: &RequestKey) -> Validity {
     let validity = match key {
         RequestKey::Client | RequestKey::Random | RequestKey::Path => Ok(()),
         RequestKey::Header(name) => header_name("header", name),
@@ -142,7 +142,7 @@ pub(super) fn request_key(field: &str, key: &RequestKey) -> Validity {
     nested(field, validity)
 }
 
-pub(super) fn metadata(labels: &Labels) -> Validity {
+pub(crate) fn metadata(labels: &Labels) -> Validity {
     at_most(
         "metadata",
         labels.as_lines().len(),

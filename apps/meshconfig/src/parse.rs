@@ -3,18 +3,21 @@
 //! The path of a field is recovered from the position of the error. Unlike a deserializer that tracks paths,
 //! that adds no code for each type.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;
 
-use base::limits::{MESH_ITEM_MAX_BYTES, MESH_MANIFEST_MAX_BYTES};
-use serde::de::{DeserializeOwned, Error, IgnoredAny, SeqAccess, Visitor};
+use base::limits::{MESH_ITEM_MAX_BYTES, MESH_MANIFEST_MAX_BYTES, MESH_SERVICES_MAX};
+use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::error::{at_most, require};
-use super::{Canary, ConfigError, Manifest, Region, RouteTable, ServiceInstance, TrafficPolicy};
+use crate::error::{at_most, require};
+use crate::{
+    Canary, ConfigError, Manifest, Name, Region, RouteTable, ServiceInstance, TrafficPolicy,
+};
 
 macro_rules! impl_parse {
     ($($type:ty: $max_bytes:expr),*) => {$(
@@ -156,12 +159,12 @@ fn take_string<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
 
 const TOO_MANY: &str = "must have at most";
 
-pub(super) fn too_many<E: Error>(max: usize) -> E {
+pub(crate) fn too_many<E: Error>(max: usize) -> E {
     E::custom(format_args!("{TOO_MANY} {max} entries"))
 }
 
 /// Deserializes a list, and gives up as soon as it is too long: three bytes of JSON can be a whole rule.
-pub(super) fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>, const MAX: usize>(
+pub(crate) fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>, const MAX: usize>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
     deserializer.deserialize_seq(ListVisitor(MAX, PhantomData))
@@ -186,5 +189,37 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ListVisitor<T> {
         }
         elements.shrink_to_fit();
         Ok(elements)
+    }
+}
+
+/// Deserializes an object of at most [`MESH_SERVICES_MAX`] different names.
+pub(crate) fn map<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<Name, T>, D::Error> {
+    deserializer.deserialize_map(MapVisitor(&mut Ok))
+}
+
+/// Passes each value through a function as soon as it is parsed, which may end the parsing with a problem.
+pub(crate) struct MapVisitor<'a, T, V>(pub(crate) &'a mut dyn FnMut(T) -> Result<V, &'static str>);
+
+impl<'de, T: Deserialize<'de>, V> Visitor<'de> for MapVisitor<'_, T, V> {
+    type Value = BTreeMap<Name, V>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with names as keys")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
+        let mut map = BTreeMap::new();
+        while let Some(name) = access.next_key::<Name>()? {
+            if map.contains_key(&name) {
+                return Err(A::Error::custom(format_args!("'{name}' appears twice")));
+            }
+            if map.len() == MESH_SERVICES_MAX {
+                return Err(too_many(MESH_SERVICES_MAX));
+            }
+            map.insert(name, self.0(access.next_value()?).map_err(A::Error::custom)?);
+        }
+        Ok(map)
     }
 }

@@ -8,7 +8,7 @@ use core::net::SocketAddrV4;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{
+use crate::{
     Address, Backend, Canary, Match, Mirror, RateLimit, Region, RouteTable, Rule, ServiceInstance,
     TrafficPolicy, Trial,
 };
@@ -57,7 +57,7 @@ fn instance_defaults() -> Value {
 
 /// Makes the value of an optional field or of a list compact. The defaults of its parent say nothing about
 /// it, so they follow from the name of the field.
-pub(crate) fn compact_field(field: &str, value: &mut Value) {
+pub fn compact_field(field: &str, value: &mut Value) {
     if !value.is_object() && !value.is_array() {
         return;
     }
