@@ -267,13 +267,12 @@ fn count(reader: &mut Reader<'_>) -> Result<usize, DecodeError> {
     if count > limits::BFT_WINDOW_MAX { Err(DecodeError) } else { Ok(count as usize) }
 }
 
-fn proof(reader: &mut Reader<'_>) -> Result<Arc<QuorumCertificate>, DecodeError> {
+pub(crate) fn proof(reader: &mut Reader<'_>) -> Result<Arc<QuorumCertificate>, DecodeError> {
     QuorumCertificate::decode(reader).map(Arc::new)
 }
 
 pub(crate) fn proofs(reader: &mut Reader<'_>) -> Result<Vec<Arc<QuorumCertificate>>, DecodeError> {
-    let count = count(reader)?;
-    (0..count).map(|_| proof(reader)).collect()
+    (0..count(reader)?).map(|_| proof(reader)).collect()
 }
 
 #[cfg(test)]

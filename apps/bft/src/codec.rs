@@ -11,8 +11,8 @@ use bytes::Bytes;
 use crypto::{Digest, Signature};
 
 use crate::batch::Batch;
-use crate::certificate::{QuorumCertificate, sequence, view};
-use crate::change::{NewView, ViewChange, proofs};
+use crate::certificate::{sequence, view};
+use crate::change::{NewView, ViewChange, proof, proofs};
 use crate::message::{Message, Vote};
 use crate::numbers::{PhaseState, VoterSet};
 
@@ -42,42 +42,40 @@ mod tag {
 impl Message {
     /// Appends the message to `bytes`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
-        let mut writer = Writer::new(bytes);
+        let writer = &mut Writer::new(bytes);
         match self {
-            Message::Request(request) => {
-                writer.u8(tag::REQUEST).length_prefixed(request);
-            }
+            Message::Request(request) => _ = writer.u8(tag::REQUEST).length_prefixed(request),
             Message::PrePrepare { view, sequence, batch, signature } => {
                 writer.u8(tag::PRE_PREPARE).u64(view.0).u64(sequence.0);
-                signature.encode(&mut writer);
-                batch.encode(&mut writer);
+                signature.encode(writer);
+                batch.encode(writer);
             }
             Message::Vote(vote) => {
                 writer.u8(tag::VOTE).u8(vote.phase.number());
                 writer.u64(vote.view.0).u64(vote.sequence.0);
-                vote.digest.encode(&mut writer);
-                vote.signature.encode(&mut writer);
+                vote.digest.encode(writer);
+                vote.signature.encode(writer);
             }
             Message::Certificate(certificate) => certificate.encode(writer.u8(tag::CERTIFICATE)),
             Message::Leaving { view, content, signature } => {
                 content.encode(writer.u8(tag::LEAVING).u64(view.0));
-                signature.encode(&mut writer);
+                signature.encode(writer);
             }
             Message::ViewChange { change, proofs } => {
                 change.encode(writer.u8(tag::VIEW_CHANGE));
                 writer.u16(u16::try_from(proofs.len()).expect("the window is below 2^16"));
-                proofs.iter().for_each(|proof| proof.encode(&mut writer));
+                proofs.iter().for_each(|proof| proof.encode(writer));
             }
             Message::NewView(new_view) => new_view.encode(writer.u8(tag::NEW_VIEW)),
             Message::Status { view, is_active, executed } => {
-                writer.u8(tag::STATUS).u64(view.0).bool(*is_active).u64(executed.0);
+                _ = writer.u8(tag::STATUS).u64(view.0).bool(*is_active).u64(executed.0)
             }
             Message::AskVouch { identities } => {
                 encode_bundle(identities, Digest::encode, writer.u8(tag::ASK_VOUCH))
             }
             Message::Vouch { identities, signature } => {
                 encode_bundle(identities, Digest::encode, writer.u8(tag::VOUCH));
-                signature.encode(&mut writer);
+                signature.encode(writer);
             }
             Message::Vouched { certificates, signers, signatures } => {
                 encode_bundle(
@@ -85,25 +83,9 @@ impl Message {
                     |it, writer| it.encode(writer),
                     writer.u8(tag::VOUCHED).u32(signers.0),
                 );
-                signatures.iter().for_each(|signature| signature.encode(&mut writer));
+                signatures.iter().for_each(|signature| signature.encode(writer));
             }
-            Message::Fetch { .. }
-            | Message::Committed { .. }
-            | Message::FetchBatch { .. }
-            | Message::Batch { .. }
-            | Message::FetchState { .. }
-            | Message::State { .. }
-            | Message::AskPosition
-            | Message::Position { .. } => self.encode_transfer(&mut writer),
-        }
-    }
-
-    /// Encodes the messages used for catching up.
-    fn encode_transfer(&self, writer: &mut Writer<'_>) {
-        match self {
-            Message::Fetch { from } => {
-                writer.u8(tag::FETCH).u64(from.0);
-            }
+            Message::Fetch { from } => _ = writer.u8(tag::FETCH).u64(from.0),
             Message::Committed { batch, certificate } => {
                 certificate.encode(writer.u8(tag::COMMITTED));
                 batch.encode(writer);
@@ -115,32 +97,19 @@ impl Message {
                 batch.encode(writer.u8(tag::BATCH).u64(sequence.0));
             }
             Message::FetchState { sequence, offset } => {
-                writer.u8(tag::FETCH_STATE).u64(sequence.0).u64(*offset);
+                _ = writer.u8(tag::FETCH_STATE).u64(sequence.0).u64(*offset)
             }
             Message::State { sequence, total_bytes, offset, bytes } => {
                 writer.u8(tag::STATE).u64(sequence.0).u64(*total_bytes).u64(*offset);
                 writer.length_prefixed(bytes);
             }
-            Message::AskPosition => {
-                writer.u8(tag::ASK_POSITION);
-            }
+            Message::AskPosition => _ = writer.u8(tag::ASK_POSITION),
             Message::Position { view, certificate } => {
                 writer.u8(tag::POSITION).u64(view.0).bool(certificate.is_some());
                 if let Some(certificate) = certificate {
                     certificate.encode(writer);
                 }
             }
-            Message::Request(_)
-            | Message::PrePrepare { .. }
-            | Message::Vote(_)
-            | Message::Certificate(_)
-            | Message::Leaving { .. }
-            | Message::ViewChange { .. }
-            | Message::NewView(_)
-            | Message::AskVouch { .. }
-            | Message::Vouch { .. }
-            | Message::Vouched { .. }
-            | Message::Status { .. } => unreachable!("handled by `encode`"),
         }
     }
 
@@ -149,45 +118,46 @@ impl Message {
     /// # Errors
     /// If the bytes are not exactly one valid message within the limits.
     pub fn decode(bytes: &Bytes) -> Result<Message, DecodeError> {
-        let mut reader = Reader::new(bytes);
+        let mut whole = Reader::new(bytes);
+        let reader = &mut whole;
         let message = match reader.u8()? {
             tag::REQUEST => Message::Request(
                 bytes.slice_ref(reader.length_prefixed(limits::BFT_REQUEST_MAX_BYTES)?),
             ),
             tag::PRE_PREPARE => Message::PrePrepare {
-                view: view(&mut reader)?,
-                sequence: sequence(&mut reader)?,
-                signature: Signature::decode(&mut reader)?,
-                batch: Batch::decode(&mut reader, bytes)?,
+                view: view(reader)?,
+                sequence: sequence(reader)?,
+                signature: Signature::decode(reader)?,
+                batch: Batch::decode(reader, bytes)?,
             },
-            tag::VOTE => Message::Vote(decode_vote(&mut reader)?),
-            tag::CERTIFICATE => Message::Certificate(certificate(&mut reader)?),
+            tag::VOTE => Message::Vote(decode_vote(reader)?),
+            tag::CERTIFICATE => Message::Certificate(proof(reader)?),
             tag::LEAVING => Message::Leaving {
-                view: view(&mut reader)?,
-                content: Digest::decode(&mut reader)?,
-                signature: Signature::decode(&mut reader)?,
+                view: view(reader)?,
+                content: Digest::decode(reader)?,
+                signature: Signature::decode(reader)?,
             },
             tag::VIEW_CHANGE => Message::ViewChange {
-                change: Box::new(ViewChange::decode(&mut reader)?),
-                proofs: proofs(&mut reader)?,
+                change: Box::new(ViewChange::decode(reader)?),
+                proofs: proofs(reader)?,
             },
-            tag::NEW_VIEW => Message::NewView(Arc::new(NewView::decode(&mut reader)?)),
+            tag::NEW_VIEW => Message::NewView(Arc::new(NewView::decode(reader)?)),
             tag::STATUS => Message::Status {
-                view: view(&mut reader)?,
+                view: view(reader)?,
                 is_active: reader.bool()?,
-                executed: sequence(&mut reader)?,
+                executed: sequence(reader)?,
             },
             tag::ASK_VOUCH => {
-                Message::AskVouch { identities: decode_bundle(Digest::decode, &mut reader)? }
+                Message::AskVouch { identities: decode_bundle(Digest::decode, reader)? }
             }
             tag::VOUCH => Message::Vouch {
-                identities: decode_bundle(Digest::decode, &mut reader)?,
-                signature: Signature::decode(&mut reader)?,
+                identities: decode_bundle(Digest::decode, reader)?,
+                signature: Signature::decode(reader)?,
             },
-            tag::VOUCHED => decode_vouched(&mut reader)?,
-            other => decode_transfer(other, &mut reader, bytes)?,
+            tag::VOUCHED => decode_vouched(reader)?,
+            other => decode_transfer(other, reader, bytes)?,
         };
-        reader.finish()?;
+        whole.finish()?;
         Ok(message)
     }
 }
@@ -199,10 +169,9 @@ fn decode_transfer(
 ) -> Result<Message, DecodeError> {
     Ok(match tag {
         tag::FETCH => Message::Fetch { from: sequence(reader)? },
-        tag::COMMITTED => Message::Committed {
-            certificate: certificate(reader)?,
-            batch: Batch::decode(reader, bytes)?,
-        },
+        tag::COMMITTED => {
+            Message::Committed { certificate: proof(reader)?, batch: Batch::decode(reader, bytes)? }
+        }
         tag::FETCH_BATCH => {
             Message::FetchBatch { sequence: sequence(reader)?, digest: Digest::decode(reader)? }
         }
@@ -216,7 +185,7 @@ fn decode_transfer(
         tag::ASK_POSITION => Message::AskPosition,
         tag::POSITION => Message::Position {
             view: view(reader)?,
-            certificate: if reader.bool()? { Some(certificate(reader)?) } else { None },
+            certificate: if reader.bool()? { Some(proof(reader)?) } else { None },
         },
         _ => return Err(DecodeError),
     })
@@ -237,7 +206,7 @@ fn decode_bundle<T>(
 }
 
 fn decode_vouched(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
-    let (signers, certificates) = (VoterSet(reader.u32()?), decode_bundle(certificate, reader)?);
+    let (signers, certificates) = (VoterSet(reader.u32()?), decode_bundle(proof, reader)?);
     let signatures = signers.iter().map(|_| Signature::decode(reader)).collect::<Result<_, _>>()?;
     Ok(Message::Vouched { certificates, signers, signatures })
 }
@@ -252,10 +221,6 @@ fn decode_vote(reader: &mut Reader<'_>) -> Result<Vote, DecodeError> {
         digest: Digest::decode(reader)?,
         signature: Signature::decode(reader)?,
     })
-}
-
-fn certificate(reader: &mut Reader<'_>) -> Result<Arc<QuorumCertificate>, DecodeError> {
-    QuorumCertificate::decode(reader).map(Arc::new)
 }
 
 fn decode_state(reader: &mut Reader<'_>, bytes: &Bytes) -> Result<Message, DecodeError> {

@@ -217,7 +217,6 @@ impl BftNode {
 
     /// Handles a message of another view: a sender that is behind is told so.
     pub(crate) fn note_other_view(&mut self, from: usize, view: ViewNumber) {
-        self.counters.other_view += 1;
         if view < self.view {
             self.help_with_view(from);
         } else if (view > self.view || !self.is_active()) && self.guard.may_answer(from) {

@@ -11,7 +11,7 @@ use crypto::{Digest, Signature};
 
 use crate::batch::Batch;
 use crate::certificate::{self, QuorumCertificate};
-use crate::change::{NewView, ViewChange};
+use crate::change::{NewView, ViewChange, proof};
 use crate::numbers::{Sequence, ViewNumber};
 
 /// An entry of the signing record.
@@ -94,13 +94,13 @@ impl Record {
                 signature: Signature::decode(reader)?,
                 batch: Batch::decode(reader, bytes)?,
             },
-            tag::PREPARED => Record::Prepared(Arc::new(QuorumCertificate::decode(reader)?)),
-            tag::COMMITTED => Record::Committed(Arc::new(QuorumCertificate::decode(reader)?)),
+            tag::PREPARED => Record::Prepared(proof(reader)?),
+            tag::COMMITTED => Record::Committed(proof(reader)?),
             tag::CHECKPOINT => Record::Checkpoint {
                 sequence: certificate::sequence(reader)?,
                 digest: Digest::decode(reader)?,
             },
-            tag::STABLE => Record::Stable(Arc::new(QuorumCertificate::decode(reader)?)),
+            tag::STABLE => Record::Stable(proof(reader)?),
             tag::LEFT => Record::Left(Box::new(ViewChange::decode(reader)?)),
             tag::ENTERED => Record::Entered(Arc::new(NewView::decode(reader)?)),
             _ => return Err(DecodeError),

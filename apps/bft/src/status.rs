@@ -17,8 +17,6 @@ pub struct Counters {
     pub malformed: u64,
     /// Messages from muted peers.
     pub muted: u64,
-    /// Messages of another view.
-    pub other_view: u64,
     /// Verified signatures.
     pub verified: u64,
     /// Invalid signatures among them.

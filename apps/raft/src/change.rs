@@ -240,10 +240,7 @@ impl RaftNode {
     /// listened to while it leads, and a removed follower while it still receives entries.
     pub fn is_stranger(&self, from: NodeId) -> bool {
         let is_retired = self.membership.at(self.commit).retired.contains(&from);
-        let is_fed = || match &self.role {
-            Role::Leader(leadership) => leadership.followers.contains(from),
-            Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => false,
-        };
+        let is_fed = || self.leadership().is_some_and(|it| it.followers.contains(from));
         from == self.config.id || (is_retired && !is_fed() && self.leader() != Some(from))
     }
 }

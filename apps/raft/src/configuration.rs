@@ -175,15 +175,8 @@ impl Configuration {
 
     /// Whether this is a valid configuration.
     pub fn is_valid(&self) -> bool {
-        let lists = [
-            &self.voters,
-            &self.voters_outgoing,
-            &self.learners,
-            &self.learners_next,
-            &self.retired,
-        ];
         let ascends = |list: &&Vec<NodeId>| list.is_sorted_by(|a, b| a < b);
-        lists.iter().all(ascends)
+        self.lists().iter().all(ascends)
             && !self.voters.is_empty()
             && self.members().count() <= limits::CLUSTER_NODES_MAX
             && !self.learners.iter().any(|id| self.is_voter(*id))
@@ -195,14 +188,7 @@ impl Configuration {
     /// Encodes the configuration: each list with its length in front.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         let mut writer = Writer::new(bytes);
-        let lists = [
-            &self.voters,
-            &self.voters_outgoing,
-            &self.learners,
-            &self.learners_next,
-            &self.retired,
-        ];
-        for list in lists {
+        for list in self.lists() {
             writer.u16(u16::try_from(list.len()).expect("lists are shorter than 2^16"));
             list.iter().for_each(|id| {
                 writer.node_id(*id);
@@ -229,12 +215,12 @@ impl Configuration {
 
     /// Encoded size of the configuration.
     pub(crate) fn encoded_length(&self) -> usize {
-        let ids = self.voters.len()
-            + self.voters_outgoing.len()
-            + self.learners.len()
-            + self.learners_next.len()
-            + self.retired.len();
-        2 * (5 + ids)
+        self.lists().iter().map(|list| 2 * (1 + list.len())).sum()
+    }
+
+    /// All lists, in the order in which they are encoded.
+    fn lists(&self) -> [&Vec<NodeId>; 5] {
+        [&self.voters, &self.voters_outgoing, &self.learners, &self.learners_next, &self.retired]
     }
 }
 

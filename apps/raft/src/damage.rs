@@ -24,7 +24,7 @@ pub(crate) enum Lack {
 }
 
 /// A damaged entry of which a copy is needed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Wanted {
     /// The term of this member when it found the damage: it has not acknowledged the entry in any later one.
     noted_in: Term,
@@ -46,16 +46,7 @@ struct Wanted {
 
 impl Wanted {
     fn new(noted_in: Term, due: Instant) -> Wanted {
-        Wanted {
-            noted_in,
-            denied_by: BTreeSet::new(),
-            answers: BTreeMap::new(),
-            due,
-            is_in_snapshot: false,
-            is_being_written: false,
-            is_in_vain: false,
-            is_nowhere: false,
-        }
+        Wanted { noted_in, due, ..Wanted::default() }
     }
 
     /// Whether asking again cannot change this answer. A peer that denies the entry in an early term may

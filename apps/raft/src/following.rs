@@ -28,7 +28,6 @@ impl RaftNode {
         }
         let (prev_index, prev_term, entries) = self.behind_base(prev_index, prev_term, entries);
         if self.log.term_at(prev_index) != Some(prev_term) {
-            self.counters.appends_rejected += 1;
             let (hint_index, hint_term) = self.log.agreement(prev_index, prev_term);
             let reply = Message::AppendRejected { term, prev_index, hint_index, hint_term };
             self.persistence.withhold(from, reply, &self.log);
@@ -98,7 +97,6 @@ impl RaftNode {
         let weight: usize = new.iter().map(LogEntry::weight).sum();
         let is_too_much = self.log.recent_bytes() + weight > self.config.entry_memory_max_bytes;
         if is_disk_behind && is_too_much || self.faults.strike() {
-            self.counters.refused_memory += 1;
             return false;
         }
         if first_new <= self.log.last_index() {

@@ -10,7 +10,6 @@ use crate::commit::Applying;
 use crate::config::Config;
 use crate::damage::Damage;
 use crate::election::Ballot;
-use crate::errors::ReadError;
 use crate::heartbeats::Heartbeats;
 use crate::install::{Part, Receiving};
 use crate::log::Log;
@@ -135,10 +134,7 @@ pub(crate) enum FetchPurpose {
 
 impl FetchPurpose {
     pub(crate) fn is_repair_of(self, of: NodeId) -> bool {
-        match self {
-            FetchPurpose::Repair { peer, .. } => peer == of,
-            FetchPurpose::Apply | FetchPurpose::Append(_) => false,
-        }
+        matches!(self, FetchPurpose::Repair { peer, .. } if peer == of)
     }
 }
 
@@ -223,22 +219,7 @@ impl RaftNode {
                 self.counters.votes_ignored += 1;
                 return;
             }
-            Message::PreVoteReply { granted: false, term }
-            | Message::Vote { term, .. }
-            | Message::VoteReply { term, .. }
-            | Message::Append { term, .. }
-            | Message::AppendAccepted { term, .. }
-            | Message::AppendRejected { term, .. }
-            | Message::Heartbeat { term, .. }
-            | Message::HeartbeatReply { term, .. }
-            | Message::Commit { term, .. }
-            | Message::TimeoutNow { term }
-            | Message::Snapshot { term, .. }
-            | Message::SnapshotAccepted { term, .. }
-            | Message::ReadIndex { term, .. }
-            | Message::ReadIndexReply { term, .. } => {
-                self.enter_term(term, StepDown::LaterTerm, now);
-            }
+            _ => self.enter_term(message.term(), StepDown::LaterTerm, now),
         }
         self.dispatch(from, message, now);
     }
@@ -364,15 +345,6 @@ impl RaftNode {
         self.evict();
     }
 
-    /// Starts a linearizable read. The read index is returned as an output with the same `context`, which
-    /// must never have been used before, and must not be [`PROBE`].
-    ///
-    /// # Errors
-    /// If the read is rejected; then nothing has changed.
-    pub fn read_index(&mut self, context: u64, now: Instant) -> Result<(), ReadError> {
-        self.ask_read_index(context, now)
-    }
-
     /// Enables fault injection for memory reservations.
     pub fn set_faults(&mut self, faults: Faults) {
         self.faults = faults;
@@ -450,6 +422,10 @@ impl RaftNode {
     /// The current quorum.
     pub(crate) fn quorum(&self) -> Quorum<'_> {
         self.membership.current().quorum()
+    }
+
+    pub(crate) fn leadership(&self) -> Option<&Leadership> {
+        if let Role::Leader(leadership) = &self.role { Some(leadership) } else { None }
     }
 
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {

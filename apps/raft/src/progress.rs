@@ -8,9 +8,10 @@ use crate::sending::Sending;
 use crate::spares::Spare;
 
 /// How a follower is sent entries.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ProgressState {
     /// The matching part of its log is unknown: one message at a time, until one is accepted.
+    #[default]
     Probe,
     /// Its log matches what was sent: messages are pipelined.
     Replicate,
@@ -36,7 +37,7 @@ pub(crate) struct Window {
 }
 
 /// The leader's progress record for a follower.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
     /// The snapshot transfer, in state `Snapshot`.
@@ -88,27 +89,10 @@ impl Progress {
     pub(crate) fn new(last: LogIndex) -> Progress {
         Progress {
             state: ProgressState::Probe,
-            sending: None,
-            match_index: LogIndex(0),
             next_index: last.next(),
-            in_flight: VecDeque::new(),
-            in_flight_bytes: 0,
-            probe_sent: false,
-            probe_round: 0,
-            told_commit: LogIndex(0),
-            waits_until: Instant::ORIGIN,
-            has_probed: false,
-            is_probing: false,
-            last_heard: None,
-            silent_since: None,
             is_active: true,
-            acknowledged_round: 0,
-            bound_round: 0,
-            is_fetching: false,
             wants_append: true,
-            stalled_at: None,
-            latency: Duration::ZERO,
-            spare: Spare::default(),
+            ..Progress::default()
         }
     }
 

@@ -40,7 +40,12 @@ pub(crate) struct LeaderReads {
 }
 
 impl RaftNode {
-    pub(crate) fn ask_read_index(&mut self, context: u64, now: Instant) -> Result<(), ReadError> {
+    /// Starts a linearizable read. The read index is returned as an output with the same `context`, which
+    /// must never have been used before, and must not be [`crate::PROBE`].
+    ///
+    /// # Errors
+    /// If the read is rejected; then nothing has changed.
+    pub fn read_index(&mut self, context: u64, now: Instant) -> Result<(), ReadError> {
         self.note_time(now);
         match self.role {
             Role::Leader(_) => {

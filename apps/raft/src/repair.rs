@@ -160,7 +160,6 @@ impl RaftNode {
         let Some(term) = self.log.term_at(question.from) else { return };
         let most = LogIndex(question.from.0 + REPAIR_ENTRIES_MAX as u64 - 1);
         let (from, to) = (question.from, question.to.min(most));
-        self.counters.repairs_asked += 1;
         self.send(question.peer, Message::Repair { term, from, to });
     }
 
@@ -215,7 +214,6 @@ impl RaftNode {
     fn send_copies(&mut self, peer: NodeId, entries: Vec<LogEntry>) {
         let Some(first) = entries.first() else { return };
         let (term, from) = (first.term, first.index);
-        self.counters.copies_given += entries.len() as u64;
         self.answer_repair(peer, term, from, RepairAnswer::Copies(Arc::new(entries)));
     }
 

@@ -380,9 +380,7 @@ impl RaftNode {
         // If this log has another term at the follower's hint, both skip that term.
         let (agreed, _) = self.log.agreement(hint_index, hint_term);
         let Some(progress) = self.hear(from, now) else { return };
-        if progress.note_rejected(prev_index, agreed) {
-            self.counters.appends_corrected += 1;
-        }
+        progress.note_rejected(prev_index, agreed);
     }
 
     pub(crate) fn handle_heartbeat_reply(

@@ -65,10 +65,6 @@ pub struct Counters {
     pub proposals: u64,
     /// Append messages sent.
     pub appends_sent: u64,
-    /// Append messages rejected because an entry before them was missing.
-    pub appends_rejected: u64,
-    /// Rejections by followers that made this leader go back in its log.
-    pub appends_corrected: u64,
     /// Followers that stopped answering append messages, and were probed again.
     pub stalls: u64,
     /// Requests for old entries from the disk.
@@ -111,8 +107,6 @@ pub struct Counters {
     pub votes_ignored: u64,
     /// Entries rejected because the disk is full.
     pub refused_full: u64,
-    /// Entries rejected because too many are not durable yet.
-    pub refused_memory: u64,
     /// Messages of earlier terms.
     pub stale: u64,
     /// Messages that no correct member sends.
@@ -127,10 +121,6 @@ pub struct Counters {
     pub entries_void: u64,
     /// States recovered from other members after the loss of a snapshot.
     pub states_recalled: u64,
-    /// Requests to other members for intact copies.
-    pub repairs_asked: u64,
-    /// Intact copies sent to other members.
-    pub copies_given: u64,
 }
 
 /// Damage in the log on this member's disk.
@@ -231,10 +221,7 @@ impl RaftNode {
             term: self.hard_state.term,
             vote: self.hard_state.vote,
             leader: self.leader(),
-            transferring_to: match &self.role {
-                Role::Leader(leadership) => leadership.transferring_to(),
-                Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => None,
-            },
+            transferring_to: self.leadership().and_then(|it| it.transferring_to()),
             disk_busy: self.persistence.oldest_write().map(|issued| now.since(issued)),
             commit_index: CommitIndex(self.commit),
             last_applied: LastAppliedIndex(self.applying.applied()),
@@ -246,10 +233,7 @@ impl RaftNode {
             configuration_index: self.membership.current_index(),
             peers: self.peer_status(now),
             cached_bytes: self.log.recent_bytes(),
-            uncommitted_bytes: match &self.role {
-                Role::Leader(leadership) => leadership.uncommitted_bytes(),
-                Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => 0,
-            },
+            uncommitted_bytes: self.leadership().map_or(0, |it| it.uncommitted_bytes()),
             damage: self.damage_status(),
             lease_reads: self.config.lease_reads,
             counters: self.counters,
@@ -310,19 +294,13 @@ impl RaftNode {
 
     /// The last entry of a follower that is known to match this leader's log.
     pub fn match_index(&self, id: NodeId) -> Option<LogIndex> {
-        match &self.role {
-            Role::Leader(leadership) => leadership.followers.get(id).map(|peer| peer.match_index),
-            Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => None,
-        }
+        self.leadership().and_then(|it| it.followers.get(id).map(|peer| peer.match_index))
     }
 
     /// All nodes that this member exchanges messages with: the members of the configuration in effect and of
     /// the latest committed one, and removed members that have not learned of it yet.
     pub fn contacts(&self) -> BTreeSet<NodeId> {
-        let departing = match &self.role {
-            Role::Leader(leadership) => Some(leadership.followers.ids()),
-            Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => None,
-        };
+        let departing = self.leadership().map(|it| it.followers.ids());
         let members = self.configuration().members().chain(self.final_configuration().members());
         let all = members.chain(departing.into_iter().flatten());
         all.filter(|id| *id != self.config.id).collect()
@@ -331,10 +309,7 @@ impl RaftNode {
     /// A value that changes whenever the result of [`RaftNode::contacts`] may have changed, and is cheap to
     /// compute.
     pub fn contacts_version(&self) -> (u64, LogIndex, usize) {
-        let fed = match &self.role {
-            Role::Leader(leadership) => leadership.followers.len(),
-            Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => 0,
-        };
+        let fed = self.leadership().map_or(0, |it| it.followers.len());
         let is_final = self.membership.current_index().min(self.commit);
         (self.membership.changes(), is_final, fed)
     }

@@ -2,8 +2,10 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::{Index, select};
 
 use super::*;
+use crate::certificate::QuorumCertificate;
 use crate::change::Claim;
 use crate::numbers::{Sequence, ViewNumber, VoterSet};
 use crate::record::Record;
@@ -16,153 +18,100 @@ fn digest() -> impl Strategy<Value = Digest> {
     any::<[u8; 32]>().prop_map(Digest)
 }
 
-fn signature() -> impl Strategy<Value = Signature> {
-    (digest(), digest()).prop_map(|(one, other)| {
-        let mut signature = Signature([0; 64]);
-        signature.0[..32].copy_from_slice(&one.0);
-        signature.0[32..].copy_from_slice(&other.0);
-        signature
-    })
-}
-
 fn batch() -> impl Strategy<Value = Batch> {
-    vec(vec(any::<u8>(), 0..40), 0..5)
-        .prop_map(|requests| Batch::new(requests.into_iter().map(Bytes::from).collect()))
+    vec(vec(any::<u8>(), 0..40).prop_map(Bytes::from), 0..5).prop_map(Batch::new)
 }
 
-fn phase() -> impl Strategy<Value = PhaseState> {
-    prop_oneof![Just(PhaseState::Prepare), Just(PhaseState::Commit), Just(PhaseState::Checkpoint)]
+prop_compose! {
+    /// A vote has one of each of the fields that most messages consist of.
+    fn vote()(
+        phase in select(&[PhaseState::Prepare, PhaseState::Commit, PhaseState::Checkpoint]),
+        view in number().prop_map(ViewNumber),
+        sequence in number().prop_map(Sequence),
+        digest in digest(),
+        signature in vec(any::<u8>(), 64).prop_map(|bytes| Signature(bytes.try_into().unwrap())),
+    ) -> Vote {
+        Vote { phase, view, sequence, digest, signature }
+    }
 }
 
-fn certificates() -> impl Strategy<Value = Arc<QuorumCertificate>> {
-    (phase(), number(), number(), digest(), any::<u32>(), signature()).prop_map(
-        |(phase, view, sequence, digest, signers, signature)| {
-            let signers = VoterSet(signers);
-            let (view, sequence) = (ViewNumber(view), Sequence(sequence));
-            let signatures = alloc::vec![signature; signers.len()];
-            Arc::new(QuorumCertificate { phase, view, sequence, digest, signers, signatures })
-        },
-    )
+prop_compose! {
+    fn proof()(vote in vote(), signers in any::<u32>().prop_map(VoterSet)) -> Arc<QuorumCertificate> {
+        let Vote { phase, view, sequence, digest, signature } = vote;
+        let signatures = alloc::vec![signature; signers.len()];
+        Arc::new(QuorumCertificate { phase, view, sequence, digest, signers, signatures })
+    }
 }
 
-fn change() -> impl Strategy<Value = ViewChange> {
-    let claim = || {
-        (number(), number(), digest()).prop_map(|(sequence, view, digest)| Claim {
-            sequence: Sequence(sequence),
-            view: ViewNumber(view),
-            digest,
-        })
-    };
-    let claims = (vec(claim(), 0..4), vec(claim(), 0..4));
-    (number(), 0..32usize, number(), digest(), claims, signature()).prop_map(
-        |(view, slot, stable, state, (prepared, voted), signature)| {
-            let (view, stable) = (ViewNumber(view), Sequence(stable));
-            ViewChange { view, slot, stable, state, prepared, voted, signature }
-        },
-    )
+fn claims() -> impl Strategy<Value = Vec<Claim>> {
+    let claim = |Vote { sequence, view, digest, .. }| Claim { sequence, view, digest };
+    vec(vote().prop_map(claim), 0..4)
 }
 
-fn new_view() -> impl Strategy<Value = Arc<NewView>> {
-    let proofs = vec(certificates(), 0..3);
-    let stable = prop::option::of(certificates());
-    (number(), vec(change(), 0..4), stable, proofs, vec(signature(), 0..4), signature()).prop_map(
-        |(view, changes, stable, proofs, proposals, signature)| {
-            let view = ViewNumber(view);
-            Arc::new(NewView { view, changes, stable, proofs, proposals, signature })
-        },
-    )
+prop_compose! {
+    fn change()(vote in vote(), slot in 0..32usize, prepared in claims(), voted in claims()) -> ViewChange {
+        let Vote { view, sequence: stable, digest: state, signature, .. } = vote;
+        ViewChange { view, slot, stable, state, prepared, voted, signature }
+    }
 }
 
-fn vote() -> impl Strategy<Value = Vote> {
-    (phase(), number(), number(), digest(), signature()).prop_map(
-        |(phase, view, sequence, digest, signature)| {
-            let (view, sequence) = (ViewNumber(view), Sequence(sequence));
-            Vote { phase, view, sequence, digest, signature }
-        },
-    )
+prop_compose! {
+    fn new_view()(
+        Vote { view, signature, .. } in vote(),
+        changes in vec(change(), 0..4),
+        stable in prop::option::of(proof()),
+        proofs in vec(proof(), 0..3),
+        proposals in vec(vote().prop_map(|vote| vote.signature), 0..4),
+    ) -> Arc<NewView> {
+        Arc::new(NewView { view, changes, stable, proofs, proposals, signature })
+    }
 }
 
-fn identities() -> impl Strategy<Value = Vec<Digest>> {
-    vec(digest(), 1..=limits::BFT_VOUCHED_MAX)
-}
-
-fn ordering() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        vec(any::<u8>(), 0..64).prop_map(|request| Message::Request(request.into())),
-        (number(), number(), batch(), signature()).prop_map(
-            |(view, sequence, batch, signature)| {
-                let (view, sequence) = (ViewNumber(view), Sequence(sequence));
-                Message::PrePrepare { view, sequence, batch, signature }
-            }
-        ),
-        vote().prop_map(Message::Vote),
-        certificates().prop_map(Message::Certificate),
-        (number(), digest(), signature()).prop_map(|(view, content, signature)| {
-            Message::Leaving { view: ViewNumber(view), content, signature }
-        }),
-        (change(), vec(certificates(), 0..3))
-            .prop_map(|(change, proofs)| Message::ViewChange { change: Box::new(change), proofs }),
-        new_view().prop_map(Message::NewView),
-        identities().prop_map(|identities| Message::AskVouch { identities }),
-        (identities(), signature())
-            .prop_map(|(identities, signature)| Message::Vouch { identities, signature }),
-        vec(certificates(), 1..=limits::BFT_VOUCHED_MAX).prop_map(|certificates| {
-            let (signers, signatures) =
-                (certificates[0].signers, certificates[0].signatures.clone());
-            Message::Vouched { certificates, signers, signatures }
-        }),
-    ]
-}
-
-fn transfer() -> impl Strategy<Value = Message> {
-    prop_oneof![
-        (number(), any::<bool>(), number()).prop_map(|(view, is_active, executed)| {
-            let (view, executed) = (ViewNumber(view), Sequence(executed));
-            Message::Status { view, is_active, executed }
-        }),
-        number().prop_map(|from| Message::Fetch { from: Sequence(from) }),
-        (batch(), certificates())
-            .prop_map(|(batch, certificate)| Message::Committed { batch, certificate }),
-        (number(), digest()).prop_map(|(sequence, digest)| Message::FetchBatch {
-            sequence: Sequence(sequence),
-            digest
-        }),
-        (number(), batch())
-            .prop_map(|(sequence, batch)| Message::Batch { sequence: Sequence(sequence), batch }),
-        (number(), any::<u64>()).prop_map(|(sequence, offset)| Message::FetchState {
-            sequence: Sequence(sequence),
-            offset
-        }),
-        (number(), 0..1u64 << 50, vec(any::<u8>(), 1..64), 0..99u64).prop_map(
-            |(sequence, offset, bytes, more)| Message::State {
-                sequence: Sequence(sequence),
-                total_bytes: offset + bytes.len() as u64 + more,
-                offset,
-                bytes: bytes.into(),
-            }
-        ),
-        Just(Message::AskPosition),
-        (number(), prop::option::of(certificates())).prop_map(|(view, certificate)| {
-            Message::Position { view: ViewNumber(view), certificate }
-        }),
-    ]
+prop_compose! {
+    fn message()(
+        (vote, batch, change, new_view) in (vote(), batch(), change(), new_view()),
+        certificates in vec(proof(), 1..=limits::BFT_VOUCHED_MAX),
+        bytes in vec(any::<u8>(), 1..64).prop_map(Bytes::from),
+        (flag, number, kind) in any::<(bool, u64, Index)>(),
+    ) -> Message {
+        let Vote { view, sequence, digest, signature, .. } = vote;
+        let identities: Vec<_> = certificates.iter().map(|it| it.digest).collect();
+        let (proof, offset) = (certificates[0].clone(), number / 2);
+        let total_bytes = offset + bytes.len() as u64 + number % 99;
+        let messages = [
+            Message::Request(bytes.slice(1..)),
+            Message::PrePrepare { view, sequence, batch: batch.clone(), signature },
+            Message::Vote(vote),
+            Message::Certificate(proof.clone()),
+            Message::Leaving { view, content: digest, signature },
+            Message::ViewChange { change: Box::new(change), proofs: new_view.proofs.clone() },
+            Message::NewView(new_view),
+            Message::AskVouch { identities: identities.clone() },
+            Message::Vouch { identities, signature },
+            Message::Vouched { certificates, signers: proof.signers, signatures: proof.signatures.clone() },
+            Message::Status { view, is_active: flag, executed: sequence },
+            Message::Fetch { from: sequence },
+            Message::Committed { batch: batch.clone(), certificate: proof.clone() },
+            Message::FetchBatch { sequence, digest },
+            Message::Batch { sequence, batch },
+            Message::FetchState { sequence, offset: number },
+            Message::State { sequence, total_bytes, offset, bytes },
+            Message::AskPosition,
+            Message::Position { view, certificate: flag.then_some(proof) },
+        ];
+        kind.get(&messages).clone()
+    }
 }
 
 fn record() -> impl Strategy<Value = Record> {
     prop_oneof![
-        (number(), number(), batch(), signature()).prop_map(
-            |(view, sequence, batch, signature)| {
-                let (view, sequence) = (ViewNumber(view), Sequence(sequence));
-                Record::Accepted { view, sequence, batch, signature }
-            }
-        ),
-        certificates().prop_map(Record::Prepared),
-        certificates().prop_map(Record::Committed),
-        certificates().prop_map(Record::Stable),
-        (number(), digest()).prop_map(|(sequence, digest)| Record::Checkpoint {
-            sequence: Sequence(sequence),
-            digest
+        (vote(), batch()).prop_map(|(Vote { view, sequence, signature, .. }, batch)| {
+            Record::Accepted { view, sequence, batch, signature }
         }),
+        proof().prop_map(Record::Prepared),
+        proof().prop_map(Record::Committed),
+        proof().prop_map(Record::Stable),
+        vote().prop_map(|Vote { sequence, digest, .. }| Record::Checkpoint { sequence, digest }),
         change().prop_map(|change| Record::Left(Box::new(change))),
         new_view().prop_map(Record::Entered),
     ]
@@ -204,15 +153,12 @@ fn what_is_beyond_the_limits_is_refused() {
 
 proptest! {
     #[test]
-    fn what_is_encoded_is_decoded(message in prop_oneof![ordering(), transfer()]) {
+    fn what_is_encoded_is_decoded(message in message()) {
         prop_assert_eq!(Message::decode(&encoded(&message)), Ok(message));
     }
 
     #[test]
-    fn a_shortened_or_longer_message_is_refused(
-        message in prop_oneof![ordering(), transfer()],
-        cut in any::<prop::sample::Index>(),
-    ) {
+    fn a_shortened_or_longer_message_is_refused(message in message(), cut in any::<Index>()) {
         let bytes = encoded(&message);
         let short = bytes.slice(..cut.index(bytes.len()));
         prop_assert_eq!(Message::decode(&short), Err(DecodeError));
@@ -230,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn records_are_read_back(record in record(), cut in any::<prop::sample::Index>()) {
+    fn records_are_read_back(record in record(), cut in any::<Index>()) {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
         let bytes = Bytes::from(bytes);

@@ -1,5 +1,6 @@
 //! Messages survive a round trip, and malformed ones are rejected.
 
+use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
@@ -30,154 +31,86 @@ fn meta(number: u64) -> SnapshotMeta {
 
 #[test]
 fn a_part_that_is_no_part_of_its_snapshot_is_refused() {
-    let encoded = |total_bytes, offset, bytes: &'static [u8]| {
-        let mut encoded = Vec::new();
-        let bytes = Bytes::from_static(bytes);
-        let message = Message::Snapshot {
-            term: Term(1),
-            meta: Box::new(meta(9)),
-            total_bytes,
-            offset,
-            bytes,
-        };
-        message.encode(&mut encoded);
-        Message::decode(&encoded.into())
+    let decoded = |total_bytes, offset, bytes: &'static [u8]| {
+        let (term, meta, bytes) = (Term(1), Box::new(meta(9)), Bytes::from_static(bytes));
+        Message::decode(&encoded(&Message::Snapshot { term, meta, total_bytes, offset, bytes }))
     };
-    assert!(encoded(10, 7, b"abc").is_ok());
-    assert_eq!(encoded(10, 8, b"abc"), Err(DecodeError));
-    assert_eq!(encoded(10, 5, b""), Err(DecodeError));
-    assert_eq!(encoded(10, u64::MAX, b"abc"), Err(DecodeError));
+    assert!(decoded(10, 7, b"abc").is_ok());
+    assert_eq!(decoded(10, 8, b"abc"), Err(DecodeError));
+    assert_eq!(decoded(10, 5, b""), Err(DecodeError));
+    assert_eq!(decoded(10, u64::MAX, b"abc"), Err(DecodeError));
     static LONG: [u8; limits::SNAPSHOT_PART_MAX_BYTES + 1] =
         [0; limits::SNAPSHOT_PART_MAX_BYTES + 1];
-    assert_eq!(encoded(1 << 20, 0, &LONG), Err(DecodeError));
+    assert_eq!(decoded(1 << 20, 0, &LONG), Err(DecodeError));
 }
 
-type Written = Vec<(u64, Option<Vec<u8>>)>;
+/// The terms and commands of some entries.
+type Written = [(u64, Option<Vec<u8>>)];
 
-/// The answer of a peer that was asked for copies from an index on.
-fn answer(kind: u8, from: u64, written: Written) -> RepairAnswer {
-    let entry = |(index, (term, command)): (u64, (u64, Option<Vec<u8>>))| LogEntry {
-        index: LogIndex(index),
-        term: Term(term),
-        payload: payload(command),
-    };
-    match kind {
-        0 => RepairAnswer::Absent { in_term: Term(from) },
-        1 => RepairAnswer::Damaged,
-        2 => RepairAnswer::Compacted,
-        _ => RepairAnswer::Copies(Arc::new((from..).zip(written).map(entry).collect())),
-    }
+fn entries(first: LogIndex, written: &Written) -> Arc<Vec<LogEntry>> {
+    let entry =
+        |(index, (term, command))| LogEntry { index, term: Term(term), payload: payload(command) };
+    Arc::new((first.0..).map(LogIndex).zip(written.iter().cloned()).map(entry).collect())
+}
+
+fn encoded(message: &Message) -> Bytes {
+    Encoder::default().encode(message)
 }
 
 #[test]
 fn a_question_for_no_entries_and_an_answer_without_any_are_refused() {
     let refused = |message: Message| {
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
-        assert_eq!(Message::decode(&bytes.into()), Err(DecodeError), "{message:?}");
+        assert_eq!(Message::decode(&encoded(&message)), Err(DecodeError), "{message:?}");
     };
     let repair =
         |from, to| Message::Repair { term: Term(1), from: LogIndex(from), to: LogIndex(to) };
     refused(repair(0, 3));
     refused(repair(4, 3));
-    let copies = |count: u64| {
-        let entry =
-            |index| LogEntry { index: LogIndex(index), term: Term(1), payload: Payload::Noop };
-        let answer = RepairAnswer::Copies(Arc::new((5..5 + count).map(entry).collect()));
+    let copies = |count| {
+        let answer = RepairAnswer::Copies(entries(LogIndex(5), &vec![(1, None); count]));
         Message::Repaired { term: Term(1), from: LogIndex(5), answer }
     };
     refused(copies(0));
-    refused(copies(limits::REPAIR_ENTRIES_MAX as u64 + 1));
+    refused(copies(limits::REPAIR_ENTRIES_MAX + 1));
 }
 
-fn message() -> impl Strategy<Value = Message> {
-    let number = || 0..=limits::RAFT_NUMBER_MAX;
-    let entry = (number(), prop::option::of(prop::collection::vec(any::<u8>(), 0..64)));
-    let copies = prop::collection::vec(entry.clone(), 1..8);
-    let append =
-        (number(), 0..limits::RAFT_NUMBER_MAX, number(), prop::collection::vec(entry, 0..8));
-    prop_oneof![
-        (number(), number(), number()).prop_map(|(term, index, last)| Message::PreVote {
-            term: Term(term),
-            last_index: LogIndex(index),
-            last_term: Term(last)
-        }),
-        (number(), number(), number(), any::<bool>()).prop_map(
-            |(term, index, last, on_transfer)| Message::Vote {
-                term: Term(term),
-                last_index: LogIndex(index),
-                last_term: Term(last),
-                on_transfer,
-            }
-        ),
-        number().prop_map(|term| Message::TimeoutNow { term: Term(term) }),
-        (number(), 0..1u64 << 60, prop::collection::vec(any::<u8>(), 1..64)).prop_map(
-            |(term, offset, bytes)| Message::Snapshot {
-                term: Term(term),
-                meta: Box::new(meta(term)),
-                total_bytes: offset + bytes.len() as u64 + term % 3,
-                offset,
-                bytes: bytes.into(),
-            }
-        ),
-        (number(), number(), number()).prop_map(|(term, index, offset)| Message::Recall {
-            term: Term(term),
-            index: LogIndex(index),
-            offset,
-        }),
-        (number(), 0..1u64 << 60, prop::collection::vec(any::<u8>(), 1..64)).prop_map(
-            |(index, offset, bytes)| Message::Recalled {
-                meta: Box::new(meta(index)),
-                total_bytes: offset + bytes.len() as u64 + index % 3,
-                offset,
-                bytes: bytes.into(),
-            }
-        ),
-        (number(), number(), number()).prop_map(|(term, index, next_offset)| {
-            Message::SnapshotAccepted {
-                term: Term(term),
-                index: LogIndex(index),
-                snapshot_term: Term(term / 2),
-                next_offset,
-            }
-        }),
-        (number(), any::<bool>())
-            .prop_map(|(term, granted)| Message::VoteReply { term: Term(term), granted }),
-        (number(), number(), any::<bool>()).prop_map(|(term, round, is_bound)| {
-            Message::HeartbeatReply { term: Term(term), round, is_bound }
-        }),
-        (number(), number(), prop::option::of(number())).prop_map(|(term, context, index)| {
-            Message::ReadIndexReply { term: Term(term), context, index: index.map(LogIndex) }
-        }),
-        (number(), 1..limits::RAFT_NUMBER_MAX).prop_map(|(term, from)| Message::Repair {
-            term: Term(term),
-            from: LogIndex(from),
-            to: LogIndex(from + (limits::RAFT_NUMBER_MAX - from) / 2),
-        }),
-        (number(), 1..limits::RAFT_NUMBER_MAX / 2, 0..4u8, copies).prop_map(
-            |(term, from, kind, written)| Message::Repaired {
-                term: Term(term),
-                from: LogIndex(from),
-                answer: answer(kind, from, written),
-            }
-        ),
-        append.prop_map(|(term, prev, commit, entries)| Message::Append {
-            term: Term(term),
-            prev_index: LogIndex(prev),
-            prev_term: Term(term),
-            commit: LogIndex(commit),
-            entries: Arc::new(
-                (prev + 1..)
-                    .zip(entries)
-                    .map(|(index, (term, command))| LogEntry {
-                        index: LogIndex(index),
-                        term: Term(term),
-                        payload: payload(command),
-                    })
-                    .collect(),
-            ),
-        }),
+/// Messages of many kinds, with numbers from the whole valid range.
+fn messages(numbers: [u64; 4], flag: bool, bytes: Bytes, written: &Written) -> Vec<Message> {
+    let [term, last_term] = [numbers[0], numbers[1]].map(Term);
+    let (index, number) = (LogIndex(numbers[2]), numbers[3]);
+    let (from, offset) = (LogIndex(1 + number / 2), number / 2);
+    let (meta, total_bytes) = (Box::new(meta(index.0)), offset + bytes.len() as u64 + number % 3);
+    let copies = entries(from, written);
+    let entries = entries(from.next(), &written[1..]);
+    vec![
+        Message::PreVote { term, last_index: index, last_term },
+        Message::Vote { term, last_index: index, last_term, on_transfer: flag },
+        Message::VoteReply { term, granted: flag },
+        Message::Append { term, prev_index: from, prev_term: last_term, commit: index, entries },
+        Message::HeartbeatReply { term, round: number, is_bound: flag },
+        Message::TimeoutNow { term },
+        Message::Snapshot { term, meta: meta.clone(), total_bytes, offset, bytes: bytes.clone() },
+        Message::SnapshotAccepted { term, index, snapshot_term: last_term, next_offset: number },
+        Message::ReadIndexReply { term, context: number, index: flag.then_some(index) },
+        Message::Repair { term, from, to: from.max(index) },
+        Message::Repaired { term, from, answer: RepairAnswer::Absent { in_term: last_term } },
+        Message::Repaired { term, from, answer: RepairAnswer::Damaged },
+        Message::Repaired { term, from, answer: RepairAnswer::Compacted },
+        Message::Repaired { term, from, answer: RepairAnswer::Copies(copies) },
+        Message::Recall { term, index, offset: number },
+        Message::Recalled { meta, total_bytes, offset, bytes },
     ]
+}
+
+prop_compose! {
+    fn message()(
+        numbers in prop::array::uniform4(0..=limits::RAFT_NUMBER_MAX),
+        (flag, kind) in any::<(bool, prop::sample::Index)>(),
+        bytes in vec(any::<u8>(), 1..64),
+        written in vec((0..=limits::RAFT_NUMBER_MAX, prop::option::of(vec(any::<u8>(), 0..64))), 1..9),
+    ) -> Message {
+        kind.get(&messages(numbers, flag, bytes.into(), &written)).clone()
+    }
 }
 
 /// A member that accepted such a term would have to start an election in the next one, which does not exist.
@@ -190,9 +123,7 @@ fn terms_and_positions_leave_room_to_count_on() {
             last_term: Term(last_term),
             on_transfer: false,
         };
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
-        Message::decode(&bytes.into()).is_ok()
+        Message::decode(&encoded(&message)).is_ok()
     };
     let most = limits::RAFT_NUMBER_MAX;
     assert!(decoded(most, most, most));
@@ -204,13 +135,11 @@ fn terms_and_positions_leave_room_to_count_on() {
 proptest! {
     #[test]
     fn what_is_encoded_is_decoded(message in message()) {
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
-        prop_assert_eq!(Message::decode(&bytes.into()), Ok(message));
+        prop_assert_eq!(Message::decode(&encoded(&message)), Ok(message));
     }
 
     #[test]
-    fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..128)) {
+    fn no_bytes_make_it_panic(bytes in vec(any::<u8>(), 0..128)) {
         let _ = Message::decode(&bytes.into());
     }
 
@@ -218,25 +147,22 @@ proptest! {
     #[test]
     fn a_changed_message_is_refused_or_another_one(
         message in message(),
-        changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        changes in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
+        let mut bytes = encoded(&message).to_vec();
         for (place, byte) in changes {
             let place = place.index(bytes.len());
             bytes[place] = byte;
         }
         if let Ok(read) = Message::decode(&bytes.into()) {
-            let mut written = Vec::new();
-            read.encode(&mut written);
-            prop_assert_eq!(Message::decode(&written.into()), Ok(read));
+            prop_assert_eq!(Message::decode(&encoded(&read)), Ok(read));
         }
     }
 
     #[test]
     fn a_payload_is_what_was_read_or_none(
         kind in 0..8u8,
-        bytes in prop::collection::vec(any::<u8>(), 0..16),
+        bytes in vec(any::<u8>(), 0..16),
     ) {
         let bytes = Bytes::from(bytes);
         let payload = Payload::from_parts(kind, bytes.clone());
@@ -256,8 +182,7 @@ proptest! {
 
     #[test]
     fn a_shortened_message_is_refused(message in message(), cut in any::<prop::sample::Index>()) {
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
+        let mut bytes = encoded(&message).to_vec();
         bytes.truncate(cut.index(bytes.len()));
         prop_assert_eq!(Message::decode(&bytes.into()), Err(DecodeError));
     }

@@ -1,17 +1,9 @@
 //! Scenarios of normal operation and failures.
 
 use crate::cluster::{Cluster, node};
-use base::{Duration, NodeId, limits};
+use crate::steps::{SECOND, settled, settled_with};
+use base::{Duration, limits};
 use raft::{ProposeError, ReadError};
-
-const SECOND: Duration = Duration::from_secs(1);
-
-fn settled(size: u16, seed: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(size, seed);
-    cluster.run(SECOND);
-    let leader = cluster.leader().expect("a leader within a second");
-    (cluster, leader)
-}
 
 #[test]
 fn three_members_elect_one_leader_who_stays() {
@@ -63,7 +55,7 @@ fn commands_reach_every_member_once_and_in_order() {
 fn a_member_that_was_cut_off_comes_back_without_an_election() {
     let (mut cluster, leader) = settled(3, 4);
     let term = cluster.raft(leader).term();
-    let away = cluster.members.keys().copied().find(|id| *id != leader).unwrap();
+    let away = cluster.others(leader)[0];
     cluster.isolate(away);
     cluster.run(Duration::from_secs(5));
     assert_eq!(cluster.raft(away).term(), term, "it asks, and does not stand");
@@ -92,9 +84,7 @@ fn a_leader_that_is_cut_off_steps_down_and_its_entries_are_replaced() {
 #[test]
 fn every_member_restarts_and_nothing_is_lost() {
     let (mut cluster, leader) = settled(3, 6);
-    for number in 0..50u32 {
-        cluster.propose(leader, &number.to_le_bytes());
-    }
+    cluster.propose_at_once(leader, 50);
     cluster.run(SECOND);
     for id in (1..=3).map(node) {
         cluster.crash(id);
@@ -108,53 +98,26 @@ fn every_member_restarts_and_nothing_is_lost() {
     assert!(cluster.members.values().all(|member| member.applied.len() == 52), "and two no-ops");
 }
 
-#[test]
-fn a_follower_that_missed_much_is_fed_from_the_disk() {
-    let mut cluster = Cluster::with(3, 7, |config| config.entry_cache_max_bytes = 64);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
-    let away = cluster.members.keys().copied().find(|id| *id != leader).unwrap();
-    cluster.crash(away);
-    for number in 0..500u32 {
-        cluster.propose(leader, &number.to_le_bytes());
-        cluster.run(Duration::from_millis(1));
-    }
-    cluster.run(SECOND);
-    cluster.start(away);
-    cluster.run(Duration::from_secs(3));
-    assert_eq!(cluster.members[&away].applied.len(), 501);
-    assert!(cluster.raft(leader).status(cluster_now()).counters.fetches > 0);
-}
-
 /// Otherwise the disk would read entries that are then discarded, and again for the next message.
 #[test]
-fn no_more_is_wanted_from_the_disk_than_is_used_at_once() {
-    let mut cluster = Cluster::with(3, 7, |config| {
+fn a_lagging_follower_is_fed_from_the_disk_one_batch_at_a_time() {
+    let (mut cluster, leader) = settled_with(3, 7, |config| {
         config.entry_cache_max_bytes = 64;
         config.append_batch_max_entries = 3;
     });
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
     let away = cluster.others(leader)[0];
     cluster.crash(away);
-    for number in 0..500u32 {
-        cluster.propose(leader, &number.to_le_bytes());
-        cluster.run(Duration::from_millis(1));
-    }
+    cluster.propose_each_ms(leader, 500);
     cluster.run(SECOND);
     cluster.start(away);
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.members[&away].applied.len(), 501);
+    assert!(cluster.status(leader).counters.fetches > 0);
     assert_eq!(cluster.fetched_max, 3, "for an append");
-    cluster.crash(away);
-    cluster.start(away);
+    cluster.restart(away);
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.members[&away].applied.len(), 501);
     assert_eq!(cluster.fetched_max, limits::APPLY_BATCH_MAX_ENTRIES as u64, "to be applied");
-}
-
-fn cluster_now() -> base::Instant {
-    base::Instant::from_millis(10_000)
 }
 
 #[test]
@@ -185,7 +148,7 @@ fn a_leader_without_a_majority_answers_no_read() {
 #[test]
 fn proposals_have_limits() {
     let (mut cluster, leader) = settled(3, 10);
-    let follower = cluster.members.keys().copied().find(|id| *id != leader).unwrap();
+    let follower = cluster.others(leader)[0];
     let refused = cluster.raft(follower).propose(b"x".to_vec().into());
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(leader) }));
     let longest = base::limits::ENTRY_PAYLOAD_MAX_BYTES;
@@ -204,7 +167,7 @@ fn proposals_have_limits() {
 #[test]
 fn a_follower_whose_disk_is_full_acknowledges_nothing_until_there_is_room() {
     let (mut cluster, leader) = settled(3, 11);
-    let full = cluster.members.keys().copied().find(|id| *id != leader).unwrap();
+    let full = cluster.others(leader)[0];
     cluster.raft(full).set_log_full(true);
     assert!(cluster.propose(leader, b"x"));
     cluster.run(SECOND);
@@ -237,7 +200,7 @@ fn whatever_happens_no_two_members_disagree() {
                 }
             }
         }
-        calm(&mut cluster, size, seed);
+        cluster.assert_recovers(Duration::from_secs(3), seed);
     }
 }
 
@@ -248,28 +211,8 @@ fn trouble(cluster: &mut Cluster, size: u16) {
         0 => cluster.crash(id),
         1..4 if cluster.members[&id].raft.is_none() => cluster.start(id),
         4 => cluster.isolate(id),
-        5 => {
-            cluster.blocked.insert((id, other));
-        }
+        5 => _ = cluster.blocked.insert((id, other)),
         6..9 => cluster.heal(),
         _ => {}
     }
-}
-
-fn calm(cluster: &mut Cluster, size: u16, seed: u64) {
-    cluster.heal();
-    cluster.loss = 0;
-    for id in (1..=size).map(node) {
-        if cluster.members[&id].raft.is_none() {
-            cluster.start(id);
-        }
-    }
-    cluster.run(Duration::from_secs(3));
-    let leader = cluster.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads"));
-    assert!(cluster.propose(leader, b"last"), "seed {seed}");
-    cluster.run(Duration::from_secs(2));
-    for (id, member) in &cluster.members {
-        assert_eq!(member.applied.len(), cluster.truth.len(), "seed {seed}: node {id} is behind");
-    }
-    assert_eq!(cluster.truth.last().map(|e| e.payload.bytes()), Some(b"last".to_vec().into()));
 }

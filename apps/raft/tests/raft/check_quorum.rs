@@ -1,20 +1,10 @@
 //! When a leader steps down for lack of a majority, and when it does not.
 
-use base::{Duration, NodeId};
+use base::NodeId;
 use raft::{Message, Output, RaftNode};
 
 use crate::cluster::Cluster;
-
-fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
-
-fn settled(size: u16, seed: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(size, seed);
-    cluster.run(ms(1_000));
-    let leader = cluster.leader().expect("a leader within a second");
-    (cluster, leader)
-}
+use crate::steps::{ms, settled};
 
 #[test]
 fn a_leader_steps_down_300_ms_after_it_last_heard_a_majority_in_every_phase() {

@@ -115,16 +115,11 @@ impl Cluster {
             committed_in: Vec::new(),
             leaders: BTreeMap::new(),
         };
-        for number in 1..=size {
-            cluster.members.insert(node(number), Member::default());
-        }
-        for number in 1..=size {
-            cluster.start(node(number));
-        }
+        (1..=size).for_each(|number| cluster.join(node(number)));
         cluster
     }
 
-    /// Starts a node that does not know of any group.
+    /// Starts a node with an empty disk. Unless it is a founder, it does not know of any group.
     pub fn join(&mut self, id: NodeId) {
         self.members.insert(id, Member::default());
         self.start(id);
@@ -168,7 +163,6 @@ impl Cluster {
 
     /// Carries out the outputs of a member.
     pub fn drain(&mut self, id: NodeId) {
-        let mut fetches = VecDeque::new();
         loop {
             let Some(raft) = self.members.get_mut(&id).and_then(|m| m.raft.as_mut()) else {
                 return;
@@ -199,7 +193,7 @@ impl Cluster {
                     if let Some((index, term)) = disk.damage(end, end) {
                         self.raft(id).handle_damaged(index, term, now);
                     }
-                    fetches.push_back((request.id, entries));
+                    self.raft(id).handle_fetched(request.id, entries);
                 }
                 Output::ReadReady { context, index } => {
                     assert!(
@@ -212,9 +206,6 @@ impl Cluster {
                     self.members.get_mut(&id).unwrap().reads.push((context, None));
                 }
                 Output::Event(event) => self.events.push((id, event)),
-            }
-            if let Some((fetch, entries)) = fetches.pop_front() {
-                self.raft(id).handle_fetched(fetch, entries);
             }
         }
         self.check(id);
@@ -353,13 +344,9 @@ impl Cluster {
     /// Runs the group for this time.
     pub fn run(&mut self, span: Duration) {
         let end = self.now + span;
-        while let Some(((at, number), _)) = self.queue.first_key_value() {
-            let key = (*at, *number);
-            if key.0 > end {
-                break;
-            }
-            let event = self.queue.remove(&key).unwrap();
-            self.now = key.0;
+        while let Some(first) = self.queue.first_entry().filter(|it| it.key().0 <= end) {
+            let ((at, _), event) = first.remove_entry();
+            self.now = at;
             self.handle(event);
         }
         self.now = end;

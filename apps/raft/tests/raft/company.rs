@@ -4,19 +4,14 @@ use base::{Duration, NodeId, limits};
 use raft::Change;
 
 use crate::cluster::{Cluster, node};
-use crate::members::settled;
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::steps::{SECOND, settled};
 
 /// A learner can be promoted when it has caught up, has the entry that made it a member, and is reachable;
 /// one after another, and never while another change is in progress.
 #[test]
 fn a_learner_is_promotable_when_it_has_caught_up_and_is_there() {
     let (mut cluster, leader) = settled(3, 14);
-    for number in 0..600u32 {
-        assert!(cluster.propose(leader, &number.to_le_bytes()));
-        cluster.run(Duration::from_millis(1));
-    }
+    cluster.propose_each_ms(leader, 600);
     let promotable = |cluster: &mut Cluster, id: NodeId| {
         let now = cluster.now;
         cluster.raft(id).promotable(now)
@@ -74,9 +69,8 @@ fn a_member_that_remembers_no_more_hears_what_is_committed_and_goes_on() {
     cluster.crash(late);
     (rounds..rounds + 2).for_each(|round| change(&mut cluster, round));
     // A new leader does not know the member's log.
-    let (next, now) = (cluster.others(leader)[2], cluster.now);
-    cluster.raft(leader).transfer_leadership(Some(next), now).unwrap();
-    cluster.drain(leader);
+    let next = cluster.others(leader)[2];
+    cluster.transfer(leader, Some(next)).unwrap();
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(next));
     let leader = next;

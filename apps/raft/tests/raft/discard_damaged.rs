@@ -15,7 +15,7 @@ fn cluster_of(logs: &[(&[u64], &[u64])], seed: u64) -> Cluster {
     let term = logs.iter().flat_map(|(terms, _)| *terms).max().copied().unwrap_or(0) + 1;
     for (number, (terms, damaged)) in (1..).zip(logs) {
         cluster.crash(node(number));
-        let disk = &mut cluster.members.get_mut(&node(number)).unwrap().disk;
+        let disk = cluster.disk(node(number));
         let entry = |(index, term): (u64, &u64)| LogEntry {
             index: LogIndex(index),
             term: base::Term(*term),

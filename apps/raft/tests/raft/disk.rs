@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 
 use base::{LogIndex, Term};
 use bytes::Bytes;
-use raft::{
-    Configuration, HardState, LogEntry, Payload, Persist, RaftNode, Restored, SnapshotMeta,
-    TermRuns,
-};
+use raft::{HardState, LogEntry, Payload, Persist, RaftNode, Restored, SnapshotMeta, TermRuns};
 
 /// Size of every snapshot: ten chunks.
 pub const SNAPSHOT_BYTES: usize = 600_000;
@@ -33,6 +30,13 @@ fn content(index: LogIndex) -> Bytes {
 }
 
 impl Disk {
+    /// A log of no-ops with these terms.
+    pub fn with_terms(terms: impl Iterator<Item = u64>) -> Disk {
+        let entry = |(index, term)| LogEntry { index, term, payload: Payload::Noop };
+        let entries = (1..).map(LogIndex).zip(terms.map(Term)).map(entry).collect();
+        Disk { entries, ..Disk::default() }
+    }
+
     pub fn write(&mut self, persist: &Persist) {
         if let Some(hard_state) = persist.hard_state {
             self.hard_state = hard_state;
@@ -143,11 +147,7 @@ impl Disk {
             snapshot: self.snapshot.as_ref().map(|(meta, _)| meta.clone()),
             terms: TermRuns::new(runs).expect("terms ascend"),
             last_index: LogIndex(self.base.0 + self.entries.len() as u64),
-            configurations: self
-                .entries
-                .iter()
-                .filter_map(configuration)
-                .collect::<Vec<(LogIndex, Configuration)>>(),
+            configurations: self.entries.iter().filter_map(configuration).collect(),
             recent: self.recent(),
             lacks_state: self.is_snapshot_lost,
         }

@@ -4,14 +4,11 @@ use base::{Duration, NodeId, limits};
 use raft::{Encoder, Message, Output, ProgressState};
 
 use crate::cluster::Cluster;
-
-const SECOND: Duration = Duration::from_secs(1);
+use crate::steps::{SECOND, settled, settled_with};
 
 /// A group of 32, its leader, and two followers of it.
 fn large_group(seed: u64) -> (Cluster, NodeId, [NodeId; 2]) {
-    let mut cluster = Cluster::new(32, seed);
-    cluster.run(SECOND);
-    let leader = cluster.leader().expect("a leader within a second");
+    let (cluster, leader) = settled(32, seed);
     let others = cluster.others(leader);
     (cluster, leader, [others[3], others[20]])
 }
@@ -61,9 +58,8 @@ fn a_dead_and_a_slow_node_of_32_slow_nobody_down() {
 
 #[test]
 fn what_is_on_its_way_to_a_follower_is_bounded_in_bytes() {
-    let mut cluster = Cluster::with(3, 2, |config| config.append_in_flight_max_bytes = 300_000);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) =
+        settled_with(3, 2, |config| config.append_in_flight_max_bytes = 300_000);
     let slow = cluster.others(leader)[0];
     cluster.slow.insert(slow, Duration::from_millis(40));
     for _ in 0..50 {

@@ -1,23 +1,12 @@
 //! Leadership transfer, stepping down, and early detection of a failed leader.
 
 use crate::cluster::{Cluster, node};
+use crate::steps::{SECOND, settled};
 use base::{Duration, NodeId};
 use raft::{Event, ProposeError, StepDown, TransferError};
 
-const SECOND: Duration = Duration::from_secs(1);
-
-fn settled(size: u16, seed: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(size, seed);
-    cluster.run(SECOND);
-    let leader = cluster.leader().expect("a leader within a second");
-    (cluster, leader)
-}
-
 fn transfer(cluster: &mut Cluster, to: Option<NodeId>) -> Result<NodeId, TransferError> {
-    let (leader, now) = (cluster.leader().unwrap(), cluster.now);
-    let answer = cluster.raft(leader).transfer_leadership(to, now);
-    cluster.drain(leader);
-    answer
+    cluster.transfer(cluster.leader().unwrap(), to)
 }
 
 #[test]
@@ -45,9 +34,7 @@ fn a_follower_that_is_behind_is_brought_up_to_date_first() {
     let (mut cluster, old) = settled(3, 2);
     let to = cluster.others(old)[0];
     cluster.isolate(to);
-    for number in 0..100u32 {
-        assert!(cluster.propose(old, &number.to_le_bytes()));
-    }
+    cluster.propose_at_once(old, 100);
     cluster.run(Duration::from_millis(100));
     cluster.heal();
     assert_eq!(transfer(&mut cluster, Some(to)), Ok(to));
@@ -109,7 +96,7 @@ fn a_leader_whose_disk_hangs_makes_way() {
         cluster.run(Duration::from_millis(300));
         let term = cluster.raft(old).term();
         let stepped = |(id, event): &(NodeId, Event)| {
-            *id == old && stepped_down(event) == Some(StepDown::DiskStalled)
+            *id == old && matches!(event, Event::SteppedDown { reason: StepDown::DiskStalled, .. })
         };
         assert!(cluster.events.iter().any(stepped));
         let new = cluster.leader().expect("the successor was told at once");
@@ -121,26 +108,6 @@ fn a_leader_whose_disk_hangs_makes_way() {
         cluster.hung.clear();
         cluster.run(SECOND);
         assert_eq!(cluster.members[&old].applied.len(), cluster.truth.len(), "it follows again");
-    }
-}
-
-fn stepped_down(event: &Event) -> Option<StepDown> {
-    match event {
-        Event::SteppedDown { reason, .. } => Some(*reason),
-        Event::Standing { .. }
-        | Event::Leader { .. }
-        | Event::MembershipChanged { .. }
-        | Event::SnapshotInstalled { .. }
-        | Event::SnapshotRefused { .. }
-        | Event::Transferring { .. }
-        | Event::TransferFailed { .. }
-        | Event::Damaged { .. }
-        | Event::Repaired { .. }
-        | Event::Nowhere { .. }
-        | Event::Discarded { .. }
-        | Event::StateRecalled { .. }
-        | Event::Diverged { .. }
-        | Event::LeaderLost { .. } => None,
     }
 }
 
@@ -167,10 +134,8 @@ fn when_all_know_that_the_leader_is_gone_the_next_one_leads_in_a_fraction_of_the
         for seed in 0..20 {
             let (mut cluster, old) = settled(size, seed);
             cluster.crash(old);
-            let now = cluster.now;
             for id in cluster.others(old) {
-                cluster.raft(id).handle_peer_unreachable(old, now);
-                cluster.drain(id);
+                cluster.report_unreachable(id, old);
             }
             cluster.run(Duration::from_millis(60));
             let new = cluster.leader().unwrap_or_else(|| panic!("size {size}, seed {seed}"));
@@ -187,9 +152,7 @@ fn a_follower_that_wrongly_suspects_the_leader_for_ever_disturbs_nobody() {
     let term = cluster.raft(leader).term();
     cluster.events.clear();
     for step in 0..2_000u32 {
-        let now = cluster.now;
-        cluster.raft(wrong).handle_peer_unreachable(leader, now);
-        cluster.drain(wrong);
+        cluster.report_unreachable(wrong, leader);
         cluster.run(Duration::from_millis(5));
         if step % 50 == 0 {
             assert!(cluster.propose(leader, &step.to_le_bytes()));
@@ -217,10 +180,8 @@ fn a_majority_must_know() {
             cluster.blocked.insert((leader, *id));
             cluster.blocked.insert((*id, leader));
         }
-        let now = cluster.now;
         for id in &others[..knowing] {
-            cluster.raft(*id).handle_peer_unreachable(leader, now);
-            cluster.drain(*id);
+            cluster.report_unreachable(*id, leader);
         }
         cluster.run(Duration::from_millis(100));
         assert_eq!(cluster.leader() != Some(leader), changes);

@@ -18,5 +18,6 @@ mod snapshots;
 mod spares;
 mod split_votes;
 mod stage;
+mod steps;
 mod transcripts;
 mod words;

@@ -4,15 +4,7 @@ use base::{Duration, NodeId, limits};
 use raft::{Change, ChangeError, Event, StepDown};
 
 use crate::cluster::{Cluster, node};
-
-const SECOND: Duration = Duration::from_secs(1);
-
-pub(crate) fn settled(size: u16, seed: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(size, seed);
-    cluster.run(SECOND);
-    let leader = cluster.leader().expect("a leader within a second");
-    (cluster, leader)
-}
+use crate::steps::{SECOND, settled};
 
 /// The voters according to the leader.
 fn voters(cluster: &Cluster) -> Vec<NodeId> {
@@ -32,19 +24,14 @@ fn learn(cluster: &mut Cluster, id: NodeId) {
 #[test]
 fn a_node_joins_learns_votes_and_leads() {
     let (mut cluster, leader) = settled(3, 1);
-    for number in 0..300u32 {
-        assert!(cluster.propose(leader, &number.to_le_bytes()));
-        cluster.run(Duration::from_millis(1));
-    }
+    cluster.propose_each_ms(leader, 300);
     learn(&mut cluster, node(4));
     assert_eq!(cluster.members[&node(4)].applied.len(), cluster.truth.len());
     assert!(!cluster.raft(node(4)).is_leader());
     cluster.change(&[Change::Promote(node(4))]).unwrap();
     cluster.run(SECOND);
     assert_eq!(voters(&cluster), [1, 2, 3, 4].map(node));
-    let now = cluster.now;
-    cluster.raft(leader).transfer_leadership(Some(node(4)), now).unwrap();
-    cluster.drain(leader);
+    cluster.transfer(leader, Some(node(4))).unwrap();
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(node(4)));
 }
@@ -79,9 +66,7 @@ fn a_learner_that_wrongly_suspects_the_leader_keeps_following_it() {
     learn(&mut cluster, node(4));
     cluster.events.clear();
     for _ in 0..400 {
-        let now = cluster.now;
-        cluster.raft(node(4)).handle_peer_unreachable(leader, now);
-        cluster.drain(node(4));
+        cluster.report_unreachable(node(4), leader);
         cluster.run(Duration::from_millis(5));
         assert_eq!(cluster.raft(node(4)).leader(), Some(leader));
     }
@@ -188,8 +173,7 @@ fn the_last_two_leave_one() {
     assert!(cluster.propose(other, b"alone"));
     cluster.run(SECOND);
     assert_eq!(cluster.commands(), 1);
-    cluster.crash(other);
-    cluster.start(other);
+    cluster.restart(other);
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(other), "what is on the disk says that it is alone");
 }
@@ -222,12 +206,8 @@ fn a_new_leader_changes_nothing_before_it_has_committed() {
     let (mut cluster, old) = settled(3, 8);
     let next = cluster.others(old)[0];
     // No write that would commit its first entry completes.
-    cluster.others(next).iter().for_each(|id| {
-        cluster.hung.insert(*id);
-    });
-    let now = cluster.now;
-    cluster.raft(old).transfer_leadership(Some(next), now).unwrap();
-    cluster.drain(old);
+    cluster.hung.extend(cluster.others(next));
+    cluster.transfer(old, Some(next)).unwrap();
     cluster.run(Duration::from_millis(5));
     cluster.hung.clear();
     while !cluster.raft(next).is_leader() {
@@ -353,7 +333,7 @@ fn whatever_happens_while_members_change_no_two_disagree() {
                 joint += u64::from(cluster.status(leader).configuration.is_joint());
             }
         }
-        calm(&mut cluster, seed);
+        cluster.assert_recovers(Duration::from_secs(4), seed);
     }
     assert!(changes > 400 && joint > 30, "it has happened: {changes} changes, {joint} joint");
 }
@@ -387,30 +367,8 @@ fn trouble(cluster: &mut Cluster) {
         0 => cluster.crash(id),
         1..6 if cluster.members[&id].raft.is_none() => cluster.start(id),
         6 => cluster.isolate(id),
-        7 => {
-            cluster.blocked.insert((id, other));
-        }
+        7 => _ = cluster.blocked.insert((id, other)),
         8..12 => cluster.heal(),
         _ => {}
-    }
-}
-
-fn calm(cluster: &mut Cluster, seed: u64) {
-    cluster.heal();
-    cluster.loss = 0;
-    for id in (1..=7).map(node) {
-        if cluster.members[&id].raft.is_none() {
-            cluster.start(id);
-        }
-    }
-    cluster.run(Duration::from_secs(4));
-    let leader = cluster.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads"));
-    assert!(cluster.propose(leader, b"last"), "seed {seed}");
-    cluster.run(Duration::from_secs(2));
-    let configuration = cluster.status(leader).configuration;
-    assert!(!configuration.is_joint(), "seed {seed}");
-    for id in configuration.members() {
-        let applied = cluster.members[&id].applied.len();
-        assert_eq!(applied, cluster.truth.len(), "seed {seed}: node {id} is behind");
     }
 }

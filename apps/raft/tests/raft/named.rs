@@ -4,8 +4,8 @@ use base::{Duration, LogIndex, NodeId, limits};
 use raft::{Assembler, NamedCommand, ProposeError, StateMachineId};
 
 use crate::cluster::Cluster;
+use crate::steps::{SECOND, settled, settled_with};
 
-const SECOND: Duration = Duration::from_secs(1);
 const MACHINE: StateMachineId = StateMachineId(5);
 
 fn propose(
@@ -41,9 +41,7 @@ fn command(length: usize) -> Vec<u8> {
 fn a_long_command_takes_several_entries_all_or_none() {
     const ROOM: usize =
         limits::NAMED_COMMAND_MAX_BYTES + 2 * limits::ENTRY_PAYLOAD_MAX_BYTES + 1_000;
-    let mut cluster = Cluster::with(3, 1, |config| config.uncommitted_max_bytes = ROOM);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled_with(3, 1, |config| config.uncommitted_max_bytes = ROOM);
     let first = cluster.raft(leader).last_index().next();
     let lengths = [0, NamedCommand::CONTENT_MAX_BYTES, limits::NAMED_COMMAND_MAX_BYTES];
     let ends = lengths.map(|length| propose(&mut cluster, leader, &command(length)).unwrap());
@@ -67,9 +65,7 @@ fn a_long_command_takes_several_entries_all_or_none() {
 
 #[test]
 fn what_can_never_fit_is_too_large() {
-    let mut cluster = Cluster::with(1, 2, |config| config.uncommitted_max_bytes = 1_000);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled_with(1, 2, |config| config.uncommitted_max_bytes = 1_000);
     assert_eq!(propose(&mut cluster, leader, &command(1_000)), Err(ProposeError::TooLarge));
     assert!(propose(&mut cluster, leader, &command(800)).is_ok());
 }
@@ -77,9 +73,7 @@ fn what_can_never_fit_is_too_large() {
 /// The leader fails when others have received a part of its command: all members drop it.
 #[test]
 fn a_command_that_a_leader_change_cuts_is_none_for_everybody() {
-    let mut cluster = Cluster::new(3, 3);
-    cluster.run(SECOND);
-    let old = cluster.leader().unwrap();
+    let (mut cluster, old) = settled(3, 3);
     let end = propose(&mut cluster, old, &command(2_000_000)).unwrap();
     let others = cluster.others(old);
     let begins = LogIndex(end.0 - 1);

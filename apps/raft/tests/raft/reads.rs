@@ -4,8 +4,8 @@ use base::{Duration, Instant, LogIndex, NodeId, limits};
 use raft::{Config, Message, Output, RaftNode, ReadError, Restored};
 
 use crate::cluster::{Cluster, node};
+use crate::steps::{SECOND, messages, settled};
 
-const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
 
 fn with_leases(seed: u64) -> (Cluster, NodeId) {
@@ -31,9 +31,7 @@ fn a_leader_with_a_lease_answers_at_once_and_without_one_it_asks() {
     cluster.run(Duration::from_millis(5));
     assert_eq!(cluster.members[&follower].reads.len(), 1);
     assert_eq!(cluster.status(leader).counters.lease_reads, 2);
-    let mut without = Cluster::new(3, 1);
-    without.run(SECOND);
-    let leader = without.leader().unwrap();
+    let (mut without, leader) = settled(3, 1);
     assert!(!is_answered_at_once(&mut without, leader, 1), "it is an option");
 }
 
@@ -88,21 +86,21 @@ fn lease_and_promise(leader: u64, follower: u64) -> (u64, u64) {
     let mut sent = elect_with(&mut first, local(leader, elected));
     let beat = elected + 60;
     first.handle_timeout(local(leader, beat));
-    sent.extend(outputs(&mut first, local(leader, beat)));
+    sent.extend(messages(&mut first, local(leader, beat)));
     for (to, message) in sent.into_iter().filter(|(to, _)| *to == node(2)) {
         second.handle_message(node(1), message, local(follower, beat));
-        let answers = outputs(&mut second, local(follower, beat));
+        let answers = messages(&mut second, local(follower, beat));
         for (_, answer) in answers.into_iter().filter(|_| to == node(2)) {
             first.handle_message(node(2), answer, local(leader, beat));
         }
     }
-    outputs(&mut first, local(leader, beat));
+    messages(&mut first, local(leader, beat));
     let answers = |ms: u64| {
         let (mut first, now) = (first.clone(), local(leader, beat + ms));
         // It is called for its heartbeats, which nobody answers any more.
         for called in (0..ms).step_by(50) {
             first.handle_timeout(local(leader, beat + called));
-            outputs(&mut first, local(leader, beat + called));
+            messages(&mut first, local(leader, beat + called));
         }
         first.read_index(ms, now).unwrap();
         core::iter::from_fn(|| first.poll_output())
@@ -116,36 +114,22 @@ fn lease_and_promise(leader: u64, follower: u64) -> (u64, u64) {
         let granted = |(_, answer): &(NodeId, Message)| {
             matches!(answer, Message::PreVoteReply { granted: true, .. })
         };
-        outputs(&mut second, now).iter().any(granted)
+        messages(&mut second, now).iter().any(granted)
     };
     let lease = (0..400).take_while(|ms| answers(*ms)).count() as u64;
     let promise = (0..400).take_while(|ms| !elects(*ms)).count() as u64;
     (lease, promise)
 }
 
-/// Completes the disk writes of a member immediately, and returns its messages.
-fn outputs(raft: &mut RaftNode, now: Instant) -> Vec<(NodeId, Message)> {
-    let mut sent = Vec::new();
-    while let Some(output) = raft.poll_output() {
-        match output {
-            Output::Persist(persist) => raft.handle_persisted(persist.ticket, now),
-            Output::Apply(entries) => raft.handle_applied(entries.last().unwrap().index),
-            Output::Send { to, message } => sent.push((to, message)),
-            _ => {}
-        }
-    }
-    sent
-}
-
 /// Makes a member the leader with the help of node 3, which acknowledges its first entry, but no heartbeat.
 fn elect_with(raft: &mut RaftNode, now: Instant) -> Vec<(NodeId, Message)> {
     raft.handle_timeout(now);
-    outputs(raft, now);
+    messages(raft, now);
     let term = raft.term().next();
     raft.handle_message(node(3), Message::PreVoteReply { term, granted: true }, now);
-    outputs(raft, now);
+    messages(raft, now);
     raft.handle_message(node(3), Message::VoteReply { term, granted: true }, now);
-    let sent = outputs(raft, now);
+    let sent = messages(raft, now);
     let accepted = Message::AppendAccepted { term, match_index: LogIndex(1) };
     raft.handle_message(node(3), accepted, now);
     assert!(raft.is_leader() && raft.commit_index() == LogIndex(1));
@@ -171,15 +155,13 @@ fn whoever_promises_nothing_does_not_count_for_a_lease() {
     let others = cluster.others(leader);
     cluster.adjust = off;
     for id in &others {
-        cluster.crash(*id);
-        cluster.start(*id);
+        cluster.restart(*id);
     }
     cluster.run(Duration::from_millis(200));
     assert_eq!(cluster.leader(), Some(leader));
     assert!(!is_answered_at_once(&mut cluster, leader, 1), "neither other promises anything");
     cluster.adjust = on;
-    cluster.crash(others[0]);
-    cluster.start(others[0]);
+    cluster.restart(others[0]);
     cluster.run(Duration::from_millis(200));
     assert_eq!(cluster.leader(), Some(leader));
     assert!(is_answered_at_once(&mut cluster, leader, 2), "one of the others is enough");
@@ -190,9 +172,7 @@ fn a_leader_that_hands_over_has_no_lease_for_the_rest_of_its_term() {
     let (mut cluster, leader) = with_leases(4);
     let to = cluster.others(leader)[0];
     cluster.crash(to);
-    let now = cluster.now;
-    cluster.raft(leader).transfer_leadership(Some(to), now).unwrap();
-    cluster.drain(leader);
+    cluster.transfer(leader, Some(to)).unwrap();
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(leader), "it goes on");
     assert!(!is_answered_at_once(&mut cluster, leader, 1), "its word may still arrive");
@@ -209,17 +189,7 @@ fn with_leases_nobody_votes_early() {
         let (last_index, last_term) = (LogIndex(9), term);
         let vote = Message::Vote { term, last_index, last_term, on_transfer: false };
         raft.handle_message(node(from), vote, at);
-        let mut granted = false;
-        while let Some(output) = raft.poll_output() {
-            match output {
-                Output::Persist(persist) => raft.handle_persisted(persist.ticket, at),
-                Output::Send { message: Message::VoteReply { granted: true, .. }, .. } => {
-                    granted = true;
-                }
-                _ => {}
-            }
-        }
-        granted
+        messages(raft, at).iter().any(|it| matches!(it.1, Message::VoteReply { granted: true, .. }))
     };
     assert!(!ask(&mut raft, 2, start + Duration::from_millis(149)), "an earlier life promised");
     let led = start + Duration::from_millis(200);
@@ -248,8 +218,7 @@ fn a_restart_frees_nobody_from_a_promise() {
         let [restarted, away] = cluster.others(old)[..] else { panic!("there are three") };
         cluster.isolate(away);
         cluster.run(Duration::from_millis(900 + 7 * seed));
-        cluster.crash(restarted);
-        cluster.start(restarted);
+        cluster.restart(restarted);
         cluster.heal();
         cluster.isolate(old);
         for context in 0..400 {
@@ -308,36 +277,26 @@ fn trouble(cluster: &mut Cluster) {
     let size = cluster.members.len() as u64;
     let id = node(1 + cluster.prng.below(size) as u16);
     let other = node(1 + cluster.prng.below(size) as u16);
-    let (now, is_on) = (cluster.now, cluster.members[&id].raft.is_some());
+    let is_on = cluster.members[&id].raft.is_some();
     match cluster.prng.below(40) {
         0 => cluster.crash(id),
         1..5 if !is_on => cluster.start(id),
         5 => cluster.isolate(id),
-        6 => {
-            cluster.blocked.insert((id, other));
-        }
+        6 => _ = cluster.blocked.insert((id, other)),
         7 => cluster.others(id).iter().for_each(|to| {
             // It receives messages, but its own are lost.
             cluster.blocked.insert((id, *to));
         }),
         8..12 => cluster.heal(),
-        12..15 if is_on => {
-            let _ = cluster.raft(id).transfer_leadership(None, now);
-            cluster.drain(id);
-        }
-        15..20 if is_on => {
-            cluster.raft(id).handle_peer_unreachable(other, now);
-            cluster.drain(id);
-        }
+        12..15 if is_on => _ = cluster.transfer(id, None),
+        15..20 if is_on => cluster.report_unreachable(id, other),
         _ => {}
     }
 }
 
 #[test]
 fn reads_of_a_follower_that_wait_together_are_asked_together() {
-    let mut cluster = Cluster::new(3, 5);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled(3, 5);
     let follower = cluster.others(leader)[0];
     cluster.traffic.clear();
     for context in 0..100 {
@@ -352,9 +311,7 @@ fn reads_of_a_follower_that_wait_together_are_asked_together() {
 
 #[test]
 fn a_question_that_is_lost_holds_up_the_next_for_a_moment_and_fails_in_the_end() {
-    let mut cluster = Cluster::new(3, 6);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled(3, 6);
     let follower = cluster.others(leader)[0];
     cluster.blocked.insert((follower, leader));
     cluster.read(follower, 1).unwrap();

@@ -4,12 +4,12 @@ use base::{Duration, LogIndex, NodeId};
 use raft::Event;
 
 use crate::cluster::{Cluster, node};
-use crate::repair::{cluster_with, count, restart};
+use crate::repair::{cluster_with, count};
 
 /// Damages the snapshot of a member.
 fn lose_snapshot(cluster: &mut Cluster, id: NodeId) {
     cluster.crash(id);
-    let disk = &mut cluster.members.get_mut(&id).unwrap().disk;
+    let disk = cluster.disk(id);
     assert!(disk.snapshot.is_some());
     disk.is_snapshot_lost = true;
 }
@@ -55,7 +55,7 @@ fn a_member_that_must_lead_has_its_state_from_one_that_cannot() {
     cluster.heal();
     cluster.start(victim);
     // After the restart it does not know its commit index.
-    restart(&mut cluster, behind);
+    cluster.restart(behind);
     cluster.run(Duration::from_secs(5));
     assert_eq!(cluster.leader(), Some(victim));
     assert!(cluster.truth.len() as u64 > last.0 && is_whole(&cluster, victim));
@@ -98,7 +98,7 @@ fn one_state_is_enough() {
         cluster.loss = 100;
         lose_snapshot(&mut cluster, first);
         lose_snapshot(&mut cluster, second);
-        restart(&mut cluster, leader);
+        cluster.restart(leader);
         cluster.start(first);
         cluster.start(second);
         cluster.run(Duration::from_secs(10));

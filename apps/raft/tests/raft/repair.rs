@@ -18,11 +18,6 @@ pub fn cluster_with(size: u16, commands: u64, seed: u64) -> (Cluster, NodeId) {
     (cluster, leader)
 }
 
-pub fn restart(cluster: &mut Cluster, id: NodeId) {
-    cluster.crash(id);
-    cluster.start(id);
-}
-
 /// Number of matching events of all members.
 pub fn count(cluster: &Cluster, of: impl Fn(&Event) -> bool) -> usize {
     cluster.events.iter().filter(|(_, event)| of(event)).count()
@@ -45,7 +40,7 @@ fn any_damage_that_leaves_one_copy_is_repaired() {
             let spared = 1 + prng.below(u64::from(size)) as u16;
             for number in (1..=size).filter(|number| *number != spared) {
                 if prng.chance(1, 3) {
-                    cluster.members.get_mut(&node(number)).unwrap().disk.damaged.insert(index);
+                    cluster.disk(node(number)).damaged.insert(index);
                 }
             }
         }
@@ -69,7 +64,7 @@ fn what_nobody_has_any_more_is_not_forgotten() {
     let (mut cluster, _) = cluster_with(3, 20, 1);
     let commands = cluster.commands();
     for number in 1..=3 {
-        cluster.members.get_mut(&node(number)).unwrap().disk.damaged.insert(LogIndex(10));
+        cluster.disk(node(number)).damaged.insert(LogIndex(10));
         cluster.crash(node(number));
     }
     (1..=3).for_each(|number| cluster.start(node(number)));
@@ -80,8 +75,8 @@ fn what_nobody_has_any_more_is_not_forgotten() {
     assert!(cluster.members.values().all(|member| member.applied.len() < 10));
     assert_eq!(cluster.leader(), None, "nobody can lead");
     // The disk is restored from outside.
-    cluster.members.get_mut(&node(2)).unwrap().disk.damaged.clear();
-    restart(&mut cluster, node(2));
+    cluster.disk(node(2)).damaged.clear();
+    cluster.restart(node(2));
     cluster.run(Duration::from_secs(10));
     assert!(cluster.members.values().all(|member| member.applied.len() > 20));
 }
@@ -96,9 +91,9 @@ fn a_damaged_entry_is_not_taken_for_absent() {
     cluster.run(Duration::from_millis(100));
     let last = LogIndex(cluster.truth.len() as u64);
     cluster.crash(leader);
-    let disk = &mut cluster.members.get_mut(&damaged).unwrap().disk;
+    let disk = cluster.disk(damaged);
     disk.damaged.extend((1..=last.0).map(LogIndex));
-    restart(&mut cluster, damaged);
+    cluster.restart(damaged);
     let now = cluster.now;
     let term = cluster.raft(damaged).term_at(last).unwrap();
     cluster.raft(damaged).handle_damaged(last, term, now);
@@ -117,7 +112,7 @@ fn a_damaged_entry_is_not_taken_for_absent() {
 fn what_is_in_snapshots_only_comes_as_one() {
     let (mut cluster, leader) = cluster_with(3, 30, 4);
     let victim = cluster.others(leader)[0];
-    cluster.members.get_mut(&victim).unwrap().disk.damaged.insert(LogIndex(7));
+    cluster.disk(victim).damaged.insert(LogIndex(7));
     cluster.crash(victim);
     let others = cluster.others(victim);
     others.into_iter().for_each(|id| cluster.snapshot(id, true));
@@ -134,7 +129,7 @@ fn a_leader_is_healed_by_its_followers() {
     let (mut cluster, leader) = cluster_with(3, 30, 5);
     let now = cluster.now;
     let term = cluster.raft(leader).term_at(LogIndex(9)).unwrap();
-    cluster.members.get_mut(&leader).unwrap().disk.damaged.insert(LogIndex(9));
+    cluster.disk(leader).damaged.insert(LogIndex(9));
     cluster.raft(leader).handle_damaged(LogIndex(9), term, now);
     cluster.drain(leader);
     assert!(cluster.propose(leader, b"more"));

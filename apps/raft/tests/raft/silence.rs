@@ -1,11 +1,11 @@
 //! Silent leaders, and members that were paused themselves.
 
 use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
-use raft::{Config, Message, Output, RaftNode, Restored};
+use raft::{Config, Message, RaftNode, Restored};
 
 use crate::cluster::{Cluster, node};
+use crate::steps::{SECOND, messages, settled_with};
 
-const SECOND: Duration = Duration::from_secs(1);
 const HEARTBEAT: Duration = Duration::from_millis(limits::HEARTBEAT_MS);
 /// A suspicious silence for a leader that was always punctual.
 const SUSPICIOUS: Duration = Duration::from_millis(
@@ -67,15 +67,8 @@ fn follower_of(adjust: fn(&mut Config)) -> (RaftNode, Instant) {
 
 /// The members that it sends pre-vote requests to.
 fn drain(raft: &mut RaftNode, now: Instant) -> Vec<NodeId> {
-    let mut asked = Vec::new();
-    while let Some(output) = raft.poll_output() {
-        match output {
-            Output::Persist(persist) => raft.handle_persisted(persist.ticket, now),
-            Output::Send { to, message: Message::PreVote { .. } } => asked.push(to),
-            _ => {}
-        }
-    }
-    asked
+    let sent = messages(raft, now).into_iter();
+    sent.filter(|(_, it)| matches!(it, Message::PreVote { .. })).map(|(to, _)| to).collect()
 }
 
 #[test]
@@ -110,9 +103,7 @@ fn a_follower_that_is_called_late_suspects_nobody() {
 
 #[test]
 fn with_leases_a_silent_leader_is_not_suspected() {
-    let mut cluster = Cluster::with(3, 1, |config| config.lease_reads = true);
-    cluster.run(SECOND);
-    let old = cluster.leader().unwrap();
+    let (mut cluster, old) = settled_with(3, 1, |config| config.lease_reads = true);
     cluster.isolate(old);
     cluster.run(SECOND);
     let others = cluster.others(old);

@@ -8,21 +8,17 @@ use raft::{
 };
 
 use crate::cluster::{Cluster, node};
-use crate::disk::SNAPSHOT_BYTES;
+use crate::disk::{Disk, SNAPSHOT_BYTES};
+use crate::steps::{SECOND, settled};
 
-const SECOND: Duration = Duration::from_secs(1);
 const PARTS: u64 = SNAPSHOT_BYTES.div_ceil(limits::SNAPSHOT_PART_MAX_BYTES) as u64;
 
 /// Three members, one of which is down and lacks 200 entries that the others have compacted.
 fn one_missed_what_is_gone(seed: u64) -> (Cluster, NodeId, NodeId) {
-    let mut cluster = Cluster::new(3, seed);
-    cluster.run(SECOND);
-    let leader = cluster.leader().expect("a leader within a second");
+    let (mut cluster, leader) = settled(3, seed);
     let away = cluster.others(leader)[0];
     cluster.crash(away);
-    for number in 0..200u32 {
-        assert!(cluster.propose(leader, &number.to_le_bytes()));
-    }
+    cluster.propose_at_once(leader, 200);
     cluster.run(SECOND);
     cluster.others(away).iter().for_each(|id| cluster.snapshot(*id, true));
     (cluster, leader, away)
@@ -42,12 +38,9 @@ fn a_follower_that_missed_what_is_gone_gets_a_snapshot_and_goes_on() {
         let peers = cluster.status(leader).peers;
         assert!(peers.iter().all(|peer| peer.state == ProgressState::Replicate));
         // Its current data is sufficient to restart, and to lead.
-        cluster.crash(away);
-        cluster.start(away);
+        cluster.restart(away);
         cluster.run(SECOND);
-        let now = cluster.now;
-        cluster.raft(leader).transfer_leadership(Some(away), now).unwrap();
-        cluster.drain(leader);
+        cluster.transfer(leader, Some(away)).unwrap();
         cluster.run(SECOND);
         assert_eq!(cluster.leader(), Some(away));
         assert!(cluster.propose(away, b"x"));
@@ -103,21 +96,19 @@ fn a_damaged_snapshot_is_asked_for_again() {
 #[test]
 fn without_a_snapshot_the_leader_asks_again_after_each_heartbeat() {
     let (mut cluster, leader, away) = one_missed_what_is_gone(9);
-    let snapshot = cluster.members.get_mut(&leader).unwrap().disk.snapshot.take();
+    let snapshot = cluster.disk(leader).snapshot.take();
     cluster.start(away);
     cluster.run(SECOND);
     let peers = cluster.status(leader).peers;
     assert!(peers.iter().any(|peer| peer.state == ProgressState::Snapshot));
-    cluster.members.get_mut(&leader).unwrap().disk.snapshot = snapshot;
+    cluster.disk(leader).snapshot = snapshot;
     cluster.run(SECOND);
     assert_eq!(cluster.members[&away].applied.len(), cluster.truth.len());
 }
 
 #[test]
 fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
-    let mut cluster = Cluster::new(3, 10);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled(3, 10);
     let slow = cluster.others(leader)[0];
     cluster.slow.insert(slow, Duration::from_millis(60));
     for number in 0..50u32 {
@@ -137,9 +128,7 @@ fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
 
 #[test]
 fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
-    let mut cluster = Cluster::new(3, 11);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled(3, 11);
     cluster.change(&[Change::AddLearner(node(4))]).unwrap();
     cluster.run(SECOND);
     cluster.snapshot(leader, true);
@@ -149,8 +138,7 @@ fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
     assert_eq!(cluster.status(node(4)).configuration.learners, [node(4)]);
     cluster.change(&[Change::Promote(node(4))]).unwrap();
     cluster.run(SECOND);
-    cluster.crash(node(4));
-    cluster.start(node(4));
+    cluster.restart(node(4));
     assert_eq!(cluster.status(node(4)).configuration.voters.len(), 4);
 }
 
@@ -158,22 +146,9 @@ fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
 
 fn follower(terms: &[u64], commit: u64) -> RaftNode {
     let voters: Vec<NodeId> = (1..=3).map(node).collect();
-    let mut runs: Vec<(LogIndex, Term)> = Vec::new();
-    let mut recent = Vec::new();
-    for (index, term) in (1..).zip(terms) {
-        if runs.last().is_none_or(|(_, last)| last.0 < *term) {
-            runs.push((LogIndex(index), Term(*term)));
-        }
-        let (index, term) = (LogIndex(index), Term(*term));
-        recent.push(LogEntry { index, term, payload: Payload::Noop });
-    }
-    let restored = Restored {
-        hard_state: HardState { term: Term(9), vote: Some(node(2)) },
-        terms: TermRuns::new(runs).unwrap(),
-        last_index: LogIndex(terms.len() as u64),
-        recent,
-        ..Restored::default()
-    };
+    let mut disk = Disk::with_terms(terms.iter().copied());
+    disk.hard_state = HardState { term: Term(9), vote: Some(node(2)) };
+    let restored = Restored { recent: disk.entries.clone(), ..disk.restored() };
     let now = Instant::ORIGIN;
     let mut raft = RaftNode::new(Config::new(node(1), voters), 1, restored, now).unwrap();
     let heartbeat = Message::Heartbeat { term: Term(9), commit: LogIndex(commit), round: 1 };
@@ -381,7 +356,7 @@ fn whatever_happens_to_logs_and_snapshots_no_two_members_disagree() {
                 _ => continue,
             };
         }
-        calm(&mut cluster, seed);
+        cluster.assert_recovers(Duration::from_secs(4), seed);
         let counters = |id| cluster.status(node(id)).counters;
         installed += (1..=5).map(|id| counters(id).snapshots_installed).sum::<u64>();
         refused += (1..=5).map(|id| counters(id).snapshots_refused).sum::<u64>();
@@ -399,23 +374,5 @@ fn trouble(cluster: &mut Cluster) {
         9..12 => cluster.snapshot(id, true),
         12 => cluster.snapshot(id, false),
         _ => {}
-    }
-}
-
-fn calm(cluster: &mut Cluster, seed: u64) {
-    cluster.heal();
-    (cluster.loss, cluster.rot) = (0, 0);
-    for id in (1..=5).map(node) {
-        if cluster.members[&id].raft.is_none() {
-            cluster.start(id);
-        }
-    }
-    cluster.run(Duration::from_secs(4));
-    let leader = cluster.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads"));
-    assert!(cluster.propose(leader, b"last"), "seed {seed}");
-    cluster.run(Duration::from_secs(2));
-    for id in cluster.status(leader).configuration.members() {
-        let applied = cluster.members[&id].applied.len();
-        assert_eq!(applied, cluster.truth.len(), "seed {seed}: node {id} is behind");
     }
 }

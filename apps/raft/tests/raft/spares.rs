@@ -3,10 +3,7 @@
 use base::{Duration, NodeId, limits};
 
 use crate::cluster::Cluster;
-
-fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
+use crate::steps::ms;
 
 fn write_for(cluster: &mut Cluster, leader: NodeId, millis: u64) {
     for _ in 0..millis {

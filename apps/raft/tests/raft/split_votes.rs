@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 use base::{Duration, Instant, NodeId, Prng, Term};
 use raft::{Config, Event, HardState, Message, Output, RaftNode, Restored, Ticket};
 
+use crate::steps::ms;
+
 const VOTERS: u16 = 32;
 const FLUSH: Duration = Duration::from_micros(500);
 
@@ -159,15 +161,7 @@ impl Election {
                     self.stood.insert(node, (term, now));
                     self.first_term.get_or_insert(term);
                 }
-                Output::Apply(_)
-                | Output::Fetch(_)
-                | Output::FetchSnapshot { .. }
-                | Output::StoreSnapshot { .. }
-                | Output::RestoreState { .. }
-                | Output::ReadReady { .. }
-                | Output::ReadFailed { .. }
-                | Output::Repair(_)
-                | Output::Event(_) => {}
+                _ => {}
             }
         }
         let raft = &self.members[&node];
@@ -194,19 +188,12 @@ fn measure(delay: Duration, elections: u64) -> (u64, Duration) {
 }
 
 #[test]
-fn votes_are_split_in_less_than_one_election_of_a_hundred_with_a_delay_of_1_ms() {
-    let delay = Duration::from_millis(1);
-    let (splits, longest) = measure(delay, 5_000);
-    assert!(splits < 100, "{splits} of 10,000");
-    assert!(longest <= delay.times(2) + FLUSH, "one round trip and one write: {longest}");
-}
-
-#[test]
-fn and_in_less_than_five_with_a_delay_of_5_ms() {
-    let delay = Duration::from_millis(5);
-    let (splits, longest) = measure(delay, 5_000);
-    assert!(splits < 500, "{splits} of 10,000");
-    assert!(longest <= delay.times(2) + FLUSH, "one round trip and one write: {longest}");
+fn less_than_one_percent_of_votes_are_split_for_each_millisecond_of_delay() {
+    for millis in [1, 5] {
+        let (splits, longest) = measure(ms(millis), 5_000);
+        assert!(splits < 100 * millis, "{splits} of 10,000");
+        assert!(longest <= ms(2 * millis) + FLUSH, "one round trip and one write: {longest}");
+    }
 }
 
 /// If messages take longer than the distance of all ranks, votes are split: this validates the measurement.

@@ -29,16 +29,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
 
-use base::{Duration, Instant, LogIndex, NodeId, Term};
+use base::{Duration, Instant, LogIndex, NodeId};
 use bytes::Bytes;
-use raft::{
-    Change, Config, LogEntry, Message, Output, Payload, Persist, RaftNode, RaftState, SnapshotMeta,
-};
+use raft::{Change, Config, Message, Output, Persist, RaftNode, RaftState, SnapshotMeta};
 
 use crate::cluster::node;
 use crate::disk::Disk;
 use crate::words::{entries_in_words, show};
 
+#[derive(Default)]
 struct Actor {
     raft: Option<RaftNode>,
     disk: Disk,
@@ -48,18 +47,6 @@ struct Actor {
     parts: VecDeque<(SnapshotMeta, u64, Bytes)>,
     /// The snapshot whose chunk was stored last.
     stored: Option<SnapshotMeta>,
-}
-
-impl Actor {
-    fn off() -> Actor {
-        Actor {
-            raft: None,
-            disk: Disk::default(),
-            hung: None,
-            parts: VecDeque::new(),
-            stored: None,
-        }
-    }
 }
 
 #[derive(Default)]
@@ -133,7 +120,7 @@ impl Stage {
                 self.drain(id(who));
             }
             ["join", who] => {
-                self.actors.insert(id(who), Actor::off());
+                self.actors.insert(id(who), Actor::default());
                 self.restart(id(who));
             }
             ["change", who, ref steps @ ..] => self.change(id(who), steps),
@@ -161,15 +148,12 @@ impl Stage {
         self.network.clear();
         self.cut.clear();
         for number in 1..=count {
-            self.actors.insert(node(number), Actor::off());
+            self.actors.insert(node(number), Actor::default());
         }
         for log in logs {
             let (who, terms) = log.split_once(':').expect("a member and its terms");
-            let disk = &mut self.actor(id(who)).disk;
-            for (index, term) in (1..).zip(terms.split(',')) {
-                let (index, term) = (LogIndex(index), Term(term.parse().unwrap()));
-                disk.entries.push(LogEntry { index, term, payload: Payload::Noop });
-            }
+            self.actor(id(who)).disk =
+                Disk::with_terms(terms.split(',').map(|it| it.parse().unwrap()));
         }
         // No candidate reuses a term that had a leader.
         let entries = self.actors.values().flat_map(|actor| &actor.disk.entries);
@@ -258,19 +242,15 @@ impl Stage {
     }
 
     fn propose(&mut self, id: NodeId, word: &str) {
-        if let Err(error) = self.raft(id).propose(word.as_bytes().to_vec().into()) {
-            self.tell(&format!("{id} rejects: {error}"));
-        }
-        self.drain(id);
+        let result = self.raft(id).propose(word.as_bytes().to_vec().into());
+        self.finish(id, result);
     }
 
     fn read(&mut self, id: NodeId) {
         self.contexts += 1;
         let (context, now) = (self.contexts, self.now);
-        if let Err(error) = self.raft(id).read_index(context, now) {
-            self.tell(&format!("{id} rejects: {error}"));
-        }
-        self.drain(id);
+        let result = self.raft(id).read_index(context, now);
+        self.finish(id, result);
     }
 
     fn change(&mut self, who: NodeId, steps: &[&str]) {
@@ -282,10 +262,8 @@ impl Stage {
             _ => panic!("what is {pair:?}?"),
         };
         let changes: Vec<Change> = steps.chunks(2).map(step).collect();
-        if let Err(error) = self.raft(who).change_membership(&changes) {
-            self.tell(&format!("{who} rejects: {error}"));
-        }
-        self.drain(who);
+        let result = self.raft(who).change_membership(&changes);
+        self.finish(who, result);
     }
 
     fn snapshot(&mut self, id: NodeId) {
@@ -323,7 +301,13 @@ impl Stage {
 
     fn transfer(&mut self, id: NodeId, to: Option<NodeId>) {
         let now = self.now;
-        if let Err(error) = self.raft(id).transfer_leadership(to, now) {
+        let result = self.raft(id).transfer_leadership(to, now);
+        self.finish(id, result);
+    }
+
+    /// Reports a rejected request, and carries out the outputs.
+    fn finish<T>(&mut self, id: NodeId, result: Result<T, impl std::fmt::Display>) {
+        if let Err(error) = result {
             self.tell(&format!("{id} rejects: {error}"));
         }
         self.drain(id);
