@@ -137,8 +137,8 @@ impl ViewChange {
 
 /// Finds the claim for a sequence number in sorted claims.
 fn find(claims: &[Claim], number: Sequence) -> Option<Claim> {
-    let place = claims.binary_search_by_key(&number, |claim| claim.sequence).ok()?;
-    Some(claims[place])
+    let position = claims.binary_search_by_key(&number, |claim| claim.sequence).ok()?;
+    Some(claims[position])
 }
 
 fn encode_claims(claims: &[Claim], writer: &mut Writer<'_>) {

@@ -113,8 +113,8 @@ impl BftNode {
         }
     }
 
-    /// Verifies claims until those of a quorum are proven, too few are left, or the limit of this turn is
-    /// reached. Returns whether there is a quorum.
+    /// Verifies claims until those of a quorum are proven, too few are left, or the limit of this iteration
+    /// is reached. Returns whether there is a quorum.
     pub(crate) fn prove_claims(&mut self) -> bool {
         let quorum = self.quorum();
         while self.collected.of.len() >= quorum {
@@ -122,7 +122,7 @@ impl BftNode {
                 return true;
             }
             match self.collected.first_unproven() {
-                // The rest follows in the next turn.
+                // The rest follows in the next iteration.
                 Some(_) if self.is_spent() => return false,
                 Some(slot) => self.prove(slot),
                 None => return false,

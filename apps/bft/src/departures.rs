@@ -174,7 +174,7 @@ mod tests {
 
     /// Nothing is verified on arrival, but the senders are known.
     #[test]
-    fn a_word_is_kept_as_it_came() {
+    fn a_message_is_kept_unchanged() {
         let (keyring, mut departures) = (keyring(), Departures::new(5));
         departures.note_own(0, departure(&keyring, 0, 2));
         for (slot, view) in [(1, 2), (2, 4), (3, 3)] {
@@ -195,7 +195,7 @@ mod tests {
 
     /// After a view has started, the next departures are accepted without checking the earlier ones.
     #[test]
-    fn words_of_views_that_have_begun_are_forgotten() {
+    fn messages_for_started_views_are_forgotten() {
         let (keyring, mut departures) = (keyring(), Departures::new(5));
         for (slot, view) in [(1, 2), (2, 3), (3, 4)] {
             departures.add(slot, departure(&keyring, slot, view), &keyring);
@@ -208,7 +208,7 @@ mod tests {
 
     /// A forged departure is removed when it matters, and neither blocks nor replaces the genuine one.
     #[test]
-    fn a_forged_word_takes_nobodys_place() {
+    fn a_forged_message_displaces_no_valid_one() {
         let (keyring, mut departures) = (keyring(), Departures::new(5));
         let real = departure(&keyring, 1, 2);
         let forged = Departure { view: ViewNumber(9), ..real };

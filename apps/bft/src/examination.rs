@@ -2,9 +2,9 @@
 //!
 //! A certificate has as many signatures as a quorum has members, and a new view several times as many. On a
 //! shared machine, verifying them takes longer than a heartbeat of the node's other services may be delayed.
-//! So such a message is kept, and some of its signatures are verified in each turn of the caller's loop. When
-//! all of them are valid the message is handled, without any further verification. Useless messages are not
-//! verified.
+//! So such a message is kept, and some of its signatures are verified in each iteration of the caller's loop.
+//! When all of them are valid the message is handled, without any further verification. Useless messages are
+//! not verified.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -50,7 +50,7 @@ impl BftNode {
 
     /// Whether the maximum number of signatures was verified since the last [`BftNode::handle_timeout`].
     pub fn is_spent(&self) -> bool {
-        self.counters.verified >= self.turn_ends
+        self.counters.verified >= self.verified_limit
     }
 
     /// The caller has verified a signature in a message of this peer.
@@ -66,9 +66,9 @@ impl BftNode {
         self.config.keyring.slot(peer).is_none_or(|slot| self.guard.is_muted(slot))
     }
 
-    /// Starts a turn of the caller's loop.
+    /// Starts an iteration of the caller's loop.
     pub(crate) fn begin_turn(&mut self) {
-        self.turn_ends = self.counters.verified + limits::BFT_CHECKS_PER_TURN;
+        self.verified_limit = self.counters.verified + limits::BFT_CHECKS_PER_TURN;
         self.examine();
     }
 
@@ -93,7 +93,7 @@ impl BftNode {
                 self.examining = Some(one);
                 return;
             }
-            let allowed = (self.turn_ends - self.counters.verified) as usize;
+            let allowed = (self.verified_limit - self.counters.verified) as usize;
             let rest = &one.needed.checks[one.next..];
             let checks = &rest[..rest.len().min(allowed)];
             one.next += checks.len();

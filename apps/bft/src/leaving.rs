@@ -53,7 +53,7 @@ impl BftNode {
         // Whatever the reason was, the old primary is asked last in the next view.
         self.recipients.note_silent(self.primary(), self.now);
         self.view = view;
-        self.fruitless_views = self.fruitless_views.saturating_add(1);
+        self.failed_views = self.failed_views.saturating_add(1);
         let change = self.own_change(view);
         self.counters.views_left += 1;
         self.record(Record::Left(Box::new(change.clone())));
@@ -178,7 +178,7 @@ impl BftNode {
     /// Starts the timer for the new view when a quorum seems to have left the earlier ones (section 4.5.2).
     fn time_change(&mut self) {
         let gone = self.departures.count(self.view);
-        let (deadline, quorum) = (self.now + self.patience(), self.quorum());
+        let (deadline, quorum) = (self.now + self.view_timeout(), self.quorum());
         if let Mode::Changing(changing) = &mut self.mode
             && changing.deadline.is_none()
             && gone >= quorum

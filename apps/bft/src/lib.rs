@@ -29,7 +29,7 @@
 //! | `leaving`, `departures`, `change`, `collecting` | view changes: leaving the old view |
 //! | `order`, `entering` | view changes: starting the new view |
 //! | `timing`, `guard` | timeouts and rate limits |
-//! | `liars` | evidence of Byzantine behaviour |
+//! | `evidence` | evidence of Byzantine behaviour |
 //! | `transfer` | catching up |
 //! | `persist`, `restore` | writes to the disk, and recovery after a restart |
 //! | `abstention` | recovery after the loss of the signing record |
@@ -116,9 +116,9 @@
 //! `BFT_WASTED_CHECKS_MAX`, plus those of one certificate. Then the peer is muted. The replica answers
 //! `BFT_ANSWERS_MAX` requests for data, the last of them with `BFT_FETCH_BATCHES_MAX` decisions. At most
 //! `BFT_PENDING_PER_PEER_MAX` requests of a peer are pending; further ones are not even verified, and a batch
-//! contains requests of each replica in turn. The replica verifies `BFT_CHECKS_PER_TURN` signatures per turn
-//! before the caller passes the next message. The caller selects that message: with a queue for each peer,
-//! served in turn, a message waits for at most one of each other peer.
+//! contains requests of each replica in turn. The replica verifies `BFT_CHECKS_PER_TURN` signatures per
+//! iteration before the caller passes the next message. The caller selects that message: with a queue for
+//! each peer, served in turn, a message waits for at most one of each other peer.
 //!
 //! # Limitations
 //!
@@ -141,12 +141,12 @@ mod collecting;
 mod config;
 mod departures;
 mod entering;
+mod evidence;
 mod examination;
 mod fast;
 mod guard;
 mod input;
 mod leaving;
-mod liars;
 mod log;
 mod message;
 mod numbers;
@@ -174,8 +174,8 @@ pub use batch::Batch;
 pub use certificate::{CertificateError, QuorumCertificate};
 pub use change::{Claim, NewView, ViewChange};
 pub use config::{Config, ConfigError, Mutant};
+pub use evidence::Evidence;
 pub use input::ProposeError;
-pub use liars::Liars;
 pub use log::MessageLog;
 pub use message::{Message, Vote};
 pub use numbers::{PhaseState, Sequence, ViewNumber, VoterSet};

@@ -153,7 +153,7 @@ mod tests {
         let voted = |slot, claims| change(slot, 0, vec![], claims);
         let chosen = |changes: &[ViewChange]| of(changes).chosen;
         let (one, other) = (claim(1, 3, 1), claim(1, 4, 2));
-        assert_eq!(chosen(&[voted(0, vec![one])]), [], "one may be a liar");
+        assert_eq!(chosen(&[voted(0, vec![one])]), [], "one may be Byzantine");
         let two = [voted(0, vec![one]), voted(1, vec![claim(1, 5, 1)]), voted(2, vec![other])];
         assert_eq!(chosen(&two), [Some(Choice::Voted(one))]);
         // A batch that was prepared in the same view or later takes precedence.

@@ -44,7 +44,7 @@ pub enum QuorumError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quorums {
     replicas: usize,
-    liars: usize,
+    faulty: usize,
     quorum: usize,
     fast: usize,
 }
@@ -56,35 +56,35 @@ impl Quorums {
     /// # Errors
     /// If there is no such group.
     pub fn of(replicas: usize, bound: FaultBound) -> Result<Quorums, QuorumError> {
-        let liars = match bound {
+        let faulty = match bound {
             FaultBound::Quarter => replicas / 4,
             FaultBound::Third => replicas.saturating_sub(1) / 3,
         };
-        Quorums::new(replicas, liars, replicas.saturating_add(liars) / 2 + 1)
+        Quorums::new(replicas, faulty, replicas.saturating_add(faulty) / 2 + 1)
     }
 
     /// Custom sizes.
     ///
     /// # Errors
     /// If they are not safe, or not live.
-    pub fn new(replicas: usize, liars: usize, quorum: usize) -> Result<Quorums, QuorumError> {
+    pub fn new(replicas: usize, faulty: usize, quorum: usize) -> Result<Quorums, QuorumError> {
         if replicas == 0 || replicas > limits::BFT_REPLICAS_MAX {
             return Err(QuorumError::Size(replicas));
         }
-        if quorum > replicas.saturating_sub(liars) {
+        if quorum > replicas.saturating_sub(faulty) {
             return Err(QuorumError::Unreachable);
         }
-        if 2 * quorum <= replicas + liars {
+        if 2 * quorum <= replicas + faulty {
             return Err(QuorumError::Unsafe);
         }
-        let fast = quorum.max((2 * replicas + 2 * liars - quorum) / 2 + 1);
-        Ok(Quorums { replicas, liars, quorum, fast })
+        let fast = quorum.max((2 * replicas + 2 * faulty - quorum) / 2 + 1);
+        Ok(Quorums { replicas, faulty, quorum, fast })
     }
 
     /// Quorums that are one replica too small: a bug that checkers must find.
     #[cfg(any(test, feature = "mutants"))]
     pub fn too_small(self) -> Quorums {
-        Quorums { quorum: (self.replicas + self.liars) / 2, ..self }
+        Quorums { quorum: (self.replicas + self.faulty) / 2, ..self }
     }
 
     /// Fast quorums that are one replica too small: another such bug.
@@ -100,7 +100,7 @@ impl Quorums {
 
     /// Maximum number of Byzantine replicas (f).
     pub fn liars(self) -> usize {
-        self.liars
+        self.faulty
     }
 
     /// Size of a quorum (q), which can create a certificate.
@@ -116,12 +116,12 @@ impl Quorums {
     /// Number of members of a quorum that have voted for a batch if a fast quorum may have decided it (w). No
     /// two batches can have as many votes, and the Byzantine replicas alone are fewer.
     pub fn witnesses(self) -> usize {
-        self.fast + self.quorum - self.replicas - self.liars
+        self.fast + self.quorum - self.replicas - self.faulty
     }
 
     /// The size of a set with at least one honest replica (f + 1).
     pub fn weak(self) -> usize {
-        self.liars + 1
+        self.faulty + 1
     }
 }
 
@@ -131,12 +131,12 @@ mod tests {
 
     /// Whether Byzantine replicas can get two certificates for different batches. Honest replicas vote once,
     /// for one of the two or for none; Byzantine ones vote for both. All assignments of votes are tried.
-    fn can_fork(replicas: usize, liars: usize, quorum: usize) -> bool {
-        let honest = replicas - liars;
+    fn can_fork(replicas: usize, faulty: usize, quorum: usize) -> bool {
+        let honest = replicas - faulty;
         (0..3usize.pow(u32::try_from(honest).unwrap())).any(|code| {
             let votes =
                 |choice| (0..honest).filter(move |at| code / 3usize.pow(*at as u32) % 3 == choice);
-            votes(1).count() + liars >= quorum && votes(2).count() + liars >= quorum
+            votes(1).count() + faulty >= quorum && votes(2).count() + faulty >= quorum
         })
     }
 
@@ -145,16 +145,16 @@ mod tests {
     #[test]
     fn exactly_what_cannot_fork_and_cannot_stall_is_taken() {
         let mut taken = 0;
-        for (replicas, liars) in (1..=9).flat_map(|n| (0..n).map(move |f| (n, f))) {
+        for (replicas, faulty) in (1..=9).flat_map(|n| (0..n).map(move |f| (n, f))) {
             for quorum in 1..=replicas {
-                let can_stall = replicas - liars < quorum;
-                let expected = !can_stall && !can_fork(replicas, liars, quorum);
-                let found = Quorums::new(replicas, liars, quorum);
-                assert_eq!(found.is_ok(), expected, "N = {replicas}, f = {liars}, q = {quorum}");
+                let can_stall = replicas - faulty < quorum;
+                let expected = !can_stall && !can_fork(replicas, faulty, quorum);
+                let found = Quorums::new(replicas, faulty, quorum);
+                assert_eq!(found.is_ok(), expected, "N = {replicas}, f = {faulty}, q = {quorum}");
                 taken += usize::from(expected);
             }
-            if let Ok(quorums) = Quorums::new(replicas, liars, (replicas + liars) / 2 + 1) {
-                assert!(can_fork(replicas, liars, quorums.too_small().quorum()));
+            if let Ok(quorums) = Quorums::new(replicas, faulty, (replicas + faulty) / 2 + 1) {
+                assert!(can_fork(replicas, faulty, quorums.too_small().quorum()));
             }
         }
         assert!(taken > 30, "{taken}");
@@ -164,15 +164,15 @@ mod tests {
     /// another batch, or for none; a quorum reports to the next primary, and Byzantine replicas report
     /// anything, so that another batch has enough `witnesses`, or both have.
     fn can_lose(quorums: Quorums, fast: usize, witnesses: usize) -> bool {
-        let (liars, quorum) = (quorums.liars(), quorums.quorum());
-        let honest = quorums.replicas() - liars;
+        let (faulty, quorum) = (quorums.liars(), quorums.quorum());
+        let honest = quorums.replicas() - faulty;
         // All Byzantine replicas have voted for it, because otherwise more honest votes would be needed.
-        (fast.saturating_sub(liars)..=honest).any(|voters| {
+        (fast.saturating_sub(faulty)..=honest).any(|voters| {
             // The other honest replicas have voted for the other batch.
             let others = honest - voters;
             (0..=voters.min(quorum)).any(|told| {
                 let against = quorum - told;
-                against <= others + liars && (told < witnesses || against >= witnesses)
+                against <= others + faulty && (told < witnesses || against >= witnesses)
             })
         })
     }
@@ -182,13 +182,13 @@ mod tests {
     #[test]
     fn what_is_decided_fast_is_never_lost_and_one_vote_less_may_be() {
         let (mut groups, mut tight) = (0, 0);
-        for (replicas, liars) in (1..=32).flat_map(|n| (0..n).map(move |f| (n, f))) {
+        for (replicas, faulty) in (1..=32).flat_map(|n| (0..n).map(move |f| (n, f))) {
             for quorum in 1..=replicas {
-                let Ok(quorums) = Quorums::new(replicas, liars, quorum) else { continue };
-                let name = format!("N = {replicas}, f = {liars}, q = {quorum}");
+                let Ok(quorums) = Quorums::new(replicas, faulty, quorum) else { continue };
+                let name = format!("N = {replicas}, f = {faulty}, q = {quorum}");
                 let (fast, witnesses) = (quorums.fast_quorum(), quorums.witnesses());
                 assert!((quorum..=replicas).contains(&fast), "{name}");
-                assert!(witnesses > liars && 2 * witnesses > quorum, "{name}");
+                assert!(witnesses > faulty && 2 * witnesses > quorum, "{name}");
                 assert!(!can_lose(quorums, fast, witnesses), "{name}");
                 groups += 1;
                 if fast > quorum {

@@ -170,8 +170,8 @@ impl BftNode {
 
     /// Sends these replicas the decisions that are scheduled for them.
     pub(crate) fn tell_now(&mut self, slots: VoterSet) {
-        for place in 0..self.recipients.untold.len() {
-            let (_, sequence, untold) = &mut self.recipients.untold[place];
+        for position in 0..self.recipients.untold.len() {
+            let (_, sequence, untold) = &mut self.recipients.untold[position];
             let (sequence, due) = (*sequence, VoterSet(untold.0 & slots.0));
             *untold = untold.without(slots);
             if let Some(proof) = self.log.certificate(sequence).cloned() {
@@ -247,7 +247,7 @@ mod tests {
 
     /// A silent replica is asked last; after it has responded it gets another chance, but not immediately.
     #[test]
-    fn who_is_silent_is_asked_last() {
+    fn silent_replicas_are_asked_last() {
         let (mut recipients, now) = (Recipients::new(4), Instant::from_millis(7));
         recipients.note_silent(2, now);
         let asked = |recipients: &Recipients, now| {

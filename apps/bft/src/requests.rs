@@ -44,7 +44,7 @@ pub(crate) struct Requests {
     /// Delay before requests are relayed to all: for those of this replica's clients, and for those of
     /// others, whose replica may have forgotten them.
     relay_after: [Duration; 2],
-    next_place: u64,
+    next_position: u64,
     /// Requests executed since the checkpoint before the last one, so that late copies are not ordered again.
     executed: BTreeMap<Digest, Sequence>,
 }
@@ -56,7 +56,7 @@ impl Requests {
             queue: BTreeMap::new(),
             places: BTreeMap::new(),
             counts: vec![0; replicas],
-            next_place: 0,
+            next_position: 0,
             executed: BTreeMap::new(),
         }
     }
@@ -95,21 +95,21 @@ impl Requests {
         if !self.has_room(from, own) {
             return Err(Rejection::Full);
         }
-        let place = self.next_place;
-        self.next_place += 1;
+        let position = self.next_position;
+        self.next_position += 1;
         self.counts[from] += 1;
-        self.places.insert(digest, place);
+        self.places.insert(digest, position);
         let relay_at = now + self.relay_after[usize::from(from != own)];
         let pending = Pending { request, from, since: now, relay_at, relayed: 0, proposed: None };
-        self.queue.insert(place, pending);
+        self.queue.insert(position, pending);
         Ok(digest)
     }
 
     /// The replicas whose pending requests are in this batch.
     pub(crate) fn askers(&self, batch: &Batch) -> VoterSet {
         let mut askers = VoterSet::default();
-        for place in batch.digests().iter().filter_map(|digest| self.places.get(digest)) {
-            askers.insert(self.queue[place].from);
+        for position in batch.digests().iter().filter_map(|digest| self.places.get(digest)) {
+            askers.insert(self.queue[position].from);
         }
         askers
     }
@@ -118,9 +118,9 @@ impl Requests {
     pub(crate) fn note_executed(&mut self, batch: &Batch, sequence: Sequence) {
         for digest in batch.digests() {
             self.executed.insert(*digest, sequence);
-            if let Some(place) = self.places.remove(digest) {
+            if let Some(position) = self.places.remove(digest) {
                 let pending =
-                    self.queue.remove(&place).expect("every index refers to a queued request");
+                    self.queue.remove(&position).expect("every index refers to a queued request");
                 self.counts[pending.from] -= 1;
             }
         }
@@ -135,8 +135,8 @@ impl Requests {
     /// twice.
     pub(crate) fn note_proposed(&mut self, batch: &Batch, view: ViewNumber) {
         for digest in batch.digests() {
-            if let Some(place) = self.places.get(digest) {
-                self.queue.get_mut(place).expect("it is there").proposed = Some(view);
+            if let Some(position) = self.places.get(digest) {
+                self.queue.get_mut(position).expect("it is there").proposed = Some(view);
             }
         }
     }
@@ -146,8 +146,8 @@ impl Requests {
     pub(crate) fn next_batch(&mut self, view: ViewNumber) -> Option<Batch> {
         let mut room = limits::BFT_BATCH_MAX_BYTES;
         let mut requests = Vec::new();
-        for place in self.in_turns(view) {
-            let pending = self.queue.get_mut(&place).expect("it is there");
+        for position in self.in_turns(view) {
+            let pending = self.queue.get_mut(&position).expect("it is there");
             if requests.len() == limits::BFT_BATCH_MAX_REQUESTS || pending.request.len() > room {
                 break;
             }
@@ -165,13 +165,13 @@ impl Requests {
         let mut seen = vec![0_usize; self.counts.len()];
         let open = self.queue.iter().filter(|(_, pending)| pending.proposed != Some(view));
         let mut turns: Vec<(usize, u64)> = open
-            .map(|(place, pending)| {
+            .map(|(position, pending)| {
                 seen[pending.from] += 1;
-                (seen[pending.from], *place)
+                (seen[pending.from], *position)
             })
             .collect();
         turns.sort_unstable();
-        turns.into_iter().map(|(_, place)| place).collect()
+        turns.into_iter().map(|(_, position)| position).collect()
     }
 
     /// A view starts: all timers are reset.

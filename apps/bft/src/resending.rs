@@ -16,11 +16,11 @@ impl BftNode {
     /// After a restart its own votes are missing, too.
     pub(crate) fn resend_proposals(&mut self) {
         let view = self.view;
-        let (now, patience) = (self.now, self.resend_interval());
+        let (now, timeout) = (self.now, self.resend_interval());
         let is_steady = self.is_steady();
         let is_open = |entry: &Entry| {
             entry.has_voted_in(view)
-                && is_overdue(entry, now, patience, is_steady)
+                && is_overdue(entry, now, timeout, is_steady)
                 && entry.committed.is_none()
         };
         // The first open sequence numbers of the window, not simply its first ones.
@@ -35,7 +35,7 @@ impl BftNode {
     /// Whether the view has made progress. Before that, replicas that do not answer may not know about the
     /// view.
     pub(crate) fn is_steady(&self) -> bool {
-        self.fruitless_views == 0
+        self.failed_views == 0
     }
 
     fn resend_proposal(&mut self, sequence: Sequence) {
@@ -94,8 +94,8 @@ impl BftNode {
 /// Whether the replicas that were asked count as silent. While they answer one after another, the others are
 /// still working, possibly on the same processors, and asking more replicas would delay all of them. But the
 /// wait is limited, because Byzantine replicas may answer slowly on purpose.
-fn is_overdue(entry: &Entry, now: Instant, patience: Duration, is_steady: bool) -> bool {
+fn is_overdue(entry: &Entry, now: Instant, timeout: Duration, is_steady: bool) -> bool {
     let Some(asked) = entry.asked_at else { return true };
     let heard = entry.heard_at.filter(|_| is_steady).map_or(asked, |heard| heard.max(asked));
-    now.since(heard).times(2) >= patience || now.since(asked).times(2) >= patience.times(3)
+    now.since(heard).times(2) >= timeout || now.since(asked).times(2) >= timeout.times(3)
 }

@@ -29,7 +29,8 @@ impl BftNode {
         let begun = Stall { since: self.now, witnesses: VoterSet::default() };
         let mut stall = self.stall.filter(|stall| stall.since > self.progress).unwrap_or(begun);
         // Pending requests time out earlier, and take all replicas along.
-        if executed <= self.executed && self.now.since(stall.since) >= self.patience().times(2) {
+        if executed <= self.executed && self.now.since(stall.since) >= self.view_timeout().times(2)
+        {
             stall.witnesses.insert(from);
         }
         self.stall = Some(stall);

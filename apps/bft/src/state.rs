@@ -15,10 +15,10 @@ use crate::change::NewView;
 use crate::collecting::Collected;
 use crate::config::{Config, Mutant};
 use crate::departures::Departures;
+use crate::evidence::Evidence;
 use crate::examination::{Examination, ProvenView};
 use crate::guard::Guard;
 use crate::leaving::Changing;
-use crate::liars::Liars;
 use crate::log::MessageLog;
 use crate::message::{Message, Vote};
 use crate::numbers::{PhaseState, Sequence, ViewNumber};
@@ -74,12 +74,12 @@ pub struct BftNode {
     /// View changes sent to this replica as the primary of a later view.
     pub(crate) collected: Collected,
     /// Number of consecutive views without progress.
-    pub(crate) fruitless_views: u32,
+    pub(crate) failed_views: u32,
     pub(crate) transfer: Transfer,
     pub(crate) abstention: Option<Abstention>,
     pub(crate) guard: Guard,
     /// Replicas known to be Byzantine, and the evidence.
-    pub(crate) liars: Liars,
+    pub(crate) evidence: Evidence,
     pub(crate) recipients: Recipients,
     /// The primary was reported gone, and has not been asked for a response yet.
     pub(crate) must_ask_primary: bool,
@@ -90,9 +90,9 @@ pub struct BftNode {
     /// Recently verified certificates.
     pub(crate) verified: Remembered,
     /// The message that is being verified, and the number of signatures that may still be verified in this
-    /// turn.
+    /// iteration.
     pub(crate) examining: Option<Box<Examination>>,
-    pub(crate) turn_ends: u64,
+    pub(crate) verified_limit: u64,
     /// The last new view that was verified.
     pub(crate) proven_view: Option<ProvenView>,
     pub(crate) outputs: VecDeque<Output>,
@@ -170,11 +170,11 @@ impl BftNode {
             checkpoints: BTreeMap::new(),
             departures: Departures::new(replicas),
             collected: Collected::default(),
-            fruitless_views: 0,
+            failed_views: 0,
             transfer: Transfer::default(),
             abstention: None,
             guard: Guard::new(replicas, now),
-            liars: Liars::default(),
+            evidence: Evidence::default(),
             recipients: Recipients::new(replicas),
             must_ask_primary: false,
             vouching: Vouching::default(),
@@ -183,7 +183,7 @@ impl BftNode {
             verified: Remembered::default(),
             examining: None,
             proven_view: None,
-            turn_ends: limits::BFT_CHECKS_PER_TURN,
+            verified_limit: limits::BFT_CHECKS_PER_TURN,
             outputs: VecDeque::new(),
             counters: Counters::default(),
             now,
@@ -312,9 +312,9 @@ impl BftNode {
         slot: usize,
         signature: &Signature,
     ) -> bool {
-        let places = (proof.view.primary(self.config.keyring.size()), self.slot);
+        let slots = (proof.view.primary(self.config.keyring.size()), self.slot);
         let entry = self.log.get(proof.sequence);
-        entry.is_some_and(|entry| entry.knows(proof, places, slot, signature))
+        entry.is_some_and(|entry| entry.knows(proof, slots, slot, signature))
     }
 
     /// Checks the invariants that must hold between calls.

@@ -52,15 +52,16 @@ impl BftNode {
             self.recipients.deadline(),
             self.fast_deadline(),
             self.vouching_deadline(),
-            // Partially verified messages, and those that wait for them, continue in the caller's next turn.
+            // Partially verified messages, and those that wait for them, continue in the caller's next
+            // iteration.
             (self.is_busy() || self.is_spent()).then_some(self.now),
         ])
     }
 
-    /// Maximum time without progress in a view. It doubles with every fruitless view (OSDI '99, section
+    /// Maximum time without progress in a view. It doubles with every failed view (OSDI '99, section
     /// 4.5.2), and is reset once something is executed.
-    pub(crate) fn patience(&self) -> Duration {
-        let doublings = self.fruitless_views.saturating_sub(1);
+    pub(crate) fn view_timeout(&self) -> Duration {
+        let doublings = self.failed_views.saturating_sub(1);
         let factor = 1 << doublings.min(limits::BFT_TIMEOUT_DOUBLINGS_MAX);
         self.config.progress_timeout.times(factor) + self.backoff.extra().times(3)
     }
@@ -89,21 +90,21 @@ impl BftNode {
             Mode::Changing(changing) => {
                 changing.deadline.map(|at| gone.map_or(at, |gone| gone.min(at)))
             }
-            Mode::Active => Instant::earliest([gone, self.impatient_at()]),
+            Mode::Active => Instant::earliest([gone, self.suspects_at()]),
         }
     }
 
     /// A muted primary has less time, because its proposals are ignored, too. It still has some, because the
     /// network may report the wrong sender.
-    fn impatient_at(&self) -> Option<Instant> {
+    fn suspects_at(&self) -> Option<Instant> {
         let oldest = self.requests.oldest()?;
-        let patience = match self.guard.is_muted(self.primary()) {
-            true => self.patience().as_nanos() / limits::BFT_MUTED_PATIENCE_SHARE,
-            false => self.patience().as_nanos(),
+        let timeout = match self.guard.is_muted(self.primary()) {
+            true => self.view_timeout().as_nanos() / limits::BFT_MUTED_PATIENCE_SHARE,
+            false => self.view_timeout().as_nanos(),
         };
-        let patience = Duration::from_nanos(patience);
-        let starved = oldest + patience.times(limits::BFT_STARVATION_FACTOR);
-        Some((self.progress.max(oldest) + patience).min(starved))
+        let timeout = Duration::from_nanos(timeout);
+        let starved = oldest + timeout.times(limits::BFT_STARVATION_FACTOR);
+        Some((self.progress.max(oldest) + timeout).min(starved))
     }
 
     /// The network reports that a replica is gone, which may be wrong or forged. The replica is asked last

@@ -32,8 +32,8 @@ impl BftNode {
     pub(crate) fn propose_batches(&mut self) {
         while self.leads() && self.may_sign() {
             let first_open = self.executed.max(self.log.low());
-            let is_room = self.next_sequence <= first_open.plus(self.config.in_flight_max);
-            if !is_room || !self.log.contains(self.next_sequence) {
+            let has_room = self.next_sequence <= first_open.plus(self.config.in_flight_max);
+            if !has_room || !self.log.contains(self.next_sequence) {
                 return;
             }
             let Some(batch) = self.requests.next_batch(self.view) else { return };
@@ -420,7 +420,7 @@ impl BftNode {
         self.progress = self.now;
         // Something was decided: the timeout of the next view is as short as that of the first one (section
         // 4.5.2).
-        self.fruitless_views = 0;
+        self.failed_views = 0;
         self.outputs.push_back(Output::Apply { sequence, batch, certificate });
         if sequence.0.is_multiple_of(self.config.checkpoint_every) {
             self.outputs.push_back(Output::TakeCheckpoint { sequence });

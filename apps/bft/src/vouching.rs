@@ -60,7 +60,7 @@ pub(crate) struct Vouching {
 
 impl BftNode {
     /// How long the first decision of a bundle waits for further ones.
-    fn bundle_patience(&self) -> Duration {
+    fn bundle_timeout(&self) -> Duration {
         Duration::from_nanos(self.config.progress_timeout.as_nanos() / 2)
     }
 
@@ -129,7 +129,7 @@ impl BftNode {
     /// When the vouchers of a bundle are asked, or are no longer waited for.
     fn bundle_deadline(&self, bundle: &Bundle) -> Instant {
         let (first, told) = bundle.span;
-        let latest = told.max(first + self.bundle_patience());
+        let latest = told.max(first + self.bundle_timeout());
         match &bundle.asked {
             Some(asked) => asked.at + self.resend_interval(),
             None if bundle.is_full => told,
@@ -148,10 +148,10 @@ impl BftNode {
 
     /// Asks the vouchers of bundles that are complete, and sends those that are vouched for or overdue.
     pub(crate) fn advance_vouching(&mut self) {
-        while let Some(place) = self.vouching.bundles.iter().position(|it| it.asked.is_none())
-            && self.bundle_deadline(&self.vouching.bundles[place]) <= self.now
+        while let Some(position) = self.vouching.bundles.iter().position(|it| it.asked.is_none())
+            && self.bundle_deadline(&self.vouching.bundles[position]) <= self.now
         {
-            self.ask_vouchers(place);
+            self.ask_vouchers(position);
         }
         while let Some(bundle @ Bundle { asked: Some(asked), .. }) = self.vouching.bundles.front()
             && (asked.signatures.len() == bundle.vouchers.len()
@@ -162,10 +162,10 @@ impl BftNode {
         }
     }
 
-    fn ask_vouchers(&mut self, place: usize) {
-        let vouchers = self.vouching.bundles[place].vouchers;
+    fn ask_vouchers(&mut self, position: usize) {
+        let vouchers = self.vouching.bundles[position].vouchers;
         self.tell_now(vouchers);
-        let bundle = &mut self.vouching.bundles[place];
+        let bundle = &mut self.vouching.bundles[position];
         let identities: Vec<_> = bundle.held.iter().map(|(proof, _)| proof.identity()).collect();
         let message = Message::AskVouch { identities: identities.clone() };
         bundle.asked = Some(Asked { at: self.now, identities, signatures: BTreeMap::new() });
@@ -222,9 +222,9 @@ impl BftNode {
 
     /// Signs the lists whose certificates are all known to be valid. That stays true, so it needs no record.
     pub(crate) fn answer_vouch_requests(&mut self) {
-        while let Some(place) = self.vouching.requests.iter().position(|identities| {
+        while let Some(position) = self.vouching.requests.iter().position(|identities| {
             identities.iter().all(|identity| self.verified.contains(identity))
-        }) && let Some(identities) = self.vouching.requests.remove(place)
+        }) && let Some(identities) = self.vouching.requests.remove(position)
         {
             let signature = self.sign_vouch(&identities);
             self.send(self.primary(), Message::Vouch { identities, signature });
@@ -284,7 +284,7 @@ impl BftNode {
     /// Whether the next decision may merely be held back for this replica, so that it should not fetch it.
     pub(crate) fn expects_decision(&self) -> bool {
         let next = self.log.get(self.executed.next()).filter(|it| it.has_voted_in(self.view));
-        let is_recent = |at: Instant| self.now.since(at) < self.patience();
+        let is_recent = |at: Instant| self.now.since(at) < self.view_timeout();
         self.config.vouches
             && self.is_active()
             && self.requests.len() == 0

@@ -1,7 +1,7 @@
 //! The layout of the partition: a directory with one entry of 4 KiB for each blob, and then blocks.
 //!
 //! ```text
-//! entry:  magic "COTBLOB1"   place in the directory (u16)   digest   size (u32)   blocks (u16 each)
+//! entry:  magic "COTBLOB1"   slot in the directory (u16)   digest   size (u32)   blocks (u16 each)
 //!         CRC-32C of all that (u32)
 //! ```
 //!
@@ -49,8 +49,8 @@ impl Layout {
         }
     }
 
-    pub(crate) fn entry_sector(self, place: u16) -> u64 {
-        self.first_sector + u64::from(place) * ENTRY_SECTORS
+    pub(crate) fn entry_sector(self, slot: u16) -> u64 {
+        self.first_sector + u64::from(slot) * ENTRY_SECTORS
     }
 
     pub(crate) fn block_sector(self, block: u16) -> u64 {
@@ -61,7 +61,7 @@ impl Layout {
 /// Where a blob is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
-    pub(crate) place: u16,
+    pub(crate) slot: u16,
     pub(crate) size_bytes: u32,
     pub(crate) blocks: Vec<u16>,
 }
@@ -70,7 +70,7 @@ impl Entry {
     pub(crate) fn encode(&self, digest: Digest) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(ENTRY_BYTES);
         let mut writer = Writer::new(&mut bytes);
-        writer.bytes(MAGIC).u16(self.place).bytes(&digest.0).u32(self.size_bytes);
+        writer.bytes(MAGIC).u16(self.slot).bytes(&digest.0).u32(self.size_bytes);
         for block in &self.blocks {
             writer.u16(*block);
         }
@@ -80,17 +80,17 @@ impl Entry {
         bytes
     }
 
-    /// The entry that was read from this place.
-    pub(crate) fn decode(bytes: &[u8], place: u16) -> Result<(Digest, Entry), DecodeError> {
+    /// The entry that was read from this slot.
+    pub(crate) fn decode(bytes: &[u8], slot: u16) -> Result<(Digest, Entry), DecodeError> {
         let mut reader = Reader::new(bytes);
-        ensure(reader.bytes(MAGIC.len())? == MAGIC && reader.u16()? == place)?;
+        ensure(reader.bytes(MAGIC.len())? == MAGIC && reader.u16()? == slot)?;
         let (digest, size_bytes) = (Digest::decode(&mut reader)?, reader.u32()?);
         ensure(size_bytes as usize <= BLOB_MAX_BYTES)?;
         let count = (size_bytes as usize).div_ceil(BLOCK_BYTES);
         let blocks = (0..count).map(|_| reader.u16()).collect::<Result<_, _>>()?;
         let checksum = crc32c(&bytes[..bytes.len() - reader.remaining()]);
         ensure(reader.u32()? == checksum)?;
-        Ok((digest, Entry { place, size_bytes, blocks }))
+        Ok((digest, Entry { slot, size_bytes, blocks }))
     }
 
     /// The block with this index, and how many of its bytes belong to the blob.

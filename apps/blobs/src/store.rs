@@ -76,7 +76,7 @@ struct Draft {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Open {
-        place: u16,
+        slot: u16,
     },
     Block(Id),
     /// A step of a commit, and the last one.
@@ -101,7 +101,7 @@ pub struct Store {
     is_open: bool,
     blobs: BTreeMap<Digest, Entry>,
     drafts: BTreeMap<Id, Draft>,
-    places: Usage,
+    slots: Usage,
     blocks: Usage,
     jobs: VecDeque<Job>,
     in_flight: Option<Purpose>,
@@ -121,7 +121,7 @@ impl Store {
             is_open: false,
             blobs: BTreeMap::new(),
             drafts: BTreeMap::new(),
-            places: Usage::new(layout.entries),
+            slots: Usage::new(layout.entries),
             blocks: Usage::new(layout.blocks),
             jobs: VecDeque::new(),
             in_flight: None,
@@ -160,8 +160,8 @@ impl Store {
         if !self.is_open {
             return Err(Error::Opening);
         }
-        let place = self.places.take().ok_or(Error::Full)?;
-        let entry = Entry { place, size_bytes: 0, blocks: Vec::new() };
+        let slot = self.slots.take().ok_or(Error::Full)?;
+        let entry = Entry { slot, size_bytes: 0, blocks: Vec::new() };
         let id = self.next_id();
         self.drafts.insert(id, Draft { entry, hasher: Hasher::new(), tail: Vec::new(), queued: 0 });
         Ok(id)
@@ -203,10 +203,10 @@ impl Store {
             self.abort(id);
             return Err(Error::Damaged);
         }
-        let (place, entry) = (draft.entry.place, draft.entry.encode(expected));
+        let (slot, entry) = (draft.entry.slot, draft.entry.encode(expected));
         self.write_tail(id);
         self.flush(Purpose::Prepare(id));
-        self.push_write(Purpose::Prepare(id), self.layout.entry_sector(place), entry);
+        self.push_write(Purpose::Prepare(id), self.layout.entry_sector(slot), entry);
         self.flush(Purpose::Commit(id, expected));
         Ok(())
     }
@@ -255,7 +255,7 @@ impl Store {
         let Some(purpose) = self.in_flight.take() else { return };
         let bytes = completion.buffer.as_deref().filter(|_| completion.result.is_ok());
         match (purpose, purpose.draft()) {
-            (Purpose::Open { place }, _) => self.handle_entry(place, bytes),
+            (Purpose::Open { slot }, _) => self.handle_entry(slot, bytes),
             (Purpose::Read(id, length), _) => {
                 let block = bytes.map(|bytes| Bytes::copy_from_slice(&bytes[..length]));
                 self.events.push_back(Event::Read(id, block.ok_or(Error::Disk)));
@@ -285,17 +285,17 @@ impl Store {
     /// # Panics
     /// If it does not, which is a bug.
     pub fn check_invariants(&self) {
-        let (mut places, mut blocks) =
+        let (mut slots, mut blocks) =
             (Usage::new(self.layout.entries), Usage::new(self.layout.blocks));
         for entry in self.blobs.values().chain(self.drafts.values().map(|draft| &draft.entry)) {
-            assert!(places.claim(&[entry.place]) && blocks.claim(&entry.blocks));
+            assert!(slots.claim(&[entry.slot]) && blocks.claim(&entry.blocks));
         }
-        assert_eq!((places.free(), blocks.free()), (self.places.free(), self.blocks.free()));
+        assert_eq!((slots.free(), blocks.free()), (self.slots.free(), self.blocks.free()));
     }
 
-    fn open_from(&mut self, place: u16) {
-        if place < self.layout.entries {
-            self.push_read(Purpose::Open { place }, self.layout.entry_sector(place), ENTRY_BYTES);
+    fn open_from(&mut self, slot: u16) {
+        if slot < self.layout.entries {
+            self.push_read(Purpose::Open { slot }, self.layout.entry_sector(slot), ENTRY_BYTES);
         } else {
             self.is_open = true;
             self.events.push_back(Event::Opened);
@@ -303,16 +303,16 @@ impl Store {
     }
 
     /// An unreadable entry counts as free: other nodes have its blob, too.
-    fn handle_entry(&mut self, place: u16, bytes: Option<&[u8]>) {
-        if let Some(Ok((digest, entry))) = bytes.map(|bytes| Entry::decode(bytes, place)) {
+    fn handle_entry(&mut self, slot: u16, bytes: Option<&[u8]>) {
+        if let Some(Ok((digest, entry))) = bytes.map(|bytes| Entry::decode(bytes, slot)) {
             if !self.blobs.contains_key(&digest) && self.blocks.claim(&entry.blocks) {
-                self.places.claim(&[place]);
+                self.slots.claim(&[slot]);
                 self.blobs.insert(digest, entry);
             } else {
-                self.erase_place(place);
+                self.erase_slot(slot);
             }
         }
-        self.open_from(place + 1);
+        self.open_from(slot + 1);
     }
 
     /// The new copy replaces an older one, which may be damaged.
@@ -332,13 +332,13 @@ impl Store {
     }
 
     fn erase(&mut self, entry: &Entry) {
-        self.places.release(&[entry.place]);
+        self.slots.release(&[entry.slot]);
         self.blocks.release(&entry.blocks);
-        self.erase_place(entry.place);
+        self.erase_slot(entry.slot);
     }
 
-    fn erase_place(&mut self, place: u16) {
-        self.push_write(Purpose::Erase, self.layout.entry_sector(place), alloc::vec![0]);
+    fn erase_slot(&mut self, slot: u16) {
+        self.push_write(Purpose::Erase, self.layout.entry_sector(slot), alloc::vec![0]);
         self.flush(Purpose::Erase);
     }
 

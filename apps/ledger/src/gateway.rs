@@ -11,10 +11,10 @@ use crypto::{Digest, KeyError, Keyring, SigningKey};
 use crate::clients::{Clients, SignedEntry};
 use crate::machine::{Executed, Ledger, Unfit};
 use crate::request::{Author, Request};
-use crate::serials::SERIALS_TOLD_APART;
+use crate::serials::SERIAL_WINDOW;
 
 // The window of serials must cover all requests in flight, including those of the node's previous start.
-const _: () = assert!(limits::LEDGER_REQUESTS_IN_FLIGHT_MAX as u64 <= SERIALS_TOLD_APART / 2);
+const _: () = assert!(limits::LEDGER_REQUESTS_IN_FLIGHT_MAX as u64 <= SERIAL_WINDOW / 2);
 
 /// Why an entry is refused. Nothing has changed then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -5,7 +5,7 @@
 //! executed, so an author must have fewer than 64 requests in flight.
 
 /// Size of the window.
-pub(crate) const SERIALS_TOLD_APART: u64 = 64;
+pub(crate) const SERIAL_WINDOW: u64 = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Serials {
@@ -22,7 +22,7 @@ pub enum Stale {
     #[error("an entry of this client with this sequence was appended before")]
     Repeated,
     /// It is 0, or too far below the highest serial, and therefore counts as executed.
-    #[error("the sequence is 0, or {SERIALS_TOLD_APART} or more below the client's highest")]
+    #[error("the sequence is 0, or {SERIAL_WINDOW} or more below the client's highest")]
     Old,
 }
 
@@ -33,7 +33,7 @@ impl Serials {
             return Ok(());
         }
         let below = self.highest - serial;
-        match serial == 0 || below >= SERIALS_TOLD_APART {
+        match serial == 0 || below >= SERIAL_WINDOW {
             true => Err(Stale::Old),
             false if self.executed & (1 << below) != 0 => Err(Stale::Repeated),
             false => Ok(()),
@@ -79,7 +79,7 @@ mod tests {
         fn as_a_set_would(steps in proptest::collection::vec(1u64..200, 1..400)) {
             let (mut serials, mut seen) = (Serials::default(), BTreeSet::new());
             for serial in steps {
-                let is_within = serial + SERIALS_TOLD_APART > serials.highest;
+                let is_within = serial + SERIAL_WINDOW > serials.highest;
                 prop_assert_eq!(serials.admit(serial), is_within && !seen.contains(&serial));
                 if is_within {
                     seen.insert(serial);

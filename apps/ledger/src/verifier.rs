@@ -258,16 +258,16 @@ mod tests {
         let log = encoded(&log(33).0);
         for (at, block) in [(0, 1), (31, 32), (32, 32), (33, 33)] {
             let length = log[at].1.len();
-            for place in (0..length).step_by(if length > 400 { 7 } else { 1 }) {
+            for position in (0..length).step_by(if length > 400 { 7 } else { 1 }) {
                 let mut spoilt = log.clone();
                 let mut bytes = spoilt[at].1.to_vec();
-                bytes[place] ^= 1 << (place % 8);
+                bytes[position] ^= 1 << (position % 8);
                 spoilt[at].1 = bytes.into();
                 let fault = verify(&spoilt).map(|_| ()).unwrap_err();
                 // If the damaged byte is part of the checkpoint's sequence number, the fault names another
                 // block.
                 let is_named = fault.block == Sequence(block) || at == 32;
-                assert!(is_named, "byte {place} of record {at}: {fault}");
+                assert!(is_named, "byte {position} of record {at}: {fault}");
                 assert!(fault.block >= Sequence(1) && fault.entries <= 33 * 3);
             }
         }

@@ -31,7 +31,7 @@ impl Begun {
     }
 }
 
-/// See the module. Holds at most one command of up to [`limits::NAMED_COMMAND_MAX_BYTES`].
+/// Joins the parts of commands. Holds at most one command of up to [`limits::NAMED_COMMAND_MAX_BYTES`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Assembler {
     begun: Option<Begun>,

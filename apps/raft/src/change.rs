@@ -171,7 +171,7 @@ impl RaftNode {
         let is_voter = current.is_voter(self.config.id);
         self.dismiss_removed();
         if !is_voter {
-            self.leave_office();
+            self.hand_over_leadership();
         }
     }
 
@@ -207,7 +207,7 @@ impl RaftNode {
     }
 
     /// The removal of this leader is committed: it is no longer a voter.
-    fn leave_office(&mut self) {
+    fn hand_over_leadership(&mut self) {
         let Role::Leader(leadership) = &self.role else { return };
         if leadership.transfer.is_some() {
             return;
@@ -225,7 +225,7 @@ impl RaftNode {
 
     /// Whether this member may start an election. One that is being removed may, as long as it does not know
     /// that its removal is committed: it may be the only reachable member with a complete log (pitfall 8).
-    pub(crate) fn may_stand(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         let id = self.config.id;
         self.is_voter(id) || self.membership.at(self.commit).is_voter(id)
     }

@@ -75,7 +75,7 @@ impl RaftNode {
         {
             self.note_delay(silence - self.config.heartbeat, now);
         }
-        let deadline = heard + self.quorum_patience();
+        let deadline = heard + self.quorum_timeout();
         if let Role::Leader(leadership) = &mut self.role {
             leadership.quorum_deadline = deadline;
         }
@@ -85,7 +85,7 @@ impl RaftNode {
     /// How long a leader does without its majority. Work that reaches all members at once, such as the first
     /// ledger entry, silences those that share a host in proportion to their number. The leader may be the
     /// only one that is not delayed, so no backoff has prepared it.
-    fn quorum_patience(&self) -> Duration {
+    fn quorum_timeout(&self) -> Duration {
         let voters = self.membership.current().voters.len();
         let timeouts = voters.div_ceil(limits::QUORUM_VOTERS_PER_TIMEOUT).max(1);
         self.config.election_timeout_max.times(timeouts as u64) + self.backoff.extra()

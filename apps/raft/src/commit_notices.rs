@@ -58,11 +58,11 @@ impl RaftNode {
         notices.is_any_held = false;
         for (to, progress) in leadership.followers.iter_mut() {
             let commit = commit.min(progress.match_index);
-            if progress.told_commit >= commit || progress.state != ProgressState::Replicate {
+            if progress.sent_commit >= commit || progress.state != ProgressState::Replicate {
                 continue;
             }
-            if progress.told_commit < notices.commit || now < progress.waits_until {
-                progress.told_commit = commit;
+            if progress.sent_commit < notices.commit || now < progress.waits_until {
+                progress.sent_commit = commit;
                 self.outputs
                     .push_back(Output::Send { to, message: Message::Commit { term, commit } });
             } else {

@@ -83,7 +83,7 @@ impl Configuration {
     }
 
     /// The position of this node among all voters in ascending order, from 0 on; and the number of voters.
-    pub(crate) fn place_of(&self, id: NodeId) -> (Option<u64>, u64) {
+    pub(crate) fn position_of(&self, id: NodeId) -> (Option<u64>, u64) {
         let is_new = |voter: &&NodeId| self.voters.binary_search(voter).is_err();
         let all = || self.voters.iter().chain(self.voters_outgoing.iter().filter(is_new));
         let before = || all().filter(|voter| **voter < id).count() as u64;
@@ -321,7 +321,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let _ = Configuration::decode(&bytes);
         }
     }

@@ -79,7 +79,7 @@ pub(crate) struct Question {
 
 /// The outcome of looking for the next request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Turn {
+pub(crate) struct RepairStep {
     pub(crate) question: Option<Question>,
     /// An entry that no peer has, which has just turned out.
     pub(crate) nowhere: Option<LogIndex>,
@@ -87,7 +87,7 @@ pub(crate) struct Turn {
     pub(crate) in_vain: Option<LogIndex>,
 }
 
-/// See the module.
+/// The damaged entries, and the state of their repair.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Damage {
     entries: BTreeMap<LogIndex, Wanted>,
@@ -222,11 +222,11 @@ impl Damage {
 
     /// The next request, if one is due. `peers` are asked in this order, one after another; when none of them
     /// could help, they are asked again after a delay.
-    pub(crate) fn next_question(&mut self, peers: &[NodeId], now: Instant) -> Turn {
+    pub(crate) fn next_question(&mut self, peers: &[NodeId], now: Instant) -> RepairStep {
         if let Some(asked) = self.asked.take_if(|asked| now >= asked.deadline) {
             self.note_lack(asked.peer, asked.from, Lack::Silent);
         }
-        let mut turn = Turn::default();
+        let mut step = RepairStep::default();
         while self.asked.is_none() {
             let is_due = |(_, wanted): &(&LogIndex, &mut Wanted)| {
                 !wanted.is_being_written && wanted.due <= now
@@ -235,26 +235,26 @@ impl Damage {
             if let Some(&peer) = peers.iter().find(|peer| !wanted.answers.contains_key(peer)) {
                 let deadline = now + Duration::from_millis(REPAIR_ANSWER_WITHIN_MS);
                 self.asked = Some(Asked { peer, from, deadline });
-                turn.question = Some(Question { peer, from, to: self.end_of_run(from) });
+                step.question = Some(Question { peer, from, to: self.end_of_run(from) });
                 break;
             }
-            (turn.in_vain, wanted.is_in_vain) = (Some(from), true);
+            (step.in_vain, wanted.is_in_vain) = (Some(from), true);
             let is_nowhere = wanted.answers.values().all(|lack| wanted.is_final(*lack));
             if is_nowhere && !wanted.is_nowhere {
-                turn.nowhere = turn.nowhere.or(Some(from));
+                step.nowhere = step.nowhere.or(Some(from));
             }
             wanted.is_nowhere = is_nowhere;
             wanted.answers.clear();
             wanted.due = now + Duration::from_millis(REPAIR_ROUND_MS);
         }
-        turn
+        step
     }
 
     /// The last of the consecutive damaged entries from `from` on that are needed.
     fn end_of_run(&self, from: LogIndex) -> LogIndex {
         let wanted = self.entries.range(from..).filter(|(_, wanted)| !wanted.is_being_written);
-        let run = (from.0..).zip(wanted).take_while(|(place, (index, _))| *place == index.0);
-        run.last().map_or(from, |(place, _)| LogIndex(place))
+        let run = (from.0..).zip(wanted).take_while(|(position, (index, _))| *position == index.0);
+        run.last().map_or(from, |(position, _)| LogIndex(position))
     }
 
     /// When the next request is due, or an answer times out.
@@ -295,7 +295,7 @@ mod tests {
         let question = damage.next_question(&peers, now).question.unwrap();
         let (from, to) = (LogIndex(5), LogIndex(7));
         assert_eq!(question, Question { peer: node(2), from, to });
-        assert_eq!(damage.next_question(&peers, now), Turn::default(), "one at a time");
+        assert_eq!(damage.next_question(&peers, now), RepairStep::default(), "one at a time");
         assert!(!damage.end_question(node(3), LogIndex(5)), "it was not asked");
         assert!(damage.end_question(node(2), LogIndex(5)));
         damage.note_lack(node(2), LogIndex(5), Lack::Damaged);
@@ -303,10 +303,10 @@ mod tests {
         assert_eq!((question.peer, question.from), (node(3), LogIndex(5)));
         // It does not answer, and the others are asked for the remaining entries.
         now = damage.due().unwrap();
-        let turn = damage.next_question(&peers, now);
-        assert_eq!(turn.question.unwrap().from, LogIndex(6));
+        let step = damage.next_question(&peers, now);
+        assert_eq!(step.question.unwrap().from, LogIndex(6));
         assert!(
-            turn.in_vain == Some(LogIndex(5)) && turn.nowhere.is_none(),
+            step.in_vain == Some(LogIndex(5)) && step.nowhere.is_none(),
             "silence proves nothing"
         );
     }
@@ -319,15 +319,15 @@ mod tests {
         let mut told = Vec::new();
         for _ in 0..3 {
             for lack in [Lack::Absent { in_term: Term(5) }, Lack::Damaged] {
-                let turn = damage.next_question(&peers, now);
-                told.extend(turn.nowhere);
-                let Question { peer, from, .. } = turn.question.unwrap();
+                let step = damage.next_question(&peers, now);
+                told.extend(step.nowhere);
+                let Question { peer, from, .. } = step.question.unwrap();
                 assert!(damage.end_question(peer, from));
                 damage.note_lack(peer, from, lack);
             }
-            let turn = damage.next_question(&peers, now);
-            assert_eq!(turn.question, None);
-            told.extend(turn.nowhere);
+            let step = damage.next_question(&peers, now);
+            assert_eq!(step.question, None);
+            told.extend(step.nowhere);
             assert_eq!(damage.nowhere(), Some(LogIndex(5)));
             now = damage.due().unwrap();
         }
@@ -336,7 +336,7 @@ mod tests {
 
     /// A peer that denies the entry in the term of the damage, or in an earlier one, may still receive it.
     #[test]
-    fn only_who_denies_it_in_a_later_term_counts() {
+    fn only_denials_from_a_later_term_count() {
         let mut damage = damage(&[5]);
         let peers = [node(2), node(3)];
         let mut now = Instant::ORIGIN;

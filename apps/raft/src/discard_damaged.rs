@@ -72,7 +72,7 @@ impl RaftNode {
 
     /// Whether this member may start an election in spite of its damage: no peer supplied the entry, and
     /// answers in a later term may decide whether it is void.
-    pub(crate) fn may_stand_to_decide(&self) -> bool {
+    pub(crate) fn may_campaign_to_decide(&self) -> bool {
         let is_open = self.damage.first().is_some_and(|index| index > self.commit);
         is_open && self.damage.is_undecided() && self.now >= self.decide_after
     }

@@ -127,21 +127,21 @@ impl RaftNode {
             (self.matched, self.acknowledged) = (LogIndex(0), LogIndex(0));
             self.note(Event::Leader { term: self.hard_state.term, leader });
             self.remember_leader(leader, now);
-            (self.fruitless, self.vote_delay) = (0, Duration::ZERO);
+            (self.failed_elections, self.vote_delay) = (0, Duration::ZERO);
             self.draw_election_timeout();
         }
         self.refute_suspicion(now);
         self.leader_heard = Some(now);
-        self.put_off_election(now);
-        self.heartbeats.note_word(leader, self.config.heartbeat, now);
+        self.postpone_election(now);
+        self.heartbeats.note_message(leader, self.config.heartbeat, now);
         true
     }
 
     /// The election timeout has expired: starts a pre-vote.
-    pub(crate) fn ask_before_standing(&mut self, now: Instant) {
+    pub(crate) fn start_pre_vote(&mut self, now: Instant) {
         if matches!(self.role, Role::Candidate(..)) && self.is_writing_vote(now) {
             // Another election would need another write.
-            return self.put_off_election(now);
+            return self.postpone_election(now);
         }
         match &self.role {
             Role::Follower { leader: Some(_) } => {
@@ -149,19 +149,20 @@ impl RaftNode {
                 self.fail_reads();
             }
             Role::Candidate(..) => {
-                self.fruitless = (self.fruitless + 1).min(limits::ELECTION_BACKOFF_MAX);
+                self.failed_elections =
+                    (self.failed_elections + 1).min(limits::ELECTION_BACKOFF_MAX);
                 self.step_down(StepDown::NotElected, now);
             }
             Role::Follower { leader: None } | Role::PreCandidate(_) | Role::Leader(_) => {}
         }
-        if !self.may_stand() || self.unsent_vote.is_some() || self.is_suspended {
+        if !self.may_campaign() || self.unsent_vote.is_some() || self.is_suspended {
             self.role = Role::Follower { leader: None };
             self.draw_election_deadline(now);
             return;
         }
         if self.is_disk_stalled(now) || self.installing().is_some() || !self.is_fit_to_lead() {
             // It could not persist its vote (pitfall 9), or lacks a part of its state.
-            self.counters.stands_withheld += 1;
+            self.counters.campaigns_withheld += 1;
             self.role = Role::Follower { leader: None };
             self.draw_election_deadline(now);
             return;
@@ -174,7 +175,7 @@ impl RaftNode {
         let is_enough = ballot.wins(self.quorum());
         self.role = Role::PreCandidate(ballot);
         if is_enough {
-            self.stand(false, now);
+            self.campaign(false, now);
             return;
         }
         let message = Message::PreVote {
@@ -230,7 +231,7 @@ impl RaftNode {
         }
         ballot.cast(from, granted);
         if ballot.wins(quorum) {
-            self.stand(false, now);
+            self.campaign(false, now);
         }
     }
 
@@ -252,7 +253,7 @@ impl RaftNode {
     }
 
     /// Starts an election in the next term, possibly because the leader has requested it.
-    pub(crate) fn stand(&mut self, on_transfer: bool, now: Instant) {
+    pub(crate) fn campaign(&mut self, on_transfer: bool, now: Instant) {
         let term = self.hard_state.term.next();
         self.hard_state = HardState { term, vote: Some(self.config.id) };
         self.persistence.note_hard_state();
@@ -288,7 +289,7 @@ impl RaftNode {
     pub(crate) fn note_vote_sent(&mut self, now: Instant) {
         let sent = self.unsent_vote.take_if(|ticket| self.persistence.is_durable(*ticket));
         if sent.is_some() && matches!(self.role, Role::Follower { leader: None }) {
-            self.put_off_election(now);
+            self.postpone_election(now);
         }
     }
 
@@ -345,7 +346,7 @@ impl RaftNode {
         let votes = ballot.votes();
         self.close_election(ElectionOutcome::Won, Some(votes), now);
         let (term, leader) = (self.hard_state.term, self.config.id);
-        (self.fruitless, self.vote_delay) = (0, Duration::ZERO);
+        (self.failed_elections, self.vote_delay) = (0, Duration::ZERO);
         let peers = self.membership.current().members().filter(|id| *id != leader);
         self.role = Role::Leader(Leadership::new(&self.config, peers, &self.log, now));
         self.note(Event::Leader { term, leader });

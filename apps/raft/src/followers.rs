@@ -33,20 +33,20 @@ impl Followers {
         self.list.is_empty()
     }
 
-    fn place_of(&self, id: NodeId) -> Result<usize, usize> {
+    fn position_of(&self, id: NodeId) -> Result<usize, usize> {
         self.list.binary_search_by_key(&id, |(id, _)| *id)
     }
 
     pub(crate) fn contains(&self, id: NodeId) -> bool {
-        self.place_of(id).is_ok()
+        self.position_of(id).is_ok()
     }
 
     pub(crate) fn get(&self, id: NodeId) -> Option<&Progress> {
-        self.place_of(id).ok().map(|place| &self.list[place].1)
+        self.position_of(id).ok().map(|position| &self.list[position].1)
     }
 
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Progress> {
-        self.place_of(id).ok().map(|place| &mut self.list[place].1)
+        self.position_of(id).ok().map(|position| &mut self.list[position].1)
     }
 
     /// All IDs, in ascending order.
@@ -66,8 +66,8 @@ impl Followers {
 
     /// Adds a follower, unless it is one already.
     pub(crate) fn add(&mut self, id: NodeId, progress: Progress) {
-        if let Err(place) = self.place_of(id) {
-            self.list.insert(place, (id, progress));
+        if let Err(position) = self.position_of(id) {
+            self.list.insert(position, (id, progress));
         }
     }
 
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_its_place_by_number() {
+    fn followers_are_sorted_by_id() {
         let node = |number| NodeId::new(number).unwrap();
         let progress = |last| Progress::new(LogIndex(last));
         let mut followers = Followers::new([2, 5].into_iter().map(node), || progress(1));

@@ -39,7 +39,7 @@ pub(crate) struct Heartbeats {
 
 impl Heartbeats {
     /// A message of the leader has arrived.
-    pub(crate) fn note_word(&mut self, leader: NodeId, heartbeat: Duration, now: Instant) {
+    pub(crate) fn note_message(&mut self, leader: NodeId, heartbeat: Duration, now: Instant) {
         if self.leader != Some(leader) {
             *self = Heartbeats { leader: Some(leader), ..Heartbeats::default() };
         }
@@ -80,8 +80,8 @@ impl Heartbeats {
         let (smoothed, deviation) = self.usual?;
         let is_known = self.measured >= limits::HEARTBEATS_MEASURED_MIN;
         let usual = Duration::from_nanos(smoothed + 4 * deviation).max(FLOOR);
-        let patience = heartbeat.times(limits::HEARTBEATS_AWAITED) + usual;
-        self.heard.filter(|_| is_known && !self.is_told).map(|heard| heard + patience)
+        let timeout = heartbeat.times(limits::HEARTBEATS_AWAITED) + usual;
+        self.heard.filter(|_| is_known && !self.is_told).map(|heard| heard + timeout)
     }
 }
 
@@ -127,42 +127,42 @@ mod tests {
 
     /// The messages of the leader arrive after these silences, in milliseconds; returns how long the next one
     /// may be.
-    fn patience(silences: impl IntoIterator<Item = u64>) -> Option<Duration> {
+    fn timeout(silences: impl IntoIterator<Item = u64>) -> Option<Duration> {
         let (leader, mut now) = (NodeId::new(1).unwrap(), Instant::from_millis(7));
         let mut heartbeats = Heartbeats::default();
-        heartbeats.note_word(leader, HEARTBEAT, now);
+        heartbeats.note_message(leader, HEARTBEAT, now);
         for silence in silences {
             now += ms(silence);
-            heartbeats.note_word(leader, HEARTBEAT, now);
+            heartbeats.note_message(leader, HEARTBEAT, now);
         }
         heartbeats.due(HEARTBEAT).map(|due| due.since(now))
     }
 
     #[test]
     fn a_punctual_leader_may_miss_one_heartbeat() {
-        assert_eq!(patience([50; 100]), Some(ms(110)));
-        assert_eq!(patience([50; 7]), None, "too little is known");
-        assert_eq!(patience([]), None);
+        assert_eq!(timeout([50; 100]), Some(ms(110)));
+        assert_eq!(timeout([50; 7]), None, "too little is known");
+        assert_eq!(timeout([]), None);
     }
 
     #[test]
     fn a_leader_that_is_often_late_is_given_longer() {
-        let jitter = patience((0..100).map(|turn| 50 + turn % 2 * 20)).unwrap();
+        let jitter = timeout((0..100).map(|turn| 50 + turn % 2 * 20)).unwrap();
         assert!((ms(130)..ms(180)).contains(&jitter), "{jitter}");
-        let lossy = patience((0..100).map(|turn| if turn % 10 == 0 { 100 } else { 50 })).unwrap();
+        let lossy = timeout((0..100).map(|turn| if turn % 10 == 0 { 100 } else { 50 })).unwrap();
         assert!(lossy > ms(115), "{lossy}");
-        let just_lost = patience([50; 50].into_iter().chain([100])).unwrap();
+        let just_lost = timeout([50; 50].into_iter().chain([100])).unwrap();
         assert!(just_lost > ms(150), "{just_lost}");
-        let recovered = patience([50; 20].into_iter().chain([900]).chain([50; 40])).unwrap();
+        let recovered = timeout([50; 20].into_iter().chain([900]).chain([50; 40])).unwrap();
         assert!(recovered < ms(130), "one pause is not remembered for ever: {recovered}");
     }
 
     /// A thousand messages a second, and an occasional stall.
     #[test]
-    fn many_words_do_not_hide_how_late_one_can_be() {
+    fn frequent_messages_do_not_hide_the_longest_delay() {
         let busy = (0..2_000).map(|turn| if turn % 60 == 59 { 120 } else { 1 });
-        let patience = patience(busy).unwrap();
-        assert!(patience > ms(160), "{patience}");
+        let timeout = timeout(busy).unwrap();
+        assert!(timeout > ms(160), "{timeout}");
     }
 
     #[test]
@@ -172,15 +172,15 @@ mod tests {
         let mut now = Instant::ORIGIN;
         for _ in 0..20 {
             now += HEARTBEAT;
-            heartbeats.note_word(one, HEARTBEAT, now);
+            heartbeats.note_message(one, HEARTBEAT, now);
         }
         heartbeats.is_told = true;
         assert_eq!(heartbeats.due(HEARTBEAT), None, "it is said once");
-        heartbeats.note_word(one, HEARTBEAT, now + ms(120));
+        heartbeats.note_message(one, HEARTBEAT, now + ms(120));
         assert!(heartbeats.due(HEARTBEAT).is_some_and(|due| due > now + ms(120 + 150)));
         heartbeats.wait_anew(now + ms(500));
         assert!(heartbeats.due(HEARTBEAT).is_some_and(|due| due > now + ms(500 + 110)));
-        heartbeats.note_word(other, HEARTBEAT, now + ms(501));
+        heartbeats.note_message(other, HEARTBEAT, now + ms(501));
         assert_eq!(heartbeats.due(HEARTBEAT), None);
     }
 }

@@ -86,7 +86,7 @@ impl Membership {
     /// Adds a configuration whose entry could not be read before; does nothing if it is known.
     pub(crate) fn insert(&mut self, index: LogIndex, configuration: Configuration) {
         let behind = self.known.partition_point(|(at, _)| *at <= index);
-        let is_known = behind.checked_sub(1).is_none_or(|place| self.known[place].0 == index);
+        let is_known = behind.checked_sub(1).is_none_or(|position| self.known[position].0 == index);
         if is_known {
             return;
         }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_could_not_be_read_comes_to_its_place() {
+    fn a_repaired_configuration_is_inserted_in_order() {
         let mut membership = Membership::new((LogIndex(3), of(1)), vec![(LogIndex(9), of(3))]);
         membership.insert(LogIndex(5), of(2));
         membership.insert(LogIndex(9), of(7));

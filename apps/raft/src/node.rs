@@ -100,7 +100,7 @@ pub struct RaftNode {
     /// The last term in which this member let another candidate go first.
     pub(crate) gave_way: Term,
     /// Number of consecutive elections of this member without a winner.
-    pub(crate) fruitless: u64,
+    pub(crate) failed_elections: u64,
     /// When an election was last postponed because of a clock jump.
     pub(crate) put_off: Option<Instant>,
     /// When this member started, or its clock jumped: promises from before that are unknown.
@@ -110,7 +110,7 @@ pub struct RaftNode {
     pub(crate) outputs: VecDeque<Output>,
     /// Scratch space of `prepare_appends`, empty between calls: the followers in the order in which they are
     /// served.
-    pub(crate) turn: Vec<(LogIndex, NodeId)>,
+    pub(crate) send_order: Vec<(LogIndex, NodeId)>,
     pub(crate) fetches: BTreeMap<FetchId, FetchPurpose>,
     pub(crate) next_fetch: u64,
     pub(crate) is_log_full: bool,
@@ -266,7 +266,7 @@ impl RaftNode {
             }
             Message::TimeoutNow { .. } => {
                 if self.follow(from, now) {
-                    self.stand_at_once(now);
+                    self.campaign_at_once(now);
                 }
             }
             Message::Snapshot { meta, total_bytes, offset, bytes, .. } => {
@@ -305,7 +305,7 @@ impl RaftNode {
         }
         self.watch_leader(now);
         if now >= self.election_due() {
-            self.ask_before_standing(now);
+            self.start_pre_vote(now);
         }
         self.ask_reserve(now);
     }

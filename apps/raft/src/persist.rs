@@ -22,7 +22,7 @@ struct Pending {
     hard_state: HardState,
 }
 
-/// See the module.
+/// The writes in progress, and the messages that are withheld until they are durable.
 #[derive(Clone, Debug)]
 pub(crate) struct Persistence {
     /// The ticket of the latest write.

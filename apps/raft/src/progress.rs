@@ -57,7 +57,7 @@ pub(crate) struct Progress {
     /// that was empty or the only one in flight.
     probe_round: u64,
     /// The commit index that was last sent to the follower.
-    pub(crate) told_commit: LogIndex,
+    pub(crate) sent_commit: LogIndex,
     /// Until then it is told the commit index without delay.
     pub(crate) waits_until: Instant,
     /// Whether it has sent a probe in this term (see `pace`), and whether one waits for the next heartbeat.
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_sent_to_who_does_not_answer() {
+    fn nothing_is_sent_to_an_unreachable_follower() {
         let mut progress = Progress::new(LogIndex(0));
         progress.note_accepted(LogIndex(0), NOW);
         progress.note_sent(LogIndex(1), 10, 1, NOW);

@@ -75,16 +75,16 @@ impl RaftNode {
 
     /// When the next request must be sent, or a pending one times out.
     pub(crate) fn questions_due(&self) -> Option<Instant> {
-        let patience = Duration::from_millis(READ_CONFIRM_WITHIN_MS);
-        let given_up = self.reads.batches.front().map(|oldest| oldest.asked + patience);
+        let timeout = Duration::from_millis(READ_CONFIRM_WITHIN_MS);
+        let given_up = self.reads.batches.front().map(|oldest| oldest.asked + timeout);
         let next = self.question_due().filter(|_| !self.reads.waiting.is_empty());
         given_up.into_iter().chain(next).min()
     }
 
     /// Fails the requests that were not answered in time.
     pub(crate) fn expire_questions(&mut self, now: Instant) {
-        let patience = Duration::from_millis(READ_CONFIRM_WITHIN_MS);
-        let is_old = |batch: &mut Batch| now.since(batch.asked) >= patience;
+        let timeout = Duration::from_millis(READ_CONFIRM_WITHIN_MS);
+        let is_old = |batch: &mut Batch| now.since(batch.asked) >= timeout;
         while let Some(batch) = self.reads.batches.pop_front_if(is_old) {
             let failed = batch.reads.into_iter().map(|context| Output::ReadFailed { context });
             self.outputs.extend(failed);
@@ -94,7 +94,9 @@ impl RaftNode {
     pub(crate) fn handle_read_index_reply(&mut self, context: u64, index: Option<LogIndex>) {
         // Answers to requests that were answered already, or timed out, are ignored.
         let asked = self.reads.batches.iter().position(|batch| batch.context == context);
-        let Some(batch) = asked.and_then(|place| self.reads.batches.remove(place)) else { return };
+        let Some(batch) = asked.and_then(|position| self.reads.batches.remove(position)) else {
+            return;
+        };
         for context in batch.reads {
             self.outputs.push_back(match index {
                 Some(index) => Output::ReadReady { context, index },

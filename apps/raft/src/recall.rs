@@ -61,8 +61,8 @@ impl Recall {
 
 /// The peer after `last`, in turn.
 fn next_peer(peers: &[NodeId], last: Option<NodeId>) -> Option<NodeId> {
-    let place = peers.iter().position(|peer| Some(*peer) == last);
-    peers.get(place.map_or(0, |place| (place + 1) % peers.len())).copied()
+    let position = peers.iter().position(|peer| Some(*peer) == last);
+    peers.get(position.map_or(0, |position| (position + 1) % peers.len())).copied()
 }
 
 impl RaftNode {
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everybody_has_his_turn() {
+    fn peers_are_asked_round_robin() {
         let node = |number| NodeId::new(number).unwrap();
         let peers = [node(3), node(1)];
         assert_eq!(next_peer(&peers, None), Some(node(3)));

@@ -100,7 +100,7 @@ impl RaftNode {
     /// which case it sends the others what they lack, and transfers leadership to one that can send it that
     /// snapshot.
     pub(crate) fn is_fit_to_lead(&self) -> bool {
-        let is_whole = self.damage.is_in_snapshots() || self.may_stand_to_decide();
+        let is_whole = self.damage.is_in_snapshots() || self.may_campaign_to_decide();
         is_whole && !self.lacks_state()
     }
 
@@ -145,18 +145,18 @@ impl RaftNode {
         if self.damage.is_empty() {
             return;
         }
-        let turn = self.damage.next_question(&self.peers_to_ask(), self.now);
-        if let Some(index) = turn.nowhere {
+        let step = self.damage.next_question(&self.peers_to_ask(), self.now);
+        if let Some(index) = step.nowhere {
             self.note(Event::Nowhere { index });
         }
         let applied = self.applying.applied();
-        if turn.in_vain.is_some_and(|index| index > applied) && self.is_leader() {
+        if step.in_vain.is_some_and(|index| index > applied) && self.is_leader() {
             // It cannot replicate beyond that entry. If it was never committed, the others can continue
             // without it; if it was, and no copy exists, nobody may lead.
             self.note_undecided();
             self.resign(StepDown::Damaged, self.now);
         }
-        let Some(question) = turn.question else { return };
+        let Some(question) = step.question else { return };
         let Some(term) = self.log.term_at(question.from) else { return };
         let most = LogIndex(question.from.0 + REPAIR_ENTRIES_MAX as u64 - 1);
         let (from, to) = (question.from, question.to.min(most));

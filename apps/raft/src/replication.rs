@@ -142,7 +142,7 @@ impl RaftNode {
         }
         if !self.renew_quorum(now) {
             // Nobody answers a removed leader that has handed over.
-            let reason = if self.may_stand() { StepDown::NoQuorum } else { StepDown::Removed };
+            let reason = if self.may_campaign() { StepDown::NoQuorum } else { StepDown::Removed };
             self.step_down(reason, now);
             return;
         }
@@ -196,7 +196,7 @@ impl RaftNode {
                 self.outputs.push_back(Output::Send { to, message });
             }
             let commit = if tells_all { commit } else { commit.min(progress.match_index) };
-            progress.told_commit = progress.told_commit.max(commit);
+            progress.sent_commit = progress.sent_commit.max(commit);
             let is_excused = !asks_all && progress.excuse(self.config.heartbeat, self.now);
             let round = if is_excused { NO_ROUND } else { round };
             let message = Message::Heartbeat { term, commit, round };
@@ -208,20 +208,20 @@ impl RaftNode {
     /// position are served consecutively, so that they share the message.
     pub(crate) fn prepare_appends(&mut self) {
         let mut shared = None;
-        let mut turn = core::mem::take(&mut self.turn);
+        let mut send_order = core::mem::take(&mut self.send_order);
         loop {
             let Role::Leader(leadership) = &self.role else { return };
             let wanting = leadership.followers.iter().filter(|(_, progress)| progress.wants_append);
-            turn.extend(wanting.map(|(peer, progress)| (progress.next_index, peer)));
-            if turn.is_empty() {
+            send_order.extend(wanting.map(|(peer, progress)| (progress.next_index, peer)));
+            if send_order.is_empty() {
                 break;
             }
-            turn.sort_unstable();
-            for (_, peer) in turn.drain(..) {
+            send_order.sort_unstable();
+            for (_, peer) in send_order.drain(..) {
                 self.feed(peer, &mut shared);
             }
         }
-        self.turn = turn;
+        self.send_order = send_order;
         self.spread_commit();
     }
 
@@ -295,7 +295,7 @@ impl RaftNode {
         if last == self.log.last_index() && !entries.is_empty() {
             progress.spare.note_fed(leadership.spares, self.now);
         }
-        progress.told_commit = progress.told_commit.max(self.commit.min(last));
+        progress.sent_commit = progress.sent_commit.max(self.commit.min(last));
         self.counters.appends_sent += 1;
         let (term, commit) = (self.hard_state.term, self.commit);
         let message = Message::Append { term, prev_index, prev_term, commit, entries };

@@ -207,10 +207,10 @@ impl RaftNode {
     /// more recent one.
     pub fn is_feeding_snapshot(&self, now: Instant) -> bool {
         let Role::Leader(leadership) = &self.role else { return false };
-        let patience = self.config.election_timeout_max;
+        let timeout = self.config.election_timeout_max;
         leadership.followers.iter().any(|(_, progress)| {
             progress.sending().is_some()
-                && progress.last_heard.is_some_and(|heard| now.since(heard) < patience)
+                && progress.last_heard.is_some_and(|heard| now.since(heard) < timeout)
         })
     }
 
@@ -219,9 +219,9 @@ impl RaftNode {
     pub fn compaction_limit(&self, now: Instant) -> LogIndex {
         let own = self.applying.applied().min(self.persistence.durable_index());
         let Role::Leader(leadership) = &self.role else { return own };
-        let patience = self.config.election_timeout_max;
+        let timeout = self.config.election_timeout_max;
         let needs = |progress: &Progress| {
-            let heard = progress.last_heard.is_some_and(|heard| now.since(heard) < patience);
+            let heard = progress.last_heard.is_some_and(|heard| now.since(heard) < timeout);
             (heard && progress.sending().is_none()).then_some(progress.match_index)
         };
         let needed = leadership.followers.iter().filter_map(|(_, progress)| needs(progress));
@@ -235,7 +235,7 @@ mod tests {
 
     /// A follower discarded its data and started over, but its answer was overtaken by an older one.
     #[test]
-    fn an_old_word_does_not_hold_a_snapshot_up_for_ever() {
+    fn a_stale_reply_does_not_block_a_snapshot() {
         let snapshot = Some((LogIndex(9), Term(2)));
         let mut sending = Sending { snapshot, total: 600_000, ..Sending::default() };
         for stored in [65_536, 131_072, 0, 589_824] {

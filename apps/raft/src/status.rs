@@ -74,7 +74,7 @@ pub struct Counters {
     /// Elections started.
     pub candidacies: u64,
     /// Elections not started because the disk is stalled.
-    pub stands_withheld: u64,
+    pub campaigns_withheld: u64,
     /// Times that this member stepped down because the disk is stalled.
     pub disk_stalls: u64,
     /// Times that the leader was silent for suspiciously long.

@@ -53,7 +53,7 @@ impl RaftNode {
         self.counters.suspicions += 1;
         self.suspicion = Some(Suspicion { has_asked: false });
         // A member that cannot start an election waits for those that can.
-        if self.may_stand() {
+        if self.may_campaign() {
             self.hasten_election_deadline(delay, now);
         }
     }

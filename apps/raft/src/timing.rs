@@ -21,9 +21,9 @@ impl Rank {
     /// The rank of `id` in `term`, by its position among the voters; a member that is no voter has the whole
     /// range as its slot.
     fn of(id: NodeId, configuration: &Configuration, term: Term) -> Rank {
-        let (place, count) = configuration.place_of(id);
-        place.map_or(Rank { slot: 0, count: 1 }, |place| Rank {
-            slot: (place + term.0 % count) % count,
+        let (position, count) = configuration.position_of(id);
+        position.map_or(Rank { slot: 0, count: 1 }, |position| Rank {
+            slot: (position + term.0 % count) % count,
             count,
         })
     }
@@ -42,18 +42,18 @@ impl RaftNode {
     /// than assumed.
     pub(crate) fn draw_election_timeout(&mut self) {
         let (low, high) = (self.config.election_timeout_min, self.config.election_timeout_max);
-        let high = high + (high - low).times(self.fruitless);
+        let high = high + (high - low).times(self.failed_elections);
         self.election_timeout = self.draw_by_rank(low, high);
     }
 
     /// Restarts the election timer with a new timeout.
     pub(crate) fn draw_election_deadline(&mut self, now: Instant) {
         self.draw_election_timeout();
-        self.put_off_election(now);
+        self.postpone_election(now);
     }
 
     /// Restarts the election timer with the same timeout.
-    pub(crate) fn put_off_election(&mut self, now: Instant) {
+    pub(crate) fn postpone_election(&mut self, now: Instant) {
         self.election_deadline = now + self.election_timeout;
         // Without a leader or a candidate to protect, waiting longer achieves nothing.
         let is_fresh = self.leader_heard.is_none() && self.counters.candidacies == 0;
@@ -157,7 +157,7 @@ mod tests {
         let all = joint.all_voters();
         let slots: Vec<u64> = all.iter().map(|id| Rank::of(*id, &joint, Term(0)).slot).collect();
         assert_eq!(slots, [0, 1, 2, 3]);
-        assert_eq!(joint.place_of(NodeId::new(3).unwrap()), (None, 4));
+        assert_eq!(joint.position_of(NodeId::new(3).unwrap()), (None, 4));
     }
 
     #[test]

@@ -61,9 +61,9 @@ impl RaftNode {
     /// The voter with the most complete log among those that responded recently.
     pub(crate) fn most_advanced_follower(&self, now: Instant) -> Option<NodeId> {
         let Role::Leader(leadership) = &self.role else { return None };
-        let patience = self.config.election_timeout_max;
+        let timeout = self.config.election_timeout_max;
         let is_near = |progress: &Progress| {
-            progress.last_heard.is_some_and(|heard| now.since(heard) < patience)
+            progress.last_heard.is_some_and(|heard| now.since(heard) < timeout)
         };
         let voters = &self.membership.current().voters;
         let near = leadership.followers.iter().filter(|(id, p)| voters.contains(id) && is_near(p));
@@ -113,14 +113,14 @@ impl RaftNode {
     }
 
     /// The leader wants this member to start an election.
-    pub(crate) fn stand_at_once(&mut self, now: Instant) {
+    pub(crate) fn campaign_at_once(&mut self, now: Instant) {
         let is_unfit =
             self.is_disk_stalled(now) || self.installing().is_some() || !self.is_fit_to_lead();
-        if !self.may_stand() || is_unfit {
-            self.counters.stands_withheld += 1;
+        if !self.may_campaign() || is_unfit {
+            self.counters.campaigns_withheld += 1;
             return;
         }
         self.fail_reads();
-        self.stand(true, now);
+        self.campaign(true, now);
     }
 }

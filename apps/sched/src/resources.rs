@@ -66,13 +66,13 @@ impl ResourceRequirement {
 /// An amount of each resource but GPUs.
 pub type Amounts = [u64; 4];
 
-/// The place of thousandths of a processor in [`Amounts`].
+/// The index of thousandths of a processor in [`Amounts`].
 pub const CPU: usize = 0;
-/// The place of bytes of memory.
+/// The index of bytes of memory.
 pub const MEMORY: usize = 1;
-/// The place of bytes on the disk.
+/// The index of bytes on the disk.
 pub const STORAGE: usize = 2;
-/// The place of bytes per second.
+/// The index of bytes per second.
 pub const BANDWIDTH: usize = 3;
 
 /// Some GPUs of a node: a bit for each, from the lowest on.

@@ -194,7 +194,7 @@ impl Scheduler {
     /// Figures of this node. Those of the cluster are in [`crate::status::containers`] and the state.
     pub fn status(&self, now: Instant) -> Status {
         Status {
-            is_controller: self.controller.is_in_office(),
+            is_controller: self.controller.is_active(),
             lease_left: self.agent.lease_end().unwrap_or(now).since(now),
             programs: self.agent.started(),
             counters: self.outbox.counters,

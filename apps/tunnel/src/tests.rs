@@ -212,8 +212,8 @@ fn forged_segments_and_states_do_no_harm() {
         sides[0].turn(100, now);
         let mut saved = Vec::new();
         sides[0].end.save(&mut Writer::new(&mut saved));
-        let place = prng.below(saved.len() as u64) as usize;
-        saved[place] = prng.next_u64() as u8;
+        let position = prng.below(saved.len() as u64) as usize;
+        saved[position] = prng.next_u64() as u8;
         if let Ok(end) = End::load(&mut Reader::new(&saved), now) {
             sides[0].end = if end.fate().is_some() { End::new(now) } else { end };
             sides[0].end.traffic();

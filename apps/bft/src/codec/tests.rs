@@ -153,7 +153,7 @@ fn what_is_beyond_the_limits_is_refused() {
 
 proptest! {
     #[test]
-    fn what_is_encoded_is_decoded(message in message()) {
+    fn messages_round_trip(message in message()) {
         prop_assert_eq!(Message::decode(&encoded(&message)), Ok(message));
     }
 
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_it_panic(tag in 0..20u8, bytes in vec(any::<u8>(), 0..400)) {
+    fn arbitrary_bytes_cause_no_panic(tag in 0..20u8, bytes in vec(any::<u8>(), 0..400)) {
         let bytes = Bytes::from([&[tag], &bytes[..]].concat());
         if let Ok(message) = Message::decode(&bytes) {
             prop_assert_eq!(encoded(&message), bytes.clone());

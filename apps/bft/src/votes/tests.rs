@@ -74,7 +74,7 @@ fn a_bad_vote_names_its_signer() {
 
 /// A vote that is forged before its owner votes does not block the owner.
 #[test]
-fn a_forged_vote_takes_nobodys_place() {
+fn a_forged_vote_displaces_no_valid_one() {
     let (keyring, mut votes) = (keyring(4), votes());
     let digest = Digest::of(b"batch");
     votes.add(1, &forged(&keyring, 1, digest), &keyring);

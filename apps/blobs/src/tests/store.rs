@@ -94,8 +94,8 @@ fn writing_a_blob_again_replaces_a_damaged_copy() {
 
 #[test]
 fn forged_and_damaged_entries_are_ignored() {
-    let entry = |place, size_bytes, blocks: &[u16]| {
-        Entry { place, size_bytes, blocks: blocks.to_vec() }.encode(Digest::of(b"other"))
+    let entry = |slot, size_bytes, blocks: &[u16]| {
+        Entry { slot, size_bytes, blocks: blocks.to_vec() }.encode(Digest::of(b"other"))
     };
     let mut forged = vec![
         entry(1, 1, &[0]),

@@ -54,10 +54,10 @@ fn nothing_is_stored_that_has_another_digest() {
     for seed in 0..100 {
         let mut prng = Prng::new(seed);
         let wire = |mut message: Vec<u8>| {
-            let place = prng.below(message.len().min(60) as u64) as usize;
+            let position = prng.below(message.len().min(60) as u64) as usize;
             match prng.below(20) {
-                0 => message.truncate(place),
-                1 | 2 => message[place] ^= 1 << prng.below(8),
+                0 => message.truncate(position),
+                1 | 2 => message[position] ^= 1 << prng.below(8),
                 _ => {}
             }
             vec![message]

@@ -53,7 +53,7 @@ impl Wheel {
         if sectors
             .iter()
             .zip(0..)
-            .all(|(it, place)| (it.end, it.index.into()) == (place + 1, place))
+            .all(|(it, position)| (it.end, it.index.into()) == (position + 1, position))
         {
             sectors = Box::default();
         }

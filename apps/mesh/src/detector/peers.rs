@@ -195,9 +195,9 @@ impl Peers {
         let mut best = [None; 3];
         for slot in slots(candidates) {
             let mut candidate = Some((hash(key, self.all[slot].id.get()), slot));
-            for place in &mut best {
-                if candidate > *place {
-                    core::mem::swap(place, &mut candidate);
+            for position in &mut best {
+                if candidate > *position {
+                    core::mem::swap(position, &mut candidate);
                 }
             }
         }

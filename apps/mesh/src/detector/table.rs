@@ -40,7 +40,7 @@ impl Settings {
     }
 }
 
-/// A service. Without instances, its place is free.
+/// A service. Without instances, its slot is free.
 pub struct Service {
     pub name: Name,
     pub settings: Settings,
@@ -187,7 +187,7 @@ impl Table {
     ) -> Changes {
         let mut changes = Changes::default();
         let settings = Settings::new(check);
-        let Some(service) = self.place(name, settings) else { return changes };
+        let Some(service) = self.slot(name, settings) else { return changes };
         let (mut kept, mut added) = (Vec::new(), Vec::new());
         for instance in instances.iter().take(MESH_SERVICE_INSTANCES_MAX) {
             let keys = match self.find(instance.key) {
@@ -195,8 +195,8 @@ impl Table {
                 Some(_) => continue,
                 None => &mut added,
             };
-            if let Err(place) = keys.binary_search(&instance.key) {
-                keys.insert(place, instance.key);
+            if let Err(slot) = keys.binary_search(&instance.key) {
+                keys.insert(slot, instance.key);
             }
         }
         let record = &mut self.services[usize::from(service)];
@@ -217,20 +217,20 @@ impl Table {
         changes
     }
 
-    /// Finds or makes the place of a service.
-    fn place(&mut self, name: &Name, settings: Settings) -> Option<u8> {
-        if let Some(place) = self.services.iter().position(|service| service.name == *name) {
-            return Some(place as u8);
+    /// Finds or makes the slot of a service.
+    fn slot(&mut self, name: &Name, settings: Settings) -> Option<u8> {
+        if let Some(slot) = self.services.iter().position(|service| service.name == *name) {
+            return Some(slot as u8);
         }
         let service = Service { name: name.clone(), settings, instances: 0 };
-        if let Some(place) = self.services.iter().position(|service| service.instances == 0) {
-            self.services[place] = service;
-            return Some(place as u8);
+        if let Some(slot) = self.services.iter().position(|service| service.instances == 0) {
+            self.services[slot] = service;
+            return Some(slot as u8);
         }
-        let place = self.services.len();
-        (place < MESH_SERVICES_MAX).then(|| {
+        let slot = self.services.len();
+        (slot < MESH_SERVICES_MAX).then(|| {
             self.services.push(service);
-            place as u8
+            slot as u8
         })
     }
 

@@ -229,7 +229,7 @@ impl Removals {
     }
 
     /// Answers questions. Call it after the other calls, and whenever the version has grown or an attempt on
-    /// a deleted instance has ended; once per turn of the event loop does all that.
+    /// a deleted instance has ended; once per iteration of the event loop does all that.
     ///
     /// `version` is that of the table from which this node picks instances. `in_progress` counts the attempts
     /// on the deleted instances that have a service and an ID, where `None` stands for any.

@@ -12,7 +12,7 @@ use crate::balancer::Balancer;
 use crate::config::{Name, Protocol, RequestKey, TrafficPolicy};
 use crate::routing::Router;
 
-/// The place of a [`Host`]. It stays valid while a request counts among its users.
+/// The slot of a [`Host`]. It stays valid while a request counts among its users.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Slot(u32);
 

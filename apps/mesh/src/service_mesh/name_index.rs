@@ -75,15 +75,15 @@ impl NameIndex {
     /// The first number with this hash that `is_meant`.
     #[inline]
     pub fn find(&self, hash: u32, is_meant: impl Fn(u32) -> bool) -> Option<u32> {
-        let mut place = hash as usize;
+        let mut position = hash as usize;
         loop {
-            let bucket = self.buckets.get(place & self.buckets.len().wrapping_sub(1))?;
+            let bucket = self.buckets.get(position & self.buckets.len().wrapping_sub(1))?;
             if bucket.number == FREE.number {
                 return None;
             } else if bucket.hash == hash && is_meant(bucket.number) {
                 return Some(bucket.number);
             }
-            place = place.wrapping_add(1);
+            position = position.wrapping_add(1);
         }
     }
 
@@ -92,7 +92,7 @@ impl NameIndex {
         if self.count * BUCKETS_PER_NAME > self.buckets.len() {
             self.rebuild(FREE.number);
         }
-        self.place(Bucket { hash, number });
+        self.position(Bucket { hash, number });
     }
 
     /// Removes a number that is there. That is rare enough to build the table anew.
@@ -109,18 +109,18 @@ impl NameIndex {
         let length = (self.count * BUCKETS_PER_NAME).next_power_of_two();
         for bucket in core::mem::replace(&mut self.buckets, vec![FREE; length]) {
             if bucket.number != FREE.number && bucket.number != without {
-                self.place(bucket);
+                self.position(bucket);
             }
         }
     }
 
-    fn place(&mut self, bucket: Bucket) {
+    fn position(&mut self, bucket: Bucket) {
         let mask = self.buckets.len() - 1;
-        let mut place = bucket.hash as usize & mask;
-        while self.buckets[place].number != FREE.number {
-            place = (place + 1) & mask;
+        let mut position = bucket.hash as usize & mask;
+        while self.buckets[position].number != FREE.number {
+            position = (position + 1) & mask;
         }
-        self.buckets[place] = bucket;
+        self.buckets[position] = bucket;
     }
 }
 
@@ -137,8 +137,8 @@ mod tests {
         for length in 1..=63 {
             let name = "a".repeat(length);
             assert_ne!(Outline::of(&name), Outline::of(&name[1..]));
-            for place in 0..length {
-                let other = format!("{}b{}", &name[..place], &name[place + 1..]);
+            for position in 0..length {
+                let other = format!("{}b{}", &name[..position], &name[position + 1..]);
                 assert_ne!(hash(&name), hash(&other));
                 assert!(
                     Outline::of(&name) != Outline::of(&other) || !Outline::of(&name).is_complete()
@@ -173,7 +173,7 @@ mod tests {
             let mut index = NameIndex::default();
             (0..256).for_each(|number| index.insert(hash(&form(number)), number));
             let used = index.buckets.iter().zip(0u32..).filter(|(it, _)| it.number != FREE.number);
-            let farthest = used.map(|(it, place)| place.wrapping_sub(it.hash) % 1_024).max();
+            let farthest = used.map(|(it, position)| position.wrapping_sub(it.hash) % 1_024).max();
             assert!(farthest <= Some(8), "{}: {farthest:?}", form(0));
         }
     }

@@ -67,19 +67,19 @@ fn a_command_that_is_too_long_is_dropped_whole() {
 
 /// What a leader does: it cuts this many entries of its predecessors, and proposes commands for state
 /// machines, where number 0 is the one without a name.
-type Reign = (usize, Vec<(u16, Vec<u8>)>);
+type LeaderTerm = (usize, Vec<(u16, Vec<u8>)>);
 
-fn reign() -> impl Strategy<Value = Reign> {
+fn leader_term() -> impl Strategy<Value = LeaderTerm> {
     let command = (0..4u16, prop::collection::vec(any::<u8>(), 0..5 * PART_BYTES));
     (0..5usize, prop::collection::vec(command, 0..5))
 }
 
 proptest! {
     #[test]
-    fn what_is_whole_in_the_log_comes_out(reigns in prop::collection::vec(reign(), 1..8)) {
+    fn what_is_whole_in_the_log_comes_out(leader_terms in prop::collection::vec(leader_term(), 1..8)) {
         let mut log = Vec::new();
         let mut proposed = Vec::new();
-        for (term, (cut, commands)) in (1..).zip(reigns) {
+        for (term, (cut, commands)) in (1..).zip(leader_terms) {
             log.truncate(log.len().saturating_sub(cut));
             append_payload(&mut log, term, Payload::Noop);
             for (machine, command) in commands {
@@ -103,9 +103,9 @@ proptest! {
         prop_assert_eq!(&assembled(&mut assembler, &log), &expected);
         // A member that starts from a snapshot sees the same commands from there on.
         let mut assembler = Assembler::default();
-        for (place, entry) in log.iter().enumerate() {
+        for (position, entry) in log.iter().enumerate() {
             if assembler.is_idle() {
-                let rest = assembled(&mut Assembler::default(), &log[place..]);
+                let rest = assembled(&mut Assembler::default(), &log[position..]);
                 let behind = expected.partition_point(|(index, _)| *index < entry.index);
                 prop_assert_eq!(rest, &expected[behind..]);
             }

@@ -30,7 +30,7 @@ fn meta(number: u64) -> SnapshotMeta {
 }
 
 #[test]
-fn a_part_that_is_no_part_of_its_snapshot_is_refused() {
+fn a_chunk_outside_its_snapshot_is_refused() {
     let decoded = |total_bytes, offset, bytes: &'static [u8]| {
         let (term, meta, bytes) = (Term(1), Box::new(meta(9)), Bytes::from_static(bytes));
         Message::decode(&encoded(&Message::Snapshot { term, meta, total_bytes, offset, bytes }))
@@ -134,12 +134,12 @@ fn terms_and_positions_leave_room_to_count_on() {
 
 proptest! {
     #[test]
-    fn what_is_encoded_is_decoded(message in message()) {
+    fn messages_round_trip(message in message()) {
         prop_assert_eq!(Message::decode(&encoded(&message)), Ok(message));
     }
 
     #[test]
-    fn no_bytes_make_it_panic(bytes in vec(any::<u8>(), 0..128)) {
+    fn arbitrary_bytes_cause_no_panic(bytes in vec(any::<u8>(), 0..128)) {
         let _ = Message::decode(&bytes.into());
     }
 
@@ -150,9 +150,9 @@ proptest! {
         changes in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut bytes = encoded(&message).to_vec();
-        for (place, byte) in changes {
-            let place = place.index(bytes.len());
-            bytes[place] = byte;
+        for (position, byte) in changes {
+            let position = position.index(bytes.len());
+            bytes[position] = byte;
         }
         if let Ok(read) = Message::decode(&bytes.into()) {
             prop_assert_eq!(Message::decode(&encoded(&read)), Ok(read));

@@ -191,7 +191,7 @@ fn whatever_happens_no_two_members_disagree() {
         cluster.write_max = Duration::from_millis(1 + seed % 3 * 20);
         let mut number = 0u32;
         for _ in 0..120 {
-            trouble(&mut cluster, size);
+            inject_fault(&mut cluster, size);
             cluster.run(Duration::from_millis(50));
             if let Some(leader) = cluster.leader() {
                 for _ in 0..5 {
@@ -204,7 +204,7 @@ fn whatever_happens_no_two_members_disagree() {
     }
 }
 
-fn trouble(cluster: &mut Cluster, size: u16) {
+fn inject_fault(cluster: &mut Cluster, size: u16) {
     let id = node(1 + cluster.prng.below(u64::from(size)) as u16);
     let other = node(1 + cluster.prng.below(u64::from(size)) as u16);
     match cluster.prng.below(30) {

@@ -26,11 +26,11 @@ fn a_leader_steps_down_300_ms_after_it_last_heard_a_majority_in_every_phase() {
 
 #[test]
 fn the_leader_of_a_large_group_waits_longer_for_its_majority() {
-    for (size, patience) in [(8, 300), (9, 600), (32, 1_200)] {
+    for (size, timeout) in [(8, 300), (9, 600), (32, 1_200)] {
         let (mut cluster, leader) = settled(size, 1);
         cluster.isolate(leader);
         // It has heard the last answers up to two heartbeats ago.
-        cluster.run(ms(patience - 101));
+        cluster.run(ms(timeout - 101));
         assert!(cluster.raft(leader).is_leader(), "{size} nodes: too early");
         cluster.run(ms(101));
         assert!(!cluster.raft(leader).is_leader(), "{size} nodes: too late");

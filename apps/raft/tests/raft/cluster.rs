@@ -63,7 +63,7 @@ pub struct Cluster {
     /// Members whose disks never finish a write.
     pub hung: BTreeSet<NodeId>,
     /// Probability per mille that a write damages a snapshot chunk.
-    pub rot: u64,
+    pub corruption: u64,
     /// Additional delay of messages from and to these members.
     pub slow: BTreeMap<NodeId, Duration>,
     /// For each read, the number of entries that were applied somewhere when it started: it must see all of
@@ -102,7 +102,7 @@ impl Cluster {
             write_max: Duration::from_millis(2),
             blocked: BTreeSet::new(),
             hung: BTreeSet::new(),
-            rot: 0,
+            corruption: 0,
             slow: BTreeMap::new(),
             asked: BTreeMap::new(),
             events: Vec::new(),
@@ -236,7 +236,7 @@ impl Cluster {
     }
 
     fn finish_write(&mut self, id: NodeId) {
-        let (now, is_rotten) = (self.now, self.prng.chance(self.rot, 1000));
+        let (now, is_corrupt) = (self.now, self.prng.chance(self.corruption, 1000));
         let member = self.members.get_mut(&id).unwrap();
         let (raft, disk) = (member.raft.as_mut().expect("it runs"), &mut member.disk);
         match member.writes.pop_front().expect("one is done") {
@@ -253,7 +253,7 @@ impl Cluster {
             }
             Write::Part { meta, total, offset, bytes } => {
                 let end = offset + bytes.len() as u64;
-                disk.store_part(offset, &bytes, is_rotten);
+                disk.store_part(offset, &bytes, is_corrupt);
                 raft.handle_snapshot_stored(&meta, end);
                 if end < total {
                     return;

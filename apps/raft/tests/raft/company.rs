@@ -55,7 +55,7 @@ fn a_learner_is_promotable_when_it_has_caught_up_and_is_there() {
 
 /// A member that starts with the maximum number of configurations in its log accepts another one.
 #[test]
-fn a_member_that_remembers_no_more_hears_what_is_committed_and_goes_on() {
+fn a_member_with_a_full_configuration_history_catches_up() {
     let (mut cluster, leader) = settled(4, 16);
     let (other, late) = (cluster.others(leader)[0], cluster.others(leader)[1]);
     let change = |cluster: &mut Cluster, round: usize| {

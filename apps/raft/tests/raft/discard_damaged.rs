@@ -52,7 +52,7 @@ fn ids(count: u16) -> Vec<NodeId> {
 
 /// Two former leaders have each left an entry on their own disk only, where it is damaged.
 #[test]
-fn members_that_wait_for_each_other_let_go() {
+fn members_that_wait_for_each_other_discard_their_entries() {
     let mut cluster = cluster_of(&[(&[1, 1, 2], &[3]), (&[1, 1, 3], &[3]), (&[1, 1], &[])], 1);
     start(&mut cluster, &ids(3));
     cluster.run(Duration::from_secs(5));
@@ -81,7 +81,7 @@ fn a_member_that_is_off_need_not_be_asked() {
 
 /// Two of three had the entry: it may have been committed.
 #[test]
-fn what_a_majority_may_have_had_is_not_let_go() {
+fn a_possibly_committed_entry_is_not_discarded() {
     let mut cluster = cluster_of(&[(&[1, 3], &[2]), (&[1, 3], &[2]), (&[1], &[])], 3);
     start(&mut cluster, &ids(3));
     cluster.run(Duration::from_secs(20));
@@ -107,7 +107,7 @@ fn silence_is_no_denial() {
 /// Logs as several consecutive leaders leave them, with random damage: if a majority had the entries of the
 /// last leader, they are kept, and if an intact copy of every such entry exists, a leader is elected.
 #[test]
-fn nothing_that_a_majority_had_is_let_go() {
+fn random_damage_discards_no_committed_entry() {
     let (mut led, mut let_go) = (0, 0);
     for seed in 0..100 {
         let mut prng = Prng::new(seed);

@@ -88,7 +88,7 @@ fn what_31_followers_are_sent_is_encoded_once() {
         }
     }
     assert_eq!(sent.len(), 2 * 31, "each entry fills a message");
-    let mut places: Vec<*const u8> = sent.iter().map(|bytes| bytes.as_ptr()).collect();
-    places.dedup();
-    assert_eq!(places.len(), 2);
+    let mut addresses: Vec<*const u8> = sent.iter().map(|bytes| bytes.as_ptr()).collect();
+    addresses.dedup();
+    assert_eq!(addresses.len(), 2);
 }

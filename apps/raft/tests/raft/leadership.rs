@@ -112,7 +112,7 @@ fn a_leader_whose_disk_hangs_makes_way() {
 }
 
 #[test]
-fn a_follower_whose_disk_hangs_does_not_stand() {
+fn a_follower_whose_disk_hangs_does_not_campaign() {
     let (mut cluster, leader) = settled(3, 7);
     let hung = cluster.others(leader)[0];
     cluster.hung.insert(hung);
@@ -122,7 +122,7 @@ fn a_follower_whose_disk_hangs_does_not_stand() {
     cluster.crash(leader);
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.leader(), None, "one vote of two");
-    assert!(cluster.status(hung).counters.stands_withheld > 0);
+    assert!(cluster.status(hung).counters.campaigns_withheld > 0);
     cluster.hung.clear();
     cluster.run(SECOND);
     assert!(cluster.leader().is_some());

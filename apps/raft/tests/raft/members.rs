@@ -37,7 +37,7 @@ fn a_node_joins_learns_votes_and_leads() {
 }
 
 #[test]
-fn a_node_without_a_group_never_stands() {
+fn a_node_without_a_group_never_campaigns() {
     let (mut cluster, leader) = settled(3, 2);
     cluster.join(node(4));
     cluster.run(Duration::from_secs(5));
@@ -47,7 +47,7 @@ fn a_node_without_a_group_never_stands() {
 }
 
 #[test]
-fn a_learner_neither_stands_nor_counts() {
+fn a_learner_neither_campaigns_nor_counts() {
     let (mut cluster, leader) = settled(3, 3);
     learn(&mut cluster, node(4));
     let others: Vec<NodeId> = [1, 2, 3].map(node).into_iter().filter(|id| *id != leader).collect();
@@ -323,7 +323,7 @@ fn whatever_happens_while_members_change_no_two_disagree() {
         cluster.write_max = Duration::from_millis(1 + seed % 3 * 10);
         (4..=7).map(node).for_each(|id| cluster.join(id));
         for round in 0..120u32 {
-            trouble(&mut cluster);
+            inject_fault(&mut cluster);
             cluster.run(Duration::from_millis(50));
             let Some(leader) = cluster.leader() else { continue };
             cluster.propose(leader, &round.to_le_bytes());
@@ -360,7 +360,7 @@ fn wanted(cluster: &mut Cluster, leader: NodeId) -> Vec<Change> {
     changes
 }
 
-fn trouble(cluster: &mut Cluster) {
+fn inject_fault(cluster: &mut Cluster) {
     let id = node(1 + cluster.prng.below(7) as u16);
     let other = node(1 + cluster.prng.below(7) as u16);
     match cluster.prng.below(40) {

@@ -19,7 +19,7 @@ fn propose(
 }
 
 /// The commands that the state machine of a member receives: their sizes, and the entries that complete them.
-fn told(cluster: &Cluster, id: NodeId) -> Vec<(LogIndex, usize)> {
+fn assembled(cluster: &Cluster, id: NodeId) -> Vec<(LogIndex, usize)> {
     let mut assembler = Assembler::default();
     let mut commands = Vec::new();
     for entry in &cluster.members[&id].applied {
@@ -59,7 +59,7 @@ fn a_long_command_takes_several_entries_all_or_none() {
     cluster.run(SECOND);
     let expected: Vec<_> = ends.into_iter().zip(lengths).collect();
     for id in cluster.members.keys() {
-        assert_eq!(told(&cluster, *id), expected, "node {id}");
+        assert_eq!(assembled(&cluster, *id), expected, "node {id}");
     }
 }
 
@@ -72,7 +72,7 @@ fn what_can_never_fit_is_too_large() {
 
 /// The leader fails when others have received a part of its command: all members drop it.
 #[test]
-fn a_command_that_a_leader_change_cuts_is_none_for_everybody() {
+fn a_command_cut_by_a_leader_change_is_dropped_everywhere() {
     let (mut cluster, old) = settled(3, 3);
     let end = propose(&mut cluster, old, &command(2_000_000)).unwrap();
     let others = cluster.others(old);
@@ -94,6 +94,6 @@ fn a_command_that_a_leader_change_cuts_is_none_for_everybody() {
     cluster.run(SECOND);
     for id in cluster.members.keys() {
         assert_eq!(cluster.members[id].applied[begins.0 as usize - 1].index, begins);
-        assert_eq!(told(&cluster, *id), [(end, 2_000_000)], "node {id}");
+        assert_eq!(assembled(&cluster, *id), [(end, 2_000_000)], "node {id}");
     }
 }

@@ -247,7 +247,7 @@ fn whatever_happens_no_read_is_stale() {
         cluster.run(SECOND);
         let mut context = 0;
         for _ in 0..150 {
-            trouble(&mut cluster);
+            inject_fault(&mut cluster);
             cluster.run(Duration::from_millis(20));
             let all: Vec<NodeId> = cluster.members.keys().copied().collect();
             for id in all {
@@ -273,7 +273,7 @@ fn off(config: &mut Config) {
     config.lease_reads = false;
 }
 
-fn trouble(cluster: &mut Cluster) {
+fn inject_fault(cluster: &mut Cluster) {
     let size = cluster.members.len() as u64;
     let id = node(1 + cluster.prng.below(size) as u16);
     let other = node(1 + cluster.prng.below(size) as u16);

@@ -60,7 +60,7 @@ fn any_damage_that_leaves_one_copy_is_repaired() {
 
 /// No member has an intact copy: the cluster stops and reports it, instead of continuing without the entry.
 #[test]
-fn what_nobody_has_any_more_is_not_forgotten() {
+fn an_entry_without_an_intact_copy_stops_the_cluster() {
     let (mut cluster, _) = cluster_with(3, 20, 1);
     let commands = cluster.commands();
     for number in 1..=3 {
@@ -109,7 +109,7 @@ fn a_damaged_entry_is_not_taken_for_absent() {
 
 /// The others have compacted the entry: it arrives in a snapshot.
 #[test]
-fn what_is_in_snapshots_only_comes_as_one() {
+fn a_compacted_entry_is_repaired_by_snapshot() {
     let (mut cluster, leader) = cluster_with(3, 30, 4);
     let victim = cluster.others(leader)[0];
     cluster.disk(victim).damaged.insert(LogIndex(7));

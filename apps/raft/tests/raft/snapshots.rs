@@ -14,7 +14,7 @@ use crate::steps::{SECOND, settled};
 const PARTS: u64 = SNAPSHOT_BYTES.div_ceil(limits::SNAPSHOT_PART_MAX_BYTES) as u64;
 
 /// Three members, one of which is down and lacks 200 entries that the others have compacted.
-fn one_missed_what_is_gone(seed: u64) -> (Cluster, NodeId, NodeId) {
+fn one_behind_compaction(seed: u64) -> (Cluster, NodeId, NodeId) {
     let (mut cluster, leader) = settled(3, seed);
     let away = cluster.others(leader)[0];
     cluster.crash(away);
@@ -25,9 +25,9 @@ fn one_missed_what_is_gone(seed: u64) -> (Cluster, NodeId, NodeId) {
 }
 
 #[test]
-fn a_follower_that_missed_what_is_gone_gets_a_snapshot_and_goes_on() {
+fn a_follower_behind_the_compacted_log_catches_up_by_snapshot() {
     for seed in 0..5 {
-        let (mut cluster, leader, away) = one_missed_what_is_gone(seed);
+        let (mut cluster, leader, away) = one_behind_compaction(seed);
         cluster.start(away);
         cluster.run(Duration::from_millis(100));
         assert!(cluster.propose(leader, b"meanwhile"));
@@ -51,7 +51,7 @@ fn a_follower_that_missed_what_is_gone_gets_a_snapshot_and_goes_on() {
 
 #[test]
 fn parts_that_are_lost_are_sent_again() {
-    let (mut cluster, _, away) = one_missed_what_is_gone(6);
+    let (mut cluster, _, away) = one_behind_compaction(6);
     cluster.loss = 200;
     cluster.duplication = 200;
     cluster.start(away);
@@ -64,7 +64,7 @@ fn parts_that_are_lost_are_sent_again() {
 
 #[test]
 fn another_leader_goes_on_where_the_first_stopped() {
-    let (mut cluster, leader, away) = one_missed_what_is_gone(7);
+    let (mut cluster, leader, away) = one_behind_compaction(7);
     cluster.slow.insert(away, Duration::from_millis(5));
     cluster.start(away);
     while cluster.status(away).counters.snapshot_parts_stored < 4 {
@@ -81,13 +81,13 @@ fn another_leader_goes_on_where_the_first_stopped() {
 
 #[test]
 fn a_damaged_snapshot_is_asked_for_again() {
-    let (mut cluster, _, away) = one_missed_what_is_gone(8);
-    cluster.rot = 1000;
+    let (mut cluster, _, away) = one_behind_compaction(8);
+    cluster.corruption = 1000;
     cluster.start(away);
     while cluster.status(away).counters.snapshots_refused == 0 {
         cluster.run(Duration::from_millis(1));
     }
-    cluster.rot = 0;
+    cluster.corruption = 0;
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.status(away).counters.snapshots_installed, 1);
     assert_eq!(cluster.members[&away].applied.len(), cluster.truth.len());
@@ -95,7 +95,7 @@ fn a_damaged_snapshot_is_asked_for_again() {
 
 #[test]
 fn without_a_snapshot_the_leader_asks_again_after_each_heartbeat() {
-    let (mut cluster, leader, away) = one_missed_what_is_gone(9);
+    let (mut cluster, leader, away) = one_behind_compaction(9);
     let snapshot = cluster.disk(leader).snapshot.take();
     cluster.start(away);
     cluster.run(SECOND);
@@ -206,7 +206,7 @@ fn a_snapshot_that_is_of_no_use_is_accepted_without_being_stored() {
 /// Pitfalls 27 and 28: the entries after a snapshot are kept if the log contains the last entry of the
 /// snapshot.
 #[test]
-fn what_lies_behind_a_snapshot_stays_if_it_belongs_there_and_goes_if_not() {
+fn entries_after_a_snapshot_are_kept_only_if_the_log_matches() {
     for (term, last, applied) in [(2, 5, vec![]), (3, 4, vec![])] {
         let mut raft = follower(&[1, 1, 2, 2, 2], 2);
         let meta = meta(4, term);
@@ -337,12 +337,12 @@ fn whatever_happens_to_logs_and_snapshots_no_two_members_disagree() {
         let mut cluster = Cluster::with(3, seed, |config| config.entry_cache_max_bytes = 2_000);
         cluster.loss = seed % 4 * 20;
         cluster.duplication = seed % 3 * 50;
-        cluster.rot = seed % 5 * 10;
+        cluster.corruption = seed % 5 * 10;
         cluster.delay_max = Duration::from_millis(1 + seed % 3 * 10);
         cluster.write_max = Duration::from_millis(1 + seed % 2 * 10);
         (4..=5).map(node).for_each(|id| cluster.join(id));
         for round in 0..100u32 {
-            trouble(&mut cluster);
+            inject_fault(&mut cluster);
             cluster.run(Duration::from_millis(50));
             let Some(leader) = cluster.leader() else { continue };
             for _ in 0..3 {
@@ -364,7 +364,7 @@ fn whatever_happens_to_logs_and_snapshots_no_two_members_disagree() {
     assert!(installed > 50 && refused > 2, "it has happened: {installed}, {refused}");
 }
 
-fn trouble(cluster: &mut Cluster) {
+fn inject_fault(cluster: &mut Cluster) {
     let id = node(1 + cluster.prng.below(5) as u16);
     match cluster.prng.below(30) {
         0 => cluster.crash(id),

@@ -16,7 +16,7 @@ use crate::steps::ms;
 const VOTERS: u16 = 32;
 const FLUSH: Duration = Duration::from_micros(500);
 
-enum What {
+enum Input {
     Arrives(NodeId, Message),
     Written(Ticket),
     Unreachable(NodeId),
@@ -44,7 +44,7 @@ impl Host {
 struct Election {
     members: BTreeMap<NodeId, RaftNode>,
     queue: BinaryHeap<Reverse<(Instant, u64, u16)>>,
-    events: Vec<Option<What>>,
+    events: Vec<Option<Input>>,
     prng: Prng,
     delay: Duration,
     host: Host,
@@ -91,12 +91,12 @@ impl Election {
     fn on(mut self, host: Host, noticed: Instant) -> Election {
         self.host = host;
         for id in self.members.keys().copied().collect::<Vec<_>>() {
-            self.schedule(noticed, id, What::Unreachable(self.leader));
+            self.schedule(noticed, id, Input::Unreachable(self.leader));
         }
         self
     }
 
-    fn schedule(&mut self, at: Instant, node: NodeId, what: What) {
+    fn schedule(&mut self, at: Instant, node: NodeId, what: Input) {
         self.queue.push(Reverse((at, self.events.len() as u64, node.get())));
         self.events.push(Some(what));
     }
@@ -105,7 +105,7 @@ impl Election {
         let half = Duration::from_nanos(self.delay.as_nanos() / 2);
         let delay = self.prng.duration_between(half, self.delay);
         if self.members.contains_key(&to) {
-            self.schedule(now + delay, to, What::Arrives(from, message));
+            self.schedule(now + delay, to, Input::Arrives(from, message));
         }
     }
 
@@ -123,16 +123,16 @@ impl Election {
             let node = NodeId::new(node).unwrap();
             let what = self.events[number as usize].take().expect("it happens once");
             let raft = self.members.get_mut(&node).unwrap();
-            if matches!(what, What::Wakes) && raft.poll_timeout().is_none_or(|at| at > due) {
+            if matches!(what, Input::Wakes) && raft.poll_timeout().is_none_or(|at| at > due) {
                 // Its timer was reset.
                 continue;
             }
             let now = self.host.take(due);
             match what {
-                What::Arrives(from, message) => raft.handle_message(from, message, now),
-                What::Written(ticket) => raft.handle_persisted(ticket, now),
-                What::Unreachable(peer) => raft.handle_peer_unreachable(peer, now),
-                What::Wakes => raft.handle_timeout(now),
+                Input::Arrives(from, message) => raft.handle_message(from, message, now),
+                Input::Written(ticket) => raft.handle_persisted(ticket, now),
+                Input::Unreachable(peer) => raft.handle_peer_unreachable(peer, now),
+                Input::Wakes => raft.handle_timeout(now),
             }
             if let Some((term, stood)) = self.drain(node, now) {
                 return (term, stood, now);
@@ -155,7 +155,7 @@ impl Election {
             match output {
                 Output::Send { to, message } => self.transmit(to, node, message, now),
                 Output::Persist(persist) => {
-                    self.schedule(now + FLUSH, node, What::Written(persist.ticket));
+                    self.schedule(now + FLUSH, node, Input::Written(persist.ticket));
                 }
                 Output::Event(Event::Standing { term }) => {
                     self.stood.insert(node, (term, now));
@@ -169,7 +169,7 @@ impl Election {
             return self.stood.get(&node).copied();
         }
         let at = raft.poll_timeout()?;
-        self.schedule(at, node, What::Wakes);
+        self.schedule(at, node, Input::Wakes);
         None
     }
 }
@@ -206,7 +206,7 @@ fn votes_are_split_when_messages_take_longer_than_the_whole_span() {
 /// Waking a machine takes half a millisecond, and two processors serve all machines, so messages take longer
 /// than the distance of ranks.
 #[test]
-fn on_a_crowded_host_few_ask_and_one_stands() {
+fn a_crowded_host_has_few_pre_votes_and_one_candidate() {
     let elections = 500;
     let mut all = Vec::new();
     let (mut asked, mut stood) = (0, 0);

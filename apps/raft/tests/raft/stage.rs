@@ -22,7 +22,7 @@
 //! | `change 1 learn 4 promote 4 demote 2 remove 3` | tells 1 to change the members, in one step |
 //! | `snapshot 1` | 1 takes a snapshot of what it has applied, and compacts its log |
 //! | `store 3`, `install 3`, `refuse 3` | the disk of 3 stores a chunk; installs the snapshot; rejects it |
-//! | `rot 2 3` | damages entry 3 on the disk of 2, which notices when it reads it |
+//! | `corruption 2 3` | damages entry 3 on the disk of 2, which notices when it reads it |
 //! | `unreachable 2 1` | reports to 2 that 1 is unreachable |
 //! | `status`, `logs` | prints the status of the members, or their logs |
 
@@ -60,7 +60,7 @@ pub struct Stage {
     has_leases: bool,
     batch_max_entries: Option<usize>,
     is_quiet: bool,
-    told: String,
+    output: String,
 }
 
 fn id(word: &str) -> NodeId {
@@ -74,12 +74,12 @@ fn pair(word: &str) -> (NodeId, NodeId) {
 
 impl Stage {
     /// The output since the last call.
-    pub fn take_told(&mut self) -> String {
-        if self.told.is_empty() { "nothing\n".into() } else { std::mem::take(&mut self.told) }
+    pub fn take_output(&mut self) -> String {
+        if self.output.is_empty() { "nothing\n".into() } else { std::mem::take(&mut self.output) }
     }
 
-    fn tell(&mut self, text: &str) {
-        writeln!(self.told, "{text}").unwrap();
+    fn print(&mut self, text: &str) {
+        writeln!(self.output, "{text}").unwrap();
     }
 
     pub fn perform(&mut self, line: &str) {
@@ -214,7 +214,7 @@ impl Stage {
             return;
         }
         if !self.is_quiet {
-            self.tell(&format!("{from}>{to} {}", show(&message)));
+            self.print(&format!("{from}>{to} {}", show(&message)));
         }
         let now = self.now;
         self.raft(to).handle_message(from, message, now);
@@ -308,7 +308,7 @@ impl Stage {
     /// Reports a rejected request, and carries out the outputs.
     fn finish<T>(&mut self, id: NodeId, result: Result<T, impl std::fmt::Display>) {
         if let Err(error) = result {
-            self.tell(&format!("{id} rejects: {error}"));
+            self.print(&format!("{id} rejects: {error}"));
         }
         self.drain(id);
     }
@@ -324,11 +324,11 @@ impl Stage {
                 },
                 Output::Apply(entries) => {
                     let last = entries.last().expect("never empty").index;
-                    self.tell(&format!("{id} applies {}", entries_in_words(&entries)));
+                    self.print(&format!("{id} applies {}", entries_in_words(&entries)));
                     self.raft(id).handle_applied(last);
                 }
                 Output::Repair(entry) => {
-                    self.tell(&format!("{id} repairs {}/{}", entry.index, entry.term));
+                    self.print(&format!("{id} repairs {}/{}", entry.index, entry.term));
                     assert!(self.actor(id).disk.repair(&entry), "it is what was there");
                     self.raft(id).handle_repaired(entry.index);
                 }
@@ -347,22 +347,22 @@ impl Stage {
                 }
                 Output::StoreSnapshot { meta, offset, bytes, .. } => {
                     let index = meta.index;
-                    self.tell(&format!("{id} stores the snapshot up to {index} from {offset} on"));
+                    self.print(&format!("{id} stores the snapshot up to {index} from {offset} on"));
                     self.actor(id).parts.push_back((*meta, offset, bytes));
                 }
                 Output::RestoreState { meta } => {
-                    self.tell(&format!(
+                    self.print(&format!(
                         "{id} restores the state after {}/{}",
                         meta.index, meta.term
                     ));
                 }
                 Output::ReadReady { context, index } => {
-                    self.tell(&format!("{id} answers read {context} after entry {index}"));
+                    self.print(&format!("{id} answers read {context} after entry {index}"));
                 }
                 Output::ReadFailed { context } => {
-                    self.tell(&format!("{id} fails read {context}"));
+                    self.print(&format!("{id} fails read {context}"));
                 }
-                Output::Event(event) => self.tell(&format!("{id}: {event}")),
+                Output::Event(event) => self.print(&format!("{id}: {event}")),
             }
         }
         self.raft(id).check_invariants();
@@ -391,7 +391,7 @@ impl Stage {
             }
             lines.push(line);
         }
-        lines.iter().for_each(|line| self.tell(line));
+        lines.iter().for_each(|line| self.print(line));
     }
 
     fn logs(&mut self) {
@@ -403,6 +403,6 @@ impl Stage {
                 terms.map(|term| term.map_or("-".into(), |term| term.to_string())).collect();
             lines.push(format!("{id}: {}", terms.join(" ")));
         }
-        lines.iter().for_each(|line| self.tell(line));
+        lines.iter().for_each(|line| self.print(line));
     }
 }

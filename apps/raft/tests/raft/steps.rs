@@ -75,7 +75,7 @@ impl Cluster {
     /// Ends all faults. There must be a leader within this time, and then all members must catch up.
     pub fn assert_recovers(&mut self, within: Duration, seed: u64) {
         self.heal();
-        (self.loss, self.rot) = (0, 0);
+        (self.loss, self.corruption) = (0, 0);
         while let Some((&id, _)) = self.members.iter().find(|(_, it)| it.raft.is_none()) {
             self.start(id);
         }

@@ -23,7 +23,7 @@ fn replay(transcript: &str) -> String {
         }
         if commands.iter().any(|line| !line.starts_with('#')) {
             replayed.push_str("----\n");
-            replayed.push_str(&stage.take_told());
+            replayed.push_str(&stage.take_output());
         }
         replayed.push('\n');
     }
@@ -46,8 +46,8 @@ fn transcripts_are_what_happens() {
             .zip(replayed.lines().zip(expected.lines()))
             .find(|(_, (happens, written))| happens != written)
         {
-            let place = format!("{}:{number}", path.display());
-            panic!("{place}: {happens:?}, not {written:?} (UPDATE_TRANSCRIPTS=1 writes it)");
+            let location = format!("{}:{number}", path.display());
+            panic!("{location}: {happens:?}, not {written:?} (UPDATE_TRANSCRIPTS=1 writes it)");
         } else {
             assert_eq!(replayed.len(), expected.len(), "{} ends too early", path.display());
         }

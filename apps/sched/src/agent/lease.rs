@@ -7,7 +7,7 @@ use crate::NodeKey;
 use crate::message::Message;
 use crate::output::Outbox;
 use crate::planted::Bug;
-use crate::state::{Reign, State};
+use crate::state::{ControllerTerm, State};
 
 const RENEW_AFTER: Duration = Duration::from_millis(SCHED_RENEW_AFTER_MS);
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
@@ -17,8 +17,8 @@ pub(super) struct Lease {
     session: LogIndex,
     /// When the latest renewal that was granted had been sent. The leader counts from a later moment.
     renewed: Option<Instant>,
-    /// When the last renewal was sent, to whom, and during which reign.
-    asked: Option<(Instant, NodeKey, Option<Reign>)>,
+    /// When the last renewal was sent, to whom, and during which term.
+    asked: Option<(Instant, NodeKey, Option<ControllerTerm>)>,
 }
 
 impl Lease {

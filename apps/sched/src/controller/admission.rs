@@ -7,7 +7,7 @@ use super::placement::siblings;
 use super::preemption::Claimant;
 use super::rollout::Rollout;
 use super::slice::{Allowed, Progress, Slice};
-use crate::room::{Host, Room};
+use crate::room::{Capacity, Host};
 use crate::state::{Container, Pending, Phase, State, Step};
 use crate::{Name, PlacementGroup, ReplicaId};
 
@@ -93,7 +93,7 @@ pub(super) fn displace(
     Some(trial)
 }
 
-/// A plan that gives a replica the seat of a reservation, if the rules of its groups allow one.
+/// A plan that gives a replica the allocation of a reservation, if the rules of its groups allow one.
 pub(super) fn use_reservation(
     id: &ReplicaId,
     container: &Container,
@@ -105,7 +105,7 @@ pub(super) fn use_reservation(
     for (&number, record) in records {
         let reservation = ReplicaId { container: id.container.clone(), number };
         if (record.phase, record.revision) != (Phase::Reserved, target.number)
-            || slice.seat(&reservation, record).is_none()
+            || slice.allocation(&reservation, record).is_none()
         {
             continue;
         }
@@ -186,9 +186,9 @@ pub(crate) struct Numbers<'a> {
 }
 
 impl<'a> Numbers<'a> {
-    /// `planned` are further members, which have no seat yet.
+    /// `planned` are further members, which have no allocation yet.
     pub(crate) fn new(
-        room: &Room,
+        room: &Capacity,
         name: &'a Name,
         container: &'a Container,
         planned: &[Member<'_>],
@@ -196,15 +196,16 @@ impl<'a> Numbers<'a> {
         let (target, mut partitions, mut stride) = (container.target(), alloc::vec![(0, 1)], 1);
         let constraints = &target.template.constraints;
         for group in constraints.groups.iter().filter(|_| constraints.partition.is_none()) {
-            let Some(roster) = room.groups().get(group) else { continue };
-            let Some(PlacementGroup::Partition { partitions: count }) = roster.group.rule else {
+            let Some(membership) = room.groups().get(group) else { continue };
+            let Some(PlacementGroup::Partition { partitions: count }) = membership.group.rule
+            else {
                 continue;
             };
             // Among so many, one is always empty and has a free number.
-            let enough = roster.members.len()
+            let enough = membership.members.len()
                 + planned.len()
                 + container.replicas.len()
-                + container.policy.places();
+                + container.policy.replicas_and_reserved();
             partitions = (1..=usize::from(count).min(enough + 1)).map(|first| (0, first)).collect();
             stride = count.into();
             let mut add = |partition: u16| {
@@ -212,13 +213,17 @@ impl<'a> Numbers<'a> {
                     *members += 1;
                 }
             };
-            for (_, seat) in roster.members.iter().filter(|(_, seat)| !seat.role.is_leaving()) {
-                let own =
-                    container.replicas.get(&seat.id.number).filter(|_| seat.id.container == *name);
+            for (_, allocation) in
+                membership.members.iter().filter(|(_, allocation)| !allocation.role.is_leaving())
+            {
+                let own = container
+                    .replicas
+                    .get(&allocation.id.number)
+                    .filter(|_| allocation.id.container == *name);
                 // Its reservations and old replicas are what the new ones replace.
                 if own.is_none_or(|it| it.revision == target.number && it.phase != Phase::Reserved)
                 {
-                    add(seat.partition(count));
+                    add(allocation.partition(count));
                 }
             }
             for member in planned.iter().filter(|member| member.groups().contains(group)) {

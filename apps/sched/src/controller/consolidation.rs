@@ -6,7 +6,7 @@ use super::defragmentation::{Eligibility, cost, relocate};
 use super::placement::Draft;
 use super::repacking::{SLICE_WORK, allowed, is_pinned, needs, problem};
 use crate::packing::{Allowed, Mix, Plan, Search, Vector};
-use crate::room::{Room, Seat};
+use crate::room::{Allocation, Capacity};
 use crate::state::State;
 use crate::{NodeKey, ReplicaId, SchedulingStrategy};
 
@@ -21,11 +21,11 @@ pub(super) type Moves = Vec<(ReplicaId, NodeKey)>;
 pub(super) struct Consolidation {
     draft: Draft,
     /// The room without the replicas that may move.
-    rest: Room,
+    rest: Capacity,
     /// The number of nodes that were visited.
     visited: usize,
     /// Those replicas, and their nodes.
-    seats: Vec<Seat>,
+    seats: Vec<Allocation>,
     items: Vec<(Vector, Allowed)>,
     homes: Plan,
     search: Option<Search>,
@@ -92,18 +92,19 @@ impl Consolidation {
         let (room, index) = (&self.draft.room, self.visited);
         let host = &room.hosts()[index];
         (self.visited, *work) = (index + 1, *work + 1 + 4 * host.seats.len());
-        for seat in host.seats.iter().filter(|_| host.is_open()) {
-            match Eligibility::of(state, seat) {
+        for allocation in host.seats.iter().filter(|_| host.is_open()) {
+            match Eligibility::of(state, allocation) {
                 Some(it) if it.strategy != SchedulingStrategy::BinPack => {}
                 Some(it) if it.settled_ms > clock_ms => {
                     self.settled_ms = self.settled_ms.min(it.settled_ms)
                 }
                 Some(_) => {
-                    let allowed = allowed(room, &seat.id, &seat.revision, host.key, work);
+                    let allowed =
+                        allowed(room, &allocation.id, &allocation.revision, host.key, work);
                     if !is_pinned(&allowed) {
-                        self.rest.remove(host.key, &seat.id);
-                        self.seats.push(seat.clone());
-                        self.items.push((needs(&seat.revision), allowed));
+                        self.rest.remove(host.key, &allocation.id);
+                        self.seats.push(allocation.clone());
+                        self.items.push((needs(&allocation.revision), allowed));
                         self.homes.push(Some(index as u16));
                     }
                 }
@@ -149,7 +150,7 @@ impl Schedule {
     /// Tries the next move. Returns `None` if there is no order, or the moves cost more than a node is worth.
     fn step(
         &mut self,
-        seats: &[Seat],
+        seats: &[Allocation],
         items: &[(Vector, Allowed)],
         work: &mut usize,
     ) -> Option<()> {
@@ -157,7 +158,7 @@ impl Schedule {
         let is_stuck = self.blocked >= self.left.len();
         (self.blocked < 2 * self.left.len()).then_some(())?;
         let mut journey = self.left.remove(0);
-        let (seat, room) = (&seats[journey.item], &self.draft.room);
+        let (allocation, room) = (&seats[journey.item], &self.draft.room);
         let may_wait_at = |node: NodeKey| {
             let allowed = items[journey.item].1.as_ref().zip(room.index_of(node));
             !journey.has_stepped_aside && allowed.is_none_or(|(allowed, index)| allowed[index])
@@ -166,12 +167,16 @@ impl Schedule {
         *work += 4 + room.hosts().len() / 4;
         let strategy = SchedulingStrategy::FirstFit;
         self.blocked += 1;
-        if let Ok(spot) =
-            self.draft.choose(&seat.id, &seat.revision, strategy, &|it| is_next(it.key), work)
-        {
-            self.cost += cost(room.host(journey.from)?, seat);
-            relocate(&mut self.draft.room, seat, journey.from, spot);
-            self.moves.push((seat.id.clone(), spot.node));
+        if let Ok(spot) = self.draft.choose(
+            &allocation.id,
+            &allocation.revision,
+            strategy,
+            &|it| is_next(it.key),
+            work,
+        ) {
+            self.cost += cost(room.host(journey.from)?, allocation);
+            relocate(&mut self.draft.room, allocation, journey.from, spot);
+            self.moves.push((allocation.id.clone(), spot.node));
             (self.blocked, journey.from, journey.has_stepped_aside) = (0, spot.node, true);
         }
         self.left.extend((journey.from != journey.to).then_some(journey));

@@ -13,7 +13,7 @@ use super::placement::{Draft, siblings};
 use super::repacking::{SLICE_WORK, allowed};
 use crate::packing::{Mix, nodes_bound};
 use crate::resources::MEMORY;
-use crate::room::{Host, Role, Room, Seat};
+use crate::room::{Allocation, Capacity, Host, Role};
 use crate::state::{Reason, Spot, State, Step};
 use crate::{NodeKey, ReplicaId, SchedulingStrategy};
 
@@ -43,7 +43,7 @@ enum Task {
     Consolidating(Box<Consolidation>),
     /// With whether the last of the moves has been proposed.
     Moving(Moves, bool),
-    /// With the places of the next node and seat.
+    /// With the indices of the next node and allocation.
     Scanning(usize, usize),
 }
 
@@ -114,7 +114,9 @@ impl Defragmenter {
                 }
                 return step;
             }
-            &mut Task::Scanning(host, seat) => return self.scan(state, (host, seat), clock_ms),
+            &mut Task::Scanning(host, allocation) => {
+                return self.scan(state, (host, allocation), clock_ms);
+            }
         }
         None
     }
@@ -147,20 +149,21 @@ impl Defragmenter {
         for (index, host) in hosts.enumerate().skip(first) {
             work += 4;
             let is_fragmented = host.is_open() && mix.waste(&room.free(host)) > GAIN_MIN;
-            while let Some(seat) = host.seats.get(next).filter(|_| is_fragmented) {
+            while let Some(allocation) = host.seats.get(next).filter(|_| is_fragmented) {
                 if work >= SLICE_WORK {
                     return None;
                 }
                 (next, work) = (next + 1, work + 1);
                 self.task = Task::Scanning(index, next);
-                let Some(Eligibility { settled_ms, .. }) = Eligibility::of(state, seat) else {
+                let Some(Eligibility { settled_ms, .. }) = Eligibility::of(state, allocation)
+                else {
                     continue;
                 };
-                match better_spot(&draft, host, seat, &mut work) {
+                match better_spot(&draft, host, allocation, &mut work) {
                     Some(_) if settled_ms > clock_ms => {
                         self.settled_ms = self.settled_ms.min(settled_ms)
                     }
-                    Some(to) => return Some(step(seat, to)),
+                    Some(to) => return Some(step(allocation, to)),
                     None => {}
                 }
             }
@@ -181,33 +184,39 @@ pub(super) struct Eligibility {
 }
 
 impl Eligibility {
-    pub(super) fn of(state: &State, seat: &Seat) -> Option<Eligibility> {
-        let container = state.containers().get(&seat.id.container)?;
-        let replica = container.replicas.get(&seat.id.number)?;
+    pub(super) fn of(state: &State, allocation: &Allocation) -> Option<Eligibility> {
+        let container = state.containers().get(&allocation.id.container)?;
+        let replica = container.replicas.get(&allocation.id.number)?;
         let is_calm = container.update.is_none()
             && state.hindrance(replica).is_none()
             && replica.recent_failures(state.clock_ms()) < FAILURES_MAX;
         let settled_ms = replica.settled_ms.saturating_add(state.settings().settle_ms.into());
-        (seat.role == Role::Resident && container.policy.is_movable && is_calm)
+        (allocation.role == Role::Resident && container.policy.is_movable && is_calm)
             .then_some(Eligibility { strategy: container.policy.strategy, settled_ms })
     }
 }
 
 /// What moving a replica away from a node costs, in the unit of the score. Its memory has to be copied.
-pub(super) fn cost(host: &Host, seat: &Seat) -> u64 {
+pub(super) fn cost(host: &Host, allocation: &Allocation) -> u64 {
     let unit = host.capacity.amounts[MEMORY].div_ceil(1_024).max(1);
-    Mix::NODE / 256 + seat.revision.template.resources.memory_bytes / unit * (Mix::NODE / 8 / 1_024)
+    Mix::NODE / 256
+        + allocation.revision.template.resources.memory_bytes / unit * (Mix::NODE / 8 / 1_024)
 }
 
 /// Changes a room as a migration that has succeeded would.
-pub(super) fn relocate(room: &mut Room, seat: &Seat, from: NodeKey, to: Spot) {
-    room.remove(from, &seat.id);
-    room.add(to.node, &Seat { gpus: to.gpus, ..seat.clone() });
+pub(super) fn relocate(room: &mut Capacity, allocation: &Allocation, from: NodeKey, to: Spot) {
+    room.remove(from, &allocation.id);
+    room.add(to.node, &Allocation { gpus: to.gpus, ..allocation.clone() });
 }
 
 /// It is on a node in use, in the same domains, and brings no more replicas of a container together.
-fn better_spot(draft: &Draft, from: &Host, seat: &Seat, work: &mut usize) -> Option<Spot> {
-    let (room, Seat { id, revision, .. }) = (&draft.room, seat);
+fn better_spot(
+    draft: &Draft,
+    from: &Host,
+    allocation: &Allocation,
+    work: &mut usize,
+) -> Option<Spot> {
+    let (room, Allocation { id, revision, .. }) = (&draft.room, allocation);
     let (allowed, crowd) =
         (allowed(room, id, revision, from.key, work), siblings(from, &id.container));
     let is_allowed = |host: &Host| {
@@ -219,26 +228,27 @@ fn better_spot(draft: &Draft, from: &Host, seat: &Seat, work: &mut usize) -> Opt
     *work += room.hosts().len();
     let to = draft.choose(id, revision, SchedulingStrategy::BestFit, &is_allowed, work).ok()?;
     let mut after = room.clone();
-    relocate(&mut after, seat, from.key, to);
-    let waste = |room: &Room| {
+    relocate(&mut after, allocation, from.key, to);
+    let waste = |room: &Capacity| {
         let hosts = [from.key, to.node].into_iter().filter_map(|node| room.host(node));
         hosts.map(|host| draft.mix().waste(&room.free(host))).sum::<u64>()
     };
-    (waste(room) > waste(&after) + GAIN_MIN + cost(from, seat)).then_some(to)
+    (waste(room) > waste(&after) + GAIN_MIN + cost(from, allocation)).then_some(to)
 }
 
 /// The step for a move of a plan, unless that is no longer possible.
 fn verify(state: &State, id: &ReplicaId, to: NodeKey) -> Option<Step> {
     let (draft, from) = (Draft::of(state), state.replica(id)?.node);
-    let seat = draft.room.host(from)?.seat(id)?;
-    Eligibility::of(state, seat)?;
+    let allocation = draft.room.host(from)?.allocation(id)?;
+    Eligibility::of(state, allocation)?;
     let (allowed, index) =
-        (allowed(&draft.room, id, &seat.revision, from, &mut 0), draft.room.index_of(to)?);
+        (allowed(&draft.room, id, &allocation.revision, from, &mut 0), draft.room.index_of(to)?);
     let is_target = |host: &Host| host.key == to && allowed.as_ref().is_none_or(|it| it[index]);
-    let spot = draft.choose(id, &seat.revision, SchedulingStrategy::FirstFit, &is_target, &mut 0);
-    Some(step(seat, spot.ok()?))
+    let spot =
+        draft.choose(id, &allocation.revision, SchedulingStrategy::FirstFit, &is_target, &mut 0);
+    Some(step(allocation, spot.ok()?))
 }
 
-fn step(seat: &Seat, to: Spot) -> Step {
-    Step::Move { replica: seat.id.clone(), to, reason: Reason::Defragmentation }
+fn step(allocation: &Allocation, to: Spot) -> Step {
+    Step::Move { replica: allocation.id.clone(), to, reason: Reason::Defragmentation }
 }

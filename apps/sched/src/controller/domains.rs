@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::slice::Slice;
-use crate::room::{Host, Room};
+use crate::room::{Capacity, Host};
 use crate::spec::Group;
 use crate::{ResourceRequirement, SchedulingStrategy};
 
@@ -91,7 +91,7 @@ impl Domains {
             .map(move |key| (self, *key as u32 as usize))
     }
 
-    pub(super) fn contains(&self, room: &Room, domain: usize, host: &Host) -> bool {
+    pub(super) fn contains(&self, room: &Capacity, domain: usize, host: &Host) -> bool {
         room.index_of(host.key).is_some_and(|index| self.of_hosts[index] == domain)
     }
 }

@@ -75,7 +75,7 @@ struct Level {
     tried: Vec<NodeKey>,
     has_tried_reservations: bool,
     is_skipped: bool,
-    /// How many other members have had this place in the order.
+    /// How many other members have had this index in the order.
     turns: usize,
 }
 
@@ -120,10 +120,12 @@ fn binds(state: &State, group: &Name) -> bool {
 
 /// Whether the first member of a group decides where others have to go.
 fn is_adrift(state: &State, name: &Name) -> bool {
-    let rosters = state.room().groups();
-    let Some(own) = rosters.get(name).filter(|own| own.members.is_empty()) else { return false };
+    let memberships = state.room().groups();
+    let Some(own) = memberships.get(name).filter(|own| own.members.is_empty()) else {
+        return false;
+    };
     let mut near =
-        rosters.iter().filter(|(other, _)| *other != name && are_tied(state, name, other));
+        memberships.iter().filter(|(other, _)| *other != name && are_tied(state, name, other));
     match near.next() {
         Some(first) => near.chain([first]).all(|(_, other)| other.members.is_empty()),
         None => own.group.rule == Some(PlacementGroup::Cluster),
@@ -279,7 +281,7 @@ impl<'a> Party<'a> {
     }
 
     /// A depth-first search, which revises nothing once the work has reached `end`. If it fails, it returns
-    /// the place of the last member that it has got to.
+    /// the index of the last member that it has got to.
     fn attempt(
         &self,
         order: &mut [usize],
@@ -331,10 +333,11 @@ impl<'a> Party<'a> {
 
     /// Whether these choices can lead to a plan that places somebody, and leaves no gang in part.
     fn is_viable(&self, order: &[usize], levels: &[Level], mode: Mode) -> bool {
-        let is_skipped = |place: usize| levels.get(place).is_some_and(|level| level.is_skipped);
+        let is_skipped =
+            |position: usize| levels.get(position).is_some_and(|level| level.is_skipped);
         let can_complete = |(group, missing): &(&Name, usize)| {
-            let is_in = |place: &usize| {
-                !is_skipped(*place) && self.members[order[*place]].groups().contains(group)
+            let is_in = |position: &usize| {
+                !is_skipped(*position) && self.members[order[*position]].groups().contains(group)
             };
             let mut places = (0..order.len()).filter(is_in).peekable();
             let has_begun = places.peek().is_some_and(|first| *first < levels.len() || !mode.skips);

@@ -1,7 +1,7 @@
 //! The leader's side of leases. Renewals stay in its memory, and only expiry is logged.
 //!
-//! A renewal is granted after a read that began after it arrived, if the state then still shows this reign.
-//! So any later reign begins after the renewal was sent, and may let a lease expire a full lease after that.
+//! A renewal is granted after a read that began after it arrived, if the state then still shows this term.
+//! So any later term begins after the renewal was sent, and may let a lease expire a full lease after that.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -65,8 +65,8 @@ impl Leases {
 
     pub(super) fn handle_outcome(&mut self, ticket: Ticket, is_done: bool, now: Instant) {
         self.expiries.handle_outcome(ticket, is_done, now);
-        if let Ok(place) = self.reads.binary_search(&ticket) {
-            self.reads.remove(place);
+        if let Ok(position) = self.reads.binary_search(&ticket) {
+            self.reads.remove(position);
             if is_done {
                 self.confirmed = self.confirmed.max(ticket);
             }
@@ -75,14 +75,14 @@ impl Leases {
 
     /// Extends the leases that had not run out before a pause.
     pub(super) fn handle_pause(&mut self, since: Instant, now: Instant) {
-        for (_, lease) in &mut self.leases {
+        for lease in self.leases.values_mut() {
             if lease.deadline > since {
                 lease.deadline += now.since(since);
             }
         }
     }
 
-    /// Called only while the state shows this reign.
+    /// Called only while the state shows this term.
     pub(super) fn advance(&mut self, state: &State, outbox: &mut Outbox, now: Instant) {
         if self.needs_read && self.reads.len() < SCHED_RENEWALS_PER_NODE_MAX * state.nodes().len() {
             let ticket = outbox.take_ticket();
@@ -106,7 +106,7 @@ impl Leases {
         }
     }
 
-    /// A session that is new to this reign gets a full lease: an earlier one may just have renewed it.
+    /// A session that is new to this term gets a full lease: an earlier one may just have renewed it.
     fn follow_sessions(&mut self, state: &State, now: Instant) {
         self.leases.retain(|node, lease| state.has_session(*node, lease.session));
         for (&key, node) in state.nodes().iter().filter(|(_, node)| node.is_live) {

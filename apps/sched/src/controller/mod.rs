@@ -1,6 +1,6 @@
 //! The part that runs on the leader: it grants leases, and plans.
 //!
-//! A leader acts only after the log has recorded its reign, and its commands name that reign. So whoever
+//! A leader acts only after the log has recorded its term, and its commands name that term. So whoever
 //! wrongly believes to lead can neither grant a lease nor end one.
 
 pub(crate) mod admission;
@@ -41,7 +41,7 @@ pub(crate) struct Controller {
     /// The members of the cluster, once they are known.
     members: Option<Vec<NodeKey>>,
     claims: Proposer,
-    /// The last reign that this node has taken up. It is never resumed, because what it promised is
+    /// The last term that this node has taken up. It is never resumed, because what it promised is
     /// forgotten.
     reign: LogIndex,
     office: Option<(Leases, Planner)>,
@@ -53,7 +53,7 @@ impl Controller {
         Controller { id, boot, prng, is_leader: false, members: None, claims, reign, office: None }
     }
 
-    pub(crate) fn is_in_office(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.office.is_some()
     }
 

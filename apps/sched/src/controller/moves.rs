@@ -135,14 +135,17 @@ fn new_domains(
 ) -> Option<Domains> {
     let room = &slice.room.room;
     let is_cordoned = |node: NodeKey| room.host(node).is_some_and(|host| host.is_cordoned);
-    let (name, roster) = revision.template.constraints.groups.iter().find_map(|name| {
-        let roster = room.groups().get(name)?;
-        let is_leaving = roster.group.rule == Some(PlacementGroup::Cluster)
-            && roster.members.iter().all(|(node, _)| is_cordoned(*node));
-        is_leaving.then_some((name, roster))
+    let (name, membership) = revision.template.constraints.groups.iter().find_map(|name| {
+        let membership = room.groups().get(name)?;
+        let is_leaving = membership.group.rule == Some(PlacementGroup::Cluster)
+            && membership.members.iter().all(|(node, _)| is_cordoned(*node));
+        is_leaving.then_some((name, membership))
     })?;
     let mut demand = Demand::default();
-    roster.members.iter().for_each(|(_, seat)| demand.add(&seat.revision.template.resources));
+    membership
+        .members
+        .iter()
+        .for_each(|(_, allocation)| demand.add(&allocation.revision.template.resources));
     Some(Domains::rank(state.group(name.as_str())?, &demand, container.policy.strategy, slice))
 }
 
@@ -156,10 +159,11 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
         return done(Departure::Migrates { to: migration.to.node });
     }
     let host = slice.room.room.host(replica.node).filter(|host| host.is_cordoned);
-    let Some(host) = host.filter(|_| slice.seat(id, replica).is_some()) else {
+    let Some(host) = host.filter(|_| slice.allocation(id, replica).is_some()) else {
         return done(Departure::Stops);
     };
-    let departures = host.seats.iter().filter(|seat| seat.role == Role::Departing).count();
+    let departures =
+        host.seats.iter().filter(|allocation| allocation.role == Role::Departing).count();
     slice.work += 1 + host.seats.len() / 16;
     if replica.phase.is_dormant() {
         slice.stop(id, replica, None);
@@ -232,19 +236,19 @@ pub(super) fn mend(
     let room = &slice.room.room.clone();
     let request = room.request(id, revision);
     let verdict = request.verdict(index);
-    let rosters = room.groups().iter().filter(|(name, roster)| {
+    let memberships = room.groups().iter().filter(|(name, membership)| {
         let is_related = |own: &Name| {
             *name == own
-                || roster.group.related().any(|other| other == own)
+                || membership.group.related().any(|other| other == own)
                 || state
                     .group(own.as_str())
                     .is_some_and(|it| it.related().any(|other| other == *name))
         };
         revision.template.constraints.groups.iter().any(is_related)
     });
-    let mut members = rosters.flat_map(|(_, roster)| &roster.members);
+    let mut members = memberships.flat_map(|(_, membership)| &membership.members);
     if (verdict.obstacle.is_none() && !verdict.breaks_soft_rule())
-        || members.any(|(_, seat)| seat.role != Role::Resident)
+        || members.any(|(_, allocation)| allocation.role != Role::Resident)
         || !slice.may_migrate(state)
         || mobility(container, replica, slice) != Mobility::Now
     {

@@ -35,7 +35,7 @@ pub(crate) struct Pass {
     cursor: Option<Name>,
     is_surveyed: bool,
     tasks: Vec<(Task, ReplicaId)>,
-    /// The rank of each task in the high half, and its place in `tasks` in the low one.
+    /// The rank of each task in the high half, and its index in `tasks` in the low one.
     order: Vec<u64>,
     /// The number of tasks that were begun, and what has become of the last one.
     begun: usize,

@@ -7,7 +7,7 @@ use super::repacking::{self, Advice};
 use crate::packing::{Demand, Mix};
 use crate::planted::Bug;
 use crate::resources::{GPU_MILLIS, Load};
-use crate::room::{Host, Obstacle, Request, Role, Room, Seat};
+use crate::room::{Allocation, Capacity, Host, Obstacle, Request, Role};
 use crate::state::{Pending, Revision, Spot, State};
 use crate::{GpuSet, Name, NodeKey, ReplicaId, ResourceRequirement, SchedulingStrategy};
 
@@ -17,7 +17,7 @@ const GRAIN: i64 = Mix::NODE as i64 / 4_096;
 /// The room of the cluster, less what the plan in the making takes.
 #[derive(Clone, Debug)]
 pub(crate) struct Draft {
-    pub(crate) room: Room,
+    pub(crate) room: Capacity,
     /// How many more replicas the state can hold.
     pub(crate) replicas_left: usize,
     /// Where replicas with the strategy `bin_pack` should go.
@@ -41,7 +41,7 @@ impl Draft {
         self.choose(id, revision, SchedulingStrategy::FirstFit, &|_| true, &mut 0).err()
     }
 
-    /// Chooses a node for a new replica, and gives it a seat there.
+    /// Chooses a node for a new replica, and gives it an allocation there.
     pub(super) fn take(
         &mut self,
         id: &ReplicaId,
@@ -53,14 +53,20 @@ impl Draft {
             return Err(Pending::TooManyReplicas);
         }
         let spot = self.choose(id, revision, strategy, &|_| true, work)?;
-        self.seat(id, revision, spot, Role::Resident);
+        self.allocate(id, revision, spot, Role::Resident);
         self.replicas_left -= 1;
         Ok(spot)
     }
 
-    pub(crate) fn seat(&mut self, id: &ReplicaId, revision: &Rc<Revision>, spot: Spot, role: Role) {
+    pub(crate) fn allocate(
+        &mut self,
+        id: &ReplicaId,
+        revision: &Rc<Revision>,
+        spot: Spot,
+        role: Role,
+    ) {
         let (id, revision) = (id.clone(), revision.clone());
-        self.room.add(spot.node, &Seat { id, revision, gpus: spot.gpus, role });
+        self.room.add(spot.node, &Allocation { id, revision, gpus: spot.gpus, role });
     }
 
     /// The usual requests, and the prices of resources.
@@ -68,9 +74,9 @@ impl Draft {
         self.mix.get_or_init(|| Rc::new(Mix::of(&self.demand, &self.room)))
     }
 
-    /// The best spot for a replica among the nodes that are `allowed`, and on which it has no seat yet, or
-    /// why there is none. It adds the nodes that it has looked at to `work`, and more for those that it has
-    /// scored.
+    /// The best spot for a replica among the nodes that are `allowed`, and on which it has no allocation yet,
+    /// or why there is none. It adds the nodes that it has looked at to `work`, and more for those that it
+    /// has scored.
     pub(crate) fn choose(
         &self,
         id: &ReplicaId,
@@ -187,16 +193,19 @@ impl<'a> Choice<'a> {
             }
             gpus
         };
-        if self.is_beaten_by(&rank) && host.seat(self.id).is_none() {
+        if self.is_beaten_by(&rank) && host.allocation(self.id).is_none() {
             self.best = Some((rank, Spot { node: host.key, gpus }));
         }
     }
 }
 
-/// The number of seats that a container has on a node.
+/// The number of allocations that a container has on a node.
 pub(super) fn siblings(host: &Host, container: &Name) -> usize {
-    let first = host.seats.partition_point(|seat| seat.id.container < *container);
-    host.seats[first..].iter().take_while(|seat| seat.id.container == *container).count()
+    let first = host.seats.partition_point(|allocation| allocation.id.container < *container);
+    host.seats[first..]
+        .iter()
+        .take_while(|allocation| allocation.id.container == *container)
+        .count()
 }
 
 /// The sum of the shares of a node's resources that a replica would leave free.

@@ -10,14 +10,14 @@ use base::limits::SCHED_SLICE_WORK_MAX;
 use super::moves::{self, Mobility};
 use super::slice::{Allowed, Slice, WORK_PER_NODE};
 use crate::resources::{Load, MEMORY, STORAGE};
-use crate::room::{Host, Request, Room, Seat};
+use crate::room::{Allocation, Capacity, Host, Request};
 use crate::state::{Container, Reason, Replica, Revision, Spot, State};
 use crate::{Name, NodeKey, ReplicaId};
 
 /// The search settles for the best that it has after a slice's work, or up to so many in a large cluster …
 const SLICES_ENOUGH: usize = 4;
 /// … and gives up after so many times that.
-const PATIENCE: usize = 4;
+const WORK_FACTOR_MAX: usize = 4;
 /// It tries so many further sets on a node after the greedy one.
 const SETS_PER_NODE: usize = 512;
 /// So often a victim whose room others have taken goes first in another attempt.
@@ -68,7 +68,7 @@ pub(crate) struct Claimant<'a> {
 /// A replica that could give way.
 #[derive(Clone, Copy)]
 struct Victim<'a> {
-    seat: &'a Seat,
+    allocation: &'a Allocation,
     container: &'a Container,
     record: &'a Replica,
     load: Load,
@@ -89,7 +89,7 @@ struct Site<'a> {
 struct Search<'a> {
     state: &'a State,
     claimant: &'a Claimant<'a>,
-    room: &'a Room,
+    room: &'a Capacity,
     request: Request<'a>,
     /// The most of each resource that any node has free, with the GPUs at their best.
     widest: Load,
@@ -152,7 +152,7 @@ impl<'a> Claimant<'a> {
     }
 }
 
-fn widest(room: &Room) -> Load {
+fn widest(room: &Capacity) -> Load {
     let mut widest = Load::default();
     for free in room.hosts().iter().filter(|host| host.is_open()).map(|host| room.free(host)) {
         widest.amounts.iter_mut().zip(free.amounts).for_each(|(most, it)| *most = it.max(*most));
@@ -165,7 +165,8 @@ impl<'a> Search<'a> {
     fn is_exhausted(&self) -> bool {
         let enough = (self.room.hosts().len() * WORK_PER_NODE)
             .clamp(self.slice.work_max(), SLICES_ENOUGH * SCHED_SLICE_WORK_MAX);
-        self.slice.work - self.start >= if self.best.is_some() { enough } else { PATIENCE * enough }
+        self.slice.work - self.start
+            >= if self.best.is_some() { enough } else { WORK_FACTOR_MAX * enough }
     }
 
     fn beats_best(&self, cost: Cost) -> bool {
@@ -179,7 +180,7 @@ impl<'a> Search<'a> {
     fn visit(&mut self, index: usize, host: &'a Host) {
         self.slice.work += 1;
         if self.request.check(index, &host.capacity).is_err()
-            || host.seat(self.claimant.id).is_some()
+            || host.allocation(self.claimant.id).is_some()
         {
             return;
         }
@@ -187,13 +188,16 @@ impl<'a> Search<'a> {
         let mut site = Site { host, index, taken, victims: Vec::new() };
         if self.claimant.priority > 0 && !self.fits(host, &taken) {
             self.slice.work += host.seats.len();
-            site.victims =
-                host.seats.iter().filter_map(|seat| self.victim(host.key, seat)).collect();
+            site.victims = host
+                .seats
+                .iter()
+                .filter_map(|allocation| self.victim(host.key, allocation))
+                .collect();
         }
         // Finding out who can really move costs a look at all nodes for each.
         if self.explore(&mut site, false) {
             for victim in site.victims.iter_mut().filter(|victim| victim.may_move) {
-                let (id, revision) = (&victim.seat.id, &victim.seat.revision);
+                let (id, revision) = (&victim.allocation.id, &victim.allocation.revision);
                 victim.may_move = self.is_exhausted()
                     || self.slice.choose(id, victim.container, revision, &|_| true).is_ok();
             }
@@ -201,21 +205,21 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn victim(&mut self, node: NodeKey, seat: &'a Seat) -> Option<Victim<'a>> {
-        let container = self.state.containers().get(&seat.id.container)?;
-        let record = container.replicas.get(&seat.id.number).filter(|record| {
+    fn victim(&mut self, node: NodeKey, allocation: &'a Allocation) -> Option<Victim<'a>> {
+        let container = self.state.containers().get(&allocation.id.container)?;
+        let record = container.replicas.get(&allocation.id.number).filter(|record| {
             u32::from(container.policy.priority) < self.claimant.priority
                 && record.node == node
-                && self.slice.seat(&seat.id, record).is_some()
+                && self.slice.allocation(&allocation.id, record).is_some()
         })?;
-        let (load, mobility) = (seat.load(), moves::mobility(container, record, self.slice));
+        let (load, mobility) = (allocation.load(), moves::mobility(container, record, self.slice));
         let has_room = load.fits(&self.widest);
         if mobility == Mobility::Later && has_room {
             self.has_passed_over = true;
             return None;
         }
         Some(Victim {
-            seat,
+            allocation,
             container,
             record,
             load,
@@ -252,7 +256,7 @@ impl<'a> Search<'a> {
     fn explore(&mut self, site: &mut Site<'a>, is_real: bool) -> bool {
         self.sort(site);
         let Site { host, victims, .. } = &*site;
-        // What all victims from each place on could free.
+        // What all victims from each index on could free.
         let mut rest = alloc::vec![Load::default(); victims.len() + 1];
         (0..victims.len()).rev().for_each(|at| rest[at] = rest[at + 1].plus(&victims[at].load));
         let none = Cost { penalty: self.request.verdict(site.index).penalty, ..Cost::default() };
@@ -267,7 +271,7 @@ impl<'a> Search<'a> {
                 self.slice.work += usize::from(!victim.may_move) * chosen.len() / 2;
                 let stops = chosen.iter().map(|(at, _)| &victims[*at]).filter(|it| !it.may_move);
                 if victim.may_move
-                    || self.may_stop(victim, &mut stops.map(|it| &it.seat.id), self.slice)
+                    || self.may_stop(victim, &mut stops.map(|it| &it.allocation.id), self.slice)
                 {
                     chosen.push((next, cost.with(victim, !victim.may_move)));
                     taken = taken.minus(&victim.load);
@@ -302,10 +306,10 @@ impl<'a> Search<'a> {
     ) -> bool {
         let mut stopped = plan.stopped();
         others.for_each(|id| stopped.push(id));
-        let groups = self.state.memberships(&victim.seat.id, victim.record);
+        let groups = self.state.memberships(&victim.allocation.id, victim.record);
         self.claimant.may_stop
             && !self.claimant.gangs.iter().any(|(gang, _)| groups.contains(gang))
-            && self.state.may_evict_after(&victim.seat.id, &stopped)
+            && self.state.may_evict_after(&victim.allocation.id, &stopped)
     }
 
     /// Spares those of a set that are not needed, and plans for the others.
@@ -348,7 +352,7 @@ impl<'a> Search<'a> {
         crowded_out: &mut Option<usize>,
     ) -> Option<(Cost, Spot)> {
         for (at, victim) in set.iter().enumerate() {
-            let id = &victim.seat.id;
+            let id = &victim.allocation.id;
             plan.work += 4 + at / 2;
             let target = victim.may_move.then(|| moves::target(self.state, id, &|_| true, plan));
             cost = cost.with(victim, !matches!(target, Some(Ok(_))));

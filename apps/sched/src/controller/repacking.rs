@@ -13,7 +13,7 @@ use super::placement::Draft;
 use super::rollout::Rollout;
 use crate::packing::{Allowed, Problem, Search, Vector, vector};
 use crate::resources::{GpuSet, Load};
-use crate::room::{Role, Room};
+use crate::room::{Capacity, Role};
 use crate::state::{Revision, State};
 use crate::{NodeKey, ReplicaId, SchedulingStrategy};
 
@@ -93,8 +93,8 @@ pub(crate) struct Packing {
     /// It has the members of groups on those nodes …
     draft: Draft,
     /// … and this only the ones that must stay there.
-    room: Room,
-    /// The others, and their places in `waiting`.
+    room: Capacity,
+    /// The others, and their indices in `waiting`.
     items: Vec<(Vector, Allowed)>,
     places: Vec<usize>,
     search: Option<Search>,
@@ -129,21 +129,21 @@ impl Packing {
 
     /// Makes an item of a replica that fits somewhere. A member of a group gets its domains here, one after
     /// another as the rules are checked, and the search only chooses within them. Returns that node.
-    fn visit(&mut self, place: usize, work: &mut usize) -> Option<NodeKey> {
-        let (id, revision) = &self.waiting[place];
+    fn visit(&mut self, position: usize, work: &mut usize) -> Option<NodeKey> {
+        let (id, revision) = &self.waiting[position];
         let is_member = !revision.template.constraints.groups.is_empty();
         let strategy =
             if is_member { SchedulingStrategy::BinPack } else { SchedulingStrategy::FirstFit };
         let spot = self.draft.choose(id, revision, strategy, &|_| true, work).ok()?;
         let allowed = allowed(&self.room, id, revision, spot.node, work);
         if is_member {
-            self.draft.seat(id, revision, spot, Role::Resident);
+            self.draft.allocate(id, revision, spot, Role::Resident);
         }
         if is_member && is_pinned(&allowed) {
-            self.room.add(spot.node, self.draft.room.host(spot.node)?.seat(id)?);
+            self.room.add(spot.node, self.draft.room.host(spot.node)?.allocation(id)?);
         } else {
             self.items.push((needs(revision), allowed));
-            self.places.push(place);
+            self.places.push(position);
         }
         is_member.then_some(spot.node)
     }
@@ -152,8 +152,8 @@ impl Packing {
     pub(crate) fn advice(&self) -> Advice {
         let mut advice: Vec<_> = self.waiting.iter().map(|(id, _)| (id.clone(), None)).collect();
         advice.iter_mut().zip(&self.nodes).for_each(|(entry, node)| entry.1 = *node);
-        for (place, bin) in self.places.iter().zip(self.search.iter().flat_map(Search::best)) {
-            advice[*place].1 = bin.map(|bin| self.room.hosts()[usize::from(bin)].key);
+        for (position, bin) in self.places.iter().zip(self.search.iter().flat_map(Search::best)) {
+            advice[*position].1 = bin.map(|bin| self.room.hosts()[usize::from(bin)].key);
         }
         Rc::new(advice)
     }
@@ -162,7 +162,7 @@ impl Packing {
 /// The nodes that suit a replica and are in the same domains as `anchor`, for every rule that concerns it.
 /// Rules only count members in domains, so none of them can tell these nodes apart.
 pub(super) fn allowed(
-    room: &Room,
+    room: &Capacity,
     id: &ReplicaId,
     revision: &Revision,
     anchor: NodeKey,
@@ -176,13 +176,13 @@ pub(super) fn allowed(
     let mut allowed: Vec<bool> =
         room.hosts().iter().map(|it| request.mismatch(it).is_none()).collect();
     *work += allowed.len() + room.groups().len();
-    for (name, roster) in room.groups() {
+    for (name, membership) in room.groups() {
         if wanted.groups.contains(name)
-            || roster.group.related().any(|it| wanted.groups.contains(it))
+            || membership.group.related().any(|it| wanted.groups.contains(it))
         {
-            let domains = room.domains(&roster.group);
+            let domains = room.domains(&membership.group);
             allowed.iter_mut().zip(&domains).for_each(|(it, at)| *it &= *at == domains[anchor]);
-            *work += 2 * allowed.len() + roster.members.len();
+            *work += 2 * allowed.len() + membership.members.len();
         }
     }
     Some(allowed.into())
@@ -199,8 +199,8 @@ pub(super) fn needs(revision: &Revision) -> Vector {
     vector(&Load::of(needs, GpuSet(((1u32 << needs.gpus) - 1) as u16)))
 }
 
-/// The bins are the nodes, in their order. One that has a seat is in use anyway.
-pub(super) fn problem(room: &Room, items: &[(Vector, Allowed)]) -> Problem {
+/// The bins are the nodes, in their order. One that has an allocation is in use anyway.
+pub(super) fn problem(room: &Capacity, items: &[(Vector, Allowed)]) -> Problem {
     let mut bins = Vec::new();
     for host in room.hosts() {
         let free = if host.is_open() { vector(&room.free(host)) } else { Vector::default() };

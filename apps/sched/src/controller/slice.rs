@@ -7,7 +7,7 @@ use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX, SCHED_SLICE_WORK_MAX};
 
 use super::placement::Draft;
 use crate::resources::Load;
-use crate::room::{Host, Role, Seat};
+use crate::room::{Allocation, Host, Role};
 use crate::state::{Container, Pending, Phase, Reason, Replica, Revision, Spot, State, Step};
 use crate::{NodeKey, ReplicaId};
 
@@ -169,10 +169,10 @@ impl Slice {
         }
     }
 
-    /// The seat of a replica that is not on the move, and that no step has touched.
-    pub(super) fn seat(&self, id: &ReplicaId, replica: &Replica) -> Option<&Seat> {
-        let seat = self.room.room.host(replica.node)?.seat(id);
-        seat.filter(|seat| matches!(seat.role, Role::Resident | Role::Nominated))
+    /// The allocation of a replica that is not on the move, and that no step has touched.
+    pub(super) fn allocation(&self, id: &ReplicaId, replica: &Replica) -> Option<&Allocation> {
+        let allocation = self.room.room.host(replica.node)?.allocation(id);
+        allocation.filter(|allocation| matches!(allocation.role, Role::Resident | Role::Nominated))
     }
 
     /// The spot that the container's strategy likes best for a replica of one of its revisions.
@@ -191,7 +191,7 @@ impl Slice {
     pub(super) fn count_request(&mut self, revision: &Revision) {
         let room = &self.room.room;
         for name in &revision.template.constraints.groups {
-            let members = room.groups().get(name).map_or(0, |roster| roster.members.len());
+            let members = room.groups().get(name).map_or(0, |membership| membership.members.len());
             self.work += (room.hosts().len() + room.groups().len() + members) / 2;
         }
     }
@@ -210,16 +210,16 @@ impl Slice {
             Phase::Reserved => (Step::Reserve { replica, spot }, Role::Resident),
             _ => (Step::Place { replica, spot }, Role::Resident),
         };
-        self.room.seat(id, target, spot, role);
+        self.room.allocate(id, target, spot, role);
         self.room.replicas_left = self.room.replicas_left.saturating_sub(1);
         self.steps.push(step);
     }
 
     pub(super) fn migrate(&mut self, id: &ReplicaId, from: NodeKey, to: Spot, reason: Reason) {
         let room = &mut self.room.room;
-        let Some(seat) = room.remove(from, id) else { return };
-        room.add(from, &Seat { role: Role::Departing, ..seat.clone() });
-        room.add(to.node, &Seat { role: Role::Arriving, gpus: to.gpus, ..seat });
+        let Some(allocation) = room.remove(from, id) else { return };
+        room.add(from, &Allocation { role: Role::Departing, ..allocation.clone() });
+        room.add(to.node, &Allocation { role: Role::Arriving, gpus: to.gpus, ..allocation });
         self.steps.push(Step::Move { replica: id.clone(), to, reason });
     }
 
@@ -230,7 +230,9 @@ impl Slice {
             room.remove(migration.to.node, id);
         }
         match room.remove(record.node, id).filter(|_| !record.phase.is_dormant()) {
-            Some(seat) => room.add(record.node, &Seat { role: Role::Draining, ..seat }),
+            Some(allocation) => {
+                room.add(record.node, &Allocation { role: Role::Draining, ..allocation })
+            }
             None => self.room.replicas_left += 1,
         }
         self.steps.push(match reason.filter(|_| record.phase != Phase::Reserved) {

@@ -3,7 +3,7 @@
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use crate::room::{Obstacle, Room, Roster, Seat};
+use crate::room::{Allocation, Capacity, GroupMembers, Obstacle};
 use crate::spec::Group;
 use crate::state::State;
 use crate::{Name, NodeKey, PlacementGroup};
@@ -40,21 +40,24 @@ pub struct Domain {
 
 /// All groups, in the order of their names.
 pub fn groups(state: &State) -> impl Iterator<Item = GroupStatus> {
-    state.room().groups().iter().map(|(name, roster)| describe(state, name, roster))
+    state.room().groups().iter().map(|(name, membership)| describe(state, name, membership))
 }
 
 /// The group with this name.
 pub fn group(state: &State, name: &str) -> Option<GroupStatus> {
-    let (name, roster) = state.room().groups().get_key_value(name)?;
-    Some(describe(state, name, roster))
+    let (name, membership) = state.room().groups().get_key_value(name)?;
+    Some(describe(state, name, membership))
 }
 
-fn describe(state: &State, name: &Name, roster: &Roster) -> GroupStatus {
-    let (room, group) = (state.room(), &roster.group);
+fn describe(state: &State, name: &Name, membership: &GroupMembers) -> GroupStatus {
+    let (room, group) = (state.room(), &membership.group);
     let of_hosts = room.domains(group);
-    let seats = by_domain(room, roster, &of_hosts);
+    let seats = by_domain(room, membership, &of_hosts);
     let mut is_listed: Vec<bool> = seats.iter().map(|seats| !seats.is_empty()).collect();
-    let request = roster.members.first().map(|(_, seat)| room.request(&seat.id, &seat.revision));
+    let request = membership
+        .members
+        .first()
+        .map(|(_, allocation)| room.request(&allocation.id, &allocation.revision));
     for (host, domain) in room.hosts().iter().zip(&of_hosts) {
         is_listed[*domain] |=
             request.as_ref().map_or(host.is_open(), |it| it.mismatch(host).is_none());
@@ -87,7 +90,7 @@ fn describe(state: &State, name: &Name, roster: &Roster) -> GroupStatus {
         None => None,
     });
     for (obstacle, others) in [(Obstacle::Near, &group.near), (Obstacle::Apart, &group.apart)] {
-        let is_broken = |other: &Rc<Roster>| {
+        let is_broken = |other: &Rc<GroupMembers>| {
             let theirs = by_domain(room, other, &of_hosts);
             let mut pairs =
                 seats.iter().zip(&theirs).map(|(own, it)| (!own.is_empty(), !it.is_empty()));
@@ -115,11 +118,17 @@ fn describe(state: &State, name: &Name, roster: &Roster) -> GroupStatus {
     }
 }
 
-fn by_domain<'a>(room: &Room, roster: &'a Roster, of_hosts: &[usize]) -> Vec<Vec<&'a Seat>> {
+fn by_domain<'a>(
+    room: &Capacity,
+    membership: &'a GroupMembers,
+    of_hosts: &[usize],
+) -> Vec<Vec<&'a Allocation>> {
     let mut seats = alloc::vec![Vec::new(); of_hosts.len()];
-    for (node, seat) in roster.members.iter().filter(|(_, seat)| !seat.role.is_leaving()) {
+    for (node, allocation) in
+        membership.members.iter().filter(|(_, allocation)| !allocation.role.is_leaving())
+    {
         if let Some(index) = room.index_of(*node) {
-            seats[of_hosts[index]].push(seat);
+            seats[of_hosts[index]].push(allocation);
         }
     }
     seats

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::resources::{GPU_MILLIS, Load};
-use crate::room::{Role, Room, Roster, Seat};
+use crate::room::{Allocation, Capacity, GroupMembers, Role};
 use crate::spec::PlacementGroup;
 
 /// The search for replicas that exclude each other compares at most so many pairs.
@@ -21,19 +21,19 @@ pub(crate) fn vector(load: &Load) -> Vector {
     [cpu, memory, storage, bandwidth, load.gpu_millis(), large as u64]
 }
 
-pub(crate) fn nodes_bound(room: &Room) -> usize {
+pub(crate) fn nodes_bound(room: &Capacity) -> usize {
     let hosts = || room.hosts().iter().filter(|host| host.is_live);
     let bins: Vec<Vector> = hosts().map(|host| vector(&host.capacity)).collect();
-    let seats = hosts().flat_map(|host| &host.seats).filter(|seat| counts(seat));
-    let items: Vec<Vector> = seats.map(|seat| vector(&seat.load())).collect();
-    let by_groups = room.groups().values().map(|roster| by_rule(room, roster));
+    let seats = hosts().flat_map(|host| &host.seats).filter(|allocation| counts(allocation));
+    let items: Vec<Vector> = seats.map(|allocation| vector(&allocation.load())).collect();
+    let by_groups = room.groups().values().map(|membership| by_rule(room, membership));
     let by_sums = (0..DIMENSIONS).map(|at| by_sum(&bins, &items, at));
     by_groups.chain(by_sums).fold(by_conflicts(&bins, &items), usize::max)
 }
 
 /// A replica that migrates counts once, and one that waits for the room of others not yet.
-fn counts(seat: &Seat) -> bool {
-    !matches!(seat.role, Role::Arriving | Role::Nominated)
+fn counts(allocation: &Allocation) -> bool {
+    !matches!(allocation.role, Role::Arriving | Role::Nominated)
 }
 
 /// Even the nodes that have most of a resource must have enough of it together.
@@ -80,14 +80,15 @@ fn by_conflicts(bins: &[Vector], items: &[Vector]) -> usize {
 }
 
 /// Each domain that a hard rule makes the members take has a node of its own.
-fn by_rule(room: &Room, Roster { group, members }: &Roster) -> usize {
-    let staying = |seat: &&Seat| counts(seat) && seat.role != Role::Draining;
-    let seats = || members.iter().map(|(_, seat)| seat).filter(staying);
+fn by_rule(room: &Capacity, GroupMembers { group, members }: &GroupMembers) -> usize {
+    let staying =
+        |allocation: &&Allocation| counts(allocation) && allocation.role != Role::Draining;
+    let seats = || members.iter().map(|(_, allocation)| allocation).filter(staying);
     match group.rule.filter(|_| group.is_hard) {
         Some(PlacementGroup::Spread { max_skew, per_domain_max }) => {
             let needed = |each: u16| seats().count().div_ceil(each.max(1).into());
-            let may_go_anywhere = seats().all(|seat| {
-                let wanted = &seat.revision.template.constraints;
+            let may_go_anywhere = seats().all(|allocation| {
+                let wanted = &allocation.revision.template.constraints;
                 wanted.labels.is_empty() && wanted.gpu_models.is_empty()
             });
             let mut is_open = alloc::vec![false; room.hosts().len()];

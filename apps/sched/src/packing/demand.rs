@@ -28,12 +28,12 @@ pub(crate) struct Demand {
 impl Demand {
     /// Counts the wanted replicas of a container, for each of its revisions.
     pub(crate) fn add(&mut self, container: &Container) {
-        self.count(container, container.policy.places() as u64);
+        self.count(container, container.policy.replicas_and_reserved() as u64);
     }
 
     /// The inverse of [`Demand::add`].
     pub(crate) fn remove(&mut self, container: &Container) {
-        self.count(container, (container.policy.places() as u64).wrapping_neg());
+        self.count(container, (container.policy.replicas_and_reserved() as u64).wrapping_neg());
     }
 
     fn count(&mut self, container: &Container, count: u64) {

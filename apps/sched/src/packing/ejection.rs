@@ -33,7 +33,7 @@ struct Content {
 struct Opening {
     weight: u64,
     content: usize,
-    /// The later place first.
+    /// The later index first.
     ejected: [Option<usize>; 2],
 }
 

@@ -10,7 +10,7 @@ use base::limits::SCHED_GPUS_MAX;
 use super::Demand;
 use super::demand::Class;
 use crate::resources::{Amounts, GPU_MILLIS, GpuSet, Load, ResourceRequirement};
-use crate::room::Room;
+use crate::room::Capacity;
 
 /// Only so many of the most frequent classes count, which bounds the work for a node.
 const SHAPES_MAX: usize = 16;
@@ -68,7 +68,7 @@ impl Mix {
     /// The worth of what a mean node has of the scarcest resource.
     pub(crate) const NODE: u64 = 1 << 22;
 
-    pub(crate) fn of(demand: &Demand, room: &Room) -> Mix {
+    pub(crate) fn of(demand: &Demand, room: &Capacity) -> Mix {
         let mut mix = Mix::default();
         mix.set_prices(demand, room);
         let rank = |(at, class): (usize, &Class)| !class.count << 32 | at as u64;
@@ -86,7 +86,7 @@ impl Mix {
     }
 
     /// A resource that runs out long after the scarcest one is worth next to nothing.
-    fn set_prices(&mut self, demand: &Demand, room: &Room) {
+    fn set_prices(&mut self, demand: &Demand, room: &Capacity) {
         let (mut wanted, mut offered, mut nodes) = ([0; 5], [0; 5], 0);
         for class in &demand.classes {
             let gpu_millis = class.count * u64::from(class.gpus) * u64::from(class.gpu_millis);

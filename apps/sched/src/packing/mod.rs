@@ -25,7 +25,7 @@ use crate::state::State;
 /// The packing of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
-    /// The nodes on which a replica has a seat.
+    /// The nodes on which a replica has an allocation.
     pub nodes_used: usize,
     /// It is proven that the same replicas do not fit on fewer of these nodes.
     pub nodes_bound: usize,

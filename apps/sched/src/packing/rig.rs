@@ -160,7 +160,7 @@ impl Rig {
             let target = self.state.containers()[&id.container].target();
             match draft.choose(id, target, SchedulingStrategy::BinPack, &|_| true, &mut 0) {
                 Ok(spot) => {
-                    draft.seat(id, target, spot, Role::Resident);
+                    draft.allocate(id, target, spot, Role::Resident);
                     self.place(id.clone(), spot);
                 }
                 Err(_) => unplaced += 1,

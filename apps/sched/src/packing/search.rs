@@ -135,7 +135,7 @@ impl Search {
             self.stage = Stage::Over;
         } else if let Stage::Ejecting(ejection, steps) = &mut self.stage {
             // The attempt goes on with the weights that it has learnt.
-            (self.failures, *steps) = (0, patience(&self.problem));
+            (self.failures, *steps) = (0, steps_max(&self.problem));
             if self.cost.0 == 0 {
                 ejection.close(&self.problem, 0);
             }
@@ -163,7 +163,7 @@ impl Search {
         if self.cost.0 == 0 {
             ejection.close(&self.problem, self.failures);
         }
-        let mut steps = patience(&self.problem);
+        let mut steps = steps_max(&self.problem);
         if let Some(max) = &mut self.moves_max {
             *max = 3 * ejection.waiting() + 2;
             steps = 16 * *max;
@@ -181,6 +181,6 @@ fn cost(problem: &Problem, plan: &Plan) -> (usize, usize) {
 }
 
 /// The steps after which an attempt is given up.
-fn patience(problem: &Problem) -> usize {
+fn steps_max(problem: &Problem) -> usize {
     64 + 2 * problem.items.len().pow(2)
 }

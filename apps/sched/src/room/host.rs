@@ -1,4 +1,4 @@
-//! One node, and the seats on it.
+//! One node, and the allocations on it.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use crate::spec::Settings;
 use crate::state::Revision;
 use crate::{Node, NodeKey, ReplicaId};
 
-/// Why a replica has a seat on a node.
+/// Why a replica has an allocation on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     /// It stays there. That includes reservations.
@@ -35,7 +35,7 @@ impl Role {
 
 /// What a replica takes on a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Seat {
+pub struct Allocation {
     /// The replica.
     pub id: ReplicaId,
     /// What it needs, and where it may run.
@@ -46,7 +46,7 @@ pub struct Seat {
     pub role: Role,
 }
 
-impl Seat {
+impl Allocation {
     /// Its resources, without its image.
     pub fn load(&self) -> Load {
         Load::of(&self.revision.template.resources, self.gpus)
@@ -72,16 +72,16 @@ pub struct Host {
     pub is_cordoned: bool,
     /// What replicas may ask for, with oversubscription.
     pub capacity: Load,
-    /// What all seats take, except nominated ones. It never exceeds the capacity.
+    /// What all allocations take, except nominated ones. It never exceeds the capacity.
     pub held: Load,
     /// The part of that which is about to become free.
     pub leaving: Load,
     /// What nominated replicas are waiting for.
     pub nominated: Load,
-    /// The disk space of the images that it keeps, or that its seats need.
+    /// The disk space of the images that it keeps, or that its allocations need.
     pub image_bytes: u64,
     /// In the order of their replicas.
-    pub seats: Vec<Seat>,
+    pub seats: Vec<Allocation>,
     /// Those images in the order of their digests, each with the number of reasons to have it.
     images: Vec<(Digest, usize)>,
 }
@@ -115,9 +115,9 @@ impl Host {
         if self.find_image(digest).is_ok() { 0 } else { disk_bytes(size_bytes) }
     }
 
-    /// The seat of a replica.
-    pub fn seat(&self, id: &ReplicaId) -> Option<&Seat> {
-        Some(&self.seats[self.seats.binary_search_by(|seat| seat.id.cmp(id)).ok()?])
+    /// The allocation of a replica.
+    pub fn allocation(&self, id: &ReplicaId) -> Option<&Allocation> {
+        Some(&self.seats[self.seats.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?])
     }
 
     pub(super) fn follow(&mut self, node: &Node, settings: &Settings) {
@@ -137,24 +137,28 @@ impl Host {
         Load { amounts, gpus }
     }
 
-    pub(super) fn add(&mut self, seat: &Seat) {
-        self.count(seat, Load::plus);
-        self.keep_image(seat.revision.digest, seat.revision.image_bytes);
-        self.seats.insert(self.seats.partition_point(|it| it.id < seat.id), seat.clone());
+    pub(super) fn add(&mut self, allocation: &Allocation) {
+        self.count(allocation, Load::plus);
+        self.keep_image(allocation.revision.digest, allocation.revision.image_bytes);
+        self.seats
+            .insert(self.seats.partition_point(|it| it.id < allocation.id), allocation.clone());
     }
 
-    pub(super) fn remove(&mut self, id: &ReplicaId) -> Option<Seat> {
-        let seat = self.seats.remove(self.seats.binary_search_by(|seat| seat.id.cmp(id)).ok()?);
-        self.count(&seat, Load::minus);
-        self.release_image(&seat.revision.digest, seat.revision.image_bytes);
-        Some(seat)
+    pub(super) fn remove(&mut self, id: &ReplicaId) -> Option<Allocation> {
+        let allocation = self
+            .seats
+            .remove(self.seats.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?);
+        self.count(&allocation, Load::minus);
+        self.release_image(&allocation.revision.digest, allocation.revision.image_bytes);
+        Some(allocation)
     }
 
-    fn count(&mut self, seat: &Seat, change: fn(&Load, &Load) -> Load) {
-        let load = seat.load();
-        let sum = if seat.role == Role::Nominated { &mut self.nominated } else { &mut self.held };
+    fn count(&mut self, allocation: &Allocation, change: fn(&Load, &Load) -> Load) {
+        let load = allocation.load();
+        let sum =
+            if allocation.role == Role::Nominated { &mut self.nominated } else { &mut self.held };
         *sum = change(sum, &load);
-        if seat.role.is_leaving() {
+        if allocation.role.is_leaving() {
             self.leaving = change(&self.leaving, &load);
         }
     }

@@ -1,7 +1,7 @@
 //! What is taken of each node, by whom, and where the members of each group are.
 //!
-//! The state keeps a [`Room`] up to date, and verifies every placement with it. The planner tries things on a
-//! copy, so both apply the same rules. A copy shares the nodes and groups that it has not changed.
+//! The state keeps a [`Capacity`] up to date, and verifies every placement with it. The planner tries things
+//! on a copy, so both apply the same rules. A copy shares the nodes and groups that it has not changed.
 
 mod host;
 mod request;
@@ -10,7 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-pub use host::{Host, Role, Seat};
+pub use host::{Allocation, Host, Role};
 pub use request::{Obstacle, Request, Verdict};
 
 use crate::resources::{Load, MEMORY, STORAGE};
@@ -19,30 +19,30 @@ use crate::{Name, NodeKey};
 
 /// A group, and where its members are.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Roster {
+pub struct GroupMembers {
     /// Its rules.
     pub group: Rc<Group>,
-    /// The seats of its members, in the order of their replicas and nodes. One that migrates has two.
-    pub members: Vec<(NodeKey, Seat)>,
+    /// The allocations of its members, in the order of their replicas and nodes. One that migrates has two.
+    pub members: Vec<(NodeKey, Allocation)>,
 }
 
 /// The capacity of a cluster, and its use.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Room {
+pub struct Capacity {
     /// In the order of their keys.
     hosts: Vec<Rc<Host>>,
-    groups: BTreeMap<Name, Rc<Roster>>,
+    groups: BTreeMap<Name, Rc<GroupMembers>>,
     /// The memory that the store takes on every node.
     pub(crate) store_bytes: u64,
 }
 
-impl Room {
+impl Capacity {
     /// All nodes in the order of their keys, including those that take no replicas.
     pub fn hosts(&self) -> &[Rc<Host>] {
         &self.hosts
     }
 
-    /// The place of a node in [`Room::hosts`].
+    /// The index of a node in [`Capacity::hosts`].
     pub fn index_of(&self, node: NodeKey) -> Option<usize> {
         self.hosts.binary_search_by_key(&node, |host| host.key).ok()
     }
@@ -53,7 +53,7 @@ impl Room {
     }
 
     /// All groups.
-    pub fn groups(&self) -> &BTreeMap<Name, Rc<Roster>> {
+    pub fn groups(&self) -> &BTreeMap<Name, Rc<GroupMembers>> {
         &self.groups
     }
 
@@ -75,26 +75,27 @@ impl Room {
         free
     }
 
-    /// Gives a replica a seat on a node, without any check. It must not have one there.
-    pub fn add(&mut self, node: NodeKey, seat: &Seat) {
+    /// Gives a replica an allocation on a node, without any check. It must not have one there.
+    pub fn add(&mut self, node: NodeKey, allocation: &Allocation) {
         let Some(host) = self.host_mut(node) else { return };
-        host.add(seat);
-        for name in &seat.revision.template.constraints.groups {
-            let Some(roster) = self.groups.get_mut(name) else { continue };
-            let members = &mut Rc::make_mut(roster).members;
-            let place = members.partition_point(|(at, it)| (&it.id, *at) < (&seat.id, node));
-            members.insert(place, (node, seat.clone()));
+        host.add(allocation);
+        for name in &allocation.revision.template.constraints.groups {
+            let Some(membership) = self.groups.get_mut(name) else { continue };
+            let members = &mut Rc::make_mut(membership).members;
+            let position =
+                members.partition_point(|(at, it)| (&it.id, *at) < (&allocation.id, node));
+            members.insert(position, (node, allocation.clone()));
         }
     }
 
-    /// Takes away the seat of a replica on a node, and returns it.
-    pub fn remove(&mut self, node: NodeKey, id: &crate::ReplicaId) -> Option<Seat> {
-        let seat = self.host_mut(node)?.remove(id)?;
-        for name in &seat.revision.template.constraints.groups {
-            let Some(roster) = self.groups.get_mut(name) else { continue };
-            Rc::make_mut(roster).members.retain(|(at, it)| (*at, &it.id) != (node, id));
+    /// Takes away the allocation of a replica on a node, and returns it.
+    pub fn remove(&mut self, node: NodeKey, id: &crate::ReplicaId) -> Option<Allocation> {
+        let allocation = self.host_mut(node)?.remove(id)?;
+        for name in &allocation.revision.template.constraints.groups {
+            let Some(membership) = self.groups.get_mut(name) else { continue };
+            Rc::make_mut(membership).members.retain(|(at, it)| (*at, &it.id) != (node, id));
         }
-        Some(seat)
+        Some(allocation)
     }
 
     pub(crate) fn host_mut(&mut self, node: NodeKey) -> Option<&mut Host> {
@@ -119,7 +120,7 @@ impl Room {
     /// Adds a group, or changes its rules.
     pub(crate) fn put_group(&mut self, name: Name, group: Rc<Group>) {
         let members = self.groups.get(&name).map(|it| it.members.clone()).unwrap_or_default();
-        self.groups.insert(name, Rc::new(Roster { group, members }));
+        self.groups.insert(name, Rc::new(GroupMembers { group, members }));
     }
 
     pub(crate) fn remove_group(&mut self, name: &Name) {

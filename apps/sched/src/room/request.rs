@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{Host, Role, Room, Roster, Seat};
+use super::{Allocation, Capacity, GroupMembers, Host, Role};
 use crate::resources::{BANDWIDTH, CPU, GpuSet, Load, MEMORY, STORAGE};
 use crate::spec::{Group, PlacementGroup};
 use crate::state::Revision;
@@ -104,14 +104,14 @@ impl Verdict {
 /// The question where one replica may go. Seats that the replica has already do not count for groups.
 #[derive(Debug)]
 pub struct Request<'a> {
-    room: &'a Room,
+    room: &'a Capacity,
     id: &'a ReplicaId,
     revision: &'a Revision,
     /// One for each node; none if it is in no group.
     verdicts: Vec<Verdict>,
 }
 
-impl Room {
+impl Capacity {
     /// Prepares the question for a replica. If it has groups, this visits their members and all nodes.
     pub fn request<'a>(&'a self, id: &'a ReplicaId, revision: &'a Revision) -> Request<'a> {
         let mut request = Request { room: self, id, revision, verdicts: Vec::new() };
@@ -127,7 +127,7 @@ impl Room {
         request
     }
 
-    /// The domain of each node for a group, as the place of the first node in that domain.
+    /// The domain of each node for a group, as the index of the first node in that domain.
     pub fn domains(&self, group: &Group) -> Vec<usize> {
         let mut first = BTreeMap::<&Name, usize>::new();
         let labels = self.hosts.iter().map(|host| host.profile.label(group.domain.as_ref()?));
@@ -139,7 +139,7 @@ impl Room {
 }
 
 impl Request<'_> {
-    /// Checks the node at this place of [`Room::hosts`], as if it had `free` left. Returns the penalty.
+    /// Checks the node at this index of [`Capacity::hosts`], as if it had `free` left. Returns the penalty.
     ///
     /// # Errors
     /// The first constraint that fails.
@@ -149,7 +149,7 @@ impl Request<'_> {
         obstacle.or(verdict.obstacle).map_or(Ok(verdict.penalty), Err)
     }
 
-    /// What its groups say about the node at this place.
+    /// What its groups say about the node at this index.
     pub fn verdict(&self, index: usize) -> Verdict {
         self.verdicts.get(index).copied().unwrap_or_default()
     }
@@ -207,13 +207,14 @@ impl Request<'_> {
             && gpus.devices().all(|device| free.gpus[device] >= needs.gpu_millis)
     }
 
-    fn apply_rule(&mut self, roster: &Roster) {
-        let Some(rule) = roster.group.rule else { return };
-        let (group, domains) = (&*roster.group, self.room.domains(&roster.group));
+    fn apply_rule(&mut self, membership: &GroupMembers) {
+        let Some(rule) = membership.group.rule else { return };
+        let (group, domains) = (&*membership.group, self.room.domains(&membership.group));
         match rule {
             PlacementGroup::Spread { max_skew, per_domain_max } => {
-                let all = self.tally(roster, &domains, &|_, _| true);
-                let staying = self.tally(roster, &domains, &|_, seat| !seat.role.is_leaving());
+                let all = self.tally(membership, &domains, &|_, _| true);
+                let staying = self
+                    .tally(membership, &domains, &|_, allocation| !allocation.role.is_leaving());
                 let hosts = self.room.hosts.iter().zip(&domains);
                 let eligible = hosts.filter(|(host, _)| self.mismatch(host).is_none());
                 let fewest = eligible.map(|(_, domain)| staying[*domain]).min().unwrap_or(0);
@@ -224,19 +225,22 @@ impl Request<'_> {
                 });
             }
             PlacementGroup::Cluster => {
-                let here = self.tally(roster, &domains, &attracts);
+                let here = self.tally(membership, &domains, &attracts);
                 // A member of a group that is split may join the largest part. A new one has to wait.
-                let is_member = roster.members.iter().any(|(_, seat)| seat.id == *self.id);
+                let is_member =
+                    membership.members.iter().any(|(_, allocation)| allocation.id == *self.id);
                 let wanted =
                     here.iter().fold(0, |sum, it| if is_member { sum.max(*it) } else { sum + it });
                 self.judge(group, Obstacle::Cluster, &domains, &|domain| wanted - here[domain]);
             }
             PlacementGroup::Partition { partitions } => {
                 let own = self.revision.partition(self.id.number, partitions);
-                let others = self.tally(roster, &domains, &|_, it| it.partition(partitions) != own);
+                let others =
+                    self.tally(membership, &domains, &|_, it| it.partition(partitions) != own);
                 self.judge(group, Obstacle::Partition, &domains, &|domain| others[domain]);
                 // A partition that takes further domains may leave none for another.
-                let same = self.tally(roster, &domains, &|_, it| it.partition(partitions) == own);
+                let same =
+                    self.tally(membership, &domains, &|_, it| it.partition(partitions) == own);
                 for (verdict, domain) in self.verdicts.iter_mut().zip(&domains) {
                     verdict.penalty += u32::from(same[*domain] == 0);
                 }
@@ -245,7 +249,7 @@ impl Request<'_> {
     }
 
     /// Applies what `group` says about the group `name`. The members on the other side are those of `other`.
-    fn apply_relation(&mut self, group: &Group, name: &Name, other: &Roster) {
+    fn apply_relation(&mut self, group: &Group, name: &Name, other: &GroupMembers) {
         if group.apart.contains(name) {
             let domains = self.room.domains(group);
             let here = self.tally(other, &domains, &|_, _| true);
@@ -261,16 +265,16 @@ impl Request<'_> {
     /// The number of other members in each domain for which `counts` holds.
     fn tally(
         &self,
-        roster: &Roster,
+        membership: &GroupMembers,
         domains: &[usize],
-        counts: &dyn Fn(&Host, &Seat) -> bool,
+        counts: &dyn Fn(&Host, &Allocation) -> bool,
     ) -> Vec<u32> {
         let mut tally = alloc::vec![0; domains.len()];
-        let others = roster.members.iter().filter(|(_, seat)| seat.id != *self.id);
-        let place = |(node, seat): &(NodeKey, Seat)| {
-            self.room.index_of(*node).filter(|index| counts(&self.room.hosts[*index], seat))
+        let others = membership.members.iter().filter(|(_, allocation)| allocation.id != *self.id);
+        let position = |(node, allocation): &(NodeKey, Allocation)| {
+            self.room.index_of(*node).filter(|index| counts(&self.room.hosts[*index], allocation))
         };
-        others.filter_map(place).for_each(|index| tally[domains[index]] += 1);
+        others.filter_map(position).for_each(|index| tally[domains[index]] += 1);
         tally
     }
 
@@ -296,6 +300,6 @@ impl Request<'_> {
 }
 
 /// Members on a node that is being drained attract nobody, or the first of them could never leave.
-fn attracts(host: &Host, seat: &Seat) -> bool {
-    !host.is_cordoned && seat.role != Role::Draining
+fn attracts(host: &Host, allocation: &Allocation) -> bool {
+    !host.is_cordoned && allocation.role != Role::Draining
 }

@@ -154,7 +154,7 @@ record!(Policy {
 
 impl Policy {
     /// The number of replicas and reservations.
-    pub(crate) fn places(&self) -> usize {
+    pub(crate) fn replicas_and_reserved(&self) -> usize {
         usize::from(self.replicas) + usize::from(self.reserved)
     }
 }

@@ -51,7 +51,7 @@ pub enum Command {
     Conclude { node: NodeKey, session: LogIndex, endings: Vec<(Epoch, Ending)> },
     /// Adds the figures of its source to a migration that was committed.
     Measure { epoch: Epoch, measurement: Measurement },
-    /// Begins the reign of a leader, if the last one is `previous` (0 for none).
+    /// Begins the term of a leader, if the last one is `previous` (0 for none).
     Lead { node: NodeKey, boot: u64, previous: LogIndex },
     /// Ends these sessions, whose leases have run out.
     Expire { reign: LogIndex, sessions: Vec<(NodeKey, LogIndex)> },

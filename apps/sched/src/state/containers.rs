@@ -64,8 +64,8 @@ impl State {
         let (before, max) = (self.containers.get(name), &self.capacities);
         let count = self.containers.len() + usize::from(before.is_none());
         check_room(count, max.containers, "containers")?;
-        let others = self.usage.wanted - before.map_or(0, |old| old.policy.places());
-        check_room(others + container.policy.places(), max.replicas, "replicas")?;
+        let others = self.usage.wanted - before.map_or(0, |old| old.policy.replicas_and_reserved());
+        check_room(others + container.policy.replicas_and_reserved(), max.replicas, "replicas")?;
         let others = self.usage.settings_bytes - before.map_or(0, |old| old.settings_bytes(name));
         check_room(others + container.settings_bytes(name), max.settings_bytes, "bytes of settings")
     }
@@ -75,7 +75,7 @@ impl State {
         else {
             return Effect::Unchanged;
         };
-        self.usage.wanted -= container.policy.places();
+        self.usage.wanted -= container.policy.replicas_and_reserved();
         Rc::make_mut(&mut self.demand).remove(container);
         (container.policy.replicas, container.policy.reserved) = (0, 0);
         (container.is_deleted, container.update, container.changed) = (true, None, self.index);
@@ -142,7 +142,7 @@ impl State {
     /// Removes a container and what its settings count for. Its replicas stay on their nodes.
     fn take_container(&mut self, name: &Name) -> Option<Container> {
         let container = self.containers.remove(name)?;
-        self.usage.wanted -= container.policy.places();
+        self.usage.wanted -= container.policy.replicas_and_reserved();
         Rc::make_mut(&mut self.demand).remove(&container);
         self.usage.settings_bytes -= container.settings_bytes(name);
         for revision in &container.revisions {
@@ -153,7 +153,7 @@ impl State {
 
     /// The inverse of [`State::take_container`].
     pub(super) fn store_container(&mut self, name: Name, container: Container) {
-        self.usage.wanted += container.policy.places();
+        self.usage.wanted += container.policy.replicas_and_reserved();
         Rc::make_mut(&mut self.demand).add(&container);
         self.usage.settings_bytes += container.settings_bytes(&name);
         for revision in &container.revisions {

@@ -12,7 +12,7 @@ use super::{Effect, Outcome, Refusal, RefusalKind, State};
 use crate::encoding::{choice, record};
 use crate::planted::Bug;
 use crate::resources::STORAGE;
-use crate::room::Room;
+use crate::room::Capacity;
 use crate::spec::ImageReference;
 use crate::{Name, NodeKey};
 
@@ -42,7 +42,7 @@ impl Image {
         digest: &Digest,
         node: NodeKey,
         holding: Option<Holding>,
-        room: &mut Room,
+        room: &mut Capacity,
     ) {
         let Some(host) = room.host_mut(node) else { return };
         if self.holders.remove(&node).is_some() {

@@ -1,8 +1,8 @@
 //! Migrations in the log.
 //!
-//! A migration gives its replica a second seat, and sets an epoch aside. The source stops the program before
-//! it sends the last of its state. Only the target can commit, when it has all of it, and only the log lets
-//! the source go on. So at most one of them runs the program.
+//! A migration gives its replica a second allocation, and sets an epoch aside. The source stops the program
+//! before it sends the last of its state. Only the target can commit, when it has all of it, and only the log
+//! lets the source go on. So at most one of them runs the program.
 
 use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 

@@ -3,6 +3,7 @@
 //! Users send a [`Command`] for images and containers, agents report, and the controller plans. Nothing
 //! that a proposer has checked is taken on trust, because the state may have changed since.
 
+mod allocations;
 mod apply;
 pub(crate) mod capacities;
 mod command;
@@ -16,7 +17,6 @@ mod nodes;
 mod outcome;
 mod reasons;
 mod replicas;
-mod seats;
 mod snapshot;
 
 use alloc::collections::BTreeMap;
@@ -32,13 +32,13 @@ pub use command::{Command, Observation, Step};
 pub use container::{Container, Phase, Replica, Revision, Spot, Update};
 pub use images::{Holding, Image, ImageName, Upload};
 pub use migrations::{Ending, Measurement, Migration, Move, Reason};
-pub use nodes::{Node, Reign};
+pub use nodes::{ControllerTerm, Node};
 pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
 pub use reasons::{Cause, Exit, Failure, Pending};
 
 use crate::packing::Demand;
 use crate::resources::MEMORY;
-use crate::room::Room;
+use crate::room::Capacity;
 use crate::spec::Settings;
 use crate::{Epoch, Name, NodeKey, ReplicaId};
 
@@ -49,7 +49,7 @@ pub struct State {
     index: LogIndex,
     clock_ms: u64,
     last_epoch: Epoch,
-    reign: Option<Reign>,
+    reign: Option<ControllerTerm>,
     nodes: BTreeMap<NodeKey, Node>,
     images: BTreeMap<Digest, Image>,
     image_names: BTreeMap<Name, ImageName>,
@@ -57,7 +57,7 @@ pub struct State {
     settings: Settings,
     history: Vec<Move>,
     /// It has the groups. All else in it follows from the other fields, or is told and not saved.
-    room: Room,
+    room: Capacity,
     /// All replicas, by their first epochs.
     origins: BTreeMap<Epoch, ReplicaId>,
     /// The number of members of each group that has any.
@@ -81,7 +81,7 @@ impl State {
             containers: BTreeMap::new(),
             settings: Settings::default(),
             history: Vec::new(),
-            room: Room::default(),
+            room: Capacity::default(),
             origins: BTreeMap::new(),
             members: BTreeMap::new(),
             usage: Usage::default(),
@@ -105,7 +105,7 @@ impl State {
     }
 
     /// Whose controller is obeyed.
-    pub fn reign(&self) -> Option<Reign> {
+    pub fn reign(&self) -> Option<ControllerTerm> {
         self.reign
     }
 
@@ -145,7 +145,7 @@ impl State {
     }
 
     /// What the nodes have and use, and the groups.
-    pub fn room(&self) -> &Room {
+    pub fn room(&self) -> &Capacity {
         &self.room
     }
 

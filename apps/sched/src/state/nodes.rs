@@ -1,4 +1,4 @@
-//! The sessions of nodes, and the reigns of leaders.
+//! The sessions of nodes, and the terms of leaders.
 
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
@@ -33,7 +33,7 @@ record!(Node { profile, session, boot, is_live, is_cordoned; replicas, arrivals 
 
 /// The time during which one controller grants leases and makes plans.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Reign {
+pub struct ControllerTerm {
     /// The index at which it began, which identifies it.
     pub since: LogIndex,
     /// The leader.
@@ -42,7 +42,7 @@ pub struct Reign {
     pub boot: u64,
 }
 
-record!(Reign { since, node, boot });
+record!(ControllerTerm { since, node, boot });
 
 impl State {
     pub(crate) fn is_live(&self, node: NodeKey) -> bool {
@@ -128,7 +128,7 @@ impl State {
     pub(super) fn lead(&mut self, node: NodeKey, boot: u64, previous: LogIndex) -> Outcome {
         let last = self.reign.map(|reign| reign.since).unwrap_or_default();
         Refusal::conflict_unless(last == previous, "another reign has begun since")?;
-        self.reign = Some(Reign { since: self.index, node, boot });
+        self.reign = Some(ControllerTerm { since: self.index, node, boot });
         Ok(Effect::Updated)
     }
 }

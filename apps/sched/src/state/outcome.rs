@@ -61,7 +61,7 @@ record!(Refusal { kind, error });
 pub enum RefusalKind {
     /// The command is malformed, or a setting is not valid.
     Invalid,
-    /// It does not go with the state: an image is missing, or a session or a reign has ended.
+    /// It does not go with the state: an image is missing, or a session or a term has ended.
     Conflict,
     /// It would exceed a capacity.
     Full,

@@ -135,7 +135,7 @@ impl State {
         if replica.phase != Phase::Draining {
             container.changed = self.index;
         }
-        self.unseat(id, &replica);
+        self.deallocate(id, &replica);
         self.release_unused(&id.container);
         Some(())
     }

@@ -91,9 +91,9 @@ impl State {
     fn check_rules(&self) -> Decoded<()> {
         ensure(self.settings.validate().is_ok() && self.history.len() <= SCHED_HISTORY_MAX)?;
         ensure(self.room.groups().len() <= self.capacities.groups)?;
-        self.room.groups().iter().try_for_each(|(name, roster)| {
+        self.room.groups().iter().try_for_each(|(name, membership)| {
             let is_other = |other: &Name| other != name && self.group(other.as_str()).is_some();
-            ensure(roster.group.validate().is_ok() && roster.group.related().all(is_other))
+            ensure(membership.group.validate().is_ok() && membership.group.related().all(is_other))
         })
     }
 
@@ -131,7 +131,7 @@ impl State {
             for (&number, replica) in &replicas {
                 let id = ReplicaId { container: name.clone(), number };
                 self.check_replica(&id, replica)?;
-                self.seat(&id, replica);
+                self.allocate(&id, replica);
                 epochs.extend(
                     replica.migration.map(|it| it.epoch).into_iter().chain([replica.epoch]),
                 );
@@ -152,16 +152,16 @@ impl State {
     fn check_replica(&self, id: &ReplicaId, replica: &Replica) -> Decoded<()> {
         let revision =
             self.containers[&id.container].revision(replica.revision).ok_or(DecodeError)?;
-        let is_seat = |node: NodeKey, gpus: GpuSet| {
+        let is_allocation = |node: NodeKey, gpus: GpuSet| {
             self.is_live(node) && gpus.0.count_ones() == u32::from(revision.template.resources.gpus)
         };
         ensure(id.number > 0 && replica.origin <= replica.epoch)?;
         ensure(!self.origins.contains_key(&replica.origin))?;
-        ensure(replica.phase.is_final() || is_seat(replica.node, replica.gpus))?;
+        ensure(replica.phase.is_final() || is_allocation(replica.node, replica.gpus))?;
         let Some(migration) = replica.migration else { return Ok(()) };
         ensure(matches!(replica.phase, Phase::Running | Phase::Healthy))?;
         ensure(migration.epoch > replica.epoch && migration.to.node != replica.node)?;
-        ensure(is_seat(migration.to.node, migration.to.gpus))
+        ensure(is_allocation(migration.to.node, migration.to.gpus))
     }
 
     fn check_container(&self, container: &Container) -> Decoded<()> {
@@ -180,7 +180,7 @@ impl State {
         ensure(container.replicas.values().all(|replica| is_kept(replica.revision)))?;
         ensure(container.policy.validate().is_ok() && container.changed <= self.index)?;
         if container.is_deleted {
-            ensure(container.policy.places() == 0 && container.update.is_none())?;
+            ensure(container.policy.replicas_and_reserved() == 0 && container.update.is_none())?;
             ensure(!container.replicas.is_empty())?;
             ensure(container.replicas.values().all(|replica| replica.phase == Phase::Draining))?;
         }

@@ -214,38 +214,43 @@ fn a_gang_is_placed_if_there_is_any_way() {
 
 /// The highest priority that is stopped, the number of those, and then the highest priority, the number and
 /// the sum of priorities of all victims.
-type Harm = (Option<u16>, usize, Option<u16>, usize, u16);
+type Disruption = (Option<u16>, usize, Option<u16>, usize, u16);
 
 /// `victims` has the priority of each, and whether it is stopped.
-fn harm(victims: &[(u16, bool)]) -> Harm {
+fn disruption(victims: &[(u16, bool)]) -> Disruption {
     let (all, stopped) =
         (victims.iter().map(|it| it.0), victims.iter().filter(|it| it.1).map(|it| it.0));
     (stopped.clone().max(), stopped.count(), all.clone().max(), victims.len(), all.sum())
 }
 
 /// Spares, stops or moves each candidate in every possible way.
-fn least_harm(
+fn least_disruption(
     reference: &Reference,
     claimant: (&ReplicaId, &Revision, NodeKey),
     candidates: &[&ReplicaId],
     victims: &[(u16, bool)],
-) -> Option<Harm> {
+) -> Option<Disruption> {
     if reference.obstacle(claimant.0, claimant.1, claimant.2, When::Later).is_none() {
-        return Some(harm(victims));
+        return Some(disruption(victims));
     }
     let (id, rest) = candidates.split_first()?;
     let policy = reference.policies[&id.container];
     let spots = reference.spots(id, &reference.entry(id).revision, When::Now);
     let fates = spots.into_iter().filter(|_| policy.is_movable).map(Some);
-    let harms = fates.chain(reference.may_evict(id).then_some(None)).map(|fate| {
+    let disruptions = fates.chain(reference.may_evict(id).then_some(None)).map(|fate| {
         let mut next = reference.clone();
         match fate {
             Some(to) => next.migrate(id, to),
             None => next.stop(id),
         }
-        least_harm(&next, claimant, rest, &[victims, &[(policy.priority, fate.is_none())]].concat())
+        least_disruption(
+            &next,
+            claimant,
+            rest,
+            &[victims, &[(policy.priority, fate.is_none())]].concat(),
+        )
     });
-    harms.chain([least_harm(reference, claimant, rest, victims)]).flatten().min()
+    disruptions.chain([least_disruption(reference, claimant, rest, victims)]).flatten().min()
 }
 
 #[test]
@@ -276,7 +281,7 @@ fn preemption_does_the_least_harm() {
         let on_node = |node: &NodeKey| {
             let here =
                 reference.entries.iter().filter(|it| it.spot.node == *node && priority(&it.id) < 3);
-            least_harm(
+            least_disruption(
                 &reference,
                 (&id, target, *node),
                 &here.map(|it| &it.id).collect::<Vec<_>>(),
@@ -290,10 +295,15 @@ fn preemption_does_the_least_harm() {
             _ => None,
         };
         let plan = bench.plans().into_iter().next();
-        let found =
-            plan.as_ref().map(|steps| harm(&steps.iter().filter_map(victim).collect::<Vec<_>>()));
+        let found = plan
+            .as_ref()
+            .map(|steps| disruption(&steps.iter().filter_map(victim).collect::<Vec<_>>()));
         assert_eq!(found, expected, "seed {seed}: {plan:?}");
-        *seen.entry(found.map(|harm| (harm.1.min(2), (harm.3 - harm.1).min(2)))).or_insert(0) += 1;
+        *seen
+            .entry(
+                found.map(|disruption| (disruption.1.min(2), (disruption.3 - disruption.1).min(2))),
+            )
+            .or_insert(0) += 1;
         bench.finish();
     }
     // No plan, and plans with 0, 1 or more stops and moves.

@@ -1,5 +1,6 @@
 //! Tests of single parts, and what they have in common.
 
+mod allocations;
 mod brute_force;
 mod cluster;
 mod commands;
@@ -9,7 +10,6 @@ mod leases;
 mod limits;
 mod planning;
 pub(crate) mod reference;
-mod seats;
 mod specifications;
 
 use base::LogIndex;

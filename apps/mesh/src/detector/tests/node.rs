@@ -253,8 +253,8 @@ fn messages_survive_encoding_and_garbage_is_refused() {
         let message = random_message(&mut prng);
         let mut bytes = message.encode();
         assert_eq!(Message::decode(&bytes), Ok(message));
-        let place = prng.below(bytes.len() as u64) as usize;
-        bytes[place] = prng.next_u64() as u8;
+        let position = prng.below(bytes.len() as u64) as usize;
+        bytes[position] = prng.next_u64() as u8;
         for length in 0..=bytes.len() {
             if let Ok(message) = Message::decode(&bytes[..length]) {
                 assert_eq!(message.encode(), bytes[..length]);

@@ -140,8 +140,8 @@ fn garbage_is_refused() {
     let mut prng = Prng::new(1);
     for _ in 0..5_000 {
         let mut bytes = b"a http 1 100,b http2 256 16776960,c tcp 0 0".to_vec();
-        let place = prng.below(bytes.len() as u64) as usize;
-        bytes[place] = b" ,09az-\xff"[prng.below(8) as usize];
+        let position = prng.below(bytes.len() as u64) as usize;
+        bytes[position] = b" ,09az-\xff"[prng.below(8) as usize];
         bytes.truncate(prng.between(0, 60) as usize);
         let poll = poll_with(&[page("18446744073709551615", "18446744073709551615", &bytes)]);
         assert!(poll.summary.offers.is_sorted_by(|first, second| first.name < second.name));

@@ -103,7 +103,7 @@ fn traffic_below_the_limit_passes_and_idle_nodes_are_silent() {
 }
 
 #[test]
-fn liars_are_bounded_and_silent_nodes_are_forgotten() {
+fn false_reports_are_bounded_and_silent_nodes_are_forgotten() {
     let mut router = router(limited(100, 100, "cluster"));
     let lie = demand::encode(&router.name, [(router.states[0].id, u64::MAX)].into_iter());
     router.handle_demand(node(2), &lie, START).unwrap();

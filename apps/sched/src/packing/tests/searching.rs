@@ -5,7 +5,7 @@ use base::Prng;
 use super::{needs, node, put, run, with};
 use crate::packing::{Allowed, Plan, Problem, Rig, Search, Vector, summary};
 use crate::resources::Load;
-use crate::room::{Room, Seat};
+use crate::room::{Allocation, Capacity};
 use crate::spec::Group;
 use crate::state::Command;
 use crate::tests::name;
@@ -87,20 +87,21 @@ fn local_search_finds_a_perfect_packing_that_was_planted() {
 }
 
 /// The fewest nodes on which the state would admit these replicas, one after another.
-fn fewest_nodes(room: &mut Room, seats: &[Seat]) -> Option<usize> {
-    let Some((seat, others)) = seats.split_first() else {
+fn fewest_nodes(room: &mut Capacity, seats: &[Allocation]) -> Option<usize> {
+    let Some((allocation, others)) = seats.split_first() else {
         return Some(room.hosts().iter().filter(|host| !host.seats.is_empty()).count());
     };
     let mut results = Vec::new();
     for index in 0..room.hosts().len() {
-        let (host, request) = (&room.hosts()[index], room.request(&seat.id, &seat.revision));
+        let (host, request) =
+            (&room.hosts()[index], room.request(&allocation.id, &allocation.revision));
         let (key, free): (_, Load) = (host.key, room.free(host));
         let is_open = request.check(index, &free).is_ok();
         let sets = (0..4).map(GpuSet).filter(|it| is_open && request.fits_gpus(*it, &free));
         for gpus in sets.collect::<Vec<_>>() {
-            room.add(key, &Seat { gpus, ..seat.clone() });
+            room.add(key, &Allocation { gpus, ..allocation.clone() });
             results.extend(fewest_nodes(room, others));
-            room.remove(key, &seat.id);
+            room.remove(key, &allocation.id);
         }
     }
     results.into_iter().min()
@@ -136,8 +137,10 @@ fn the_bound_is_never_above_the_optimum() {
             put(&mut rig, container, specification);
         }
         run(&mut rig, 1);
-        let seat = |id| rig.state().room().hosts().iter().find_map(|host| host.seat(id)).cloned();
-        let seats: Vec<Seat> = rig.state().origins().values().filter_map(seat).collect();
+        let allocation =
+            |id| rig.state().room().hosts().iter().find_map(|host| host.allocation(id)).cloned();
+        let seats: Vec<Allocation> =
+            rig.state().origins().values().filter_map(allocation).collect();
         let (optimum, bound) =
             (fewest_nodes(&mut empty, &seats).unwrap(), summary(rig.state()).nodes_bound);
         assert!(bound <= optimum, "seed {seed}: {bound} > {optimum}");

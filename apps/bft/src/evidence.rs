@@ -12,7 +12,7 @@ use crate::state::BftNode;
 
 /// Replicas that have behaved as no honest one does, since this one started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Liars {
+pub struct Evidence {
     /// Their own signatures prove it: two proposals for one sequence number in a view, or a vote for
     /// something that the primary did not propose.
     pub proven: VoterSet,
@@ -25,7 +25,7 @@ impl BftNode {
     pub(crate) fn blame(&mut self, slot: usize) {
         self.counters.bad_signatures += 1;
         self.guard.note_bad_signature(slot);
-        self.liars.bad_signatures.insert(slot);
+        self.evidence.bad_signatures.insert(slot);
         if self.guard.is_muted(slot) {
             // Its votes may be invalid, too, so it is asked last.
             self.recipients.note_silent(slot, self.now);
@@ -42,7 +42,7 @@ impl BftNode {
         (view, sequence, digest): (ViewNumber, Sequence, Digest),
         signature: &Signature,
     ) {
-        if self.liars.proven.contains(from) {
+        if self.evidence.proven.contains(from) {
             return;
         }
         if self.is_vote(from, (PhaseState::Prepare, view, sequence, digest), signature) {
@@ -55,11 +55,11 @@ impl BftNode {
     /// Checks a vote at the primary, which knows what it has proposed.
     pub(crate) fn judge_vote(&mut self, from: usize, one: &Vote) {
         let said = (one.phase, one.view, one.sequence, one.digest);
-        if self.liars.proven.contains(from) {
+        if self.evidence.proven.contains(from) {
             return;
         }
         if self.is_vote(from, said, &one.signature) {
-            self.liars.proven.insert(from);
+            self.evidence.proven.insert(from);
             let from = self.member(from);
             self.note(Event::FalseVote { from, sequence: one.sequence });
         } else {
@@ -74,13 +74,13 @@ impl BftNode {
         let is_other =
             accepted.is_some_and(|one| one.view == proof.view && one.digest != proof.digest);
         let primary = proof.view.primary(self.config.keyring.size());
-        if is_other && primary != self.slot && !self.liars.proven.contains(primary) {
+        if is_other && primary != self.slot && !self.evidence.proven.contains(primary) {
             self.convict(primary, proof.sequence);
         }
     }
 
     fn convict(&mut self, slot: usize, sequence: Sequence) {
-        self.liars.proven.insert(slot);
+        self.evidence.proven.insert(slot);
         let primary = self.member(slot);
         self.note(Event::Equivocation { primary, sequence });
     }
@@ -98,7 +98,7 @@ impl BftNode {
     }
 
     /// The replicas that are known to be Byzantine, by their slots in [`crypto::Keyring`].
-    pub fn liars(&self) -> Liars {
-        self.liars
+    pub fn liars(&self) -> Evidence {
+        self.evidence
     }
 }

@@ -4,11 +4,11 @@ use alloc::vec::Vec;
 
 use super::{Phase, Replica, Spot, State};
 use crate::planted::Bug;
-use crate::room::{Obstacle, Role, Seat};
+use crate::room::{Allocation, Obstacle, Role};
 use crate::{Epoch, NodeKey, ReplicaId};
 
 impl State {
-    /// Whether a replica of this revision may take a seat.
+    /// Whether a replica of this revision may take an allocation.
     pub(super) fn admits(
         &self,
         id: &ReplicaId,
@@ -38,13 +38,13 @@ impl State {
     pub(super) fn change(&mut self, id: &ReplicaId, replica: Replica) {
         let Some(container) = self.containers.get_mut(&id.container) else { return };
         if let Some(before) = container.replicas.insert(id.number, replica) {
-            self.unseat(id, &before);
+            self.deallocate(id, &before);
         }
-        self.seat(id, &replica);
+        self.allocate(id, &replica);
     }
 
     /// Adds a replica to the room and the indexes.
-    pub(super) fn seat(&mut self, id: &ReplicaId, replica: &Replica) {
+    pub(super) fn allocate(&mut self, id: &ReplicaId, replica: &Replica) {
         self.origins.insert(replica.origin, id.clone());
         self.count_member(id, replica, 1);
         self.usage.nominees += usize::from(replica.phase == Phase::Nominated);
@@ -58,14 +58,16 @@ impl State {
                 if role == Role::Arriving { &mut record.arrivals } else { &mut record.replicas };
             list.insert(epoch, id.clone());
             if role != Role::Departing || !Bug::MoveCountedOnce.is_planted() {
-                self.room
-                    .add(node, &Seat { id: id.clone(), revision: revision.clone(), gpus, role });
+                self.room.add(
+                    node,
+                    &Allocation { id: id.clone(), revision: revision.clone(), gpus, role },
+                );
             }
         }
     }
 
-    /// The inverse of [`State::seat`].
-    pub(super) fn unseat(&mut self, id: &ReplicaId, replica: &Replica) {
+    /// The inverse of [`State::allocation`].
+    pub(super) fn deallocate(&mut self, id: &ReplicaId, replica: &Replica) {
         self.origins.remove(&replica.origin);
         self.count_member(id, replica, -1);
         self.usage.nominees -= usize::from(replica.phase == Phase::Nominated);
@@ -79,30 +81,36 @@ impl State {
     }
 
     /// Starts the nominated replicas whose room has become free. Those for which too little is leaving lose
-    /// their seats: a migration has failed, or the store has grown.
+    /// their allocations: a migration has failed, or the store has grown.
     pub(super) fn admit_nominees(&mut self) {
         if self.usage.nominees == 0 {
             return;
         }
         let hosts = self.room.hosts().iter().filter(|host| host.nominated != Default::default());
-        let seats = hosts.flat_map(|host| host.seats.iter().map(|seat| (host.key, seat)));
-        let nominees = seats.filter(|(_, seat)| seat.role == Role::Nominated);
-        let nominees: Vec<(NodeKey, Seat)> = nominees.map(|(key, it)| (key, it.clone())).collect();
-        for (node, seat) in nominees {
-            let Some((host, &replica)) = self.room.host(node).zip(self.replica(&seat.id)) else {
+        let seats =
+            hosts.flat_map(|host| host.seats.iter().map(|allocation| (host.key, allocation)));
+        let nominees = seats.filter(|(_, allocation)| allocation.role == Role::Nominated);
+        let nominees: Vec<(NodeKey, Allocation)> =
+            nominees.map(|(key, it)| (key, it.clone())).collect();
+        for (node, allocation) in nominees {
+            let Some((host, &replica)) = self.room.host(node).zip(self.replica(&allocation.id))
+            else {
                 continue;
             };
-            if seat.load().fits(&self.room.left(host, &host.held)) {
-                self.change(&seat.id, Replica { phase: Phase::Starting, ..replica });
-                self.note_change(&seat.id.container);
-            } else if !seat.load().fits(&self.room.left(host, &host.held.minus(&host.leaving))) {
-                self.remove_replica(&seat.id);
+            if allocation.load().fits(&self.room.left(host, &host.held)) {
+                self.change(&allocation.id, Replica { phase: Phase::Starting, ..replica });
+                self.note_change(&allocation.id.container);
+            } else if !allocation
+                .load()
+                .fits(&self.room.left(host, &host.held.minus(&host.leaving)))
+            {
+                self.remove_replica(&allocation.id);
             }
         }
     }
 }
 
-/// The seats of a replica: none, one, or two while it migrates.
+/// The allocations of a replica: none, one, or two while it migrates.
 fn seats(replica: &Replica) -> impl Iterator<Item = (Spot, Epoch, Role)> {
     let role = match replica.phase {
         Phase::Succeeded | Phase::Failed => None,
