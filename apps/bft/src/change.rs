@@ -137,8 +137,8 @@ impl ViewChange {
 
 /// Finds the claim for a sequence number in sorted claims.
 fn find(claims: &[Claim], number: Sequence) -> Option<Claim> {
-    let place = claims.binary_search_by_key(&number, |claim| claim.sequence).ok()?;
-    Some(claims[place])
+    let position = claims.binary_search_by_key(&number, |claim| claim.sequence).ok()?;
+    Some(claims[position])
 }
 
 fn encode_claims(claims: &[Claim], writer: &mut Writer<'_>) {
@@ -267,13 +267,12 @@ fn count(reader: &mut Reader<'_>) -> Result<usize, DecodeError> {
     if count > limits::BFT_WINDOW_MAX { Err(DecodeError) } else { Ok(count as usize) }
 }
 
-fn proof(reader: &mut Reader<'_>) -> Result<Arc<QuorumCertificate>, DecodeError> {
+pub(crate) fn proof(reader: &mut Reader<'_>) -> Result<Arc<QuorumCertificate>, DecodeError> {
     QuorumCertificate::decode(reader).map(Arc::new)
 }
 
 pub(crate) fn proofs(reader: &mut Reader<'_>) -> Result<Vec<Arc<QuorumCertificate>>, DecodeError> {
-    let count = count(reader)?;
-    (0..count).map(|_| proof(reader)).collect()
+    (0..count(reader)?).map(|_| proof(reader)).collect()
 }
 
 #[cfg(test)]

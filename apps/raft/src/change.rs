@@ -171,7 +171,7 @@ impl RaftNode {
         let is_voter = current.is_voter(self.config.id);
         self.dismiss_removed();
         if !is_voter {
-            self.leave_office();
+            self.hand_over_leadership();
         }
     }
 
@@ -207,7 +207,7 @@ impl RaftNode {
     }
 
     /// The removal of this leader is committed: it is no longer a voter.
-    fn leave_office(&mut self) {
+    fn hand_over_leadership(&mut self) {
         let Role::Leader(leadership) = &self.role else { return };
         if leadership.transfer.is_some() {
             return;
@@ -225,7 +225,7 @@ impl RaftNode {
 
     /// Whether this member may start an election. One that is being removed may, as long as it does not know
     /// that its removal is committed: it may be the only reachable member with a complete log (pitfall 8).
-    pub(crate) fn may_stand(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         let id = self.config.id;
         self.is_voter(id) || self.membership.at(self.commit).is_voter(id)
     }
@@ -240,10 +240,7 @@ impl RaftNode {
     /// listened to while it leads, and a removed follower while it still receives entries.
     pub fn is_stranger(&self, from: NodeId) -> bool {
         let is_retired = self.membership.at(self.commit).retired.contains(&from);
-        let is_fed = || match &self.role {
-            Role::Leader(leadership) => leadership.followers.contains(from),
-            Role::Follower { .. } | Role::PreCandidate(_) | Role::Candidate(..) => false,
-        };
+        let is_fed = || self.leadership().is_some_and(|it| it.followers.contains(from));
         from == self.config.id || (is_retired && !is_fed() && self.leader() != Some(from))
     }
 }

@@ -10,7 +10,6 @@ use crate::commit::Applying;
 use crate::config::Config;
 use crate::damage::Damage;
 use crate::election::Ballot;
-use crate::errors::ReadError;
 use crate::heartbeats::Heartbeats;
 use crate::install::{Part, Receiving};
 use crate::log::Log;
@@ -101,7 +100,7 @@ pub struct RaftNode {
     /// The last term in which this member let another candidate go first.
     pub(crate) gave_way: Term,
     /// Number of consecutive elections of this member without a winner.
-    pub(crate) fruitless: u64,
+    pub(crate) failed_elections: u64,
     /// When an election was last postponed because of a clock jump.
     pub(crate) put_off: Option<Instant>,
     /// When this member started, or its clock jumped: promises from before that are unknown.
@@ -111,7 +110,7 @@ pub struct RaftNode {
     pub(crate) outputs: VecDeque<Output>,
     /// Scratch space of `prepare_appends`, empty between calls: the followers in the order in which they are
     /// served.
-    pub(crate) turn: Vec<(LogIndex, NodeId)>,
+    pub(crate) send_order: Vec<(LogIndex, NodeId)>,
     pub(crate) fetches: BTreeMap<FetchId, FetchPurpose>,
     pub(crate) next_fetch: u64,
     pub(crate) is_log_full: bool,
@@ -135,10 +134,7 @@ pub(crate) enum FetchPurpose {
 
 impl FetchPurpose {
     pub(crate) fn is_repair_of(self, of: NodeId) -> bool {
-        match self {
-            FetchPurpose::Repair { peer, .. } => peer == of,
-            FetchPurpose::Apply | FetchPurpose::Append(_) => false,
-        }
+        matches!(self, FetchPurpose::Repair { peer, .. } if peer == of)
     }
 }
 
@@ -223,22 +219,7 @@ impl RaftNode {
                 self.counters.votes_ignored += 1;
                 return;
             }
-            Message::PreVoteReply { granted: false, term }
-            | Message::Vote { term, .. }
-            | Message::VoteReply { term, .. }
-            | Message::Append { term, .. }
-            | Message::AppendAccepted { term, .. }
-            | Message::AppendRejected { term, .. }
-            | Message::Heartbeat { term, .. }
-            | Message::HeartbeatReply { term, .. }
-            | Message::Commit { term, .. }
-            | Message::TimeoutNow { term }
-            | Message::Snapshot { term, .. }
-            | Message::SnapshotAccepted { term, .. }
-            | Message::ReadIndex { term, .. }
-            | Message::ReadIndexReply { term, .. } => {
-                self.enter_term(term, StepDown::LaterTerm, now);
-            }
+            _ => self.enter_term(message.term(), StepDown::LaterTerm, now),
         }
         self.dispatch(from, message, now);
     }
@@ -285,7 +266,7 @@ impl RaftNode {
             }
             Message::TimeoutNow { .. } => {
                 if self.follow(from, now) {
-                    self.stand_at_once(now);
+                    self.campaign_at_once(now);
                 }
             }
             Message::Snapshot { meta, total_bytes, offset, bytes, .. } => {
@@ -324,7 +305,7 @@ impl RaftNode {
         }
         self.watch_leader(now);
         if now >= self.election_due() {
-            self.ask_before_standing(now);
+            self.start_pre_vote(now);
         }
         self.ask_reserve(now);
     }
@@ -362,15 +343,6 @@ impl RaftNode {
         self.applying.finish(index);
         self.membership.forget_before(self.applying.applied());
         self.evict();
-    }
-
-    /// Starts a linearizable read. The read index is returned as an output with the same `context`, which
-    /// must never have been used before, and must not be [`PROBE`].
-    ///
-    /// # Errors
-    /// If the read is rejected; then nothing has changed.
-    pub fn read_index(&mut self, context: u64, now: Instant) -> Result<(), ReadError> {
-        self.ask_read_index(context, now)
     }
 
     /// Enables fault injection for memory reservations.
@@ -450,6 +422,10 @@ impl RaftNode {
     /// The current quorum.
     pub(crate) fn quorum(&self) -> Quorum<'_> {
         self.membership.current().quorum()
+    }
+
+    pub(crate) fn leadership(&self) -> Option<&Leadership> {
+        if let Role::Leader(leadership) = &self.role { Some(leadership) } else { None }
     }
 
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {

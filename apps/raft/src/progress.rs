@@ -8,9 +8,10 @@ use crate::sending::Sending;
 use crate::spares::Spare;
 
 /// How a follower is sent entries.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ProgressState {
     /// The matching part of its log is unknown: one message at a time, until one is accepted.
+    #[default]
     Probe,
     /// Its log matches what was sent: messages are pipelined.
     Replicate,
@@ -36,7 +37,7 @@ pub(crate) struct Window {
 }
 
 /// The leader's progress record for a follower.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
     /// The snapshot transfer, in state `Snapshot`.
@@ -56,7 +57,7 @@ pub(crate) struct Progress {
     /// that was empty or the only one in flight.
     probe_round: u64,
     /// The commit index that was last sent to the follower.
-    pub(crate) told_commit: LogIndex,
+    pub(crate) sent_commit: LogIndex,
     /// Until then it is told the commit index without delay.
     pub(crate) waits_until: Instant,
     /// Whether it has sent a probe in this term (see `pace`), and whether one waits for the next heartbeat.
@@ -88,27 +89,10 @@ impl Progress {
     pub(crate) fn new(last: LogIndex) -> Progress {
         Progress {
             state: ProgressState::Probe,
-            sending: None,
-            match_index: LogIndex(0),
             next_index: last.next(),
-            in_flight: VecDeque::new(),
-            in_flight_bytes: 0,
-            probe_sent: false,
-            probe_round: 0,
-            told_commit: LogIndex(0),
-            waits_until: Instant::ORIGIN,
-            has_probed: false,
-            is_probing: false,
-            last_heard: None,
-            silent_since: None,
             is_active: true,
-            acknowledged_round: 0,
-            bound_round: 0,
-            is_fetching: false,
             wants_append: true,
-            stalled_at: None,
-            latency: Duration::ZERO,
-            spare: Spare::default(),
+            ..Progress::default()
         }
     }
 
@@ -333,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_sent_to_who_does_not_answer() {
+    fn nothing_is_sent_to_an_unreachable_follower() {
         let mut progress = Progress::new(LogIndex(0));
         progress.note_accepted(LogIndex(0), NOW);
         progress.note_sent(LogIndex(1), 10, 1, NOW);

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use base::limits::{SCHED_CONSTRAINTS_MAX, SCHED_GPUS_MAX, SCHED_LABELS_MAX_BYTES};
+use serde::{Deserialize, Serialize};
 
 use crate::Name;
 use crate::encoding::record;
@@ -12,7 +13,8 @@ use crate::encoding::record;
 pub const GPU_MILLIS: u16 = 1_000;
 
 /// An amount of each resource. For a replica it is both what is reserved and what it may use.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(default = "ResourceRequirement::of_replica", deny_unknown_fields)]
 pub struct ResourceRequirement {
     /// Thousandths of a processor.
     pub cpu_millis: u64,
@@ -50,6 +52,11 @@ impl ResourceRequirement {
         }
     }
 
+    /// What a replica gets by default.
+    pub(crate) const fn of_replica() -> Self {
+        ResourceRequirement::new(50, 1 << 20, 1 << 20)
+    }
+
     /// The amounts that do not belong to a device, indexed by [`CPU`] and the like.
     pub const fn amounts(&self) -> Amounts {
         [self.cpu_millis, self.memory_bytes, self.storage_bytes, self.bandwidth_bytes_per_second]
@@ -59,13 +66,13 @@ impl ResourceRequirement {
 /// An amount of each resource but GPUs.
 pub type Amounts = [u64; 4];
 
-/// The place of thousandths of a processor in [`Amounts`].
+/// The index of thousandths of a processor in [`Amounts`].
 pub const CPU: usize = 0;
-/// The place of bytes of memory.
+/// The index of bytes of memory.
 pub const MEMORY: usize = 1;
-/// The place of bytes on the disk.
+/// The index of bytes on the disk.
 pub const STORAGE: usize = 2;
-/// The place of bytes per second.
+/// The index of bytes per second.
 pub const BANDWIDTH: usize = 3;
 
 /// Some GPUs of a node: a bit for each, from the lowest on.

@@ -1,7 +1,7 @@
 //! A simulated machine: its disk, which survives power failures, and its node, which does not.
 
-use containers_service::Containers;
 use base::{ClusterId, Instant, NodeId, Prng};
+use containers_service::Containers;
 use containers_service::Containers;
 use ledger_service::Region;
 use node::{Beginning, Hardware, Node, Reads, Sampling, Settings, Tracing};
@@ -224,7 +224,11 @@ impl Machine {
         #[cfg(feature = "mutants")]
         match self.bug {
             Some(Bug::Kv(mutant)) => node.put_in(Some(mutant)),
-            Some(Bug::Containers(mutant)) => node.service_mut::<Containers>().expect("it always runs").slicer().put_in(Some(mutant)),
+            Some(Bug::Containers(mutant)) => node
+                .service_mut::<Containers>()
+                .expect("it always runs")
+                .slicer()
+                .put_in(Some(mutant)),
             Some(Bug::Raft(_)) | None => {}
         }
         self.node = Some(node);

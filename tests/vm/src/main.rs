@@ -21,8 +21,6 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::Parser;
 
-pub(crate) use harness::cluster;
-
 const AFTER_HELP: &str = "\
 A filter that is the name of a test selects only that test. Tests of the default tier run two at a time, and
 all others alone. Logs of failed tests are kept in target/vm-test/NAME. No machine is left running.";

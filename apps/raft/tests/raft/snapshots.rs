@@ -8,30 +8,26 @@ use raft::{
 };
 
 use crate::cluster::{Cluster, node};
-use crate::disk::SNAPSHOT_BYTES;
+use crate::disk::{Disk, SNAPSHOT_BYTES};
+use crate::steps::{SECOND, settled};
 
-const SECOND: Duration = Duration::from_secs(1);
 const PARTS: u64 = SNAPSHOT_BYTES.div_ceil(limits::SNAPSHOT_PART_MAX_BYTES) as u64;
 
 /// Three members, one of which is down and lacks 200 entries that the others have compacted.
-fn one_missed_what_is_gone(seed: u64) -> (Cluster, NodeId, NodeId) {
-    let mut cluster = Cluster::new(3, seed);
-    cluster.run(SECOND);
-    let leader = cluster.leader().expect("a leader within a second");
+fn one_behind_compaction(seed: u64) -> (Cluster, NodeId, NodeId) {
+    let (mut cluster, leader) = settled(3, seed);
     let away = cluster.others(leader)[0];
     cluster.crash(away);
-    for number in 0..200u32 {
-        assert!(cluster.propose(leader, &number.to_le_bytes()));
-    }
+    cluster.propose_at_once(leader, 200);
     cluster.run(SECOND);
     cluster.others(away).iter().for_each(|id| cluster.snapshot(*id, true));
     (cluster, leader, away)
 }
 
 #[test]
-fn a_follower_that_missed_what_is_gone_gets_a_snapshot_and_goes_on() {
+fn a_follower_behind_the_compacted_log_catches_up_by_snapshot() {
     for seed in 0..5 {
-        let (mut cluster, leader, away) = one_missed_what_is_gone(seed);
+        let (mut cluster, leader, away) = one_behind_compaction(seed);
         cluster.start(away);
         cluster.run(Duration::from_millis(100));
         assert!(cluster.propose(leader, b"meanwhile"));
@@ -42,12 +38,9 @@ fn a_follower_that_missed_what_is_gone_gets_a_snapshot_and_goes_on() {
         let peers = cluster.status(leader).peers;
         assert!(peers.iter().all(|peer| peer.state == ProgressState::Replicate));
         // Its current data is sufficient to restart, and to lead.
-        cluster.crash(away);
-        cluster.start(away);
+        cluster.restart(away);
         cluster.run(SECOND);
-        let now = cluster.now;
-        cluster.raft(leader).transfer_leadership(Some(away), now).unwrap();
-        cluster.drain(leader);
+        cluster.transfer(leader, Some(away)).unwrap();
         cluster.run(SECOND);
         assert_eq!(cluster.leader(), Some(away));
         assert!(cluster.propose(away, b"x"));
@@ -58,7 +51,7 @@ fn a_follower_that_missed_what_is_gone_gets_a_snapshot_and_goes_on() {
 
 #[test]
 fn parts_that_are_lost_are_sent_again() {
-    let (mut cluster, _, away) = one_missed_what_is_gone(6);
+    let (mut cluster, _, away) = one_behind_compaction(6);
     cluster.loss = 200;
     cluster.duplication = 200;
     cluster.start(away);
@@ -71,7 +64,7 @@ fn parts_that_are_lost_are_sent_again() {
 
 #[test]
 fn another_leader_goes_on_where_the_first_stopped() {
-    let (mut cluster, leader, away) = one_missed_what_is_gone(7);
+    let (mut cluster, leader, away) = one_behind_compaction(7);
     cluster.slow.insert(away, Duration::from_millis(5));
     cluster.start(away);
     while cluster.status(away).counters.snapshot_parts_stored < 4 {
@@ -88,13 +81,13 @@ fn another_leader_goes_on_where_the_first_stopped() {
 
 #[test]
 fn a_damaged_snapshot_is_asked_for_again() {
-    let (mut cluster, _, away) = one_missed_what_is_gone(8);
-    cluster.rot = 1000;
+    let (mut cluster, _, away) = one_behind_compaction(8);
+    cluster.corruption = 1000;
     cluster.start(away);
     while cluster.status(away).counters.snapshots_refused == 0 {
         cluster.run(Duration::from_millis(1));
     }
-    cluster.rot = 0;
+    cluster.corruption = 0;
     cluster.run(Duration::from_secs(2));
     assert_eq!(cluster.status(away).counters.snapshots_installed, 1);
     assert_eq!(cluster.members[&away].applied.len(), cluster.truth.len());
@@ -102,22 +95,20 @@ fn a_damaged_snapshot_is_asked_for_again() {
 
 #[test]
 fn without_a_snapshot_the_leader_asks_again_after_each_heartbeat() {
-    let (mut cluster, leader, away) = one_missed_what_is_gone(9);
-    let snapshot = cluster.members.get_mut(&leader).unwrap().disk.snapshot.take();
+    let (mut cluster, leader, away) = one_behind_compaction(9);
+    let snapshot = cluster.disk(leader).snapshot.take();
     cluster.start(away);
     cluster.run(SECOND);
     let peers = cluster.status(leader).peers;
     assert!(peers.iter().any(|peer| peer.state == ProgressState::Snapshot));
-    cluster.members.get_mut(&leader).unwrap().disk.snapshot = snapshot;
+    cluster.disk(leader).snapshot = snapshot;
     cluster.run(SECOND);
     assert_eq!(cluster.members[&away].applied.len(), cluster.truth.len());
 }
 
 #[test]
 fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
-    let mut cluster = Cluster::new(3, 10);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled(3, 10);
     let slow = cluster.others(leader)[0];
     cluster.slow.insert(slow, Duration::from_millis(60));
     for number in 0..50u32 {
@@ -137,9 +128,7 @@ fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
 
 #[test]
 fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
-    let mut cluster = Cluster::new(3, 11);
-    cluster.run(SECOND);
-    let leader = cluster.leader().unwrap();
+    let (mut cluster, leader) = settled(3, 11);
     cluster.change(&[Change::AddLearner(node(4))]).unwrap();
     cluster.run(SECOND);
     cluster.snapshot(leader, true);
@@ -149,8 +138,7 @@ fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
     assert_eq!(cluster.status(node(4)).configuration.learners, [node(4)]);
     cluster.change(&[Change::Promote(node(4))]).unwrap();
     cluster.run(SECOND);
-    cluster.crash(node(4));
-    cluster.start(node(4));
+    cluster.restart(node(4));
     assert_eq!(cluster.status(node(4)).configuration.voters.len(), 4);
 }
 
@@ -158,22 +146,9 @@ fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
 
 fn follower(terms: &[u64], commit: u64) -> RaftNode {
     let voters: Vec<NodeId> = (1..=3).map(node).collect();
-    let mut runs: Vec<(LogIndex, Term)> = Vec::new();
-    let mut recent = Vec::new();
-    for (index, term) in (1..).zip(terms) {
-        if runs.last().is_none_or(|(_, last)| last.0 < *term) {
-            runs.push((LogIndex(index), Term(*term)));
-        }
-        let (index, term) = (LogIndex(index), Term(*term));
-        recent.push(LogEntry { index, term, payload: Payload::Noop });
-    }
-    let restored = Restored {
-        hard_state: HardState { term: Term(9), vote: Some(node(2)) },
-        terms: TermRuns::new(runs).unwrap(),
-        last_index: LogIndex(terms.len() as u64),
-        recent,
-        ..Restored::default()
-    };
+    let mut disk = Disk::with_terms(terms.iter().copied());
+    disk.hard_state = HardState { term: Term(9), vote: Some(node(2)) };
+    let restored = Restored { recent: disk.entries.clone(), ..disk.restored() };
     let now = Instant::ORIGIN;
     let mut raft = RaftNode::new(Config::new(node(1), voters), 1, restored, now).unwrap();
     let heartbeat = Message::Heartbeat { term: Term(9), commit: LogIndex(commit), round: 1 };
@@ -231,7 +206,7 @@ fn a_snapshot_that_is_of_no_use_is_accepted_without_being_stored() {
 /// Pitfalls 27 and 28: the entries after a snapshot are kept if the log contains the last entry of the
 /// snapshot.
 #[test]
-fn what_lies_behind_a_snapshot_stays_if_it_belongs_there_and_goes_if_not() {
+fn entries_after_a_snapshot_are_kept_only_if_the_log_matches() {
     for (term, last, applied) in [(2, 5, vec![]), (3, 4, vec![])] {
         let mut raft = follower(&[1, 1, 2, 2, 2], 2);
         let meta = meta(4, term);
@@ -362,12 +337,12 @@ fn whatever_happens_to_logs_and_snapshots_no_two_members_disagree() {
         let mut cluster = Cluster::with(3, seed, |config| config.entry_cache_max_bytes = 2_000);
         cluster.loss = seed % 4 * 20;
         cluster.duplication = seed % 3 * 50;
-        cluster.rot = seed % 5 * 10;
+        cluster.corruption = seed % 5 * 10;
         cluster.delay_max = Duration::from_millis(1 + seed % 3 * 10);
         cluster.write_max = Duration::from_millis(1 + seed % 2 * 10);
         (4..=5).map(node).for_each(|id| cluster.join(id));
         for round in 0..100u32 {
-            trouble(&mut cluster);
+            inject_fault(&mut cluster);
             cluster.run(Duration::from_millis(50));
             let Some(leader) = cluster.leader() else { continue };
             for _ in 0..3 {
@@ -381,7 +356,7 @@ fn whatever_happens_to_logs_and_snapshots_no_two_members_disagree() {
                 _ => continue,
             };
         }
-        calm(&mut cluster, seed);
+        cluster.assert_recovers(Duration::from_secs(4), seed);
         let counters = |id| cluster.status(node(id)).counters;
         installed += (1..=5).map(|id| counters(id).snapshots_installed).sum::<u64>();
         refused += (1..=5).map(|id| counters(id).snapshots_refused).sum::<u64>();
@@ -389,7 +364,7 @@ fn whatever_happens_to_logs_and_snapshots_no_two_members_disagree() {
     assert!(installed > 50 && refused > 2, "it has happened: {installed}, {refused}");
 }
 
-fn trouble(cluster: &mut Cluster) {
+fn inject_fault(cluster: &mut Cluster) {
     let id = node(1 + cluster.prng.below(5) as u16);
     match cluster.prng.below(30) {
         0 => cluster.crash(id),
@@ -399,23 +374,5 @@ fn trouble(cluster: &mut Cluster) {
         9..12 => cluster.snapshot(id, true),
         12 => cluster.snapshot(id, false),
         _ => {}
-    }
-}
-
-fn calm(cluster: &mut Cluster, seed: u64) {
-    cluster.heal();
-    (cluster.loss, cluster.rot) = (0, 0);
-    for id in (1..=5).map(node) {
-        if cluster.members[&id].raft.is_none() {
-            cluster.start(id);
-        }
-    }
-    cluster.run(Duration::from_secs(4));
-    let leader = cluster.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads"));
-    assert!(cluster.propose(leader, b"last"), "seed {seed}");
-    cluster.run(Duration::from_secs(2));
-    for id in cluster.status(leader).configuration.members() {
-        let applied = cluster.members[&id].applied.len();
-        assert_eq!(applied, cluster.truth.len(), "seed {seed}: node {id} is behind");
     }
 }

@@ -22,23 +22,22 @@
 //! | `change 1 learn 4 promote 4 demote 2 remove 3` | tells 1 to change the members, in one step |
 //! | `snapshot 1` | 1 takes a snapshot of what it has applied, and compacts its log |
 //! | `store 3`, `install 3`, `refuse 3` | the disk of 3 stores a chunk; installs the snapshot; rejects it |
-//! | `rot 2 3` | damages entry 3 on the disk of 2, which notices when it reads it |
+//! | `corruption 2 3` | damages entry 3 on the disk of 2, which notices when it reads it |
 //! | `unreachable 2 1` | reports to 2 that 1 is unreachable |
 //! | `status`, `logs` | prints the status of the members, or their logs |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
 
-use base::{Duration, Instant, LogIndex, NodeId, Term};
+use base::{Duration, Instant, LogIndex, NodeId};
 use bytes::Bytes;
-use raft::{
-    Change, Config, LogEntry, Message, Output, Payload, Persist, RaftNode, RaftState, SnapshotMeta,
-};
+use raft::{Change, Config, Message, Output, Persist, RaftNode, RaftState, SnapshotMeta};
 
 use crate::cluster::node;
 use crate::disk::Disk;
 use crate::words::{entries_in_words, show};
 
+#[derive(Default)]
 struct Actor {
     raft: Option<RaftNode>,
     disk: Disk,
@@ -48,18 +47,6 @@ struct Actor {
     parts: VecDeque<(SnapshotMeta, u64, Bytes)>,
     /// The snapshot whose chunk was stored last.
     stored: Option<SnapshotMeta>,
-}
-
-impl Actor {
-    fn off() -> Actor {
-        Actor {
-            raft: None,
-            disk: Disk::default(),
-            hung: None,
-            parts: VecDeque::new(),
-            stored: None,
-        }
-    }
 }
 
 #[derive(Default)]
@@ -73,7 +60,7 @@ pub struct Stage {
     has_leases: bool,
     batch_max_entries: Option<usize>,
     is_quiet: bool,
-    told: String,
+    output: String,
 }
 
 fn id(word: &str) -> NodeId {
@@ -87,12 +74,12 @@ fn pair(word: &str) -> (NodeId, NodeId) {
 
 impl Stage {
     /// The output since the last call.
-    pub fn take_told(&mut self) -> String {
-        if self.told.is_empty() { "nothing\n".into() } else { std::mem::take(&mut self.told) }
+    pub fn take_output(&mut self) -> String {
+        if self.output.is_empty() { "nothing\n".into() } else { std::mem::take(&mut self.output) }
     }
 
-    fn tell(&mut self, text: &str) {
-        writeln!(self.told, "{text}").unwrap();
+    fn print(&mut self, text: &str) {
+        writeln!(self.output, "{text}").unwrap();
     }
 
     pub fn perform(&mut self, line: &str) {
@@ -133,7 +120,7 @@ impl Stage {
                 self.drain(id(who));
             }
             ["join", who] => {
-                self.actors.insert(id(who), Actor::off());
+                self.actors.insert(id(who), Actor::default());
                 self.restart(id(who));
             }
             ["change", who, ref steps @ ..] => self.change(id(who), steps),
@@ -161,15 +148,12 @@ impl Stage {
         self.network.clear();
         self.cut.clear();
         for number in 1..=count {
-            self.actors.insert(node(number), Actor::off());
+            self.actors.insert(node(number), Actor::default());
         }
         for log in logs {
             let (who, terms) = log.split_once(':').expect("a member and its terms");
-            let disk = &mut self.actor(id(who)).disk;
-            for (index, term) in (1..).zip(terms.split(',')) {
-                let (index, term) = (LogIndex(index), Term(term.parse().unwrap()));
-                disk.entries.push(LogEntry { index, term, payload: Payload::Noop });
-            }
+            self.actor(id(who)).disk =
+                Disk::with_terms(terms.split(',').map(|it| it.parse().unwrap()));
         }
         // No candidate reuses a term that had a leader.
         let entries = self.actors.values().flat_map(|actor| &actor.disk.entries);
@@ -230,7 +214,7 @@ impl Stage {
             return;
         }
         if !self.is_quiet {
-            self.tell(&format!("{from}>{to} {}", show(&message)));
+            self.print(&format!("{from}>{to} {}", show(&message)));
         }
         let now = self.now;
         self.raft(to).handle_message(from, message, now);
@@ -258,19 +242,15 @@ impl Stage {
     }
 
     fn propose(&mut self, id: NodeId, word: &str) {
-        if let Err(error) = self.raft(id).propose(word.as_bytes().to_vec().into()) {
-            self.tell(&format!("{id} rejects: {error}"));
-        }
-        self.drain(id);
+        let result = self.raft(id).propose(word.as_bytes().to_vec().into());
+        self.finish(id, result);
     }
 
     fn read(&mut self, id: NodeId) {
         self.contexts += 1;
         let (context, now) = (self.contexts, self.now);
-        if let Err(error) = self.raft(id).read_index(context, now) {
-            self.tell(&format!("{id} rejects: {error}"));
-        }
-        self.drain(id);
+        let result = self.raft(id).read_index(context, now);
+        self.finish(id, result);
     }
 
     fn change(&mut self, who: NodeId, steps: &[&str]) {
@@ -282,10 +262,8 @@ impl Stage {
             _ => panic!("what is {pair:?}?"),
         };
         let changes: Vec<Change> = steps.chunks(2).map(step).collect();
-        if let Err(error) = self.raft(who).change_membership(&changes) {
-            self.tell(&format!("{who} rejects: {error}"));
-        }
-        self.drain(who);
+        let result = self.raft(who).change_membership(&changes);
+        self.finish(who, result);
     }
 
     fn snapshot(&mut self, id: NodeId) {
@@ -323,8 +301,14 @@ impl Stage {
 
     fn transfer(&mut self, id: NodeId, to: Option<NodeId>) {
         let now = self.now;
-        if let Err(error) = self.raft(id).transfer_leadership(to, now) {
-            self.tell(&format!("{id} rejects: {error}"));
+        let result = self.raft(id).transfer_leadership(to, now);
+        self.finish(id, result);
+    }
+
+    /// Reports a rejected request, and carries out the outputs.
+    fn finish<T>(&mut self, id: NodeId, result: Result<T, impl std::fmt::Display>) {
+        if let Err(error) = result {
+            self.print(&format!("{id} rejects: {error}"));
         }
         self.drain(id);
     }
@@ -340,11 +324,11 @@ impl Stage {
                 },
                 Output::Apply(entries) => {
                     let last = entries.last().expect("never empty").index;
-                    self.tell(&format!("{id} applies {}", entries_in_words(&entries)));
+                    self.print(&format!("{id} applies {}", entries_in_words(&entries)));
                     self.raft(id).handle_applied(last);
                 }
                 Output::Repair(entry) => {
-                    self.tell(&format!("{id} repairs {}/{}", entry.index, entry.term));
+                    self.print(&format!("{id} repairs {}/{}", entry.index, entry.term));
                     assert!(self.actor(id).disk.repair(&entry), "it is what was there");
                     self.raft(id).handle_repaired(entry.index);
                 }
@@ -363,22 +347,22 @@ impl Stage {
                 }
                 Output::StoreSnapshot { meta, offset, bytes, .. } => {
                     let index = meta.index;
-                    self.tell(&format!("{id} stores the snapshot up to {index} from {offset} on"));
+                    self.print(&format!("{id} stores the snapshot up to {index} from {offset} on"));
                     self.actor(id).parts.push_back((*meta, offset, bytes));
                 }
                 Output::RestoreState { meta } => {
-                    self.tell(&format!(
+                    self.print(&format!(
                         "{id} restores the state after {}/{}",
                         meta.index, meta.term
                     ));
                 }
                 Output::ReadReady { context, index } => {
-                    self.tell(&format!("{id} answers read {context} after entry {index}"));
+                    self.print(&format!("{id} answers read {context} after entry {index}"));
                 }
                 Output::ReadFailed { context } => {
-                    self.tell(&format!("{id} fails read {context}"));
+                    self.print(&format!("{id} fails read {context}"));
                 }
-                Output::Event(event) => self.tell(&format!("{id}: {event}")),
+                Output::Event(event) => self.print(&format!("{id}: {event}")),
             }
         }
         self.raft(id).check_invariants();
@@ -407,7 +391,7 @@ impl Stage {
             }
             lines.push(line);
         }
-        lines.iter().for_each(|line| self.tell(line));
+        lines.iter().for_each(|line| self.print(line));
     }
 
     fn logs(&mut self) {
@@ -419,6 +403,6 @@ impl Stage {
                 terms.map(|term| term.map_or("-".into(), |term| term.to_string())).collect();
             lines.push(format!("{id}: {}", terms.join(" ")));
         }
-        lines.iter().for_each(|line| self.tell(line));
+        lines.iter().for_each(|line| self.print(line));
     }
 }

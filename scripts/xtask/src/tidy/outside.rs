@@ -8,29 +8,22 @@ use super::manifest::{Dependency, Manifests, Package};
 const ALLOWED: &[(&str, &str)] = &[
     // In the image. A protocol, format or device has one crate that knows it.
     ("base64ct", "trace launcher"),
-    ("bytes", "bft blobs raft sessions kv ledger net store node backup sim bench fuzz"),
     ("crc", "base"),
     ("curve25519-dalek", "crypto"),
-    ("ed25519-dalek", "crypto bench"),
+    ("ed25519-dalek", "crypto native"),
     ("hermit-entry", "platform"),
     ("hermit-kernel", "platform"),
     ("heapless", "pool vswitch"),
-    ("httparse", "net"),
     ("libm", "wasm"),
-    ("log", "platform"),
     ("miniz_oxide", "net"),
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.
     ("rand_xoshiro", "base vswitch"),
     ("raw-cpuid", "platform"),
-    ("serde", "shell trace mesh vswitch backup launcher xtask"),
-    (
-        "serde_json",
-        "shell trace mesh sched node vswitch backup launcher xtask bench interpreters guests fuzz sim vm",
-    ),
+    ("serde_path_to_error", "sched meshconfig"),
     ("sha2", "crypto"),
     ("siphasher", "sessions kv netio"),
     ("smoltcp", "net netio pktgen gateway"),
-    ("spin", "pool base crypto platform pktgen"),
+    ("spin", "pool base crypto platform pktgen telemetry"),
     ("talc", "heap"),
     ("time", "platform"),
     ("uart_16550", "platform"),
@@ -40,29 +33,30 @@ const ALLOWED: &[(&str, &str)] = &[
     ("zeroize", "crypto"),
     ("zerocopy", "virtio"),
     // On the host only.
-    ("anyhow", "vswitch backup launcher xtask sim vm"),
     ("arbitrary", "interpreters"),
+    ("clap_complete", "coterie"),
+    ("clap_mangen", "coterie"),
     ("etherparse", "vswitch"),
-    ("fastrace", "bench"),
-    ("lexopt", "vswitch launcher xtask sim vm"),
-    ("libc", "vswitch launcher xtask"),
+    ("fastrace", "native"),
+    ("libc", "vswitch launcher coterie"),
     ("libfuzzer-sys", "fuzz"),
+    ("libtest-mimic", "vm"),
     ("linux-loader", "vm"),
     ("memchr", "launcher"),
-    ("nix", "vswitch launcher xtask vm"),
-    ("opentelemetry", "bench"),
-    ("opentelemetry_sdk", "bench"),
-    ("raft-rs", "bench"),
-    ("redis", "xtask vm"),
-    ("rustc-demangle", "launcher xtask"),
-    ("safe_arch", "bench"),
-    ("slog", "bench"),
+    ("nix", "vswitch launcher coterie harness bench vm"),
+    ("opentelemetry", "native"),
+    ("opentelemetry_sdk", "native"),
+    ("raft-rs", "native"),
+    ("redis", "harness bench vm"),
+    ("rustc-demangle", "coterie"),
+    ("safe_arch", "native"),
+    ("slog", "native"),
     ("socket2", "gateway vswitch launcher"),
-    ("stats_alloc", "bench interpreters"),
+    ("stats_alloc", "native interpreters"),
     ("tar", "backup"),
     ("tinywasm", "interpreters"),
-    ("toml", "launcher xtask"),
-    ("ureq", "launcher xtask vm"),
+    ("toml", "launcher coterie xtask"),
+    ("ureq", "launcher coterie harness"),
     ("vhost", "vswitch fuzz"),
     ("vm-memory", "vswitch fuzz vm"),
     ("vmm-sys-util", "gateway vswitch fuzz"),
@@ -71,6 +65,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ("wasmi", "interpreters"),
     ("wast", "wasm node sim"),
 ];
+
+/// General-purpose crates, which every crate may name.
+const COMMON: &[&str] =
+    &["anyhow", "bytes", "clap", "hex", "log", "serde", "serde_json", "tempfile", "thiserror"];
 
 /// Crates that every crate may name, in its tests.
 const ALLOWED_IN_TESTS: &[&str] = &["proptest"];
@@ -87,7 +85,8 @@ fn check_users(allowed: &[(&str, &str)], manifests: &Manifests, findings: &mut V
     for package in &manifests.packages {
         for dependency in outside(manifests, package) {
             let name = dependency.name.as_str();
-            if dependency.is_for_tests && ALLOWED_IN_TESTS.contains(&name) {
+            if COMMON.contains(&name) || dependency.is_for_tests && ALLOWED_IN_TESTS.contains(&name)
+            {
                 continue;
             }
             let users =

@@ -1,7 +1,7 @@
 //! Checks containers while they run, and after the faults have ended.
 
-use containers_service::Containers;
 use base::NodeId;
+use containers_service::Containers;
 
 use super::World;
 use crate::containers::programs::{self, App};
@@ -18,7 +18,9 @@ impl World {
 
     /// Checks the programs that have run or ended on a node, and its scheduler's state.
     pub(super) fn inspect_programs(&mut self, id: NodeId) {
-        let Some(report) = self.node_mut(id).map(|node| node.service_mut::<Containers>().expect("it always runs").slicer().take_report()) else {
+        let Some(report) = self.node_mut(id).map(|node| {
+            node.service_mut::<Containers>().expect("it always runs").slicer().take_report()
+        }) else {
             return;
         };
         report.endings.iter().for_each(programs::check_ending);

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use containers_service::Containers;
 use base::{Duration, Instant, LogIndex, NodeId};
+use containers_service::Containers;
 use containers_service::Containers;
 use sched::Epoch;
 use sched::state::Replica;
@@ -169,7 +169,12 @@ impl World {
 
     fn incidents(&self, id: NodeId) -> Incidents {
         let machine = self.machine(id);
-        let status = machine.node.as_ref()?.service::<Containers>()?.scheduler().status(machine.local(self.now));
+        let status = machine
+            .node
+            .as_ref()?
+            .service::<Containers>()?
+            .scheduler()
+            .status(machine.local(self.now));
         Some([machine.boot, machine.clock_jumps, status.counters.lapses])
     }
 
