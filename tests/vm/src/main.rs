@@ -49,8 +49,11 @@ struct Options {
     inside: Option<u16>,
 }
 
-fn main() -> Result<ExitCode> {
-    let mut options = Options::parse();
+fn main() -> ExitCode {
+    launcher::program::conclude("test", run(Options::parse()))
+}
+
+fn run(mut options: Options) -> Result<ExitCode> {
     options.filters.extend(options.libtest.filter.take());
     // Socket paths must be short, so they are relative to the root.
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
