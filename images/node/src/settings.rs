@@ -11,6 +11,7 @@ mod parser;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use base::limits::CLUSTER_NODES_MAX;
 use base::{ClusterId, Name, NodeId, limits};
 use netio::ZeroCopyPath;
 use replica::Beginning;
@@ -125,7 +126,7 @@ pub enum SettingsError {
     #[error("coterie.peers does not list this node, number {0}")]
     NotAPeer(NodeId),
     /// There are more peers than the maximum size of a cluster.
-    #[error("coterie.peers lists {0} nodes; at most {value} are supported", value = limits::CLUSTER_NODES_MAX)]
+    #[error("coterie.peers lists {0} nodes; at most {CLUSTER_NODES_MAX} are supported")]
     TooManyPeers(usize),
     /// The labels do not go together, for this reason.
     #[error("bad setting 'coterie.labels': {0}")]

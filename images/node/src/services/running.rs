@@ -257,7 +257,11 @@ impl Services {
 
 /// The state of a state machine exceeds [`limits::SERVICE_STATE_MAX_BYTES`], which is a bug of its service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the state of state machine {} has {bytes} bytes, more than {}", machine.0, limits::SERVICE_STATE_MAX_BYTES)]
+#[error(
+    "the state of state machine {} has {bytes} bytes, more than {}",
+    machine.0,
+    limits::SERVICE_STATE_MAX_BYTES
+)]
 pub(crate) struct StateTooLarge {
     machine: StateMachineId,
     bytes: usize,

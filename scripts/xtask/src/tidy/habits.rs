@@ -36,7 +36,7 @@ const REGISTRIES: &[(&str, &str)] = &[
 const LOCKED_SOURCE: &str = "source = \"registry+https://github.com/rust-lang/crates.io-index\"";
 
 /// Files in which every byte is data.
-const DATA: &[&str] = &["/transcripts/", "tests/fuzz/seeds/"];
+const DATA: &[&str] = &["/transcripts/", "tests/fuzz/seeds/", ".patch"];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for file in tree.files.iter().filter(|file| !DATA.iter().any(|part| file.path.contains(part))) {
