@@ -11,7 +11,6 @@ use crypto::{Hasher, KEY_BYTES, Keyring, SigningKey};
 use ledger_service::Region;
 use node::Identity;
 use node::offline::data_bytes_on_disk;
-use pool::Pool;
 use raft::Configuration;
 use store::{Partition, SnapshotMeta};
 
