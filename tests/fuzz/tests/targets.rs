@@ -5,6 +5,7 @@ use std::path::Path;
 
 use base::Prng;
 use fuzz::{TARGETS, Target};
+use libtest_mimic::{Arguments, Trial};
 
 /// As long as inputs of libFuzzer are to begin with.
 const NOISE_MAX_BYTES: u64 = 512;
@@ -46,9 +47,7 @@ fn change(seeds: &[Vec<u8>], prng: &mut Prng) -> Vec<u8> {
     bytes
 }
 
-#[track_caller]
-fn run(name: &str) {
-    let target = fuzz::find(name).unwrap();
+fn run(target: &Target) {
     let seeds = seeds(target);
     for seed in &seeds {
         (target.run)(seed);
@@ -61,229 +60,22 @@ fn run(name: &str) {
     }
 }
 
-#[test]
-fn every_target_has_a_name_of_its_own() {
+fn check_names() {
     let mut names: Vec<_> = TARGETS.iter().map(|target| target.name).collect();
     names.sort_unstable();
     names.dedup();
     assert_eq!(names.len(), TARGETS.len());
 }
 
-/// Each has a test below, by its name.
-#[test]
-fn every_target_is_run() {
-    let tests = include_str!("targets.rs");
-    for target in TARGETS {
-        assert!(tests.contains(&format!("    run(\"{}\");\n", target.name)), "{}", target.name);
-    }
+fn trial(name: &str, test: impl FnOnce() + Send + 'static) -> Trial {
+    Trial::test(name, || {
+        test();
+        Ok(())
+    })
 }
 
-#[test]
-fn card() {
-    run("card");
-}
-
-#[test]
-fn header() {
-    run("header");
-}
-
-#[test]
-fn volume() {
-    run("volume");
-}
-
-#[test]
-fn pci() {
-    run("pci");
-}
-
-#[test]
-fn control() {
-    run("control");
-}
-
-#[test]
-fn stream() {
-    run("stream");
-}
-
-#[test]
-fn vhost() {
-    run("vhost");
-}
-
-#[test]
-fn envelope() {
-    run("envelope");
-}
-
-#[test]
-fn links() {
-    run("links");
-}
-
-#[test]
-fn http() {
-    run("http");
-}
-
-#[test]
-fn store() {
-    run("store");
-}
-
-#[test]
-fn console() {
-    run("console");
-}
-
-#[test]
-fn wasm_module() {
-    run("wasm_module");
-}
-
-#[test]
-fn wasm_snapshot() {
-    run("wasm_snapshot");
-}
-
-#[test]
-fn wasi_calls() {
-    run("wasi_calls");
-}
-
-#[test]
-fn wasi_snapshot() {
-    run("wasi_snapshot");
-}
-
-#[test]
-fn resp() {
-    run("resp");
-}
-
-#[test]
-fn connection() {
-    run("connection");
-}
-
-#[test]
-fn entry() {
-    run("entry");
-}
-
-#[test]
-fn bft() {
-    run("bft");
-}
-
-#[test]
-fn raft() {
-    run("raft");
-}
-
-#[test]
-fn blobs() {
-    run("blobs");
-}
-
-#[test]
-fn sched() {
-    run("sched");
-}
-
-#[test]
-fn backup() {
-    run("backup");
-}
-
-#[test]
-fn settings() {
-    run("settings");
-}
-
-#[test]
-fn node() {
-    run("node");
-}
-
-#[test]
-fn forward() {
-    run("forward");
-}
-
-#[test]
-fn member() {
-    run("member");
-}
-
-#[test]
-fn clock() {
-    run("clock");
-}
-
-#[test]
-fn admission() {
-    run("admission");
-}
-
-#[test]
-fn members() {
-    run("members");
-}
-
-#[test]
-fn flow() {
-    run("flow");
-}
-
-#[test]
-fn offload() {
-    run("offload");
-}
-
-#[test]
-fn notice() {
-    run("notice");
-}
-
-#[test]
-fn traceparent() {
-    run("traceparent");
-}
-
-#[test]
-fn histogram() {
-    run("histogram");
-}
-
-#[test]
-fn otlp() {
-    run("otlp");
-}
-
-#[test]
-fn proxy() {
-    run("proxy");
-}
-
-#[test]
-fn mesh_config() {
-    run("mesh_config");
-}
-
-#[test]
-fn mesh_registry() {
-    run("mesh_registry");
-}
-
-#[test]
-fn mesh_messages() {
-    run("mesh_messages");
-}
-
-#[test]
-fn tunnel() {
-    run("tunnel");
+fn main() {
+    let mut trials = vec![trial("every_target_has_a_name_of_its_own", check_names)];
+    trials.extend(TARGETS.iter().map(|target| trial(target.name, || run(target))));
+    libtest_mimic::run(&Arguments::from_args(), trials).exit();
 }

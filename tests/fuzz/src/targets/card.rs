@@ -7,7 +7,7 @@ use pool::{PAGE_BYTES, Pool};
 use virtio::VirtioNet;
 use virtio::fake::{EVENT_INDEX, FakeNetwork, PACKED, allocate};
 use virtio::net::{
-    NetConfig, OffloadSet, Packet, PartialChecksum, RECEIVE_QUEUE, SegmentKind, Segmentation,
+    NetConfig, OffloadSet, Outgoing, PartialChecksum, RECEIVE_QUEUE, SegmentKind, Segmentation,
     TRANSMIT_QUEUE, TransmitOffload,
 };
 
@@ -19,15 +19,6 @@ const STEPS_MAX: usize = 1_000;
 
 /// Bits 0, 1, 7 to 9, 11 to 13 and 15 of the features of a card: its offloads.
 const OFFLOADS: u64 = 0b1011_1011_1000_0011;
-const ALL: OffloadSet = OffloadSet {
-    transmit_checksum: true,
-    receive_checksum: true,
-    transmit_tso_ipv4: true,
-    transmit_tso_ipv6: true,
-    receive_tso_ipv4: true,
-    receive_tso_ipv6: true,
-    mergeable_buffers: true,
-};
 
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
@@ -38,7 +29,7 @@ pub(super) fn run(bytes: &[u8]) {
     options.features |= if kind & 2 == 0 { 0 } else { PACKED };
     options.features |= if kind & 4 == 0 { 0 } else { OFFLOADS };
     let (transport, network) = FakeNetwork::new(options);
-    let config = NetConfig { queue_size_max: 16, receive_buffers: 12, offloads: ALL };
+    let config = NetConfig { queue_size_max: 16, receive_buffers: 12, offloads: OffloadSet::ALL };
     let mut card = VirtioNet::new(transport, config, pool.clone(), allocate).expect("it starts");
     let mut liars =
         [RECEIVE_QUEUE, TRANSMIT_QUEUE].map(|queue| Liar::new(network.device().clone(), queue));
@@ -56,7 +47,7 @@ pub(super) fn run(bytes: &[u8]) {
         });
         if let Some(mut frame) = pool.allocate_frame().filter(|_| waiting.len() < 8) {
             frame.append(60).fill(choice);
-            waiting.push_back(Packet { frame, offload: offload(choice, &mut input) });
+            waiting.push_back(Outgoing { frame, offload: offload(choice, &mut input) });
         }
         card.send_packets(&mut waiting);
         if step.is_multiple_of(4) {

@@ -1,8 +1,5 @@
 //! The commands of the switch.
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use serde_json::Value;
 use vswitch::control::{Request, execute};
 use vswitch::port::PortKind;
@@ -10,15 +7,15 @@ use vswitch::switch::{Config, PortConfig, Switch};
 
 pub(super) fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let folder = Folder::new();
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let port = |name: &str| PortConfig {
         name: name.into(),
         kind: PortKind::Stream,
-        path: folder.0.join(name),
+        path: folder.path().join(name),
         station: None,
     };
     let ports = ["1", "2", "3"].map(port).into();
-    let config = Config { control: folder.0.join("control"), ports, seed: 1, stop: None };
+    let config = Config { control: folder.path().join("control"), ports, seed: 1, stop: None };
     let mut switch = Switch::new(&config).expect("the folder is ours");
     for line in text.lines() {
         let request = serde_json::from_str::<Request>(line);
@@ -49,26 +46,4 @@ pub(super) fn run(bytes: &[u8]) {
 
 fn names(switch: &mut Switch) -> Vec<String> {
     switch.ports().map(|port| port.name.clone()).collect()
-}
-
-/// A folder of one run, removed when it is over.
-#[derive(Debug)]
-pub(super) struct Folder(pub(super) PathBuf);
-
-impl Folder {
-    pub(super) fn new() -> Folder {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("coterie-fuzz-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path).expect("there is a folder for temporary files");
-        Folder(path)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // If it stays, nobody is harmed.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
 }

@@ -14,7 +14,6 @@ use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 use vswitch::port::PortKind;
 use vswitch::switch::{Config, PortConfig, Switch};
 
-use super::control::Folder;
 use crate::input::Input;
 use crate::ip;
 
@@ -40,7 +39,7 @@ const LOOKS_BETWEEN: usize = 100_000;
 
 /// The switch, and two machines that behave.
 struct World {
-    folder: Folder,
+    folder: tempfile::TempDir,
     sender: Guest,
     receiver: Guest,
     count: u64,
@@ -50,7 +49,7 @@ pub(super) fn run(bytes: &[u8]) {
     static WORLD: OnceLock<Mutex<World>> = OnceLock::new();
     let world = WORLD.get_or_init(|| Mutex::new(World::start()));
     let mut world = world.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut guest = Guest::plug_in(&world.folder.0.join("1"), &world.folder, 0, PAIRS);
+    let mut guest = Guest::plug_in(&world.folder.path().join("1"), 0, PAIRS);
     guest.offer_buffers(RECEIVE, RING);
     guest.offer_buffers(RECEIVE + 2, RING);
     let mut input = Input::new(bytes);
@@ -65,19 +64,19 @@ pub(super) fn run(bytes: &[u8]) {
 
 impl World {
     fn start() -> World {
-        let folder = Folder::new();
+        let folder = tempfile::tempdir().expect("a temporary folder");
         let port = |name: &str| PortConfig {
             name: name.into(),
             kind: PortKind::VhostUser,
-            path: folder.0.join(name),
+            path: folder.path().join(name),
             station: None,
         };
         let ports = ["1", "2", "3"].map(port).into();
-        let config = Config { control: folder.0.join("control"), ports, seed: 1, stop: None };
+        let config = Config { control: folder.path().join("control"), ports, seed: 1, stop: None };
         let mut switch = Switch::new(&config).expect("the folder is ours");
         std::thread::spawn(move || switch.run().expect("the switch never ends"));
-        let sender = Guest::plug_in(&folder.0.join("2"), &folder, 0, 1);
-        let mut receiver = Guest::plug_in(&folder.0.join("3"), &folder, RECEIVES, 1);
+        let sender = Guest::plug_in(&folder.path().join("2"), 0, 1);
+        let mut receiver = Guest::plug_in(&folder.path().join("3"), RECEIVES, 1);
         receiver.offer_buffers(RECEIVE, RING);
         World { folder, sender, receiver, count: 0 }
     }
@@ -131,7 +130,7 @@ struct Guest {
 
 impl Guest {
     /// With all features that the switch offers, but for those, and so many pairs of rings.
-    fn plug_in(path: &Path, folder: &Folder, without: u64, pairs: usize) -> Guest {
+    fn plug_in(path: &Path, without: u64, pairs: usize) -> Guest {
         let mut frontend = Frontend::connect(path, 2 * PAIRS as u64).expect("the switch listens");
         frontend.set_owner().expect("it is heard");
         let features = frontend.get_features().expect("it is answered") & !without;
@@ -140,7 +139,8 @@ impl Guest {
         let several = protocol & VhostUserProtocolFeatures::MQ;
         frontend.set_protocol_features(several).expect("it is heard");
         frontend.get_queue_num().expect("it is answered");
-        let file = memory_file(folder);
+        let file = tempfile::tempfile().expect("a temporary file");
+        file.set_len(MEMORY_BYTES).expect("there is room");
         let offset = FileOffset::new(file.try_clone().expect("a descriptor is free"), 0);
         let ranges = [(GuestAddress(0), MEMORY_BYTES as usize, Some(offset))];
         let memory = GuestMemoryMmap::from_ranges_with_files(ranges).expect("it can be mapped");
@@ -326,14 +326,4 @@ fn start_ring(frontend: &mut Frontend, ring: usize, is_enabled: bool) -> EventFd
     frontend.set_vring_kick(ring, &kick).expect("it is heard");
     frontend.set_vring_enable(ring, is_enabled).expect("it is heard");
     kick
-}
-
-/// A file that has no name any more: memory that can be shared.
-fn memory_file(folder: &Folder) -> File {
-    let path = folder.0.join("memory");
-    let options = File::options().read(true).write(true).create(true).truncate(true).open(&path);
-    let file = options.expect("the folder is ours");
-    file.set_len(MEMORY_BYTES).expect("there is room");
-    std::fs::remove_file(path).expect("the folder is ours");
-    file
 }
