@@ -36,7 +36,7 @@ struct Peer {
     stamp_at: Instant,
 }
 
-/// See the module documentation.
+/// This node's estimate of the cluster's time.
 #[derive(Debug)]
 pub struct ClusterClock {
     id: NodeId,

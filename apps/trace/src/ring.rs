@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub struct Ring<T> {
     items: Vec<T>,
-    /// The place of the newest item, plus one.
+    /// The index of the newest item, plus one.
     next: usize,
 }
 
@@ -47,17 +47,17 @@ impl<T: Copy> Ring<T> {
     /// The item that this many others have followed: 0 is the newest.
     #[inline]
     pub fn get(&self, age: usize) -> Option<&T> {
-        self.items.get(self.place(age)?)
+        self.items.get(self.index(age)?)
     }
 
     /// See [`Ring::get`].
     #[inline]
     pub fn get_mut(&mut self, age: usize) -> Option<&mut T> {
-        self.place(age).and_then(|place| self.items.get_mut(place))
+        self.index(age).and_then(|index| self.items.get_mut(index))
     }
 
     #[inline]
-    fn place(&self, age: usize) -> Option<usize> {
+    fn index(&self, age: usize) -> Option<usize> {
         let lap = if age < self.next { 0 } else { self.items.len() };
         (age < self.items.len()).then(|| self.next + lap - age - 1)
     }

@@ -30,7 +30,7 @@ pub(crate) struct Label {
     pub(crate) correction: Option<Correction>,
 }
 
-/// A [`Label`] in compact form, and the place of its span.
+/// A [`Label`] in compact form, and the range of its span.
 #[derive(Debug)]
 struct Entry {
     source: Rc<Source>,
@@ -56,7 +56,7 @@ pub struct Batch {
     pub is_truncated: bool,
 }
 
-/// See the module documentation. Adding a span of this node does not allocate.
+/// A ring buffer of encoded spans. Adding a span of this node does not allocate.
 #[derive(Debug)]
 pub struct SpanStore {
     /// A ring in which no span wraps around.
@@ -98,16 +98,16 @@ impl SpanStore {
         let end =
             self.entries.back().map_or(0, |last| last.start as usize + usize::from(last.length));
         let start = if end + fields.len() > self.bytes.capacity() { 0 } else { end };
-        let place = start..start + fields.len();
+        let range = start..start + fields.len();
         while let Some(oldest) = self.entries.front().map(|entry| entry.start as usize)
-            && (place.contains(&oldest)
+            && (range.contains(&oldest)
                 || (start < end && oldest >= end)
                 || self.entries.len() == self.entries.capacity())
         {
             self.evict();
         }
-        self.bytes.resize(self.bytes.len().max(place.end), 0);
-        self.bytes[place].copy_from_slice(fields);
+        self.bytes.resize(self.bytes.len().max(range.end), 0);
+        self.bytes[range].copy_from_slice(fields);
         let error =
             label.correction.and_then(|correction| correction.error?.as_nanos().try_into().ok());
         self.entries.push_back(Entry {
@@ -142,10 +142,10 @@ impl SpanStore {
                 return rejected += 1;
             };
             // Comparing the source would take longer than storing the span.
-            let place = [resource, scope].map(core::ptr::from_ref);
-            last.take_if(|(known, _)| *known != place);
+            let range = [resource, scope].map(core::ptr::from_ref);
+            last.take_if(|(known, _)| *known != range);
             let source =
-                last.get_or_insert_with(|| (place, self.intern(resource, scope))).1.clone();
+                last.get_or_insert_with(|| (range, self.intern(resource, scope))).1.clone();
             self.push(
                 Label {
                     source,

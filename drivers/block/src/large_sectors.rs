@@ -50,7 +50,8 @@ struct Job {
     known: Vec<Block>,
 }
 
-/// See the module. Like the users of a disk it does no I/O: it emits requests, and takes their completions.
+/// Widens requests to whole blocks. Like the users of a disk it does no I/O: it emits requests, and takes
+/// their completions.
 #[derive(Debug)]
 pub struct LargeSectors {
     block_sectors: u64,
@@ -123,8 +124,8 @@ impl LargeSectors {
     /// # Panics
     /// If there was no such request.
     pub fn handle_completion(&mut self, completion: BlockCompletion) {
-        let place = self.jobs.iter().position(|job| job.id == completion.tag);
-        let job = self.jobs.swap_remove(place.expect("the request was issued here"));
+        let index = self.jobs.iter().position(|job| job.id == completion.tag);
+        let job = self.jobs.swap_remove(index.expect("the request was issued here"));
         match (completion.result, completion.buffer) {
             (Ok(()), Some(bounce)) if !job.unknown.is_empty() => self.take_reading(job, bounce),
             (Ok(()), Some(bounce)) => self.finish(job, &bounce),
@@ -200,7 +201,7 @@ impl LargeSectors {
         let (mut unknown, mut known) = (Vec::new(), Vec::new());
         for sector in first.into_iter().chain(last.filter(|last| first != Some(*last))) {
             match self.remembered.iter().position(|block| block.sector == sector) {
-                Some(place) => known.extend(self.remembered.remove(place)),
+                Some(index) => known.extend(self.remembered.remove(index)),
                 None => unknown.push(sector),
             }
         }
@@ -222,9 +223,9 @@ impl LargeSectors {
                 for Block { sector, bytes } in &job.known {
                     bounce[bytes_of(sector - blocks.start)..][..bytes.len()].copy_from_slice(bytes);
                 }
-                let (data, place) = (job.request.buffer.as_ref(), self.place_in_bounce(write));
-                let length = place.len();
-                bounce[place].copy_from_slice(&data.expect("a write has data")[..length]);
+                let (data, index) = (job.request.buffer.as_ref(), self.range_in_bounce(write));
+                let length = index.len();
+                bounce[index].copy_from_slice(&data.expect("a write has data")[..length]);
                 Operation::Write { sector, sectors }
             }
         };
@@ -233,7 +234,7 @@ impl LargeSectors {
     }
 
     /// Where the caller's data is in the widened request.
-    fn place_in_bounce(&self, operation: Operation) -> Range<usize> {
+    fn range_in_bounce(&self, operation: Operation) -> Range<usize> {
         let (sectors, first) = (sectors_of(operation), self.widened(operation).start);
         bytes_of(sectors.start - first)..bytes_of(sectors.end - first)
     }
@@ -256,7 +257,7 @@ impl LargeSectors {
     fn finish(&mut self, mut job: Job, bounce: &[u8]) {
         let operation = job.request.operation;
         if let (Operation::Read { .. }, Some(buffer)) = (operation, &mut job.request.buffer) {
-            let data = &bounce[self.place_in_bounce(operation)];
+            let data = &bounce[self.range_in_bounce(operation)];
             buffer[..data.len()].copy_from_slice(data);
         }
         let first = self.widened(operation).start;

@@ -1,12 +1,12 @@
-//! Packet processing between a network card and a TCP/IP stack, independent of any device.
+//! Packet processing between a NIC and a TCP/IP stack, independent of any device.
 //!
-//! - [`FlowKey`] identifies the flow of a frame; [`Toeplitz`] hashes it as network cards do (RSS).
+//! - [`FlowKey`] identifies the flow of a frame; [`Toeplitz`] hashes it as NICs do (RSS).
 //! - [`Steering`] selects the core that handles a frame, and moves flows to the cores that consume them (RFS)
 //!   without ever reordering one.
 //! - [`FlowTable`] tracks traffic, rate and latency of each flow.
 //! - [`Classes`] selects the next [`NetworkPacket`] to send: eight strict priorities, with optional shaping.
-//! - [`OffloadEngine`] segments and merges TCP packets where the card does not.
-//! - [`NetStatistics`] and [`CardOffloads`] describe a card, and [`ZeroCopyPath`] how its frames are
+//! - [`OffloadEngine`] segments and merges TCP packets where the NIC does not.
+//! - [`NetStatistics`] and [`CardOffloads`] describe a NIC, and [`ZeroCopyPath`] how its frames are
 //!   transported.
 //!
 //! Time is always an argument: nanoseconds (`u64`) of one monotonic clock. Nothing allocates after its
@@ -16,11 +16,11 @@
 
 extern crate alloc;
 
-mod card;
 mod classes;
 mod flows;
 mod key;
 pub mod limits;
+mod nic;
 mod offload;
 mod packet;
 mod path;
@@ -29,13 +29,13 @@ mod steering;
 mod testing;
 mod toeplitz;
 
-pub use card::{CardOffloads, Names, NetStatistics, OffloadCounts};
 pub use classes::{
     Class, ClassConfig, ClassStatistics, Classes, RejectedPacket, RejectionCause, Shape,
 };
 pub use flows::{FlowMetadata, FlowStatistics, FlowTable};
 pub use histogram::{Latencies, LatencyHistogram};
 pub use key::FlowKey;
+pub use nic::{CardOffloads, Names, NetStatistics, OffloadCounts};
 pub use offload::{
     MergeStatistics, OffloadEngine, OffloadSet, OffloadStatus, OffloadUse, Outgoing,
     PartialChecksum, SegmentError, SegmentKind, Segmentation, TransmitOffload,

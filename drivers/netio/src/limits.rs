@@ -11,11 +11,11 @@ pub const CORES_MAX: usize = 64;
 pub const FLOWS_MAX: usize = 1024;
 
 /// Size of the steering table. Flows that share an entry move together.
-pub const STEERED_PLACES: usize = 4 * FLOWS_MAX;
+pub const STEERING_BUCKETS: usize = 4 * FLOWS_MAX;
 
 const _: () = assert!(INDIRECTION_ENTRIES.is_power_of_two());
-const _: () = assert!(STEERED_PLACES.is_power_of_two());
-const _: () = assert!(STEERED_PLACES.is_multiple_of(INDIRECTION_ENTRIES));
+const _: () = assert!(STEERING_BUCKETS.is_power_of_two());
+const _: () = assert!(STEERING_BUCKETS.is_multiple_of(INDIRECTION_ENTRIES));
 const _: () = assert!(CORES_MAX <= u8::MAX as usize && CORES_MAX <= INDIRECTION_ENTRIES);
 
 /// Number of hash chains in the index of the flow table: about one flow per chain when the table is full.

@@ -1,8 +1,8 @@
-//! Transports between the cards of two machines.
+//! Transports between the NICs of two machines.
 
 use core::fmt;
 
-/// How the host transports the frames of a card. A card cannot detect this, so it is configured by whoever
+/// How the host transports the frames of a NIC. A NIC cannot detect this, so it is configured by whoever
 /// starts the machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZeroCopyPath {

@@ -1,6 +1,6 @@
 //! Selects the core that handles a frame: the one given by RSS, or the one whose service consumes the flow.
 //!
-//! The hash of a flow selects a core in the indirection table, like a card with RSS. When a service reads a
+//! The hash of a flow selects a core in the indirection table, like a NIC with RSS. When a service reads a
 //! flow on another core, the flow should move there (receive flow steering) without being reordered. So it
 //! only moves when all of its frames that were queued on its old core have been handled, as with
 //! `rps_dev_flow` in Linux (`Documentation/networking/scaling.rst`, "RFS: Receive Flow Steering").
@@ -8,7 +8,7 @@
 use alloc::boxed::Box;
 use alloc::vec;
 
-use crate::limits::{CORES_MAX, INDIRECTION_ENTRIES, STEERED_PLACES};
+use crate::limits::{CORES_MAX, INDIRECTION_ENTRIES, STEERING_BUCKETS};
 
 /// The number of a core, and of the queue pair that it polls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -29,7 +29,7 @@ pub struct SteeringStatistics {
 
 /// Flows whose hashes have the same lower bits.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct Bucket {
     /// The core that consumes them, if it is known.
     wanted: Option<Core>,
     /// The core that their frames are sent to, if there were any.
@@ -49,7 +49,7 @@ struct Backlog {
 #[derive(Clone, Debug)]
 pub struct Steering {
     indirection: [Core; INDIRECTION_ENTRIES],
-    places: Box<[Place]>,
+    buckets: Box<[Bucket]>,
     backlogs: [Backlog; CORES_MAX],
     cores: u8,
     statistics: SteeringStatistics,
@@ -67,7 +67,7 @@ impl Steering {
         );
         let mut steering = Steering {
             indirection: [Core(0); INDIRECTION_ENTRIES],
-            places: vec![Place { wanted: None, current: None, last: 0 }; STEERED_PLACES].into(),
+            buckets: vec![Bucket { wanted: None, current: None, last: 0 }; STEERING_BUCKETS].into(),
             backlogs: [Backlog::default(); CORES_MAX],
             cores,
             statistics: SteeringStatistics::default(),
@@ -83,7 +83,7 @@ impl Steering {
         self.indirection[hash as usize % INDIRECTION_ENTRIES]
     }
 
-    /// The indirection table, as it is written to a card.
+    /// The indirection table, as it is written to a NIC.
     pub fn indirection(&self) -> &[Core; INDIRECTION_ENTRIES] {
         &self.indirection
     }
@@ -104,30 +104,30 @@ impl Steering {
     /// If there is no such core.
     pub fn consumed_on(&mut self, hash: u32, core: Core) {
         assert!(core.0 < self.cores, "no such core");
-        self.place_of(hash).wanted = Some(core);
+        self.position_of(hash).wanted = Some(core);
     }
 
     /// Nobody reads the flow with this `hash` any more: RSS decides again.
     pub fn forget(&mut self, hash: u32) {
-        self.place_of(hash).wanted = None;
+        self.position_of(hash).wanted = None;
     }
 
     /// The core that the flow with this `hash` could leave once it has handled all frames given to it: the
     /// caller can check whether that is the case by now.
     pub fn holder(&self, hash: u32) -> Option<Core> {
-        let place = self.places[hash as usize % STEERED_PLACES];
-        let goal = place.wanted.unwrap_or(self.spread(hash));
-        place.current.filter(|core| *core != goal && !self.has_handled(*core, place.last))
+        let bucket = self.buckets[hash as usize % STEERING_BUCKETS];
+        let goal = bucket.wanted.unwrap_or(self.spread(hash));
+        bucket.current.filter(|core| *core != goal && !self.has_handled(*core, bucket.last))
     }
 
     /// Selects the core for the next frame of the flow with this `hash`, and counts the frame as given to it.
     /// The frame must be appended to the queue of that core.
     pub fn steer(&mut self, hash: u32) -> Core {
         let spread = self.spread(hash);
-        let place = *self.place_of(hash);
-        let goal = place.wanted.unwrap_or(spread);
-        let core = match place.current {
-            Some(current) if current != goal && !self.has_handled(current, place.last) => {
+        let bucket = *self.position_of(hash);
+        let goal = bucket.wanted.unwrap_or(spread);
+        let core = match bucket.current {
+            Some(current) if current != goal && !self.has_handled(current, bucket.last) => {
                 self.statistics.held_back += 1;
                 current
             }
@@ -137,14 +137,14 @@ impl Steering {
             }
             None => goal,
         };
-        match place.wanted {
+        match bucket.wanted {
             Some(wanted) if wanted == core => self.statistics.steered += 1,
             _ => self.statistics.spread += 1,
         }
         let backlog = &mut self.backlogs[usize::from(core.0)];
         backlog.given += 1;
         let last = backlog.given;
-        *self.place_of(hash) = Place { current: Some(core), last, ..place };
+        *self.position_of(hash) = Bucket { current: Some(core), last, ..bucket };
         core
     }
 
@@ -173,8 +173,8 @@ impl Steering {
         self.backlogs[usize::from(core.0)].handled >= last
     }
 
-    fn place_of(&mut self, hash: u32) -> &mut Place {
-        &mut self.places[hash as usize % STEERED_PLACES]
+    fn position_of(&mut self, hash: u32) -> &mut Bucket {
+        &mut self.buckets[hash as usize % STEERING_BUCKETS]
     }
 }
 
@@ -248,7 +248,7 @@ mod tests {
         // Some of these flows share an entry of the steering table, and all of them use few entries of the
         // indirection table.
         let hash =
-            || (0..4_u32, 0..2_u32).prop_map(|(low, high)| low + high * STEERED_PLACES as u32);
+            || (0..4_u32, 0..2_u32).prop_map(|(low, high)| low + high * STEERING_BUCKETS as u32);
         prop_oneof![
             6 => hash().prop_map(Step::Arrive),
             4 => (0..3_u8, 1..4_usize).prop_map(|(core, frames)| Step::Handle(core, frames)),

@@ -1,4 +1,4 @@
-//! The hash of receive-side scaling, as computed by network cards, so that both select the same core for a
+//! The hash of receive-side scaling, as computed by NICs, so that both select the same core for a
 //! flow.
 //!
 //! Definition and test vectors: Microsoft, "RSS hashing types" and "Verifying the RSS hash calculation"
@@ -42,11 +42,11 @@ impl Toeplitz {
     /// Creates the hash with this `key`.
     pub fn new(key: &[u8; KEY_BYTES]) -> Toeplitz {
         let mut contributions = Box::new([[0; 16]; 2 * INPUT_MAX_BYTES]);
-        for (place, values) in contributions.iter_mut().enumerate() {
+        for (index, values) in contributions.iter_mut().enumerate() {
             for (value, contribution) in values.iter_mut().enumerate() {
                 // Bit 0 is the highest of the four.
                 let is_set = |bit: &usize| value & (0b1000 >> bit) != 0;
-                let windows = (0..4).filter(is_set).map(|bit| window(key, 4 * place + bit));
+                let windows = (0..4).filter(is_set).map(|bit| window(key, 4 * index + bit));
                 *contribution = windows.fold(0, |sum, window| sum ^ window);
             }
         }

@@ -90,10 +90,10 @@ mod tests {
     fn anything_else_is_no_notice() {
         let frame = link_lost([2, 0x77, 0, 0, 0, 9]);
         assert_eq!(parse(&frame[..NOTICE_BYTES - 1]), None);
-        for place in 0..field::STATION.start {
+        for index in 0..field::STATION.start {
             let mut changed = frame;
-            changed[place] ^= 1;
-            assert_eq!(parse(&changed), None, "byte {place}");
+            changed[index] ^= 1;
+            assert_eq!(parse(&changed), None, "byte {index}");
         }
     }
 }

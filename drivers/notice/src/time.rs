@@ -47,7 +47,7 @@ pub fn answer(
 #[inline]
 pub fn parse_reply(frame: &[u8]) -> Option<Reply> {
     let frame = of_kind(frame, REPLY)?;
-    let number = |place: Range<usize>| frame[place].try_into().ok().map(u64::from_le_bytes);
+    let number = |range: Range<usize>| frame[range].try_into().ok().map(u64::from_le_bytes);
     Some(Reply { token: number(TOKEN)?, unix_nanos: number(TIME)? })
 }
 

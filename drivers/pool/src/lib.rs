@@ -8,7 +8,7 @@
 //! packet that spans several buffers is a [`FrameChain`].
 //!
 //! The size of the buffers depends on the pool: most packets fit in a page, and a small pool with buffers of
-//! [`LARGE_BUFFER_BYTES`] is used for packets that the card segments.
+//! [`LARGE_BUFFER_BYTES`] is used for packets that the NIC segments.
 //!
 //! Both packets and disk blocks use these buffers. Each kind has a pool of its own, so that a flood of one
 //! cannot starve the other.

@@ -46,8 +46,8 @@ fn measure(rings: u64, burst: usize, empty_ns: f64) {
     let mut options = FakeNetwork::options();
     options.features |= rings;
     let (transport, network) = FakeNetwork::new(options);
-    let mut card = VirtioNet::new(transport, NetConfig::default(), pool.clone(), allocate)
-        .expect("the card is well-behaved");
+    let mut nic = VirtioNet::new(transport, NetConfig::default(), pool.clone(), allocate)
+        .expect("the NIC is well-behaved");
     // A device that polls needs no notifications.
     for queue in [RECEIVE_QUEUE, TRANSMIT_QUEUE] {
         network.device().with_ring(queue, |ring| ring.disable_notifications());
@@ -61,10 +61,9 @@ fn measure(rings: u64, burst: usize, empty_ns: f64) {
         while count < FRAMES_PER_ROUND {
             spans += 1.0;
             network.deliver(&arrivals);
-            count += timed(&mut receiving, || {
-                card.receive_burst(burst, |frame| frames.push_back(frame))
-            });
-            timed(&mut sending, || card.send_burst(&mut frames));
+            count +=
+                timed(&mut receiving, || nic.receive_burst(burst, |frame| frames.push_back(frame)));
+            timed(&mut sending, || nic.send_burst(&mut frames));
             network.take_sent(burst);
         }
         for (best, total) in best.iter_mut().zip([receiving, sending]) {

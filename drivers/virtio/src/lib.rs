@@ -1,4 +1,4 @@
-//! Drivers for virtio network cards and disks, with their own virtqueues (Virtio 1.3).
+//! Drivers for virtio NICs and disks, with their own virtqueues (Virtio 1.3).
 //!
 //! The modules, from hardware to packets:
 //!
@@ -11,7 +11,7 @@
 //!
 //! The device is not trusted. Everything that it writes to a ring is checked against the driver's own records
 //! before use. A device that violates the protocol is reset, reported as a [`Fault`], and never used again.
-//! (A card that requests a reset is restarted instead.) The content of buffers cannot be protected, because a
+//! (A NIC that requests a reset is restarted instead.) The content of buffers cannot be protected, because a
 //! device can access all memory.
 //!
 //! Buffers are never lost or duplicated: they return to their pool when the device has confirmed its reset.
@@ -33,7 +33,7 @@ pub mod transport;
 
 pub use blk::VirtioBlk;
 pub use device::{Fault, InitError};
-pub use net::{VirtioCard, VirtioNet};
+pub use net::{MultiQueueNet, VirtioNet};
 
 // Rings and headers are little-endian, and are accessed in native byte order.
 const _: () = assert!(cfg!(target_endian = "little"));

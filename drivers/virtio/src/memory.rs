@@ -59,7 +59,7 @@ impl SharedMemory {
     /// # Panics
     /// If it exceeds the region, or is not aligned.
     #[inline]
-    fn place<T>(&self, offset: usize) -> *mut T {
+    fn pointer<T>(&self, offset: usize) -> *mut T {
         let inside = self.region.length().checked_sub(size_of::<T>());
         assert!(inside.is_some_and(|last| offset <= last), "the access exceeds the region");
         assert!(offset.is_multiple_of(align_of::<T>()), "the access is not aligned");
@@ -72,32 +72,32 @@ impl SharedMemory {
     /// # Panics
     /// If they exceed the region, or are not aligned.
     pub(crate) fn table<T>(&self, first: usize, last: usize) -> NonNull<T> {
-        let _ = self.place::<T>(last);
-        NonNull::new(self.place(first)).expect("a region does not start at zero")
+        let _ = self.pointer::<T>(last);
+        NonNull::new(self.pointer(first)).expect("a region does not start at zero")
     }
 
     #[inline]
     pub(crate) fn u8_at(&self, offset: usize) -> &AtomicU8 {
-        // SAFETY: `place` gives a valid address, and the region is only ever accessed atomically.
-        unsafe { AtomicU8::from_ptr(self.place(offset)) }
+        // SAFETY: `pointer` gives a valid address, and the region is only ever accessed atomically.
+        unsafe { AtomicU8::from_ptr(self.pointer(offset)) }
     }
 
     #[inline]
     pub(crate) fn u16_at(&self, offset: usize) -> &AtomicU16 {
-        // SAFETY: `place` gives a valid, aligned address, and the region is only ever accessed atomically.
-        unsafe { AtomicU16::from_ptr(self.place(offset)) }
+        // SAFETY: `pointer` gives a valid, aligned address, and the region is only ever accessed atomically.
+        unsafe { AtomicU16::from_ptr(self.pointer(offset)) }
     }
 
     #[inline]
     pub(crate) fn u32_at(&self, offset: usize) -> &AtomicU32 {
-        // SAFETY: `place` gives a valid, aligned address, and the region is only ever accessed atomically.
-        unsafe { AtomicU32::from_ptr(self.place(offset)) }
+        // SAFETY: `pointer` gives a valid, aligned address, and the region is only ever accessed atomically.
+        unsafe { AtomicU32::from_ptr(self.pointer(offset)) }
     }
 
     #[inline]
     pub(crate) fn u64_at(&self, offset: usize) -> &AtomicU64 {
-        // SAFETY: `place` gives a valid, aligned address, and the region is only ever accessed atomically.
-        unsafe { AtomicU64::from_ptr(self.place(offset)) }
+        // SAFETY: `pointer` gives a valid, aligned address, and the region is only ever accessed atomically.
+        unsafe { AtomicU64::from_ptr(self.pointer(offset)) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the network driver with a simulated card and packed rings.
+//! Tests of the network driver with a simulated NIC and packed rings.
 
 /// Additional features of the device.
 const RINGS: u64 = virtio::fake::PACKED;

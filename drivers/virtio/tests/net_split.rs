@@ -1,4 +1,4 @@
-//! Tests of the network driver with a simulated card and split rings.
+//! Tests of the network driver with a simulated NIC and split rings.
 
 /// Additional features of the device.
 const RINGS: u64 = 0;

@@ -1,5 +1,5 @@
 //! Checks that no memory is allocated for a frame: the driver is called ten thousand times with each ring
-//! format, while a counting allocator is active. Allocations of the simulated card do not count.
+//! format, while a counting allocator is active. Allocations of the simulated NIC do not count.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -30,9 +30,9 @@ unsafe impl GlobalAlloc for Counting {
         unsafe { System.alloc(layout) }
     }
 
-    unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         // SAFETY: the caller's promise.
-        unsafe { System.dealloc(place, layout) }
+        unsafe { System.dealloc(pointer, layout) }
     }
 }
 
@@ -52,30 +52,30 @@ fn start(rings: u64) -> (VirtioNet<FakeTransport>, FakeNetwork, Pool) {
     options.features = options.features & !EVENT_INDEX | rings;
     let (transport, network) = FakeNetwork::new(options);
     let config = NetConfig { queue_size_max: 64, receive_buffers: 48, ..NetConfig::DEFAULT };
-    let card = VirtioNet::new(transport, config, pool.clone(), allocate).unwrap();
-    (card, network, pool)
+    let nic = VirtioNet::new(transport, config, pool.clone(), allocate).unwrap();
+    (nic, network, pool)
 }
 
 /// All calls of a typical loop around `turn`, which receives and returns a burst. Bursts have all lengths, so
 /// that rings wrap at every position, and are found empty and full.
 fn count_turns(rings: u64, mut turn: impl FnMut(&mut VirtioNet<FakeTransport>) -> usize) {
-    let (mut card, network, pool) = start(rings);
+    let (mut nic, network, pool) = start(rings);
     let arrivals = vec![vec![7; 60]; BURST];
     let mut allocated = 0;
     for number in 0..BURSTS {
         let delivered = network.deliver(&arrivals[..1 + number % BURST]);
         allocated += allocations(|| {
-            assert_eq!(turn(&mut card), delivered);
-            card.reclaim();
-            let _ = card.arm_interrupts();
-            card.disarm_interrupts();
-            black_box(card.check_link());
-            black_box(card.statistics());
+            assert_eq!(turn(&mut nic), delivered);
+            nic.reclaim();
+            let _ = nic.arm_interrupts();
+            nic.disarm_interrupts();
+            black_box(nic.check_link());
+            black_box(nic.statistics());
         });
         network.take_packets(BURST);
     }
     assert_eq!(allocated, 0, "rings {rings:#x}");
-    assert!(pool.statistics().exhausted == 0 && card.fault().is_none());
+    assert!(pool.statistics().exhausted == 0 && nic.fault().is_none());
 }
 
 #[test]
@@ -87,9 +87,9 @@ fn an_allocation_would_be_noticed() {
 fn frames_go_in_and_out_without_the_heap() {
     for rings in [EVENT_INDEX, 0, EVENT_INDEX | PACKED, PACKED] {
         let mut frames: VecDeque<Frame> = VecDeque::with_capacity(BURST);
-        count_turns(rings, |card| {
-            let received = card.receive_burst(BURST, |frame| frames.push_back(frame));
-            card.send_burst(&mut frames);
+        count_turns(rings, |nic| {
+            let received = nic.receive_burst(BURST, |frame| frames.push_back(frame));
+            nic.send_burst(&mut frames);
             received
         });
     }
@@ -99,13 +99,13 @@ fn frames_go_in_and_out_without_the_heap() {
 fn packets_go_in_and_out_without_the_heap() {
     for rings in [EVENT_INDEX, 0, EVENT_INDEX | PACKED, PACKED] {
         let mut packets: VecDeque<Outgoing> = VecDeque::with_capacity(BURST);
-        count_turns(rings, |card| {
-            let received = card.receive_packets(BURST, |received| {
+        count_turns(rings, |nic| {
+            let received = nic.receive_packets(BURST, |received| {
                 let frame =
-                    received.frames.into_single().expect("a card without offloads fills one");
+                    received.frames.into_single().expect("a NIC without offloads fills one");
                 packets.push_back(Outgoing { frame, offload: TransmitOffload::None });
             });
-            card.send_packets(&mut packets);
+            nic.send_packets(&mut packets);
             received
         });
     }

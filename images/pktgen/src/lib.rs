@@ -11,19 +11,20 @@
 //! - [`rfc2544`] does both for all frame sizes of that document.
 //! - [`tcp`] measures TCP throughput with a sink and a source, similar to iperf3.
 //! - [`settings`] parses the kernel command line.
-//! - [`card`] is the status of the network card.
-//! - [`station`] combines everything, and [`commands`] is its shell.
-//! - [`team`] is for a card with several queue pairs: each has a station, and they share work and counters;
-//!   [`recall`] collects their parts of the card for a restart.
+//! - [`nic`] is the status of the NIC.
+//! - [`worker`] combines everything, and [`commands`] is its shell.
+//! - [`group`] is for a NIC with several queue pairs: each has a worker, and they share work and counters;
+//!   [`recall`] collects their parts of the NIC for a restart.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
-pub mod card;
 pub mod commands;
 pub mod echo;
+pub mod group;
 pub mod meter;
+pub mod nic;
 pub mod pace;
 pub mod placement_cost;
 pub mod probe;
@@ -32,17 +33,16 @@ pub mod rfc2544;
 pub mod search;
 pub mod settings;
 pub mod span_cost;
-pub mod station;
 pub mod tcp;
-pub mod team;
 pub mod template;
 pub mod trial;
+pub mod worker;
 
-pub use station::Station;
+pub use worker::Worker;
 
 /// Maximum number of frames that are sent or received together.
 pub const BURST: usize = 32;
-/// Size of the Ethernet checksum, which cards add: a "64-byte frame" has 60 bytes in memory.
+/// Size of the Ethernet checksum, which NICs add: a "64-byte frame" has 60 bytes in memory.
 pub const FCS_BYTES: usize = 4;
 /// Minimum and maximum frame size without jumbo frames, in bytes with checksum.
 pub const SIZES: core::ops::RangeInclusive<usize> = 64..=1518;

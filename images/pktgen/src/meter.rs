@@ -47,22 +47,22 @@ impl Meters {
     #[inline]
     pub fn record(&mut self, run: RunKey, probe: &Probe, bytes: usize, now: Instant) {
         if self.meters[0].run != run {
-            self.turn_to(run, now);
+            self.iteration_to(run, now);
         }
         self.meters[0].record(probe, bytes, now);
     }
 
     /// Moves a run to the front, and creates it if necessary.
     #[cold]
-    fn turn_to(&mut self, run: RunKey, now: Instant) {
+    fn iteration_to(&mut self, run: RunKey, now: Instant) {
         let known = self.meters.iter().position(|meter| meter.run == run);
-        let place = known.unwrap_or_else(|| {
-            let silent = (0..RUNS_MAX).min_by_key(|place| self.meters[*place].last);
-            let place = silent.expect("there is at least one meter");
-            self.meters[place] = Meter { run, first: Some(now), ..Meter::default() };
-            place
+        let index = known.unwrap_or_else(|| {
+            let silent = (0..RUNS_MAX).min_by_key(|index| self.meters[*index].last);
+            let index = silent.expect("there is at least one meter");
+            self.meters[index] = Meter { run, first: Some(now), ..Meter::default() };
+            index
         });
-        self.meters.swap(0, place);
+        self.meters.swap(0, index);
     }
 
     /// The received frames of a run.
@@ -96,7 +96,7 @@ impl Meter {
         }
     }
 
-    /// Combines the counters of two stations for a run. A flow is received by one of them, so there are no
+    /// Combines the counters of two workers for a run. A flow is received by one of them, so there are no
     /// duplicates between the two.
     #[must_use]
     pub fn joined(self, other: Meter) -> Meter {
@@ -195,8 +195,8 @@ mod tests {
     #[test]
     fn the_run_that_was_silent_for_longest_makes_room() {
         let mut meters = Meters::default();
-        let order = [1, 2, 3, 4, 1, 5];
-        for (now, sender) in (1..).zip(order) {
+        let command = [1, 2, 3, 4, 1, 5];
+        for (now, sender) in (1..).zip(command) {
             meters.record(key(sender, 9), &probe(9, 0, 0), 60, Instant::from_nanos(now));
         }
         let frames = [1, 2, 3, 4, 5].map(|sender| meters.of(key(sender, 9)).arrivals().frames);
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn stations_of_a_card_count_together() {
+    fn workers_of_a_nic_count_together() {
         let at = Instant::from_nanos;
         let [mut one, mut other] = [Meters::default(); 2];
         one.record(key(1, 2), &probe(2, 0, 0), 60, at(10));

@@ -6,7 +6,7 @@
 //!  | magic | lane, kind | sequence | run | sent, in ns |
 //! ```
 //!
-//! Lane and kind share a byte, with the lane in its upper half: stations of one card that send in the same
+//! Lane and kind share a byte, with the lane in its upper half: workers of one NIC that send in the same
 //! run number their frames separately.
 //!
 //! The sender is identified by the Ethernet header: see [`RunKey`].
@@ -104,7 +104,7 @@ pub struct Probe {
     pub kind: Kind,
     /// The sender's run that it belongs to.
     pub run: u32,
-    /// The sender's station that it comes from, below [`LANES`].
+    /// The sender's worker that it comes from, below [`LANES`].
     pub lane: u8,
     /// Its sequence number in the run, from zero, below [`SEQUENCES`].
     pub sequence: u64,
@@ -134,8 +134,8 @@ pub struct Arrivals {
 }
 
 #[inline]
-fn number<const N: usize>(frame: &[u8], place: Range<usize>) -> [u8; N] {
-    frame[place].try_into().expect("the place has that length")
+fn number<const N: usize>(frame: &[u8], range: Range<usize>) -> [u8; N] {
+    frame[range].try_into().expect("the place has that length")
 }
 
 impl Probe {
@@ -147,13 +147,13 @@ impl Probe {
         if frame[field::TYPE] != IPV4 || frame[field::MARK] != MARK {
             return None;
         }
-        let place = u64::from_be_bytes(number(frame, field::PLACE));
-        let tag = (place >> TAG_SHIFT) as u8;
+        let range = u64::from_be_bytes(number(frame, field::PLACE));
+        let tag = (range >> TAG_SHIFT) as u8;
         Some(Probe {
             kind: Kind::of(tag & KIND_MASK)?,
             run: u32::from_be_bytes(number(frame, field::RUN)),
             lane: tag >> LANE_SHIFT,
-            sequence: place % SEQUENCES,
+            sequence: range % SEQUENCES,
             sent_ns: u32::from_be_bytes(number(frame, field::SENT)),
         })
     }
@@ -165,8 +165,8 @@ impl Probe {
     #[inline]
     pub fn emit_changes(&self, frame: &mut [u8]) {
         let tag = self.kind.number() | self.lane << LANE_SHIFT;
-        let place = (u64::from(tag) << TAG_SHIFT) | (self.sequence % SEQUENCES);
-        frame[field::PLACE].copy_from_slice(&place.to_be_bytes());
+        let range = (u64::from(tag) << TAG_SHIFT) | (self.sequence % SEQUENCES);
+        frame[field::PLACE].copy_from_slice(&range.to_be_bytes());
         frame[field::SENT].copy_from_slice(&self.sent_ns.to_be_bytes());
     }
 
@@ -196,7 +196,7 @@ impl RunKey {
 impl Arrivals {
     /// Parses the counters in an answer; `None` if it is too short.
     pub fn parse(frame: &[u8]) -> Option<Arrivals> {
-        let word = |place| u64::from_be_bytes(number(frame, place));
+        let word = |range| u64::from_be_bytes(number(frame, range));
         (frame.len() >= PAYLOAD + ANSWER_BYTES).then(|| Arrivals {
             frames: word(field::ARRIVED),
             reordered: word(field::REORDERED),
@@ -260,10 +260,10 @@ mod tests {
         assert!(Probe::parse(&frame).is_some());
         assert_eq!(Probe::parse(&frame[..frame.len() - 1]), None);
         assert_eq!(Arrivals::parse(&frame), None);
-        for place in [12, 13, PAYLOAD - 2, PAYLOAD - 1, PAYLOAD, PAYLOAD + 1] {
+        for range in [12, 13, PAYLOAD - 2, PAYLOAD - 1, PAYLOAD, PAYLOAD + 1] {
             let mut other = frame;
-            other[place] ^= 1;
-            assert_eq!(Probe::parse(&other), None, "byte {place}");
+            other[range] ^= 1;
+            assert_eq!(Probe::parse(&other), None, "byte {range}");
         }
         frame[field::PLACE.start] = 6;
         assert_eq!(Probe::parse(&frame), None);

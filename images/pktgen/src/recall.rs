@@ -1,4 +1,4 @@
-//! Collects parts of a card from all workers while it is restarted. Not used while frames are processed.
+//! Collects parts of a NIC from all workers while it is restarted. Not used while frames are processed.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,15 +8,15 @@ use core::sync::atomic::{AtomicBool, Ordering};
 use spin::Mutex;
 
 #[derive(Debug)]
-struct Desks<T> {
+struct Mailboxes<T> {
     is_on: AtomicBool,
     /// A slot for each of the other workers.
-    places: Vec<Mutex<Option<T>>>,
+    slots: Vec<Mutex<Option<T>>>,
 }
 
-/// See the module.
+/// A rendezvous at which all workers lend their queue pairs to the first one.
 #[derive(Debug)]
-pub struct Recall<T>(Arc<Desks<T>>);
+pub struct Recall<T>(Arc<Mailboxes<T>>);
 
 impl<T> Clone for Recall<T> {
     fn clone(&self) -> Recall<T> {
@@ -27,13 +27,13 @@ impl<T> Clone for Recall<T> {
 impl<T> Recall<T> {
     /// For this number of workers.
     pub fn new(workers: usize) -> Recall<T> {
-        let places = (0..workers).map(|_| Mutex::new(None)).collect();
-        Recall(Arc::new(Desks { is_on: AtomicBool::new(false), places }))
+        let slots = (0..workers).map(|_| Mutex::new(None)).collect();
+        Recall(Arc::new(Mailboxes { is_on: AtomicBool::new(false), slots }))
     }
 
     /// Number of workers.
     pub fn workers(&self) -> usize {
-        self.0.places.len()
+        self.0.slots.len()
     }
 
     /// Whether the parts are requested: then call [`Recall::lend`] soon.
@@ -47,14 +47,14 @@ impl<T> Recall<T> {
     /// If the worker is the first, or there is no such worker.
     pub fn lend(&self, worker: usize, it: T) -> T {
         assert!(worker > 0, "the first worker does not lend");
-        let place = &self.0.places[worker];
-        *place.lock() = Some(it);
+        let slot = &self.0.slots[worker];
+        *slot.lock() = Some(it);
         loop {
             while self.is_on() {
                 hint::spin_loop();
             }
             // Empty if it was requested again in the meantime.
-            if let Some(it) = place.lock().take() {
+            if let Some(it) = slot.lock().take() {
                 return it;
             }
         }
@@ -67,24 +67,24 @@ impl<T> Recall<T> {
     /// # Panics
     /// If `act` changes their number.
     pub fn with_all(&self, own: T, wake: impl FnOnce(), act: impl FnOnce(&mut Vec<T>)) -> T {
-        let others = &self.0.places[1..];
-        let mut all = Vec::with_capacity(self.0.places.len());
+        let others = &self.0.slots[1..];
+        let mut all = Vec::with_capacity(self.0.slots.len());
         all.push(own);
         self.0.is_on.store(true, Ordering::Release);
         wake();
-        all.extend(others.iter().map(|place| {
+        all.extend(others.iter().map(|slot| {
             loop {
-                if let Some(it) = place.lock().take() {
+                if let Some(it) = slot.lock().take() {
                     break it;
                 }
                 hint::spin_loop();
             }
         }));
         act(&mut all);
-        assert_eq!(all.len(), self.0.places.len(), "the number of parts has changed");
+        assert_eq!(all.len(), self.0.slots.len(), "the number of parts has changed");
         let mut all = all.into_iter();
         let own = all.next().expect("the first part is always there");
-        others.iter().zip(all).for_each(|(place, it)| *place.lock() = Some(it));
+        others.iter().zip(all).for_each(|(slot, it)| *slot.lock() = Some(it));
         self.0.is_on.store(false, Ordering::Release);
         own
     }

@@ -53,7 +53,7 @@ enum Stage {
     Latency(Search, Trial, Echo),
 }
 
-/// See the module.
+/// A running measurement of all frame sizes.
 #[derive(Debug)]
 pub struct Survey {
     /// The plan for all trials, without size and rate.
@@ -155,7 +155,7 @@ impl Survey {
     }
 
     /// The number of the current frame size, from one on.
-    pub fn place(&self) -> usize {
+    pub fn ordinal(&self) -> usize {
         self.done + 1
     }
 }

@@ -5,16 +5,16 @@ use core::fmt;
 use base::limits::{RING_SIZE, RING_SIZE_MAX, is_ring_size};
 use netio::OffloadSet;
 
-/// The settings of a station.
+/// The settings of a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
     /// The offloads for TCP.
     pub offloading: Offloading,
-    /// Number of descriptors per ring, if the card supports it.
+    /// Number of descriptors per ring, if the NIC supports it.
     pub ring_size: u16,
 }
 
-/// Which TCP offloads are used, if the card supports them.
+/// Which TCP offloads are used, if the NIC supports them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Offloading {
     /// None: all frames are complete, which is fastest.
@@ -22,7 +22,7 @@ pub enum Offloading {
     None,
     /// Checksums in both directions.
     Checksums,
-    /// Checksums, and segments of up to 64 KiB in both directions; they are split in software if the card
+    /// Checksums, and segments of up to 64 KiB in both directions; they are split in software if the NIC
     /// does not support it.
     All,
 }
@@ -75,7 +75,7 @@ impl Offloading {
         }
     }
 
-    /// The offloads to request from the card.
+    /// The offloads to request from the NIC.
     pub fn wanted(self) -> OffloadSet {
         let (checksums, large) = match self {
             Offloading::None => (false, false),

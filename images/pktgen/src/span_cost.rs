@@ -15,7 +15,7 @@ use trace::{
 pub const SPANS: u64 = 1_000;
 
 /// The number of requests that arrive and are answered together.
-pub const TURN: usize = 8;
+pub const ITERATION: usize = 8;
 
 /// The names of the results of [`SpanCost::round`].
 pub const CASES: [&str; 7] =
@@ -55,7 +55,7 @@ impl Default for SpanCost {
 impl SpanCost {
     /// The nanoseconds for [`SPANS`] times each of the [`CASES`]: a child in a sampled trace; the same with
     /// four attributes; an unsampled request with the recorder off; the same with the recorder and its
-    /// histogram; the same as a node does it, with [`TURN`] requests between two readings of the clock;
+    /// histogram; the same as a node does it, with [`ITERATION`] requests between two readings of the clock;
     /// encoding and storing a child later; and reading the clock twice.
     pub fn round(&mut self, now: impl Fn() -> Instant + Copy) -> [u64; CASES.len()] {
         let [(tracer, operation), off, on] = &mut self.0;
@@ -83,12 +83,12 @@ impl SpanCost {
             })
         });
         let (tracer, operation) = &mut self.0[2];
-        let turns = time(now, || {
-            let (arrived, mut spans) = (now(), [trace::SpanHandle::NONE; TURN]);
+        let iterations = time(now, || {
+            let (arrived, mut spans) = (now(), [trace::SpanHandle::NONE; ITERATION]);
             spans.fill_with(|| tracer.start_root(*operation, || arrived));
             tracer.end_all(black_box(&spans), now());
         });
-        let batched = turns / TURN as u64;
+        let batched = iterations / ITERATION as u64;
         self.0.iter_mut().for_each(|(tracer, _)| while tracer.poll_kept().is_some() {});
         [
             sampled,

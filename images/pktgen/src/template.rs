@@ -31,7 +31,7 @@ const _: () = assert!(STAMP_BEFORE + 8 <= pool::HEADROOM_BYTES);
 const HEAD_BYTES: usize = 60;
 const _: () = assert!(HEAD_BYTES + FCS_BYTES == *SIZES.start());
 
-/// The common header of all frames of one size between two stations.
+/// The common header of all frames of one size between two workers.
 #[derive(Clone, Debug)]
 pub struct Template {
     head: [u8; HEAD_BYTES],

@@ -35,19 +35,19 @@ pub struct Plan {
     pub flows: u16,
     /// The first flow.
     pub first_flow: u16,
-    /// The index of this station among those that send together.
+    /// The index of this worker among those that send together.
     pub lane: u8,
 }
 
 impl Plan {
-    /// The share of the station `lane` of `lanes`: each flow is sent by one station, and they share the rate.
+    /// The share of the worker `lane` of `lanes`: each flow is sent by one worker, and they share the rate.
     /// `None` if there is nothing for it to do.
     pub fn share(&self, lane: u8, lanes: u8) -> Option<Plan> {
         let lanes = u16::from(lanes).min(self.flows);
         if u16::from(lane) >= lanes {
             return None;
         }
-        let from = |whole: u64, place: u8| whole * u64::from(place) / u64::from(lanes);
+        let from = |whole: u64, index: u8| whole * u64::from(index) / u64::from(lanes);
         let part = |whole: u64| from(whole, lane + 1) - from(whole, lane);
         let first = from(self.flows.into(), lane);
         let within = |flows: u64| u16::try_from(flows).expect("a part is no larger than the whole");
@@ -93,7 +93,7 @@ pub struct Pools<'a> {
     pub others: &'a Pool,
 }
 
-/// Assigns numbers to the runs of a station, and to the templates of its trials.
+/// Assigns numbers to the runs of a worker, and to the templates of its trials.
 #[derive(Debug)]
 pub struct Runs {
     mac: [u8; 6],
@@ -102,12 +102,12 @@ pub struct Runs {
 }
 
 impl Runs {
-    /// For the station with this address. `last_run` distinguishes its runs from those before a restart.
+    /// For the worker with this address. `last_run` distinguishes its runs from those before a restart.
     pub fn new(mac: [u8; 6], last_run: u32) -> Runs {
         Runs { mac, last_run, last_stamp: 0 }
     }
 
-    /// The MAC address of the station.
+    /// The MAC address of the worker.
     pub fn mac(&self) -> [u8; 6] {
         self.mac
     }
@@ -124,7 +124,7 @@ impl Runs {
         self.trial_as(plan, run, now)
     }
 
-    /// Creates a trial with this run number, which was assigned by another station of the card.
+    /// Creates a trial with this run number, which was assigned by another worker of the NIC.
     pub fn trial_as(&mut self, plan: &Plan, run: u32, now: Instant) -> Trial {
         self.last_run = run;
         // There are never 2^64 trials.
@@ -197,7 +197,7 @@ impl Trial {
                 self.phase = Phase::Done { arrivals: None };
             }
             Phase::Asking { count, next } if now >= next => {
-                // Uses a flow of this station, so that the answer returns to its queue pair.
+                // Uses a flow of this worker, so that the answer returns to its queue pair.
                 outgoing.extend(self.question.frame(
                     self.flows.start,
                     &self.probe(Kind::Question, now),

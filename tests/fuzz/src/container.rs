@@ -9,7 +9,7 @@ use wasi::{
 
 use crate::input::Input;
 
-/// Places in the memory of the process.
+/// Addresses in the memory of the process.
 const RESULT: u64 = 128;
 const VECTORS: u64 = 256;
 const SUBSCRIPTIONS: u64 = 512;
@@ -89,8 +89,8 @@ impl Container {
             Config { arguments: &["a"], listeners: 1, limits: limits(), ..Config::default() };
         let (program, now) = (PROGRAM.with(Rc::clone), Instant::ORIGIN);
         let mut process = Process::new(program, &config, [0; 32], now).unwrap();
-        for (name, place) in NAMES.iter().zip(0..) {
-            testing::poke(&mut process, PATHS + 16 * place, name.as_bytes());
+        for (name, offset) in NAMES.iter().zip(0..) {
+            testing::poke(&mut process, PATHS + 16 * offset, name.as_bytes());
         }
         Container { process, now, is_restless, ticket: Ticket(0), history: Vec::new() }
     }
@@ -185,9 +185,9 @@ impl Container {
             b'd' => descriptor(input),
             b'o' => 4,
             b'p' => {
-                let place = usize::from(input.below(NAMES.len() as u8));
-                arguments.push(PATHS + 16 * place as u64);
-                NAMES[place].len() as u64
+                let offset = usize::from(input.below(NAMES.len() as u8));
+                arguments.push(PATHS + 16 * offset as u64);
+                NAMES[offset].len() as u64
             }
             b'v' => {
                 arguments

@@ -38,13 +38,13 @@ impl Disk {
         };
         let bytes = &mut buffer.expect("a buffer comes along")[..sectors as usize * SECTOR_BYTES];
         let end = sector.checked_add(sectors.into()).filter(|end| *end <= self.capacity);
-        let places = sector..end.ok_or(BlockError::OutOfRange)?;
-        for (place, bytes) in places.zip(bytes.chunks_exact_mut(SECTOR_BYTES)) {
+        let ranges = sector..end.ok_or(BlockError::OutOfRange)?;
+        for (range, bytes) in ranges.zip(bytes.chunks_exact_mut(SECTOR_BYTES)) {
             match operation {
-                Operation::Read { .. } => bytes.copy_from_slice(&self.read(place)),
+                Operation::Read { .. } => bytes.copy_from_slice(&self.read(range)),
                 Operation::Write { .. } | Operation::Flush => {
                     let sector = Sector::try_from(&*bytes).expect("a chunk is a sector");
-                    self.sectors.insert(place, sector);
+                    self.sectors.insert(range, sector);
                 }
             }
         }

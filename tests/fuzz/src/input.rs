@@ -1,6 +1,6 @@
 //! The bytes of an input, taken off the front. When there are none left, everything is zero.
 
-/// See the module.
+/// The unread part of a fuzzer input.
 #[derive(Debug)]
 pub(crate) struct Input<'a> {
     bytes: &'a [u8],
@@ -50,11 +50,12 @@ impl<'a> Input<'a> {
         u64::from_le_bytes(self.number())
     }
 
-    /// Changes `bytes` with all that is left. Each change is a place of 16 bits, and the bits to flip there.
+    /// Changes `bytes` with all that is left. Each change is an offset of 16 bits, and the bits to flip
+    /// there.
     pub(crate) fn flip_bits(&mut self, mut bytes: Vec<u8>) -> Vec<u8> {
         while !self.is_empty() && !bytes.is_empty() {
-            let place = usize::from(self.u16()) % bytes.len();
-            bytes[place] ^= self.u8();
+            let offset = usize::from(self.u16()) % bytes.len();
+            bytes[offset] ^= self.u8();
         }
         bytes
     }

@@ -7,9 +7,9 @@
 
 mod container;
 mod disk;
+mod injector;
 mod input;
 mod ip;
-mod liar;
 mod mesh_node;
 mod targets;
 

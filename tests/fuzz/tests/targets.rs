@@ -28,17 +28,17 @@ fn change(seeds: &[Vec<u8>], prng: &mut Prng) -> Vec<u8> {
     let pick = |prng: &mut Prng| &seeds[prng.below(seeds.len() as u64) as usize];
     let mut bytes = pick(prng).clone();
     for _ in 0..=prng.below(4) {
-        let place = prng.below(bytes.len() as u64 + 1) as usize;
+        let offset = prng.below(bytes.len() as u64 + 1) as usize;
         match prng.below(4) {
-            0 => bytes.truncate(place),
-            1 => bytes.insert(place, prng.next_u64() as u8),
+            0 => bytes.truncate(offset),
+            1 => bytes.insert(offset, prng.next_u64() as u8),
             2 => {
                 let other = pick(prng);
                 let from = prng.below(other.len() as u64 + 1) as usize;
-                bytes.splice(place..place, other[from..].iter().copied());
+                bytes.splice(offset..offset, other[from..].iter().copied());
             }
             _ => {
-                if let Some(byte) = bytes.get_mut(place) {
+                if let Some(byte) = bytes.get_mut(offset) {
                     *byte ^= 1 << prng.below(8);
                 }
             }

@@ -139,8 +139,8 @@ impl Areas {
 /// The position of an address in the bitmap.
 #[inline]
 fn bit_of(address: usize) -> (usize, u64) {
-    let place = address % WINDOW_BYTES / SPAN_BYTES;
-    (place / 64, 1 << (place % 64))
+    let index = address % WINDOW_BYTES / SPAN_BYTES;
+    (index / 64, 1 << (index % 64))
 }
 
 impl Spans {

@@ -5,13 +5,13 @@ use core::net::IpAddr;
 use base::NodeId;
 use smoltcp::wire::{EthernetAddress, Ipv4Address};
 
-/// The MAC address of a node's card on the cluster network: 02:77:00:00 and the node ID.
+/// The MAC address of a node's NIC on the cluster network: 02:77:00:00 and the node ID.
 pub fn cluster_mac(node: NodeId) -> EthernetAddress {
     let [high, low] = node.get().to_be_bytes();
     EthernetAddress([0x02, 0x77, 0x00, 0x00, high, low])
 }
 
-/// The MAC address of a node's card on the client network: 02:77:01:00 and the node ID.
+/// The MAC address of a node's NIC on the client network: 02:77:01:00 and the node ID.
 pub fn outside_mac(node: NodeId) -> EthernetAddress {
     let [high, low] = node.get().to_be_bytes();
     EthernetAddress([0x02, 0x77, 0x01, 0x00, high, low])

@@ -2,7 +2,7 @@
 //! ones are written directly into their buffers.
 //!
 //! With [`Offloads`], smoltcp neither computes nor verifies TCP checksums, and may emit segments that are
-//! larger than a packet: [`OffloadEngine`] leaves this work to the card, or does it in software.
+//! larger than a packet: [`OffloadEngine`] leaves this work to the NIC, or does it in software.
 
 use alloc::collections::VecDeque;
 use core::num::NonZeroUsize;
@@ -17,7 +17,7 @@ use crate::packet;
 
 const ETHERNET_BYTES: usize = 14;
 
-/// Maximum size of a frame from smoltcp that the card segments …
+/// Maximum size of a frame from smoltcp that the NIC segments …
 const LARGE_FRAME_BYTES: usize = ETHERNET_BYTES + IP_LENGTH_MAX_BYTES;
 const _: () = assert!(pool::HEADROOM_BYTES + LARGE_FRAME_BYTES <= pool::LARGE_BUFFER_BYTES);
 /// … and of one that is segmented in software, which needs a buffer for each packet.
@@ -35,15 +35,15 @@ pub struct Offloads {
     engine: OffloadEngine,
     /// Buffers for frames that are larger than a packet, if smoltcp may emit them.
     large: Option<Pool>,
-    /// Whether the card segments them.
-    is_card_cutting: bool,
-    /// Whether received segments are merged in software, because the card does not merge them.
+    /// Whether the NIC segments them.
+    is_nic_cutting: bool,
+    /// Whether received segments are merged in software, because the NIC does not merge them.
     is_merging: bool,
 }
 
 impl Offloads {
     /// Offloads checksums and, if `is_large`, segmentation in both directions. `offered` are the offloads
-    /// that the card supports, and `wanted` those that were requested. Segments are split into buffers of
+    /// that the NIC supports, and `wanted` those that were requested. Segments are split into buffers of
     /// `pool`.
     ///
     /// # Panics
@@ -57,14 +57,14 @@ impl Offloads {
     ) -> Offloads {
         let engine = OffloadEngine::new(offered, wanted, pool, large.clone());
         let negotiated = engine.status().negotiated;
-        let is_card_cutting = negotiated.transmit_tso_ipv4;
+        let is_nic_cutting = negotiated.transmit_tso_ipv4;
         let is_merging = is_large && !negotiated.receive_tso_ipv4;
-        Offloads { engine, large: is_large.then_some(large), is_card_cutting, is_merging }
+        Offloads { engine, large: is_large.then_some(large), is_nic_cutting, is_merging }
     }
 
     /// Maximum size of a frame from smoltcp, if it may exceed a packet.
     fn large_frame_bytes(&self) -> Option<NonZeroUsize> {
-        let bytes = if self.is_card_cutting { LARGE_FRAME_BYTES } else { CUT_HERE_BYTES };
+        let bytes = if self.is_nic_cutting { LARGE_FRAME_BYTES } else { CUT_HERE_BYTES };
         NonZeroUsize::new(bytes).filter(|_| self.large.is_some())
     }
 }
@@ -106,13 +106,13 @@ impl FrameDevice {
         &self.pool
     }
 
-    /// Queues a received frame. If the card has not verified its checksums, this is done now, so that invalid
+    /// Queues a received frame. If the NIC has not verified its checksums, this is done now, so that invalid
     /// TCP and IPv4 checksums are counted here, and only here.
-    pub fn push_received(&mut self, frame: Frame, is_vouched_for: bool) {
+    pub fn push_received(&mut self, frame: Frame, is_verified: bool) {
         let FrameDevice { offloads, received, .. } = self;
         let is_acceptable = match offloads {
-            Some(offloads) => offloads.engine.accepts(&frame, is_vouched_for),
-            None => is_vouched_for || packet::is_intact(&frame),
+            Some(offloads) => offloads.engine.accepts(&frame, is_verified),
+            None => is_verified || packet::is_intact(&frame),
         };
         match offloads {
             _ if !is_acceptable => self.bad_checksums += 1,
@@ -146,7 +146,7 @@ impl FrameDevice {
     /// Whether the next frame may have to wait for buffers of transmitted frames.
     pub fn is_short_of_buffers(&self) -> bool {
         let is_short = |large: &Pool| {
-            let pieces = if self.is_card_cutting() { 0 } else { PIECES_MAX };
+            let pieces = if self.is_nic_cutting() { 0 } else { PIECES_MAX };
             large.free() < LARGE_SPARE || self.pool.free() < pieces + pool::BURST
         };
         self.large().is_some_and(is_short)
@@ -161,8 +161,8 @@ impl FrameDevice {
         self.offloads.as_ref()?.large.as_ref()
     }
 
-    fn is_card_cutting(&self) -> bool {
-        self.offloads.as_ref().is_some_and(|offloads| offloads.is_card_cutting)
+    fn is_nic_cutting(&self) -> bool {
+        self.offloads.as_ref().is_some_and(|offloads| offloads.is_nic_cutting)
     }
 
     /// Number of received frames in the queue.
@@ -287,7 +287,7 @@ impl Device for FrameDevice {
         }
         let mut large = None;
         if let Some(pool) = self.large() {
-            if !self.is_card_cutting() && self.pool.free() < PIECES_MAX {
+            if !self.is_nic_cutting() && self.pool.free() < PIECES_MAX {
                 return None;
             }
             // The size of the frame is not known yet.

@@ -1,11 +1,11 @@
 //! Networking between nodes, and with clients.
 //!
 //! - [`links`]: reliable messages between nodes, directly on Ethernet frames.
-//! - [`host`]: all other traffic of a card: ARP, ping, and TCP connections of clients (smoltcp).
+//! - [`host`]: all other traffic of a NIC: ARP, ping, and TCP connections of clients (smoltcp).
 //! - [`device`]: smoltcp's device, with checksum and segmentation offloads.
 //! - [`http`]: parsing of HTTP/1.1 requests, and encoding of responses.
 //!
-//! All of them work without a card or a clock: frames, bytes and the time are passed in, and frames and bytes
+//! All of them work without a NIC or a clock: frames, bytes and the time are passed in, and frames and bytes
 //! come out.
 #![cfg_attr(not(test), no_std)]
 #![forbid(unsafe_code)]

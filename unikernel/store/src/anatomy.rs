@@ -226,7 +226,7 @@ impl<R: Fn(u64) -> [u8; SECTOR_BYTES]> Look<'_, R> {
         position: u64,
     ) -> Option<(Header, RecordImage)> {
         let is_it = |header: &Header| header.index == index && header.checksum == checksum;
-        let sector = self.layout.headers().sector(self.layout.header_place(index));
+        let sector = self.layout.headers().sector(self.layout.header_position(index));
         let slot = Place { sector, offset: header_offset(index) };
         let (read, bytes) = (self.read, (self.read)(sector));
         let in_slot = Header::decode(&bytes[slot.offset..slot.offset + HEADER_BYTES]).ok();
@@ -243,9 +243,9 @@ impl<R: Fn(u64) -> [u8; SECTOR_BYTES]> Look<'_, R> {
             index,
             term: header.term,
             slot,
-            copy: place_of(bodies, position),
+            copy: position_of(bodies, position),
             payload: (length > 0)
-                .then(|| (place_of(bodies, payload_at), place_of(bodies, last_at(length)))),
+                .then(|| (position_of(bodies, payload_at), position_of(bodies, last_at(length)))),
             is_slot_intact: in_slot.is_some(),
             is_copy_intact: in_copy.is_some(),
             is_payload_intact: crc32c(&payload) == header.payload_checksum,
@@ -290,7 +290,7 @@ impl<R: Fn(u64) -> [u8; SECTOR_BYTES]> Look<'_, R> {
     }
 }
 
-fn place_of(area: Area, position: u64) -> Place {
+fn position_of(area: Area, position: u64) -> Place {
     let sector = area.sector(position / SECTOR_BYTES as u64);
     Place { sector, offset: (position % SECTOR_BYTES as u64) as usize }
 }

@@ -166,15 +166,15 @@ impl Tail {
         let mut bodies = Vec::with_capacity(align_to_sector(bodies_bytes(records)) as usize);
         let mut headers = self.sector[..header_offset(first)].to_vec();
         let batch_bytes = u32::try_from(bodies_bytes(records)).expect("batches are bounded");
-        for (place, record) in records.iter().enumerate() {
+        for (at, record) in records.iter().enumerate() {
             let mut header = Header {
                 kind: record.kind,
                 length: u32::try_from(record.payload.len()).expect("payloads are bounded"),
                 index: record.index,
                 term: record.term,
                 batch,
-                before: place as u16,
-                behind: (records.len() - 1 - place) as u16,
+                before: at as u16,
+                behind: (records.len() - 1 - at) as u16,
                 position: layout.bodies().advance(body_start, bodies.len() as u64),
                 payload_checksum: crc32c(&record.payload),
                 previous_checksum: self.anchor.checksum,
@@ -193,9 +193,9 @@ impl Tail {
         }
         bodies.resize(bodies.len().next_multiple_of(SECTOR_BYTES), 0);
         self.keep_last_sector(&mut headers);
-        let place = body_start / SECTOR_BYTES as u64;
-        let bodies = Transfer::write(layout.bodies(), place, bodies);
-        [bodies, Transfer::write(layout.headers(), layout.header_place(first), headers)]
+        let at = body_start / SECTOR_BYTES as u64;
+        let bodies = Transfer::write(layout.bodies(), at, bodies);
+        [bodies, Transfer::write(layout.headers(), layout.header_position(first), headers)]
     }
 
     /// Pads the last sector of headers; the next batch rewrites it if there is room in it.

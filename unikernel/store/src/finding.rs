@@ -83,7 +83,7 @@ impl Finding {
     /// Searches the headers from `from` to `to`, all of which must be in the log.
     pub(crate) fn new(layout: Layout, log: Span, from: LogIndex, to: LogIndex) -> Finding {
         debug_assert!(log.first <= from && from <= to && to <= log.last);
-        let of_sector = LogIndex(layout.header_place(from) * HEADERS_PER_SECTOR + 1);
+        let of_sector = LogIndex(layout.header_position(from) * HEADERS_PER_SECTOR + 1);
         let start = of_sector.max(log.first);
         Finding {
             layout,
@@ -119,7 +119,7 @@ impl Finding {
                 return None;
             }
             Step::Slots(transfer) => {
-                let end = self.layout.header_place(self.start) + self.sectors() + {
+                let end = self.layout.header_position(self.start) + self.sectors() + {
                     (transfer.bytes().len() / SECTOR_BYTES) as u64
                 };
                 let read: Vec<Option<Header>> = self.decode(transfer, end);
@@ -149,7 +149,7 @@ impl Finding {
             0 => 0,
             count => {
                 let last = LogIndex(self.start.0 + count - 1);
-                self.layout.header_place(last) + 1 - self.layout.header_place(self.start)
+                self.layout.header_position(last) + 1 - self.layout.header_position(self.start)
             }
         }
     }
@@ -231,33 +231,33 @@ impl Finding {
 
     /// Whole sectors with damaged slots, except for the last sector of the log.
     fn mends(&self) -> Vec<Transfer> {
-        let places: BTreeSet<u64> =
-            self.copied.iter().map(|index| self.layout.header_place(*index)).collect();
-        places.into_iter().filter_map(|place| self.mend(place)).collect()
+        let slots: BTreeSet<u64> =
+            self.copied.iter().map(|index| self.layout.header_position(*index)).collect();
+        slots.into_iter().filter_map(|slot| self.mend(slot)).collect()
     }
 
-    fn mend(&self, place: u64) -> Option<Transfer> {
+    fn mend(&self, slot: u64) -> Option<Transfer> {
         let mut bytes = vec![0; SECTOR_BYTES];
-        let first = LogIndex(place * HEADERS_PER_SECTOR + 1);
-        let last = LogIndex((place + 1) * HEADERS_PER_SECTOR);
+        let first = LogIndex(slot * HEADERS_PER_SECTOR + 1);
+        let last = LogIndex((slot + 1) * HEADERS_PER_SECTOR);
         if last > self.log.last {
             return None;
         }
         // Slots before the first live header are unused.
         for index in (first.max(self.log.first).0..=last.0).map(LogIndex) {
-            let place = index.0.checked_sub(self.start.0)?;
-            let mut header = (*self.headers.get(place as usize)?)?;
+            let slot = index.0.checked_sub(self.start.0)?;
+            let mut header = (*self.headers.get(slot as usize)?)?;
             let offset = header_offset(index);
             bytes[offset..offset + HEADER_BYTES].copy_from_slice(&header.encode());
         }
-        Some(Transfer::write(self.layout.headers(), place, bytes))
+        Some(Transfer::write(self.layout.headers(), slot, bytes))
     }
 }
 
 /// Reads the slots from `first` to `last`, in whole sectors.
 fn slots(layout: Layout, first: LogIndex, last: LogIndex) -> Transfer {
-    let place = layout.header_place(first);
-    Transfer::read(layout.headers(), place, layout.header_place(last) + 1 - place)
+    let slot = layout.header_position(first);
+    Transfer::read(layout.headers(), slot, layout.header_position(last) + 1 - slot)
 }
 
 /// Reads the header copy at a position in the body ring, if the position is valid.

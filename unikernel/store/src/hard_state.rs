@@ -186,8 +186,8 @@ impl Mark {
 
     /// The newest marker in the first sectors of a disk.
     pub(crate) fn newest(sectors: &[u8]) -> Option<Mark> {
-        let places = HARD_STATE_SECTORS.into_iter().flatten();
-        let marks = places.filter_map(|sector: u64| {
+        let locations = HARD_STATE_SECTORS.into_iter().flatten();
+        let marks = locations.filter_map(|sector: u64| {
             let start = sector as usize * SECTOR_BYTES;
             Mark::decode(sectors.get(start..start + SECTOR_BYTES)?).ok()
         });
@@ -223,7 +223,7 @@ mod tests {
 
     /// Pitfall 19: the previous state is intact while the new one is written.
     #[test]
-    fn a_torn_write_leaves_the_one_before_and_one_rotten_sector_costs_nothing() {
+    fn a_torn_write_leaves_the_one_before_and_one_corrupt_sector_costs_nothing() {
         let mut sectors = disk(&[mark(7), mark(8)]);
         let [newest, copy] = mark(8).sectors().map(|sector| sector as usize * SECTOR_BYTES);
         sectors[newest + 20] ^= 1;

@@ -26,7 +26,7 @@ pub(crate) fn body_bytes(payload_bytes: usize) -> u64 {
     ((HEADER_BYTES + payload_bytes) as u64).next_multiple_of(BODY_ALIGN)
 }
 
-/// See the module.
+/// The decoded header of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Header {
     pub(crate) kind: u8,

@@ -228,13 +228,13 @@ impl Layout {
     }
 
     /// Offset of the header of `index` from the start of the header ring, in sectors; may be beyond its end.
-    pub(crate) fn header_place(self, index: LogIndex) -> u64 {
+    pub(crate) fn header_position(self, index: LogIndex) -> u64 {
         (index.0 - 1) / HEADERS_PER_SECTOR
     }
 
     /// The last index that has a slot while `first` is live: the sector of `first` is not overwritten.
     pub(crate) fn last_with_slot(self, first: LogIndex) -> LogIndex {
-        LogIndex((self.header_place(first) + self.headers.sectors) * HEADERS_PER_SECTOR)
+        LogIndex((self.header_position(first) + self.headers.sectors) * HEADERS_PER_SECTOR)
     }
 }
 

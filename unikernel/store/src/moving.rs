@@ -60,7 +60,7 @@ pub(crate) enum End {
     Stayed(Box<(Recovered, Ready)>),
 }
 
-/// See the module.
+/// The progress of a move.
 #[derive(Debug)]
 pub(crate) struct Moving {
     recovered: Recovered,
@@ -80,7 +80,7 @@ impl Moving {
     pub(crate) fn start(recovered: Recovered, from: Ready, target: Volume) -> Moving {
         let layout = target.layout();
         let (mut steps, numbers) = (Steps::default(), recovered.epoch << 32);
-        steps.push((0..2).flat_map(|place| erase(layout, place)).collect());
+        steps.push((0..2).flat_map(|area_index| erase(layout, area_index)).collect());
         let mut mark = Mark {
             sequence: numbers,
             hard_state: recovered.hard_state,

@@ -356,17 +356,17 @@ fn choose(question: &Question, headers: Vec<Header>, layout: Layout) -> Vec<Head
 fn bodies_of(headers: &[Header], layout: Layout) -> Option<Transfer> {
     let (first, last) = (headers.first()?, headers.last()?);
     let span = layout.bodies().distance(first.position, last.position) + last.body_bytes();
-    let place = first.position / SECTOR_BYTES as u64;
+    let index = first.position / SECTOR_BYTES as u64;
     let sectors = (first.position % SECTOR_BYTES as u64 + span).div_ceil(SECTOR_BYTES as u64);
-    if place >= layout.bodies().sectors || sectors > layout.bodies().sectors {
+    if index >= layout.bodies().sectors || sectors > layout.bodies().sectors {
         return None;
     }
-    Some(Transfer::read(layout.bodies(), place, sectors))
+    Some(Transfer::read(layout.bodies(), index, sectors))
 }
 
 /// The write that repairs a record: the sectors that were read, with the correct bytes of the record.
 fn rewrite(header: &Header, record: &Record, read: Transfer, layout: Layout) -> Transfer {
-    let place = read.offset();
+    let index = read.offset();
     let start = (header.position % SECTOR_BYTES as u64) as usize;
     let mut bytes = read.into_bytes();
     let (mut header, end) = (*header, start + header.body_bytes() as usize);
@@ -374,7 +374,7 @@ fn rewrite(header: &Header, record: &Record, read: Transfer, layout: Layout) -> 
     body.fill(0);
     body[..HEADER_BYTES].copy_from_slice(&header.encode());
     body[HEADER_BYTES..HEADER_BYTES + record.payload.len()].copy_from_slice(&record.payload);
-    Transfer::write(layout.bodies(), place, bytes)
+    Transfer::write(layout.bodies(), index, bytes)
 }
 
 fn body_damage(layout: Layout, header: &Header) -> Damage {
@@ -384,6 +384,6 @@ fn body_damage(layout: Layout, header: &Header) -> Damage {
 
 /// Damage of a header whose copy is unusable, too.
 pub(crate) fn header_damage(layout: Layout, index: LogIndex) -> Damage {
-    let sector = layout.headers().sector(layout.header_place(index));
+    let sector = layout.headers().sector(layout.header_position(index));
     Damage { index, term: None, what: Where::Header, sector }
 }

@@ -15,7 +15,7 @@ use crate::transfer::Io;
 use crate::volume::Volume;
 use crate::writing::Writer;
 
-/// See the module.
+/// The state of a store after recovery.
 #[derive(Debug)]
 pub(crate) struct Ready {
     pub(crate) volume: Volume,
@@ -74,7 +74,7 @@ impl Ready {
         let is_log_writing = self.writer.is_writing();
         let (reader, writer) = (&mut self.snapshot_reader, &mut self.snapshot_writer);
         let is_readers_turn = self.is_readers_turn && reader.has_questions();
-        writer.pump(io, reader.place(), is_log_writing || reader.is_busy() || is_readers_turn);
+        writer.pump(io, reader.area_index(), is_log_writing || reader.is_busy() || is_readers_turn);
         self.is_readers_turn |= writer.is_busy();
         reader.pump(io, writer, writer.is_busy());
         self.is_readers_turn &= !reader.is_busy();

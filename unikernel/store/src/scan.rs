@@ -107,8 +107,8 @@ impl Scan {
     }
 
     fn slot_at(&self, index: LogIndex) -> Slot {
-        let place = index.0.checked_sub(self.mark.first.0);
-        place.and_then(|place| self.slots.get(place as usize)).copied().unwrap_or_default()
+        let position = index.0.checked_sub(self.mark.first.0);
+        position.and_then(|position| self.slots.get(position as usize)).copied().unwrap_or_default()
     }
 
     fn checksum_at(&self, index: LogIndex) -> u32 {
@@ -196,11 +196,11 @@ impl Scan {
     }
 
     /// Whether the live headers in a sector are unchanged since they were read, except for the lost ones.
-    pub(crate) fn agrees(&self, layout: Layout, place: u64, sector: &[u8]) -> bool {
-        let slots = (place * HEADERS_PER_SECTOR + 1..).zip(sector.chunks_exact(HEADER_BYTES));
+    pub(crate) fn agrees(&self, layout: Layout, position: u64, sector: &[u8]) -> bool {
+        let slots = (position * HEADERS_PER_SECTOR + 1..).zip(sector.chunks_exact(HEADER_BYTES));
         slots.map(|(index, slot)| (LogIndex(index), slot)).all(|(index, slot)| {
             let is_kept = (self.mark.first..=self.mark.durable_last).contains(&index);
-            debug_assert!(layout.header_place(index) == place);
+            debug_assert!(layout.header_position(index) == position);
             !is_kept
                 || self.repaired.contains_key(&index)
                 || Header::decode(slot).is_ok_and(|header| {
@@ -216,19 +216,19 @@ impl Scan {
 
     fn term_at(&self, index: LogIndex) -> Option<Term> {
         let behind = self.changes.partition_point(|(first, _)| *first <= index);
-        let slot = || behind.checked_sub(1).map(|place| self.changes[place].1);
+        let slot = || behind.checked_sub(1).map(|position| self.changes[position].1);
         self.repaired.get(&index).map(|header| header.term).or_else(slot)
     }
 
     /// The terms of the log: the first index of each run, and its term.
     pub(crate) fn terms(&self) -> Vec<(LogIndex, Term)> {
-        let mut places: Vec<LogIndex> = self.changes.iter().map(|(index, _)| *index).collect();
-        places.extend(self.repaired.keys().flat_map(|index| [*index, index.next()]));
-        places.retain(|index| *index <= self.mark.durable_last);
-        places.sort_unstable();
-        places.dedup();
+        let mut positions: Vec<LogIndex> = self.changes.iter().map(|(index, _)| *index).collect();
+        positions.extend(self.repaired.keys().flat_map(|index| [*index, index.next()]));
+        positions.retain(|index| *index <= self.mark.durable_last);
+        positions.sort_unstable();
+        positions.dedup();
         let mut terms: Vec<(LogIndex, Term)> = Vec::new();
-        for index in places {
+        for index in positions {
             let Some(term) = self.term_at(index) else { continue };
             if terms.last().is_none_or(|(_, last)| *last != term) {
                 terms.push((index, term));

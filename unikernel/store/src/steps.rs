@@ -7,7 +7,7 @@ use block::BlockCompletion;
 
 use crate::transfer::{Io, Transfer};
 
-/// See the module.
+/// The writes that remain.
 #[derive(Debug, Default)]
 pub(crate) struct Steps {
     /// The writes of each step, which may be done in any order.

@@ -44,7 +44,7 @@ pub(crate) const FORMAT_3_SECTORS: [u64; 2] = [0, 24];
 /// … and in format 4, relative to the start of the partition.
 pub(crate) const FORMAT_4_SECTORS: [u64; 2] = [1, 25];
 
-/// See the module.
+/// A decoded superblock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Superblock {
     pub(crate) cluster: ClusterId,

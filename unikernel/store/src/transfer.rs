@@ -87,10 +87,10 @@ impl Transfer {
         while self.issued < self.bytes.len() {
             let Some(mut buffer) = io.pool.allocate() else { return };
             let start = self.issued;
-            let place = (self.offset + (start / SECTOR_BYTES) as u64) % self.area.sectors;
-            let until_lap = (self.area.sectors - place) as usize * SECTOR_BYTES;
+            let offset = (self.offset + (start / SECTOR_BYTES) as u64) % self.area.sectors;
+            let until_lap = (self.area.sectors - offset) as usize * SECTOR_BYTES;
             let end = self.bytes.len().min(start + buffer.len().min(until_lap));
-            let sector = self.area.sector(place);
+            let sector = self.area.sector(offset);
             let sectors = ((end - start) / SECTOR_BYTES) as u32;
             let operation = match self.direction {
                 Direction::Read => Operation::Read { sector, sectors },
@@ -108,12 +108,12 @@ impl Transfer {
 
     /// Handles the completion of a successful request, if it belongs here.
     pub(crate) fn take(&mut self, completion: &BlockCompletion) -> Option<()> {
-        let place = self.under_way.remove(&completion.tag)?;
+        let offset = self.under_way.remove(&completion.tag)?;
         if self.direction == Direction::Read
             && let Some(buffer) = &completion.buffer
         {
-            let length = place.len();
-            self.bytes[place].copy_from_slice(&buffer[..length]);
+            let length = offset.len();
+            self.bytes[offset].copy_from_slice(&buffer[..length]);
         }
         Some(())
     }

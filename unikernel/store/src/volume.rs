@@ -11,7 +11,7 @@ use crate::transfer::Transfer;
 /// Divisor for the share of a disk that is left free for future services.
 const FREE_SHARE: u64 = 16;
 
-/// See the module.
+/// Where a store is on its disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Volume {
     pub(crate) superblock: Superblock,

@@ -16,7 +16,7 @@ pub(crate) const INTERFACE: &str = "wasi_snapshot_preview1";
 /// A module with resolved imports, and its files. It is immutable: share it among processes in an `Rc`.
 pub struct Program {
     pub(crate) image: Image,
-    /// For each import, its place in `FUNCTIONS`.
+    /// For each import, its index in `FUNCTIONS`.
     imports: Vec<u8>,
     pub(crate) start: u32,
 }
@@ -62,15 +62,15 @@ impl Program {
     pub fn new(module: Rc<Module>) -> Result<Program, ProgramError> {
         let mut imports = Vec::with_capacity(module.imports().len());
         for import in module.imports() {
-            let place = FUNCTIONS.iter().position(|function| function.name == import.name);
-            let Some(place) = place.filter(|_| import.module == INTERFACE) else {
+            let index = FUNCTIONS.iter().position(|function| function.name == import.name);
+            let Some(index) = index.filter(|_| import.module == INTERFACE) else {
                 let (module, name) = (import.module.into(), import.name.into());
                 return Err(ProgramError::UnknownImport { module, name });
             };
-            if !matches!(import.ty, ExternType::Function(ty) if FUNCTIONS[place].has_type(ty)) {
-                return Err(ProgramError::WrongSignature(FUNCTIONS[place].name));
+            if !matches!(import.ty, ExternType::Function(ty) if FUNCTIONS[index].has_type(ty)) {
+                return Err(ProgramError::WrongSignature(FUNCTIONS[index].name));
             }
-            imports.push(place as u8);
+            imports.push(index as u8);
         }
         let is_plain =
             |it: &u32| module.function_type(*it) == Some(FuncType { params: &[], results: &[] });

@@ -37,9 +37,9 @@ pub fn puppet_binary() -> Vec<u8> {
         types.extend([0x60, function.parameters.len() as u8]);
         // If the word at 0 selects it: the address for the error number, and then the arguments.
         body.extend([0x41, 0, 0x28, 2, 0, 0x41, index + 1, 0x46, 0x04, 0x40, 0x41, 4]);
-        for (letter, place) in function.parameters.iter().zip(1..) {
+        for (letter, position) in function.parameters.iter().zip(1..) {
             types.push(if *letter == b'I' { 0x7e } else { 0x7f });
-            body.extend([0x41, 0, if *letter == b'I' { 0x29 } else { 0x28 }, 2, 8 * place]);
+            body.extend([0x41, 0, if *letter == b'I' { 0x29 } else { 0x28 }, 2, 8 * position]);
         }
         types.extend(if function.returns() { &[1, 0x7f][..] } else { &[0] });
         body.extend([0x10, index]);

@@ -202,7 +202,7 @@ impl Module {
     pub fn function_name(&self, function: u32) -> Option<&str> {
         let is_it = |kind, index| kind == ExternKind::Function && index == function;
         let found = self.function_names.binary_search_by_key(&function, |(index, _)| *index);
-        let name = (found.ok().map(|place| self.function_names[place].1))
+        let name = (found.ok().map(|position| self.function_names[position].1))
             .or_else(|| Some(self.imports.iter().find(|it| is_it(it.kind, it.index))?.name))
             .or_else(|| Some(self.exports.iter().find(|it| is_it(it.kind, it.index))?.name))?;
         Some(self.string(name))

@@ -53,7 +53,7 @@ impl<D: Director> Engine<'_, D> {
             target,
             access,
             began_at: access.link().map_or(NEVER, |_| now),
-            connect_by: now + patience(priority, &exchange.plan, access),
+            connect_by: now + connect_timeout(priority, &exchange.plan, access),
             sent: Sent::Nothing,
             interim_responses: 0,
             reopenings: 0,
@@ -301,11 +301,11 @@ impl<D: Director> Engine<'_, D> {
             Release::Abort,
             &mut self.io,
         );
-        let patience = patience(exchange.priority, &exchange.plan, access);
+        let connect_timeout = connect_timeout(exchange.priority, &exchange.plan, access);
         self.totals.resent_total += u64::from(attempt.sent != Sent::Nothing);
         attempt.sent = Sent::Nothing;
         attempt.reopenings += 1;
-        attempt.connect_by = self.io.now + patience;
+        attempt.connect_by = self.io.now + connect_timeout;
         self.io.schedule.wake(task);
         true
     }
@@ -340,7 +340,7 @@ impl<D: Director> Engine<'_, D> {
 }
 
 /// How long an attempt may wait in the queue, or for its connection to open.
-fn patience(priority: Priority, plan: &Plan, access: Access) -> Duration {
+fn connect_timeout(priority: Priority, plan: &Plan, access: Access) -> Duration {
     match (priority, access) {
         (Priority::Urgent, Access::Queued(_)) => Duration::from_millis(PROXY_QUEUE_RETRY_MS),
         _ => plan.connect_timeout,

@@ -18,7 +18,7 @@ pub(super) fn convert(schema: &'static Schema, json: &[u8]) -> serde_json::Resul
         Definition { number: 0, is_repeated: false, name: "request", value: Type::Nested(schema) };
     Converter {
         output: Encoder(&mut output),
-        place: Place::Value(&root),
+        position: Position::Value(&root),
         depth: 0,
         left: &mut (base::limits::TRACE_IMPORT_FIELDS_MAX + 1),
     }
@@ -29,7 +29,7 @@ pub(super) fn convert(schema: &'static Schema, json: &[u8]) -> serde_json::Resul
 
 /// What the next JSON value is.
 #[derive(Clone, Copy)]
-enum Place<'a> {
+enum Position<'a> {
     /// The name of a field of this message.
     Name(&'static Schema),
     /// All values of a repeated field.
@@ -39,35 +39,40 @@ enum Place<'a> {
     Unknown,
 }
 
-/// One type handles all places, because the parser is compiled once for each visitor.
+/// One type handles all positions, because the parser is compiled once for each visitor.
 struct Converter<'a> {
     output: Encoder<'a>,
-    place: Place<'a>,
+    position: Position<'a>,
     depth: usize,
     /// How many more fields are allowed.
     left: &'a mut usize,
 }
 
 /// For a name: where its value belongs.
-type Next = Place<'static>;
+type Next = Position<'static>;
 
 impl Converter<'_> {
-    fn at<'a>(&'a mut self, place: Place<'a>) -> Converter<'a> {
-        Converter { output: Encoder(self.output.0), place, depth: self.depth + 1, left: self.left }
+    fn at<'a>(&'a mut self, position: Position<'a>) -> Converter<'a> {
+        Converter {
+            output: Encoder(self.output.0),
+            position,
+            depth: self.depth + 1,
+            left: self.left,
+        }
     }
 
     /// The result of a value, which is an error unless it was converted or is ignored.
     fn finish<E: Error>(&self, converted: Option<()>) -> Result<Next, E> {
-        match (converted, self.place) {
-            (None, Place::List(field) | Place::Value(field)) => {
+        match (converted, self.position) {
+            (None, Position::List(field) | Position::Value(field)) => {
                 Err(E::custom(format_args!("invalid value of {}", field.name)))
             }
-            _ => Ok(Place::Unknown),
+            _ => Ok(Position::Unknown),
         }
     }
 
     fn integer(&mut self, value: i128) -> Option<()> {
-        let Place::Value(field) = self.place else { return None };
+        let Position::Value(field) = self.position else { return None };
         let signed = i64::try_from(value).ok();
         match field.value {
             Type::Uint32 => self.output.integer(field.number, u32::try_from(value).ok()?.into()),
@@ -80,7 +85,7 @@ impl Converter<'_> {
     }
 
     fn double(&mut self, value: f64) -> Option<()> {
-        let Place::Value(Definition { number, value: Type::Double, .. }) = self.place else {
+        let Position::Value(Definition { number, value: Type::Double, .. }) = self.position else {
             return None;
         };
         self.output.fixed64(*number, value.to_bits());
@@ -88,7 +93,7 @@ impl Converter<'_> {
     }
 
     fn text(&mut self, text: &str) -> Option<()> {
-        let Place::Value(field) = self.place else { return None };
+        let Position::Value(field) = self.position else { return None };
         match (field.value, text) {
             (Type::Text, _) | (Type::Id(_), "") => self.output.text(field.number, text),
             (Type::Id(bytes), _) => {
@@ -109,10 +114,10 @@ impl<'de> DeserializeSeed<'de> for Converter<'_> {
     type Value = Next;
 
     fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Next, D::Error> {
-        let weight = match self.place {
-            Place::Value(field) => field.weight(),
-            Place::Unknown => 1,
-            Place::Name(_) | Place::List(_) => 0,
+        let weight = match self.position {
+            Position::Value(field) => field.weight(),
+            Position::Unknown => 1,
+            Position::Name(_) | Position::List(_) => 0,
         };
         *self.left = self
             .left
@@ -130,15 +135,15 @@ impl<'de> Visitor<'de> for Converter<'_> {
     }
 
     fn visit_unit<E: Error>(self) -> Result<Next, E> {
-        Ok(Place::Unknown)
+        Ok(Position::Unknown)
     }
 
     fn visit_bool<E: Error>(mut self, value: bool) -> Result<Next, E> {
-        let Place::Value(Definition { number, value: Type::Bool, .. }) = self.place else {
+        let Position::Value(Definition { number, value: Type::Bool, .. }) = self.position else {
             return self.finish(None);
         };
         self.output.integer(*number, value.into());
-        Ok(Place::Unknown)
+        Ok(Position::Unknown)
     }
 
     fn visit_u64<E: Error>(mut self, value: u64) -> Result<Next, E> {
@@ -157,11 +162,11 @@ impl<'de> Visitor<'de> for Converter<'_> {
     }
 
     fn visit_str<E: Error>(mut self, text: &str) -> Result<Next, E> {
-        if let Place::Name(schema) = self.place {
+        if let Position::Name(schema) = self.position {
             return Ok(match schema.0.iter().find(|field| field.name == text) {
-                Some(field) if field.is_repeated => Place::List(field),
-                Some(field) => Place::Value(field),
-                None => Place::Unknown,
+                Some(field) if field.is_repeated => Position::List(field),
+                Some(field) => Position::Value(field),
+                None => Position::Unknown,
             });
         }
         let converted = self.text(text);
@@ -169,27 +174,27 @@ impl<'de> Visitor<'de> for Converter<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Next, A::Error> {
-        let element = match self.place {
-            Place::List(field) => Place::Value(field),
+        let element = match self.position {
+            Position::List(field) => Position::Value(field),
             _ => self.finish(None)?,
         };
         while list.next_element_seed(self.at(element))?.is_some() {}
-        Ok(Place::Unknown)
+        Ok(Position::Unknown)
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Next, A::Error> {
-        let (name, start) = match self.place {
-            Place::Value(Definition { number, value: Type::Nested(schema), .. }) => {
-                (Place::Name(schema), (self.depth > 0).then(|| self.output.open(*number)))
+        let (name, start) = match self.position {
+            Position::Value(Definition { number, value: Type::Nested(schema), .. }) => {
+                (Position::Name(schema), (self.depth > 0).then(|| self.output.open(*number)))
             }
             _ => (self.finish(None)?, None),
         };
-        while let Some(place) = map.next_key_seed(self.at(name))? {
-            map.next_value_seed(self.at(place))?;
+        while let Some(position) = map.next_key_seed(self.at(name))? {
+            map.next_value_seed(self.at(position))?;
         }
         if let Some(start) = start {
             self.output.close(start);
         }
-        Ok(Place::Unknown)
+        Ok(Position::Unknown)
     }
 }

@@ -270,8 +270,8 @@ impl Tracer {
     #[inline(always)]
     pub fn annotate(&mut self, span: SpanHandle, annotation: Annotation) {
         let Some(slot) = self.slab.get_mut(span) else { return };
-        if let Some(place) = slot.annotations.get_mut(usize::from(slot.annotated)) {
-            *place = annotation;
+        if let Some(index) = slot.annotations.get_mut(usize::from(slot.annotated)) {
+            *index = annotation;
         }
         slot.annotated = slot.annotated.saturating_add(1);
     }

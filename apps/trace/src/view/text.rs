@@ -38,11 +38,12 @@ impl fmt::Display for Trace<'_> {
     }
 }
 
-fn line(f: &mut fmt::Formatter<'_>, [name, place, time, wait, bar]: [&str; 5]) -> fmt::Result {
-    let (name, place) = (printable(name, NAME_COLUMNS), printable(place, PLACE_COLUMNS));
+fn line(f: &mut fmt::Formatter<'_>, [name, location, time, wait, bar]: [&str; 5]) -> fmt::Result {
+    let (name, location) = (printable(name, NAME_COLUMNS), printable(location, PLACE_COLUMNS));
     let (time, wait) = (printable(time, 7), printable(wait, WAIT_COLUMNS));
-    let line =
-        format!("{name:NAME_COLUMNS$} {place:PLACE_COLUMNS$} {time:>7} {wait:WAIT_COLUMNS$} {bar}");
+    let line = format!(
+        "{name:NAME_COLUMNS$} {location:PLACE_COLUMNS$} {time:>7} {wait:WAIT_COLUMNS$} {bar}"
+    );
     writeln!(f, "{}", line.trim_ascii_end())
 }
 
@@ -57,9 +58,9 @@ fn draw(f: &mut fmt::Formatter<'_>, row: &Row<'_>, scale: &Scale) -> fmt::Result
     }
     let peer = span.integer(keys::PEER).map(|peer| format!(" >{peer}")).unwrap_or_default();
     let name = format!("{:indent$}{}{peer}", "", span.name());
-    let place = span.node().map_or(span.service().into(), |node| format!("node {node}"));
+    let location = span.node().map_or(span.service().into(), |node| format!("node {node}"));
     let wait = span.text(keys::WAIT).unwrap_or_default();
-    line(f, [&name, &place, &span.duration.to_string(), wait, &scale.bar(row)])?;
+    line(f, [&name, &location, &span.duration.to_string(), wait, &scale.bar(row)])?;
     if row.moved_nanos != 0 && span.is_entry() {
         let moved = base::Duration::from_nanos(row.moved_nanos.unsigned_abs());
         note(f, format_args!("  moved by {moved}: its caller has another clock"))?;

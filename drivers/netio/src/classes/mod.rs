@@ -105,7 +105,7 @@ pub struct ClassStatistics {
 
 /// A period in which higher classes were served.
 #[derive(Clone, Copy, Debug)]
-struct Spell {
+struct Starvation {
     since_ns: u64,
     is_counted: bool,
 }
@@ -118,7 +118,7 @@ struct Queue {
     bucket: Option<Bucket>,
     /// Whether the first packet was already counted as delayed by the shape.
     is_shaped_counted: bool,
-    spell: Option<Spell>,
+    starvation: Option<Starvation>,
     statistics: ClassStatistics,
 }
 
@@ -246,7 +246,7 @@ impl Queue {
             frames_max: config.frames_max,
             bucket: config.shape.map(|shape| Bucket::new(shape, now_ns)),
             is_shaped_counted: false,
-            spell: None,
+            starvation: None,
             statistics: ClassStatistics::default(),
         }
     }
@@ -281,7 +281,7 @@ impl Queue {
             bucket.pay(bytes);
         }
         self.is_shaped_counted = false;
-        self.spell = None;
+        self.starvation = None;
         let statistics = &mut self.statistics;
         statistics.sent_frames += 1;
         statistics.sent_bytes += bytes as u64;
@@ -297,9 +297,11 @@ impl Queue {
 
     fn be_passed_over(&mut self, now_ns: u64) {
         self.statistics.passed_over += 1;
-        let spell = self.spell.get_or_insert(Spell { since_ns: now_ns, is_counted: false });
-        if !spell.is_counted && now_ns.saturating_sub(spell.since_ns) >= STARVED_AFTER_NS {
-            spell.is_counted = true;
+        let starvation =
+            self.starvation.get_or_insert(Starvation { since_ns: now_ns, is_counted: false });
+        if !starvation.is_counted && now_ns.saturating_sub(starvation.since_ns) >= STARVED_AFTER_NS
+        {
+            starvation.is_counted = true;
             self.statistics.starved += 1;
         }
     }

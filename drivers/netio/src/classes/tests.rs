@@ -132,18 +132,18 @@ fn a_frame_that_waits_for_its_shape_is_counted_once_however_often_it_is_looked_a
 }
 
 #[test]
-fn starvation_is_counted_once_a_spell_while_it_lasts() {
+fn starvation_is_counted_once_a_starvation_while_it_lasts() {
     let pool = Pool::on_heap(8, PAGE_BYTES);
     let mut classes = Classes::new(unshaped(), 0);
     let mut now = 0;
-    for spell in 1..=2 {
+    for starvation in 1..=2 {
         classes.enqueue(packet(&pool, BULK, 1_500, now)).expect("there is room");
         for step in 0..=20 {
             classes.enqueue(packet(&pool, Class::FIRST, 64, now)).expect("there is room");
             drop(classes.dequeue(now));
             let is_starved = step * (STARVED_AFTER_NS / 10) >= STARVED_AFTER_NS;
             let starved = classes.statistics(BULK).starved;
-            assert_eq!(starved, spell - 1 + u64::from(is_starved), "step {step}");
+            assert_eq!(starved, starvation - 1 + u64::from(is_starved), "step {step}");
             now += STARVED_AFTER_NS / 10;
         }
         assert_eq!(classes.dequeue(now).map(|packet| packet.class), Some(BULK));

@@ -44,70 +44,70 @@ pub(super) struct Index {
 
 impl Index {
     /// Creates the index of an empty table with this capacity.
-    pub(super) fn new(hash_key: [u64; 2], places: usize) -> Index {
+    pub(super) fn new(hash_key: [u64; 2], positions: usize) -> Index {
         Index {
             hash_key,
             front: Box::new([NONE; FLOW_FRONTS]),
-            summaries: vec![Summary::NONE; places],
+            summaries: vec![Summary::NONE; positions],
             chains: Box::new([NONE; FLOW_CHAINS]),
-            links: vec![Link { chain: 0, next: NONE }; places],
+            links: vec![Link { chain: 0, next: NONE }; positions],
         }
     }
 
     /// The position of a flow with this summary, if it is in the cache.
     #[inline]
     pub(super) fn recent(&self, summary: Summary) -> Option<u16> {
-        let place = self.front[summary.front()];
-        let found = self.summaries.get(usize::from(place));
-        (found == Some(&summary)).then_some(place)
+        let position = self.front[summary.front()];
+        let found = self.summaries.get(usize::from(position));
+        (found == Some(&summary)).then_some(position)
     }
 
     /// The position of a flow, which is then added to the cache.
     pub(super) fn find(&mut self, flows: &[FlowMetadata], key: &FlowKey) -> Option<u16> {
         let summary = Summary::of(key);
-        if let Some(place) = self.recent(summary)
-            && flows[usize::from(place)].key == *key
+        if let Some(position) = self.recent(summary)
+            && flows[usize::from(position)].key == *key
         {
-            return Some(place);
+            return Some(position);
         }
-        let place = self.find_in_chain(flows, key)?;
-        self.front[summary.front()] = place;
-        Some(place)
+        let position = self.find_in_chain(flows, key)?;
+        self.front[summary.front()] = position;
+        Some(position)
     }
 
     /// The position of a flow, from its chain.
     pub(super) fn find_in_chain(&self, flows: &[FlowMetadata], key: &FlowKey) -> Option<u16> {
-        let mut place = self.chains[usize::from(self.chain_of(key))];
+        let mut position = self.chains[usize::from(self.chain_of(key))];
         // There is no flow at the position `NONE`.
-        while flows.get(usize::from(place))?.key != *key {
-            place = self.links[usize::from(place)].next;
+        while flows.get(usize::from(position))?.key != *key {
+            position = self.links[usize::from(position)].next;
         }
-        Some(place)
+        Some(position)
     }
 
-    /// Adds the flow at `place`, which must not be in the index.
-    pub(super) fn insert(&mut self, key: &FlowKey, place: u16) {
+    /// Adds the flow at `position`, which must not be in the index.
+    pub(super) fn insert(&mut self, key: &FlowKey, position: u16) {
         let chain = self.chain_of(key);
-        let next = core::mem::replace(&mut self.chains[usize::from(chain)], place);
-        self.links[usize::from(place)] = Link { chain, next };
+        let next = core::mem::replace(&mut self.chains[usize::from(chain)], position);
+        self.links[usize::from(position)] = Link { chain, next };
         let summary = Summary::of(key);
-        self.summaries[usize::from(place)] = summary;
-        self.front[summary.front()] = place;
+        self.summaries[usize::from(position)] = summary;
+        self.front[summary.front()] = position;
     }
 
-    /// Removes the flow at `place`, which must be in the index.
-    pub(super) fn remove(&mut self, place: u16) {
-        let front = &mut self.front[self.summaries[usize::from(place)].front()];
-        if *front == place {
+    /// Removes the flow at `position`, which must be in the index.
+    pub(super) fn remove(&mut self, position: u16) {
+        let front = &mut self.front[self.summaries[usize::from(position)].front()];
+        if *front == position {
             *front = NONE;
         }
-        let Link { chain, next } = self.links[usize::from(place)];
+        let Link { chain, next } = self.links[usize::from(position)];
         let mut before = self.chains[usize::from(chain)];
-        if before == place {
+        if before == position {
             self.chains[usize::from(chain)] = next;
             return;
         }
-        while self.links[usize::from(before)].next != place {
+        while self.links[usize::from(before)].next != position {
             before = self.links[usize::from(before)].next;
         }
         self.links[usize::from(before)].next = next;

@@ -102,12 +102,12 @@ impl FlowTable {
     pub fn record(&mut self, key: &FlowKey, bytes: usize, now_ns: u64) -> &mut FlowMetadata {
         self.latest_ns = self.latest_ns.max(now_ns);
         let summary = Summary::of(key);
-        let place = match self.index.recent(summary) {
-            Some(place) if summary.is_whole() => place,
+        let position = match self.index.recent(summary) {
+            Some(position) if summary.is_whole() => position,
             Some(_) | None => self.find_or_insert(key, now_ns),
         };
-        self.order.touch(place);
-        let flow = &mut self.flows[usize::from(place)];
+        self.order.touch(position);
+        let flow = &mut self.flows[usize::from(position)];
         flow.last_seen_ns = self.latest_ns;
         flow.packets += 1;
         flow.bytes += bytes as u64;
@@ -120,14 +120,14 @@ impl FlowTable {
     #[inline(always)]
     pub fn note_answer(&mut self, answer: &FlowKey, now_ns: u64) {
         let summary = Summary::of(answer).reversed();
-        let place = match self.index.recent(summary) {
-            Some(place) if summary.is_whole() => place,
+        let position = match self.index.recent(summary) {
+            Some(position) if summary.is_whole() => position,
             Some(_) | None => match self.index.find(&self.flows, &answer.reversed()) {
-                Some(place) => place,
+                Some(position) => position,
                 None => return,
             },
         };
-        let flow = &mut self.flows[usize::from(place)];
+        let flow = &mut self.flows[usize::from(position)];
         if let Some(since_ns) = flow.unanswered_since_ns.take() {
             flow.latency.record(now_ns.saturating_sub(since_ns));
         }
@@ -135,14 +135,15 @@ impl FlowTable {
 
     /// The data of a flow. Does not count as use of the flow.
     pub fn get(&self, key: &FlowKey) -> Option<&FlowMetadata> {
-        let place = self.index.find_in_chain(&self.flows, key)?;
-        Some(&self.flows[usize::from(place)])
+        let position = self.index.find_in_chain(&self.flows, key)?;
+        Some(&self.flows[usize::from(position)])
     }
 
     /// All flows, the most recently used first.
     pub fn iter(&self) -> impl Iterator<Item = &FlowMetadata> {
-        let places = core::iter::successors(self.order.newest(), |place| self.order.older(*place));
-        places.map(|place| &self.flows[usize::from(place)])
+        let positions =
+            core::iter::successors(self.order.newest(), |position| self.order.older(*position));
+        positions.map(|position| &self.flows[usize::from(position)])
     }
 
     /// Removes expired flows, at most [`FLOWS_EXPIRED_PER_CALL`] of them, and returns their number.
@@ -169,8 +170,8 @@ impl FlowTable {
         FlowStatistics { active: self.flows.len() - self.free.len(), ..self.statistics }
     }
 
-    fn deadline_of(&self, place: u16) -> u64 {
-        self.flows[usize::from(place)].last_seen_ns.saturating_add(self.idle_ns)
+    fn deadline_of(&self, position: u16) -> u64 {
+        self.flows[usize::from(position)].last_seen_ns.saturating_add(self.idle_ns)
     }
 
     /// The position of a flow that is not among the cached IPv4 flows. A separate function, so that the fast
@@ -187,18 +188,18 @@ impl FlowTable {
             self.remove(oldest);
             self.statistics.evicted += 1;
         }
-        let place = self.free.pop().expect("an entry was evicted");
-        self.flows[usize::from(place)].begin(key, now_ns);
-        self.index.insert(key, place);
-        self.order.add(place);
+        let position = self.free.pop().expect("an entry was evicted");
+        self.flows[usize::from(position)].begin(key, now_ns);
+        self.index.insert(key, position);
+        self.order.add(position);
         self.statistics.inserted += 1;
-        place
+        position
     }
 
-    fn remove(&mut self, place: u16) {
-        self.order.remove(place);
-        self.index.remove(place);
-        self.free.push(place);
+    fn remove(&mut self, position: u16) {
+        self.order.remove(position);
+        self.index.remove(position);
+        self.free.push(position);
     }
 }
 

@@ -27,10 +27,10 @@ pub(super) struct Order {
 }
 
 impl Order {
-    /// An empty list for `places` positions.
-    pub(super) fn new(places: u16) -> Order {
-        let alone = Links { newer: places, older: places };
-        Order { links: vec![alone; usize::from(places) + 1], end: places }
+    /// An empty list for this many positions.
+    pub(super) fn new(positions: u16) -> Order {
+        let alone = Links { newer: positions, older: positions };
+        Order { links: vec![alone; usize::from(positions) + 1], end: positions }
     }
 
     /// The most recently used position.
@@ -42,38 +42,38 @@ impl Order {
     /// The least recently used position.
     #[inline]
     pub(super) fn oldest(&self) -> Option<u16> {
-        Some(self.links[usize::from(self.end)].newer).filter(|place| *place != self.end)
+        Some(self.links[usize::from(self.end)].newer).filter(|position| *position != self.end)
     }
 
     /// The next less recently used position.
     #[inline]
-    pub(super) fn older(&self, place: u16) -> Option<u16> {
-        Some(self.links[usize::from(place)].older).filter(|place| *place != self.end)
+    pub(super) fn older(&self, position: u16) -> Option<u16> {
+        Some(self.links[usize::from(position)].older).filter(|position| *position != self.end)
     }
 
     /// Makes a position in the list the most recently used one.
     #[inline]
-    pub(super) fn touch(&mut self, place: u16) {
+    pub(super) fn touch(&mut self, position: u16) {
         // Frames arrive in bursts: most belong to the same flow as the previous one.
-        if self.links[usize::from(place)].newer != self.end {
-            self.remove(place);
-            self.add(place);
+        if self.links[usize::from(position)].newer != self.end {
+            self.remove(position);
+            self.add(position);
         }
     }
 
     /// Adds a position as the most recently used one.
     #[inline]
-    pub(super) fn add(&mut self, place: u16) {
+    pub(super) fn add(&mut self, position: u16) {
         let older = self.links[usize::from(self.end)].older;
-        self.links[usize::from(older)].newer = place;
-        self.links[usize::from(place)] = Links { newer: self.end, older };
-        self.links[usize::from(self.end)].older = place;
+        self.links[usize::from(older)].newer = position;
+        self.links[usize::from(position)] = Links { newer: self.end, older };
+        self.links[usize::from(self.end)].older = position;
     }
 
     /// Removes a position from the list.
     #[inline]
-    pub(super) fn remove(&mut self, place: u16) {
-        let Links { newer, older } = self.links[usize::from(place)];
+    pub(super) fn remove(&mut self, position: u16) {
+        let Links { newer, older } = self.links[usize::from(position)];
         self.links[usize::from(newer)].older = older;
         self.links[usize::from(older)].newer = newer;
     }

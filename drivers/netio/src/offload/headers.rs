@@ -121,8 +121,8 @@ impl Layout {
         TcpPacket::new_unchecked(&mut frame[self.tcp..]).fill_checksum(&source, &destination);
     }
 
-    /// Like [`Layout::seal`], but leaves the TCP checksum to the card: the field contains the sum of the
-    /// pseudo-header, which the card completes (virtio 1.2, 5.1.6.2).
+    /// Like [`Layout::seal`], but leaves the TCP checksum to the NIC: the field contains the sum of the
+    /// pseudo-header, which the NIC completes (virtio 1.2, 5.1.6.2).
     pub(super) fn seal_partially(&self, frame: &mut [u8]) {
         self.seal_lengths(frame);
         let addresses = match self.family {

@@ -113,19 +113,19 @@ impl Merger {
         (now_ns, is_verified_later): (u64, bool),
         give: &mut impl FnMut(Frame),
     ) {
-        let place = self
+        let slot = self
             .held
             .iter()
             .position(|held| held.as_ref().is_some_and(|held| held.is_same_flow(&frame, layout)));
-        if let Some(place) = place {
-            if self.append(place, &frame, layout) {
-                if ends(&frame, layout) || self.is_complete(place, layout) {
-                    self.flush(place, give);
+        if let Some(slot) = slot {
+            if self.append(slot, &frame, layout) {
+                if ends(&frame, layout) || self.is_complete(slot, layout) {
+                    self.flush(slot, give);
                 }
                 return;
             }
             // Flushed first, so that the new segment does not overtake it.
-            self.flush(place, give);
+            self.flush(slot, give);
         }
         if is_mergeable(&frame, layout) && !ends(&frame, layout) {
             self.hold(Held::new(frame, *layout, (now_ns, is_verified_later)), give);
@@ -136,9 +136,9 @@ impl Merger {
 
     /// Passes on the segments that have waited for too long.
     pub(super) fn handle_timeout(&mut self, now_ns: u64, give: &mut impl FnMut(Frame)) {
-        for place in 0..MERGED_FLOWS_MAX {
-            if self.held[place].as_ref().is_some_and(|held| held.deadline_ns() <= now_ns) {
-                self.flush(place, give);
+        for slot in 0..MERGED_FLOWS_MAX {
+            if self.held[slot].as_ref().is_some_and(|held| held.deadline_ns() <= now_ns) {
+                self.flush(slot, give);
             }
         }
     }
@@ -148,22 +148,22 @@ impl Merger {
     }
 
     pub(super) fn flush_all(&mut self, give: &mut impl FnMut(Frame)) {
-        for place in 0..MERGED_FLOWS_MAX {
-            self.flush(place, give);
+        for slot in 0..MERGED_FLOWS_MAX {
+            self.flush(slot, give);
         }
     }
 
-    /// Holds a segment back. If all places are taken, it replaces the one that has waited longest.
+    /// Holds a segment back. If all slots are taken, it replaces the one that has waited longest.
     fn hold(&mut self, held: Held, give: &mut impl FnMut(Frame)) {
-        let age = |place: &usize| self.held[*place].as_ref().map(|held| held.since_ns);
+        let age = |slot: &usize| self.held[*slot].as_ref().map(|held| held.since_ns);
         // `None`, which means free, sorts before every time.
-        let place = (0..MERGED_FLOWS_MAX).min_by_key(age).expect("there is at least one place");
-        self.flush(place, give);
-        self.held[place] = Some(held);
+        let slot = (0..MERGED_FLOWS_MAX).min_by_key(age).expect("there is at least one place");
+        self.flush(slot, give);
+        self.held[slot] = Some(held);
     }
 
-    fn flush(&mut self, place: usize, give: &mut impl FnMut(Frame)) {
-        let Some(mut held) = self.held[place].take() else { return };
+    fn flush(&mut self, slot: usize, give: &mut impl FnMut(Frame)) {
+        let Some(mut held) = self.held[slot].take() else { return };
         if held.segments > 1 {
             self.statistics.merged += 1;
             match held.is_verified_later {
@@ -175,8 +175,8 @@ impl Merger {
     }
 
     /// Appends a segment to the waiting one of its flow; false if it does not fit.
-    fn append(&mut self, place: usize, frame: &Frame, layout: &Layout) -> bool {
-        let Some(held) = &mut self.held[place] else { return false };
+    fn append(&mut self, slot: usize, frame: &Frame, layout: &Layout) -> bool {
+        let Some(held) = &mut self.held[slot] else { return false };
         if !held.is_followed_by(frame, layout) {
             return false;
         }
@@ -195,8 +195,8 @@ impl Merger {
     }
 
     /// Whether nothing can be appended after the last segment.
-    fn is_complete(&self, place: usize, last: &Layout) -> bool {
-        self.held[place].as_ref().is_some_and(|held| {
+    fn is_complete(&self, slot: usize, last: &Layout) -> bool {
+        self.held[slot].as_ref().is_some_and(|held| {
             last.payload_range().len() < held.segment_bytes || !held.has_room(1)
         })
     }

@@ -1,4 +1,4 @@
-//! Segmentation and checksum offloads: done by the card if it can, and otherwise in software.
+//! Segmentation and checksum offloads: done by the NIC if it can, and otherwise in software.
 
 mod headers;
 mod merge;
@@ -145,7 +145,7 @@ impl From<Frame> for Outgoing {
 pub struct OffloadUse {
     /// Frames that needed no segmentation.
     pub sent_whole: u64,
-    /// Large segments that the card segments.
+    /// Large segments that the NIC segments.
     pub cut_by_card: u64,
     /// Large segments that were segmented in software …
     pub cut_here: u64,
@@ -153,11 +153,11 @@ pub struct OffloadUse {
     pub cut_into: u64,
     /// Large segments that could not be segmented.
     pub refused: u64,
-    /// Checksums of single packets that were left to the card …
+    /// Checksums of single packets that were left to the NIC …
     pub summed_by_card: u64,
     /// … and those that were computed in software.
     pub summed_here: u64,
-    /// Received packets that the card has verified …
+    /// Received packets that the NIC has verified …
     pub verified_by_card: u64,
     /// … and those that were verified in software …
     pub verified_here: u64,
@@ -189,7 +189,7 @@ impl OffloadUse {
 /// Offloads of a stack: offered, negotiated and used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OffloadStatus {
-    /// The offloads that the card supports.
+    /// The offloads that the NIC supports.
     pub offered: OffloadSet,
     /// The negotiated offloads.
     pub negotiated: OffloadSet,
@@ -197,7 +197,7 @@ pub struct OffloadStatus {
     pub used: OffloadUse,
 }
 
-/// Does the offloads of a stack, or leaves them to the card.
+/// Does the offloads of a stack, or leaves them to the NIC.
 #[derive(Debug)]
 pub struct OffloadEngine {
     status: OffloadStatus,
@@ -206,7 +206,7 @@ pub struct OffloadEngine {
 }
 
 impl OffloadEngine {
-    /// Creates an engine for a card that supports `offered`, of which `wanted` are used. Large packets are
+    /// Creates an engine for a NIC that supports `offered`, of which `wanted` are used. Large packets are
     /// split into buffers of `segments`, and merged in buffers of `merge_buffers`.
     ///
     /// # Panics
@@ -223,7 +223,7 @@ impl OffloadEngine {
     }
 
     /// Transmits a frame. It is passed on unchanged if its payload has at most `segment_bytes`, or if it is
-    /// not a TCP segment (its length is then checked by the card). Otherwise it is segmented by the card, or
+    /// not a TCP segment (its length is then checked by the NIC). Otherwise it is segmented by the NIC, or
     /// in software. Returns the number of frames passed to `send`.
     ///
     /// # Errors
@@ -246,7 +246,7 @@ impl OffloadEngine {
     }
 
     /// Like [`OffloadEngine::transmit`], for a stack that does not compute TCP checksums: this is done by the
-    /// card, or in software. Frames are only segmented if the stack supplies the segment size.
+    /// NIC, or in software. Frames are only segmented if the stack supplies the segment size.
     ///
     /// # Errors
     /// See [`OffloadEngine::transmit`].
@@ -272,7 +272,7 @@ impl OffloadEngine {
         let offload = if self.status.negotiated.transmit_checksum {
             used.summed_by_card += 1;
             layout.seal_partially(&mut frame);
-            TransmitOffload::Checksum(card_checksum(&layout))
+            TransmitOffload::Checksum(nic_checksum(&layout))
         } else {
             used.summed_here += 1;
             layout.seal(&mut frame);
@@ -295,15 +295,15 @@ impl OffloadEngine {
             Family::V4 => self.status.negotiated.transmit_tso_ipv4,
             Family::V6 => self.status.negotiated.transmit_tso_ipv6,
         };
-        // A card without ECN support may repeat the CWR flag (`VIRTIO_NET_F_HOST_ECN`).
+        // A NIC without ECN support may repeat the CWR flag (`VIRTIO_NET_F_HOST_ECN`).
         let is_plain = layout.flags(&frame) & (SYN | RST | URG | CWR) == 0;
         if cuts_itself && is_plain && segment_bytes > 0 {
             used.cut_by_card += 1;
             layout.seal_partially(&mut frame);
-            let segmentation = card_segmentation(layout, segment_bytes);
+            let segmentation = nic_segmentation(layout, segment_bytes);
             send(Outgoing {
                 frame,
-                offload: TransmitOffload::Segment(segmentation, card_checksum(layout)),
+                offload: TransmitOffload::Segment(segmentation, nic_checksum(layout)),
             });
             return Ok(1);
         }
@@ -321,17 +321,17 @@ impl OffloadEngine {
         cut
     }
 
-    /// Whether a received frame can be passed to a stack that does not verify TCP checksums. If the card has
+    /// Whether a received frame can be passed to a stack that does not verify TCP checksums. If the NIC has
     /// not verified the frame, this is done here. Other protocols above IP are verified by the stack; TCP in
     /// fragments is rejected, because nobody could verify it.
-    pub fn accepts(&mut self, frame: &[u8], is_vouched_for: bool) -> bool {
+    pub fn accepts(&mut self, frame: &[u8], is_verified: bool) -> bool {
         let used = &mut self.status.used;
         let Some(layout) = Layout::of(frame) else {
             let is_tcp = headers::claims_tcp(frame);
             used.bad_checksum += u64::from(is_tcp);
             return !is_tcp;
         };
-        if is_vouched_for {
+        if is_verified {
             used.verified_by_card += 1;
             return true;
         }
@@ -375,12 +375,12 @@ impl OffloadEngine {
     }
 }
 
-fn card_segmentation(layout: &Layout, segment_bytes: u16) -> Segmentation {
+fn nic_segmentation(layout: &Layout, segment_bytes: u16) -> Segmentation {
     let kind = if layout.family == Family::V6 { SegmentKind::Tcp6 } else { SegmentKind::Tcp4 };
     Segmentation { kind, has_ecn: false, header_bytes: short(layout.payload), segment_bytes }
 }
 
-fn card_checksum(layout: &Layout) -> PartialChecksum {
+fn nic_checksum(layout: &Layout) -> PartialChecksum {
     PartialChecksum { start: short(layout.tcp), offset: short(CHECKSUM) }
 }
 

@@ -1,4 +1,4 @@
-//! Splits a large TCP segment into frames (generic segmentation offload), for cards without that offload.
+//! Splits a large TCP segment into frames (generic segmentation offload), for NICs without that offload.
 
 use pool::{Frame, HEADROOM_BYTES, Pool};
 

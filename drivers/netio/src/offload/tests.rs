@@ -24,10 +24,10 @@ struct Bench {
 
 impl Bench {
     fn new() -> Bench {
-        Bench::with_card(OffloadSet::default())
+        Bench::with_nic(OffloadSet::default())
     }
 
-    fn with_card(offered: OffloadSet) -> Bench {
+    fn with_nic(offered: OffloadSet) -> Bench {
         let segments = Pool::on_heap(400, 3 * PAGE_BYTES);
         let long = Pool::on_heap(MERGED_FLOWS_MAX + 2, MERGE_BUFFER_BYTES);
         let engine = OffloadEngine::new(offered, offered, segments.clone(), long.clone());
@@ -128,7 +128,7 @@ fn what_is_short_or_no_tcp_is_sent_as_it_is() {
 }
 
 #[test]
-fn a_card_that_cuts_gets_the_whole_and_a_partial_checksum() {
+fn a_nic_that_cuts_gets_the_whole_and_a_partial_checksum() {
     let everything = OffloadSet {
         transmit_checksum: true,
         transmit_tso_ipv4: true,
@@ -136,7 +136,7 @@ fn a_card_that_cuts_gets_the_whole_and_a_partial_checksum() {
         ..OffloadSet::default()
     };
     for (is_ipv6, tcp) in [(false, 34), (true, 54)] {
-        let mut bench = Bench::with_card(everything);
+        let mut bench = Bench::with_nic(everything);
         let large = whole(is_ipv6, 60);
         let frame = bench.frame(&large.frame());
         let mut sent = Vec::new();
@@ -144,7 +144,7 @@ fn a_card_that_cuts_gets_the_whole_and_a_partial_checksum() {
         let [Outgoing { frame, offload: TransmitOffload::Segment(segmentation, checksum) }] =
             &sent[..]
         else {
-            panic!("the card is told what to do: {sent:?}");
+            panic!("the NIC is told what to do: {sent:?}");
         };
         let kind = if is_ipv6 { SegmentKind::Tcp6 } else { SegmentKind::Tcp4 };
         let expected =
@@ -163,10 +163,10 @@ fn a_card_that_cuts_gets_the_whole_and_a_partial_checksum() {
 }
 
 #[test]
-fn a_card_is_not_given_what_it_might_cut_wrongly() {
-    let card =
+fn a_nic_is_not_given_what_it_might_cut_wrongly() {
+    let nic =
         OffloadSet { transmit_checksum: true, transmit_tso_ipv4: true, ..OffloadSet::default() };
-    let mut bench = Bench::with_card(card);
+    let mut bench = Bench::with_nic(nic);
     let congested = Segment { flags: ACK | CWR, ..whole(false, 2) };
     let second = nth(false, 1);
     let first = Segment { flags: ACK | CWR, ..nth(false, 0) };
@@ -289,9 +289,9 @@ fn a_segment_does_not_wait_for_ever() {
 fn a_wrong_checksum_is_given_on_and_disturbs_nothing() {
     let mut bench = Bench::new();
     bench.receive(&nth(false, 0).frame(), 0);
-    for place in [22, 60] {
+    for index in [22, 60] {
         let mut wrong = nth(false, 1).frame();
-        wrong[place] ^= 1;
+        wrong[index] ^= 1;
         assert_eq!(bench.receive(&wrong, 0), [wrong]);
     }
     bench.receive(&nth(false, 1).frame(), 0);
@@ -441,23 +441,23 @@ proptest! {
     /// For any malformed frame: nothing panics, no buffer is lost, and frames that cannot be merged are
     /// passed on unchanged.
     #[test]
-    fn frames_that_lie_do_no_harm(
+    fn malformed_frames_are_survived(
         is_ipv6 in any::<bool>(),
         changes in proptest::collection::vec((0..90_usize, any::<u8>()), 0..4),
         length in 0..=1_100_usize,
         segment_bytes in any::<u16>(),
-        cards in any::<bool>(),
+        nics in any::<bool>(),
     ) {
-        let card = OffloadSet {
-            transmit_checksum: cards,
-            transmit_tso_ipv4: cards,
-            transmit_tso_ipv6: cards,
+        let nic = OffloadSet {
+            transmit_checksum: nics,
+            transmit_tso_ipv4: nics,
+            transmit_tso_ipv6: nics,
             ..OffloadSet::default()
         };
-        let mut bench = Bench::with_card(card);
+        let mut bench = Bench::with_nic(nic);
         let mut bytes = nth(is_ipv6, 1).frame();
-        changes.into_iter().for_each(|(place, byte)| {
-            if let Some(at) = bytes.get_mut(place) {
+        changes.into_iter().for_each(|(index, byte)| {
+            if let Some(at) = bytes.get_mut(index) {
                 *at = byte;
             }
         });

@@ -2,7 +2,7 @@
 //!
 //! [`device`] returns the two ends of a device: a [`FakeTransport`] for the driver, and a [`FakeDevice`] for
 //! a test that acts as the device, on the same thread or another one. [`FakeNetwork`] and [`FakeDisk`] work
-//! correctly, [`Liar`] misbehaves in every possible way; a test that needs a specific violation uses
+//! correctly, [`FaultInjector`] misbehaves in every possible way; a test that needs a specific violation uses
 //! [`DeviceRing`] directly.
 //!
 //! A device accesses the driver's memory only within [`FakeDevice::with_ring`], and a reset waits for that.
@@ -10,14 +10,14 @@
 
 mod bell;
 mod disk;
-mod liar;
+mod injector;
 mod network;
 mod ring;
 mod transport;
 
 pub use bell::Bell;
 pub use disk::{FakeDisk, STATUS_IO_ERROR, STATUS_OK, STATUS_UNSUPPORTED};
-pub use liar::Liar;
+pub use injector::FaultInjector;
 pub use network::FakeNetwork;
 pub use ring::{Chain, DeviceRing};
 pub use transport::{FakeDevice, FakeDoorbell, FakeOptions, FakeTransport, InterruptKind, device};

@@ -1,4 +1,4 @@
-//! A simulated network card, where the test acts as the rest of the network.
+//! A simulated NIC, where the test acts as the rest of the network.
 
 use std::vec::Vec;
 
@@ -14,7 +14,7 @@ const FEATURE_STATUS: u64 = 1 << 16;
 const FEATURE_CONTROL: u64 = 1 << 17;
 const FEATURE_PAIRS: u64 = 1 << 22;
 
-/// A card that works correctly.
+/// A NIC that works correctly.
 #[derive(Debug)]
 pub struct FakeNetwork {
     device: FakeDevice,
@@ -22,7 +22,7 @@ pub struct FakeNetwork {
 }
 
 impl FakeNetwork {
-    /// Options of a typical card: event indices, 256 descriptors per ring, link up.
+    /// Options of a typical NIC: event indices, 256 descriptors per ring, link up.
     pub fn options() -> FakeOptions {
         let mut configuration = std::vec![0x52, 0x54, 0, 0, 0, 1];
         configuration.extend_from_slice(&[1, 0, 1, 0, 0, 0]);
@@ -40,13 +40,13 @@ impl FakeNetwork {
         }
     }
 
-    /// Creates a card, and the transport for its driver.
+    /// Creates a NIC, and the transport for its driver.
     pub fn new(options: FakeOptions) -> (FakeTransport, FakeNetwork) {
         let (transport, device) = device(options);
         (transport, FakeNetwork { device, pair: 0 })
     }
 
-    /// Options of a card with several queue pairs, and a control queue.
+    /// Options of a NIC with several queue pairs, and a control queue.
     pub fn options_with_pairs(pairs: u16) -> FakeOptions {
         let mut options = FakeNetwork::options();
         options.features |= FEATURE_CONTROL | FEATURE_PAIRS;
@@ -55,7 +55,7 @@ impl FakeNetwork {
         options
     }
 
-    /// The same card, accessed through another queue pair.
+    /// The same NIC, accessed through another queue pair.
     pub fn pair(&self, pair: u16) -> FakeNetwork {
         FakeNetwork { device: self.device.clone(), pair }
     }
@@ -87,7 +87,7 @@ impl FakeNetwork {
         let mut frames = self.take_packets(frames_max);
         for frame in &mut frames {
             let header: Vec<u8> = frame.drain(..HEADER_BYTES).collect();
-            assert_eq!(header, [0; HEADER_BYTES], "nothing was asked of the card");
+            assert_eq!(header, [0; HEADER_BYTES], "nothing was asked of the NIC");
         }
         frames
     }

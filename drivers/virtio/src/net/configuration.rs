@@ -1,4 +1,4 @@
-//! Feature negotiation and configuration of network cards (Virtio 1.3, sections 5.1.3 and 5.1.4).
+//! Feature negotiation and configuration of NICs (Virtio 1.3, sections 5.1.3 and 5.1.4).
 
 use core::fmt;
 
@@ -22,13 +22,13 @@ const VLAN_TAG_BYTES: usize = 4;
 const FEATURE_MTU: u64 = 1 << 3;
 const FEATURE_MAC: u64 = 1 << 5;
 const FEATURE_STATUS: u64 = 1 << 16;
-/// The card has a control queue (`VIRTIO_NET_F_CTRL_VQ`).
+/// The NIC has a control queue (`VIRTIO_NET_F_CTRL_VQ`).
 pub(super) const FEATURE_CONTROL: u64 = 1 << 17;
-/// The card has several queue pairs (`VIRTIO_NET_F_MQ`).
+/// The NIC has several queue pairs (`VIRTIO_NET_F_MQ`).
 const FEATURE_PAIRS: u64 = 1 << 22;
-/// The card supports receive-side scaling (`VIRTIO_NET_F_RSS`).
+/// The NIC supports receive-side scaling (`VIRTIO_NET_F_RSS`).
 const FEATURE_RSS: u64 = 1 << 60;
-/// Features of network cards that the driver accepts, in addition to the common ones.
+/// Features of NICs that the driver accepts, in addition to the common ones.
 const FEATURES: u64 = FEATURE_MTU | FEATURE_MAC | FEATURE_STATUS;
 
 const OFFSET_MAC: usize = 0;
@@ -50,16 +50,16 @@ const MTU_MIN: u16 = 68;
 
 const _: () = assert!(HEADER_BYTES <= HEADROOM_BYTES);
 
-/// Configuration of a network card.
+/// Configuration of a NIC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NetConfig {
     /// Maximum number of descriptors per ring. The largest power of two is used that neither exceeds this,
-    /// nor the limit of the card, nor [`SIZE_MAX`].
+    /// nor the limit of the NIC, nor [`SIZE_MAX`].
     pub queue_size_max: u16,
     /// Number of receive buffers, at most the size of the ring. The rest of the pool is for frames that are
     /// transmitted or processed.
     pub receive_buffers: u16,
-    /// Offloads to use if the card supports them. With offloads for received packets,
+    /// Offloads to use if the NIC supports them. With offloads for received packets,
     /// [`super::VirtioNet::receive_packets`] must be used.
     pub offloads: OffloadSet,
 }
@@ -92,9 +92,9 @@ impl fmt::Display for MacAddress {
 /// The link state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkState {
-    /// The link is up, or the card does not report it.
+    /// The link is up, or the NIC does not report it.
     Up,
-    /// The link is down, or the card was given up.
+    /// The link is down, or the NIC was given up.
     Down,
 }
 
@@ -110,7 +110,7 @@ pub(super) fn select_pairs(offered: u64, is_rss_wanted: bool) -> u64 {
     if offered & basic == basic { basic | offered & rss } else { 0 }
 }
 
-/// Number of queue pairs of the card.
+/// Number of queue pairs of the NIC.
 pub(super) fn pairs<T: Transport>(device: &Device<T>) -> Result<u16, InitError> {
     if !device.has(FEATURE_PAIRS) {
         return Ok(1);
@@ -121,7 +121,7 @@ pub(super) fn pairs<T: Transport>(device: &Device<T>) -> Result<u16, InitError> 
     }
 }
 
-/// The hash types that the card supports for receive-side scaling.
+/// The hash types that the NIC supports for receive-side scaling.
 pub(super) fn hash_types<T: Transport>(device: &Device<T>) -> Result<Option<u32>, InitError> {
     if !device.has(FEATURE_RSS) {
         return Ok(None);
@@ -134,7 +134,7 @@ pub(super) fn hash_types<T: Transport>(device: &Device<T>) -> Result<Option<u32>
     device.configuration(OFFSET_HASH_TYPES).map(Some)
 }
 
-/// The MAC address of the card, which must be a unicast address.
+/// The MAC address of the NIC, which must be a unicast address.
 pub(super) fn mac<T: Transport>(device: &Device<T>) -> Result<MacAddress, InitError> {
     if !device.has(FEATURE_MAC) {
         return Err(InitError::NoMacAddress);
@@ -147,7 +147,7 @@ pub(super) fn mac<T: Transport>(device: &Device<T>) -> Result<MacAddress, InitEr
     if is_group || mac == [0; 6] { Err(InitError::NoMacAddress) } else { Ok(MacAddress(mac)) }
 }
 
-/// The MTU: the one reported by the card, limited by the size of the buffers.
+/// The MTU: the one reported by the NIC, limited by the size of the buffers.
 ///
 /// # Panics
 /// If the buffers are too small for the minimum MTU.
@@ -166,7 +166,7 @@ pub(super) fn frame_bytes_max(mtu: u16) -> usize {
     usize::from(mtu) + ETHERNET_HEADER_BYTES + VLAN_TAG_BYTES
 }
 
-/// The link state reported by the card.
+/// The link state reported by the NIC.
 pub(super) fn link<T: Transport>(device: &Device<T>) -> LinkState {
     if !device.has(FEATURE_STATUS) {
         return LinkState::Up;

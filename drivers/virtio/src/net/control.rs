@@ -1,4 +1,4 @@
-//! The control queue of a network card (Virtio 1.3, section 5.1.6.5): one command at a time, with a blocking
+//! The control queue of a NIC (Virtio 1.3, section 5.1.6.5): one command at a time, with a blocking
 //! wait for the answer.
 
 use core::mem::ManuallyDrop;
@@ -18,7 +18,7 @@ const CLASS_PAIRS: u8 = 4;
 const COMMAND_PAIRS_SET: u8 = 0;
 const COMMAND_RSS: u8 = 1;
 
-/// The answer of the card on success.
+/// The answer of the NIC on success.
 const ACK_OK: u8 = 0;
 const ACK_NONE: u8 = 0xff;
 
@@ -50,13 +50,13 @@ pub struct Rss {
 }
 
 impl Rss {
-    /// The encoding for the card (section 5.1.6.5.7). Flows without a hash go to pair 0.
+    /// The encoding for the NIC (section 5.1.6.5.7). Flows without a hash go to pair 0.
     fn bytes(&self, pairs: u16, hash_types: u32) -> [u8; CONFIGURATION_BYTES] {
         let mut bytes = [0; CONFIGURATION_BYTES];
-        let mut place = 0;
+        let mut offset = 0;
         let mut put = |field: &[u8]| {
-            bytes[place..place + field.len()].copy_from_slice(field);
-            place += field.len();
+            bytes[offset..offset + field.len()].copy_from_slice(field);
+            offset += field.len();
         };
         put(&hash_types.to_le_bytes());
         put(&(INDIRECTION_ENTRIES as u16 - 1).to_le_bytes());
@@ -74,7 +74,7 @@ impl Rss {
 pub(super) struct ControlQueue {
     number: u16,
     queue: Queue<()>,
-    /// Leaked unless the queue was detached, because the card may write its answer late.
+    /// Leaked unless the queue was detached, because the NIC may write its answer late.
     memory: ManuallyDrop<SharedMemory>,
     is_attached: bool,
 }
@@ -94,7 +94,7 @@ impl ControlQueue {
         Ok(ControlQueue { number, queue, memory, is_attached: true })
     }
 
-    /// Passes the queue to the card again after a reset.
+    /// Passes the queue to the NIC again after a reset.
     pub(super) fn connect<T: Transport>(
         &mut self,
         device: &mut Device<T>,
@@ -106,7 +106,7 @@ impl ControlQueue {
     /// Sets the number of queue pairs. Flows are received on the pair that transmits them.
     ///
     /// # Errors
-    /// If the card rejects the command, or does not answer.
+    /// If the NIC rejects the command, or does not answer.
     pub(super) fn set_pairs<T: Transport>(
         &mut self,
         device: &mut Device<T>,
@@ -118,7 +118,7 @@ impl ControlQueue {
     /// Sets the number of queue pairs, and distributes flows among them according to `rss`.
     ///
     /// # Errors
-    /// If the card rejects the command, or does not answer.
+    /// If the NIC rejects the command, or does not answer.
     pub(super) fn set_rss<T: Transport>(
         &mut self,
         device: &mut Device<T>,
@@ -150,7 +150,7 @@ impl ControlQueue {
             segment(0, DATA_OFFSET + data.len(), Direction::DeviceReads),
             segment(ACK_OFFSET, 1, Direction::DeviceWrites),
         ];
-        // SAFETY: the segments lie in the page, which is leaked if the card may still use it.
+        // SAFETY: the segments lie in the page, which is leaked if the NIC may still use it.
         let added = unsafe { self.queue.add(&chain, ()) };
         added.map_err(|()| InitError::ControlSilent)?;
         if self.queue.publish() {
@@ -187,7 +187,7 @@ impl ControlQueue {
 impl Drop for ControlQueue {
     fn drop(&mut self) {
         if !self.is_attached {
-            // SAFETY: it is not used again, and the card does not use it: it was reset.
+            // SAFETY: it is not used again, and the NIC does not use it: it was reset.
             unsafe { ManuallyDrop::drop(&mut self.memory) };
         }
     }

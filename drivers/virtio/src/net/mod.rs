@@ -8,26 +8,26 @@
 //! receiving large segments in several buffers. Use [`VirtioNet::send_packets`] and
 //! [`VirtioNet::receive_packets`] to pass packets with their offloads.
 //!
-//! This loop uses the card without missing frames, and without unnecessary interrupts:
+//! This loop uses the NIC without missing frames, and without unnecessary interrupts:
 //!
 //! ```
 //! # use std::collections::VecDeque;
 //! # use virtio::{VirtioNet, transport::Transport};
-//! # fn turn<T: Transport>(card: &mut VirtioNet<T>, mut serve: impl FnMut(pool::Frame) -> pool::Frame) {
+//! # fn turn<T: Transport>(nic: &mut VirtioNet<T>, mut serve: impl FnMut(pool::Frame) -> pool::Frame) {
 //! # let mut outgoing = VecDeque::new();
 //! # let halt = || ();
-//! card.disarm_interrupts();
-//! while card.receive_burst(32, |frame| outgoing.push_back(serve(frame))) > 0 {
-//!     card.send_burst(&mut outgoing);
+//! nic.disarm_interrupts();
+//! while nic.receive_burst(32, |frame| outgoing.push_back(serve(frame))) > 0 {
+//!     nic.send_burst(&mut outgoing);
 //! }
-//! if !card.arm_interrupts() {
+//! if !nic.arm_interrupts() {
 //!     // Nothing came in the meantime, and what comes from now on interrupts.
 //!     halt();
 //! }
 //! # }
 //! ```
 //!
-//! A [`VirtioNet`] has one queue pair. A [`VirtioCard`] has several, each of which can be used by another
+//! A [`VirtioNet`] has one queue pair. A [`MultiQueueNet`] has several, each of which can be used by another
 //! core.
 //!
 //! The buffers of transmitted frames are recovered when the next burst is sent and many are in flight, when
@@ -36,11 +36,11 @@
 //! buffers and should not be woken for them. Interrupts for transmitted frames are only enabled while other
 //! frames wait for space.
 
-mod card;
-mod card_pair;
 mod configuration;
 mod control;
 mod header;
+mod nic;
+mod nic_pair;
 mod offloads;
 mod pair;
 mod receive;
@@ -53,8 +53,6 @@ use pool::{Frame, Pool, Region};
 use crate::device::{Device, Fault, InitError};
 use crate::queue::RingFormat;
 use crate::transport::{DeviceType, Transport};
-pub use card::{CardConfig, PAIRS_MAX, Spreading, Started, VirtioCard};
-pub use card_pair::CardPair;
 pub use configuration::{FRAME_BYTES_MIN, LinkState, MacAddress, NetConfig};
 pub use control::Rss;
 pub use header::{Checksum, HEADER_BYTES, Header, HeaderError};
@@ -62,6 +60,8 @@ pub use netio::{
     NetStatistics, OffloadSet, Outgoing, PartialChecksum, SegmentKind, Segmentation,
     TransmitOffload,
 };
+pub use nic::{MultiQueueConfig, MultiQueueNet, PAIRS_MAX, Spreading, Started};
+pub use nic_pair::NicPair;
 use offloads::Agreement;
 pub use offloads::{CardOffloads, OffloadCounts, Received};
 use pair::{Kick, QueuePair};
@@ -73,7 +73,7 @@ pub const RECEIVE_QUEUE: u16 = 0;
 /// The index of the transmit queue.
 pub const TRANSMIT_QUEUE: u16 = 1;
 
-/// A network card with one queue pair.
+/// A NIC with one queue pair.
 #[derive(Debug)]
 pub struct VirtioNet<T: Transport> {
     device: Device<T>,
@@ -88,11 +88,11 @@ pub struct VirtioNet<T: Transport> {
 }
 
 impl<T: Transport> VirtioNet<T> {
-    /// Starts the card behind `transport`, with receive buffers from `pool`. `allocate` provides memory of at
+    /// Starts the NIC behind `transport`, with receive buffers from `pool`. `allocate` provides memory of at
     /// least the requested size for each of the two rings.
     ///
     /// # Errors
-    /// If the card cannot be used; it is reset in that case.
+    /// If the NIC cannot be used; it is reset in that case.
     ///
     /// # Panics
     /// If the buffers of the pool are too small for a frame.
@@ -113,7 +113,7 @@ impl<T: Transport> VirtioNet<T> {
             device.set_up_queue(TRANSMIT_QUEUE, config.queue_size_max, &mut allocate)?;
         let receiver = Receiver::new(receive_ring, pool, config.receive_buffers, agreement);
         let transmitter = Transmitter::new(transmit_ring, mtu, agreement);
-        let mut card = VirtioNet {
+        let mut nic = VirtioNet {
             link: configuration::link(&device),
             device,
             pair: QueuePair::new(0, receiver, transmitter),
@@ -124,12 +124,12 @@ impl<T: Transport> VirtioNet<T> {
             restarts: 0,
             fault: None,
         };
-        card.device.start();
-        card.pair.refill(&mut card.device);
-        Ok(card)
+        nic.device.start();
+        nic.pair.refill(&mut nic.device);
+        Ok(nic)
     }
 
-    /// The MAC address of the card.
+    /// The MAC address of the NIC.
     pub fn mac(&self) -> MacAddress {
         self.mac
     }
@@ -144,7 +144,7 @@ impl<T: Transport> VirtioNet<T> {
         self.device.ring_format()
     }
 
-    /// Why the card was given up, if it was.
+    /// Why the NIC was given up, if it was.
     pub fn fault(&self) -> Option<Fault> {
         self.fault
     }
@@ -228,8 +228,8 @@ impl<T: Transport> VirtioNet<T> {
         self.pair.has_input()
     }
 
-    /// Whether the card has signalled a configuration change through its interrupt line, so that
-    /// [`VirtioNet::check_link`] should be called immediately. A card with MSI-X uses a separate interrupt
+    /// Whether the NIC has signalled a configuration change through its interrupt line, so that
+    /// [`VirtioNet::check_link`] should be called immediately. A NIC with MSI-X uses a separate interrupt
     /// for that (see [`crate::transport::InterruptSource`]), and this function returns false.
     pub fn is_changed(&self) -> bool {
         self.device.is_changed()
@@ -254,13 +254,13 @@ impl<T: Transport> VirtioNet<T> {
     }
 
     /// Checks the device status and the link state, which are slow register accesses, to be done
-    /// occasionally. A card that needs a reset is restarted: frames in the transmit ring are lost, and all
+    /// occasionally. A NIC that needs a reset is restarted: frames in the transmit ring are lost, and all
     /// buffers are recovered first. If it does not start it is given up.
     ///
-    /// When the link goes down, the transmit queue is reset if the card supports that for a single queue: its
+    /// When the link goes down, the transmit queue is reset if the NIC supports that for a single queue: its
     /// frames would be outdated when they are sent, and their buffers are needed.
     ///
-    /// If the card has made no progress since the last call, it is notified again. The buffers of transmitted
+    /// If the NIC has made no progress since the last call, it is notified again. The buffers of transmitted
     /// frames are recovered.
     pub fn check_link(&mut self) -> LinkState {
         // Cleared first, so that later changes are noticed.
@@ -292,14 +292,14 @@ impl<T: Transport> VirtioNet<T> {
         if self.statistics().transmit_buffers == 0 || !self.device.reset_queue(TRANSMIT_QUEUE) {
             return;
         }
-        // SAFETY: the card has just confirmed that the queue is reset.
+        // SAFETY: the NIC has just confirmed that the queue is reset.
         unsafe { self.pair.transmitter.detach() };
         if self.device.connect(TRANSMIT_QUEUE, self.pair.transmitter.queue()).is_err() {
             self.fail(Fault::NeedsReset);
         }
     }
 
-    /// Resets and restarts the card with the same rings.
+    /// Resets and restarts the NIC with the same rings.
     fn restart(&mut self) -> Result<(), InitError> {
         if !self.stop() {
             return Err(InitError::ResetIgnored);
@@ -322,7 +322,7 @@ impl<T: Transport> VirtioNet<T> {
         }
     }
 
-    /// Gives up the card: resets it, and returns its buffers to the pool.
+    /// Gives up the NIC: resets it, and returns its buffers to the pool.
     fn fail(&mut self, fault: Fault) {
         if self.fault.is_none() {
             self.fault = Some(fault);
@@ -331,12 +331,12 @@ impl<T: Transport> VirtioNet<T> {
         }
     }
 
-    /// Resets the card, and returns whether it has confirmed that. If not, its buffers are leaked, because it
+    /// Resets the NIC, and returns whether it has confirmed that. If not, its buffers are leaked, because it
     /// may still write to them.
     fn stop(&mut self) -> bool {
         let is_reset = self.device.reset();
         if is_reset {
-            // SAFETY: the card has just confirmed its reset.
+            // SAFETY: the NIC has just confirmed its reset.
             unsafe { self.pair.detach() };
         }
         is_reset

@@ -16,7 +16,7 @@ const HOST_TSO6: u64 = 1 << 12;
 const HOST_ECN: u64 = 1 << 13;
 const MRG_RXBUF: u64 = 1 << 15;
 
-/// Maximum size of a frame that a card segments: a packet of 64 KiB minus one, an Ethernet header and a tag.
+/// Maximum size of a frame that a NIC segments: a packet of 64 KiB minus one, an Ethernet header and a tag.
 const LARGE_FRAME_BYTES_MAX: usize = 65_535 + 18;
 
 /// A received packet.

@@ -1,4 +1,4 @@
-//! A queue pair: everything that one core needs of a card.
+//! A queue pair: everything that one core needs of a NIC.
 
 use alloc::collections::VecDeque;
 

@@ -8,7 +8,7 @@ use super::offloads::{Agreement, OffloadCounts, Received};
 use crate::queue::{Completion, Direction, Queue, QueueError, Segment};
 use netio::NetStatistics;
 
-/// Where the card starts writing, so that its header ends where a new frame starts.
+/// Where the NIC starts writing, so that its header ends where a new frame starts.
 const START: usize = HEADROOM_BYTES - HEADER_BYTES;
 
 /// The receive ring and its buffers.
@@ -143,7 +143,7 @@ impl Receiver {
         Some(Received { frames, checksum, segmentation })
     }
 
-    /// Adds the remaining buffers of a packet. The card completes all of them together (section 5.1.6.4): if
+    /// Adds the remaining buffers of a packet. The NIC completes all of them together (section 5.1.6.4): if
     /// one is missing, empty or too long, or there are too many, the packet is dropped.
     fn gather(&mut self, frames: &mut FrameChain, more: u16) -> Option<()> {
         let mut is_sound = true;
@@ -201,7 +201,7 @@ impl Receiver {
         true
     }
 
-    /// Publishes the new buffers. Returns true if the card needs a notification.
+    /// Publishes the new buffers. Returns true if the NIC needs a notification.
     #[inline(always)]
     pub(super) fn publish(&mut self) -> bool {
         self.queue.publish()
@@ -250,7 +250,7 @@ fn frame_of(completion: Completion<PacketBuffer>) -> Option<Frame> {
     Frame::from_received(completion.token, HEADROOM_BYTES, length)
 }
 
-/// The part of a buffer that the card may write to.
+/// The part of a buffer that the NIC may write to.
 #[inline]
 fn room(buffer: PacketBuffer) -> (Segment, PacketBuffer) {
     let segment = Segment {

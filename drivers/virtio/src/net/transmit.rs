@@ -80,7 +80,7 @@ impl Transmitter {
         Ok(reclaimed)
     }
 
-    /// Adds frames to the ring while there is space. The card does not see them before
+    /// Adds frames to the ring while there is space. The NIC does not see them before
     /// [`Transmitter::publish`].
     pub(super) fn send(&mut self, frames: &mut VecDeque<Frame>) -> Result<usize, QueueError> {
         let frame_bytes_max = self.frame_bytes_max;
@@ -106,8 +106,8 @@ impl Transmitter {
             }
             used.sent_large += u64::from(header.segmentation.is_some());
             used.sent_partial += u64::from(matches!(offload, TransmitOffload::Checksum(_)));
-            let place = frame.prepend(HEADER_BYTES).first_chunk_mut();
-            header.emit(place.expect("as many bytes as it has"));
+            let slot = frame.prepend(HEADER_BYTES).first_chunk_mut();
+            header.emit(slot.expect("as many bytes as it has"));
             Some(frame)
         })
     }
@@ -147,7 +147,7 @@ impl Transmitter {
         Ok(taken)
     }
 
-    /// Publishes the new frames. Returns true if the card needs a notification.
+    /// Publishes the new frames. Returns true if the NIC needs a notification.
     pub(super) fn publish(&mut self) -> bool {
         self.queue.publish()
     }

@@ -8,7 +8,7 @@ use core::cell::Cell;
 
 use pool::Region;
 
-use super::packed_ring::{PackedRing, Wish};
+use super::packed_ring::{Notify, PackedRing};
 use super::slots::Slots;
 use super::{Completion, QueueError, RingAddresses, Segment, Suppression};
 
@@ -118,10 +118,10 @@ impl PackedQueue {
         self.ring.write_flags(old, self.writer.withheld);
         self.writer.published = new;
         self.ring.full_fence();
-        match self.ring.device_wish() {
-            Wish::Always => true,
-            Wish::Never => false,
-            Wish::Passing(event) => self.ring.has_passed(event, new, old),
+        match self.ring.device_notify() {
+            Notify::Always => true,
+            Notify::Never => false,
+            Notify::Passing(event) => self.ring.has_passed(event, new, old),
         }
     }
 
@@ -177,9 +177,9 @@ impl PackedQueue {
 
     #[inline]
     pub(super) fn arm(&mut self) -> bool {
-        self.ring.set_driver_wish(match self.suppression {
-            Suppression::EventIndex => Wish::Passing(self.taken),
-            Suppression::Flags => Wish::Always,
+        self.ring.set_driver_notify(match self.suppression {
+            Suppression::EventIndex => Notify::Passing(self.taken),
+            Suppression::Flags => Notify::Always,
         });
         // The counterpart of `publish`: our event suppression is visible before we read the device's flags.
         self.ring.full_fence();
@@ -188,7 +188,7 @@ impl PackedQueue {
 
     #[inline]
     pub(super) fn disarm(&self) {
-        self.ring.set_driver_wish(Wish::Never);
+        self.ring.set_driver_notify(Notify::Never);
     }
 
     pub(super) fn check_invariants<T>(&self, slots: &Slots<T>) {

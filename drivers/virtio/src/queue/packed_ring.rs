@@ -41,7 +41,7 @@ const EVENT_FLAGS: u16 = 0b11;
 
 /// The content of an event suppression structure: when one side needs a notification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wish {
+pub(super) enum Notify {
     /// Always.
     Always,
     /// Never.
@@ -170,26 +170,26 @@ impl PackedRing {
 
     /// When the device needs a notification. Undefined values count as "always".
     #[inline]
-    pub(super) fn device_wish(&self) -> Wish {
+    pub(super) fn device_notify(&self) -> Notify {
         let word = self.memory.u32_at(device_event(self.size)).load(Ordering::Relaxed);
         let (event, flags) = (word as u16, (word >> 16) as u16);
         match flags & EVENT_FLAGS {
-            EVENT_DISABLE => Wish::Never,
+            EVENT_DISABLE => Notify::Never,
             EVENT_DESCRIPTOR => {
                 let lap = if event >> 15 == 1 { 0 } else { self.size };
-                Wish::Passing(event & (self.size - 1) | lap)
+                Notify::Passing(event & (self.size - 1) | lap)
             }
-            _ => Wish::Always,
+            _ => Notify::Always,
         }
     }
 
     /// Sets when the driver needs an interrupt.
     #[inline]
-    pub(super) fn set_driver_wish(&self, wish: Wish) {
-        let (event, flags) = match wish {
-            Wish::Always => (0, EVENT_ENABLE),
-            Wish::Never => (0, EVENT_DISABLE),
-            Wish::Passing(position) => {
+    pub(super) fn set_driver_notify(&self, notify: Notify) {
+        let (event, flags) = match notify {
+            Notify::Always => (0, EVENT_ENABLE),
+            Notify::Never => (0, EVENT_DISABLE),
+            Notify::Passing(position) => {
                 let lap = u16::from(self.is_odd_lap(position)) << 15;
                 (position & (self.size - 1) | lap, EVENT_DESCRIPTOR)
             }
@@ -246,19 +246,19 @@ mod tests {
         // First lap: available and not used; second lap: the opposite (section 2.8.1).
         assert_eq!(ring.flags(7, Direction::DeviceWrites, true), 0x0082);
         assert_eq!(ring.flags(8, Direction::DeviceReads, false), 0x8001);
-        ring.set_driver_wish(Wish::Passing(7));
+        ring.set_driver_notify(Notify::Passing(7));
         let word = ring.memory.u32_at(128).load(Ordering::Relaxed);
         assert_eq!(word, 0x0002_8007);
-        for (word, wish) in [
-            (0x0000_0000, Wish::Always),
-            (0x0001_0000, Wish::Never),
-            (0x0003_0000, Wish::Always),
-            (0x0002_8007, Wish::Passing(7)),
-            (0x0002_0007, Wish::Passing(15)),
-            (0x0002_7fff, Wish::Passing(15)), // No such descriptor: it harms only who asks.
+        for (word, notify) in [
+            (0x0000_0000, Notify::Always),
+            (0x0001_0000, Notify::Never),
+            (0x0003_0000, Notify::Always),
+            (0x0002_8007, Notify::Passing(7)),
+            (0x0002_0007, Notify::Passing(15)),
+            (0x0002_7fff, Notify::Passing(15)), // No such descriptor: it harms only who asks.
         ] {
             ring.memory.u32_at(192).store(word, Ordering::Relaxed);
-            assert_eq!(ring.device_wish(), wish);
+            assert_eq!(ring.device_notify(), notify);
         }
     }
 }

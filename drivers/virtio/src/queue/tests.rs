@@ -170,13 +170,13 @@ fn a_full_ring_gives_the_token_back() {
 
 /// The error for a protocol violation, in a queue of size eight where the device holds the chains 0 to 3 with
 /// 100 writable bytes each.
-fn after_lie(kind: Kind, lie: impl FnOnce(&mut DeviceRing)) -> QueueError {
+fn after_violation(kind: Kind, misbehave: impl FnOnce(&mut DeviceRing)) -> QueueError {
     let (mut queue, mut ring) = pair(8, kind);
     for token in 0..4 {
         assert!(add(&mut queue, 100, Direction::DeviceWrites, token));
     }
     let _ = queue.publish();
-    lie(&mut ring);
+    misbehave(&mut ring);
     let error = loop {
         match queue.pop() {
             Ok(Some(_)) => continue,
@@ -194,7 +194,7 @@ fn after_lie(kind: Kind, lie: impl FnOnce(&mut DeviceRing)) -> QueueError {
 
 /// P11: neither IDs nor lengths from a device are trusted.
 #[test]
-fn every_lie_has_its_name() {
+fn every_violation_has_its_error() {
     let complete = |descriptor: u32, written: u32| {
         move |ring: &mut DeviceRing| {
             ring.raw_complete(descriptor, written);
@@ -202,20 +202,20 @@ fn every_lie_has_its_name() {
         }
     };
     for kind in KINDS {
-        assert_eq!(after_lie(kind, complete(8, 0)), QueueError::UnknownDescriptor);
-        assert_eq!(after_lie(kind, complete(0xffff, 0)), QueueError::UnknownDescriptor);
-        assert_eq!(after_lie(kind, complete(4, 0)), QueueError::NotOutstanding);
+        assert_eq!(after_violation(kind, complete(8, 0)), QueueError::UnknownDescriptor);
+        assert_eq!(after_violation(kind, complete(0xffff, 0)), QueueError::UnknownDescriptor);
+        assert_eq!(after_violation(kind, complete(4, 0)), QueueError::NotOutstanding);
         let twice = |ring: &mut DeviceRing| {
             ring.raw_complete(2, 100);
             ring.raw_complete(2, 100);
             ring.announce();
         };
-        assert_eq!(after_lie(kind, twice), QueueError::NotOutstanding);
+        assert_eq!(after_violation(kind, twice), QueueError::NotOutstanding);
     }
     // Only split rings have IDs with 32 bits, and publish completions with an index.
-    assert_eq!(after_lie(SPLIT, complete(0x1_0000, 0)), QueueError::UnknownDescriptor);
-    assert_eq!(after_lie(SPLIT, |ring| ring.raw_announce(5)), QueueError::IndexJump);
-    assert_eq!(after_lie(SPLIT, |ring| ring.raw_announce(0xffff)), QueueError::IndexJump);
+    assert_eq!(after_violation(SPLIT, complete(0x1_0000, 0)), QueueError::UnknownDescriptor);
+    assert_eq!(after_violation(SPLIT, |ring| ring.raw_announce(5)), QueueError::IndexJump);
+    assert_eq!(after_violation(SPLIT, |ring| ring.raw_announce(0xffff)), QueueError::IndexJump);
     // In a packed ring, a descriptor that is marked as used without being written completes itself, until it
     // belongs to another chain.
     let five = |ring: &mut DeviceRing| {
@@ -223,7 +223,7 @@ fn every_lie_has_its_name() {
         ring.raw_announce(5);
         ring.announce();
     };
-    assert_eq!(after_lie(PACKED, five), QueueError::NotOutstanding);
+    assert_eq!(after_violation(PACKED, five), QueueError::NotOutstanding);
 }
 
 #[test]
@@ -379,7 +379,7 @@ enum Step {
     Take,
     Complete(u8, u32),
     Announce,
-    Lie(u32, u32),
+    Forge(u32, u32),
     Jump(u16),
     Scribble(u64),
 }
@@ -396,7 +396,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => Just(Step::Take),
         6 => (any::<u8>(), 0_u32..300).prop_map(|(which, written)| Step::Complete(which, written)),
         4 => Just(Step::Announce),
-        1 => (0_u32..20, any::<u32>()).prop_map(|(id, written)| Step::Lie(id, written)),
+        1 => (0_u32..20, any::<u32>()).prop_map(|(id, written)| Step::Forge(id, written)),
         1 => any::<u16>().prop_map(Step::Jump),
         1 => any::<u64>().prop_map(Step::Scribble),
     ]
@@ -457,10 +457,10 @@ proptest! {
                 }
                 Step::Complete(..) => {}
                 Step::Announce => ring.announce(),
-                Step::Lie(id, written) if !is_honest => ring.raw_complete(id, written % 400),
+                Step::Forge(id, written) if !is_honest => ring.raw_complete(id, written % 400),
                 Step::Jump(index) if !is_honest => ring.raw_announce(index % 64),
                 Step::Scribble(pattern) if !is_honest => ring.raw_scribble_descriptors(pattern),
-                Step::Lie(..) | Step::Jump(_) | Step::Scribble(_) => {}
+                Step::Forge(..) | Step::Jump(_) | Step::Scribble(_) => {}
             }
             queue.check_invariants();
         }

@@ -37,25 +37,25 @@ impl Registers {
         Registers { base: unsafe { self.base.add(offset) }, length }
     }
 
-    fn place<T>(&self, offset: usize) -> *mut T {
+    fn pointer<T>(&self, offset: usize) -> *mut T {
         let inside = self.length.checked_sub(size_of::<T>());
         assert!(inside.is_some_and(|last| offset <= last), "the access exceeds the registers");
         // SAFETY: the offset lies inside the window, as just asserted.
-        let place = unsafe { self.base.add(offset) }.as_ptr().cast::<T>();
-        assert!(place.is_aligned(), "the access is not aligned");
-        place
+        let pointer = unsafe { self.base.add(offset) }.as_ptr().cast::<T>();
+        assert!(pointer.is_aligned(), "the access is not aligned");
+        pointer
     }
 
     /// Reads the register at `offset` with a single access.
     pub(crate) fn read<T: Register>(&self, offset: usize) -> T {
-        // SAFETY: `place` gives a mapped, aligned address, and every bit pattern is a `T`.
-        unsafe { self.place::<T>(offset).read_volatile() }
+        // SAFETY: `pointer` gives a mapped, aligned address, and every bit pattern is a `T`.
+        unsafe { self.pointer::<T>(offset).read_volatile() }
     }
 
     /// Writes the register at `offset` with a single access.
     pub(crate) fn write<T: Register>(&self, offset: usize, value: T) {
-        // SAFETY: `place` gives a mapped, aligned address.
-        unsafe { self.place::<T>(offset).write_volatile(value) };
+        // SAFETY: `pointer` gives a mapped, aligned address.
+        unsafe { self.pointer::<T>(offset).write_volatile(value) };
     }
 }
 

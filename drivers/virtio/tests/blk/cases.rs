@@ -303,7 +303,7 @@ fn a_disk_that_does_nothing_is_notified_again() {
 }
 
 #[test]
-fn a_disk_that_lies_is_reset_and_everything_ends() {
+fn a_faulty_disk_is_reset_and_everything_ends() {
     let (mut disk, mut fake, pool) = usual();
     for tag in 0..3 {
         disk.submit(write(&pool, tag, tag, 1)).unwrap();

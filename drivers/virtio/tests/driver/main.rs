@@ -1,7 +1,7 @@
 //! The drivers with simulated devices. Tests that run on both kinds of ring are programs of their own.
 
-mod liar;
-mod liar_control;
+mod faulty;
+mod faulty_control;
 mod mmio;
 mod offloads;
 mod pairs;

@@ -17,14 +17,14 @@ fn registers(magic: u32, version: u32, device: u32) -> Vec<Cell<u32>> {
     words
 }
 
-fn place(registers: &[Cell<u32>]) -> NonNull<u8> {
+fn pointer(registers: &[Cell<u32>]) -> NonNull<u8> {
     NonNull::from(registers).cast()
 }
 
 fn refusal(magic: u32, version: u32, device: u32) -> MmioError {
     let registers = registers(magic, version, device);
     // SAFETY: the registers outlive the call, and it gives nothing back.
-    unsafe { open_mmio(place(&registers)) }.map(|_| ()).unwrap_err()
+    unsafe { open_mmio(pointer(&registers)) }.map(|_| ()).unwrap_err()
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn a_disk_is_found_and_kicked_with_one_store() {
     let registers = registers(MAGIC, 2, 2);
     registers[0x100 / 4].set(77);
     // SAFETY: the registers outlive the transport.
-    let (device_type, mut transport) = unsafe { open_mmio(place(&registers)) }.unwrap();
+    let (device_type, mut transport) = unsafe { open_mmio(pointer(&registers)) }.unwrap();
     assert_eq!(device_type, DeviceType::Block);
     assert_eq!(transport.read_config_space::<u32>(0), Ok(77));
     assert!(!transport.resets_queues(), "its queues are never forgotten one by one");

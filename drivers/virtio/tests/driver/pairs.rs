@@ -1,4 +1,4 @@
-//! Tests of cards with several queue pairs, each on a core of its own, and of the control queue.
+//! Tests of NICs with several queue pairs, each on a core of its own, and of the control queue.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,17 +8,17 @@ use netio::limits::INDIRECTION_ENTRIES;
 use netio::{MICROSOFT_KEY, Steering};
 use pool::{Frame, PAGE_BYTES, Pool};
 use virtio::fake::{FakeDoorbell, FakeNetwork, FakeOptions, FakeTransport, PACKED, allocate};
-use virtio::net::{CardConfig, CardPair, LinkState, NetConfig, Rss, Spreading, Started};
+use virtio::net::{LinkState, MultiQueueConfig, NetConfig, NicPair, Rss, Spreading, Started};
 use virtio::queue::QueueError;
-use virtio::{InitError, VirtioCard};
+use virtio::{InitError, MultiQueueNet};
 
-type Card = VirtioCard<FakeTransport>;
-type Pair = CardPair<FakeDoorbell>;
+type Nic = MultiQueueNet<FakeTransport>;
+type Pair = NicPair<FakeDoorbell>;
 
 /// 16 for receiving, and as many transmitted ones as are recovered together.
 const BUFFERS: usize = 96;
 const DEPTH: u16 = 16;
-const CONFIG: CardConfig = CardConfig {
+const CONFIG: MultiQueueConfig = MultiQueueConfig {
     pair: NetConfig { queue_size_max: 32, receive_buffers: DEPTH, ..NetConfig::DEFAULT },
     rss: None,
 };
@@ -47,7 +47,7 @@ impl Drop for Over<'_> {
     }
 }
 
-/// Runs `work` while the card answers every command on its last queue with `answer`. Also returns the
+/// Runs `work` while the NIC answers every command on its last queue with `answer`. Also returns the
 /// commands.
 fn with_commands<R>(
     network: &FakeNetwork,
@@ -74,38 +74,38 @@ fn with_commands<R>(
 
 fn start_with(
     options: FakeOptions,
-    config: CardConfig,
+    config: MultiQueueConfig,
     pools: &[Pool],
     answer: u8,
 ) -> (Result<Started<FakeTransport>, InitError>, FakeNetwork, Vec<Vec<u8>>) {
     let control = options.queue_sizes.len() as u16 - 1;
     let (transport, network) = FakeNetwork::new(options);
-    let start = || VirtioCard::start(transport, config, pools, allocate);
+    let start = || MultiQueueNet::start(transport, config, pools, allocate);
     let (started, commands) = with_commands(&network, control, answer, start);
     (started, network, commands)
 }
 
-fn start(pairs: u16, rings: u64) -> (Card, Vec<Pair>, FakeNetwork, Vec<Pool>) {
+fn start(pairs: u16, rings: u64) -> (Nic, Vec<Pair>, FakeNetwork, Vec<Pool>) {
     let mut options = FakeNetwork::options_with_pairs(pairs);
     options.features |= rings;
     let pools = pools(usize::from(pairs));
     let (started, network, _) = start_with(options, CONFIG, &pools, OK);
-    let (card, pairs) = started.unwrap();
-    (card, pairs, network, pools)
+    let (nic, pairs) = started.unwrap();
+    (nic, pairs, network, pools)
 }
 
 #[test]
-fn p16_commands_go_to_the_queue_behind_all_pairs_that_the_card_has() {
+fn p16_commands_go_to_the_queue_behind_all_pairs_that_the_nic_has() {
     for rings in [0, PACKED] {
         let mut options = FakeNetwork::options_with_pairs(8);
         options.features |= rings;
         let pools = pools(3);
         let (started, network, commands) = start_with(options, CONFIG, &pools, OK);
-        let (card, pairs) = started.unwrap();
+        let (nic, pairs) = started.unwrap();
         assert_eq!(commands, [[4, 0, 3, 0]], "VQ_PAIRS_SET, 3");
-        assert_eq!((pairs.len(), card.spreading()), (3, Spreading::Automatic));
+        assert_eq!((pairs.len(), nic.spreading()), (3, Spreading::Automatic));
         assert_eq!(network.device().kicks(16), 1);
-        assert_eq!((card.mac().0[5], card.mtu(), card.link()), (1, 1500, LinkState::Up));
+        assert_eq!((nic.mac().0[5], nic.mtu(), nic.link()), (1, 1500, LinkState::Up));
         for (pair, pool) in pairs.iter().zip(&pools) {
             assert_eq!(pair.statistics().receive_buffers, DEPTH);
             assert_eq!(pool.free(), BUFFERS - usize::from(DEPTH), "each has its own pool");
@@ -114,8 +114,8 @@ fn p16_commands_go_to_the_queue_behind_all_pairs_that_the_card_has() {
 }
 
 #[test]
-fn a_card_with_one_pair_is_told_nothing() {
-    // The card has only one pair, or no control queue, or only one pair is requested.
+fn a_nic_with_one_pair_is_told_nothing() {
+    // The NIC has only one pair, or no control queue, or only one pair is requested.
     let without_commands = || {
         let mut options = FakeNetwork::options_with_pairs(4);
         options.features &= !(1 << 17);
@@ -129,15 +129,15 @@ fn a_card_with_one_pair_is_told_nothing() {
     for (options, wanted) in cases {
         let pools = pools(wanted);
         let (started, network, commands) = start_with(options, CONFIG, &pools, REFUSED);
-        let (card, pairs) = started.unwrap();
-        assert_eq!((pairs.len(), card.spreading()), (1, Spreading::None));
+        let (nic, pairs) = started.unwrap();
+        assert_eq!((pairs.len(), nic.spreading()), (1, Spreading::None));
         assert!(commands.is_empty());
         assert_eq!(network.device().accepted_features() & (1 << 17 | 1 << 22), 0);
     }
 }
 
 #[test]
-fn a_card_that_hashes_is_told_the_key_and_the_table() {
+fn a_nic_that_hashes_is_told_the_key_and_the_table() {
     let steering = Steering::new(3);
     let rss = Rss { key: MICROSOFT_KEY, table: *steering.indirection() };
     let mut options = FakeNetwork::options_with_pairs(4);
@@ -146,10 +146,10 @@ fn a_card_that_hashes_is_told_the_key_and_the_table() {
     options.configuration[17] = 40;
     options.configuration[18..20].copy_from_slice(&128_u16.to_le_bytes());
     options.configuration[20..24].copy_from_slice(&0b1_1101_1111_u32.to_le_bytes());
-    let config = CardConfig { rss: Some(rss), ..CONFIG };
+    let config = MultiQueueConfig { rss: Some(rss), ..CONFIG };
     let (started, _, commands) = start_with(options.clone(), config, &pools(3), OK);
-    let (card, pairs) = started.unwrap();
-    assert_eq!((pairs.len(), card.spreading()), (3, Spreading::Rss));
+    let (nic, pairs) = started.unwrap();
+    assert_eq!((pairs.len(), nic.spreading()), (3, Spreading::Rss));
     let command = &commands[0];
     assert_eq!(commands.len(), 1);
     assert_eq!(command[..2], [4, 1]);
@@ -163,9 +163,9 @@ fn a_card_that_hashes_is_told_the_key_and_the_table() {
     let rest = &command[10 + 2 * INDIRECTION_ENTRIES..];
     assert_eq!(rest[..3], [3, 0, 40], "transmit queues, bytes of the key");
     assert_eq!(rest[3..], MICROSOFT_KEY);
-    drop((card, pairs));
+    drop((nic, pairs));
 
-    // The card has fewer pairs than the table refers to: they share the flows of the others.
+    // The NIC has fewer pairs than the table refers to: they share the flows of the others.
     let mut fewer = options.clone();
     fewer.configuration[8] = 2;
     fewer.queue_sizes.truncate(5);
@@ -174,17 +174,17 @@ fn a_card_that_hashes_is_told_the_key_and_the_table() {
     let entry = |entry: usize| commands[0][10 + 2 * entry];
     assert_eq!([0, 1, 2, 3, 4, 5].map(entry), [0, 1, 0, 0, 1, 0]);
 
-    // Without a request, or without support, the card distributes flows by itself.
+    // Without a request, or without support, the NIC distributes flows by itself.
     let (started, ..) = start_with(options.clone(), CONFIG, &pools(3), OK);
     assert_eq!(started.unwrap().0.spreading(), Spreading::Automatic);
-    // The card claims to support it, but does not.
+    // The NIC claims to support it, but does not.
     options.configuration[17] = 39;
     let (started, ..) = start_with(options, config, &pools(3), OK);
     assert_eq!(started.unwrap_err(), InitError::Configuration);
 }
 
 #[test]
-fn a_card_that_refuses_or_says_nothing_is_not_used() {
+fn a_nic_that_refuses_or_says_nothing_is_not_used() {
     let pools = pools(2);
     let free = |pools: &[Pool]| pools.iter().all(|pool| pool.free() == BUFFERS);
     let options = FakeNetwork::options_with_pairs(2);
@@ -193,7 +193,7 @@ fn a_card_that_refuses_or_says_nothing_is_not_used() {
     assert!(network.device().status().is_empty() && free(&pools), "it was reset");
 
     let (transport, network) = FakeNetwork::new(options.clone());
-    let started = VirtioCard::start(transport, CONFIG, &pools, allocate);
+    let started = MultiQueueNet::start(transport, CONFIG, &pools, allocate);
     assert_eq!(started.unwrap_err(), InitError::ControlSilent);
     assert!(network.device().status().is_empty() && free(&pools));
 
@@ -208,7 +208,7 @@ fn a_card_that_refuses_or_says_nothing_is_not_used() {
         let mut options = options.clone();
         refusal(&mut options);
         let (transport, _network) = FakeNetwork::new(options);
-        let started = VirtioCard::start(transport, CONFIG, &pools, allocate);
+        let started = MultiQueueNet::start(transport, CONFIG, &pools, allocate);
         assert_eq!(started.unwrap_err(), error);
         assert!(free(&pools));
     }
@@ -218,7 +218,7 @@ fn a_card_that_refuses_or_says_nothing_is_not_used() {
 fn each_pair_works_on_a_thread_of_its_own() {
     const FRAMES: u64 = 20_000;
     for rings in [0, PACKED] {
-        let (card, pairs, network, pools) = start(3, rings);
+        let (nic, pairs, network, pools) = start(3, rings);
         let is_over = AtomicBool::new(false);
         let pairs: Vec<Pair> = thread::scope(|scope| {
             let over = Over(&is_over);
@@ -250,7 +250,7 @@ fn each_pair_works_on_a_thread_of_its_own() {
             assert_eq!(statistics.kicks, device.kicks(2 * number) + device.kicks(2 * number + 1));
             assert!(device.kicks(2 * number + 1) > 0);
         }
-        drop(card);
+        drop(nic);
         drop(pairs);
         assert!(pools.iter().all(|pool| pool.free() == BUFFERS));
     }
@@ -282,16 +282,16 @@ fn work(pair: &mut Pair, pool: &Pool, frames: u64) {
 }
 
 #[test]
-fn a_lie_on_one_pair_leaves_the_others_alone_until_the_restart() {
+fn a_violation_on_one_pair_leaves_the_others_alone_until_the_restart() {
     for rings in [0, PACKED] {
-        let (mut card, mut pairs, network, pools) = start(3, rings);
+        let (mut nic, mut pairs, network, pools) = start(3, rings);
         network.device().with_ring(2, |ring| {
             ring.raw_complete(31, 60);
             ring.announce();
         });
         assert_eq!(pairs[1].receive_burst(8, drop), 0);
         assert_eq!(pairs[1].fault(), Some(QueueError::NotOutstanding));
-        // In a packed ring the violation has overwritten a buffer that the card had not fetched.
+        // In a packed ring the violation has overwritten a buffer that the NIC had not fetched.
         let is_split = rings != PACKED;
         assert_eq!(network.pair(1).deliver(&[vec![1; 60]]), usize::from(is_split));
         assert_eq!(pairs[1].receive_burst(8, drop), 0, "it is never believed again");
@@ -303,8 +303,8 @@ fn a_lie_on_one_pair_leaves_the_others_alone_until_the_restart() {
 
         pairs[0].send_burst(&mut VecDeque::from([frame(&pools[0], &[1; 60])]));
         network.device().demand_reset();
-        assert!(card.needs_reset());
-        let (restarted, commands) = with_commands(&network, 6, OK, || card.restart(&mut pairs));
+        assert!(nic.needs_reset());
+        let (restarted, commands) = with_commands(&network, 6, OK, || nic.restart(&mut pairs));
         assert_eq!((restarted, commands), (Ok(()), vec![vec![4, 0, 3, 0]]));
         for (number, pair) in (0..).zip(&mut pairs) {
             assert_eq!((pair.fault(), pair.statistics().transmit_buffers), (None, 0));
@@ -314,8 +314,8 @@ fn a_lie_on_one_pair_leaves_the_others_alone_until_the_restart() {
             assert_eq!(network.pair(number).echo(), 1);
             assert_eq!(pair.receive_burst(8, drop), 1);
         }
-        // The card is dropped first: the buffers of its pairs are recovered with them.
-        drop(card);
+        // The NIC is dropped first: the buffers of its pairs are recovered with them.
+        drop(nic);
         pairs.pop();
         assert_eq!(pools[2].free(), BUFFERS);
         drop(pairs);
@@ -324,29 +324,29 @@ fn a_lie_on_one_pair_leaves_the_others_alone_until_the_restart() {
 }
 
 #[test]
-fn a_pair_that_goes_before_its_card_keeps_what_the_card_may_write_to() {
-    let (card, mut pairs, network, pools) = start(2, 0);
+fn a_pair_that_goes_before_its_nic_keeps_what_the_nic_may_write_to() {
+    let (nic, mut pairs, network, pools) = start(2, 0);
     drop(pairs.pop());
     assert_eq!(network.pair(1).deliver(&[vec![1; 60]]), 1, "it still does");
     assert_eq!(pools[1].free(), BUFFERS - usize::from(DEPTH));
-    drop(card);
-    assert_eq!(network.pair(0).deliver(&[vec![1; 60]]), 0, "the card is stopped");
+    drop(nic);
+    assert_eq!(network.pair(0).deliver(&[vec![1; 60]]), 0, "the NIC is stopped");
     drop(pairs);
     assert_eq!([pools[0].free(), pools[1].free()], [BUFFERS, BUFFERS - usize::from(DEPTH)]);
 }
 
 #[test]
 #[should_panic(expected = "all of its pairs")]
-fn a_card_is_not_restarted_under_a_pair_that_is_elsewhere() {
-    let (mut card, mut pairs, _network, _pools) = start(2, 0);
+fn a_nic_is_not_restarted_under_a_pair_that_is_elsewhere() {
+    let (mut nic, mut pairs, _network, _pools) = start(2, 0);
     let _elsewhere = pairs.pop();
-    let _ = card.restart(&mut pairs);
+    let _ = nic.restart(&mut pairs);
 }
 
 #[test]
-fn a_pair_that_the_card_has_not_moved_is_notified_again_by_itself() {
+fn a_pair_that_the_nic_has_not_moved_is_notified_again_by_itself() {
     for rings in [0, PACKED] {
-        let (card, mut pairs, network, pools) = start(2, rings);
+        let (nic, mut pairs, network, pools) = start(2, rings);
         let kicks = || [0, 1, 2, 3].map(|queue| network.device().kicks(queue));
         let start = kicks();
         let more = |more: [u64; 4]| [0, 1, 2, 3].map(|queue| start[queue] + more[queue]);
@@ -359,6 +359,6 @@ fn a_pair_that_the_card_has_not_moved_is_notified_again_by_itself() {
         let kicked = kicks();
         pairs[1].remind();
         assert_eq!(kicks(), kicked, "it works");
-        drop((card, pairs));
+        drop((nic, pairs));
     }
 }

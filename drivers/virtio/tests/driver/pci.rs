@@ -27,10 +27,10 @@ struct Space {
 
 /// The configuration spaces of a machine.
 #[derive(Clone, Debug, Default)]
-struct Spaces(Rc<RefCell<BTreeMap<Place, Space>>>);
+struct Spaces(Rc<RefCell<BTreeMap<Location, Space>>>);
 
 /// Bus, device, function.
-type Place = (u8, u8, u8);
+type Location = (u8, u8, u8);
 
 impl Spaces {
     fn with(self, bus: u8, device: u8, space: Space) -> Spaces {
@@ -111,8 +111,8 @@ fn capability(space: &mut Space, at: usize, next: usize, kind: u8, window: (usiz
     space.words[at / 4 + 3] = window.1 as u32;
 }
 
-/// A card as QEMU presents it: everything is in BAR 4, which has 64 bits.
-fn card() -> Space {
+/// A NIC as QEMU presents it: everything is in BAR 4, which has 64 bits.
+fn nic() -> Space {
     let mut space = empty(0x1041, 0x1af4);
     space.words[1] = 1 << 20;
     space.words[4 + 4] = BAR as u32 | 0b1100;
@@ -152,12 +152,12 @@ impl Memory {
     }
 
     fn get<T: Copy>(&self, offset: usize) -> T {
-        // SAFETY: the place lies inside the memory, and integers may hold anything.
+        // SAFETY: the location lies inside the memory, and integers may hold anything.
         unsafe { self.at::<T>(offset).read_volatile() }
     }
 
     fn set<T>(&self, offset: usize, value: T) {
-        // SAFETY: the place lies inside the memory.
+        // SAFETY: the location lies inside the memory.
         unsafe { self.at::<T>(offset).write_volatile(value) };
     }
 
@@ -169,19 +169,19 @@ impl Memory {
     }
 }
 
-const CARD: Found = Found {
+const NIC: Found = Found {
     device_type: DeviceType::Network,
     device_function: DeviceFunction { bus: 0, device: 3, function: 0 },
 };
 
 fn open(spaces: &Spaces, memory: &Memory) -> Result<PciDevice, PciDeviceError> {
     // SAFETY: the memory outlives the device in every test, and a range outside it is not mapped.
-    unsafe { Pci::new(spaces.clone()).open(CARD, |address, length| memory.map(address, length)) }
+    unsafe { Pci::new(spaces.clone()).open(NIC, |address, length| memory.map(address, length)) }
 }
 
-/// The error for a modified card.
+/// The error for a modified NIC.
 fn refusal(change: impl FnOnce(&mut Space)) -> PciDeviceError {
-    let mut space = card();
+    let mut space = nic();
     change(&mut space);
     open(&Spaces::default().with(0, 3, space), &Memory::new()).unwrap_err()
 }
@@ -194,7 +194,7 @@ fn devices_are_found_on_every_bus() {
         .with(0, 0, empty(0x29c0, 0x8086))
         .with(0, 1, bridge(1))
         .with(0, 2, bridge(0))
-        .with(0, 3, card())
+        .with(0, 3, nic())
         .with(0, 4, empty(0x1042, 0x1af4))
         .with(0, 5, empty(0x1041, 0x1234))
         .with(1, 0, empty(0x1000, 0x1af4))
@@ -211,13 +211,13 @@ fn devices_are_found_on_every_bus() {
         (DeviceType::Network, "01:00.0"),
         (DeviceType::Console, "07:1f.0"),
     ];
-    assert_eq!(found, expected.map(|(kind, place)| (kind, place.to_owned())));
+    assert_eq!(found, expected.map(|(kind, location)| (kind, location.to_owned())));
 }
 
 /// P20.
 #[test]
 fn opening_enables_the_device_and_leaves_its_addresses() {
-    let spaces = Spaces::default().with(0, 3, card());
+    let spaces = Spaces::default().with(0, 3, nic());
     let before = spaces.space(0, 3);
     let memory = Memory::new();
     let _device = open(&spaces, &memory).unwrap();
@@ -230,13 +230,13 @@ fn opening_enables_the_device_and_leaves_its_addresses() {
 #[test]
 fn a_base_address_above_4_gib_is_mapped_and_stays_where_it_is() {
     for high in [1_u32, 0x3fff, 0xf_ffff] {
-        let mut space = card();
+        let mut space = nic();
         space.words[4 + 5] = high;
         let (spaces, memory) = (Spaces::default().with(0, 3, space), Memory::new());
         let above = u64::from(high) << 32;
         let map = |address: u64, length| memory.map(address.checked_sub(above)?, length);
         // SAFETY: the memory outlives the device, and a range outside it is not mapped.
-        let device = unsafe { Pci::new(spaces.clone()).open(CARD, map) }.unwrap();
+        let device = unsafe { Pci::new(spaces.clone()).open(NIC, map) }.unwrap();
         assert_eq!(device.read_config_space::<u32>(0), Ok(0x5452));
         assert_eq!(spaces.space(0, 3).decodes_at, Some(above + BAR));
     }
@@ -244,15 +244,15 @@ fn a_base_address_above_4_gib_is_mapped_and_stays_where_it_is() {
 
 #[test]
 fn a_base_address_of_32_bits_will_do() {
-    let mut space = card();
+    let mut space = nic();
     space.words[4 + 4] = BAR as u32;
     assert!(open(&Spaces::default().with(0, 3, space), &Memory::new()).is_ok());
 }
 
 /// P21: each queue has an interrupt of its own.
 #[test]
-fn a_card_starts_with_its_interrupts() {
-    let spaces = Spaces::default().with(0, 3, card());
+fn a_nic_starts_with_its_interrupts() {
+    let spaces = Spaces::default().with(0, 3, nic());
     let memory = Memory::new();
     let mut device = open(&spaces, &memory).unwrap();
     for entry in 0..3 {
@@ -268,22 +268,22 @@ fn a_card_starts_with_its_interrupts() {
     memory.set(COMMON + 0x1e, 5_u16);
     let pool = Pool::on_heap(64, PAGE_BYTES);
     let config = NetConfig { queue_size_max: 256, receive_buffers: 16, ..NetConfig::DEFAULT };
-    let card = VirtioNet::new(device, config, pool.clone(), allocate).unwrap();
+    let nic = VirtioNet::new(device, config, pool.clone(), allocate).unwrap();
     assert_eq!(memory.get::<u8>(COMMON + 0x14), 0xf, "acknowledged, driver, features, driver ok");
     assert_eq!(memory.get::<u16>(COMMON + 0x10), 0, "the configuration shares the first entry");
     assert_eq!(memory.get::<u16>(COMMON + 0x1a), 1, "the queue set up last has the second");
-    assert_eq!(memory.get::<u16>(COMMON + 0x18), 64, "the card allows no more");
+    assert_eq!(memory.get::<u16>(COMMON + 0x18), 64, "the NIC allows no more");
     assert_ne!(memory.get::<u64>(COMMON + 0x30), 0);
-    assert_eq!(card.mac().to_string(), "52:54:00:00:00:07");
-    assert_eq!(card.mtu(), 0x578);
-    drop(card);
+    assert_eq!(nic.mac().to_string(), "52:54:00:00:00:07");
+    assert_eq!(nic.mtu(), 0x578);
+    drop(nic);
     assert_eq!(memory.get::<u8>(COMMON + 0x14), 0, "reset");
     assert_eq!(pool.free(), 64);
 }
 
 #[test]
-fn a_card_without_messages_has_a_line() {
-    let mut space = card();
+fn a_nic_without_messages_has_a_line() {
+    let mut space = nic();
     assert!(
         !open(&Spaces::default().with(0, 3, space.clone()), &Memory::new()).unwrap().has_line()
     );
@@ -303,7 +303,7 @@ fn a_card_without_messages_has_a_line() {
 #[test]
 fn a_kick_is_one_store_to_the_place_of_the_queue() {
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, card()), &memory).unwrap();
+    let mut device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
     memory.set(COMMON + 0x1e, 9_u16);
     device.queue_set(1, 64, 0x1000, 0x2000, 0x3000);
     assert!(device.queue_used(1));
@@ -319,7 +319,7 @@ fn a_kick_is_one_store_to_the_place_of_the_queue() {
 #[test]
 fn a_doorbell_is_the_same_store_and_nothing_else() {
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, card()), &memory).unwrap();
+    let mut device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
     memory.set(COMMON + 0x1e, 9_u16);
     device.queue_set(1, 64, 0x1000, 0x2000, 0x3000);
     let mut doorbell = device.doorbell(1);
@@ -328,7 +328,8 @@ fn a_doorbell_is_the_same_store_and_nothing_else() {
     memory.set(NOTIFY + 38, 0xbbbb_u16);
     memory.set(COMMON + 0x16, 0x7777_u16);
     doorbell.ring();
-    let around = [NOTIFY + 34, NOTIFY + 36, NOTIFY + 38].map(|place| memory.get::<u16>(place));
+    let around =
+        [NOTIFY + 34, NOTIFY + 36, NOTIFY + 38].map(|location| memory.get::<u16>(location));
     assert_eq!(around, [0xaaaa, 1, 0xbbbb]);
     assert_eq!(memory.get::<u16>(COMMON + 0x16), 0x7777);
 }
@@ -337,13 +338,13 @@ fn a_doorbell_is_the_same_store_and_nothing_else() {
 #[should_panic(expected = "set up")]
 fn a_queue_that_is_not_set_up_has_no_doorbell() {
     let memory = Memory::new();
-    open(&Spaces::default().with(0, 3, card()), &memory).unwrap().doorbell(0);
+    open(&Spaces::default().with(0, 3, nic()), &memory).unwrap().doorbell(0);
 }
 
 #[test]
 fn a_single_queue_is_reset_only_where_there_is_a_register_for_it() {
     for (bytes, written) in [(0x38, 0_u16), (0x3a, 0), (0x3c, 1)] {
-        let mut space = card();
+        let mut space = nic();
         capability(&mut space, CAP_COMMON, CAP_NOTIFY, 1, (COMMON, bytes));
         let memory = Memory::new();
         let mut device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
@@ -361,7 +362,7 @@ fn a_single_queue_is_reset_only_where_there_is_a_register_for_it() {
 #[test]
 fn a_queue_without_a_place_to_kick_it_is_refused() {
     let memory = Memory::new();
-    let device = open(&Spaces::default().with(0, 3, card()), &memory).unwrap();
+    let device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
     memory.set(COMMON + 0x1e, 0x400_u16);
     // The device claims to have enabled it all the same.
     memory.set(COMMON + 0x1c, 1_u16);
@@ -373,7 +374,7 @@ fn a_queue_without_a_place_to_kick_it_is_refused() {
 #[test]
 fn there_are_as_many_interrupts_as_the_table_has_entries() {
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, card()), &memory).unwrap();
+    let mut device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
     for number in 0..3 {
         let message = InterruptMessage { address: 0, data: number };
         device.set_interrupt(InterruptSource::Queue(number as u16), message).unwrap();
@@ -381,7 +382,7 @@ fn there_are_as_many_interrupts_as_the_table_has_entries() {
     let fourth = device.set_interrupt(InterruptSource::Queue(3), MESSAGE);
     assert_eq!(fourth, Err(InterruptError::TableFull));
 
-    let mut space = card();
+    let mut space = nic();
     space.words[CAP_MSIX / 4] = space.words[CAP_MSIX / 4] & !0xff | 0x05;
     let mut device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
     let refused = device.set_interrupt(InterruptSource::Queue(0), MESSAGE);
@@ -410,7 +411,7 @@ fn malformed_devices_are_refused() {
 
 #[test]
 fn a_circle_of_capabilities_ends() {
-    let mut space = card();
+    let mut space = nic();
     space.words[CAP_ISR / 4] = space.words[CAP_ISR / 4] & !0xff00 | (CAP_COMMON as u32) << 8;
     let memory = Memory::new();
     let device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
@@ -419,7 +420,7 @@ fn a_circle_of_capabilities_ends() {
 
 #[test]
 fn the_configuration_space_has_an_end() {
-    let mut space = card();
+    let mut space = nic();
     space.words[CAP_DEVICE / 4 + 3] = 10;
     let memory = Memory::new();
     let mut device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
@@ -448,7 +449,7 @@ proptest! {
         changes in prop::collection::vec((0_usize..64, any::<u32>(), any::<bool>()), 0..6),
         registers in prop::collection::vec((0_usize..16, any::<u32>()), 0..6),
     ) {
-        let mut space = card();
+        let mut space = nic();
         for (word, value, is_flip) in changes {
             let old = space.words[word];
             space.words[word] = if is_flip { old ^ (1 << (value % 32)) } else { value };
@@ -463,9 +464,9 @@ proptest! {
             let _ = device.set_interrupt(InterruptSource::Queue(0), MESSAGE);
             let pool = Pool::on_heap(16, PAGE_BYTES);
             let config = NetConfig { queue_size_max: 16, receive_buffers: 4, ..NetConfig::DEFAULT };
-            if let Ok(mut card) = VirtioNet::new(device, config, pool.clone(), allocate) {
-                card.receive_burst(4, drop);
-                card.check_link();
+            if let Ok(mut nic) = VirtioNet::new(device, config, pool.clone(), allocate) {
+                nic.receive_burst(4, drop);
+                nic.check_link();
             }
         }
     }

@@ -38,7 +38,7 @@ fn play_device(network: &FakeNetwork, stop: &AtomicBool) {
 }
 
 /// Sends numbered frames in windows of changing width, and waits for each to come back.
-fn play_driver(card: &mut VirtioNet<FakeTransport>, network: &FakeNetwork, pool: &Pool) {
+fn play_driver(nic: &mut VirtioNet<FakeTransport>, network: &FakeNetwork, pool: &Pool) {
     let (mut sent, mut received) = (0_u64, 0_u64);
     let interrupted = network.device().interrupted();
     while received < FRAMES {
@@ -51,17 +51,17 @@ fn play_driver(card: &mut VirtioNet<FakeTransport>, network: &FakeNetwork, pool:
             outgoing.push_back(frame);
             sent += 1;
         }
-        card.send_burst(&mut outgoing);
+        nic.send_burst(&mut outgoing);
         assert!(outgoing.is_empty(), "the ring is larger than the window");
-        let arrived = card.receive_burst(32, |frame| {
+        let arrived = nic.receive_burst(32, |frame| {
             assert_eq!(frame[..8], received.to_le_bytes());
             received += 1;
         });
         if arrived == 0 {
-            if !card.arm_interrupts() {
+            if !nic.arm_interrupts() {
                 assert!(interrupted.wait_past(interrupts, LOST_AFTER), "an interrupt was lost");
             }
-            card.disarm_interrupts();
+            nic.disarm_interrupts();
         }
     }
 }
@@ -72,22 +72,22 @@ fn hammer(features: u64, interrupts: InterruptKind) {
     options.interrupts = interrupts;
     let pool = Pool::on_heap(64, PAGE_BYTES);
     let (transport, network) = FakeNetwork::new(options);
-    let mut card = VirtioNet::new(transport, CONFIG, pool.clone(), allocate).unwrap();
+    let mut nic = VirtioNet::new(transport, CONFIG, pool.clone(), allocate).unwrap();
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| play_device(&network, &stop));
-        play_driver(&mut card, &network, &pool);
+        play_driver(&mut nic, &network, &pool);
         stop.store(true, Ordering::Release);
         network.device().kicked().ring();
     });
-    let statistics = card.statistics();
+    let statistics = nic.statistics();
     assert_eq!((statistics.sent_frames, statistics.received_frames), (FRAMES, FRAMES));
     assert_eq!(statistics.receive_pool_empty + statistics.receive_bad_length, 0);
-    assert_eq!(card.fault(), None);
+    assert_eq!(nic.fault(), None);
     let kicks = network.device().kicks(TRANSMIT_QUEUE) + network.device().kicks(RECEIVE_QUEUE);
     assert_eq!(statistics.kicks, kicks);
     assert!(statistics.interrupts_armed > FRAMES / 1000, "both sides did sleep");
-    drop(card);
+    drop(nic);
     assert_eq!(pool.free(), 64);
 }
 

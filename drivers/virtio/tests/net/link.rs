@@ -6,26 +6,23 @@ use virtio::Fault;
 use virtio::fake::InterruptKind;
 use virtio::net::LinkState;
 
-use crate::cases::{BUFFERS, RING_RESET, card_options, frame, numbered, receive_all, start};
+use crate::cases::{BUFFERS, RING_RESET, frame, nic_options, numbered, receive_all, start};
 
 #[test]
-fn a_card_with_a_line_says_by_it_that_its_link_has_gone() {
-    let mut options = card_options();
+fn a_nic_with_a_line_says_by_it_that_its_link_has_gone() {
+    let mut options = nic_options();
     options.interrupts = InterruptKind::Line;
-    let (mut card, network, _pool) = start(options);
-    assert!(!card.arm_interrupts() && !card.is_changed());
+    let (mut nic, network, _pool) = start(options);
+    assert!(!nic.arm_interrupts() && !nic.is_changed());
     let interrupts = network.device().interrupted().count();
     network.device().announce_change(|it| it.configuration[6] = 0);
     assert_eq!(network.device().interrupted().count(), interrupts + 1);
-    assert!(
-        card.arm_interrupts() && card.is_changed(),
-        "somebody should look before the next halt"
-    );
-    assert!(card.arm_interrupts(), "and has not yet");
-    assert_eq!(card.check_link(), LinkState::Down);
-    assert!(!card.is_changed() && !card.arm_interrupts(), "once");
+    assert!(nic.arm_interrupts() && nic.is_changed(), "somebody should look before the next halt");
+    assert!(nic.arm_interrupts(), "and has not yet");
+    assert_eq!(nic.check_link(), LinkState::Down);
+    assert!(!nic.is_changed() && !nic.arm_interrupts(), "once");
     network.deliver(&numbered(1));
-    assert!(card.arm_interrupts() && !card.is_changed(), "a frame is no change");
+    assert!(nic.arm_interrupts() && !nic.is_changed(), "a frame is no change");
 }
 
 #[test]
@@ -35,31 +32,31 @@ fn frames_that_cannot_leave_come_back_when_the_link_goes() {
     for (feature, keeps_queues, comes_back) in
         [(RING_RESET, false, true), (0, false, false), (RING_RESET, true, false)]
     {
-        let mut options = card_options();
+        let mut options = nic_options();
         options.features |= feature;
         options.keeps_queues = keeps_queues;
-        let (mut card, network, pool) = start(options);
+        let (mut nic, network, pool) = start(options);
         let mut queue: VecDeque<_> = (0..5).map(|_| frame(&pool, &[1; 60])).collect();
-        card.send_burst(&mut queue);
+        nic.send_burst(&mut queue);
         network.device().change(|it| it.configuration[6] = 0);
-        assert_eq!(card.check_link(), LinkState::Down);
+        assert_eq!(nic.check_link(), LinkState::Down);
         let held = if comes_back { 0 } else { 5 };
-        assert_eq!(usize::from(card.statistics().transmit_buffers), held);
+        assert_eq!(usize::from(nic.statistics().transmit_buffers), held);
         assert_eq!(pool.free(), BUFFERS - 16 - held);
 
         // Receiving continues, and so does transmitting with the new ring.
         assert_eq!(network.deliver(&numbered(2)), 2);
-        assert_eq!(receive_all(&mut card).len(), 2);
-        card.send_burst(&mut VecDeque::from([frame(&pool, &[2; 60])]));
+        assert_eq!(receive_all(&mut nic).len(), 2);
+        nic.send_burst(&mut VecDeque::from([frame(&pool, &[2; 60])]));
         assert_eq!(network.take_sent(usize::MAX).len(), held + 1);
-        assert_eq!((card.reclaim(), card.fault()), (held + 1, None));
+        assert_eq!((nic.reclaim(), nic.fault()), (held + 1, None));
     }
-    // If a queue cannot be set up again, the card is given up.
-    let mut options = card_options();
+    // If a queue cannot be set up again, the NIC is given up.
+    let mut options = nic_options();
     options.features |= RING_RESET;
-    let (mut card, network, pool) = start(options);
-    card.send_burst(&mut VecDeque::from([frame(&pool, &[1; 60])]));
+    let (mut nic, network, pool) = start(options);
+    nic.send_burst(&mut VecDeque::from([frame(&pool, &[1; 60])]));
     network.device().change(|it| (it.configuration[6], it.refuses_queues) = (0, true));
-    assert_eq!((card.check_link(), card.fault()), (LinkState::Down, Some(Fault::NeedsReset)));
+    assert_eq!((nic.check_link(), nic.fault()), (LinkState::Down, Some(Fault::NeedsReset)));
     assert_eq!(pool.free(), BUFFERS);
 }

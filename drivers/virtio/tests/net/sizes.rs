@@ -9,7 +9,7 @@ use virtio::net::NetConfig;
 
 use crate::RINGS;
 
-/// P15: rings from one descriptor to 1024, whatever the card supports: each is filled and emptied completely,
+/// P15: rings from one descriptor to 1024, whatever the NIC supports: each is filled and emptied completely,
 /// in both directions, until its indices have wrapped.
 #[test]
 fn rings_of_every_size_are_filled_and_emptied() {
@@ -30,8 +30,8 @@ fn rings_of_every_size_are_filled_and_emptied() {
         let (transport, network) = FakeNetwork::new(options);
         let config =
             NetConfig { queue_size_max: u16::MAX, receive_buffers: u16::MAX, ..NetConfig::DEFAULT };
-        let mut card = VirtioNet::new(transport, config, pool.clone(), allocate).unwrap();
-        let counts = card.statistics();
+        let mut nic = VirtioNet::new(transport, config, pool.clone(), allocate).unwrap();
+        let counts = nic.statistics();
         assert_eq!((counts.receive_ring, counts.transmit_ring), (size, size), "of {allowed}");
         assert_eq!(counts.receive_buffers, size);
         let mut sequence = 0_u32;
@@ -43,18 +43,18 @@ fn rings_of_every_size_are_filled_and_emptied() {
                     frame
                 })
                 .collect();
-            assert_eq!(card.send_burst(&mut waiting), usize::from(size));
-            assert_eq!(card.in_flight(), size, "the ring is full");
+            assert_eq!(nic.send_burst(&mut waiting), usize::from(size));
+            assert_eq!(nic.in_flight(), size, "the ring is full");
             assert_eq!(network.echo(), usize::from(size));
             // Transmitted frames make space for the next ones.
-            assert_eq!(card.reclaim(), usize::from(size));
-            let received = card.receive_burst(usize::MAX, |frame| {
+            assert_eq!(nic.reclaim(), usize::from(size));
+            let received = nic.receive_burst(usize::MAX, |frame| {
                 assert_eq!(frame[..4], sequence.to_le_bytes());
                 sequence += 1;
             });
             assert_eq!(received, usize::from(size));
         }
-        drop(card);
+        drop(nic);
         assert_eq!(pool.free(), 2 * usize::from(size));
     }
 }

@@ -1,4 +1,4 @@
-//! The image of the packet generator: a network card, a console, and a station of the library `pktgen`.
+//! The image of the packet generator: a NIC, a console, and a worker of the library `pktgen`.
 #![no_std]
 #![no_main]
 
@@ -14,11 +14,11 @@ use core::fmt::{Display, Write};
 use base::limits::packet_buffers;
 use base::{Duration, Instant};
 use net::device::{FrameDevice, Offloads};
-use pktgen::card::Card;
+use pktgen::nic::Nic;
 use pktgen::settings::{Offloading, Settings};
-use pktgen::station::Seed;
 use pktgen::tcp::Tcp;
-use pktgen::{BURST, Station};
+use pktgen::worker::Seed;
+use pktgen::{BURST, Worker};
 use platform::clock::Clock;
 use platform::devices::{self, DiscoveryError};
 use platform::idle::Idle;
@@ -41,8 +41,8 @@ const LARGE_BUFFERS: usize = 56;
 /// … and this many of them are receive buffers, so that received segments do not have to be reassembled.
 const LARGE_RECEIVE_BUFFERS: u16 = 36;
 /// During traffic, the console is served in one of this many turns.
-const TURNS_BETWEEN_KEYS: u32 = 1024;
-/// Interval for checking whether the card needs a reset, and for flushing the TLB.
+const ITERATIONS_BETWEEN_KEYS: u32 = 1024;
+/// Interval for checking whether the NIC needs a reset, and for flushing the TLB.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Called by the kernel on its first task.
@@ -58,7 +58,7 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
         Some(ports) => {
             let mut first = None;
             let found = devices::on_pci(ports, &mut interrupts, |kind, device| {
-                keep_card(kind, device, &mut first)
+                keep_nic(kind, device, &mut first)
             });
             #[cfg(feature = "smp")]
             if found.is_ok() && settings.offloading == Offloading::None {
@@ -69,15 +69,15 @@ extern "C" fn main(_argc: i32, _argv: *const *const u8, _env: *const *const u8) 
         None => {
             let mut first = None;
             let found = devices::on_board(line, &mut interrupts, |kind, device| {
-                keep_card(kind, device, &mut first)
+                keep_nic(kind, device, &mut first)
             });
             start(found, first, settings, &mut arena, clock)
         }
     }
 }
 
-/// The first network card is measured.
-fn keep_card<T>(kind: DeviceType, device: T, first: &mut Option<T>) -> Result<(), DiscoveryError> {
+/// The first NIC is measured.
+fn keep_nic<T>(kind: DeviceType, device: T, first: &mut Option<T>) -> Result<(), DiscoveryError> {
     if kind == DeviceType::Network && first.is_none() {
         *first = Some(device);
     }
@@ -107,8 +107,8 @@ impl Pools {
         }
     }
 
-    /// The configuration of the card, and the pool for its receive buffers.
-    fn card(&self) -> (NetConfig, &Pool) {
+    /// The configuration of the NIC, and the pool for its receive buffers.
+    fn nic(&self) -> (NetConfig, &Pool) {
         let Settings { offloading, ring_size: queue_size_max } = self.settings;
         let (receive_buffers, pool) = match (offloading, &self.large) {
             (Offloading::All, Some(large)) => (LARGE_RECEIVE_BUFFERS, large),
@@ -117,17 +117,17 @@ impl Pools {
         (NetConfig { queue_size_max, receive_buffers, offloads: offloading.wanted() }, pool)
     }
 
-    /// The TCP/IP stack of this card.
-    fn tcp<T: Transport>(&self, card: &VirtioNet<T>, now: Instant) -> Tcp {
-        let offered = card.offloads().offered;
+    /// The TCP/IP stack of this NIC.
+    fn tcp<T: Transport>(&self, nic: &VirtioNet<T>, now: Instant) -> Tcp {
+        let offered = nic.offloads().offered;
         let Settings { offloading, .. } = self.settings;
         let is_large = offloading == Offloading::All;
         let offloads = self.large.clone().map(|large| {
             let wanted = offloading.wanted();
             Offloads::new(offered, wanted, self.packets.clone(), large, is_large)
         });
-        let device = FrameDevice::new(self.packets.clone(), card.mtu().into(), offloads);
-        Tcp::new(card.mac().0, device, entropy::random_u64(), now)
+        let device = FrameDevice::new(self.packets.clone(), nic.mtu().into(), offloads);
+        Tcp::new(nic.mac().0, device, entropy::random_u64(), now)
     }
 }
 
@@ -140,7 +140,7 @@ fn cut_pool(arena: &mut Option<Region>, buffers: usize, bytes: usize) -> Pool {
 
 fn start<T: Transport>(
     found: Result<(), DiscoveryError>,
-    card: Option<T>,
+    nic: Option<T>,
     settings: Settings,
     arena: &mut Option<Region>,
     clock: Clock,
@@ -148,113 +148,113 @@ fn start<T: Transport>(
     if let Err(error) = found {
         refuse(&error);
     }
-    let Some(card) = card else { refuse(&"no virtio network card found; attach one") };
+    let Some(nic) = nic else { refuse(&"no virtio network card found; attach one") };
     let pools = Pools::cut(arena, settings);
-    let (config, pool) = pools.card();
-    let card = VirtioNet::new(card, config, pool.clone(), |bytes| devices::cut(arena, bytes));
-    match card {
-        Ok(card) => run(card, &pools, clock),
+    let (config, pool) = pools.nic();
+    let nic = VirtioNet::new(nic, config, pool.clone(), |bytes| devices::cut(arena, bytes));
+    match nic {
+        Ok(nic) => run(nic, &pools, clock),
         Err(error) => refuse(&error),
     }
 }
 
-/// Random, so that it differs from that of an earlier station with the same address.
+/// Random, so that it differs from that of an earlier worker with the same address.
 fn seed() -> Seed {
     let [run, hash_key @ ..] = [(); 3].map(|()| entropy::random_u64());
     Seed { run: run as u32, hash_key }
 }
 
-/// Passes received frames to the station. Without offloads the card returns plain frames, which is faster.
+/// Passes received frames to the worker. Without offloads the NIC returns plain frames, which is faster.
 fn receive<T: Transport>(
-    card: &mut VirtioNet<T>,
-    station: &mut Station,
+    nic: &mut VirtioNet<T>,
+    worker: &mut Worker,
     offloading: Offloading,
     now: Instant,
 ) -> usize {
     match offloading {
-        Offloading::None => card.receive_burst(BURST, |frame| station.handle_frame(frame, now)),
-        Offloading::Checksums | Offloading::All => card.receive_packets(BURST, |packet| {
-            let is_vouched_for = packet.checksum != Checksum::Unknown;
-            station.handle_packet(packet.frames, is_vouched_for, now);
+        Offloading::None => nic.receive_burst(BURST, |frame| worker.handle_frame(frame, now)),
+        Offloading::Checksums | Offloading::All => nic.receive_packets(BURST, |packet| {
+            let is_verified = packet.checksum != Checksum::Unknown;
+            worker.handle_packet(packet.frames, is_verified, now);
         }),
     }
 }
 
-/// Transmits the frames of the station, and then those of TCP.
+/// Transmits the frames of the worker, and then those of TCP.
 fn send<T: Transport>(
-    card: &mut VirtioNet<T>,
-    station: &mut Station,
+    nic: &mut VirtioNet<T>,
+    worker: &mut Worker,
     waiting: &mut VecDeque<Outgoing>,
 ) -> usize {
-    let sent = card.send_burst(station.outgoing());
+    let sent = nic.send_burst(worker.outgoing());
     while waiting.len() < BURST {
-        let Some(outgoing) = station.poll_tcp() else { break };
+        let Some(outgoing) = worker.poll_tcp() else { break };
         waiting.push_back(outgoing);
     }
-    if waiting.is_empty() { sent } else { sent + card.send_packets(waiting) }
+    if waiting.is_empty() { sent } else { sent + nic.send_packets(waiting) }
 }
 
 /// The main loop: receives a burst, processes it, and transmits a burst; sleeps when there is nothing to do.
-fn run<T: Transport>(mut card: VirtioNet<T>, pools: &Pools, clock: Clock) -> ! {
-    let tcp = pools.tcp(&card, clock.now());
+fn run<T: Transport>(mut nic: VirtioNet<T>, pools: &Pools, clock: Clock) -> ! {
+    let tcp = pools.tcp(&nic, clock.now());
     let (packets, templates) = (pools.packets.clone(), pools.templates.clone());
-    let mut station = Station::new(card.mac().0, packets, templates, tcp, seed());
-    let mut link = card.check_link();
+    let mut worker = Worker::new(nic.mac().0, packets, templates, tcp, seed());
+    let mut link = nic.check_link();
     let mut waiting = VecDeque::with_capacity(BURST);
-    let mut terminal = Terminal::new(&format_args!("network card {}", card.mac()));
+    let mut terminal = Terminal::new(&format_args!("network card {}", nic.mac()));
     let mut idle = Idle::new(clock);
-    let mut turns = 0_u32;
+    let mut iterations = 0_u32;
     let mut check_at = clock.now() + CHECK_EVERY;
     loop {
-        turns = turns.wrapping_add(1);
+        iterations = iterations.wrapping_add(1);
         let now = clock.now();
-        let received = receive(&mut card, &mut station, pools.settings.offloading, now);
-        if station.is_short_of_buffers() {
+        let received = receive(&mut nic, &mut worker, pools.settings.offloading, now);
+        if worker.is_short_of_buffers() {
             // The next burst needs the buffers of transmitted frames.
-            card.reclaim();
+            nic.reclaim();
         }
-        station.poll(now);
-        let sent = send(&mut card, &mut station, &mut waiting);
+        worker.poll(now);
+        let sent = send(&mut nic, &mut worker, &mut waiting);
         let moved = received.max(sent);
         if moved > 0 {
             let end = clock.now();
-            station.note_turn(moved, end.since(now), end);
+            worker.record_iteration(moved, end.since(now), end);
         }
-        let is_awake = station.is_awake(now);
-        if is_awake && !turns.is_multiple_of(TURNS_BETWEEN_KEYS) {
+        let is_awake = worker.is_awake(now);
+        if is_awake && !iterations.is_multiple_of(ITERATIONS_BETWEEN_KEYS) {
             continue;
         }
-        station.note_card(told(&card, link));
-        let is_console_quiet = terminal.serve(&mut station, clock);
+        worker.set_nic(nic_status(&nic, link));
+        let is_console_quiet = terminal.serve(&mut worker, clock);
         if now >= check_at {
             check_at = now + CHECK_EVERY;
             if is_awake {
                 // Every buffer is a page of its own, which is more than QEMU's TLB initially holds.
                 memory::flush_translations();
             }
-            link = card.check_link();
-            if let Some(fault) = card.fault() {
+            link = nic.check_link();
+            if let Some(fault) = nic.fault() {
                 refuse(&fault);
             }
         }
-        if !is_awake && is_console_quiet && !card.arm_interrupts() {
-            let due = [station.poll_timeout(now), terminal.poll_timeout(now), Some(check_at)];
+        if !is_awake && is_console_quiet && !nic.arm_interrupts() {
+            let due = [worker.poll_timeout(now), terminal.poll_timeout(now), Some(check_at)];
             idle.wait(Instant::earliest(due));
-            card.disarm_interrupts();
+            nic.disarm_interrupts();
         }
     }
 }
 
-/// The status of the card for the station.
-fn told<T: Transport>(card: &VirtioNet<T>, link: LinkState) -> Card {
-    Card {
-        statistics: card.statistics(),
+/// The status of the NIC for the worker.
+fn nic_status<T: Transport>(nic: &VirtioNet<T>, link: LinkState) -> Nic {
+    Nic {
+        statistics: nic.statistics(),
         is_link_up: Some(link == LinkState::Up),
-        is_packed: Some(card.ring_format() == RingFormat::Packed),
+        is_packed: Some(nic.ring_format() == RingFormat::Packed),
     }
 }
 
-/// Reports in one line why the station does not run, and stops the machine.
+/// Reports in one line why the worker does not run, and stops the machine.
 fn refuse(reason: &dyn Display) -> ! {
     // Errors are ignored: there is nobody left to report them to.
     let _ = writeln!(Serial::new(), "pktgen: {reason}");

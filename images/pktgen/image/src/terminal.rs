@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::fmt::Display;
 
 use base::{Duration, Instant};
-use pktgen::{Station, commands};
+use pktgen::{Worker, commands};
 use platform::clock::Clock;
 use platform::power::{self, Exit};
 use platform::serial::Serial;
@@ -18,7 +18,7 @@ use shell::Console;
 /// Delay before the next attempt when the port was full.
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(5);
 
-/// See the module.
+/// The shell, attached to the serial port.
 pub(crate) struct Terminal {
     console: Console,
     serial: Serial,
@@ -38,7 +38,7 @@ impl Terminal {
     }
 
     /// Handles input once the previous answer is sent. Returns true if there was none.
-    pub(crate) fn serve(&mut self, station: &mut Station, clock: Clock) -> bool {
+    pub(crate) fn serve(&mut self, worker: &mut Worker, clock: Clock) -> bool {
         self.send();
         if !self.unsent.is_empty() {
             return true;
@@ -48,7 +48,7 @@ impl Terminal {
         let count = self.serial.read(&mut bytes[..room]);
         self.console.handle_bytes(&bytes[..count]);
         while let Some(line) = self.console.poll_line() {
-            let is_over = commands::execute(&line, &mut self.console, station, move || clock.now());
+            let is_over = commands::execute(&line, &mut self.console, worker, move || clock.now());
             self.send();
             if is_over {
                 self.serial.write_all(&self.unsent);

@@ -1,4 +1,4 @@
-//! The shell commands of a station.
+//! The shell commands of a worker.
 
 mod rfc2544;
 mod stats;
@@ -13,8 +13,8 @@ use base::Instant;
 use shell::{Command, CommandTable, Console, Line, Match, Record, Report};
 
 use crate::echo::SAMPLES_MAX;
-use crate::station::{Finished, Role, Station};
 use crate::trial::Outcome;
+use crate::worker::{Finished, Role, Worker};
 use words::Words;
 
 /// The commands.
@@ -99,12 +99,12 @@ const COMMANDS: CommandTable<CommandId> = CommandTable::new(&[
         "tcp status",
         CommandId::TcpStatus,
         "",
-        "counters of the TCP sink and offloads of the card",
+        "counters of the TCP sink and offloads of the NIC",
     ),
     Command::new("stop", CommandId::Stop, "", "stop the current measurement"),
     Command::new("status", CommandId::Status, "", "role, progress and counters of this station"),
     Command::new("pairs", CommandId::Pairs, "", "the same counters for each queue pair"),
-    Command::new("stats", CommandId::Stats, "", "counters of the card: drops, kicks, polls"),
+    Command::new("stats", CommandId::Stats, "", "counters of the NIC: drops, kicks, polls"),
     Command::new("result", CommandId::Result, "", "result of the last measurement"),
     Command::new("spans", CommandId::Spans, "", "measure the nanoseconds per span of the tracer"),
     Command::new("place", CommandId::Place, "", "measure the nanoseconds per placement decision"),
@@ -121,7 +121,7 @@ pub fn console() -> Console {
 pub fn execute(
     line: &Line,
     console: &mut Console,
-    station: &mut Station,
+    worker: &mut Worker,
     clock: impl Fn() -> Instant + Copy,
 ) -> bool {
     let (id, answer, status) = match COMMANDS.find(&line.text) {
@@ -129,7 +129,7 @@ pub fn execute(
         Match::Help(text) => (None, Ok(text), 0),
         Match::Unknown(text) => (None, Err(text), 2),
         Match::Command { id, arguments, is_json } => {
-            let answer = perform(id, &arguments, station, clock).map(|report| match is_json {
+            let answer = perform(id, &arguments, worker, clock).map(|report| match is_json {
                 true => report.to_json() + "\n",
                 false => report.to_text(),
             });
@@ -146,7 +146,7 @@ pub fn execute(
 fn perform(
     id: CommandId,
     arguments: &[Vec<u8>],
-    station: &mut Station,
+    worker: &mut Worker,
     clock: impl Fn() -> Instant + Copy,
 ) -> Result<Report, String> {
     let now = clock();
@@ -158,62 +158,62 @@ fn perform(
         CommandId::Generate => {
             let plan = words.plan()?;
             words.end()?;
-            station.start_trial(&plan, now);
+            worker.start_trial(&plan, now);
             began()
         }
         CommandId::Search => {
             let plan = words.plan()?;
             words.end()?;
-            station.start_search(&plan, now);
+            worker.start_search(&plan, now);
             began()
         }
         CommandId::Rfc2544 => {
             let plan = words.plan_of_all_sizes()?;
             words.end()?;
-            station.start_survey(&plan, now);
+            worker.start_survey(&plan, now);
             began()
         }
         CommandId::Echo => {
-            let (to, size) = (words.station()?, words.size()?);
+            let (to, size) = (words.mac()?, words.size()?);
             let count = words.number("count", 1..=SAMPLES_MAX.into())?.unwrap_or(1_000);
             words.end()?;
             let count = u32::try_from(count).expect("the range was checked");
-            station.start_echo(to, size, count, now);
+            worker.start_echo(to, size, count, now);
             began()
         }
         CommandId::Become(role) => {
             words.end()?;
-            station.set_role(role).map_err(|error| error.to_string())?;
-            status::all(station)
+            worker.set_role(role).map_err(|error| error.to_string())?;
+            status::all(worker)
         }
         CommandId::TcpSink => {
             let port = words.port()?;
             words.end()?;
-            station.listen(port);
-            tcp::status(station)
+            worker.listen(port);
+            tcp::status(worker)
         }
         CommandId::TcpSource => {
             let (to, port, duration) = (words.address()?, words.port()?, words.seconds()?);
             words.end()?;
-            station.start_tcp(to, port, duration, now);
+            worker.start_tcp(to, port, duration, now);
             began()
         }
         CommandId::TcpStatus => {
             words.end()?;
-            tcp::status(station)
+            tcp::status(worker)
         }
         CommandId::Stop => {
-            station.stop(now);
-            status::all(station)
+            worker.stop(now);
+            status::all(worker)
         }
-        CommandId::Status => status::all(station),
-        CommandId::Pairs => status::pairs(station),
-        CommandId::Stats => stats::all(station),
-        CommandId::Result if station.is_any_busy() => {
+        CommandId::Status => status::all(worker),
+        CommandId::Pairs => status::pairs(worker),
+        CommandId::Stats => stats::all(worker),
+        CommandId::Result if worker.is_any_busy() => {
             return Err("the measurement is still running; retry later or use 'stop'".into());
         }
-        CommandId::Result => match station.finished() {
-            Some(finished) => result(finished, station)?,
+        CommandId::Result => match worker.finished() {
+            Some(finished) => result(finished, worker)?,
             None => return Err("no measurement was made yet".into()),
         },
         CommandId::PowerOff => Report::Text("Shutting down.\n".into()),
@@ -221,9 +221,9 @@ fn perform(
     Ok(report)
 }
 
-fn result(finished: &Finished, station: &Station) -> Result<Report, String> {
+fn result(finished: &Finished, worker: &Worker) -> Result<Report, String> {
     let record = match finished {
-        Finished::Trial(outcome) => trial(Record::default(), &station.whole(*outcome)),
+        Finished::Trial(outcome) => trial(Record::default(), &worker.whole(*outcome)),
         Finished::Search(search, last) => trial(
             Record::default()
                 .with("zero_loss_pps", search.best())
@@ -242,7 +242,7 @@ fn result(finished: &Finished, station: &Station) -> Result<Report, String> {
             .with("rtt_ns_p99", u64::from(spans.p99_ns))
             .with("rtt_ns_max", u64::from(spans.max_ns)),
     };
-    let costs = station.costs();
+    let costs = worker.costs();
     Ok(Report::Record(
         record
             .with("packet_ns_p50", costs.map(|(p50, _)| u64::from(p50 / 10)))

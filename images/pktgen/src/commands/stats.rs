@@ -2,14 +2,14 @@
 
 use shell::{Record, Report};
 
-use crate::card::Card;
-use crate::station::Station;
+use crate::nic::Nic;
+use crate::worker::Worker;
 
 /// The sum of all queue pairs.
-pub(super) fn all(station: &Station) -> Report {
-    let reports = station.reports();
-    let Card { statistics: it, is_link_up, is_packed } =
-        Card::whole(reports.iter().map(|report| report.card));
+pub(super) fn all(worker: &Worker) -> Report {
+    let reports = worker.reports();
+    let Nic { statistics: it, is_link_up, is_packed } =
+        Nic::whole(reports.iter().map(|report| report.nic));
     let exhausted: u64 = reports.iter().map(|report| report.pool.exhausted).sum();
     let overrun: u64 = reports.iter().map(|report| report.counters.overrun).sum();
     Report::Record(
@@ -38,7 +38,7 @@ pub(super) fn all(station: &Station) -> Report {
             .with("dropped_bad_header", it.receive_bad_header)
             .with("dropped_bad_chain", it.receive_bad_chain)
             .with("dropped_refused", it.send_refused)
-            .with("dropped_stack_full", overrun + station.tcp().overrun())
-            .with("dropped_bad_checksum", station.tcp().offload_status().used.bad_checksum),
+            .with("dropped_stack_full", overrun + worker.tcp().overrun())
+            .with("dropped_bad_checksum", worker.tcp().offload_status().used.bad_checksum),
     )
 }

@@ -3,27 +3,27 @@
 use pool::PoolStatistics;
 use shell::{Listing, Record, Report, Value};
 
-use crate::station::{Counters, Role, Station};
-use crate::team;
+use crate::group;
+use crate::worker::{Counters, Role, Worker};
 
-pub(super) fn all(station: &Station) -> Report {
-    let role = match station.role() {
+pub(super) fn all(worker: &Worker) -> Report {
+    let role = match worker.role() {
         Role::Sink => "sink",
         Role::FlowSink => "flowsink",
         Role::Forwarder => "forwarder",
     };
-    let mac = station.mac().map(|byte| alloc::format!("{byte:02x}")).join(":");
-    let reports = station.reports();
+    let mac = worker.mac().map(|byte| alloc::format!("{byte:02x}")).join(":");
+    let reports = worker.reports();
     let counters = reports.iter().fold(Counters::default(), |sum, it| sum + it.counters);
-    let meter = team::heard_last(&reports);
-    let (arrivals, costs) = (meter.arrivals(), station.costs());
+    let meter = group::heard_last(&reports);
+    let (arrivals, costs) = (meter.arrivals(), worker.costs());
     let sum = |of: fn(&PoolStatistics) -> u64| reports.iter().map(|it| of(&it.pool)).sum::<u64>();
     Report::Record(
         Record::default()
             .with("mac", Value::text(mac))
             .with("role", role)
-            .with("busy", station.is_any_busy())
-            .with("progress", station.progress().map(progress))
+            .with("busy", worker.is_any_busy())
+            .with("progress", worker.progress().map(progress))
             .with("pairs", reports.len())
             .with("received", counters.received)
             .with("returned", counters.returned)
@@ -36,8 +36,8 @@ pub(super) fn all(station: &Station) -> Report {
             .with("flows", reports.iter().map(|it| it.flows).sum::<Option<usize>>())
             .with("packet_ns_p50", costs.map(|(p50, _)| u64::from(p50 / 10)))
             .with("packet_ns_p99", costs.map(|(_, p99)| u64::from(p99 / 10)))
-            .with("receive_ring", u64::from(station.card().statistics.receive_ring))
-            .with("transmit_ring", u64::from(station.card().statistics.transmit_ring))
+            .with("receive_ring", u64::from(worker.nic().statistics.receive_ring))
+            .with("transmit_ring", u64::from(worker.nic().statistics.transmit_ring))
             .with("buffers", sum(|pool| pool.buffers as u64))
             .with("buffers_free", sum(|pool| pool.free as u64))
             .with("pool_exhausted", sum(|pool| pool.exhausted))
@@ -45,9 +45,9 @@ pub(super) fn all(station: &Station) -> Report {
     )
 }
 
-fn progress((place, count): (usize, usize)) -> Value {
-    let size = crate::SIZES_RFC2544[place - 1];
-    Value::text(alloc::format!("size {place} of {count}: {size} bytes"))
+fn progress((ordinal, count): (usize, usize)) -> Value {
+    let size = crate::SIZES_RFC2544[ordinal - 1];
+    Value::text(alloc::format!("size {ordinal} of {count}: {size} bytes"))
 }
 
 const PAIR_COLUMNS: &[&str] = &[
@@ -63,9 +63,9 @@ const PAIR_COLUMNS: &[&str] = &[
     "buffers_free",
 ];
 
-pub(super) fn pairs(station: &Station) -> Report {
+pub(super) fn pairs(worker: &Worker) -> Report {
     let mut listing = Listing::new(PAIR_COLUMNS);
-    for (pair, report) in station.reports().into_iter().enumerate() {
+    for (pair, report) in worker.reports().into_iter().enumerate() {
         let (arrivals, counters) = (report.meters.latest().arrivals(), report.counters);
         listing.push([
             pair.into(),

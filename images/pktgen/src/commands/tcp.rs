@@ -5,11 +5,11 @@ use alloc::string::String;
 use netio::OffloadUse;
 use shell::{Record, Report, Value};
 
-use crate::station::Station;
 use crate::tcp::{Ending, Outcome};
+use crate::worker::Worker;
 
-pub(super) fn status(station: &Station) -> Report {
-    let tcp = station.tcp();
+pub(super) fn status(worker: &Worker) -> Report {
+    let tcp = worker.tcp();
     let (sink, offloads) = (tcp.sink_statistics(), tcp.offload_status());
     let record = Record::default()
         .with("address", Value::text(tcp.address()))

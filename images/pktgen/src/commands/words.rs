@@ -30,7 +30,7 @@ impl<'a> Words<'a> {
         words.map(|words| Words { words }).map_err(|_| "arguments must be UTF-8".into())
     }
 
-    pub(super) fn station(&mut self) -> Result<[u8; 6], String> {
+    pub(super) fn mac(&mut self) -> Result<[u8; 6], String> {
         let word = self.positional().ok_or("missing MAC address")?;
         parse_mac(word).ok_or_else(|| {
             alloc::format!("invalid MAC address '{word}' (example: 02:77:00:00:00:01)")
@@ -43,8 +43,8 @@ impl<'a> Words<'a> {
         range: core::ops::RangeInclusive<u64>,
     ) -> Result<Option<u64>, String> {
         let is_it = |word: &&str| word.split_once('=').is_some_and(|(before, _)| before == name);
-        let Some(place) = self.words.iter().position(is_it) else { return Ok(None) };
-        let word = self.words.remove(place);
+        let Some(index) = self.words.iter().position(is_it) else { return Ok(None) };
+        let word = self.words.remove(index);
         let number = word.split_once('=').and_then(|(_, number)| number.parse().ok());
         let number = number.filter(|number| range.contains(number));
         let (least, most) = range.into_inner();
@@ -65,7 +65,7 @@ impl<'a> Words<'a> {
     /// A plan without size and rate, which the measurement sets.
     pub(super) fn plan_of_all_sizes(&mut self) -> Result<Plan, String> {
         Ok(Plan {
-            to: self.station()?,
+            to: self.mac()?,
             size: *SIZES.start(),
             duration: self.duration()?,
             per_second: None,
@@ -89,8 +89,8 @@ impl<'a> Words<'a> {
 
     /// The next positional argument, if there is one.
     fn positional(&mut self) -> Option<&'a str> {
-        let place = self.words.iter().position(|word| !word.contains('='))?;
-        Some(self.words.remove(place))
+        let index = self.words.iter().position(|word| !word.contains('='))?;
+        Some(self.words.remove(index))
     }
 
     pub(super) fn address(&mut self) -> Result<Ipv4Addr, String> {

@@ -2,7 +2,7 @@
 //! possible, similar to iperf3, whose port is the default.
 //!
 //! The stack is smoltcp on [`net::device`], like that of a node. It also answers ARP and ping, so that other
-//! programs can reach a station. Only data that has *arrived* counts: when the source has closed its side of
+//! programs can reach a worker. Only data that has *arrived* counts: when the source has closed its side of
 //! the connection, the sink sends a [`Report`], and closes the other side.
 //!
 //! Clients are not trusted: at most [`SINKS_MAX`] connections are served at a time, their data is counted but
@@ -38,7 +38,7 @@ use crate::BURST;
 pub const PORT: u16 = 5201;
 /// Maximum number of concurrent connections.
 pub const SINKS_MAX: usize = 4;
-/// Window of a connection, at each end: it matches the buffers of the card for packets …
+/// Window of a connection, at each end: it matches the buffers of the NIC for packets …
 pub const WINDOW_BYTES: usize = 256 * 1024;
 /// … or for segments of 64 KiB.
 pub const LARGE_WINDOW_BYTES: usize = 1024 * 1024;
@@ -64,7 +64,7 @@ pub struct SinkStatistics {
     pub bytes: u64,
 }
 
-/// The TCP/IP stack of a station.
+/// The TCP/IP stack of a worker.
 pub struct Tcp {
     address: Ipv4Address,
     window_bytes: usize,
@@ -93,8 +93,8 @@ impl core::fmt::Debug for Tcp {
 }
 
 impl Tcp {
-    /// Creates the stack for the card with this address, on top of `device`. The TCP sequence numbers depend
-    /// on `seed`, so it must differ between stations.
+    /// Creates the stack for the NIC with this address, on top of `device`. The TCP sequence numbers depend
+    /// on `seed`, so it must differ between workers.
     pub fn new(mac: [u8; 6], mut device: FrameDevice, seed: u64, now: Instant) -> Tcp {
         device.set_room(OUTGOING_MAX);
         let mut config = Config::new(EthernetAddress(mac).into());
@@ -223,13 +223,13 @@ impl Tcp {
         self.device.gather(frames)
     }
 
-    /// Handles a received frame; the card may have verified its checksum.
-    pub fn handle_frame(&mut self, frame: Frame, is_vouched_for: bool) {
+    /// Handles a received frame; the NIC may have verified its checksum.
+    pub fn handle_frame(&mut self, frame: Frame, is_verified: bool) {
         if self.device.waiting() >= RECEIVED_MAX {
             self.overrun += 1;
             return;
         }
-        self.device.push_received(frame, is_vouched_for);
+        self.device.push_received(frame, is_verified);
         self.is_dirty = true;
     }
 

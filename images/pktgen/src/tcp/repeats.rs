@@ -7,7 +7,7 @@ use smoltcp::wire::{
 /// Retransmitted data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RepeatCounts {
-    /// Number of segments, as passed to the card.
+    /// Number of segments, as passed to the NIC.
     pub segments: u64,
     /// Number of retransmitted bytes in them.
     pub bytes: u64,

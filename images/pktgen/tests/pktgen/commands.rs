@@ -3,19 +3,19 @@
 use base::Instant;
 use net::device::{FrameDevice, Offloads};
 use netio::NetStatistics;
-use pktgen::card::Card;
+use pktgen::nic::Nic;
 use pktgen::settings::Offloading;
-use pktgen::station::{Role, Seed};
 use pktgen::tcp::Tcp;
-use pktgen::{Station, commands};
+use pktgen::worker::{Role, Seed};
+use pktgen::{Worker, commands};
 use pool::{LARGE_BUFFER_BYTES, PAGE_BYTES, Pool};
 use shell::{Line, Source};
 
 const MAC: [u8; 6] = [2, 0x77, 0, 0, 0, 1];
 const NOW: Instant = Instant::from_millis(1);
 
-/// A station whose card supports everything, with these offloads requested.
-fn station(offloading: Offloading) -> Station {
+/// A worker whose NIC supports everything, with these offloads requested.
+fn worker(offloading: Offloading) -> Worker {
     let pool = Pool::on_heap(64, PAGE_BYTES);
     let offloads = (offloading != Offloading::None).then(|| {
         let large = Pool::on_heap(2, LARGE_BUFFER_BYTES);
@@ -25,14 +25,14 @@ fn station(offloading: Offloading) -> Station {
     });
     let device = FrameDevice::new(pool.clone(), 1500, offloads);
     let seed = Seed { run: 0, hash_key: [1, 2] };
-    Station::new(MAC, pool, Pool::on_heap(64, PAGE_BYTES), Tcp::new(MAC, device, 1, NOW), seed)
+    Worker::new(MAC, pool, Pool::on_heap(64, PAGE_BYTES), Tcp::new(MAC, device, 1, NOW), seed)
 }
 
 /// The answer to a program, and its status.
-fn ask(station: &mut Station, text: &str, now: Instant) -> (String, u8) {
+fn ask(worker: &mut Worker, text: &str, now: Instant) -> (String, u8) {
     let mut console = commands::console();
     let line = Line { source: Source::Program("t".into()), text: text.into() };
-    let is_over = commands::execute(&line, &mut console, station, || now);
+    let is_over = commands::execute(&line, &mut console, worker, || now);
     assert_eq!(is_over, text == "poweroff");
     let output = String::from_utf8(console.poll_output().expect("an answer")).expect("text");
     let (answer, status) = output.strip_prefix("\x02t\r\n").unwrap().split_once('\x03').unwrap();
@@ -42,34 +42,34 @@ fn ask(station: &mut Station, text: &str, now: Instant) -> (String, u8) {
 #[test]
 fn only_complete_frames_are_forwarded() {
     for offloading in [Offloading::Checksums, Offloading::All] {
-        let mut station = station(offloading);
-        let (answer, status) = ask(&mut station, "forward", NOW);
+        let mut worker = worker(offloading);
+        let (answer, status) = ask(&mut worker, "forward", NOW);
         assert_eq!(status, 1);
         assert!(answer.starts_with("error: forwarding needs pktgen.offloads=none: "), "{answer}");
-        assert_eq!(station.role(), Role::Sink);
+        assert_eq!(worker.role(), Role::Sink);
     }
-    let mut station = station(Offloading::None);
-    assert_eq!(ask(&mut station, "forward", NOW).1, 0);
-    assert_eq!(station.role(), Role::Forwarder);
+    let mut worker = worker(Offloading::None);
+    assert_eq!(ask(&mut worker, "forward", NOW).1, 0);
+    assert_eq!(worker.role(), Role::Forwarder);
 }
 
 #[test]
 fn sizes_of_rfc_2544_are_asked_for_and_progress_is_told() {
-    let mut station = station(Offloading::None);
+    let mut worker = worker(Offloading::None);
     let to = "02:77:00:00:00:02";
-    let (answer, status) = ask(&mut station, &format!("rfc2544 {to} size=64"), NOW);
+    let (answer, status) = ask(&mut worker, &format!("rfc2544 {to} size=64"), NOW);
     assert_eq!((answer.starts_with("error: unexpected argument 'size=64'"), status), (true, 1));
-    assert_eq!(ask(&mut station, &format!("rfc2544 {to} ms=100 flows=4"), NOW).1, 0);
-    let status = ask(&mut station, "status --json", NOW).0;
+    assert_eq!(ask(&mut worker, &format!("rfc2544 {to} ms=100 flows=4"), NOW).1, 0);
+    let status = ask(&mut worker, "status --json", NOW).0;
     assert!(status.contains(r#""progress":"size 1 of 7: 64 bytes""#), "{status}");
-    assert_eq!(ask(&mut station, "result", NOW).1, 1);
-    let status = ask(&mut station, "stop --json", NOW).0;
+    assert_eq!(ask(&mut worker, "result", NOW).1, 1);
+    let status = ask(&mut worker, "stop --json", NOW).0;
     assert!(status.contains(r#""busy":false,"progress":null"#), "{status}");
 }
 
 #[test]
-fn the_card_tells_what_it_has_counted() {
-    let mut station = station(Offloading::None);
+fn the_nic_tells_what_it_has_counted() {
+    let mut worker = worker(Offloading::None);
     let statistics = NetStatistics {
         kicks: 11,
         receive_polls: 12,
@@ -79,12 +79,12 @@ fn the_card_tells_what_it_has_counted() {
         receive_ring: 256,
         ..NetStatistics::default()
     };
-    let card = Card { statistics, is_link_up: Some(false), is_packed: Some(true) };
-    station.note_card(card);
-    let pool = station.pool().clone();
+    let nic = Nic { statistics, is_link_up: Some(false), is_packed: Some(true) };
+    worker.set_nic(nic);
+    let pool = worker.pool().clone();
     let held: Vec<_> = std::iter::from_fn(|| pool.allocate()).collect();
     assert_eq!(held.len(), 64);
-    let (answer, status) = ask(&mut station, "stats --json", NOW);
+    let (answer, status) = ask(&mut worker, "stats --json", NOW);
     assert_eq!(status, 0);
     for field in [
         r#""link_up":false"#,

@@ -1,17 +1,17 @@
 //! Packet generators on simulated networks.
 
 mod commands;
+mod groups;
 mod senders;
-mod stations;
 mod tcp;
-mod teams;
+mod workers;
 
 use base::{Duration, Instant};
 use net::device::FrameDevice;
-use pktgen::Station;
-use pktgen::station::Seed;
+use pktgen::Worker;
 use pktgen::tcp::Tcp;
 use pktgen::trial::Plan;
+use pktgen::worker::Seed;
 use pool::{PAGE_BYTES, Pool};
 
 const SEED: Seed = Seed { run: 0, hash_key: [1, 2] };
@@ -23,9 +23,9 @@ fn parts(mac: [u8; 6], now: Instant) -> (Pool, Pool, Tcp) {
     (pool, Pool::on_heap(256, PAGE_BYTES), Tcp::new(mac, device, 1, now))
 }
 
-fn station(mac: [u8; 6], run: u32, now: Instant) -> Station {
+fn worker(mac: [u8; 6], run: u32, now: Instant) -> Worker {
     let (pool, templates, tcp) = parts(mac, now);
-    Station::new(mac, pool, templates, tcp, Seed { run, ..SEED })
+    Worker::new(mac, pool, templates, tcp, Seed { run, ..SEED })
 }
 
 fn plan(to: [u8; 6], millis: u64, per_second: Option<u64>, flows: u16) -> Plan {

@@ -4,14 +4,14 @@
 use std::collections::VecDeque;
 
 use base::{Duration, Instant};
-use pktgen::Station;
+use pktgen::Worker;
+use pktgen::group::Member;
 use pktgen::probe::{Kind, Probe};
-use pktgen::station::Finished;
-use pktgen::team::Member;
 use pktgen::trial::Outcome;
+use pktgen::worker::Finished;
 use pool::Frame;
 
-use crate::{SEED, parts, plan, station};
+use crate::{SEED, parts, plan, worker};
 
 const SINK: u8 = 9;
 const RATE: u64 = 200_000;
@@ -28,11 +28,11 @@ enum Fate {
     ComesTwice,
 }
 
-/// Several senders, and a card with a station for each queue pair, which receive frames in turn.
+/// Several senders, and a NIC with a worker for each queue pair, which receive frames in turn.
 struct World {
     now: Instant,
-    senders: Vec<Station>,
-    sink: Vec<Station>,
+    senders: Vec<Worker>,
+    sink: Vec<Worker>,
     wire: VecDeque<Frame>,
     dealt: usize,
     fate: fn(&Probe) -> Fate,
@@ -41,13 +41,13 @@ struct World {
 impl World {
     fn new(pairs: usize, runs: &[u32]) -> World {
         let now = Instant::from_millis(1);
-        let sink = Member::team(pairs).into_iter().map(|member| {
+        let sink = Member::group(pairs).into_iter().map(|member| {
             let (pool, templates, tcp) = parts(mac(SINK), now);
-            Station::of_team(mac(SINK), pool, templates, tcp, SEED, member)
+            Worker::of_group(mac(SINK), pool, templates, tcp, SEED, member)
         });
         let sink = sink.collect();
         let (wire, fate) = (VecDeque::new(), |_: &Probe| Fate::Arrives);
-        let senders = (1..).zip(runs).map(|(number, run)| station(mac(number), *run, now));
+        let senders = (1..).zip(runs).map(|(number, run)| worker(mac(number), *run, now));
         World { now, senders: senders.collect(), sink, wire, dealt: 0, fate }
     }
 
@@ -57,10 +57,10 @@ impl World {
             sender.poll(self.now);
             self.wire.extend(sender.outgoing().drain(..));
         }
-        for station in &mut self.sink {
-            station.poll(self.now);
-            station.confer(self.now);
-            self.wire.extend(station.outgoing().drain(..));
+        for worker in &mut self.sink {
+            worker.poll(self.now);
+            worker.synchronize(self.now);
+            self.wire.extend(worker.outgoing().drain(..));
         }
         for frame in std::mem::take(&mut self.wire) {
             let to = self.senders.iter_mut().find(|sender| frame[..6] == sender.mac());
@@ -74,16 +74,16 @@ impl World {
     fn carry(&mut self, frame: Frame) {
         let probe = Probe::parse(&frame).filter(|probe| probe.kind == Kind::Data);
         let fate = probe.map_or(Fate::Arrives, |probe| (self.fate)(&probe));
-        let station = self.dealt % self.sink.len();
+        let worker = self.dealt % self.sink.len();
         self.dealt += 1;
-        let station = &mut self.sink[station];
+        let worker = &mut self.sink[worker];
         if fate == Fate::ComesTwice {
-            let mut copy = station.pool().allocate_frame().expect("the pool suffices");
+            let mut copy = worker.pool().allocate_frame().expect("the pool suffices");
             copy.append(frame.len()).copy_from_slice(&frame);
-            station.handle_frame(copy, self.now);
+            worker.handle_frame(copy, self.now);
         }
         if fate != Fate::IsLost {
-            station.handle_frame(frame, self.now);
+            worker.handle_frame(frame, self.now);
         }
     }
 
@@ -131,7 +131,7 @@ fn a_sender_that_was_restarted_is_told_of_what_it_sent_since() {
     world.start(0, 1);
     assert_eq!(world.outcomes()[0].lost(), Some(0));
     // Its clock and its sequence numbers restart; its random number is different.
-    world.senders[0] = station(mac(1), 1_000_007, world.now);
+    world.senders[0] = worker(mac(1), 1_000_007, world.now);
     world.fate = |probe| if probe.sequence < 5 { Fate::IsLost } else { Fate::Arrives };
     world.start(0, 1);
     assert_eq!(world.outcomes()[0].lost(), Some(5));

@@ -1,4 +1,4 @@
-//! A source and a sink on a simulated wire, with cards that support different offloads.
+//! A source and a sink on a simulated wire, with NICs that support different offloads.
 
 use std::net::Ipv4Addr;
 
@@ -19,7 +19,7 @@ struct End {
 }
 
 impl End {
-    /// The stack of a machine whose card supports `offered`, with these offloads requested.
+    /// The stack of a machine whose NIC supports `offered`, with these offloads requested.
     fn new(number: u8, offered: OffloadSet, offloading: Offloading, now: Instant) -> End {
         let pool = Pool::on_heap(512, PAGE_BYTES);
         let large = Pool::on_heap(24, LARGE_BUFFER_BYTES);
@@ -32,8 +32,8 @@ impl End {
         End { tcp, offloading, pool, large }
     }
 
-    /// A packet received from the card: in buffers of a page each, unless it fits in one.
-    fn receive(&mut self, bytes: &[u8], is_vouched_for: bool) {
+    /// A packet received from the NIC: in buffers of a page each, unless it fits in one.
+    fn receive(&mut self, bytes: &[u8], is_verified: bool) {
         let mut chain: Option<FrameChain> = None;
         for part in bytes.chunks(PAGE_BYTES - pool::HEADROOM_BYTES) {
             let mut frame = self.pool.allocate_frame().expect("the pool suffices");
@@ -44,7 +44,7 @@ impl End {
             }
         }
         let Some(frame) = chain.and_then(|chain| self.tcp.gather(chain)) else { return };
-        self.tcp.handle_frame(frame, is_vouched_for);
+        self.tcp.handle_frame(frame, is_verified);
     }
 }
 
@@ -80,10 +80,10 @@ impl World {
 
     /// Like a switch: partial checksums are passed on if the receiver supports them.
     fn deliver(&mut self, to: usize, frame: &Frame, offload: TransmitOffload) {
-        let is_vouched_for = offload != TransmitOffload::None;
+        let is_verified = offload != TransmitOffload::None;
         let end = &mut self.ends[to];
-        assert!(!is_vouched_for || end.offloading != Offloading::None);
-        end.receive(frame, is_vouched_for);
+        assert!(!is_verified || end.offloading != Offloading::None);
+        end.receive(frame, is_verified);
     }
 
     /// Lets the first machine send to the second for this time.
@@ -121,7 +121,7 @@ fn assert_whole(outcome: &Outcome) {
 }
 
 #[test]
-fn without_a_card_that_helps_the_stack_does_everything() {
+fn without_a_nic_that_helps_the_stack_does_everything() {
     let mut world = World::new(OffloadSet::NONE, Offloading::None);
     let outcome = world.measure(Duration::from_millis(100));
     assert_whole(&outcome);
@@ -133,7 +133,7 @@ fn without_a_card_that_helps_the_stack_does_everything() {
 }
 
 #[test]
-fn a_card_that_computes_checksums_gets_all_of_them() {
+fn a_nic_that_computes_checksums_gets_all_of_them() {
     let offered = Offloading::Checksums.wanted();
     let mut world = World::new(offered, Offloading::Checksums);
     let outcome = world.measure(Duration::from_millis(50));
@@ -146,7 +146,7 @@ fn a_card_that_computes_checksums_gets_all_of_them() {
 }
 
 #[test]
-fn a_card_that_cuts_gets_segments_of_64_kib() {
+fn a_nic_that_cuts_gets_segments_of_64_kib() {
     let mut world = World::new(Offloading::All.wanted(), Offloading::All);
     let outcome = world.measure(Duration::from_millis(50));
     assert_whole(&outcome);
@@ -155,14 +155,14 @@ fn a_card_that_cuts_gets_segments_of_64_kib() {
     assert!((60_000..=14 + 65_535).contains(&world.largest), "{}", world.largest);
     let copied = [0, 1].map(|end: usize| world.ends[end].tcp.copied_bytes());
     let merge = world.ends[1].tcp.offload_status().used.merge;
-    assert_eq!((merge.received, merge.merged), (0, 0), "the card of the other end merges");
-    assert_eq!(copied[0], 0, "from TCP's window to the card in one buffer");
-    assert!(copied[1] > 0, "put together, where the card has buffers of a page only");
+    assert_eq!((merge.received, merge.merged), (0, 0), "the NIC of the other end merges");
+    assert_eq!(copied[0], 0, "from TCP's window to the NIC in one buffer");
+    assert!(copied[1] > 0, "put together, where the NIC has buffers of a page only");
     world.assert_nothing_is_held();
 }
 
 #[test]
-fn where_the_card_cuts_nothing_the_processor_does() {
+fn where_the_nic_cuts_nothing_the_processor_does() {
     let mut world = World::new(OffloadSet::NONE, Offloading::All);
     let outcome = world.measure(Duration::from_millis(50));
     assert_whole(&outcome);
@@ -262,7 +262,7 @@ fn who_is_silent_is_disconnected() {
 }
 
 #[test]
-fn frames_of_strangers_do_no_harm() {
+fn frames_of_strangers_are_survived() {
     let mut world = World::new(Offloading::All.wanted(), Offloading::All);
     let to = world.ends[1].tcp.address();
     world.ends[1].tcp.listen(PORT);
@@ -273,7 +273,7 @@ fn frames_of_strangers_do_no_harm() {
             world.ends[from].tcp.poll(world.now);
             while let Some(Outgoing { frame, offload }) = world.ends[from].tcp.poll_transmit() {
                 if world.prng.chance(1, 5) {
-                    // Another machine replays frames with modified bits or lengths, and the card does not
+                    // Another machine replays frames with modified bits or lengths, and the NIC does not
                     // notice.
                     let mut bytes = frame.to_vec();
                     let headers = bytes.len().min(80) as u64;

@@ -16,14 +16,14 @@ const WANTED: &[u8] = b"x";
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let mut disk = vec![0; SECTORS as usize * SECTOR_BYTES];
-    for place in 0..4 {
+    for offset in 0..4 {
         // With a valid frame, so that the fields are reached.
-        let mut entry = [&b"COTBLOB1"[..], &[place, 0], &[input.u8() % 4; 32]].concat();
+        let mut entry = [&b"COTBLOB1"[..], &[offset, 0], &[input.u8() % 4; 32]].concat();
         let size = u32::from(input.u16());
         entry.extend(size.to_le_bytes());
         (0..(size as usize).div_ceil(BLOCK_BYTES)).for_each(|_| entry.extend([input.u8() % 40, 0]));
         entry.extend(base::checksum::crc32c(&entry).to_le_bytes());
-        disk[usize::from(place) * ENTRY_BYTES..][..entry.len()].copy_from_slice(&entry);
+        disk[usize::from(offset) * ENTRY_BYTES..][..entry.len()].copy_from_slice(&entry);
     }
     let mut blobs = Blobs::new(Store::new(0, SECTORS, Pool::on_heap(1, BLOCK_BYTES), 1));
     let (peer, digest, mut now) =

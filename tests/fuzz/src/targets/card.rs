@@ -1,4 +1,4 @@
-//! The driver of the network card, with a card that lies: on rings of either format, with and without all
+//! The driver of the NIC, with a faulty NIC: on rings of either format, with and without all
 //! that it could take over.
 
 use std::collections::VecDeque;
@@ -11,13 +11,13 @@ use virtio::net::{
     TRANSMIT_QUEUE, TransmitOffload,
 };
 
+use crate::injector::FaultInjector;
 use crate::input::Input;
-use crate::liar::Liar;
 
 const BUFFERS: usize = 24;
 const STEPS_MAX: usize = 1_000;
 
-/// Bits 0, 1, 7 to 9, 11 to 13 and 15 of the features of a card: its offloads.
+/// Bits 0, 1, 7 to 9, 11 to 13 and 15 of the features of a NIC: its offloads.
 const OFFLOADS: u64 = 0b1011_1011_1000_0011;
 
 pub(super) fn run(bytes: &[u8]) {
@@ -30,17 +30,17 @@ pub(super) fn run(bytes: &[u8]) {
     options.features |= if kind & 4 == 0 { 0 } else { OFFLOADS };
     let (transport, network) = FakeNetwork::new(options);
     let config = NetConfig { queue_size_max: 16, receive_buffers: 12, offloads: OffloadSet::ALL };
-    let mut card = VirtioNet::new(transport, config, pool.clone(), allocate).expect("it starts");
-    let mut liars =
-        [RECEIVE_QUEUE, TRANSMIT_QUEUE].map(|queue| Liar::new(network.device().clone(), queue));
+    let mut nic = VirtioNet::new(transport, config, pool.clone(), allocate).expect("it starts");
+    let mut injectors = [RECEIVE_QUEUE, TRANSMIT_QUEUE]
+        .map(|queue| FaultInjector::new(network.device().clone(), queue));
     let mut waiting = VecDeque::new();
     for step in 0..STEPS_MAX {
         if input.is_empty() {
             break;
         }
         let choice = input.u8();
-        liars[step % 2].step(choice, &mut input);
-        card.receive_packets(4, |packet| {
+        injectors[step % 2].step(choice, &mut input);
+        nic.receive_packets(4, |packet| {
             assert!(packet.frames.bytes() >= 14);
             let room = packet.frames.frames().len() * PAGE_BYTES;
             assert!(packet.frames.bytes() <= room);
@@ -49,23 +49,23 @@ pub(super) fn run(bytes: &[u8]) {
             frame.append(60).fill(choice);
             waiting.push_back(Outgoing { frame, offload: offload(choice, &mut input) });
         }
-        card.send_packets(&mut waiting);
+        nic.send_packets(&mut waiting);
         if step.is_multiple_of(4) {
-            card.reclaim();
+            nic.reclaim();
         }
         // Whether something has come already does not matter here: it is looked at anyway.
-        let _ = card.arm_interrupts();
-        card.disarm_interrupts();
+        let _ = nic.arm_interrupts();
+        nic.disarm_interrupts();
         if choice == 0 {
-            card.check_link();
+            nic.check_link();
         }
-        let is_accused = card.fault().is_some();
+        let is_accused = nic.fault().is_some();
         assert!(
-            !is_accused || liars.iter().any(|liar| liar.has_lied),
-            "an honest card was accused"
+            !is_accused || injectors.iter().any(|injector| injector.has_misbehaved),
+            "an honest NIC was accused"
         );
     }
-    drop((card, waiting));
+    drop((nic, waiting));
     assert_eq!(pool.free(), BUFFERS, "no buffer is lost");
 }
 

@@ -1,4 +1,4 @@
-//! The header in front of every packet of a card: what is read is written back.
+//! The header in front of every packet of a NIC: what is read is written back.
 
 use virtio::net::{HEADER_BYTES, Header};
 

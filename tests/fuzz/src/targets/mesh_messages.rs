@@ -104,8 +104,8 @@ impl Cluster {
                     return;
                 };
                 let mut message = message.clone();
-                let (place, length) = (usize::from(input.u8()) % message.len(), input.below(9));
-                message[place..]
+                let (offset, length) = (usize::from(input.u8()) % message.len(), input.below(9));
+                message[offset..]
                     .iter_mut()
                     .zip(input.take(length.into()))
                     .for_each(|(old, new)| *old = *new);

@@ -47,14 +47,14 @@ use crate::Target;
 
 pub(crate) const ALL: &[Target] = &[
     // drivers
-    target("card", "a card that lies: no buffer is lost", 10_000, card::run),
+    target("card", "a faulty NIC: no buffer is lost", 10_000, card::run),
     target(
         "header",
-        "headers of a card's packets: what is read is written back",
+        "headers of a NIC's packets: what is read is written back",
         100_000,
         header::run,
     ),
-    target("volume", "a disk that lies: each request ends once", 10_000, volume::run),
+    target("volume", "a faulty disk: each request ends once", 10_000, volume::run),
     target("pci", "what a device says of itself: refused, or usable", 15_000, pci::run),
     target(
         "control",
@@ -126,7 +126,7 @@ pub(crate) const ALL: &[Target] = &[
         25_000,
         entry::run,
     ),
-    target("bft", "messages of replicas that lie: what is read is written back", 50_000, bft::run),
+    target("bft", "messages of Byzantine replicas: what is read is written back", 50_000, bft::run),
     target("raft", "messages of peers: what is read is written back", 100_000, raft::run),
     target(
         "forward",

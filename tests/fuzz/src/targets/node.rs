@@ -1,4 +1,4 @@
-//! A whole node that leads alone: keys on its console, frames at both cards, clients over TCP, time.
+//! A whole node that leads alone: keys on its console, frames at both NICs, clients over TCP, time.
 
 use base::{Duration, Instant};
 use node::{Card, HTTP_PORT, Hardware, Node, Output, RESP_PORT, Settings, Stop};
@@ -110,10 +110,10 @@ impl World {
         }
     }
 
-    fn deliver(&mut self, card: Card, bytes: &[u8]) {
+    fn deliver(&mut self, nic: Card, bytes: &[u8]) {
         let Some(mut frame) = self.packets.allocate_frame() else { panic!("no buffer is free") };
         frame.append_copy(bytes);
-        self.node.handle_frame(card, frame, self.now);
+        self.node.handle_frame(nic, frame, self.now);
         self.drain();
     }
 

@@ -44,8 +44,8 @@ impl Bench {
         let mut frame = ip::tcp(80, input.u32(), 1, flags, &content);
         let changes = (choice >> 4) % 4;
         for _ in 0..changes {
-            let place = usize::from(input.u8()) % (HEADERS_BYTES + 6);
-            if let Some(byte) = frame.get_mut(place) {
+            let offset = usize::from(input.u8()) % (HEADERS_BYTES + 6);
+            if let Some(byte) = frame.get_mut(offset) {
                 *byte ^= input.u8();
             }
         }

@@ -17,12 +17,12 @@ use crate::input::Input;
 const BAR: u64 = 0xfebf_0000;
 const BAR_BYTES: usize = 0x4000;
 const BUFFERS: usize = 16;
-const CARD: Found = Found {
+const NIC: Found = Found {
     device_type: DeviceType::Network,
     device_function: DeviceFunction { bus: 0, device: 3, function: 0 },
 };
 
-/// The words of a card as QEMU shows it: an identity, a base address of 64 bits, and five capabilities.
+/// The words of a NIC as QEMU shows it: an identity, a base address of 64 bits, and five capabilities.
 const GOOD: [(usize, u32); 27] = [
     (0, 0x1041_1af4),
     (1, 1 << 20),
@@ -59,12 +59,12 @@ struct Space(Rc<RefCell<[u32; 64]>>);
 
 impl ConfigurationAccess for Space {
     fn read_word(&self, device: DeviceFunction, register: u8) -> u32 {
-        let is_there = device == CARD.device_function;
+        let is_there = device == NIC.device_function;
         if is_there { self.0.borrow()[usize::from(register / 4)] } else { u32::MAX }
     }
 
     fn write_word(&mut self, device: DeviceFunction, register: u8, data: u32) {
-        assert_eq!(device, CARD.device_function, "only functions that exist are written");
+        assert_eq!(device, NIC.device_function, "only functions that exist are written");
         let word = usize::from(register / 4);
         let mut words = self.0.borrow_mut();
         words[word] = match word {
@@ -109,26 +109,26 @@ pub(super) fn run(bytes: &[u8]) {
         words[word] = if input.u8() & 1 == 0 { words[word] ^ 1 << (value % 32) } else { value };
     }
     for _ in 0..input.below(8) {
-        let place = if input.u8() & 1 == 0 { 0 } else { 0x2000 / 8 };
-        memory.0[place + usize::from(input.below(8))].set(input.u64());
+        let offset = if input.u8() & 1 == 0 { 0 } else { 0x2000 / 8 };
+        memory.0[offset + usize::from(input.below(8))].set(input.u64());
     }
     start(Space(Rc::new(RefCell::new(words))), &memory);
 }
 
-/// Starts the card, if it is one.
+/// Starts the NIC, if it is one.
 fn start(space: Space, memory: &Memory) {
     Pci::new(space.clone()).discover();
     let map = |address, length| memory.map(address, length);
     // SAFETY: the memory outlives the device, and a range outside it is not mapped.
-    let Ok(mut device) = (unsafe { Pci::new(space).open(CARD, map) }) else { return };
+    let Ok(mut device) = (unsafe { Pci::new(space).open(NIC, map) }) else { return };
     let message = InterruptMessage { address: 0xfee0_1000, data: 0x82 };
     // A device without messages refuses.
     let _ = device.set_interrupt(InterruptSource::Queue(0), message);
     let pool = Pool::on_heap(BUFFERS, PAGE_BYTES);
     let config = NetConfig { queue_size_max: 16, receive_buffers: 4, ..NetConfig::DEFAULT };
-    if let Ok(mut card) = VirtioNet::new(device, config, pool.clone(), allocate) {
-        card.receive_burst(4, drop);
-        card.check_link();
+    if let Ok(mut nic) = VirtioNet::new(device, config, pool.clone(), allocate) {
+        nic.receive_burst(4, drop);
+        nic.check_link();
     }
     assert_eq!(pool.free(), BUFFERS, "no buffer is lost");
 }

@@ -10,7 +10,7 @@ pub(super) fn run(bytes: &[u8]) {
     if let Message::Append { prev_index, entries, .. } = &message {
         assert!(entries.len() <= limits::APPEND_BATCH_MAX_ENTRIES);
         let distances = entries.iter().map(|entry| entry.index.0.checked_sub(prev_index.0));
-        assert!(distances.zip(1..).all(|(distance, place)| distance == Some(place)), "no gaps");
+        assert!(distances.zip(1..).all(|(distance, offset)| distance == Some(offset)), "no gaps");
     }
     let mut written = Vec::new();
     message.encode(&mut written);

@@ -99,21 +99,21 @@ fn change(disk: &mut Disk, input: &mut Input<'_>, is_flip: bool) {
     let used: Vec<u64> = disk.sectors.keys().copied().collect();
     let pick = usize::from(input.u16());
     let sector = if kind == 5 { pick as u64 % SECTORS } else { used[pick % used.len()] };
-    let place = usize::from(input.u16()) % SECTOR_BYTES;
-    let source = disk.sectors[&used[place % used.len()]];
+    let offset = usize::from(input.u16()) % SECTOR_BYTES;
+    let source = disk.sectors[&used[offset % used.len()]];
     let bytes = disk.sectors.entry(sector).or_insert([0; SECTOR_BYTES]);
     match kind {
-        0 => bytes[place] ^= 1 << input.below(8),
+        0 => bytes[offset] ^= 1 << input.below(8),
         1 | 5 => {
             let count = usize::from(input.u8());
-            let new = input.take(count.min(SECTOR_BYTES - place));
-            bytes[place..place + new.len()].copy_from_slice(new);
+            let new = input.take(count.min(SECTOR_BYTES - offset));
+            bytes[offset..offset + new.len()].copy_from_slice(new);
         }
         2 => *bytes = [0; SECTOR_BYTES],
         // A sector of another place: what it says of itself is true.
         3 => *bytes = source,
         // Torn: the front is new, the rest of another place.
-        _ => bytes[place..].copy_from_slice(&source[place..]),
+        _ => bytes[offset..].copy_from_slice(&source[offset..]),
     }
 }
 

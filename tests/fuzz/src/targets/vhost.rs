@@ -1,7 +1,6 @@
 //! A machine at a port of the switch that writes anything into its rings, of two pairs, and leaves any work
-//! to its card. Two others must still be able to talk, one of which has a card that does nothing for it.
+//! to its NIC. Two others must still be able to talk, one of which has a NIC that does nothing for it.
 
-use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -26,7 +25,7 @@ const BUFFER_BYTES: u64 = 2048;
 const HEADER_BYTES: u64 = 12;
 /// Where frames of any length are.
 const LARGE: u64 = 0xc_0000;
-/// What a card may do for its machine when it receives: sum, take large segments, merge buffers.
+/// What a NIC may do for its machine when it receives: sum, take large segments, merge buffers.
 const RECEIVES: u64 = 1 << 1 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 15;
 const WRITE: u16 = 2;
 /// The hypervisor's view of the machine's memory begins here.
@@ -167,26 +166,26 @@ impl Guest {
     }
 
     fn describe(&self, ring: usize, slot: u16, address: u64, length: u32, flags: u16, next: u16) {
-        let place = descriptors(ring) + u64::from(slot % RING) * 16;
-        self.write(place, &address.to_le_bytes());
-        self.write(place + 8, &length.to_le_bytes());
-        self.write(place + 12, &flags.to_le_bytes());
-        self.write(place + 14, &next.to_le_bytes());
+        let offset = descriptors(ring) + u64::from(slot % RING) * 16;
+        self.write(offset, &address.to_le_bytes());
+        self.write(offset + 8, &length.to_le_bytes());
+        self.write(offset + 12, &flags.to_le_bytes());
+        self.write(offset + 14, &next.to_le_bytes());
     }
 
-    fn write(&self, place: u64, bytes: &[u8]) {
-        self.memory.write_slice(bytes, GuestAddress(place)).expect("the place is in the memory");
+    fn write(&self, offset: u64, bytes: &[u8]) {
+        self.memory.write_slice(bytes, GuestAddress(offset)).expect("the place is in the memory");
     }
 
-    fn read<const N: usize>(&self, place: u64) -> [u8; N] {
+    fn read<const N: usize>(&self, offset: u64) -> [u8; N] {
         let mut bytes = [0; N];
-        self.memory.read_slice(&mut bytes, GuestAddress(place)).expect("it is in the memory");
+        self.memory.read_slice(&mut bytes, GuestAddress(offset)).expect("it is in the memory");
         bytes
     }
 
     fn offer(&mut self, ring: usize, head: u16) {
-        let place = available(ring) + 4 + u64::from(self.next_available[ring] % RING) * 2;
-        self.write(place, &head.to_le_bytes());
+        let offset = available(ring) + 4 + u64::from(self.next_available[ring] % RING) * 2;
+        self.write(offset, &head.to_le_bytes());
         self.next_available[ring] = self.next_available[ring].wrapping_add(1);
         self.set_available(ring, self.next_available[ring]);
     }
@@ -199,16 +198,16 @@ impl Guest {
     }
 
     fn send(&mut self, ring: usize, frame: &[u8]) {
-        let place = buffer(ring, self.next_available[ring] % RING);
-        self.send_from(ring, place, &[0; HEADER_BYTES as usize], frame);
+        let offset = buffer(ring, self.next_available[ring] % RING);
+        self.send_from(ring, offset, &[0; HEADER_BYTES as usize], frame);
     }
 
-    /// Sends a frame with this header, in one buffer at this place.
-    fn send_from(&mut self, ring: usize, place: u64, header: &[u8], frame: &[u8]) {
+    /// Sends a frame with this header, in one buffer at this offset.
+    fn send_from(&mut self, ring: usize, offset: u64, header: &[u8], frame: &[u8]) {
         let slot = self.next_available[ring] % RING;
-        self.write(place, header);
-        self.write(place + HEADER_BYTES, frame);
-        self.describe(ring, slot, place, (header.len() + frame.len()) as u32, 0, 0);
+        self.write(offset, header);
+        self.write(offset + HEADER_BYTES, frame);
+        self.describe(ring, slot, offset, (header.len() + frame.len()) as u32, 0, 0);
         self.offer(ring, slot);
     }
 
@@ -218,14 +217,14 @@ impl Guest {
         let mut header = [1, choice % 6, 54, 0, 0, 0, 34, 0, 16, 0, 0, 0];
         header[4..6].copy_from_slice(&(input.u16() >> (choice % 8)).to_le_bytes());
         if choice & 0x80 != 0 {
-            let place = usize::from(input.below(HEADER_BYTES as u8));
-            header[place] = input.u8();
+            let offset = usize::from(input.below(HEADER_BYTES as u8));
+            header[offset] = input.u8();
         }
         let length = usize::from(input.u16() >> (choice % 8)).min(64_000);
         let mut frame = ip::tcp(80, input.u32(), 1, ip::ACK, &vec![choice; length]);
         if choice & 0x40 != 0 {
-            let place = usize::from(input.below(54));
-            frame[place] = input.u8();
+            let offset = usize::from(input.below(54));
+            frame[offset] = input.u8();
         }
         self.send_from(ring, LARGE, &header, &frame);
     }
@@ -237,9 +236,9 @@ impl Guest {
             return None;
         }
         std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
-        let place = used(RECEIVE) + 4 + u64::from(next % RING) * 8;
-        let slot = u32::from_le_bytes(self.read(place));
-        let length = u32::from_le_bytes(self.read(place + 4));
+        let offset = used(RECEIVE) + 4 + u64::from(next % RING) * 8;
+        let slot = u32::from_le_bytes(self.read(offset));
+        let length = u32::from_le_bytes(self.read(offset + 4));
         self.next_used = next.wrapping_add(1);
         let from = buffer(RECEIVE, u16::try_from(slot).expect("it was offered")) + HEADER_BYTES;
         let mut bytes = vec![0; length as usize - HEADER_BYTES as usize];
@@ -272,8 +271,8 @@ impl Guest {
             }
             6 | 7 => self.send_unfinished(ring | 1, input),
             5 => {
-                let place = descriptors(ring) + u64::from(input.u16()) % 0x3000;
-                self.write(place, &input.u64().to_le_bytes());
+                let offset = descriptors(ring) + u64::from(input.u16()) % 0x3000;
+                self.write(offset, &input.u64().to_le_bytes());
             }
             _ => self.tell(ring, input),
         }

@@ -1,4 +1,4 @@
-//! The driver of the disk, with a disk that lies.
+//! The driver of the disk, with a faulty disk.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use virtio::VirtioBlk;
 use virtio::blk::{BlkConfig, REQUEST_QUEUE};
 use virtio::fake::{FakeDisk, PACKED, allocate};
 
+use crate::injector::FaultInjector;
 use crate::input::Input;
-use crate::liar::Liar;
 
 const BUFFERS: usize = 24;
 const STEPS_MAX: u64 = 1_000;
@@ -22,14 +22,14 @@ pub(super) fn run(bytes: &[u8]) {
     let (transport, fake) = FakeDisk::new(options);
     let config = BlkConfig { queue_size_max: 32, ..BlkConfig::default() };
     let mut disk = VirtioBlk::new(transport, config, allocate).expect("it starts");
-    let mut liar = Liar::new(fake.device().clone(), REQUEST_QUEUE);
+    let mut injector = FaultInjector::new(fake.device().clone(), REQUEST_QUEUE);
     let mut under_way = BTreeSet::new();
     for tag in 0..STEPS_MAX {
         if input.is_empty() {
             break;
         }
         let choice = input.u8();
-        liar.step(choice, &mut input);
+        injector.step(choice, &mut input);
         let (sector, sectors) = (u64::from(input.u8()), u32::from(input.below(10)));
         let operation = match choice % 3 {
             0 => Operation::Read { sector, sectors },
@@ -45,7 +45,7 @@ pub(super) fn run(bytes: &[u8]) {
         }
         disk.check_device();
         if disk.fault().is_some() {
-            assert!(liar.has_lied, "an honest disk was accused");
+            assert!(injector.has_misbehaved, "an honest disk was accused");
             assert!(disk.poll().is_none_or(|completion| under_way.remove(&completion.tag)));
         }
     }

@@ -33,7 +33,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// An outgoing connection that is not established within this time has failed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The addresses that identify a connection on one card: the local port and the remote endpoint.
+/// The addresses that identify a connection on one NIC: the local port and the remote endpoint.
 pub(super) type Key = (u16, IpEndpoint);
 
 /// Progress of a connection.
@@ -73,7 +73,7 @@ impl Buffers {
     }
 }
 
-/// See the module documentation.
+/// A socket and the state of its connection.
 pub(super) struct Connection {
     pub(super) key: Key,
     /// The index of its port, which decides how much it may send.

@@ -1,4 +1,4 @@
-//! The TCP/IP stack of one card, based on smoltcp: ARP, ping, and TCP connections in both directions.
+//! The TCP/IP stack of one NIC, based on smoltcp: ARP, ping, and TCP connections in both directions.
 //!
 //! Frames are matched to connections by their addresses, and only connections with something to do are
 //! visited, so the work does not grow with the number of connections. A SYN for a port on which the node
@@ -9,7 +9,7 @@
 //! the stack holds few unprocessed frames and few replies, because otherwise no frames of other services
 //! could be received.
 //!
-//! Ping and connections work with IPv4 and IPv6. The IPv6 address of the card is derived from its MAC
+//! Ping and connections work with IPv4 and IPv6. The IPv6 address of the NIC is derived from its MAC
 //! address.
 
 mod buffers;
@@ -49,7 +49,7 @@ pub const OUTGOING: u16 = 0;
 /// Configuration of the stack.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// The MAC address of the card.
+    /// The MAC address of the NIC.
     pub mac: EthernetAddress,
     /// The IPv4 address of the node on this network.
     pub address: Ipv4Address,
@@ -128,7 +128,7 @@ struct Port {
     queue: VecDeque<ConnectionId>,
 }
 
-/// The TCP/IP stack of one card.
+/// The TCP/IP stack of one NIC.
 pub struct HostStack {
     interface: Interface,
     device: FrameDevice,
@@ -415,7 +415,7 @@ impl HostStack {
             || self.timers.first().is_some_and(|(due, _)| *due <= now)
     }
 
-    /// The next outgoing frame. Those of connections to this card itself do not leave the stack.
+    /// The next outgoing frame. Those of connections to this NIC itself do not leave the stack.
     pub fn poll_transmit(&mut self) -> Option<Frame> {
         loop {
             let frame = self.device.poll_transmit()?.frame;

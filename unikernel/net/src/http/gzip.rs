@@ -78,16 +78,16 @@ mod tests {
     fn the_size_is_limited_and_damage_is_detected() {
         assert_eq!(gunzip(FILE, 1_000), Ok(vec![b'a'; 1_000]));
         assert_eq!(gunzip(FILE, 999), Err(GzipError::TooLarge));
-        for place in 12..FILE.len() {
+        for index in 12..FILE.len() {
             let mut damaged = FILE.to_vec();
-            damaged[place] ^= 1;
+            damaged[index] ^= 1;
             // A run can be encoded in several ways.
             assert!(
                 gunzip(&damaged, 2_000)
                     .ok()
-                    .is_none_or(|plain| place < FILE.len() - 8 && plain == [b'a'; 1_000])
+                    .is_none_or(|plain| index < FILE.len() - 8 && plain == [b'a'; 1_000])
             );
-            assert!(gunzip(&FILE[..place], 2_000).is_err(), "{place}");
+            assert!(gunzip(&FILE[..index], 2_000).is_err(), "{index}");
         }
     }
 }

@@ -89,7 +89,7 @@ fn each_request_has_the_limit_of_its_route() {
 
 #[test]
 fn a_streamed_body_comes_in_the_same_parts_however_it_arrives() {
-    let body: Vec<u8> = (0..2 * PART_BYTES + 5).map(|place| place as u8).collect();
+    let body: Vec<u8> = (0..2 * PART_BYTES + 5).map(|index| index as u8).collect();
     let head = format!("PUT /parts HTTP/1.1\r\nContent-Length: {}\r\n\r\n", body.len());
     let bytes = [head.as_bytes(), &body].concat();
     for piece_bytes in [1, 1_000, bytes.len()] {
@@ -101,10 +101,10 @@ fn a_streamed_body_comes_in_the_same_parts_however_it_arrives() {
                 parts.extend(part);
             }
         }
-        let places = parts
+        let indices = parts
             .iter()
             .map(|it| (it.part.unwrap().offset, it.part.unwrap().is_last, it.keep_alive));
-        assert!(places.eq([
+        assert!(indices.eq([
             (0, false, false),
             (PART_BYTES, false, false),
             (2 * PART_BYTES, true, true)

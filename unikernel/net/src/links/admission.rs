@@ -41,7 +41,7 @@ impl Links {
     /// Accepts frames from this start of a node only, also if a later one was heard before. With `None`, the
     /// latest start that is heard counts.
     pub fn expect(&mut self, id: NodeId, life: Option<Life>) {
-        self.turns.wake(id);
+        self.round_robin.wake(id);
         match life {
             Some(life) => self.admission.expected.insert(id, life),
             None => self.admission.expected.remove(&id),

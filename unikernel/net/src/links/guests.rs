@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use base::{Duration, Instant, NodeId, limits};
 
 /// A guest that is silent for this long is removed.
-const PATIENCE: Duration = Duration::from_millis(limits::LINK_GUEST_SILENT_MS);
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(limits::LINK_GUEST_SILENT_MS);
 
 /// The guests.
 #[derive(Clone, Debug, Default)]
@@ -19,14 +19,14 @@ impl Guests {
     pub(super) fn admit(&mut self, id: NodeId, now: Instant) -> bool {
         let has_room = self.until.len() < limits::LINK_GUESTS_MAX;
         if has_room {
-            self.until.insert(id, now + PATIENCE);
+            self.until.insert(id, now + SILENCE_TIMEOUT);
         }
         has_room
     }
 
     /// A guest was heard.
     pub(super) fn note_heard(&mut self, id: NodeId, now: Instant) {
-        self.until.insert(id, now + PATIENCE);
+        self.until.insert(id, now + SILENCE_TIMEOUT);
     }
 
     pub(super) fn contains(&self, id: NodeId) -> bool {

@@ -54,7 +54,7 @@ struct InFlight {
 
 /// The payload of the next frame of a lane.
 #[derive(Debug)]
-pub(super) enum Turn {
+pub(super) enum Payload {
     Data { sequence: u32, part: Part },
     Datagram(Outgoing),
     Acknowledgement,
@@ -147,7 +147,7 @@ impl LaneState {
     }
 
     /// The payload of the next frame, if there is one: lost frames first, then new ones.
-    pub(super) fn next_turn(&mut self, rtt: &Rtt, now: Instant) -> Option<Turn> {
+    pub(super) fn next_payload(&mut self, rtt: &Rtt, now: Instant) -> Option<Payload> {
         let find = |sending: &Sending| sending.in_flight.iter().position(|frame| frame.is_lost);
         let is_any_lost = self.sending.lost > 0;
         if let Some(position) = is_any_lost.then(|| find(&self.sending)).flatten() {
@@ -158,7 +158,7 @@ impl LaneState {
             frame.is_resent = true;
             frame.sent = now;
             let part = frame.part.clone();
-            return Some(Turn::Data {
+            return Some(Payload::Data {
                 sequence: self.sending.first().wrapping_add(position as u32),
                 part,
             });
@@ -178,9 +178,9 @@ impl LaneState {
             };
             self.sending.in_flight.push_back(frame);
             self.sending.deadline.get_or_insert(now + rtt.timeout());
-            return Some(Turn::Data { sequence, part });
+            return Some(Payload::Data { sequence, part });
         }
-        self.must_acknowledge(now).then_some(Turn::Acknowledgement)
+        self.must_acknowledge(now).then_some(Payload::Acknowledgement)
     }
 
     /// The acknowledgement for a frame that is sent now.

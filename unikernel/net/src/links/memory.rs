@@ -9,7 +9,7 @@ use bytes::Bytes;
 /// Only larger messages reserve memory; the number of others is bounded.
 const SMALL_MAX_BYTES: usize = 1024;
 
-/// See the module.
+/// The budgets that all links share.
 #[derive(Debug)]
 pub(super) struct Memory {
     sending: Budget,
@@ -33,9 +33,10 @@ impl Memory {
         if content.len() <= SMALL_MAX_BYTES {
             return Ok(None);
         }
-        let (place, reservation) = &self.last;
+        let (location, reservation) = &self.last;
         // As long as the reservation exists the message does, too, so no other one has its address.
-        if let Some(shared) = reservation.upgrade().filter(|_| *place == content.as_ptr().addr()) {
+        if let Some(shared) = reservation.upgrade().filter(|_| *location == content.as_ptr().addr())
+        {
             return Ok(Some(shared));
         }
         let reservation = Arc::new(self.sending.take(content.len())?);

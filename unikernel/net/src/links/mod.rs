@@ -22,8 +22,8 @@ mod guests;
 mod lane;
 mod memory;
 mod peer;
+mod round_robin;
 mod rtt;
-mod turns;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -39,7 +39,7 @@ use guests::Guests;
 use memory::Memory;
 use peer::Peer;
 pub use peer::{Life, PeerStatus, Volume};
-use turns::Turns;
+use round_robin::RoundRobin;
 
 /// Configuration of a node's links.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -92,7 +92,7 @@ pub struct Message {
     pub content: Bytes,
 }
 
-/// The priority of an outgoing frame. Frames of the same priority must reach the card in order, or those that
+/// The priority of an outgoing frame. Frames of the same priority must reach the NIC in order, or those that
 /// were overtaken are considered lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Urgency {
@@ -149,7 +149,7 @@ pub struct Links {
     /// remembers one of them can tell the difference.
     first_stream: u32,
     messages: VecDeque<Message>,
-    turns: Turns,
+    round_robin: RoundRobin,
     is_disconnected: bool,
     counters: Counters,
 }
@@ -179,7 +179,7 @@ impl Links {
             admission: Admission::default(),
             first_stream,
             messages: VecDeque::new(),
-            turns: Turns::default(),
+            round_robin: RoundRobin::default(),
             is_disconnected: false,
             counters: Counters::default(),
         }
@@ -238,7 +238,7 @@ impl Links {
             return Err(SendError::Length);
         }
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
-        self.turns.wake(to);
+        self.round_robin.wake(to);
         let reservation = self.memory.reserve(&content).map_err(|_| SendError::QueueFull)?;
         peer.send(lane, lane::Outgoing { service, trace, content, reservation }, now)
     }
@@ -259,7 +259,7 @@ impl Links {
             return Err(SendError::Length);
         }
         let peer = self.peers.get_mut(&to).ok_or(SendError::UnknownPeer)?;
-        self.turns.wake(to);
+        self.round_robin.wake(to);
         peer.send_datagram(lane::Outgoing { service, trace, content, reservation: None });
         Ok(())
     }
@@ -310,7 +310,7 @@ impl Links {
             }
             self.ensure_link(source);
         }
-        self.turns.wake(source);
+        self.round_robin.wake(source);
         let peer = self.peers.get_mut(&source).ok_or(FrameError::Source)?;
         let refused = self.memory.receiving.status().refused;
         if let Err(refusal) = peer.handle(&repr, packet.content(), &self.memory.receiving, now) {
@@ -375,6 +375,6 @@ impl Links {
             self.guests.ids().all(|guest| self.peers.contains_key(&guest)),
             "every guest has a link"
         );
-        self.check_turns();
+        self.check_round_robin();
     }
 }

@@ -8,7 +8,7 @@ use wire::{FrameError, Kind, Lane, Repr, ServiceId};
 
 use super::assembly::{Incoming, Part};
 use super::datagrams::{self, Datagrams};
-use super::lane::{LaneState, Outgoing, Turn};
+use super::lane::{LaneState, Outgoing, Payload};
 use super::rtt::Rtt;
 use super::{Config, SendError};
 
@@ -301,19 +301,19 @@ impl Peer {
         } else {
             (Lane::Bulk, &mut self.bulk)
         };
-        let turn = match datagram {
-            Some(datagram) => Turn::Datagram(datagram),
-            None => state.next_turn(&self.rtt, now)?,
+        let next = match datagram {
+            Some(datagram) => Payload::Datagram(datagram),
+            None => state.next_payload(&self.rtt, now)?,
         };
         let (wanted, selective) = state.acknowledge();
         let unknown = (Life { epoch: 0, nonce: 0 }, 0);
         let (peer, acknowledged_stream) = self.identity.unwrap_or(unknown);
-        let (kind, content) = match turn {
-            Turn::Acknowledgement => (Kind::Acknowledgement, Bytes::new()),
-            Turn::Datagram(Outgoing { service, trace, content, .. }) => {
+        let (kind, content) = match next {
+            Payload::Acknowledgement => (Kind::Acknowledgement, Bytes::new()),
+            Payload::Datagram(Outgoing { service, trace, content, .. }) => {
                 (Kind::Datagram { service, trace, reads_bundles: true }, content)
             }
-            Turn::Data { sequence, part } => {
+            Payload::Data { sequence, part } => {
                 let kind = Kind::Data {
                     service: part.service,
                     sequence,

@@ -48,8 +48,8 @@ impl Recovery {
         let installed = self.installed.as_ref();
         let index = installed.map_or(LogIndex(0), |installed| installed.head.meta.index);
         if self.mark.first > index.next() {
-            let place = installed.map_or(0, |installed| 1 - installed.place);
-            let sector = self.layout().snapshots()[place].start;
+            let area_index = installed.map_or(0, |installed| 1 - installed.area_index);
+            let sector = self.layout().snapshots()[area_index].start;
             let index = LogIndex(self.mark.first.0 - 1);
             let (term, what) = (Some(self.mark.front_term), Where::Snapshot);
             return Err(Failure::Damaged(Damage { index, term, what, sector }));
@@ -105,8 +105,8 @@ impl Recovery {
     pub(super) fn mend_next(&mut self) {
         match self.scan.repaired.first_key_value() {
             Some((index, _)) => {
-                let place = self.layout().header_place(*index);
-                self.phase = Phase::Mend(Transfer::read(self.layout().headers(), place, 1));
+                let area_index = self.layout().header_position(*index);
+                self.phase = Phase::Mend(Transfer::read(self.layout().headers(), area_index, 1));
             }
             None => self.seal(),
         }
@@ -114,10 +114,10 @@ impl Recovery {
 
     /// A sector of headers was read, in order to restore the lost ones in it. The others must be unchanged
     /// since the log was read; otherwise nothing is written, and the next start uses the copies again.
-    pub(super) fn mend(&mut self, place: u64, bytes: Vec<u8>) {
-        let is_sound = self.scan.agrees(self.layout(), place, &bytes);
+    pub(super) fn mend(&mut self, area_index: u64, bytes: Vec<u8>) {
+        let is_sound = self.scan.agrees(self.layout(), area_index, &bytes);
         if is_sound || self.is_mend_sure {
-            self.take_repaired(place, bytes, is_sound);
+            self.take_repaired(area_index, bytes, is_sound);
             self.is_mend_sure = false;
         } else {
             self.is_mend_sure = true;
@@ -125,17 +125,17 @@ impl Recovery {
         self.mend_next();
     }
 
-    fn take_repaired(&mut self, place: u64, mut bytes: Vec<u8>, is_sound: bool) {
+    fn take_repaired(&mut self, area_index: u64, mut bytes: Vec<u8>, is_sound: bool) {
         let layout = self.layout();
         while let Some(entry) = self.scan.repaired.first_entry()
-            && layout.header_place(*entry.key()) == place
+            && layout.header_position(*entry.key()) == area_index
         {
             let (index, mut header) = entry.remove_entry();
             let offset = header_offset(index);
             bytes[offset..offset + HEADER_BYTES].copy_from_slice(&header.encode());
         }
         if is_sound {
-            self.mended.push(Transfer::write(self.layout().headers(), place, bytes));
+            self.mended.push(Transfer::write(self.layout().headers(), area_index, bytes));
         }
     }
 

@@ -96,9 +96,9 @@ impl Recovery {
     /// Rewrites damaged copies of a sector, together with the decision. `bytes` are the content of the disk
     /// from the sector `first` on.
     fn mend_copies(&mut self, (copies, sector): ([u64; 2], Vec<u8>), bytes: &[u8], first: u64) {
-        let is_rotten = |at: &u64| sector_of(bytes, at - first) != Some(&sector);
-        let rotten = copies.into_iter().filter(is_rotten);
-        self.mended.extend(rotten.map(|at| write_sector(at, sector.clone())));
+        let is_corrupt = |at: &u64| sector_of(bytes, at - first) != Some(&sector);
+        let corrupt = copies.into_iter().filter(is_corrupt);
+        self.mended.extend(corrupt.map(|at| write_sector(at, sector.clone())));
     }
 
     /// Formats an empty disk.
@@ -108,7 +108,7 @@ impl Recovery {
         if layout.has_snapshots() {
             // If only the first sectors of a disk were cleared, it may still contain a snapshot of another
             // log.
-            self.mended.extend((0..2).flat_map(|place| erase(layout, place)));
+            self.mended.extend((0..2).flat_map(|area_index| erase(layout, area_index)));
         }
         self.seal();
     }

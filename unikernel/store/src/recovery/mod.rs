@@ -269,9 +269,9 @@ impl Recovery {
         if first > self.scan_end() {
             return self.fill_holes();
         }
-        let place = self.layout().header_place(first);
-        let left = self.layout().header_place(self.scan_end()) + 1 - place;
-        let transfer = Transfer::read(self.layout().headers(), place, left.min(CHUNK_SECTORS));
+        let slot = self.layout().header_position(first);
+        let left = self.layout().header_position(self.scan_end()) + 1 - slot;
+        let transfer = Transfer::read(self.layout().headers(), slot, left.min(CHUNK_SECTORS));
         self.phase = Phase::Headers { first, transfer };
         Ok(())
     }
@@ -304,8 +304,8 @@ impl Recovery {
 
     /// Reads the position where the next batch would start.
     fn read_next(&mut self) {
-        let place = self.mark.body_end / SECTOR_BYTES as u64;
-        self.phase = Phase::Next(Transfer::read(self.layout().bodies(), place, 1));
+        let slot = self.mark.body_end / SECTOR_BYTES as u64;
+        self.phase = Phase::Next(Transfer::read(self.layout().bodies(), slot, 1));
     }
 
     /// Nothing valid follows the log. This is only accepted after a second read.
@@ -331,8 +331,8 @@ impl Recovery {
         };
         let Some(first) = copy.filter(is_next) else { return self.settle_if_sure() };
         let sectors = u64::from(first.batch_bytes).div_ceil(SECTOR_BYTES as u64);
-        let place = first.position / SECTOR_BYTES as u64;
-        let transfer = Transfer::read(self.layout().bodies(), place, sectors);
+        let slot = first.position / SECTOR_BYTES as u64;
+        let transfer = Transfer::read(self.layout().bodies(), slot, sectors);
         self.phase = Phase::Bodies { first, transfer };
         Ok(())
     }

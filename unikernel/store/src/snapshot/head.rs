@@ -22,7 +22,7 @@ const FIXED_BYTES: usize = 52;
 // The first unit of a head contains the length of the head.
 const _: () = assert!(FIXED_BYTES + limits::SNAPSHOT_CONFIGURATION_MAX_BYTES <= UNIT_BYTES);
 
-/// See the module above.
+/// The decoded head of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Head {
     /// Grows with every snapshot; the highest one counts.

@@ -51,13 +51,13 @@ impl Heads {
             self.transfer = read_copy(self.layout, self.at, length);
             return false;
         }
-        let (place, copy) = self.at;
+        let (area_index, copy) = self.at;
         let head = Head::decode(bytes).ok();
         match head.filter(|head| head.total_bytes <= self.layout.snapshot_max_bytes()) {
-            Some(head) => drop(self.found[place].get_or_insert_with(|| Arc::new(head))),
+            Some(head) => drop(self.found[area_index].get_or_insert_with(|| Arc::new(head))),
             None => self.damaged.push(self.at),
         }
-        self.at = if copy == 0 { (place, 1) } else { (place + 1, 0) };
+        self.at = if copy == 0 { (area_index, 1) } else { (area_index + 1, 0) };
         if self.at.0 < self.found.len() {
             self.transfer = read_copy(self.layout, self.at, UNIT_SECTORS);
         }
@@ -67,9 +67,9 @@ impl Heads {
     /// Rewrites each damaged copy whose other copy is intact.
     pub(crate) fn mends(&self) -> Vec<Transfer> {
         let damaged = self.damaged.iter();
-        let mends = damaged.filter_map(|(place, copy)| {
-            let bytes = self.found[*place].as_ref()?.encode();
-            let area = self.layout.snapshots()[*place];
+        let mends = damaged.filter_map(|(area_index, copy)| {
+            let bytes = self.found[*area_index].as_ref()?.encode();
+            let area = self.layout.snapshots()[*area_index];
             Some(Transfer::write(area, copy * self.layout.head_sectors(), bytes))
         });
         mends.collect()
@@ -77,7 +77,7 @@ impl Heads {
 
     /// The newest snapshot, which is the current one, and the previous one.
     pub(crate) fn newest(self) -> [Option<Installed>; 2] {
-        let installed = |place| move |head| Installed { place, head };
+        let installed = |area_index| move |head| Installed { area_index, head };
         let [one, two] = self.found;
         let (one, two) = (one.map(installed(0)), two.map(installed(1)));
         let sequence = |installed: &Option<Installed>| installed.as_ref().map(|i| i.head.sequence);
@@ -86,14 +86,14 @@ impl Heads {
 }
 
 /// Reads sectors from the start of a copy.
-fn read_copy(layout: Layout, (place, copy): (usize, u64), sectors: u64) -> Transfer {
-    Transfer::read(layout.snapshots()[place], copy * layout.head_sectors(), sectors)
+fn read_copy(layout: Layout, (area_index, copy): (usize, u64), sectors: u64) -> Transfer {
+    Transfer::read(layout.snapshots()[area_index], copy * layout.head_sectors(), sectors)
 }
 
 /// Erases both copies of the head in an area. Erasing the first unit is enough: the copy cannot be read
 /// without it.
-pub(crate) fn erase(layout: Layout, place: usize) -> [Transfer; 2] {
+pub(crate) fn erase(layout: Layout, area_index: usize) -> [Transfer; 2] {
     let erased = vec![0; UNIT_SECTORS as usize * SECTOR_BYTES];
-    let area = layout.snapshots()[place];
+    let area = layout.snapshots()[area_index];
     [0, layout.head_sectors()].map(|start| Transfer::write(area, start, erased.clone()))
 }

@@ -68,7 +68,7 @@ pub struct StoredSnapshot {
 #[derive(Clone, Debug)]
 pub(crate) struct Installed {
     /// The index of its area.
-    pub(crate) place: usize,
+    pub(crate) area_index: usize,
     pub(crate) head: Arc<Head>,
 }
 

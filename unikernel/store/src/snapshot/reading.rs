@@ -35,7 +35,7 @@ struct Activity {
     is_second_look: bool,
 }
 
-/// See the module.
+/// The pending reads of snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotReader {
     waiting: VecDeque<Question>,
@@ -63,8 +63,8 @@ impl SnapshotReader {
     }
 
     /// The index of the area that is being read.
-    pub(crate) fn place(&self) -> Option<usize> {
-        self.activity.as_ref().map(|activity| activity.question.of.place)
+    pub(crate) fn area_index(&self) -> Option<usize> {
+        self.activity.as_ref().map(|activity| activity.question.of.area_index)
     }
 
     /// Whether a block is being read.
@@ -131,7 +131,10 @@ impl SnapshotReader {
         } else if !is_second_look {
             let transfer = read_block(writer.layout(), &question.of, block);
             self.activity = Some(Activity { question, block, transfer, is_second_look: true });
-        } else if writer.installed().is_some_and(|newest| newest.place != question.of.place) {
+        } else if writer
+            .installed()
+            .is_some_and(|newest| newest.area_index != question.of.area_index)
+        {
             // There is a more recent snapshot by now, which is read instead.
             writer.forget_older();
             self.waiting.push_front(question);
@@ -152,5 +155,5 @@ impl SnapshotReader {
 fn read_block(layout: Layout, of: &Installed, block: usize) -> Transfer {
     let start = (block * SNAPSHOT_BLOCK_BYTES / SECTOR_BYTES) as u64;
     let sectors = of.head.block_bytes(block).div_ceil(SECTOR_BYTES) as u64;
-    Transfer::read(layout.snapshots()[of.place], layout.data_start() + start, sectors)
+    Transfer::read(layout.snapshots()[of.area_index], layout.data_start() + start, sectors)
 }

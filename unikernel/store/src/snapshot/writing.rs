@@ -50,7 +50,7 @@ struct Ending {
 /// A snapshot that is being written.
 #[derive(Debug)]
 struct Draft {
-    place: usize,
+    area_index: usize,
     /// Its head, as far as it is known.
     head: Head,
     /// Full blocks that wait.
@@ -176,11 +176,11 @@ impl SnapshotWriter {
         if (meta.index.0 <= index_before && !is_as_new) || meta.index.0 > INDEX_MAX {
             return Err(SnapshotError::NotNewer);
         }
-        let place = installed.map_or(0, |installed| 1 - installed.place);
+        let area_index = installed.map_or(0, |installed| 1 - installed.area_index);
         let sequence = installed.map_or(0, |installed| installed.head.sequence) + 1;
         self.older = None;
         self.draft = Some(Draft {
-            place,
+            area_index,
             head: Head { sequence, meta, total_bytes: 0, checksums: Vec::new() },
             blocks: VecDeque::new(),
             rest: Vec::new(),
@@ -189,7 +189,7 @@ impl SnapshotWriter {
             unflushed_blocks: 0,
             is_ended: false,
             ending: None,
-            phase: Phase::Erasing(erase(self.layout, place)),
+            phase: Phase::Erasing(erase(self.layout, area_index)),
         });
         Ok(())
     }
@@ -245,7 +245,7 @@ impl SnapshotWriter {
     pub(crate) fn pump(&mut self, io: &mut Io, place_read: Option<usize>, must_wait: bool) {
         self.abandoned.retain(|transfer| !transfer.is_quiet());
         let Some(draft) = &mut self.draft else { return };
-        if !self.abandoned.is_empty() || place_read == Some(draft.place) {
+        if !self.abandoned.is_empty() || place_read == Some(draft.area_index) {
             return;
         }
         if matches!(draft.phase, Phase::Waiting) && !must_wait {
@@ -301,7 +301,7 @@ impl SnapshotWriter {
             }
             Phase::Installing(_) => {
                 self.outputs.push_back(Output::SnapshotDurable(draft.head.meta.clone()));
-                let newest = Installed { place: draft.place, head: Arc::new(draft.head) };
+                let newest = Installed { area_index: draft.area_index, head: Arc::new(draft.head) };
                 self.older = self.installed.replace(newest).filter(|_| !self.is_doubted);
                 self.is_doubted = false;
                 return;
@@ -317,7 +317,10 @@ impl SnapshotWriter {
 
     pub(crate) fn check_invariants(&self) {
         if let (Some(draft), Some(installed)) = (&self.draft, &self.installed) {
-            assert!(draft.place != installed.place, "the current snapshot must not be overwritten");
+            assert!(
+                draft.area_index != installed.area_index,
+                "the current snapshot must not be overwritten"
+            );
             let is_as_new = draft.head.meta.index == installed.head.meta.index;
             assert!(draft.head.meta.index > installed.head.meta.index || is_as_new);
             assert!(
@@ -394,16 +397,16 @@ impl Draft {
         }
         let start = piece * SNAPSHOT_BLOCK_BYTES;
         let end = encoded.len().min(start + SNAPSHOT_BLOCK_BYTES);
-        let place = copy * layout.head_sectors() + (start / SECTOR_BYTES) as u64;
-        let area = layout.snapshots()[self.place];
-        self.phase = Phase::Head(Transfer::write(area, place, encoded[start..end].to_vec()));
+        let area_index = copy * layout.head_sectors() + (start / SECTOR_BYTES) as u64;
+        let area = layout.snapshots()[self.area_index];
+        self.phase = Phase::Head(Transfer::write(area, area_index, encoded[start..end].to_vec()));
     }
 
     fn write_block(&mut self, layout: Layout, mut block: Vec<u8>) {
-        let place = layout.data_start() + self.written / SECTOR_BYTES as u64;
+        let area_index = layout.data_start() + self.written / SECTOR_BYTES as u64;
         self.head.checksums.push(crc32c(&block));
         block.resize(block.len().next_multiple_of(SECTOR_BYTES), 0);
-        let area = layout.snapshots()[self.place];
-        self.phase = Phase::Block(Transfer::write(area, place, block));
+        let area = layout.snapshots()[self.area_index];
+        self.phase = Phase::Block(Transfer::write(area, area_index, block));
     }
 }

@@ -206,12 +206,12 @@ fn an_older_hard_state_is_not_taken_for_the_newest() {
         machine.persist(ticket, None, vec![record(ticket, 1, 100)]);
         machine.finish();
     }
-    for place in HARD_STATES {
-        assert!(place[0].abs_diff(place[1]) >= 8, "copies are not in one block of 4 KiB");
+    for location in HARD_STATES {
+        assert!(location[0].abs_diff(location[1]) >= 8, "copies are not in one block of 4 KiB");
         let mut disk = machine.disk.clone();
-        disk.flip(place[0], 100);
+        disk.flip(location[0], 100);
         assert_eq!(read_back(disk.clone()).unwrap().0.len(), 4, "one copy will do");
-        disk.flip(place[1], 100);
+        disk.flip(location[1], 100);
         // Either the previous one is lost, or the latest promises: then they were never made.
         let is_older = read_back(disk).map(|(records, _)| records.len());
         assert_eq!(is_older, Ok(4), "the last batch was not settled: nothing tells");
@@ -246,12 +246,12 @@ fn the_anatomy_of_a_disk_is_what_the_store_has_made_of_it() {
         assert_eq!((found.index, found.term), (record.index, record.term));
         assert!(found.is_slot_intact && found.is_copy_intact && found.is_payload_intact);
         let (first, last) = found.payload.unwrap();
-        for (place, spoilt) in [(found.slot, 0), (found.copy, 1), (first, 2), (last, 2)] {
+        for (location, spoilt) in [(found.slot, 0), (found.copy, 1), (first, 2), (last, 2)] {
             let mut disk = disk.clone();
-            disk.flip(place.sector, place.offset * 8);
+            disk.flip(location.sector, location.offset * 8);
             let found = &look(&disk).records[position];
             let intact = [found.is_slot_intact, found.is_copy_intact, found.is_payload_intact];
-            assert_eq!(intact, [0, 1, 2].map(|part| part != spoilt), "{place:?}");
+            assert_eq!(intact, [0, 1, 2].map(|part| part != spoilt), "{location:?}");
         }
         let mut disk = disk.clone();
         disk.flip(found.slot.sector, found.slot.offset * 8);
@@ -295,9 +295,10 @@ fn an_empty_disk_is_formatted_only_if_that_is_allowed() {
 
 /// The sectors of the newest hard state, according to the sequence number.
 fn newest_hard_state(disk: &Disk) -> [u64; 2] {
-    let sequence = |place: &[u64; 2]| disk.durable[&place[0]][8..16].to_vec();
-    let newest =
-        |place: &[u64; 2]| u64::from_le_bytes(sequence(place).try_into().expect("eight bytes"));
+    let sequence = |location: &[u64; 2]| disk.durable[&location[0]][8..16].to_vec();
+    let newest = |location: &[u64; 2]| {
+        u64::from_le_bytes(sequence(location).try_into().expect("eight bytes"))
+    };
     HARD_STATES.into_iter().max_by_key(newest).expect("there are two")
 }
 

@@ -239,8 +239,8 @@ fn a_damaged_disk_does_not_move_before_it_is_repaired() {
     let mut disk = with_everything(Disk::default());
     let image = store::anatomy::Anatomy::new(DISK).unwrap();
     let image = image.look(&|at| disk.durable.get(&at).copied().unwrap_or([0; 512])).unwrap();
-    let (place, _) = image.records[70].payload.unwrap();
-    disk.flip(place.sector, place.offset * 8);
+    let (location, _) = image.records[70].payload.unwrap();
+    disk.flip(location.sector, location.offset * 8);
     let mut machine = start(disk, GROWN);
     assert!(!machine.recovered.as_ref().unwrap().has_moved);
     machine.scrub();

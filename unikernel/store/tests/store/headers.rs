@@ -19,7 +19,7 @@ fn slot(index: u64) -> (u64, usize) {
     (HEADERS_START + (index - 1) / 8, ((index - 1) % 8) as usize * 512)
 }
 
-fn rot_slot(disk: &mut Disk, index: u64) {
+fn corrupt_slot(disk: &mut Disk, index: u64) {
     let (sector, bit) = slot(index);
     disk.flip(sector, bit + 100);
 }
@@ -27,22 +27,23 @@ fn rot_slot(disk: &mut Disk, index: u64) {
 fn lose_header(disk: &mut Disk, index: u64) {
     let copy = look(disk).records.iter().find(|r| r.index == LogIndex(index)).unwrap().copy;
     disk.flip(copy.sector, copy.offset * 8 + 100);
-    rot_slot(disk, index);
+    corrupt_slot(disk, index);
 }
 
 #[test]
 fn a_header_that_rots_while_the_store_works_is_read_from_its_copy_and_written_again() {
     let (disk, records) = written();
-    for rotten in [vec![1], vec![8], vec![9, 10], (17..=24).collect(), (1..=40).collect(), vec![40]]
+    for corrupt in
+        [vec![1], vec![8], vec![9, 10], (17..=24).collect(), (1..=40).collect(), vec![40]]
     {
         let mut machine = Machine::recover(disk.clone());
-        rotten.iter().for_each(|index| rot_slot(&mut machine.disk, *index));
-        assert_eq!(machine.read_all(LogIndex(40)), records, "{rotten:?}");
+        corrupt.iter().for_each(|index| corrupt_slot(&mut machine.disk, *index));
+        assert_eq!(machine.read_all(LogIndex(40)), records, "{corrupt:?}");
         machine.scrub();
-        assert!(machine.failed.is_none() && machine.damaged.is_empty(), "{rotten:?}");
-        assert!(look(&machine.disk).records.iter().all(|r| r.is_slot_intact), "{rotten:?}");
+        assert!(machine.failed.is_none() && machine.damaged.is_empty(), "{corrupt:?}");
+        assert!(look(&machine.disk).records.iter().all(|r| r.is_slot_intact), "{corrupt:?}");
         assert!(machine.store.status().repaired > 0);
-        assert_eq!(read_back(machine.disk).unwrap().0, records, "{rotten:?}");
+        assert_eq!(read_back(machine.disk).unwrap().0, records, "{corrupt:?}");
     }
 }
 
@@ -55,7 +56,7 @@ fn the_last_sector_of_headers_is_left_to_the_next_batch() {
     machine.persist(1, None, records[40..].to_vec());
     machine.finish();
     let mut machine = Machine::recover(machine.disk);
-    rot_slot(&mut machine.disk, 42);
+    corrupt_slot(&mut machine.disk, 42);
     assert_eq!(machine.read_all(LogIndex(43)), records);
     assert!(!look(&machine.disk).records[41].is_slot_intact);
     records.push(record(44, 3, 50));
@@ -68,11 +69,11 @@ fn the_last_sector_of_headers_is_left_to_the_next_batch() {
 }
 
 #[test]
-fn cutting_and_giving_up_do_without_a_rotten_slot() {
+fn cutting_and_giving_up_do_without_a_corrupt_slot() {
     let (disk, mut records) = written();
     let mut machine = Machine::recover(disk);
     for index in [19, 20, 21, 34, 35] {
-        rot_slot(&mut machine.disk, index);
+        corrupt_slot(&mut machine.disk, index);
     }
     machine.compact(21, 2);
     machine.finish();
@@ -144,7 +145,7 @@ fn a_log_that_has_lost_a_header_begins_behind_the_snapshot() {
 }
 
 #[test]
-fn a_rotten_copy_of_the_superblock_is_written_again() {
+fn a_corrupt_copy_of_the_superblock_is_written_again() {
     let (disk, _) = written();
     for sector in [0, 24] {
         let mut disk = disk.clone();
@@ -156,7 +157,7 @@ fn a_rotten_copy_of_the_superblock_is_written_again() {
 }
 
 #[test]
-fn a_rotten_copy_of_a_snapshots_head_is_written_again() {
+fn a_corrupt_copy_of_a_snapshots_head_is_written_again() {
     let (disk, _) = written();
     let mut machine = Machine::recover(disk);
     machine.write_snapshot(&meta(25, 2), &snapshot_data(25, 1_000));
@@ -179,8 +180,8 @@ fn a_damaged_snapshot_is_replaced_by_its_like() {
     machine.write_snapshot(&meta(25, 2), &data);
     machine.compact(26, 2);
     machine.finish();
-    let place = look(&machine.disk).snapshots[0].data.start;
-    machine.disk.flip(place + 3, 17);
+    let location = look(&machine.disk).snapshots[0].data.start;
+    machine.disk.flip(location + 3, 17);
     assert_eq!(machine.read_snapshot(), Err(0));
     assert_eq!(machine.store.fall_back(), Err(SnapshotError::NothingBefore));
     assert_eq!(machine.store.begin_snapshot(meta(25, 2)), Err(SnapshotError::NotNewer));

@@ -22,7 +22,7 @@ impl State {
 
     fn term_at(&self, index: u64) -> u64 {
         match index.checked_sub(self.base.0 + 1) {
-            Some(place) => self.log[place as usize].term.0,
+            Some(position) => self.log[position as usize].term.0,
             None => self.base.1,
         }
     }

@@ -3,7 +3,7 @@
 use super::{Arguments, Context, Kind, Outcome};
 use crate::descriptors::Target;
 use crate::errno::{Errno, require};
-use crate::files::{Inode, Place};
+use crate::files::{Inode, Location};
 use crate::store::Operation;
 
 /// Flags of the calls that set times.
@@ -69,13 +69,13 @@ pub(super) fn path_filestat_get(
 ) -> Outcome<u64> {
     let path = context.path(path, length)?;
     match context.resolve(fd, &path)? {
-        Place::Found { inode, .. } => context.describe_inode(result, inode),
-        Place::Free { .. } => Err(Errno::NoEnt.into()),
-        Place::Key(key) => {
+        Location::Found { inode, .. } => context.describe_inode(result, inode),
+        Location::Free { .. } => Err(Errno::NoEnt.into()),
+        Location::Key(key) => {
             let size = context.ask(Operation::Get, key, &[])?.len();
             context.describe(result, Kind::File, inode_of_key(key), size)
         }
-        Place::Service(_) => context.describe(result, Kind::Socket, 0, 0),
+        Location::Service(_) => context.describe(result, Kind::Socket, 0, 0),
     }
 }
 
@@ -111,8 +111,8 @@ pub(super) fn path_filestat_set_times(
 ) -> Outcome<u64> {
     let path = context.path(path, length)?;
     match context.resolve(fd, &path)? {
-        Place::Found { inode, .. } => context.set_times(inode, modified, flags),
-        Place::Free { .. } => Err(Errno::NoEnt.into()),
-        Place::Key(_) | Place::Service(_) => Err(Errno::Perm.into()),
+        Location::Found { inode, .. } => context.set_times(inode, modified, flags),
+        Location::Free { .. } => Err(Errno::NoEnt.into()),
+        Location::Key(_) | Location::Service(_) => Err(Errno::Perm.into()),
     }
 }

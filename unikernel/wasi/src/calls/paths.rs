@@ -8,7 +8,7 @@ use super::descriptors::{READ, WRITE, flags_from};
 use super::{Arguments, Context, Halt, Outcome, SEARCH_FUEL};
 use crate::descriptors::{Descriptor, NONBLOCK, Target};
 use crate::errno::{Errno, require};
-use crate::files::{Inode, Place};
+use crate::files::{Inode, Location};
 use crate::store::Operation;
 
 /// The flags of `path_open`.
@@ -51,7 +51,7 @@ impl Context<'_> {
         }
     }
 
-    pub(super) fn resolve<'a>(&self, fd: u64, path: &'a [u8]) -> Result<Place<'a>, Errno> {
+    pub(super) fn resolve<'a>(&self, fd: u64, path: &'a [u8]) -> Result<Location<'a>, Errno> {
         self.system.files.resolve(self.directory(fd)?, path)
     }
 
@@ -81,15 +81,17 @@ impl Context<'_> {
     fn remove(&mut self, [fd, path, length, ..]: Arguments, is_directory: bool) -> Outcome<u64> {
         let path = self.path(path, length)?;
         match self.resolve(fd, &path)? {
-            Place::Found { entry: None, .. } if is_directory => return Err(Errno::Inval.into()),
-            Place::Found { inode, .. } => {
+            Location::Found { entry: None, .. } if is_directory => return Err(Errno::Inval.into()),
+            Location::Found { inode, .. } => {
                 self.system.files.remove(inode, is_directory)?;
                 self.system.release_inode(inode);
             }
-            Place::Free { .. } => return Err(Errno::NoEnt.into()),
-            Place::Key(_) | Place::Service(_) if is_directory => return Err(Errno::NotDir.into()),
-            Place::Key(key) => _ = self.ask(Operation::Delete, key, &[])?,
-            Place::Service(_) => return Err(Errno::Perm.into()),
+            Location::Free { .. } => return Err(Errno::NoEnt.into()),
+            Location::Key(_) | Location::Service(_) if is_directory => {
+                return Err(Errno::NotDir.into());
+            }
+            Location::Key(key) => _ = self.ask(Operation::Delete, key, &[])?,
+            Location::Service(_) => return Err(Errno::Perm.into()),
         }
         Ok(0)
     }
@@ -100,15 +102,15 @@ pub(super) fn path_open(
     [directory, _, path, length, how, rights, _, flags, _]: Arguments,
 ) -> Outcome<u64> {
     let path = context.path(path, length)?;
-    let place = context.resolve(directory, &path)?;
-    if matches!(place, Place::Service(_)) && context.system.call.progress > 0 {
+    let location = context.resolve(directory, &path)?;
+    if matches!(location, Location::Service(_)) && context.system.call.progress > 0 {
         return context.await_connection();
     }
     let (how, flags) = (Opening::new(how, rights)?, flags_from(flags)?);
     let fd = context.system.descriptors.vacancy()?;
-    let target = match place {
-        Place::Found { inode, .. } => context.open_inode(inode, how)?,
-        Place::Free { entry, has_slash } => {
+    let target = match location {
+        Location::Found { inode, .. } => context.open_inode(inode, how)?,
+        Location::Free { entry, has_slash } => {
             require(how.creates, Errno::NoEnt)?;
             require(!has_slash, Errno::IsDir)?;
             Target::File(context.system.files.create(
@@ -117,8 +119,8 @@ pub(super) fn path_open(
                 context.system.clock.calendar(),
             )?)
         }
-        Place::Key(key) => context.open_key(key, how)?,
-        Place::Service(name) => {
+        Location::Key(key) => context.open_key(key, how)?,
+        Location::Service(name) => {
             require(!how.wants_directory, Errno::NotDir)?;
             Target::Stream(context.system.streams.open(name)?)
         }
@@ -128,7 +130,7 @@ pub(super) fn path_open(
         .system
         .descriptors
         .put(fd, Descriptor { target, offset: 0, flags, can_read, can_write });
-    if matches!(place, Place::Service(_)) && flags & NONBLOCK == 0 {
+    if matches!(location, Location::Service(_)) && flags & NONBLOCK == 0 {
         context.system.call.progress = fd + 1;
         return Err(Halt::Block);
     }
@@ -141,12 +143,12 @@ pub(super) fn path_create_directory(
 ) -> Outcome<u64> {
     let path = context.path(path, length)?;
     match context.resolve(fd, &path)? {
-        Place::Found { .. } => Err(Errno::Exist.into()),
-        Place::Free { entry, .. } => {
+        Location::Found { .. } => Err(Errno::Exist.into()),
+        Location::Free { entry, .. } => {
             context.system.files.create(entry, true, context.system.clock.calendar())?;
             Ok(0)
         }
-        Place::Key(_) | Place::Service(_) => Err(Errno::Perm.into()),
+        Location::Key(_) | Location::Service(_) => Err(Errno::Perm.into()),
     }
 }
 
@@ -167,7 +169,7 @@ pub(super) fn path_readlink(
     [fd, path, length, ..]: Arguments,
 ) -> Outcome<u64> {
     let path = context.path(path, length)?;
-    let is_missing = matches!(context.resolve(fd, &path)?, Place::Free { .. });
+    let is_missing = matches!(context.resolve(fd, &path)?, Location::Free { .. });
     Err(if is_missing { Errno::NoEnt } else { Errno::Inval }.into())
 }
 
@@ -177,16 +179,16 @@ pub(super) fn path_rename(
 ) -> Outcome<u64> {
     let (old, new) = (context.path(old, old_length)?, context.path(new, new_length)?);
     let inode = match context.resolve(old_fd, &old)? {
-        Place::Found { inode, entry } => entry.map(|_| inode).ok_or(Errno::Busy),
-        Place::Free { .. } => Err(Errno::NoEnt),
-        Place::Key(_) | Place::Service(_) => Err(Errno::Xdev),
+        Location::Found { inode, entry } => entry.map(|_| inode).ok_or(Errno::Busy),
+        Location::Free { .. } => Err(Errno::NoEnt),
+        Location::Key(_) | Location::Service(_) => Err(Errno::Xdev),
     }?;
     let is_directory = context.system.files.metadata(inode).is_directory;
     let entry = match context.resolve(new_fd, &new)? {
-        Place::Found { entry, .. } => entry.ok_or(Errno::Busy),
-        Place::Free { has_slash: true, .. } if !is_directory => Err(Errno::NotDir),
-        Place::Free { entry, .. } => Ok(entry),
-        Place::Key(_) | Place::Service(_) => Err(Errno::Xdev),
+        Location::Found { entry, .. } => entry.ok_or(Errno::Busy),
+        Location::Free { has_slash: true, .. } if !is_directory => Err(Errno::NotDir),
+        Location::Free { entry, .. } => Ok(entry),
+        Location::Key(_) | Location::Service(_) => Err(Errno::Xdev),
     }?;
     context.charge(SEARCH_FUEL * context.system.files.ancestors(entry.0).count());
     if let Some(replaced) = context.system.files.rename(inode, entry)? {

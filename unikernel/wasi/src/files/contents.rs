@@ -11,7 +11,7 @@ use crate::heap;
 use crate::program::Program;
 
 impl Node {
-    fn place_of_block(&self, index: usize) -> Result<usize, usize> {
+    fn position_of_block(&self, index: usize) -> Result<usize, usize> {
         self.blocks.binary_search_by_key(&(index as u32), |(index, _)| *index)
     }
 }
@@ -27,14 +27,14 @@ impl Files {
     /// Up to `length` bytes, and fewer at the end of the file.
     pub(crate) fn read(&self, inode: Inode, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
         let length = length.min(self.metadata(inode).size.saturating_sub(offset) as usize);
-        let node = self.place(inode).ok().map(|place| &self.nodes[place]);
+        let node = self.position(inode).ok().map(|at| &self.nodes[at]);
         let mut bytes = heap::buffer(length)?;
         while bytes.len() < length {
             let position = offset as usize + bytes.len();
             let (index, start) = (position / CHUNK_BYTES, position % CHUNK_BYTES);
             let count = (length - bytes.len()).min(CHUNK_BYTES - start);
-            let block = match node.map(|node| (node, node.place_of_block(index))) {
-                Some((node, Ok(place))) => self.blocks.get(node.blocks[place].1),
+            let block = match node.map(|node| (node, node.position_of_block(index))) {
+                Some((node, Ok(at))) => self.blocks.get(node.blocks[at].1),
                 Some((node, Err(_))) => shared_part(&self.program, inode, node.inherited, index),
                 None => shared_part(&self.program, inode, usize::MAX, index),
             };
@@ -54,33 +54,33 @@ impl Files {
         modified: u64,
     ) -> Result<usize, Errno> {
         require(offset.saturating_add(bytes.len() as u64) <= WASI_FILE_MAX_BYTES, Errno::Fbig)?;
-        let (place, mut written) = (self.own(inode)?, 0);
+        let (at, mut written) = (self.own(inode)?, 0);
         while written < bytes.len() {
             let position = offset as usize + written;
             let start = position % CHUNK_BYTES;
             let piece = &bytes[written..bytes.len().min(written + CHUNK_BYTES - start)];
-            let slot = match self.own_block(place, position / CHUNK_BYTES) {
+            let slot = match self.own_block(at, position / CHUNK_BYTES) {
                 Ok(slot) => slot,
                 Err(errno) if written == 0 => return Err(errno),
                 Err(_) => break,
             };
             self.blocks.get_mut(slot)[start..start + piece.len()].copy_from_slice(piece);
             written += piece.len();
-            let node = &mut self.nodes[place];
+            let node = &mut self.nodes[at];
             (node.size, node.modified) = (node.size.max(offset + written as u64), modified);
         }
         Ok(written)
     }
 
-    fn own_block(&mut self, place: usize, index: usize) -> Result<u32, Errno> {
-        let node = &mut self.nodes[place];
-        match node.place_of_block(index) {
-            Ok(place) => Ok(node.blocks[place].1),
-            Err(place) => {
+    fn own_block(&mut self, at: usize, index: usize) -> Result<u32, Errno> {
+        let node = &mut self.nodes[at];
+        match node.position_of_block(index) {
+            Ok(at) => Ok(node.blocks[at].1),
+            Err(at) => {
                 heap::reserve(&mut node.blocks, 1)?;
                 let shared = shared_part(&self.program, node.inode, node.inherited, index);
                 let slot = self.blocks.allocate(shared)?;
-                node.blocks.insert(place, (index as u32, slot));
+                node.blocks.insert(at, (index as u32, slot));
                 Ok(slot)
             }
         }
@@ -89,15 +89,15 @@ impl Files {
     /// Cuts a file, or extends it with a hole.
     pub(crate) fn resize(&mut self, inode: Inode, size: u64, modified: u64) -> Result<(), Errno> {
         require(size <= WASI_FILE_MAX_BYTES, Errno::Fbig)?;
-        let place = self.own(inode)?;
-        self.resize_node(place, size as usize);
-        self.nodes[place].modified = modified;
+        let at = self.own(inode)?;
+        self.resize_node(at, size as usize);
+        self.nodes[at].modified = modified;
         Ok(())
     }
 
-    pub(super) fn resize_node(&mut self, place: usize, size: usize) {
-        let node = &mut self.nodes[place];
-        let (Ok(kept) | Err(kept)) = node.place_of_block(size.div_ceil(CHUNK_BYTES));
+    pub(super) fn resize_node(&mut self, at: usize, size: usize) {
+        let node = &mut self.nodes[at];
+        let (Ok(kept) | Err(kept)) = node.position_of_block(size.div_ceil(CHUNK_BYTES));
         node.blocks.drain(kept..).for_each(|(_, slot)| self.blocks.free(slot));
         // Or every file in turn could keep a list with room for all blocks.
         let mut smaller = Vec::new();
@@ -108,7 +108,7 @@ impl Files {
             node.blocks = smaller;
         }
         // A later extension must read as zeros.
-        if let Ok(last) = node.place_of_block(size / CHUNK_BYTES) {
+        if let Ok(last) = node.position_of_block(size / CHUNK_BYTES) {
             self.blocks.get_mut(node.blocks[last].1)[size % CHUNK_BYTES..].fill(0);
         }
         (node.size, node.inherited) = (size as u64, node.inherited.min(size));

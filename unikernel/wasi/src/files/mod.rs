@@ -17,7 +17,7 @@ pub(crate) use image::Image;
 #[cfg(feature = "testing")]
 pub(crate) use image::write_leb128;
 pub use image::{ImageError, append_files};
-pub(crate) use paths::{Place, is_key, is_service};
+pub(crate) use paths::{Location, is_key, is_service};
 
 use crate::errno::{Errno, require};
 use crate::heap;
@@ -93,12 +93,12 @@ impl Files {
     }
 
     /// Where a node is in `nodes`, or where it would have to be inserted.
-    fn place(&self, inode: Inode) -> Result<usize, usize> {
+    fn position(&self, inode: Inode) -> Result<usize, usize> {
         self.nodes.binary_search_by_key(&inode, |node| node.inode)
     }
 
     /// The same for `names`.
-    fn place_of_name(&self, parent: Inode, name: &[u8]) -> Result<usize, usize> {
+    fn position_of_name(&self, parent: Inode, name: &[u8]) -> Result<usize, usize> {
         self.names.binary_search_by(|inode| {
             let other = self.metadata(*inode);
             (other.parent, other.name).cmp(&(parent, name))
@@ -106,13 +106,13 @@ impl Files {
     }
 
     pub(crate) fn exists(&self, inode: Inode) -> bool {
-        self.place(inode).is_ok() || self.program.image.entry(inode).is_some()
+        self.position(inode).is_ok() || self.program.image.entry(inode).is_some()
     }
 
     /// An inode that does not exist is described as an empty file that was removed.
     pub(crate) fn metadata(&self, inode: Inode) -> Metadata<'_> {
-        if let Ok(place) = self.place(inode) {
-            let Node { parent, ref name, is_directory, size, modified, .. } = self.nodes[place];
+        if let Ok(position) = self.position(inode) {
+            let Node { parent, ref name, is_directory, size, modified, .. } = self.nodes[position];
             return Metadata { parent, name, is_directory, size, modified };
         }
         self.program.image.entry(inode).map_or_else(Metadata::default, |entry| Metadata {
@@ -125,53 +125,58 @@ impl Files {
     }
 
     fn find(&self, parent: Inode, name: &[u8]) -> Option<Inode> {
-        match self.place_of_name(parent, name) {
-            Ok(place) => Some(self.names[place]),
-            Err(_) => self.program.image.find(parent, name).filter(|it| self.place(*it).is_err()),
+        match self.position_of_name(parent, name) {
+            Ok(position) => Some(self.names[position]),
+            Err(_) => {
+                self.program.image.find(parent, name).filter(|it| self.position(*it).is_err())
+            }
         }
     }
 
     /// The lowest inode in a directory from `from` on. This order is not disturbed by changes to others.
     pub(crate) fn next_child(&self, parent: Inode, from: Inode) -> Option<Inode> {
-        let shared = self.program.image.children(parent, from).find(|it| self.place(*it).is_err());
-        let (Ok(first) | Err(first)) = self.place(from);
+        let shared =
+            self.program.image.children(parent, from).find(|it| self.position(*it).is_err());
+        let (Ok(first) | Err(first)) = self.position(from);
         let own = self.nodes[first..].iter().find(|node| node.parent == parent);
         shared.into_iter().chain(own.map(|node| node.inode)).min()
     }
 
-    /// Adds a node whose name is free, and returns its place.
+    /// Adds a node whose name is free, and returns its position.
     fn insert(&mut self, node: Node) -> Result<usize, Errno> {
         require(self.nodes.len() < self.nodes_max, Errno::NoSpc)?;
         heap::reserve(&mut self.nodes, 1)?;
         heap::reserve(&mut self.names, 1)?;
-        let (Ok(place) | Err(place)) = self.place(node.inode);
-        self.nodes.insert(place, node);
-        self.add_name(place);
-        Ok(place)
+        let (Ok(position) | Err(position)) = self.position(node.inode);
+        self.nodes.insert(position, node);
+        self.add_name(position);
+        Ok(position)
     }
 
-    fn add_name(&mut self, place: usize) {
-        let node = &self.nodes[place];
-        if let (Err(place), true) =
-            (self.place_of_name(node.parent, &node.name), node.parent != NOWHERE)
+    fn add_name(&mut self, position: usize) {
+        let node = &self.nodes[position];
+        if let (Err(position), true) =
+            (self.position_of_name(node.parent, &node.name), node.parent != NOWHERE)
         {
-            self.names.insert(place, node.inode);
+            self.names.insert(position, node.inode);
         }
     }
 
     /// Takes a node out of its directory.
-    fn remove_name(&mut self, place: usize) {
-        if let Ok(place) = self.place_of_name(self.nodes[place].parent, &self.nodes[place].name) {
-            self.names.remove(place);
+    fn remove_name(&mut self, position: usize) {
+        if let Ok(position) =
+            self.position_of_name(self.nodes[position].parent, &self.nodes[position].name)
+        {
+            self.names.remove(position);
         }
-        self.nodes[place].parent = NOWHERE;
+        self.nodes[position].parent = NOWHERE;
     }
 
-    /// The place of the node of an inode, which is made from the image's entry if there is none yet.
+    /// The position of the node of an inode, which is made from the image's entry if there is none yet.
     fn own(&mut self, inode: Inode) -> Result<usize, Errno> {
         require(inode >= image::FIRST, Errno::Perm)?;
-        if let Ok(place) = self.place(inode) {
-            return Ok(place);
+        if let Ok(position) = self.position(inode) {
+            return Ok(position);
         }
         let Metadata { parent, name, is_directory, size, .. } = self.metadata(inode);
         let (name, inherited) = (heap::copy(name)?, size as usize);
@@ -192,16 +197,16 @@ impl Files {
     }
 
     pub(crate) fn set_modified(&mut self, inode: Inode, modified: u64) -> Result<(), Errno> {
-        let place = self.own(inode)?;
-        self.nodes[place].modified = modified;
+        let position = self.own(inode)?;
+        self.nodes[position].modified = modified;
         Ok(())
     }
 
     /// Removes the name of a file, or of an empty directory. [Release](Self::release) it unless it is open.
     pub(crate) fn remove(&mut self, inode: Inode, is_directory: bool) -> Result<(), Errno> {
         self.check_removal(inode, is_directory)?;
-        let place = self.own(inode)?;
-        self.remove_name(place);
+        let position = self.own(inode)?;
+        self.remove_name(position);
         Ok(())
     }
 
@@ -214,14 +219,15 @@ impl Files {
 
     /// Frees an inode that is not open, if it has been removed.
     pub(crate) fn release(&mut self, inode: Inode) {
-        let Some(place) = self.place(inode).ok().filter(|it| self.nodes[*it].parent == NOWHERE)
+        let Some(position) =
+            self.position(inode).ok().filter(|it| self.nodes[*it].parent == NOWHERE)
         else {
             return;
         };
-        self.resize_node(place, 0);
+        self.resize_node(position, 0);
         // Otherwise the node remains, to hide the image's entry.
         if inode >= self.program.image.end() {
-            self.nodes.remove(place);
+            self.nodes.remove(position);
         }
     }
 
@@ -244,13 +250,13 @@ impl Files {
         let name = heap::copy(name)?;
         self.own(inode)?;
         if let Some(replaced) = replaced {
-            let place = self.own(replaced)?;
-            self.remove_name(place);
+            let position = self.own(replaced)?;
+            self.remove_name(position);
         }
-        let place = self.own(inode)?;
-        self.remove_name(place);
-        (self.nodes[place].parent, self.nodes[place].name) = (parent, name);
-        self.add_name(place);
+        let position = self.own(inode)?;
+        self.remove_name(position);
+        (self.nodes[position].parent, self.nodes[position].name) = (parent, name);
+        self.add_name(position);
         Ok(replaced)
     }
 

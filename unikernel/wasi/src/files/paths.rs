@@ -6,7 +6,7 @@ use super::{Files, Inode, KV, NET};
 use crate::errno::{Errno, require};
 
 #[derive(Clone, Copy)]
-pub(crate) enum Place<'a> {
+pub(crate) enum Location<'a> {
     /// A file or directory. It has no `entry` (parent and name) if the path ends with `.` or `..`.
     Found { inode: Inode, entry: Option<(Inode, &'a [u8])> },
     /// A free name. Only a directory can have it if the path ends with a slash.
@@ -19,7 +19,7 @@ pub(crate) enum Place<'a> {
 
 impl Files {
     /// Follows a path from a directory, which it cannot leave.
-    pub(crate) fn resolve<'a>(&self, start: Inode, path: &'a [u8]) -> Result<Place<'a>, Errno> {
+    pub(crate) fn resolve<'a>(&self, start: Inode, path: &'a [u8]) -> Result<Location<'a>, Errno> {
         require(!path.contains(&0), Errno::Inval)?;
         require(self.metadata(start).is_directory, Errno::NotDir)?;
         require(!path.is_empty() && !self.metadata(start).is_removed(), Errno::NoEnt)?;
@@ -35,8 +35,8 @@ impl Files {
                 b"." => (inode, None),
                 b".." if inode == start => return Err(Errno::Perm),
                 b".." => (directory.parent, None),
-                _ if inode == KV && is_key(rest) => return Ok(Place::Key(rest)),
-                _ if inode == NET && is_service(rest) => return Ok(Place::Service(rest)),
+                _ if inode == KV && is_key(rest) => return Ok(Location::Key(rest)),
+                _ if inode == NET && is_service(rest) => return Ok(Location::Service(rest)),
                 _ if inode == NET => return Err(Errno::NoEnt),
                 _ if inode == KV || name.len() > WASI_NAME_MAX_BYTES => {
                     return Err(Errno::NameTooLong);
@@ -45,12 +45,15 @@ impl Files {
                     Some(child) => (child, Some((inode, name))),
                     None => {
                         require(rest[name.len()..].iter().all(|byte| *byte == b'/'), Errno::NoEnt)?;
-                        return Ok(Place::Free { entry: (inode, name), has_slash: rest != name });
+                        return Ok(Location::Free {
+                            entry: (inode, name),
+                            has_slash: rest != name,
+                        });
                     }
                 },
             };
         }
-        Ok(Place::Found { inode, entry })
+        Ok(Location::Found { inode, entry })
     }
 }
 

@@ -31,7 +31,7 @@ impl Files {
         for _ in 0..l.count(self.nodes_max, "inodes") {
             let node = self.load_node(l, &mut is_claimed)?;
             let lowest = self.nodes.last().map_or(FIRST, |last| last.inode + 1);
-            let is_free = self.place_of_name(node.parent, &node.name).is_err();
+            let is_free = self.position_of_name(node.parent, &node.name).is_err();
             check(is_free && (lowest..self.next_inode).contains(&node.inode), "inode")?;
             self.insert(node).map_err(|_| SnapshotError::OutOfMemory)?;
         }
@@ -77,7 +77,9 @@ impl Files {
                 || self.metadata(node.parent).is_directory
                     && !self.metadata(node.parent).is_removed()
                     && !matches!(node.parent, KV | NET)
-                    && image.find(node.parent, &node.name).is_none_or(|it| self.place(it).is_ok())
+                    && image
+                        .find(node.parent, &node.name)
+                        .is_none_or(|it| self.position(it).is_ok())
                     && self.find(node.parent, &node.name) == Some(node.inode);
             let keeps_kind =
                 image.entry(node.inode).is_none_or(|it| it.is_directory == node.is_directory);

@@ -40,7 +40,7 @@ pub struct Streams {
     backlogs: [Option<u8>; WASI_LISTENERS_MAX],
     /// Whether the owner has done something that a blocked call may be waiting for.
     pub(crate) has_changed: bool,
-    /// No stream before this place has anything to report.
+    /// No stream before this position has anything to report.
     first_notice: usize,
 }
 
@@ -144,9 +144,9 @@ impl Streams {
 
     /// Passes all output, if there is any, to `take`, which returns how many bytes it has consumed.
     pub fn receive(&mut self, id: StreamId, take: &mut dyn FnMut(&[u8]) -> usize) {
-        let Some(place) = self.place(id) else { return };
+        let Some(position) = self.position(id) else { return };
         // Where the ring wraps is not part of the state, so the owner must not see it.
-        let output = self.streams[place].output.make_contiguous();
+        let output = self.streams[position].output.make_contiguous();
         let count = if output.is_empty() { 0 } else { take(output).min(output.len()) };
         if count > 0
             && let Some(stream) = self.for_owner(id)
@@ -203,18 +203,18 @@ impl Streams {
             + self.streams.iter().map(owned).sum::<usize>()
     }
 
-    fn place(&self, id: StreamId) -> Option<usize> {
+    fn position(&self, id: StreamId) -> Option<usize> {
         self.streams.binary_search_by_key(&id.0, |stream| stream.id).ok()
     }
 
     fn get(&self, id: StreamId) -> Option<&Stream> {
-        Some(&self.streams[self.place(id)?])
+        Some(&self.streams[self.position(id)?])
     }
 
     fn get_mut(&mut self, id: StreamId) -> Option<&mut Stream> {
-        let place = self.place(id)?;
-        self.first_notice = self.first_notice.min(place);
-        Some(&mut self.streams[place])
+        let position = self.position(id)?;
+        self.first_notice = self.first_notice.min(position);
+        Some(&mut self.streams[position])
     }
 
     fn for_owner(&mut self, id: StreamId) -> Option<&mut Stream> {
@@ -236,9 +236,9 @@ impl Streams {
         Ok(StreamId(self.next_id - 1))
     }
 
-    fn remove_if_unused(&mut self, place: usize) {
-        if self.streams[place].is_released && self.streams[place].holder == Holder::Nobody {
-            self.streams.remove(place);
+    fn remove_if_unused(&mut self, position: usize) {
+        if self.streams[position].is_released && self.streams[position].holder == Holder::Nobody {
+            self.streams.remove(position);
             if self.streams.is_empty() {
                 self.streams = Vec::new();
             }
@@ -342,17 +342,17 @@ impl Streams {
     /// The program lets go of a stream. Its output is still delivered, even before a reset.
     pub(crate) fn release(&mut self, id: StreamId, resets: bool) {
         self.shut_down(id, true, true);
-        let Some(place) = self.place(id) else { return };
-        let stream = &mut self.streams[place];
+        let Some(position) = self.position(id) else { return };
+        let stream = &mut self.streams[position];
         stream.holder = Holder::Nobody;
         stream.is_reset |= resets || !stream.service.is_empty();
-        self.remove_if_unused(place);
+        self.remove_if_unused(position);
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<Output<'_>> {
         loop {
-            let place = self.first_notice;
-            let stream = self.streams.get_mut(place)?;
+            let position = self.first_notice;
+            let stream = self.streams.get_mut(position)?;
             let (id, is_reset, notices) =
                 (StreamId(stream.id), stream.is_reset, &mut stream.notices);
             let has_ended = is_reset || stream.has_input_ended && stream.has_output_ended;
@@ -360,7 +360,7 @@ impl Streams {
                 self.first_notice += 1;
             } else if core::mem::take(&mut notices.open) && !is_reset && !stream.service.is_empty()
             {
-                let service = str::from_utf8(&self.streams[place].service).unwrap_or_default();
+                let service = str::from_utf8(&self.streams[position].service).unwrap_or_default();
                 return Some(Output::Open { stream: id, service });
             } else if core::mem::take(&mut notices.readable) {
                 return Some(Output::Readable(id));
@@ -368,7 +368,7 @@ impl Streams {
                 return Some(Output::Writable(id));
             } else if has_ended && stream.output.is_empty() {
                 stream.is_released = true;
-                self.remove_if_unused(place);
+                self.remove_if_unused(position);
                 return Some(Output::Closed { stream: id, is_reset });
             } else {
                 self.first_notice += 1;

@@ -70,14 +70,14 @@ impl Streams {
         check(lowest <= self.next_id, "stream")?;
         let mut holders = heap::zeros(WASI_LISTENERS_MAX + self.streams.len())?;
         for descriptor in descriptors.iter() {
-            let place = match descriptor.target {
+            let position = match descriptor.target {
                 Target::Listener(listener) => usize::from(listener),
                 Target::Stream(id) => {
-                    WASI_LISTENERS_MAX + self.place(id).ok_or(Inconsistent("descriptor"))?
+                    WASI_LISTENERS_MAX + self.position(id).ok_or(Inconsistent("descriptor"))?
                 }
                 _ => continue,
             };
-            holders[place] = holders[place].saturating_add(1);
+            holders[position] = holders[position].saturating_add(1);
         }
         let listeners = self.backlogs.iter().map(Option::is_some);
         let expected =

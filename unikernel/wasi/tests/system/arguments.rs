@@ -91,14 +91,14 @@ fn bad_addresses_and_descriptors() {
         let expected = (*name == "path_readlink").then_some(INVAL);
         assert_eq!(prepared(&program).call(name, arguments).err(), expected, "{name}");
         let mut puppet = prepared(&program);
-        let mut call = |place: usize, value| {
+        let mut call = |index: usize, value| {
             let mut arguments = arguments.to_vec();
-            arguments[place] = value;
+            arguments[index] = value;
             puppet.call(name, &arguments)
         };
-        for place in *addresses {
+        for index in *addresses {
             for address in [MEMORY_BYTES, MEMORY_BYTES + 1, u32::MAX.into()] {
-                assert_eq!(call(*place, address), Err(FAULT), "{name} {place}");
+                assert_eq!(call(*index, address), Err(FAULT), "{name} {index}");
             }
         }
         if ["fd_", "path_", "sock_"].iter().any(|prefix| name.starts_with(prefix)) {
@@ -114,10 +114,10 @@ fn bad_addresses_and_descriptors() {
 fn extreme_values_in_every_position_cost_bounded_fuel() {
     let program = program();
     for (name, arguments, _) in CALLS {
-        for place in 0..arguments.len() {
+        for index in 0..arguments.len() {
             for value in [0, 1, 3, 4, 5, 6, MEMORY_BYTES - 1, 1 << 31, i64::MAX as u64, u64::MAX] {
                 let (mut puppet, mut arguments) = (prepared(&program), arguments.to_vec());
-                arguments[place] = value;
+                arguments[index] = value;
                 testing::begin(&mut puppet.process, name, &arguments);
                 let before = puppet.process.fuel_used();
                 let status = puppet.process.run(1_000, puppet.now);

@@ -66,9 +66,9 @@ fn a_file_that_is_cut_or_changed_is_not_restored() {
     let restores =
         |file: &[u8]| Archive::decode(file).and_then(|it| it.restore(puppet.now)).is_ok();
     assert!(restores(&file));
-    for place in (0..file.len()).step_by(37) {
+    for index in (0..file.len()).step_by(37) {
         let mut changed = file.clone();
-        changed[place] ^= 1;
-        assert!(!restores(&changed) && !restores(&file[..place]), "{place}");
+        changed[index] ^= 1;
+        assert!(!restores(&changed) && !restores(&file[..index]), "{index}");
     }
 }

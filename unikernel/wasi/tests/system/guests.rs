@@ -132,11 +132,11 @@ fn execute<'a: 'b, 'b>(
     Reply::Done
 }
 
-/// Plays a story twice: the second time in random slices, and with random moves. Both end in one state.
-fn play(name: &str, story: impl Fn(&mut Owner)) {
+/// Plays a scenario twice: the second time in random slices, and with random moves. Both end in one state.
+fn play(name: &str, scenario: impl Fn(&mut Owner)) {
     let digests = [None, Some(Prng::new(1))].map(|chaos| {
         let mut owner = Owner { chaos, ..Owner::start(name, "two words", Limits::default()) };
-        story(&mut owner);
+        scenario(&mut owner);
         assert_eq!(owner.process.usage().unsupported_calls, 0);
         owner.process.digest(owner.now).unwrap()
     });

@@ -85,10 +85,10 @@ fn every_damaged_byte_is_noticed_and_every_forged_one_is_harmless() {
         |record: &[u8]| testing::restorer_with_chunks(&mut process, limits).finish(record, START);
     assert_eq!(restore(&[&record[..], &[0]].concat()).err(), Some(Damaged));
     let mut accepted = 0;
-    for place in 0..record.len() - 32 {
-        assert!(restore(&record[..place]).is_err());
+    for index in 0..record.len() - 32 {
+        assert!(restore(&record[..index]).is_err());
         let mut forged = record.clone();
-        forged[place] ^= [1, 2, 0x80][place % 3];
+        forged[index] ^= [1, 2, 0x80][index % 3];
         assert!(restore(&forged).is_err());
         let (contents, digest) = forged.split_last_chunk_mut().unwrap();
         *digest = Digest::of(contents).0;

@@ -42,7 +42,7 @@ pub const NONBLOCK: u64 = 4 << 8;
 pub const LISTENER: u64 = 3;
 pub const ROOT: u64 = 4;
 
-/// Places in the puppet's memory.
+/// Addresses in the puppet's memory.
 pub const RESULT: u64 = 128;
 pub const VECTOR: u64 = 256;
 pub const PATH: u64 = 1_024;

@@ -102,7 +102,7 @@ fn load_across<'a, A: Access>(
     address: usize,
 ) -> Exit {
     let byte = |at: usize| u64::from(m.memory.chunk(at / CHUNK_BYTES)[at % CHUNK_BYTES]);
-    let bits = (0..A::BYTES).fold(0, |bits, place| bits | byte(address + place) << (8 * place));
+    let bits = (0..A::BYTES).fold(0, |bits, index| bits | byte(address + index) << (8 * index));
     produce::<Dispatch>(m, code, s, A::decode(&bits.to_le_bytes()))
 }
 

@@ -152,12 +152,12 @@ fn read_tables(instance: &mut Instance, r: &mut Reader<'_>) -> Result<()> {
             return Err(TooLarge("table elements"));
         }
         heap::extend_to(&mut instance.tables[index].elements, size)?;
-        for place in 0..size {
+        for position in 0..size {
             let element = r.u32()?;
             if !instance.is_valid(Value::from_bits(ty.element, element.into())) {
                 return Err(Inconsistent("table element"));
             }
-            instance.tables[index].elements[place] = element;
+            instance.tables[index].elements[position] = element;
         }
     }
     Ok(())

@@ -140,8 +140,8 @@ impl Parser {
         let ty = FuncType { params: lists.0, results: lists.1 };
         let found = distinct_types.binary_search_by(|other| module.func_type(*other).cmp(&ty));
         let canonical = match found {
-            Ok(place) => distinct_types[place],
-            Err(place) => budget.insert(distinct_types, place, index).map(|()| index)?,
+            Ok(position) => distinct_types[position],
+            Err(position) => budget.insert(distinct_types, position, index).map(|()| index)?,
         };
         let (params, results) = (params.len() as u8, results.len() as u8);
         budget
@@ -205,10 +205,11 @@ impl Parser {
             ExternKind::Memory => r.index(module.memory.iter().len(), "unknown memory")?,
             ExternKind::Global => r.index(module.globals.len(), "unknown global")?,
         };
-        let place = self.module.find_export(name).err().ok_or(Invalid("duplicate export name"))?;
+        let position =
+            self.module.find_export(name).err().ok_or(Invalid("duplicate export name"))?;
         let name = self.budget.push_str(&mut self.module.strings, name)?;
         let entry = ExportEntry { name, kind, index: index as u32 };
-        self.budget.insert(&mut self.module.exports, place, entry)
+        self.budget.insert(&mut self.module.exports, position, entry)
     }
 
     /// Reads the index of a function, and allows `ref.func` to name it.

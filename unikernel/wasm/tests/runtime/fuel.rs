@@ -95,8 +95,8 @@ fn overlapping_copies_across_chunks_match_memmove() {
     let mut instance = instance(text, Limits::default());
     let mut model: Vec<u8> = (0..65_536_u32).map(|index| (index % 251) as u8).collect();
     instance.memory_mut().write(0, &model).unwrap();
-    let places = [0, 1, 4_095, 4_096, 4_097, 9_000];
-    for (to, from) in places.into_iter().flat_map(|to| places.map(|from| (to, from))) {
+    let indices = [0, 1, 4_095, 4_096, 4_097, 9_000];
+    for (to, from) in indices.into_iter().flat_map(|to| indices.map(|from| (to, from))) {
         for length in [0, 1, 4_096, 12_289] {
             call(&mut instance, "copy", &[to, from, length].map(|it| it as i32)).unwrap();
             model.copy_within(from..from + length, to);

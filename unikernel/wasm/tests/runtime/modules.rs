@@ -132,14 +132,14 @@ fn a_module_that_is_cut_anywhere_is_truncated_unless_what_remains_is_complete() 
 fn the_outcome_does_not_depend_on_the_pieces() {
     let whole = assemble(SAMPLE);
     assert_eq!(module(SAMPLE).digest(), Digest::of(&whole));
-    for place in 0..whole.len() {
+    for index in 0..whole.len() {
         let mut changed = whole.clone();
-        changed[place] ^= 0x41;
+        changed[index] ^= 0x41;
         let outcomes = [1, 7, usize::MAX].map(|size| {
             let module = translate_in_pieces(&changed, size, &Limits::default());
             module.map(|it| (it.digest(), it.heap_bytes(), it.function_name(1).map(str::to_owned)))
         });
-        assert!(outcomes[0] == outcomes[1] && outcomes[1] == outcomes[2], "{place}: {outcomes:?}");
+        assert!(outcomes[0] == outcomes[1] && outcomes[1] == outcomes[2], "{index}: {outcomes:?}");
     }
 }
 

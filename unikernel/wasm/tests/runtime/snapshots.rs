@@ -108,11 +108,11 @@ fn missing_outdated_and_surplus_chunks_are_noticed() {
 fn any_damage_to_a_record_is_noticed() {
     let mut original = waiting();
     let record = original.save_state().unwrap();
-    for place in 0..record.len() {
+    for index in 0..record.len() {
         let mut damaged = record.clone();
-        damaged[place] ^= 1;
-        assert!(restore(&mut original, &damaged).is_err(), "{place}");
-        assert_eq!(restore(&mut original, &record[..place]).err(), Some(SnapshotError::Damaged));
+        damaged[index] ^= 1;
+        assert!(restore(&mut original, &damaged).is_err(), "{index}");
+        assert_eq!(restore(&mut original, &record[..index]).err(), Some(SnapshotError::Damaged));
     }
     assert!(restore(&mut original, &[&record[..], &[0]].concat()).is_err());
     let other = Restorer::new(module("(module)"), Limits::default()).unwrap();

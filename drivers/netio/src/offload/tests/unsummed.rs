@@ -32,7 +32,7 @@ fn send(bench: &mut Bench, frame: &[u8], segment_bytes: u16) -> Vec<Outgoing> {
 }
 
 #[test]
-fn the_processor_computes_checksums_that_the_card_does_not() {
+fn the_processor_computes_checksums_that_the_nic_does_not() {
     for is_ipv6 in [false, true] {
         let mut bench = Bench::new();
         let syn = Segment { flags: SYN, ..Segment::new(is_ipv6, &[]) };
@@ -49,16 +49,16 @@ fn the_processor_computes_checksums_that_the_card_does_not() {
 }
 
 #[test]
-fn the_card_is_told_where_the_checksum_goes() {
+fn the_nic_is_told_where_the_checksum_goes() {
     for (is_ipv6, tcp) in [(false, 34_u16), (true, 54)] {
-        let mut bench = Bench::with_card(CHECKSUMS);
+        let mut bench = Bench::with_nic(CHECKSUMS);
         let segment = nth(is_ipv6, 3);
         let sent = send(&mut bench, &unsummed(&segment), MSS);
         assert_eq!(
             sent[0].offload,
             TransmitOffload::Checksum(PartialChecksum { start: tcp, offset: 16 })
         );
-        // The card's part (virtio 1.2, 5.1.6.2): the sum of everything that follows, including the field.
+        // The NIC's part (virtio 1.2, 5.1.6.2): the sum of everything that follows, including the field.
         let mut frame = sent[0].frame.to_vec();
         let sum = crate::testing::checksum(&frame[usize::from(tcp)..]);
         let field = usize::from(tcp) + CHECKSUM;
@@ -79,8 +79,8 @@ fn it_is_cut_into_what_the_stack_says_and_otherwise_not_at_all() {
     let used = bench.engine.status().used;
     assert_eq!((used.cut_here, used.cut_into, used.summed_here), (1, 3, 1));
 
-    let card = OffloadSet { transmit_tso_ipv4: true, ..CHECKSUMS };
-    let mut bench = Bench::with_card(card);
+    let nic = OffloadSet { transmit_tso_ipv4: true, ..CHECKSUMS };
+    let mut bench = Bench::with_nic(nic);
     let sent = send(&mut bench, &large, MSS);
     assert!(
         matches!(sent[..], [Outgoing { offload: TransmitOffload::Segment(..), .. }]),
@@ -91,13 +91,13 @@ fn it_is_cut_into_what_the_stack_says_and_otherwise_not_at_all() {
 
 #[test]
 fn what_is_no_tcp_is_left_alone() {
-    let mut bench = Bench::with_card(CHECKSUMS);
+    let mut bench = Bench::with_nic(CHECKSUMS);
     let sent = send(&mut bench, &[7; 900], MSS);
     assert_eq!((&sent[0].frame[..], sent[0].offload), (&[7; 900][..], TransmitOffload::None));
 }
 
 #[test]
-fn arrivals_are_believed_if_the_card_or_their_checksum_says_so() {
+fn arrivals_are_believed_if_the_nic_or_their_checksum_says_so() {
     let mut bench = Bench::new();
     for is_ipv6 in [false, true] {
         let right = nth(is_ipv6, 1).frame();
@@ -105,7 +105,7 @@ fn arrivals_are_believed_if_the_card_or_their_checksum_says_so() {
         *wrong.last_mut().expect("it has payload") ^= 1;
         assert!(bench.engine.accepts(&right, false));
         assert!(!bench.engine.accepts(&wrong, false));
-        // A checksum that another machine on this host has left to its card cannot be verified.
+        // A checksum that another machine on this host has left to its NIC cannot be verified.
         assert!(bench.engine.accepts(&unsummed(&nth(is_ipv6, 1)), true));
     }
     let mut fragment = nth(false, 1).frame();
@@ -147,18 +147,18 @@ fn a_stack_that_verifies_nothing_gets_segments_without_sums() {
 proptest! {
     /// For any malformed frame: it is sent once or segmented, and no buffer is lost.
     #[test]
-    fn frames_that_lie_do_no_harm(
+    fn malformed_frames_are_survived(
         is_ipv6 in any::<bool>(),
         changes in proptest::collection::vec((0..90_usize, any::<u8>()), 0..4),
         length in 0..=1_100_usize,
         segment_bytes in any::<u16>(),
-        card in any::<bool>(),
+        nic in any::<bool>(),
     ) {
-        let mut bench = if card { Bench::with_card(CHECKSUMS) } else { Bench::new() };
+        let mut bench = if nic { Bench::with_nic(CHECKSUMS) } else { Bench::new() };
         let mut bytes = nth(is_ipv6, 1).frame();
-        changes.into_iter().for_each(|(place, byte)| bytes[place] = byte);
+        changes.into_iter().for_each(|(index, byte)| bytes[index] = byte);
         bytes.truncate(length);
-        bench.engine.accepts(&bytes, card);
+        bench.engine.accepts(&bytes, nic);
         let frame = bench.frame(&bytes);
         let mut sent = 0;
         let segment_bytes = NonZeroU16::new(segment_bytes);

@@ -16,20 +16,20 @@ const EVENT_DESCRIPTOR: u32 = 2 << 16;
 
 /// A position in the ring, and its wrap counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Place {
+struct Cursor {
     index: u16,
     wrap: bool,
 }
 
-impl Place {
-    const START: Place = Place { index: 0, wrap: true };
+impl Cursor {
+    const START: Cursor = Cursor { index: 0, wrap: true };
 
-    fn behind(self, descriptors: u16, size: u16) -> Place {
+    fn behind(self, descriptors: u16, size: u16) -> Cursor {
         let index = self.index + descriptors;
         if index >= size {
-            Place { index: index - size, wrap: !self.wrap }
+            Cursor { index: index - size, wrap: !self.wrap }
         } else {
-            Place { index, ..self }
+            Cursor { index, ..self }
         }
     }
 
@@ -38,16 +38,16 @@ impl Place {
     }
 }
 
-/// See the module.
+/// The device's state of a packed ring.
 #[derive(Debug)]
 pub(super) struct PackedSide {
     memory: DriverMemory,
     addresses: RingAddresses,
     size: u16,
     has_event_index: bool,
-    taken: Place,
-    used: Place,
-    announced: Place,
+    taken: Cursor,
+    used: Cursor,
+    announced: Cursor,
     /// The flags of the first unpublished completion. They are written last.
     withheld: Option<u16>,
     /// Number of descriptors of each chain, by ID, when it was fetched.
@@ -62,26 +62,26 @@ impl PackedSide {
             addresses,
             size,
             has_event_index,
-            taken: Place::START,
-            used: Place::START,
-            announced: Place::START,
+            taken: Cursor::START,
+            used: Cursor::START,
+            announced: Cursor::START,
             withheld: None,
             lengths: std::vec![1; usize::from(size)],
             completions: 0,
         }
     }
 
-    fn descriptor(&self, place: Place) -> u64 {
-        self.addresses.descriptors + 16 * u64::from(place.index)
+    fn descriptor(&self, cursor: Cursor) -> u64 {
+        self.addresses.descriptors + 16 * u64::from(cursor.index)
     }
 
-    fn flags(&self, place: Place) -> u16 {
-        self.memory.u16_at(self.descriptor(place) + 14).load(Ordering::Acquire)
+    fn flags(&self, cursor: Cursor) -> u16 {
+        self.memory.u16_at(self.descriptor(cursor) + 14).load(Ordering::Acquire)
     }
 
-    fn is_available(&self, place: Place) -> bool {
-        let flags = self.flags(place);
-        (flags & AVAILABLE != 0) == place.wrap && (flags & USED != 0) != place.wrap
+    fn is_available(&self, cursor: Cursor) -> bool {
+        let flags = self.flags(cursor);
+        (flags & AVAILABLE != 0) == cursor.wrap && (flags & USED != 0) != cursor.wrap
     }
 
     pub(super) fn has_available(&self) -> bool {
@@ -90,13 +90,13 @@ impl PackedSide {
 
     /// Number of available chains.
     pub(super) fn available(&self) -> u16 {
-        let (mut place, mut chains) = (self.taken, 0);
+        let (mut cursor, mut chains) = (self.taken, 0);
         for _ in 0..self.size {
-            if !self.is_available(place) {
+            if !self.is_available(cursor) {
                 break;
             }
-            chains += u16::from(self.flags(place) & NEXT == 0);
-            place = place.behind(1, self.size);
+            chains += u16::from(self.flags(cursor) & NEXT == 0);
+            cursor = cursor.behind(1, self.size);
         }
         chains
     }
@@ -153,14 +153,14 @@ impl PackedSide {
     }
 
     /// Whether the newly published descriptors include the one that the driver waits for.
-    fn has_passed(&self, old: Place, event: u32) -> bool {
-        let mut place = old;
+    fn has_passed(&self, old: Cursor, event: u32) -> bool {
+        let mut cursor = old;
         loop {
-            if place.event_word() == event {
+            if cursor.event_word() == event {
                 return true;
             }
-            place = place.behind(1, self.size);
-            if place == self.used {
+            cursor = cursor.behind(1, self.size);
+            if cursor == self.used {
                 return false;
             }
         }
@@ -182,11 +182,11 @@ impl PackedSide {
     /// Pretends that this many completions were written: marks as many descriptors after the last valid
     /// completion as used.
     pub(super) fn raw_announce(&mut self, index: u16) {
-        let mut place = self.announced;
+        let mut cursor = self.announced;
         for _ in 0..index.wrapping_sub(self.completions).min(self.size) {
-            let flags = if place.wrap { AVAILABLE | USED } else { 0 };
-            self.memory.u16_at(self.descriptor(place) + 14).store(flags, Ordering::Release);
-            place = place.behind(1, self.size);
+            let flags = if cursor.wrap { AVAILABLE | USED } else { 0 };
+            self.memory.u16_at(self.descriptor(cursor) + 14).store(flags, Ordering::Release);
+            cursor = cursor.behind(1, self.size);
         }
     }
 

@@ -9,7 +9,7 @@ use crate::queue::{RingAddresses, notification_wanted};
 const NO_INTERRUPT: u16 = 1;
 const NO_NOTIFY: u16 = 1;
 
-/// See the module.
+/// The device's state of a split ring.
 #[derive(Debug)]
 pub(super) struct SplitSide {
     memory: DriverMemory,

@@ -247,8 +247,8 @@ impl virtio_drivers::transport::Transport for PciDevice {
         driver_area: PhysAddr,
         device_area: PhysAddr,
     ) {
-        let Some(place) = self.notify_offsets.get_mut(usize::from(queue)) else { return };
-        *place = None;
+        let Some(slot) = self.notify_offsets.get_mut(usize::from(queue)) else { return };
+        *slot = None;
         self.select(queue);
         let notify_offset = self.notify_offset();
         // A reset also clears the interrupt assignments, including the one for configuration changes.

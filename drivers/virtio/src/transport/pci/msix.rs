@@ -62,10 +62,10 @@ impl Table {
         registers: impl Fn(Window) -> Result<Registers, PciDeviceError>,
     ) -> Result<Table, PciDeviceError> {
         let entries = (capability.private_header & TABLE_SIZE) + 1;
-        let place = pci.read_word(device, capability.offset + 4);
+        let location = pci.read_word(device, capability.offset + 4);
         let window = Window {
-            bar: (place & 7) as u8,
-            offset: place & !7,
+            bar: (location & 7) as u8,
+            offset: location & !7,
             length: u32::from(entries) * ENTRY_BYTES,
         };
         let table = Table { registers: registers(window)?, entries, messages: Vec::new() };

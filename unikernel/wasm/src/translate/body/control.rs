@@ -2,7 +2,7 @@
 
 use base::limits::WASM_NESTING_MAX;
 
-use super::operands::Place;
+use super::operands::Location;
 use super::{Body, Phase, Reader, Result, at_most};
 use crate::code::{Instr, op};
 use crate::error::Problem::{Invalid, Malformed};
@@ -64,7 +64,7 @@ impl Block {
 /// A `br_table` whose targets are being read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BranchTable {
-    index: Place,
+    index: Location,
     /// Without the default.
     targets_left: u32,
     /// Known from the first target on.
@@ -247,12 +247,12 @@ impl Body<'_> {
     fn carry_and_leave(&mut self, index: usize) -> Result<()> {
         let block = self.stacks.blocks[index];
         let (arity, to) = (block.label_types().len(), self.destination(&block));
-        match self.stacks.operands.last().filter(|_| arity == 1).map(|operand| operand.place) {
-            Some(place) if block.kind == Kind::Function => {
-                let a = self.source(place, 0)?;
+        match self.stacks.operands.last().filter(|_| arity == 1).map(|operand| operand.location) {
+            Some(location) if block.kind == Kind::Function => {
+                let a = self.source(location, 0)?;
                 return self.emit(self.reading(op::RETURN_VALUE, a));
             }
-            Some(place) => self.copy(to, place)?,
+            Some(location) => self.copy(to, location)?,
             None => self.move_slots(to, self.top_slot() - arity as u16, arity)?,
         }
         match block.kind {
@@ -296,7 +296,7 @@ impl Body<'_> {
 
     pub(super) fn br_table(&mut self, r: &mut Reader<'_>) -> Result<()> {
         let targets_left = r.u32()?;
-        let index = self.pop_place(ValType::I32)?;
+        let index = self.pop_location(ValType::I32)?;
         self.stacks.phase = Phase::BranchTable(BranchTable { index, targets_left, arity: None });
         Ok(())
     }
@@ -359,7 +359,7 @@ impl Body<'_> {
             return Err(Invalid("type mismatch: an indirect call needs a table of functions"));
         }
         let (params, results) = self.lists(ty);
-        let index = self.pop_place(ValType::I32)?;
+        let index = self.pop_location(ValType::I32)?;
         self.check_top(params)?;
         let arguments = self.pop_settled(params.len())?;
         let instr = Instr::new(op).with_a(self.source(index, 0)?).with_d(table as u8);

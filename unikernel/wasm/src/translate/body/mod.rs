@@ -22,7 +22,7 @@ use crate::error::Problem::Malformed;
 use crate::module::Module;
 use crate::types::ValType;
 use control::{Block, BranchTable, Kind};
-use operands::{Operand, Place, Producer};
+use operands::{Location, Operand, Producer};
 
 /// What the next item of a body is.
 #[derive(Clone, Copy, Default, Debug)]
@@ -131,7 +131,7 @@ impl Body<'_> {
     }
 
     fn instruction(&mut self, r: &mut Reader<'_>) -> Result<()> {
-        let constant = |body: &mut Self, ty, bits| body.push(Some(ty), Place::Constant(bits));
+        let constant = |body: &mut Self, ty, bits| body.push(Some(ty), Location::Constant(bits));
         match r.byte()? {
             0x00 => self.emit(Instr::new(op::UNREACHABLE)).map(|()| self.set_unreachable()),
             0x01 => Ok(()),

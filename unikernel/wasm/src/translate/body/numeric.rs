@@ -1,6 +1,6 @@
 //! Numeric instructions, `select`, and the conditions of branches.
 
-use super::operands::Place;
+use super::operands::Location;
 use super::{Body, Reader, Result};
 use crate::code::{Instr, form, op};
 use crate::error::Problem::Invalid;
@@ -90,10 +90,10 @@ impl Body<'_> {
     /// Translates an opcode from 0x45 to 0xc4, or a saturating conversion.
     pub(super) fn numeric(&mut self, opcode: u8) -> Result<()> {
         let (count, ty, result) = signature(opcode);
-        let last = self.pop_place(ty)?;
+        let last = self.pop_location(ty)?;
         match opcode {
             // `eqz` is followed by `eq`.
-            0x45 | 0x50 => self.binary(opcode + 1, ty, (last, Place::Constant(0)), result),
+            0x45 | 0x50 => self.binary(opcode + 1, ty, (last, Location::Constant(0)), result),
             // Slots are extended with zeros, so `i64.extend_i32_u` and reinterpretations do nothing.
             0xad | 0xbc..=0xbf => self.push(Some(result), last),
             _ if count == 1 => {
@@ -101,7 +101,7 @@ impl Body<'_> {
                 self.produce(self.reading(opcode, a), Some(result))
             }
             _ => {
-                let first = self.pop_place(ty)?;
+                let first = self.pop_location(ty)?;
                 self.binary(opcode, ty, (first, last), result)
             }
         }
@@ -111,14 +111,14 @@ impl Body<'_> {
         &mut self,
         mut opcode: u8,
         ty: ValType,
-        (mut first, mut second): (Place, Place),
+        (mut first, mut second): (Location, Location),
         result: ValType,
     ) -> Result<()> {
-        if let (Place::Constant(_), Some(other)) = (first, exchanged(opcode)) {
+        if let (Location::Constant(_), Some(other)) = (first, exchanged(opcode)) {
             (opcode, first, second) = (other, second, first);
         }
         let a = self.source(first, 0)?;
-        let instr = if let Place::Constant(bits) = second
+        let instr = if let Location::Constant(bits) = second
             && let Some(imm) = immediate(ty, bits)
         {
             self.reading(opcode, a).with_form(form::IMM).with_imm(imm)
@@ -137,7 +137,7 @@ impl Body<'_> {
         if operand.ty.is_some_and(|ty| !ty.is_reference()) {
             return Err(Invalid("type mismatch: ref.is_null needs a reference"));
         }
-        self.binary(op::I32_EQ, I32, (operand.place, Place::Constant(0)), I32)
+        self.binary(op::I32_EQ, I32, (operand.location, Location::Constant(0)), I32)
     }
 
     pub(super) fn typed_select(&mut self, r: &mut Reader<'_>) -> Result<()> {
@@ -148,26 +148,26 @@ impl Body<'_> {
     }
 
     pub(super) fn select(&mut self, declared: Option<ValType>) -> Result<()> {
-        let condition = self.pop_place(I32)?;
+        let condition = self.pop_location(I32)?;
         let second = self.pop(declared)?;
         let first = self.pop(declared.or(second.ty))?;
         let ty = declared.or(second.ty).or(first.ty);
         if declared.is_none() && ty.is_some_and(ValType::is_reference) {
             return Err(Invalid("type mismatch: select needs a type for references"));
         }
-        let (a, b) = (self.source(condition, 0)?, self.source(first.place, 1)?);
-        let c = self.source(second.place, 2)?;
+        let (a, b) = (self.source(condition, 0)?, self.source(first.location, 1)?);
+        let c = self.source(second.location, 2)?;
         self.produce(self.reading(op::SELECT, a).with_b(b).with_c(c), ty)
     }
 
     /// Pops the condition of a branch. If it was just computed by a comparison, the branch takes that over.
     pub(super) fn condition(&mut self) -> Result<Condition> {
-        let place = self.pop_place(I32)?;
-        if let Some(condition) = self.producer_of(place).and_then(comparison) {
+        let location = self.pop_location(I32)?;
+        if let Some(condition) = self.producer_of(location).and_then(comparison) {
             self.retract();
             return Ok(condition);
         }
-        Ok(Condition { op: op::I32_NE, a: self.source(place, 0)?, b: Second::Short(0) })
+        Ok(Condition { op: op::I32_NE, a: self.source(location, 0)?, b: Second::Short(0) })
     }
 
     /// A branch that is taken if the condition holds, without its target.

@@ -14,7 +14,7 @@ const LAZY_OPERANDS: usize = 16;
 const MOVE_SCRATCH: u8 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// The slot of its position in the operand stack.
     Stack(u16),
     /// The slot of a local that has not changed since.
@@ -26,7 +26,7 @@ pub(super) enum Place {
 pub(super) struct Operand {
     /// `None` in unreachable code, where it may be any.
     pub(super) ty: Option<ValType>,
-    pub(super) place: Place,
+    pub(super) location: Location,
 }
 
 /// The last instruction, if all that it does is compute an operand. It may still be rewritten.
@@ -54,14 +54,14 @@ impl Body<'_> {
         self.operand_slot(self.stacks.operands.len())
     }
 
-    pub(super) fn push(&mut self, ty: Option<ValType>, place: Place) -> Result<()> {
+    pub(super) fn push(&mut self, ty: Option<ValType>, location: Location) -> Result<()> {
         let height = self.stacks.operands.len();
         if let Some(old) = height.checked_sub(LAZY_OPERANDS)
-            && matches!(self.stacks.operands[old].place, Place::Local(_))
+            && matches!(self.stacks.operands[old].location, Location::Local(_))
         {
             self.settle(old)?;
         }
-        self.insert(height, Operand { ty, place })
+        self.insert(height, Operand { ty, location })
     }
 
     fn insert(&mut self, height: usize, operand: Operand) -> Result<()> {
@@ -74,7 +74,7 @@ impl Body<'_> {
 
     /// Pushes a value that is in its slot already.
     pub(super) fn push_settled(&mut self, ty: ValType) -> Result<()> {
-        self.push(Some(ty), Place::Stack(self.top_slot()))
+        self.push(Some(ty), Location::Stack(self.top_slot()))
     }
 
     /// Checks the type of the operand at `depth` below the top. Check them from the top down.
@@ -85,7 +85,8 @@ impl Body<'_> {
             if !block.is_unreachable {
                 return Err(TypeMismatch { expected, found: None });
             }
-            return self.insert(block.height, Operand { ty: None, place: Place::Constant(0) });
+            return self
+                .insert(block.height, Operand { ty: None, location: Location::Constant(0) });
         }
         let found = self.stacks.operands[self.stacks.operands.len() - 1 - depth].ty;
         if expected.is_some() && found.is_some() && expected != found {
@@ -99,15 +100,16 @@ impl Body<'_> {
         self.stacks.operands.pop().ok_or(TypeMismatch { expected, found: None })
     }
 
-    pub(super) fn pop_place(&mut self, expected: ValType) -> Result<Place> {
-        Ok(self.pop(Some(expected))?.place)
+    pub(super) fn pop_location(&mut self, expected: ValType) -> Result<Location> {
+        Ok(self.pop(Some(expected))?.location)
     }
 
     /// Puts the operand at `height` into its own slot.
     fn settle(&mut self, height: usize) -> Result<()> {
         let slot = self.operand_slot(height);
-        let place = core::mem::replace(&mut self.stacks.operands[height].place, Place::Stack(slot));
-        self.copy(slot, place)
+        let location =
+            core::mem::replace(&mut self.stacks.operands[height].location, Location::Stack(slot));
+        self.copy(slot, location)
     }
 
     /// Puts the top `count` operands into their own slots, and returns the first of these.
@@ -128,7 +130,7 @@ impl Body<'_> {
     pub(super) fn settle_locals(&mut self, only: Option<u16>) -> Result<()> {
         let count = self.stacks.operands.len();
         for height in count.saturating_sub(LAZY_OPERANDS)..count {
-            if let Place::Local(slot) = self.stacks.operands[height].place
+            if let Location::Local(slot) = self.stacks.operands[height].location
                 && only.is_none_or(|only| only == slot)
             {
                 self.settle(height)?;
@@ -162,12 +164,12 @@ impl Body<'_> {
         let (slot, acc_before) = (self.top_slot(), self.stacks.acc);
         self.emit_into(slot, instr)?;
         self.stacks.producer = u8::try_from(slot).ok().map(|_| Producer { slot, acc_before });
-        self.push(ty, Place::Stack(slot))
+        self.push(ty, Location::Stack(slot))
     }
 
-    /// The last instruction, if it computes the value at `place` and nothing else has used that.
-    pub(super) fn producer_of(&self, place: Place) -> Option<Instr> {
-        self.stacks.producer.filter(|producer| place == Place::Stack(producer.slot))?;
+    /// The last instruction, if it computes the value at `location` and nothing else has used that.
+    pub(super) fn producer_of(&self, location: Location) -> Option<Instr> {
+        self.stacks.producer.filter(|producer| location == Location::Stack(producer.slot))?;
         self.emitter.code.last().copied()
     }
 
@@ -180,28 +182,31 @@ impl Body<'_> {
     }
 
     /// Stores a value that has been popped in a local.
-    pub(super) fn assign(&mut self, slot: u16, place: Place) -> Result<()> {
-        if place == Place::Local(slot) {
+    pub(super) fn assign(&mut self, slot: u16, location: Location) -> Result<()> {
+        if location == Location::Local(slot) {
             return Ok(());
         }
         self.settle_locals(Some(slot))?;
-        match self.producer_of(place) {
+        match self.producer_of(location) {
             Some(instr) => {
                 self.retract();
                 self.emit_into(slot, instr)
             }
-            None => self.copy(slot, place),
+            None => self.copy(slot, location),
         }
     }
 
-    pub(super) fn copy(&mut self, to: u16, place: Place) -> Result<()> {
-        match place {
-            Place::Stack(from) | Place::Local(from) => match (u8::try_from(to), u8::try_from(from))
-            {
-                (Ok(_), Ok(near)) if to != from => self.emit_into(to, self.reading(op::COPY, near)),
-                _ => self.move_slots(to, from, 1),
-            },
-            Place::Constant(bits) => {
+    pub(super) fn copy(&mut self, to: u16, location: Location) -> Result<()> {
+        match location {
+            Location::Stack(from) | Location::Local(from) => {
+                match (u8::try_from(to), u8::try_from(from)) {
+                    (Ok(_), Ok(near)) if to != from => {
+                        self.emit_into(to, self.reading(op::COPY, near))
+                    }
+                    _ => self.move_slots(to, from, 1),
+                }
+            }
+            Location::Constant(bits) => {
                 let instr = match u32::try_from(bits) {
                     Ok(imm) => Instr::new(op::CONST).with_imm(imm),
                     Err(_) => {
@@ -223,13 +228,13 @@ impl Body<'_> {
     }
 
     /// A slot within the window that holds the value; if need be, the scratch slot with the given number.
-    pub(super) fn source(&mut self, place: Place, scratch: u8) -> Result<u8> {
-        match place {
-            Place::Stack(slot @ 0..=255) | Place::Local(slot @ 0..=255) => Ok(slot as u8),
-            Place::Constant(0) => Ok(self.scratch_slot(SCRATCH_SLOTS as u8)),
+    pub(super) fn source(&mut self, location: Location, scratch: u8) -> Result<u8> {
+        match location {
+            Location::Stack(slot @ 0..=255) | Location::Local(slot @ 0..=255) => Ok(slot as u8),
+            Location::Constant(0) => Ok(self.scratch_slot(SCRATCH_SLOTS as u8)),
             _ => {
                 let slot = self.scratch_slot(scratch);
-                self.copy(slot.into(), place).map(|()| slot)
+                self.copy(slot.into(), location).map(|()| slot)
             }
         }
     }

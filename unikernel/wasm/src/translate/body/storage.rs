@@ -1,6 +1,6 @@
 //! Instructions on locals, globals, the memory and tables.
 
-use super::operands::Place;
+use super::operands::Location;
 use super::{Body, Reader, Result};
 use crate::code::{Instr, form, op};
 use crate::error::Problem::{Invalid, Malformed, TypeMismatch, Unsupported};
@@ -41,11 +41,11 @@ impl Body<'_> {
         let index = r.index(self.stacks.locals.len(), "unknown local")?;
         let (ty, slot) = (self.stacks.locals[index], self.local_slot(index));
         if opcode != 0x20 {
-            let place = self.pop_place(ty)?;
-            self.assign(slot, place)?;
+            let location = self.pop_location(ty)?;
+            self.assign(slot, location)?;
         }
         if opcode != 0x21 {
-            self.push(Some(ty), Place::Local(slot))?;
+            self.push(Some(ty), Location::Local(slot))?;
         }
         Ok(())
     }
@@ -62,8 +62,8 @@ impl Body<'_> {
         if !ty.is_mutable {
             return Err(Invalid("a global is immutable"));
         }
-        let place = self.pop_place(ty.value)?;
-        let a = self.source(place, 0)?;
+        let location = self.pop_location(ty.value)?;
+        let a = self.source(location, 0)?;
         self.emit(self.reading(op::GLOBAL_SET, a).with_imm(index as u32))
     }
 
@@ -90,13 +90,13 @@ impl Body<'_> {
 
     /// Pops an address, and returns its slot and the offset, which takes over a constant.
     fn address(&mut self, offset: u32) -> Result<(u8, u32)> {
-        let place = self.pop_place(I32)?;
-        if let Place::Constant(address) = place
+        let location = self.pop_location(I32)?;
+        if let Location::Constant(address) = location
             && let Some(sum) = offset.checked_add(address as u32)
         {
-            return Ok((self.source(Place::Constant(0), 0)?, sum));
+            return Ok((self.source(Location::Constant(0), 0)?, sum));
         }
-        Ok((self.source(place, 0)?, offset))
+        Ok((self.source(location, 0)?, offset))
     }
 
     pub(super) fn load(&mut self, r: &mut Reader<'_>, opcode: u8) -> Result<()> {
@@ -107,7 +107,7 @@ impl Body<'_> {
 
     pub(super) fn store(&mut self, r: &mut Reader<'_>, opcode: u8) -> Result<()> {
         let (ty, op, offset) = self.access(r, opcode)?;
-        let value = self.pop_place(ty)?;
+        let value = self.pop_location(ty)?;
         let ((a, offset), d) = (self.address(offset)?, self.source(value, 1)?);
         let instr = match self.stacks.acc == Some(d) {
             true => Instr::new(op).with_a(a).with_form(form::ACC_VALUE),
@@ -128,7 +128,8 @@ impl Body<'_> {
 
     /// `memory.copy` or `memory.fill`.
     fn bulk(&mut self, op: u8) -> Result<()> {
-        let (length, from, to) = (self.pop_place(I32)?, self.pop_place(I32)?, self.pop_place(I32)?);
+        let (length, from, to) =
+            (self.pop_location(I32)?, self.pop_location(I32)?, self.pop_location(I32)?);
         let (d, a, b) = (self.source(to, 0)?, self.source(from, 1)?, self.source(length, 2)?);
         self.emit(Instr::new(op).with_d(d).with_a(a).with_b(b))
     }

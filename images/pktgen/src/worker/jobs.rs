@@ -1,11 +1,11 @@
-//! The measurements of a station, and their results.
+//! The measurements of a worker, and their results.
 
 use alloc::boxed::Box;
 use core::net::Ipv4Addr;
 
 use base::{Duration, Instant};
 
-use super::Station;
+use super::Worker;
 use crate::echo::{Echo, Spans};
 use crate::rfc2544::{Rows, SIZES_COUNT, Survey};
 use crate::search::Search;
@@ -36,7 +36,7 @@ pub enum Finished {
     Tcp(tcp::Outcome),
 }
 
-impl Station {
+impl Worker {
     /// The result of the measurement, if it is finished; a series of trials continues with the next one.
     pub(super) fn finish(&mut self, now: Instant) -> Option<Finished> {
         match self.job.as_mut()? {
@@ -111,7 +111,7 @@ impl Station {
     /// The number of the current frame size, and how many there are, if several are measured.
     pub fn progress(&self) -> Option<(usize, usize)> {
         match &self.job {
-            Some(Job::Survey(survey)) => Some((survey.place(), SIZES_COUNT)),
+            Some(Job::Survey(survey)) => Some((survey.ordinal(), SIZES_COUNT)),
             _ => None,
         }
     }

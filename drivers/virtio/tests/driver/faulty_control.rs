@@ -1,4 +1,4 @@
-//! Faulty cards with several queue pairs: in their configuration, on the control queue, and on the rings of
+//! Faulty NICs with several queue pairs: in their configuration, on the control queue, and on the rings of
 //! the pairs. No buffer is lost or duplicated, nothing panics, and nobody waits for ever.
 
 use std::collections::VecDeque;
@@ -7,12 +7,12 @@ use std::thread;
 
 use netio::{MICROSOFT_KEY, Steering};
 use pool::{PAGE_BYTES, Pool};
-use virtio::VirtioCard;
+use virtio::MultiQueueNet;
 use virtio::fake::{
-    DeviceRing, FakeDevice, FakeDoorbell, FakeNetwork, FakeOptions, FakeTransport, Liar, PACKED,
-    allocate,
+    DeviceRing, FakeDevice, FakeDoorbell, FakeNetwork, FakeOptions, FakeTransport, FaultInjector,
+    PACKED, allocate,
 };
-use virtio::net::{CardConfig, CardPair, NetConfig, Rss};
+use virtio::net::{MultiQueueConfig, NetConfig, NicPair, Rss};
 use virtio_drivers::transport::DeviceStatus;
 
 use crate::pairs::Over;
@@ -20,7 +20,7 @@ use crate::pairs::Over;
 const SEEDS: u64 = 240;
 const STEPS: u64 = 60;
 const BUFFERS: usize = 48;
-/// Number of pairs that the card reports, unless it is faulty in that respect.
+/// Number of pairs that the NIC reports, unless it is faulty in that respect.
 const PAIRS: u16 = 4;
 const CONTROL: u16 = 2 * PAIRS;
 const RSS: u64 = 1 << 60;
@@ -42,7 +42,7 @@ impl Draw {
     }
 }
 
-/// A card with RSS, and rings of either format.
+/// A NIC with RSS, and rings of either format.
 fn honest(draw: &mut Draw) -> FakeOptions {
     let mut options = FakeNetwork::options_with_pairs(PAIRS);
     options.features |= if draw.below(2) == 0 { 0 } else { PACKED };
@@ -52,8 +52,8 @@ fn honest(draw: &mut Draw) -> FakeOptions {
     options
 }
 
-/// A card that reports wrong pairs, queues or hash types.
-fn lying(draw: &mut Draw) -> FakeOptions {
+/// A NIC that reports wrong pairs, queues or hash types.
+fn faulty(draw: &mut Draw) -> FakeOptions {
     let mut options = honest(draw);
     match draw.below(4) {
         0 => options.configuration[8..10].copy_from_slice(&(draw.next() as u16).to_le_bytes()),
@@ -94,12 +94,12 @@ fn answer(device: &FakeDevice, draw: &mut Draw, is_honest: bool) {
         ring.announce();
     });
     if choice >= 6 {
-        // An endless wait would take a million polls, so the card ends it here.
+        // An endless wait would take a million polls, so the NIC ends it here.
         device.demand_reset();
     }
 }
 
-/// Runs `work` while the card answers commands.
+/// Runs `work` while the NIC answers commands.
 fn answered<R>(
     device: &FakeDevice,
     draw: &mut Draw,
@@ -110,7 +110,7 @@ fn answered<R>(
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Acquire) {
-                // A card that has corrupted its ring would mistake the garbage for a command.
+                // A NIC that has corrupted its ring would mistake the garbage for a command.
                 let is_broken = device.status().contains(DeviceStatus::DEVICE_NEEDS_RESET);
                 if !is_broken
                     && device.with_ring(CONTROL, |ring| ring.available() > 0) == Some(true)
@@ -125,15 +125,15 @@ fn answered<R>(
     })
 }
 
-/// Lets every pair work with a card that is sometimes faulty.
-fn work(device: &FakeDevice, pairs: &mut [CardPair<FakeDoorbell>], pools: &[Pool], seed: u64) {
-    let lie_every = if seed.is_multiple_of(3) { u64::MAX } else { 40 };
-    let mut liars: Vec<_> = (0..2 * pairs.len() as u16)
-        .map(|queue| Liar::new(device.clone(), queue, 9 * seed + u64::from(queue)))
+/// Lets every pair work with a NIC that is sometimes faulty.
+fn work(device: &FakeDevice, pairs: &mut [NicPair<FakeDoorbell>], pools: &[Pool], seed: u64) {
+    let fault_every = if seed.is_multiple_of(3) { u64::MAX } else { 40 };
+    let mut injectors: Vec<_> = (0..2 * pairs.len() as u16)
+        .map(|queue| FaultInjector::new(device.clone(), queue, 9 * seed + u64::from(queue)))
         .collect();
     let mut waiting = VecDeque::new();
     for step in 0..STEPS {
-        liars.iter_mut().for_each(|liar| liar.step(lie_every));
+        injectors.iter_mut().for_each(|injector| injector.step(fault_every));
         for (pair, pool) in pairs.iter_mut().zip(pools) {
             pair.receive_burst(4, |frame| assert!((14..=PAGE_BYTES).contains(&frame.len())));
             if let Some(mut frame) = pool.allocate_frame() {
@@ -142,7 +142,7 @@ fn work(device: &FakeDevice, pairs: &mut [CardPair<FakeDoorbell>], pools: &[Pool
             }
             pair.send_burst(&mut waiting);
             waiting.clear();
-            assert!(lie_every < u64::MAX || pair.fault().is_none(), "an honest pair was accused");
+            assert!(fault_every < u64::MAX || pair.fault().is_none(), "an honest pair was accused");
             let _ = pair.arm_interrupts();
             pair.disarm_interrupts();
             if step % 20 == 0 {
@@ -158,32 +158,32 @@ fn start(
 ) -> Result<virtio::net::Started<FakeTransport>, virtio::InitError> {
     let rss = Rss { key: MICROSOFT_KEY, table: *Steering::new(PAIRS as u8).indirection() };
     let pair = NetConfig { queue_size_max: 16, receive_buffers: 12, ..NetConfig::DEFAULT };
-    VirtioCard::start(transport, CardConfig { pair, rss: Some(rss) }, pools, allocate)
+    MultiQueueNet::start(transport, MultiQueueConfig { pair, rss: Some(rss) }, pools, allocate)
 }
 
 #[test]
-fn a_lying_card_with_several_pairs_does_no_harm() {
+fn a_faulty_nic_with_several_pairs_is_survived() {
     let (mut started, mut restarted) = (0, 0);
     for seed in 0..SEEDS {
         let (mut draw, is_honest) = (Draw(seed), seed.is_multiple_of(3));
         let pools: Vec<Pool> = (0..1 + draw.below(u64::from(PAIRS)))
             .map(|_| Pool::on_heap(BUFFERS, PAGE_BYTES))
             .collect();
-        let lies_of_itself = !is_honest && draw.below(2) == 0;
-        let options = if lies_of_itself { lying(&mut draw) } else { honest(&mut draw) };
+        let has_bad_configuration = !is_honest && draw.below(2) == 0;
+        let options = if has_bad_configuration { faulty(&mut draw) } else { honest(&mut draw) };
         let (transport, network) = FakeNetwork::new(options);
         let device = network.device();
         let result = answered(device, &mut draw, is_honest, || start(transport, &pools));
-        assert!(result.is_ok() || !is_honest, "an honest card was refused");
-        if let Ok((mut card, mut pairs)) = result {
+        assert!(result.is_ok() || !is_honest, "an honest NIC was refused");
+        if let Ok((mut nic, mut pairs)) = result {
             started += 1;
             assert!((1..=pools.len()).contains(&pairs.len()));
             work(device, &mut pairs, &pools, seed);
-            let again = answered(device, &mut draw, is_honest, || card.restart(&mut pairs));
-            assert!(again.is_ok() || !is_honest, "an honest card was not started again");
+            let again = answered(device, &mut draw, is_honest, || nic.restart(&mut pairs));
+            assert!(again.is_ok() || !is_honest, "an honest NIC was not started again");
             restarted += u64::from(again.is_ok());
             work(device, &mut pairs, &pools, seed + 1);
-            drop((card, pairs));
+            drop((nic, pairs));
         }
         assert!(pools.iter().all(|pool| pool.free() == BUFFERS), "seed {seed}");
     }

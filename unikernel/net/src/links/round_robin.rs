@@ -13,34 +13,34 @@ use super::{Links, Urgency, frame};
 
 /// Which links need attention.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RoundRobin {
     /// In ascending order. The other peers have neither a frame to send nor a deadline.
     busy: Vec<NodeId>,
     /// The peer that was served last; the next frame comes from a later one, so that a busy peer does not
     /// delay others.
     last_served: Option<NodeId>,
     /// Set if there is no frame to send.
-    rest: Option<Rest>,
+    rest: Option<Idle>,
 }
 
 /// There is nothing to send or to do before a deadline, if there is one.
 #[derive(Clone, Copy, Debug)]
-struct Rest {
+struct Idle {
     until: Option<Instant>,
 }
 
-impl Rest {
+impl Idle {
     fn lasts(self, now: Instant) -> bool {
         self.until.is_none_or(|until| now < until)
     }
 }
 
-impl Turns {
+impl RoundRobin {
     /// Something has changed for this peer.
     pub(super) fn wake(&mut self, id: NodeId) {
         self.rest = None;
-        if let Err(place) = self.busy.binary_search(&id) {
-            self.busy.insert(place, id);
+        if let Err(index) = self.busy.binary_search(&id) {
+            self.busy.insert(index, id);
         }
     }
 }
@@ -48,12 +48,13 @@ impl Turns {
 impl Links {
     /// Something may have changed for any peer.
     pub(super) fn wake_all(&mut self) {
-        (self.turns.busy, self.turns.rest) = (self.peers.keys().copied().collect(), None);
+        (self.round_robin.busy, self.round_robin.rest) =
+            (self.peers.keys().copied().collect(), None);
     }
 
     /// The next frame to send, or `None` if there is none, or no free buffer.
     pub fn poll_transmit(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
-        if self.turns.rest.is_some_and(|rest| rest.lasts(now)) {
+        if self.round_robin.rest.is_some_and(|rest| rest.lasts(now)) {
             return None;
         }
         if self.is_disconnected {
@@ -61,15 +62,17 @@ impl Links {
         }
         let next = self.next_to_serve(now, Peer::has_frame);
         if next.is_none() {
-            self.turns.busy.retain(|id| self.peers.get(id).and_then(Peer::poll_timeout).is_some());
-            self.turns.rest = Some(Rest { until: self.next_deadline() });
+            self.round_robin
+                .busy
+                .retain(|id| self.peers.get(id).and_then(Peer::poll_timeout).is_some());
+            self.round_robin.rest = Some(Idle { until: self.next_deadline() });
         }
         self.serve(next?, now)
     }
 
     /// Like [`Links::poll_transmit`], but without bulk traffic, for when its queue is full.
     pub fn poll_urgent(&mut self, now: Instant) -> Option<(Urgency, Frame)> {
-        if self.is_disconnected || self.turns.rest.is_some_and(|rest| rest.lasts(now)) {
+        if self.is_disconnected || self.round_robin.rest.is_some_and(|rest| rest.lasts(now)) {
             return self.poll_transmit(now);
         }
         let next = self.next_to_serve(now, Peer::has_urgent_frame);
@@ -83,7 +86,7 @@ impl Links {
             return None;
         };
         let peer = self.peers.get_mut(&next)?;
-        self.turns.last_served = Some(next);
+        self.round_robin.last_served = Some(next);
         self.counters.sent += 1;
         let (repr, content) = peer.next_frame(&self.config, next, now)?;
         let urgency = match (repr.kind, repr.lane) {
@@ -100,7 +103,7 @@ impl Links {
     /// Whether a frame waits for a buffer or for queue space; valid after [`Links::poll_transmit`] or
     /// [`Links::poll_urgent`] has returned `None`.
     pub fn is_starved(&self) -> bool {
-        self.turns.rest.is_none()
+        self.round_robin.rest.is_none()
     }
 
     /// The next peer with a frame, in turn.
@@ -109,7 +112,7 @@ impl Links {
         now: Instant,
         has_frame: fn(&Peer, Instant) -> bool,
     ) -> Option<NodeId> {
-        let Turns { busy, last_served, .. } = &self.turns;
+        let RoundRobin { busy, last_served, .. } = &self.round_robin;
         let (before, behind) = busy.split_at(busy.partition_point(|id| Some(*id) <= *last_served));
         let is_ready = |id: &NodeId| self.peers.get(id).is_some_and(|peer| has_frame(peer, now));
         behind.iter().chain(before).copied().find(is_ready)
@@ -117,36 +120,36 @@ impl Links {
 
     /// Call this when the deadline from [`Links::poll_timeout`] has passed.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.turns.rest.is_some_and(|rest| rest.lasts(now)) {
+        if self.round_robin.rest.is_some_and(|rest| rest.lasts(now)) {
             return;
         }
-        self.turns.rest = None;
+        self.round_robin.rest = None;
         while let Some(guest) = self.guests.take_silent(now) {
             self.forget(guest);
         }
-        for id in &self.turns.busy {
+        for id in &self.round_robin.busy {
             self.peers.get_mut(id).into_iter().for_each(|peer| peer.handle_timeout(now));
         }
     }
 
     /// When [`Links::handle_timeout`] must be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.turns.rest.map_or_else(|| self.next_deadline(), |rest| rest.until)
+        self.round_robin.rest.map_or_else(|| self.next_deadline(), |rest| rest.until)
     }
 
     fn next_deadline(&self) -> Option<Instant> {
         let peers =
-            self.turns.busy.iter().filter_map(|id| self.peers.get(id)?.poll_timeout()).min();
+            self.round_robin.busy.iter().filter_map(|id| self.peers.get(id)?.poll_timeout()).min();
         Instant::earliest([peers, self.guests.poll_timeout()])
     }
 
-    pub(super) fn check_turns(&self) {
-        let is_busy = |id| self.turns.busy.binary_search(id).is_ok();
+    pub(super) fn check_round_robin(&self) {
+        let is_busy = |id| self.round_robin.busy.binary_search(id).is_ok();
         for (id, peer) in self.peers.iter().filter(|(id, _)| !is_busy(*id)) {
             let is_idle = peer.poll_timeout().is_none() && !peer.has_frame(Instant::ORIGIN);
             assert!(is_idle, "the link to node {id} is forgotten");
         }
-        if let Some(rest) = self.turns.rest {
+        if let Some(rest) = self.round_robin.rest {
             assert_eq!(rest.until, self.next_deadline(), "no deadline is missed");
         }
     }

@@ -1,4 +1,4 @@
-//! A station on a network: handles received frames, and runs measurements.
+//! A worker on a network: handles received frames, and runs measurements.
 
 mod jobs;
 mod together;
@@ -13,11 +13,11 @@ use netio::{FlowKey, FlowTable, Outgoing};
 use pool::{Frame, FrameChain, Pool, Returns};
 
 use crate::BURST;
-use crate::card::Card;
+use crate::group::{Asked, Member, Reported};
 use crate::meter::Meters;
+use crate::nic::Nic;
 use crate::probe::{Arrivals, Kind, Probe, RunKey};
 use crate::tcp::Tcp;
-use crate::team::{Asked, Member, Reported};
 use crate::template::{Template, clear_stamps};
 use crate::trial::{Pools, Runs};
 pub use jobs::Finished;
@@ -25,7 +25,7 @@ use jobs::Job;
 
 /// Size of an answer in bytes, with checksum.
 const ANSWER_SIZE: usize = 128;
-/// A station that has received nothing for this long lets its processor sleep.
+/// A worker that has received nothing for this long lets its processor sleep.
 const AWAKE_FOR: Duration = Duration::from_millis(20);
 /// The same while TCP is connected: if there are fewer processors than machines, polling for an answer takes
 /// the processor from the machine that has to answer.
@@ -76,7 +76,7 @@ pub struct Counters {
     pub foreign: u64,
     /// Frames that were sent back.
     pub returned: u64,
-    /// Frames for the TCP/IP stack that were dropped, because the first station, which has the stack, did not
+    /// Frames for the TCP/IP stack that were dropped, because the first worker, which has the stack, did not
     /// accept them.
     pub overrun: u64,
 }
@@ -94,17 +94,17 @@ impl Add for Counters {
     }
 }
 
-/// See the module.
+/// The generator and sink of one queue pair.
 #[derive(Debug)]
-pub struct Station {
+pub struct Worker {
     mac: [u8; 6],
     pool: Pool,
     templates: Pool,
-    /// The other stations of the card, if there are any.
-    team: Option<Member>,
-    /// Whether it has given orders to others, which may be sleeping.
+    /// The other workers of the NIC, if there are any.
+    group: Option<Member>,
+    /// Whether it has given commands to others, which may be sleeping.
     is_calling: bool,
-    /// The orders to report that it has received.
+    /// The commands to report that it has received.
     reported: Reported,
     /// Counted frames, whose buffers are returned at the end of the turn.
     counted: Returns,
@@ -119,7 +119,7 @@ pub struct Station {
     finished: Option<Finished>,
     runs: Runs,
     counters: Counters,
-    card: Card,
+    nic: Nic,
     outgoing: VecDeque<Frame>,
     awake_until: Instant,
     /// Cost per frame of full bursts, in tenths of a nanosecond; the oldest ones are overwritten.
@@ -127,16 +127,16 @@ pub struct Station {
     next_cost: usize,
 }
 
-impl Station {
+impl Worker {
     /// Creates a sink without a measurement. Test frames are written to buffers of `templates`, which must
     /// not be used otherwise. All other frames are passed to `tcp`.
-    pub fn new(mac: [u8; 6], pool: Pool, templates: Pool, tcp: Tcp, seed: Seed) -> Station {
+    pub fn new(mac: [u8; 6], pool: Pool, templates: Pool, tcp: Tcp, seed: Seed) -> Worker {
         clear_stamps(&templates);
-        Station {
+        Worker {
             mac,
             pool,
             templates,
-            team: None,
+            group: None,
             is_calling: false,
             reported: Reported::default(),
             counted: Returns::default(),
@@ -150,7 +150,7 @@ impl Station {
             finished: None,
             runs: Runs::new(mac, seed.run),
             counters: Counters::default(),
-            card: Card::default(),
+            nic: Nic::default(),
             outgoing: VecDeque::with_capacity(4 * BURST),
             awake_until: Instant::default(),
             costs: Vec::with_capacity(COSTS_MAX),
@@ -169,26 +169,26 @@ impl Station {
         self.handle(frame, false, now);
     }
 
-    /// Handles a received packet, which may be large; the card may have verified its checksum.
-    pub fn handle_packet(&mut self, frames: FrameChain, is_vouched_for: bool, now: Instant) {
+    /// Handles a received packet, which may be large; the NIC may have verified its checksum.
+    pub fn handle_packet(&mut self, frames: FrameChain, is_verified: bool, now: Instant) {
         if let Some(frame) = self.tcp.gather(frames) {
-            self.handle(frame, is_vouched_for, now);
+            self.handle(frame, is_verified, now);
         }
     }
 
     #[inline]
-    fn handle(&mut self, frame: Frame, is_vouched_for: bool, now: Instant) {
+    fn handle(&mut self, frame: Frame, is_verified: bool, now: Instant) {
         self.counters.received += 1;
         // Forwarding is short, and inlined.
         match self.role {
             Role::Forwarder => self.send_back(frame),
-            Role::Sink | Role::FlowSink => self.take(frame, is_vouched_for, now),
+            Role::Sink | Role::FlowSink => self.take(frame, is_verified, now),
         }
     }
 
     /// Handles a frame as a sink.
     #[inline(never)]
-    fn take(&mut self, frame: Frame, is_vouched_for: bool, now: Instant) {
+    fn take(&mut self, frame: Frame, is_verified: bool, now: Instant) {
         if self.role == Role::FlowSink {
             self.account(&frame, now);
         }
@@ -200,7 +200,7 @@ impl Station {
             Some(probe) => self.handle_probe(frame, probe, now),
             None => {
                 self.counters.foreign += 1;
-                self.handle_foreign(frame, is_vouched_for);
+                self.handle_foreign(frame, is_verified);
             }
         }
     }
@@ -257,7 +257,7 @@ impl Station {
         }
     }
 
-    /// Does everything that is due. Then [`Station::outgoing`] contains the frames to send.
+    /// Does everything that is due. Then [`Worker::outgoing`] contains the frames to send.
     pub fn poll(&mut self, now: Instant) {
         self.counted.give_back();
         if now >= self.flows_due {
@@ -290,7 +290,7 @@ impl Station {
         self.flows_due = oldest.map_or(now + FLOW_IDLE, Instant::from_nanos);
     }
 
-    /// Outgoing frames; those that the card does not accept stay in the queue.
+    /// Outgoing frames; those that the NIC does not accept stay in the queue.
     pub fn outgoing(&mut self) -> &mut VecDeque<Frame> {
         &mut self.outgoing
     }
@@ -300,14 +300,14 @@ impl Station {
         self.tcp.poll_transmit()
     }
 
-    /// When [`Station::poll`] must be called if no frames are received.
+    /// When [`Worker::poll`] must be called if no frames are received.
     pub fn poll_timeout(&self, now: Instant) -> Option<Instant> {
         let flows_due = self.flows().filter(|flows| *flows > 0).map(|_| self.flows_due);
         Instant::earliest([self.tcp.poll_timeout(now), flows_due])
     }
 
     /// Records the end of a turn: number of frames received and sent, and duration.
-    pub fn note_turn(&mut self, frames: usize, span: Duration, now: Instant) {
+    pub fn record_iteration(&mut self, frames: usize, span: Duration, now: Instant) {
         if frames > 0 {
             let awake_for = if self.tcp.is_connected() { AWAKE_FOR_TCP } else { AWAKE_FOR };
             self.awake_until = now + awake_for;
@@ -370,14 +370,14 @@ impl Station {
         self.counters
     }
 
-    /// Updates the status of the card.
-    pub fn note_card(&mut self, card: Card) {
-        self.card = card;
+    /// Updates the status of the NIC.
+    pub fn set_nic(&mut self, nic: Nic) {
+        self.nic = nic;
     }
 
-    /// The last known status of the card.
-    pub fn card(&self) -> &Card {
-        &self.card
+    /// The last known status of the NIC.
+    pub fn nic(&self) -> &Nic {
+        &self.nic
     }
 
     /// Number of active flows, if they are tracked.

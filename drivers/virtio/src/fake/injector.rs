@@ -7,7 +7,7 @@ use super::{Chain, FakeDevice};
 /// Works correctly, and then violates the protocol in every possible way. The same seed results in the same
 /// behaviour.
 #[derive(Debug)]
-pub struct Liar {
+pub struct FaultInjector {
     device: FakeDevice,
     queue: u16,
     state: u64,
@@ -15,14 +15,21 @@ pub struct Liar {
     resets: u64,
     /// After its first violation the device and the driver disagree about the chains it holds. From then on
     /// it only misbehaves, and accesses no memory besides the ring.
-    has_lied: bool,
+    has_misbehaved: bool,
 }
 
-impl Liar {
+impl FaultInjector {
     /// Misbehaves at one queue of `device`.
-    pub fn new(device: FakeDevice, queue: u16, seed: u64) -> Liar {
+    pub fn new(device: FakeDevice, queue: u16, seed: u64) -> FaultInjector {
         let resets = device.resets();
-        Liar { device, queue, state: seed, held: Vec::new(), resets, has_lied: false }
+        FaultInjector {
+            device,
+            queue,
+            state: seed,
+            held: Vec::new(),
+            resets,
+            has_misbehaved: false,
+        }
     }
 
     /// The next random number (SplitMix64).
@@ -34,18 +41,18 @@ impl Liar {
         mixed ^ (mixed >> 31)
     }
 
-    /// One step of work. With a probability of one in `lie_every` it is a violation, and then all later steps
-    /// are. Does nothing after the driver has reset the device.
+    /// One step of work. With a probability of one in `fault_every` it is a violation, and then all later
+    /// steps are. Does nothing after the driver has reset the device.
     ///
     /// # Panics
-    /// If `lie_every` is zero.
-    pub fn step(&mut self, lie_every: u64) {
+    /// If `fault_every` is zero.
+    pub fn step(&mut self, fault_every: u64) {
         if self.device.resets() != self.resets {
             self.resets = self.device.resets();
             self.held.clear();
         }
-        self.has_lied |= self.draw().is_multiple_of(lie_every);
-        if self.has_lied { self.lie() } else { self.work() }
+        self.has_misbehaved |= self.draw().is_multiple_of(fault_every);
+        if self.has_misbehaved { self.misbehave() } else { self.work() }
     }
 
     /// Fetches a chain, or writes to one and completes it with any length.
@@ -64,7 +71,7 @@ impl Liar {
         });
     }
 
-    fn lie(&mut self) {
+    fn misbehave(&mut self) {
         let (choice, first, second) = (self.draw(), self.draw(), self.draw());
         self.device.with_ring(self.queue, |ring| match choice % 5 {
             0 => ring.raw_complete(first as u32, second as u32),

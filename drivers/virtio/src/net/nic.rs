@@ -1,7 +1,7 @@
-//! A network card with several queue pairs (Virtio 1.3, section 5.1.6.5.6), one for each core.
+//! A NIC with several queue pairs (Virtio 1.3, section 5.1.6.5.6), one for each core.
 //!
-//! The card itself stays on the core that started it, which handles rare operations: checking the link,
-//! stopping and starting. Each queue pair is a separate [`CardPair`], so that cores do not share any lock.
+//! The NIC itself stays on the core that started it, which handles rare operations: checking the link,
+//! stopping and starting. Each queue pair is a separate [`NicPair`], so that cores do not share any lock.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,9 +9,9 @@ use core::sync::atomic::{AtomicBool, Ordering};
 
 use pool::{Pool, Region};
 
-use super::card_pair::{Bells, CardPair};
 use super::configuration::{self, LinkState, MacAddress, NetConfig};
 use super::control::{ControlQueue, Rss};
+use super::nic_pair::{Bells, NicPair};
 use super::offloads::{self, Agreement, CardOffloads};
 use super::pair::{QueuePair, receive_queue};
 use super::receive::Receiver;
@@ -29,21 +29,21 @@ pub enum Spreading {
     None,
     /// A flow is received on the pair that last transmitted frames of it, or on any.
     Automatic,
-    /// According to [`CardConfig::rss`].
+    /// According to [`MultiQueueConfig::rss`].
     Rss,
 }
 
-/// Configuration of a card with several queue pairs.
+/// Configuration of a NIC with several queue pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CardConfig {
+pub struct MultiQueueConfig {
     /// Configuration of each pair.
     pub pair: NetConfig,
-    /// Receive-side scaling, if the card supports it.
+    /// Receive-side scaling, if the NIC supports it.
     pub rss: Option<Rss>,
 }
 
-/// A card, and its queue pairs in order.
-pub type Started<T> = (VirtioCard<T>, Vec<CardPair<<T as Doorbells>::Doorbell>>);
+/// A NIC, and its queue pairs in order.
+pub type Started<T> = (MultiQueueNet<T>, Vec<NicPair<<T as Doorbells>::Doorbell>>);
 
 /// The negotiated parameters.
 #[derive(Debug)]
@@ -53,32 +53,32 @@ struct Terms {
     hash_types: u32,
 }
 
-/// A network card without its queue pairs.
+/// A NIC without its queue pairs.
 #[derive(Debug)]
-pub struct VirtioCard<T: Doorbells> {
+pub struct MultiQueueNet<T: Doorbells> {
     device: Device<T>,
     control: Option<ControlQueue>,
-    config: CardConfig,
+    config: MultiQueueConfig,
     terms: Terms,
     mac: MacAddress,
     mtu: u16,
     is_stopped: Arc<AtomicBool>,
 }
 
-impl<T: Doorbells> VirtioCard<T> {
-    /// Starts the card behind `transport` with one queue pair for each of the `pools`, or as many as it
+impl<T: Doorbells> MultiQueueNet<T> {
+    /// Starts the NIC behind `transport` with one queue pair for each of the `pools`, or as many as it
     /// supports. Each pair has a pool of its own. `allocate` provides memory of at least the requested size
     /// for the rings.
     ///
     /// # Errors
-    /// If the card cannot be used; it is reset in that case.
+    /// If the NIC cannot be used; it is reset in that case.
     ///
     /// # Panics
     /// If there is no pool, there are more than [`PAIRS_MAX`], or the buffers of a pool are too small for a
     /// frame.
     pub fn start(
         transport: T,
-        config: CardConfig,
+        config: MultiQueueConfig,
         pools: &[Pool],
         mut allocate: impl FnMut(usize) -> Option<Region>,
     ) -> Result<Started<T>, InitError> {
@@ -94,20 +94,20 @@ impl<T: Doorbells> VirtioCard<T> {
         let shortest =
             pools.iter().map(Pool::buffer_bytes).min().expect("there is at least one pool");
         let mtu = configuration::mtu(&device, shortest)?;
-        // If anything fails, the card is dropped first, so that the pairs can return their buffers.
+        // If anything fails, the NIC is dropped first, so that the pairs can return their buffers.
         let mut pairs = Vec::with_capacity(usize::from(terms.pairs));
         let is_stopped = Arc::new(AtomicBool::new(false));
-        let mut card = VirtioCard { device, control: None, config, terms, mac, mtu, is_stopped };
-        card.set_up(&mut pairs, pools, &mut allocate)?;
-        card.open()?;
+        let mut nic = MultiQueueNet { device, control: None, config, terms, mac, mtu, is_stopped };
+        nic.set_up(&mut pairs, pools, &mut allocate)?;
+        nic.open()?;
         pairs.iter_mut().for_each(|it| it.pair.refill(&mut it.bells));
-        Ok((card, pairs))
+        Ok((nic, pairs))
     }
 
     /// Sets up the queues of all pairs, and the control queue.
     fn set_up(
         &mut self,
-        pairs: &mut Vec<CardPair<T::Doorbell>>,
+        pairs: &mut Vec<NicPair<T::Doorbell>>,
         pools: &[Pool],
         allocate: &mut impl FnMut(usize) -> Option<Region>,
     ) -> Result<(), InitError> {
@@ -125,7 +125,7 @@ impl<T: Doorbells> VirtioCard<T> {
         number: u16,
         pool: &Pool,
         allocate: &mut impl FnMut(usize) -> Option<Region>,
-    ) -> Result<CardPair<T::Doorbell>, InitError> {
+    ) -> Result<NicPair<T::Doorbell>, InitError> {
         let NetConfig { queue_size_max, receive_buffers, .. } = self.config.pair;
         let agreement = Agreement::new(self.device.features());
         let receive = receive_queue(number);
@@ -139,10 +139,10 @@ impl<T: Doorbells> VirtioCard<T> {
             rung: 0,
         };
         let pair = QueuePair::new(number, receiver, transmitter);
-        Ok(CardPair { pair, bells, is_stopped: Arc::clone(&self.is_stopped) })
+        Ok(NicPair { pair, bells, is_stopped: Arc::clone(&self.is_stopped) })
     }
 
-    /// Starts the card, and sets the number of queue pairs.
+    /// Starts the NIC, and sets the number of queue pairs.
     fn open(&mut self) -> Result<(), InitError> {
         self.device.start();
         let Terms { pairs, spreading, hash_types } = self.terms;
@@ -155,7 +155,7 @@ impl<T: Doorbells> VirtioCard<T> {
         }
     }
 
-    /// The MAC address of the card.
+    /// The MAC address of the NIC.
     pub fn mac(&self) -> MacAddress {
         self.mac
     }
@@ -184,33 +184,33 @@ impl<T: Doorbells> VirtioCard<T> {
         configuration::link(&self.device)
     }
 
-    /// Acknowledges the interrupt line of a card without MSI-X, and returns whether it was high: then one or
+    /// Acknowledges the interrupt line of a NIC without MSI-X, and returns whether it was high: then one or
     /// more pairs have work. Call this before waiting for the line to rise.
     pub fn acknowledge_interrupt(&mut self) -> bool {
         self.device.acknowledge_interrupt()
     }
 
-    /// Whether the card needs to be restarted.
+    /// Whether the NIC needs to be restarted.
     pub fn needs_reset(&self) -> bool {
         self.device.needs_reset()
     }
 
-    /// Resets the card, and restarts it with the same configuration. Frames in the rings are lost, and their
+    /// Resets the NIC, and restarts it with the same configuration. Frames in the rings are lost, and their
     /// buffers are recovered.
     ///
     /// # Errors
-    /// If the card does not start. If it does not even confirm its reset, the buffers are leaked.
+    /// If the NIC does not start. If it does not even confirm its reset, the buffers are leaked.
     ///
     /// # Panics
     /// Unless all pairs are passed, in order.
-    pub fn restart(&mut self, pairs: &mut [CardPair<T::Doorbell>]) -> Result<(), InitError> {
-        let numbers = pairs.iter().map(CardPair::number);
-        assert!(numbers.eq(0..self.terms.pairs), "a card is restarted with all of its pairs");
+    pub fn restart(&mut self, pairs: &mut [NicPair<T::Doorbell>]) -> Result<(), InitError> {
+        let numbers = pairs.iter().map(NicPair::number);
+        assert!(numbers.eq(0..self.terms.pairs), "a NIC is restarted with all of its pairs");
         if !self.device.reset() {
             return Err(InitError::ResetIgnored);
         }
         for it in &mut *pairs {
-            // SAFETY: the card has just confirmed its reset.
+            // SAFETY: the NIC has just confirmed its reset.
             unsafe { it.pair.detach() };
         }
         if let Some(control) = &mut self.control {
@@ -236,15 +236,15 @@ impl<T: Doorbells> VirtioCard<T> {
     }
 }
 
-impl<T: Doorbells> Drop for VirtioCard<T> {
-    /// Stops the card. The buffers of a pair are recovered when that is dropped afterwards.
+impl<T: Doorbells> Drop for MultiQueueNet<T> {
+    /// Stops the NIC. The buffers of a pair are recovered when that is dropped afterwards.
     fn drop(&mut self) {
         if !self.device.reset() {
             return;
         }
         self.is_stopped.store(true, Ordering::Release);
         if let Some(control) = &mut self.control {
-            // SAFETY: the card has just confirmed its reset.
+            // SAFETY: the NIC has just confirmed its reset.
             unsafe { control.detach() };
         }
     }
@@ -264,7 +264,7 @@ impl Terms {
 }
 
 /// Selects the features to accept for this number of queue pairs.
-fn select(offered: u64, config: &CardConfig, wanted: u16) -> u64 {
+fn select(offered: u64, config: &MultiQueueConfig, wanted: u16) -> u64 {
     let mut features = configuration::select(offered, &config.pair);
     if wanted > 1 {
         features |= configuration::select_pairs(offered, config.rss.is_some());
@@ -272,7 +272,7 @@ fn select(offered: u64, config: &CardConfig, wanted: u16) -> u64 {
     features
 }
 
-/// The index of the control queue, which follows those of all pairs of the card, whether used or not.
+/// The index of the control queue, which follows those of all pairs of the NIC, whether used or not.
 fn control_queue<T: Transport>(device: &Device<T>) -> Result<Option<u16>, InitError> {
     if !device.has(configuration::FEATURE_CONTROL) {
         return Ok(None);

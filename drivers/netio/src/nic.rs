@@ -1,11 +1,11 @@
-//! Counters and offloads of a network card.
+//! Counters and offloads of a NIC.
 
 use core::fmt;
 use core::ops::Add;
 
 use crate::OffloadSet;
 
-/// Counters since the card was started.
+/// Counters since the NIC was started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NetStatistics {
     /// Polls of the receive queue …
@@ -14,7 +14,7 @@ pub struct NetStatistics {
     pub receive_polls_empty: u64,
     /// Received frames.
     pub received_frames: u64,
-    /// Received bytes, without the card's headers.
+    /// Received bytes, without the NIC's headers.
     pub received_bytes: u64,
     /// Transmitted frames.
     pub sent_frames: u64,
@@ -35,18 +35,18 @@ pub struct NetStatistics {
     /// Outgoing frames dropped because they were empty, too long, without headroom for the virtio header, or
     /// needed an offload that was not negotiated.
     pub send_refused: u64,
-    /// Notifications sent to the card.
+    /// Notifications sent to the NIC.
     pub kicks: u64,
     /// Number of times that the driver enabled interrupts.
     pub interrupts_armed: u64,
     /// Number of times that there was already work to do right after that.
     pub interrupts_overtaken: u64,
-    /// Number of times that the card was restarted after it requested a reset.
+    /// Number of times that the NIC was restarted after it requested a reset.
     pub restarts: u64,
     /// Changes of the link state.
     pub link_changes: u64,
-    /// Whether the link was up when it was last checked. For a card with several queue pairs this is known to
-    /// the card, not to a pair.
+    /// Whether the link was up when it was last checked. For a NIC with several queue pairs this is known to
+    /// the NIC, not to a pair.
     pub link_up: bool,
     /// Current number of buffers in the receive ring.
     pub receive_buffers: u16,
@@ -92,13 +92,13 @@ impl Add for NetStatistics {
 /// Use of the negotiated offloads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OffloadCounts {
-    /// Transmitted packets whose checksum the card computed, without those that it segmented.
+    /// Transmitted packets whose checksum the NIC computed, without those that it segmented.
     pub sent_partial: u64,
-    /// Transmitted packets that the card segmented.
+    /// Transmitted packets that the NIC segmented.
     pub sent_large: u64,
     /// Received packets with a partial checksum.
     pub received_partial: u64,
-    /// Received packets whose checksum the card has verified.
+    /// Received packets whose checksum the NIC has verified.
     pub received_valid: u64,
     /// Received packets that were merged from several.
     pub received_large: u64,
@@ -121,10 +121,10 @@ impl Add for OffloadCounts {
     }
 }
 
-/// Offloads of a card: offered, negotiated and used.
+/// Offloads of a NIC: offered, negotiated and used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CardOffloads {
-    /// The offloads that the card supports.
+    /// The offloads that the NIC supports.
     pub offered: OffloadSet,
     /// The negotiated offloads.
     pub negotiated: OffloadSet,

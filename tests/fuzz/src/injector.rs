@@ -1,38 +1,38 @@
-//! The device's end of a ring, as the bytes of an input want it: honest until its first lie.
+//! The device's end of a ring, as the bytes of an input want it: honest until its first violation.
 
 use virtio::fake::{Chain, FakeDevice};
 use virtio::net::HEADER_BYTES;
 
 use crate::input::Input;
 
-/// See the module.
+/// One queue of a device whose behaviour the input decides.
 #[derive(Debug)]
-pub(crate) struct Liar {
+pub(crate) struct FaultInjector {
     device: FakeDevice,
     queue: u16,
     held: Vec<Chain>,
     resets: u64,
-    /// From then on what it holds and what the driver believes that it holds differ: it only lies, and
+    /// From then on what it holds and what the driver believes that it holds differ: it only misbehaves, and
     /// touches no memory but the ring.
-    pub(crate) has_lied: bool,
+    pub(crate) has_misbehaved: bool,
 }
 
-impl Liar {
-    pub(crate) fn new(device: FakeDevice, queue: u16) -> Liar {
+impl FaultInjector {
+    pub(crate) fn new(device: FakeDevice, queue: u16) -> FaultInjector {
         let resets = device.resets();
-        Liar { device, queue, held: Vec::new(), resets, has_lied: false }
+        FaultInjector { device, queue, held: Vec::new(), resets, has_misbehaved: false }
     }
 
-    /// One step: of honest work if `choice` is small, else a lie.
+    /// One step: of honest work if `choice` is small, else a violation.
     pub(crate) fn step(&mut self, choice: u8, input: &mut Input<'_>) {
         if self.device.resets() != self.resets {
             self.resets = self.device.resets();
             self.held.clear();
         }
-        let is_lie = choice >= 192;
-        if is_lie || self.has_lied {
-            self.has_lied = true;
-            self.lie(choice, input);
+        let is_violation = choice >= 192;
+        if is_violation || self.has_misbehaved {
+            self.has_misbehaved = true;
+            self.misbehave(choice, input);
         } else if choice < 96 {
             self.device.with_ring(self.queue, |ring| {
                 if ring.available() > 0 {
@@ -51,7 +51,7 @@ impl Liar {
         let chain = self.held.swap_remove(usize::from(input.u8()) % self.held.len());
         let written = usize::from(input.u16()) % (chain.writable_bytes() + 1);
         let mut bytes = vec![choice; written];
-        // Where a card has its header anything may be.
+        // Where a NIC has its header anything may be.
         bytes.iter_mut().take(HEADER_BYTES).for_each(|byte| *byte = input.u8());
         self.device.with_ring(self.queue, |ring| {
             ring.write(&chain, 0, &bytes);
@@ -60,7 +60,7 @@ impl Liar {
         });
     }
 
-    fn lie(&mut self, choice: u8, input: &mut Input<'_>) {
+    fn misbehave(&mut self, choice: u8, input: &mut Input<'_>) {
         self.device.with_ring(self.queue, |ring| match choice % 6 {
             0 => ring.raw_complete(input.u32(), input.u32()),
             1 => ring.raw_complete(u32::from(input.below(40)), u32::from(input.u16())),

@@ -1,4 +1,4 @@
-//! A queue pair of a card, for use on a core of its own.
+//! A queue pair of a NIC, for use on a core of its own.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -28,27 +28,27 @@ impl<B: Doorbell> Kick for Bells<B> {
     }
 }
 
-/// A queue pair of a [`super::VirtioCard`], which can be moved to the core that uses it. Its methods are
+/// A queue pair of a [`super::MultiQueueNet`], which can be moved to the core that uses it. Its methods are
 /// those of [`super::VirtioNet`].
 ///
-/// Its buffers are recovered if the card is stopped or dropped first. If the pair is dropped before the card,
-/// they are leaked, because the card may still write to them.
+/// Its buffers are recovered if the NIC is stopped or dropped first. If the pair is dropped before the NIC,
+/// they are leaked, because the NIC may still write to them.
 #[derive(Debug)]
-pub struct CardPair<B: Doorbell> {
+pub struct NicPair<B: Doorbell> {
     pub(super) pair: QueuePair,
     pub(super) bells: Bells<B>,
-    /// Whether the card has confirmed its reset, and will not be started again.
+    /// Whether the NIC has confirmed its reset, and will not be started again.
     pub(super) is_stopped: Arc<AtomicBool>,
 }
 
-impl<B: Doorbell> CardPair<B> {
+impl<B: Doorbell> NicPair<B> {
     /// The index of the pair, from 0 on.
     pub fn number(&self) -> u16 {
         self.pair.number()
     }
 
     /// The protocol violation on one of its queues, if there was one. From then on the pair does nothing, and
-    /// the card must be restarted.
+    /// the NIC must be restarted.
     pub fn fault(&self) -> Option<QueueError> {
         self.pair.fault()
     }
@@ -96,14 +96,14 @@ impl<B: Doorbell> CardPair<B> {
         self.pair.has_input()
     }
 
-    /// See [`super::VirtioNet::arm_interrupts`]. For a card with an interrupt line, also call
-    /// [`super::VirtioCard::acknowledge_interrupt`].
+    /// See [`super::VirtioNet::arm_interrupts`]. For a NIC with an interrupt line, also call
+    /// [`super::MultiQueueNet::acknowledge_interrupt`].
     #[must_use = "what is there already causes no interrupt"]
     pub fn arm_interrupts(&mut self) -> bool {
         self.pair.arm_interrupts(&mut self.bells, |_| ())
     }
 
-    /// Notifies the card again if it has made no progress since the last call, because a notification may
+    /// Notifies the NIC again if it has made no progress since the last call, because a notification may
     /// have been missed (see [`crate::memory::full_fence`]). To be called occasionally. Also recovers the
     /// buffers of transmitted frames.
     pub fn remind(&mut self) {
@@ -116,10 +116,10 @@ impl<B: Doorbell> CardPair<B> {
     }
 }
 
-impl<B: Doorbell> Drop for CardPair<B> {
+impl<B: Doorbell> Drop for NicPair<B> {
     fn drop(&mut self) {
         if self.is_stopped.load(Ordering::Acquire) {
-            // SAFETY: the card has confirmed its reset, and was not started since.
+            // SAFETY: the NIC has confirmed its reset, and was not started since.
             unsafe { self.pair.detach() };
         }
     }
