@@ -31,7 +31,9 @@ impl<'a> RequestLine<'a> {
         let line = take_line(block).ok_or(Invalid::START)?;
         let (method, rest) = split_at_byte(line, b' ').ok_or(Invalid::START)?;
         let (target, version) = split_at_byte(rest, b' ').ok_or(Invalid::START)?;
-        if !Fields::is_name(method) || !is_target(target) {
+        // The proxy checks this later, when it copies the path.
+        let is_text = role == Role::Proxy || str::from_utf8(target).is_ok();
+        if !Fields::is_name(method) || !is_target(target) || !is_text {
             return Err(Invalid::START);
         }
         Ok(RequestLine { method, target, version: parse_version(version, role)? })
