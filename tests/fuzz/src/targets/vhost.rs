@@ -1,7 +1,6 @@
 //! A machine at a port of the switch that writes anything into its rings, of two pairs, and leaves any work
-//! to its card. Two others must still be able to talk, one of which has a card that does nothing for it.
+//! to its NIC. Two others must still be able to talk, one of which has a NIC that does nothing for it.
 
-use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -14,7 +13,6 @@ use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 use vswitch::port::PortKind;
 use vswitch::switch::{Config, PortConfig, Switch};
 
-use super::control::Folder;
 use crate::input::Input;
 use crate::ip;
 
@@ -27,7 +25,7 @@ const BUFFER_BYTES: u64 = 2048;
 const HEADER_BYTES: u64 = 12;
 /// Where frames of any length are.
 const LARGE: u64 = 0xc_0000;
-/// What a card may do for its machine when it receives: sum, take large segments, merge buffers.
+/// What a NIC may do for its machine when it receives: sum, take large segments, merge buffers.
 const RECEIVES: u64 = 1 << 1 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 15;
 const WRITE: u16 = 2;
 /// The hypervisor's view of the machine's memory begins here.
@@ -40,7 +38,7 @@ const LOOKS_BETWEEN: usize = 100_000;
 
 /// The switch, and two machines that behave.
 struct World {
-    folder: Folder,
+    folder: tempfile::TempDir,
     sender: Guest,
     receiver: Guest,
     count: u64,
@@ -50,7 +48,7 @@ pub(super) fn run(bytes: &[u8]) {
     static WORLD: OnceLock<Mutex<World>> = OnceLock::new();
     let world = WORLD.get_or_init(|| Mutex::new(World::start()));
     let mut world = world.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut guest = Guest::plug_in(&world.folder.0.join("1"), &world.folder, 0, PAIRS);
+    let mut guest = Guest::plug_in(&world.folder.path().join("1"), 0, PAIRS);
     guest.offer_buffers(RECEIVE, RING);
     guest.offer_buffers(RECEIVE + 2, RING);
     let mut input = Input::new(bytes);
@@ -65,19 +63,19 @@ pub(super) fn run(bytes: &[u8]) {
 
 impl World {
     fn start() -> World {
-        let folder = Folder::new();
+        let folder = tempfile::tempdir().expect("a temporary folder");
         let port = |name: &str| PortConfig {
             name: name.into(),
             kind: PortKind::VhostUser,
-            path: folder.0.join(name),
+            path: folder.path().join(name),
             station: None,
         };
         let ports = ["1", "2", "3"].map(port).into();
-        let config = Config { control: folder.0.join("control"), ports, seed: 1, stop: None };
+        let config = Config { control: folder.path().join("control"), ports, seed: 1, stop: None };
         let mut switch = Switch::new(&config).expect("the folder is ours");
         std::thread::spawn(move || switch.run().expect("the switch never ends"));
-        let sender = Guest::plug_in(&folder.0.join("2"), &folder, 0, 1);
-        let mut receiver = Guest::plug_in(&folder.0.join("3"), &folder, RECEIVES, 1);
+        let sender = Guest::plug_in(&folder.path().join("2"), 0, 1);
+        let mut receiver = Guest::plug_in(&folder.path().join("3"), RECEIVES, 1);
         receiver.offer_buffers(RECEIVE, RING);
         World { folder, sender, receiver, count: 0 }
     }
@@ -131,7 +129,7 @@ struct Guest {
 
 impl Guest {
     /// With all features that the switch offers, but for those, and so many pairs of rings.
-    fn plug_in(path: &Path, folder: &Folder, without: u64, pairs: usize) -> Guest {
+    fn plug_in(path: &Path, without: u64, pairs: usize) -> Guest {
         let mut frontend = Frontend::connect(path, 2 * PAIRS as u64).expect("the switch listens");
         frontend.set_owner().expect("it is heard");
         let features = frontend.get_features().expect("it is answered") & !without;
@@ -140,7 +138,8 @@ impl Guest {
         let several = protocol & VhostUserProtocolFeatures::MQ;
         frontend.set_protocol_features(several).expect("it is heard");
         frontend.get_queue_num().expect("it is answered");
-        let file = memory_file(folder);
+        let file = tempfile::tempfile().expect("a temporary file");
+        file.set_len(MEMORY_BYTES).expect("there is room");
         let offset = FileOffset::new(file.try_clone().expect("a descriptor is free"), 0);
         let ranges = [(GuestAddress(0), MEMORY_BYTES as usize, Some(offset))];
         let memory = GuestMemoryMmap::from_ranges_with_files(ranges).expect("it can be mapped");
@@ -167,26 +166,26 @@ impl Guest {
     }
 
     fn describe(&self, ring: usize, slot: u16, address: u64, length: u32, flags: u16, next: u16) {
-        let place = descriptors(ring) + u64::from(slot % RING) * 16;
-        self.write(place, &address.to_le_bytes());
-        self.write(place + 8, &length.to_le_bytes());
-        self.write(place + 12, &flags.to_le_bytes());
-        self.write(place + 14, &next.to_le_bytes());
+        let offset = descriptors(ring) + u64::from(slot % RING) * 16;
+        self.write(offset, &address.to_le_bytes());
+        self.write(offset + 8, &length.to_le_bytes());
+        self.write(offset + 12, &flags.to_le_bytes());
+        self.write(offset + 14, &next.to_le_bytes());
     }
 
-    fn write(&self, place: u64, bytes: &[u8]) {
-        self.memory.write_slice(bytes, GuestAddress(place)).expect("the place is in the memory");
+    fn write(&self, offset: u64, bytes: &[u8]) {
+        self.memory.write_slice(bytes, GuestAddress(offset)).expect("the place is in the memory");
     }
 
-    fn read<const N: usize>(&self, place: u64) -> [u8; N] {
+    fn read<const N: usize>(&self, offset: u64) -> [u8; N] {
         let mut bytes = [0; N];
-        self.memory.read_slice(&mut bytes, GuestAddress(place)).expect("it is in the memory");
+        self.memory.read_slice(&mut bytes, GuestAddress(offset)).expect("it is in the memory");
         bytes
     }
 
     fn offer(&mut self, ring: usize, head: u16) {
-        let place = available(ring) + 4 + u64::from(self.next_available[ring] % RING) * 2;
-        self.write(place, &head.to_le_bytes());
+        let offset = available(ring) + 4 + u64::from(self.next_available[ring] % RING) * 2;
+        self.write(offset, &head.to_le_bytes());
         self.next_available[ring] = self.next_available[ring].wrapping_add(1);
         self.set_available(ring, self.next_available[ring]);
     }
@@ -199,16 +198,16 @@ impl Guest {
     }
 
     fn send(&mut self, ring: usize, frame: &[u8]) {
-        let place = buffer(ring, self.next_available[ring] % RING);
-        self.send_from(ring, place, &[0; HEADER_BYTES as usize], frame);
+        let offset = buffer(ring, self.next_available[ring] % RING);
+        self.send_from(ring, offset, &[0; HEADER_BYTES as usize], frame);
     }
 
-    /// Sends a frame with this header, in one buffer at this place.
-    fn send_from(&mut self, ring: usize, place: u64, header: &[u8], frame: &[u8]) {
+    /// Sends a frame with this header, in one buffer at this offset.
+    fn send_from(&mut self, ring: usize, offset: u64, header: &[u8], frame: &[u8]) {
         let slot = self.next_available[ring] % RING;
-        self.write(place, header);
-        self.write(place + HEADER_BYTES, frame);
-        self.describe(ring, slot, place, (header.len() + frame.len()) as u32, 0, 0);
+        self.write(offset, header);
+        self.write(offset + HEADER_BYTES, frame);
+        self.describe(ring, slot, offset, (header.len() + frame.len()) as u32, 0, 0);
         self.offer(ring, slot);
     }
 
@@ -218,14 +217,14 @@ impl Guest {
         let mut header = [1, choice % 6, 54, 0, 0, 0, 34, 0, 16, 0, 0, 0];
         header[4..6].copy_from_slice(&(input.u16() >> (choice % 8)).to_le_bytes());
         if choice & 0x80 != 0 {
-            let place = usize::from(input.below(HEADER_BYTES as u8));
-            header[place] = input.u8();
+            let offset = usize::from(input.below(HEADER_BYTES as u8));
+            header[offset] = input.u8();
         }
         let length = usize::from(input.u16() >> (choice % 8)).min(64_000);
         let mut frame = ip::tcp(80, input.u32(), 1, ip::ACK, &vec![choice; length]);
         if choice & 0x40 != 0 {
-            let place = usize::from(input.below(54));
-            frame[place] = input.u8();
+            let offset = usize::from(input.below(54));
+            frame[offset] = input.u8();
         }
         self.send_from(ring, LARGE, &header, &frame);
     }
@@ -237,9 +236,9 @@ impl Guest {
             return None;
         }
         std::sync::atomic::fence(std::sync::atomic::Ordering::SeqCst);
-        let place = used(RECEIVE) + 4 + u64::from(next % RING) * 8;
-        let slot = u32::from_le_bytes(self.read(place));
-        let length = u32::from_le_bytes(self.read(place + 4));
+        let offset = used(RECEIVE) + 4 + u64::from(next % RING) * 8;
+        let slot = u32::from_le_bytes(self.read(offset));
+        let length = u32::from_le_bytes(self.read(offset + 4));
         self.next_used = next.wrapping_add(1);
         let from = buffer(RECEIVE, u16::try_from(slot).expect("it was offered")) + HEADER_BYTES;
         let mut bytes = vec![0; length as usize - HEADER_BYTES as usize];
@@ -272,8 +271,8 @@ impl Guest {
             }
             6 | 7 => self.send_unfinished(ring | 1, input),
             5 => {
-                let place = descriptors(ring) + u64::from(input.u16()) % 0x3000;
-                self.write(place, &input.u64().to_le_bytes());
+                let offset = descriptors(ring) + u64::from(input.u16()) % 0x3000;
+                self.write(offset, &input.u64().to_le_bytes());
             }
             _ => self.tell(ring, input),
         }
@@ -326,14 +325,4 @@ fn start_ring(frontend: &mut Frontend, ring: usize, is_enabled: bool) -> EventFd
     frontend.set_vring_kick(ring, &kick).expect("it is heard");
     frontend.set_vring_enable(ring, is_enabled).expect("it is heard");
     kick
-}
-
-/// A file that has no name any more: memory that can be shared.
-fn memory_file(folder: &Folder) -> File {
-    let path = folder.0.join("memory");
-    let options = File::options().read(true).write(true).create(true).truncate(true).open(&path);
-    let file = options.expect("the folder is ours");
-    file.set_len(MEMORY_BYTES).expect("there is room");
-    std::fs::remove_file(path).expect("the folder is ours");
-    file
 }
