@@ -11,6 +11,8 @@
 #![forbid(unsafe_code)]
 
 extern crate alloc;
+#[cfg(feature = "testing")]
+extern crate std;
 
 mod agent;
 mod controller;
@@ -24,13 +26,12 @@ mod planted;
 pub mod resources;
 pub mod room;
 mod scheduler;
-// Part of the unit tests, because only those can plant bugs.
-#[cfg(test)]
-#[path = "../tests/simulation/mod.rs"]
-mod simulation;
 pub mod spec;
 pub mod state;
 pub mod status;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 

@@ -1,7 +1,8 @@
-//! Bugs that the simulation plants to show that its checkers work. They exist only in tests.
+//! Bugs that the simulation plants to show that its checkers work. They need the feature `testing`.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Bug {
+#[doc(hidden)]
+pub enum Bug {
     NoDriftMargin,
     LeaseCountedFromGrant,
     NoWaitAfterLeaderChange,
@@ -20,18 +21,19 @@ pub(crate) enum Bug {
     ConclusionEpochIgnored,
 }
 
-#[cfg(test)]
-thread_local! {
-    pub(crate) static PLANTED: core::cell::Cell<Option<Bug>> = const { core::cell::Cell::new(None) };
+#[cfg(feature = "testing")]
+std::thread_local! {
+    /// The bug in all schedulers of this thread.
+    pub static PLANTED: core::cell::Cell<Option<Bug>> = const { core::cell::Cell::new(None) };
 }
 
 impl Bug {
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     pub(crate) fn is_planted(self) -> bool {
         PLANTED.get() == Some(self)
     }
 
-    #[cfg(not(test))]
+    #[cfg(not(feature = "testing"))]
     pub(crate) const fn is_planted(self) -> bool {
         false
     }

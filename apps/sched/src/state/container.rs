@@ -29,7 +29,7 @@ pub struct Container {
     /// The replicas that have been placed, by number. Pending ones are not stored.
     pub replicas: BTreeMap<u16, Replica>,
     /// The stable one, that of the update, and those that still have replicas, in ascending order.
-    pub(crate) revisions: Vec<Rc<Revision>>,
+    pub revisions: Vec<Rc<Revision>>,
     pub(super) last_revision: u32,
     /// The last command that may have made a plan for it wrong.
     pub(super) changed: LogIndex,

@@ -23,7 +23,8 @@ impl State {
         self.suppose(&plan) == Ok(Effect::Planned { skipped: 0 })
     }
 
-    pub(crate) fn last_epoch(&self) -> Epoch {
+    /// The last epoch that was given out.
+    pub fn last_epoch(&self) -> Epoch {
         self.last_epoch
     }
 

@@ -32,7 +32,7 @@ impl State {
     }
 
     /// The first group of a revision that is below its minimum, and by how much.
-    pub(crate) fn lack_of_members<'a>(&self, revision: &'a Revision) -> Option<(&'a Name, u16)> {
+    pub fn lack_of_members<'a>(&self, revision: &'a Revision) -> Option<(&'a Name, u16)> {
         let groups = revision.template.constraints.groups.iter();
         groups
             .map(|name| (name, self.members_missing(name) as u16))

@@ -8,7 +8,6 @@ mod draining;
 mod leases;
 mod limits;
 mod planning;
-pub(crate) mod reference;
 mod seats;
 mod specifications;
 
@@ -17,30 +16,10 @@ use crypto::Digest;
 
 use crate::spec::Specification;
 use crate::state::{Capacities, Command, Effect, Observation, Outcome, Phase, Spot, State, Step};
-use crate::{GpuSet, Name, NodeKey, Profile, ReplicaId, ResourceRequirement};
+use crate::testing::{digest, name, reference, specification, with_disk};
+use crate::{GpuSet, NodeKey, Profile, ReplicaId, ResourceRequirement};
 
 const PLENTY: ResourceRequirement = with_disk(ResourceRequirement::new(1 << 50, 1 << 50, 1 << 50));
-
-/// The same capacity, with room for all images.
-pub(crate) const fn with_disk(capacity: ResourceRequirement) -> ResourceRequirement {
-    ResourceRequirement { storage_bytes: 1 << 40, ..capacity }
-}
-
-pub(crate) fn name(text: &str) -> Name {
-    text.parse().unwrap()
-}
-
-pub(crate) fn digest(number: u16) -> Digest {
-    let mut bytes = [0xab; 32];
-    bytes[..2].copy_from_slice(&number.to_be_bytes());
-    Digest(bytes)
-}
-
-pub(crate) fn specification(image: &str, replicas: u16) -> Specification {
-    let mut specification = Specification::of(image.parse().unwrap());
-    specification.policy.replicas = replicas;
-    specification
-}
 
 fn replica(container: &str, number: u16) -> ReplicaId {
     ReplicaId { container: name(container), number }

@@ -18,5 +18,6 @@ mod mutants;
 mod overload;
 mod runs;
 mod scenarios;
+mod sched_core;
 mod silence;
 mod tracing;

@@ -9,7 +9,7 @@ use base::Duration;
 use super::Rig;
 use crate::spec::Specification;
 use crate::state::{Command, Spot};
-use crate::tests::{name, with_disk};
+use crate::testing::{name, with_disk};
 use crate::{NodeKey, Profile, ReplicaId, ResourceRequirement, SchedulingStrategy};
 
 /// So many hundredths of a [`node`].

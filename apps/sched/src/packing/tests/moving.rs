@@ -8,7 +8,7 @@ use crate::SchedulingStrategy::{BestFit, BinPack, FirstFit};
 use crate::packing::{Rig, summary};
 use crate::spec::{Group, Settings, Specification};
 use crate::state::{Command, Reason};
-use crate::tests::name;
+use crate::testing::name;
 
 /// Checks that nothing is planned any more, not even in vain.
 #[track_caller]

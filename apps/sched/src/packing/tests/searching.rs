@@ -8,7 +8,7 @@ use crate::resources::Load;
 use crate::room::{Room, Seat};
 use crate::spec::Group;
 use crate::state::Command;
-use crate::tests::name;
+use crate::testing::name;
 use crate::{GpuSet, PlacementGroup, SchedulingStrategy};
 
 type Items = Vec<(Vector, Allowed)>;

@@ -7,7 +7,7 @@ use crate::SchedulingStrategy::{BestFit, BinPack, FirstFit};
 use crate::packing::{Rig, Summary, summary};
 use crate::spec::Group;
 use crate::state::Command;
-use crate::tests::name;
+use crate::testing::name;
 use crate::{GpuSet, PlacementGroup, ResourceRequirement};
 
 #[test]

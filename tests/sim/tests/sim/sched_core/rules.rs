@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use crate::state::{Command, Phase, Reason, Revision, Spot, State, Step};
-use crate::tests::reference::{Reference, When};
-use crate::{ReplicaId, state::Outcome};
+use sched::state::{Command, Phase, Reason, Revision, Spot, State, Step};
+use sched::testing::reference::{Reference, When};
+use sched::{ReplicaId, state::Outcome};
 
 /// Returns the steps of a command that have had an effect.
 pub(super) fn check(

@@ -1,6 +1,6 @@
 //! Real schedulers on a model of the log, with faults and programs from a seed.
 //!
-//! `SCHED_SEEDS=0..1000` runs more seeds, and `SCHED_LOG=1` prints what happens.
+//! `SIM_SEEDS=0..1000` runs more seeds, and `SIM_LOG=1` prints what happens.
 
 mod checkers;
 mod faults;
@@ -9,13 +9,11 @@ mod machine;
 mod operator;
 mod programs;
 mod rules;
-mod stories;
+mod scenarios;
 mod world;
 
-use std::collections::BTreeMap;
-use std::panic::catch_unwind;
-
-use crate::planted::{Bug, PLANTED};
+use sched::testing::{Bug, PLANTED};
+use simkit::{Counts, seeds};
 use world::World;
 
 /// What a run does to the cluster.
@@ -24,7 +22,7 @@ enum Profile {
     /// Only changes of the leader, so no replica may be missed.
     Calm,
     /// Every kind of fault.
-    Stormy,
+    Faulty,
     /// As calm, with groups, GPUs, priorities, drains and migrations.
     Moving,
     /// Those with every kind of fault, some of them in the midst of migrations.
@@ -36,7 +34,7 @@ impl Profile {
     fn usual_seeds(self) -> u64 {
         match self {
             Profile::Calm => 8,
-            Profile::Stormy => 16,
+            Profile::Faulty => 16,
             Profile::Moving => 4,
             Profile::Hostile => 8,
         }
@@ -44,7 +42,7 @@ impl Profile {
 }
 
 /// Returns how often each thing has happened.
-fn run(profile: Profile, seed: u64) -> BTreeMap<&'static str, u64> {
+fn run(profile: Profile, seed: u64) -> Counts<&'static str> {
     let mut world = World::new(seed, if seed.is_multiple_of(3) { 3 } else { 5 });
     world.is_calm = matches!(profile, Profile::Calm | Profile::Moving);
     world.is_hostile = matches!(profile, Profile::Hostile);
@@ -63,33 +61,18 @@ fn run(profile: Profile, seed: u64) -> BTreeMap<&'static str, u64> {
             Profile::Calm | Profile::Moving => world.change_leader(),
             // Migrations need replicas that run, and bring faults of their own.
             Profile::Hostile if world.prng.chance(2, 3) => {}
-            Profile::Stormy | Profile::Hostile => world.inject_fault(),
+            Profile::Faulty | Profile::Hostile => world.inject_fault(),
         }
         let pause_ms = world.prng.between(0, 3_000);
         world.run_for(pause_ms);
     }
     world.heal();
     world.await_convergence();
-    world.tally
+    world.counts
 }
 
-fn sweep(profile: Profile, expected: &[&str]) {
-    let seeds = std::env::var("SCHED_SEEDS").map_or(0..profile.usual_seeds(), |seeds| {
-        let (first, end) = seeds.split_once("..").expect("SCHED_SEEDS is FIRST..END");
-        first.parse().unwrap()..end.parse().unwrap()
-    });
-    let mut total = BTreeMap::new();
-    for seed in seeds.clone() {
-        let tally = catch_unwind(|| run(profile, seed));
-        for (what, count) in tally.unwrap_or_else(|_| panic!("{profile:?} fails with seed {seed}"))
-        {
-            *total.entry(what).or_insert(0) += count;
-        }
-    }
-    println!("{profile:?} {seeds:?}: {total:?}");
-    for what in expected.iter().filter(|_| seeds.end - seeds.start > 1) {
-        assert!(total.contains_key(what), "no seed has had: {what}");
-    }
+fn sweep(profile: Profile, expected: &[&'static str]) {
+    seeds::sweep(0..profile.usual_seeds(), expected, |seed| run(profile, seed));
 }
 
 #[test]
@@ -101,7 +84,7 @@ fn updates_and_leader_changes_lose_no_replica() {
 fn ownership_survives_every_fault() {
     let faults = ["crash", "pause", "partition", "deposed leader", "lost message", "late command"];
     let effects = ["expiry", "snapshot", "skipped step", "failed fetch", "program failure"];
-    sweep(Profile::Stormy, &[&faults[..], &effects[..]].concat());
+    sweep(Profile::Faulty, &[&faults[..], &effects[..]].concat());
 }
 
 #[test]
@@ -120,13 +103,13 @@ fn migrations_survive_every_fault() {
 
 /// Each bug with what it violates, and the seed at which the search begins: the last that has found it.
 const BUGS: [(Bug, Profile, &str, u64); 16] = [
-    (Bug::NoDriftMargin, Profile::Stormy, "one owner", 17),
-    (Bug::LeaseCountedFromGrant, Profile::Stormy, "one owner", 15),
-    (Bug::NoWaitAfterLeaderChange, Profile::Stormy, "one owner", 0),
-    (Bug::GrantWithoutRead, Profile::Stormy, "one owner", 5),
-    (Bug::GrantWhileExpiring, Profile::Stormy, "one owner", 16),
-    (Bug::FormerLeaderObeyed, Profile::Stormy, "one owner", 0),
-    (Bug::SessionSurvivesRestart, Profile::Stormy, "one owner", 44),
+    (Bug::NoDriftMargin, Profile::Faulty, "one owner", 17),
+    (Bug::LeaseCountedFromGrant, Profile::Faulty, "one owner", 15),
+    (Bug::NoWaitAfterLeaderChange, Profile::Faulty, "one owner", 0),
+    (Bug::GrantWithoutRead, Profile::Faulty, "one owner", 5),
+    (Bug::GrantWhileExpiring, Profile::Faulty, "one owner", 16),
+    (Bug::FormerLeaderObeyed, Profile::Faulty, "one owner", 0),
+    (Bug::SessionSurvivesRestart, Profile::Faulty, "one owner", 44),
     (Bug::CapacityIgnored, Profile::Calm, "capacity", 0),
     (Bug::DrainBeforeHealthy, Profile::Calm, "availability", 0),
     (Bug::UsedImageCollected, Profile::Calm, "images", 0),
@@ -142,11 +125,9 @@ const BUGS: [(Bug, Profile, &str, u64); 16] = [
 fn planted_bugs_are_found() {
     for (bug, profile, property, first) in BUGS {
         PLANTED.set(Some(bug));
-        let failure = |seed| Some((seed, catch_unwind(|| run(profile, seed)).err()?));
-        let found = (first..first + 500).find_map(failure);
+        let found = seeds::failures(first..first + 500, |seed| run(profile, seed)).next();
         PLANTED.set(None);
-        let (seed, panic) = found.unwrap_or_else(|| panic!("{bug:?} was not found"));
-        let message = panic.downcast_ref::<String>().map_or("", String::as_str);
+        let (seed, message) = found.unwrap_or_else(|| panic!("{bug:?} was not found"));
         println!("{bug:?} is found by seed {seed}: {message}");
         assert!(message.starts_with(property), "{bug:?} should violate {property}: {message}");
         if seed >= profile.usual_seeds() {

@@ -4,10 +4,11 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use sched::spec::RestartPolicy;
+use sched::state::{Ending, Revision};
+use sched::{Epoch, Event, NodeKey, ReplicaId, Scheduler};
+
 use super::world::{Input, World, index_of};
-use crate::spec::RestartPolicy;
-use crate::state::{Ending, Revision};
-use crate::{Epoch, Event, NodeKey, ReplicaId, Scheduler};
 
 /// A source repeats a round after this time, and gives up after that one.
 const REPEAT_AFTER: u64 = 100;
@@ -81,7 +82,7 @@ impl World {
     }
 
     pub(super) fn signal(&mut self, index: usize, delay: u64, epoch: Epoch, signal: Signal) {
-        self.tell(index, delay, Input::Program { epoch, signal });
+        self.send_input(index, delay, Input::Program { epoch, signal });
     }
 
     /// Creates a program, which has no memory yet.
@@ -152,7 +153,7 @@ impl World {
         self.program(index, epoch).emigration =
             Some(Emigration { next, to, rounds_left, heard_at });
         self.signal(index, 2, epoch, Signal::Repeat { next });
-        self.tempt_fate(index, to, false);
+        self.maybe_fail_migration(index, to, false);
     }
 
     pub(super) fn handle_signal(
@@ -237,7 +238,7 @@ impl World {
         program.is_frozen = rounds_left == 0;
         let to = emigration.to;
         self.send_round(index, epoch);
-        self.tempt_fate(index, to, rounds_left == 0);
+        self.maybe_fail_migration(index, to, rounds_left == 0);
         None
     }
 
@@ -267,7 +268,7 @@ impl World {
         }
         let program = self.program(index, epoch);
         (program.memory, program.is_complete) = (memory, is_last);
-        self.tempt_fate(from, index, is_last);
+        self.maybe_fail_migration(from, index, is_last);
         is_last.then_some(Event::Received)
     }
 }

@@ -1,17 +1,16 @@
 //! What a user sees in particular situations.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use base::limits::{SCHED_LEASE_MS, SCHED_RESTART_REPORT_GAP_MS, SCHED_UPLOAD_TIMEOUT_MS};
+use sched::explain;
+use sched::spec::{RestartPolicy, Specification};
+use sched::state::{Command, Effect, Exit, Phase, Upload};
+use sched::status::{self, Condition, ContainerStatus, Counters};
+use sched::testing::{digest, name};
+use simkit::seeds::caught;
 
 use super::operator::container;
 use super::programs::behaviour;
 use super::world::{World, index_of, key};
-use crate::explain;
-use crate::spec::{RestartPolicy, Specification};
-use crate::state::{Command, Effect, Exit, Phase, Upload};
-use crate::status::{self, Condition, ContainerStatus, Counters};
-use crate::tests::{digest, name};
 
 /// Three machines that hold the image `one`.
 fn cluster() -> World {
@@ -224,7 +223,7 @@ fn programs_that_keep_crashing_back_off_and_do_not_flood_the_log() {
     let mut specification = container("broken", 8);
     specification.template.resources.memory_bytes = 1 << 20;
     // On one node, since each has its own pace of reports.
-    specification.policy.strategy = crate::SchedulingStrategy::FirstFit;
+    specification.policy.strategy = sched::SchedulingStrategy::FirstFit;
     let mut world = running(specification);
     let entries = world.log.entries.len();
     world.run_for(120_000);
@@ -281,6 +280,5 @@ fn a_program_migrates_with_its_count_and_a_lost_message_would_be_noticed() {
     assert_eq!((world.total(|it| it.starts), world.answers.len()), (1, 1), "{id} was started once");
     world.machines[index_of(after.node)].programs.get_mut(&after.epoch).unwrap().memory.messages -=
         1;
-    let panic = catch_unwind(AssertUnwindSafe(|| world.check_owners())).unwrap_err();
-    assert!(panic.downcast_ref::<String>().unwrap().starts_with("messages"));
+    assert!(caught(|| world.check_owners()).unwrap_err().starts_with("messages"));
 }

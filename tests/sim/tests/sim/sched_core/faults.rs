@@ -1,6 +1,6 @@
 //! Breaks machines and the network, and repairs them.
 
-use super::world::{Happening, Input, World};
+use super::world::{Input, SimEvent, World};
 
 impl World {
     pub(super) fn change_leader(&mut self) {
@@ -36,13 +36,18 @@ impl World {
     }
 
     fn recover_after(&mut self, machine: usize, millis: u64) {
-        self.note(format_args!("machine {machine} has a fault for {millis} ms"));
+        self.trace(format_args!("machine {machine} has a fault for {millis} ms"));
         self.machines[machine].disturbed_at = self.now;
-        self.schedule(millis, Happening::Recover { machine });
+        self.schedule(millis, SimEvent::Recover { machine });
     }
 
     /// A migration has taken a step. Its source, its target or the leader may fail right after that.
-    pub(super) fn tempt_fate(&mut self, source: usize, target: usize, is_last_round: bool) {
+    pub(super) fn maybe_fail_migration(
+        &mut self,
+        source: usize,
+        target: usize,
+        is_last_round: bool,
+    ) {
         if self.is_hostile && self.prng.chance(1, if is_last_round { 3 } else { 20 }) {
             let victims = [
                 (source, "source struck"),
@@ -51,7 +56,7 @@ impl World {
             ];
             let ((machine, what), delay) = (self.pick(&victims), self.prng.below(8));
             self.count(what);
-            self.schedule(delay, Happening::Strike { machine });
+            self.schedule(delay, SimEvent::Strike { machine });
         }
     }
 
@@ -93,7 +98,7 @@ impl World {
     }
 
     pub(super) fn recover(&mut self, index: usize) {
-        self.note(format_args!("machine {index} recovers"));
+        self.trace(format_args!("machine {index} recovers"));
         let machine = &mut self.machines[index];
         (machine.is_cut_off, machine.is_mute, machine.is_disk_full) = (false, false, false);
         machine.disturbed_at = self.now;

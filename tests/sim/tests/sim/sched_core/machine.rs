@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::limits::LEASE_CLOCK_ERROR_MAX_PERCENT;
 use base::{Instant, LogIndex, Prng};
 use crypto::Digest;
+use sched::state::Capacities;
+use sched::testing::{name, with_disk};
+use sched::{Config, Epoch, Event, Output, Profile, ResourceRequirement, Scheduler};
 
 use super::programs::{Program, Signal};
 use super::world::{Input, World, index_of, key};
-use crate::state::Capacities;
-use crate::tests::{name, with_disk};
-use crate::{Config, Epoch, Event, Output, Profile, ResourceRequirement, Scheduler};
 
 pub(super) const CAPACITY: ResourceRequirement = ResourceRequirement {
     gpus: 2,
@@ -77,7 +77,7 @@ impl World {
         let length = self.prng.between(0, machine.applied as u64) as usize;
         (machine.scheduler, machine.boot, machine.booted_at) = (Some(scheduler), boot, self.now);
         (machine.applied, machine.leader, machine.timer) = (0, None, None);
-        self.tell(index, 0, Input::Entries { length, outcome: None });
+        self.send_input(index, 0, Input::Entries { length, outcome: None });
     }
 
     pub(super) fn deliver(&mut self, index: usize, boot: u64, input: Input) {
@@ -157,13 +157,13 @@ impl World {
         let at = machine.booted_at + deadline.as_nanos().div_ceil(machine.rate);
         if machine.timer.is_none_or(|timer| at < timer) {
             machine.timer = Some(at);
-            self.tell(index, at - self.now, Input::Timeout);
+            self.send_input(index, at - self.now, Input::Timeout);
         }
     }
 
     fn carry_out(&mut self, index: usize, output: Output) {
         if !matches!(output, Output::Send { .. } | Output::Propose { .. } | Output::Read { .. }) {
-            self.note(format_args!("machine {index}: {output:?}"));
+            self.trace(format_args!("machine {index}: {output:?}"));
         }
         let programs = &mut self.machines[index].programs;
         match output {
@@ -199,7 +199,7 @@ impl World {
             }
             Output::FetchImage { digest, from, .. } => {
                 let delay = self.delay() + 20;
-                self.tell(index, delay, Input::Fetched { digest, from: index_of(from) });
+                self.send_input(index, delay, Input::Fetched { digest, from: index_of(from) });
             }
             Output::DeleteImage { digest } => {
                 self.check_deletion(index, digest);

@@ -1,12 +1,12 @@
 //! A user who uploads images, puts and deletes containers and groups, drains nodes and moves replicas.
 
 use crypto::Digest;
+use sched::spec::{Group, HealthCheck, RestartPolicy, Settings, Specification};
+use sched::state::Command;
+use sched::testing::{digest, name, specification};
+use sched::{PlacementGroup, SchedulingStrategy, explain};
 
 use super::world::{World, key};
-use crate::spec::{Group, HealthCheck, RestartPolicy, Settings, Specification};
-use crate::state::Command;
-use crate::tests::{digest, name, specification};
-use crate::{PlacementGroup, SchedulingStrategy, explain};
 
 const IMAGES: [&str; 2] = ["one", "two"];
 const CONTAINERS: [&str; 3] = ["a", "b", "c"];

@@ -2,11 +2,11 @@
 //! not, is committed at most once, perhaps long after its proposer has given up or crashed.
 
 use base::LogIndex;
+use sched::Ticket;
+use sched::state::{Capacities, Command, Effect, Ending, Outcome, Reason, State, Step};
 
 use super::rules;
-use super::world::{Happening, Input, World};
-use crate::Ticket;
-use crate::state::{Capacities, Command, Effect, Ending, Outcome, Reason, State, Step};
+use super::world::{Input, SimEvent, World};
 
 /// The node's deadline for commands and reads.
 const OUTCOME_WITHIN: u64 = 3_000;
@@ -51,11 +51,11 @@ impl World {
     pub(super) fn propose(&mut self, machine: usize, ticket: Option<Ticket>, command: Vec<u8>) {
         let (boot, delay) = (self.machines[machine].boot, self.delay());
         let deadline = self.now + OUTCOME_WITHIN;
-        self.schedule(delay, Happening::Commit { machine, boot, ticket, command, deadline });
+        self.schedule(delay, SimEvent::Commit { machine, boot, ticket, command, deadline });
     }
 
-    pub(super) fn try_commit(&mut self, attempt: Happening) {
-        let Happening::Commit { machine, boot, mut ticket, command, deadline } = attempt else {
+    pub(super) fn try_commit(&mut self, attempt: SimEvent) {
+        let SimEvent::Commit { machine, boot, mut ticket, command, deadline } = attempt else {
             return;
         };
         let is_done = self.has_leader() && !self.machines[machine].is_cut_off;
@@ -71,10 +71,10 @@ impl World {
             let length = if is_done { self.log.entries.len() } else { 0 };
             let input = Input::Entries { length, outcome: Some((ticket, is_done)) };
             let delay = self.delay();
-            self.schedule(delay, Happening::Input { machine, boot, input });
+            self.schedule(delay, SimEvent::Input { machine, boot, input });
         }
         if !is_done && (self.now < deadline || self.prng.chance(49, 50)) {
-            self.schedule(100, Happening::Commit { machine, boot, ticket, command, deadline });
+            self.schedule(100, SimEvent::Commit { machine, boot, ticket, command, deadline });
         }
     }
 
@@ -83,7 +83,7 @@ impl World {
         let before = self.log.state.clone();
         let outcome = self.log.state.apply(&command, LogIndex(length as u64), self.now);
         let decoded = Command::decode(&command).expect("schedulers propose well-formed commands");
-        self.note(format_args!("{length}: {decoded:?} -> {outcome:?}"));
+        self.trace(format_args!("{length}: {decoded:?} -> {outcome:?}"));
         if let Ok(effect) = outcome {
             self.count_effects(&decoded, effect);
         }
@@ -156,7 +156,7 @@ impl World {
         for machine in 0..self.machines.len() {
             if self.machines[machine].is_in_touch() && self.machines[machine].applied < length {
                 let delay = self.delay();
-                self.tell(machine, delay, Input::Entries { length, outcome: None });
+                self.send_input(machine, delay, Input::Entries { length, outcome: None });
             }
         }
     }
@@ -170,12 +170,16 @@ impl World {
             } else {
                 (OUTCOME_WITHIN, 0, false)
             };
-        self.tell(machine, delay, Input::Entries { length, outcome: Some((ticket, is_done)) });
+        self.send_input(
+            machine,
+            delay,
+            Input::Entries { length, outcome: Some((ticket, is_done)) },
+        );
     }
 
     /// Those who are cut off keep believing in the leader that they knew.
     pub(super) fn heartbeat(&mut self) {
-        self.schedule(HEARTBEAT, Happening::Heartbeat);
+        self.schedule(HEARTBEAT, SimEvent::Heartbeat);
         self.check_stalls();
         if !self.machines[self.log.leader].is_in_touch() {
             return self.elect();
@@ -184,7 +188,7 @@ impl World {
             let leader = Some(self.log.leader);
             if self.machines[machine].is_in_touch() && self.machines[machine].leader != leader {
                 let delay = self.delay();
-                self.tell(machine, delay, Input::Leader(leader));
+                self.send_input(machine, delay, Input::Leader(leader));
             }
         }
         self.replicate();
@@ -199,14 +203,14 @@ impl World {
         let former = self.log.leader;
         self.log.leader = voters[self.prng.below(voters.len() as u64) as usize];
         self.log.leaderless_until = self.now + self.prng.between(0, 300);
-        self.note(format_args!("machine {} is elected", self.log.leader));
+        self.trace(format_args!("machine {} is elected", self.log.leader));
         self.count("election");
         if !voters.contains(&former) && self.machines[former].leader == Some(former) {
             self.count("deposed leader");
         }
         for voter in voters {
             if self.prng.chance(1, 2) {
-                self.tell(voter, 0, Input::Leader(None));
+                self.send_input(voter, 0, Input::Leader(None));
             }
         }
     }

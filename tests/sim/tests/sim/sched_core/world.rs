@@ -2,15 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use base::Prng;
+use base::{Instant, Prng};
 use crypto::Digest;
+use sched::{Epoch, Name, NodeKey, Ticket};
+use simkit::{Conditions, Counts, Queue};
 
 use super::log::Log;
 use super::machine::Machine;
 use super::programs::Signal;
-use crate::{Epoch, Name, NodeKey, Ticket};
 
-/// What a machine is told. It waits while the machine is paused, and is lost if the machine restarts.
+/// Loss and duplication while the network is noisy.
+const NOISY: Conditions =
+    Conditions { loss_per_mille: 200, duplicate_per_mille: 200, ..Conditions::calm() };
+
+/// An input of a machine. It waits while the machine is paused, and is lost if the machine restarts.
 #[derive(Clone, Debug)]
 pub(super) enum Input {
     Timeout,
@@ -35,7 +40,7 @@ pub(super) enum Input {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Happening {
+pub(super) enum SimEvent {
     Input {
         machine: usize,
         boot: u64,
@@ -78,9 +83,9 @@ pub(super) struct World {
     pub(super) stalls: BTreeMap<Epoch, u64>,
     /// The most that CPU was ever oversubscribed. A machine may not know yet that this has ended.
     pub(super) cpu_percent_max: u16,
-    pub(super) tally: BTreeMap<&'static str, u64>,
+    pub(super) counts: Counts<&'static str>,
     pub(super) is_verbose: bool,
-    queue: BTreeMap<(u64, u64), Happening>,
+    queue: Queue<SimEvent>,
     serial: u64,
 }
 
@@ -99,21 +104,21 @@ impl World {
             answers: BTreeMap::new(),
             stalls: BTreeMap::new(),
             cpu_percent_max: 100,
-            tally: BTreeMap::new(),
-            is_verbose: std::env::var_os("SCHED_LOG").is_some(),
-            queue: BTreeMap::new(),
+            counts: Counts::default(),
+            is_verbose: std::env::var_os("SIM_LOG").is_some(),
+            queue: Queue::default(),
             serial: 0,
         };
         (0..size).for_each(|machine| world.boot(machine));
-        world.schedule(0, Happening::Heartbeat);
+        world.schedule(0, SimEvent::Heartbeat);
         world
     }
 
     pub(super) fn count(&mut self, what: &'static str) {
-        *self.tally.entry(what).or_insert(0) += 1;
+        self.counts.increment(what);
     }
 
-    pub(super) fn note(&self, text: std::fmt::Arguments<'_>) {
+    pub(super) fn trace(&self, text: std::fmt::Arguments<'_>) {
         if self.is_verbose {
             println!("{:>7} {text}", self.now);
         }
@@ -128,14 +133,13 @@ impl World {
         self.prng.below(self.machines.len() as u64) as usize
     }
 
-    pub(super) fn schedule(&mut self, delay: u64, happening: Happening) {
-        let serial = self.next_serial();
-        self.queue.insert((self.now + delay, serial), happening);
+    pub(super) fn schedule(&mut self, delay: u64, event: SimEvent) {
+        self.queue.push(Instant::from_millis(self.now + delay), event);
     }
 
-    pub(super) fn tell(&mut self, machine: usize, delay: u64, input: Input) {
+    pub(super) fn send_input(&mut self, machine: usize, delay: u64, input: Input) {
         let boot = self.machines[machine].boot;
-        self.schedule(delay, Happening::Input { machine, boot, input });
+        self.schedule(delay, SimEvent::Input { machine, boot, input });
     }
 
     pub(super) fn delay(&mut self) -> u64 {
@@ -146,26 +150,26 @@ impl World {
     pub(super) fn transmit(&mut self, from: usize, to: usize, input: Input) {
         let [sender, receiver] = [from, to].map(|index| &self.machines[index]);
         let is_cut = sender.is_cut_off != receiver.is_cut_off || sender.is_mute;
-        if is_cut || (self.is_noisy && self.prng.chance(1, 5)) {
+        let copies = if self.is_noisy && !is_cut { NOISY.draw_copies(&mut self.prng) } else { 1 };
+        if is_cut || copies == 0 {
             return self.count("lost message");
         }
-        for _ in 0..1 + u8::from(self.is_noisy && self.prng.chance(1, 5)) {
+        for _ in 0..copies {
             let delay = self.delay();
-            self.tell(to, delay, input.clone());
+            self.send_input(to, delay, input.clone());
         }
     }
 
     pub(super) fn run_for(&mut self, millis: u64) {
         let end = self.now + millis;
-        while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
-            let happening;
-            ((self.now, _), happening) = next.remove_entry();
-            match happening {
-                Happening::Input { machine, boot, input } => self.deliver(machine, boot, input),
-                Happening::Commit { .. } => self.try_commit(happening),
-                Happening::Heartbeat => self.heartbeat(),
-                Happening::Strike { machine } => self.strike(machine),
-                Happening::Recover { machine } => self.recover(machine),
+        while let Some((at, event)) = self.queue.pop(Instant::from_millis(end)) {
+            self.now = at.as_millis();
+            match event {
+                SimEvent::Input { machine, boot, input } => self.deliver(machine, boot, input),
+                SimEvent::Commit { .. } => self.try_commit(event),
+                SimEvent::Heartbeat => self.heartbeat(),
+                SimEvent::Strike { machine } => self.strike(machine),
+                SimEvent::Recover { machine } => self.recover(machine),
             }
         }
         self.now = end;

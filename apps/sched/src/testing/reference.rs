@@ -1,7 +1,8 @@
 //! The rules of placement once more, as plainly as possible: from the records alone, without sums or indexes.
 
-use std::collections::BTreeMap;
-use std::rc::Rc;
+use alloc::collections::BTreeMap;
+use alloc::rc::Rc;
+use alloc::vec::Vec;
 
 use base::limits::SCHED_IMAGE_BLOCK_BYTES;
 use crypto::Digest;
@@ -13,13 +14,13 @@ use crate::{GpuSet, Name, Node, NodeKey, PlacementGroup, ReplicaId, ResourceRequ
 
 /// A replica on a node. One that migrates is on two.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
-    pub(crate) id: ReplicaId,
-    pub(crate) revision: Rc<Revision>,
-    pub(crate) spot: Spot,
-    pub(crate) phase: Phase,
+pub struct Entry {
+    pub id: ReplicaId,
+    pub revision: Rc<Revision>,
+    pub spot: Spot,
+    pub phase: Phase,
     /// Whether this is the source of a migration.
-    pub(crate) is_departing: bool,
+    pub is_departing: bool,
 }
 
 impl Entry {
@@ -34,7 +35,7 @@ impl Entry {
 
 /// Which entries take room.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum When {
+pub enum When {
     /// Those that may run.
     Held,
     /// Nominated ones too.
@@ -44,17 +45,17 @@ pub(crate) enum When {
 }
 
 #[derive(Clone)]
-pub(crate) struct Reference {
-    pub(crate) nodes: Rc<BTreeMap<NodeKey, Node>>,
-    pub(crate) policies: Rc<BTreeMap<Name, Policy>>,
+pub struct Reference {
+    pub nodes: Rc<BTreeMap<NodeKey, Node>>,
+    pub policies: Rc<BTreeMap<Name, Policy>>,
     groups: Rc<BTreeMap<Name, Rc<Group>>>,
     copies: Rc<Vec<(NodeKey, Digest, u32)>>,
     settings: Settings,
-    pub(crate) entries: Vec<Entry>,
+    pub entries: Vec<Entry>,
 }
 
 impl Reference {
-    pub(crate) fn of(state: &State) -> Reference {
+    pub fn of(state: &State) -> Reference {
         let (mut entries, mut copies) = (Vec::new(), Vec::new());
         for (name, container) in state.containers() {
             for (&number, it) in &container.replicas {
@@ -90,29 +91,23 @@ impl Reference {
         }
     }
 
-    pub(crate) fn add(
-        &mut self,
-        id: &ReplicaId,
-        revision: &Rc<Revision>,
-        spot: Spot,
-        phase: Phase,
-    ) {
+    pub fn add(&mut self, id: &ReplicaId, revision: &Rc<Revision>, spot: Spot, phase: Phase) {
         let (id, revision) = (id.clone(), revision.clone());
         self.entries.push(Entry { id, revision, spot, phase, is_departing: false });
     }
 
-    pub(crate) fn entry(&self, id: &ReplicaId) -> &Entry {
+    pub fn entry(&self, id: &ReplicaId) -> &Entry {
         self.entries.iter().rfind(|entry| entry.id == *id).unwrap()
     }
 
-    pub(crate) fn migrate(&mut self, id: &ReplicaId, to: Spot) {
+    pub fn migrate(&mut self, id: &ReplicaId, to: Spot) {
         let source = self.entries.iter_mut().find(|entry| entry.id == *id).unwrap();
         let target = Entry { spot: to, ..source.clone() };
         source.is_departing = true;
         self.entries.insert(0, target);
     }
 
-    pub(crate) fn stop(&mut self, id: &ReplicaId) {
+    pub fn stop(&mut self, id: &ReplicaId) {
         let entry = self.entry(id).clone();
         self.entries.retain(|entry| entry.id != *id);
         if !entry.phase.is_final() && !entry.phase.is_dormant() {
@@ -120,7 +115,7 @@ impl Reference {
         }
     }
 
-    pub(crate) fn missing(&self, group: &Name) -> usize {
+    pub fn missing(&self, group: &Name) -> usize {
         let is_member =
             |it: &&Entry| it.is_in(group) && !it.is_leaving() && it.phase != Phase::Reserved;
         let min = usize::from(self.groups[group].members_min);
@@ -128,7 +123,7 @@ impl Reference {
     }
 
     /// Whether stopping a replica keeps its budget, and breaks no minimum that holds.
-    pub(crate) fn may_evict(&self, id: &ReplicaId) -> bool {
+    pub fn may_evict(&self, id: &ReplicaId) -> bool {
         let (entry, policy, mut after) =
             (self.entry(id), self.policies[&id.container], self.clone());
         after.stop(id);
@@ -175,13 +170,13 @@ impl Reference {
         i32::from(device < self.nodes[&node].profile.capacity.gpus) * 1_000 - taken
     }
 
-    pub(crate) fn is_overfull(&self, node: NodeKey) -> bool {
+    pub fn is_overfull(&self, node: NodeKey) -> bool {
         self.left(node, When::Held).iter().any(|left| *left < 0)
             || (0..4).any(|device| self.gpu_left(node, device, When::Held) < 0)
     }
 
     /// All sets of a node's GPUs that could take a replica.
-    pub(crate) fn gpu_sets(&self, revision: &Revision, node: NodeKey, when: When) -> Vec<GpuSet> {
+    pub fn gpu_sets(&self, revision: &Revision, node: NodeKey, when: When) -> Vec<GpuSet> {
         let (needs, gpus) = (&revision.template.resources, self.nodes[&node].profile.capacity.gpus);
         let fits = |set: &u16| {
             let mut devices = (0..gpus).filter(|device| set & 1 << device != 0);
@@ -193,7 +188,7 @@ impl Reference {
     }
 
     /// All spots that could take a replica, on nodes that it is not on.
-    pub(crate) fn spots(&self, id: &ReplicaId, revision: &Revision, when: When) -> Vec<Spot> {
+    pub fn spots(&self, id: &ReplicaId, revision: &Revision, when: When) -> Vec<Spot> {
         let is_there = |node| self.entries.iter().any(|it| it.id == *id && it.spot.node == node);
         let nodes = self.nodes.keys().copied();
         let nodes = nodes
@@ -205,7 +200,7 @@ impl Reference {
     }
 
     /// The first constraint that fails.
-    pub(crate) fn obstacle(
+    pub fn obstacle(
         &self,
         id: &ReplicaId,
         revision: &Revision,
@@ -264,7 +259,7 @@ impl Reference {
     }
 
     /// The first hard rule of a group that a replica would break on a node.
-    pub(crate) fn broken_rule(
+    pub fn broken_rule(
         &self,
         id: &ReplicaId,
         revision: &Revision,

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::{SCHED_IMAGE_COPIES, SCHED_LEASE_MS};
 use crypto::Digest;
+use sched::explain::{self, Departure};
+use sched::state::{Container, Holding, Phase};
+use sched::testing::reference::{Reference, When};
+use sched::{Epoch, Name, ReplicaId, status};
 
 use super::machine::{CAPACITY, Machine};
 use super::programs::{Program, behaviour};
 use super::world::{World, index_of, key};
-use crate::explain::{self, Departure};
-use crate::state::{Container, Holding, Phase};
-use crate::tests::reference::{Reference, When};
-use crate::{Epoch, Name, ReplicaId, status};
 
 /// Longer than an upload may take, which is the longest wait there is.
 const CONVERGE_WITHIN_S: u64 = 120;
