@@ -13,7 +13,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_coterie");
 
 /// Runs a shell in a folder with the file `some.toml`, with `coterie` on its path. Returns its output.
 fn in_shell(shell: &str, options: &[&str], script: &str) -> String {
-    let place = Checkout::new(&format!("shell-{shell}-{}", script.len()));
+    let place = Checkout::new(shell);
     fs::write(place.0.join("some.toml"), "").unwrap();
     let path = Path::new(PROGRAM).parent().unwrap().display();
     let mut command = Command::new(shell);

@@ -10,7 +10,7 @@ use crate::{RINGS, Running, frame};
 /// test on a busy machine may need several attempts.
 #[test]
 fn a_frame_that_was_not_rung_for_is_found_all_the_same() {
-    let switch = Running::new("bells", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut sender, mut receiver) = (switch.plug_in(1), switch.plug_in(2));
     for _ in 0..200 {
         sender.send(&frame(2, 1, b"rung for"));
@@ -32,7 +32,7 @@ fn a_frame_that_was_not_rung_for_is_found_all_the_same() {
 /// A machine that says nothing is left in peace: it is not looked at again and again.
 #[test]
 fn a_machine_that_is_silent_costs_nothing() {
-    let switch = Running::new("silence", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut sender, mut receiver) = (switch.plug_in(1), switch.plug_in(2));
     sender.send(&frame(2, 1, b"the last"));
     assert_eq!(receiver.receive().unwrap(), frame(2, 1, b"the last"));

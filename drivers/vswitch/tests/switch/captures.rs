@@ -38,10 +38,10 @@ fn assert_well_formed(bytes: &[u8]) {
 
 #[test]
 fn what_machines_leave_to_their_cards_is_complete_in_a_capture() {
-    let switch = Running::new("captures", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, ALL);
-    let file = |port: &str| switch.folder.join(port).with_extension("pcap");
+    let file = |port: &str| switch.folder.path().join(port).with_extension("pcap");
     for port in ["1", "2"] {
         switch.ask(Request::Capture { port: port.into(), file: file(port) }).unwrap();
     }
@@ -79,9 +79,9 @@ fn checksum(bytes: &[u8]) -> u16 {
 
 #[test]
 fn what_makes_no_sense_is_captured_as_it_is() {
-    let switch = Running::new("senseless", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
-    let file = switch.folder.join("1.pcap");
+    let file = switch.folder.path().join("1.pcap");
     switch.ask(Request::Capture { port: "1".into(), file: file.clone() }).unwrap();
     let mut beyond = header(0);
     beyond[6..8].fill(0xff);

@@ -15,7 +15,7 @@ fn talk(one: &mut Guest, two: &mut Guest, content: &[u8]) {
 
 #[test]
 fn a_machine_without_call_descriptors_finds_its_frames_by_polling() {
-    let switch = Running::new("no-calls", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut polling = Guest::plug_in_without(&switch.port(1), Without::Calls);
     polling.offer_buffers(RING);
     talk(&mut polling, &mut switch.plug_in(2), b"polled");
@@ -24,7 +24,7 @@ fn a_machine_without_call_descriptors_finds_its_frames_by_polling() {
 
 #[test]
 fn a_disabled_ring_discards_what_is_sent_and_receives_nothing() {
-    let switch = Running::new("disabled", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut one, mut two) = (switch.plug_in(1), switch.plug_in(2));
     talk(&mut one, &mut two, b"before");
     one.enable(TRANSMIT, false);
@@ -43,7 +43,7 @@ fn a_disabled_ring_discards_what_is_sent_and_receives_nothing() {
 
 #[test]
 fn a_stopped_ring_is_left_alone_even_if_it_is_disabled() {
-    let switch = Running::new("stopped", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut one, mut two) = (switch.plug_in(1), switch.plug_in(2));
     talk(&mut one, &mut two, b"before");
     one.enable(TRANSMIT, false);
@@ -60,7 +60,7 @@ fn a_stopped_ring_is_left_alone_even_if_it_is_disabled() {
 
 #[test]
 fn reset_owner_disables_the_rings_and_forgets_nothing() {
-    let switch = Running::new("reset-owner", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut one, mut two) = (switch.plug_in(1), switch.plug_in(2));
     talk(&mut one, &mut two, b"before");
     one.reset_owner();
@@ -75,7 +75,7 @@ fn reset_owner_disables_the_rings_and_forgets_nothing() {
 
 #[test]
 fn without_protocol_features_a_ring_is_enabled_when_it_starts_again() {
-    let switch = Running::new("reset-plain", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut one = Guest::plug_in_without(&switch.port(1), Without::ProtocolFeatures);
     let mut two = switch.plug_in(2);
     one.offer_buffers(RING);

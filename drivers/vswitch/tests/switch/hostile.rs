@@ -23,8 +23,8 @@ const WRITE: u16 = 2;
 const INDIRECT: u16 = 4;
 
 /// Lets a machine at port 1 do something, then sees whether machines 2 and 3 can still talk.
-fn survives(name: &str, nonsense: impl FnOnce(&mut Guest)) -> Running {
-    let switch = Running::new(name, &RINGS);
+fn survives(nonsense: impl FnOnce(&mut Guest)) -> Running {
+    let switch = Running::new(&RINGS);
     let (mut second, mut third) = (switch.plug_in(2), switch.plug_in(3));
     let mut first = switch.plug_in(1);
     nonsense(&mut first);
@@ -40,7 +40,7 @@ fn survives(name: &str, nonsense: impl FnOnce(&mut Guest)) -> Running {
 
 #[test]
 fn chains_that_lead_nowhere() {
-    let switch = survives("chains", |guest| {
+    let switch = survives(|guest| {
         let end = MEMORY_BYTES as u64;
         for (address, length, flags, next) in [
             (end - 10, 100, 0, 0),
@@ -73,7 +73,7 @@ fn chains_that_lead_nowhere() {
 
 #[test]
 fn an_index_that_runs_away() {
-    let switch = survives("index", |guest| guest.set_available(TRANSMIT, RING + 1));
+    let switch = survives(|guest| guest.set_available(TRANSMIT, RING + 1));
     assert!(patience(|| switch.of_port(1, "/plugged") == false));
     assert_eq!(switch.of_port(1, "/statistics/faults"), 1);
     assert!(switch.of_port(1, "/last_fault").as_str().unwrap().contains("17 buffers"));
@@ -84,12 +84,12 @@ fn an_index_that_runs_away() {
 
 #[test]
 fn a_head_that_is_no_descriptor() {
-    survives("head", |guest| guest.offer(TRANSMIT, 60_000));
+    survives(|guest| guest.offer(TRANSMIT, 60_000));
 }
 
 #[test]
 fn receive_buffers_that_cannot_be_written() {
-    let switch = Running::new("receive", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = switch.plug_in(1);
     let mut guest = Guest::plug_in(&switch.port(2));
     for (slot, (address, length, flags)) in
@@ -109,7 +109,7 @@ fn receive_buffers_that_cannot_be_written() {
 #[test]
 fn receive_buffers_that_are_too_many_for_a_frame() {
     const SIZE: u16 = 256;
-    let switch = Running::new("many", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = switch.plug_in(1);
     let mut guest = Guest::plug_in_sized(&switch.port(2), MRG_RXBUF, 1, SIZE);
     for slot in 0..SIZE {
@@ -131,7 +131,7 @@ fn receive_buffers_that_are_too_many_for_a_frame() {
 
 #[test]
 fn memory_that_changes_under_the_switch() {
-    survives("random", |guest| {
+    survives(|guest| {
         let mut state = 1u64;
         for _ in 0..2_000 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -146,7 +146,7 @@ fn memory_that_changes_under_the_switch() {
 
 #[test]
 fn a_hypervisor_that_does_not_speak_the_protocol() {
-    let switch = Running::new("protocol", &RINGS);
+    let switch = Running::new(&RINGS);
     let (mut second, mut third) = (switch.plug_in(2), switch.plug_in(3));
     for nonsense in [
         b"".as_slice(),
@@ -214,7 +214,7 @@ fn is_well(switch: &Running) {
 
 #[test]
 fn a_ring_that_is_aligned_only_as_its_hypervisor_counts() {
-    let switch = Running::new("askew", &RINGS);
+    let switch = Running::new(&RINGS);
     let file = memory_file(MEMORY_BYTES);
     let frontend = share(&switch, &file, 1, MEMORY_BYTES as u64);
     set_ring(&frontend, 0x1000);
@@ -224,7 +224,7 @@ fn a_ring_that_is_aligned_only_as_its_hypervisor_counts() {
 
 #[test]
 fn memory_of_which_its_file_has_less() {
-    let switch = Running::new("short-file", &RINGS);
+    let switch = Running::new(&RINGS);
     let file = memory_file(0x1000);
     let frontend = share(&switch, &file, 0, MEMORY_BYTES as u64);
     set_ring(&frontend, 0x8000);
@@ -234,7 +234,7 @@ fn memory_of_which_its_file_has_less() {
 
 #[test]
 fn memory_that_is_taken_away() {
-    let switch = survives("taken-away", |guest| {
+    let switch = survives(|guest| {
         guest.send(&frame(9, 1, b"before"));
         let memory = guest.memory.find_region(GuestAddress(0)).unwrap();
         memory.file_offset().unwrap().file().set_len(0).unwrap();

@@ -10,7 +10,7 @@ mod offloads;
 mod stations;
 mod stream;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -45,30 +45,28 @@ pub fn frame(to: u8, from: u8, content: &[u8]) -> Vec<u8> {
 
 /// A switch that runs on a thread, in a folder of its own.
 pub struct Running {
-    pub folder: PathBuf,
+    pub folder: tempfile::TempDir,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Running {
     /// With ports "1", "2", … of these kinds.
-    pub fn new(name: &str, kinds: &[PortKind]) -> Running {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        let _ = std::fs::remove_dir_all(&folder);
-        std::fs::create_dir_all(&folder).unwrap();
+    pub fn new(kinds: &[PortKind]) -> Running {
+        let folder = tempfile::tempdir().unwrap();
         let port = |(number, kind): (usize, &PortKind)| {
             let name = (number + 1).to_string();
-            let path = folder.join(format!("{name}.sock"));
+            let path = folder.path().join(format!("{name}.sock"));
             PortConfig { name, kind: *kind, path, station: None }
         };
         let ports = kinds.iter().enumerate().map(port).collect();
-        let config = Config { control: folder.join("control"), ports, seed: 1, stop: None };
+        let config = Config { control: folder.path().join("control"), ports, seed: 1, stop: None };
         let mut switch = Switch::new(&config).unwrap();
         let thread = std::thread::spawn(move || switch.run().unwrap());
         Running { folder, thread: Some(thread) }
     }
 
     pub fn port(&self, number: usize) -> PathBuf {
-        self.folder.join(format!("{number}.sock"))
+        self.folder.path().join(format!("{number}.sock"))
     }
 
     pub fn plug_in(&self, number: usize) -> Guest {
@@ -78,7 +76,7 @@ impl Running {
     }
 
     pub fn ask(&self, request: Request) -> anyhow::Result<Value> {
-        Client::connect(&self.folder.join("control"))?.request(&request)
+        Client::connect(&self.folder.path().join("control"))?.request(&request)
     }
 
     /// What a port has counted, or otherwise says of itself.
@@ -92,7 +90,7 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.ask(Request::Shutdown).unwrap();
         self.thread.take().unwrap().join().unwrap();
-        assert!(!self.port(1).exists() && !self.folder.join("control").exists());
+        assert!(!self.port(1).exists() && !self.folder.path().join("control").exists());
     }
 }
 
@@ -112,7 +110,7 @@ fn link(from: &str, to: &str) -> Request {
 
 #[test]
 fn frames_are_flooded_then_learnt() {
-    let switch = Running::new("learns", &RINGS);
+    let switch = Running::new(&RINGS);
     let mut guests = [1, 2, 3].map(|number| switch.plug_in(number));
     guests[0].send(&frame(2, 1, b"hello"));
     assert_eq!(guests[1].receive().unwrap(), frame(2, 1, b"hello"));
@@ -130,7 +128,7 @@ fn frames_are_flooded_then_learnt() {
 
 #[test]
 fn thousands_of_frames_in_order() {
-    let switch = Running::new("order", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut sender, mut receiver) = (switch.plug_in(1), switch.plug_in(2));
     for number in 0..5_000u32 {
         sender.send(&frame(2, 1, &number.to_be_bytes()));
@@ -143,7 +141,7 @@ fn thousands_of_frames_in_order() {
 #[test]
 fn rings_of_every_size_are_served() {
     for size in [1, 2, 256, 512, 1024] {
-        let switch = Running::new(&format!("size-{size}"), &RINGS[..2]);
+        let switch = Running::new(&RINGS[..2]);
         let mut guests =
             [1, 2].map(|number| Guest::plug_in_sized(&switch.port(number), 0, 1, size));
         for round in 0..3_u32 {
@@ -164,7 +162,7 @@ fn rings_of_every_size_are_served() {
 /// Longer ones are refused, and so is what is no power of two: the hypervisor is told.
 #[test]
 fn a_ring_that_is_too_long_is_refused() {
-    let switch = Running::new("long", &RINGS[..1]);
+    let switch = Running::new(&RINGS[..1]);
     for size in [2048_u16, 32_768, 1000] {
         let mut frontend = Frontend::connect(switch.port(1), 2).unwrap();
         frontend.set_owner().unwrap();
@@ -182,7 +180,7 @@ fn a_ring_that_is_too_long_is_refused() {
 
 #[test]
 fn a_machine_without_buffers_loses_only_what_is_too_much() {
-    let switch = Running::new("backlog", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = switch.plug_in(1);
     let mut receiver = Guest::plug_in(&switch.port(2));
     // The longest frames: so many that their bytes are what is too much.
@@ -209,7 +207,7 @@ fn a_machine_without_buffers_loses_only_what_is_too_much() {
 
 #[test]
 fn a_machine_dies_and_comes_back() {
-    let switch = Running::new("returns", &RINGS);
+    let switch = Running::new(&RINGS);
     let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
     let third = switch.plug_in(3);
     first.send(&frame(2, 1, b"one"));
@@ -232,7 +230,7 @@ fn a_machine_dies_and_comes_back() {
 
 #[test]
 fn the_others_are_told_when_a_machine_is_gone_unless_they_are_cut_off() {
-    let switch = Running::new("notice", &RINGS);
+    let switch = Running::new(&RINGS);
     let mut guests = [1, 2, 3].map(|number| switch.plug_in(number));
     guests[0].send(&frame(9, 1, b"here I am"));
     assert!(guests[1].receive().is_some() && guests[2].receive().is_some());
@@ -247,7 +245,7 @@ fn the_others_are_told_when_a_machine_is_gone_unless_they_are_cut_off() {
 
 #[test]
 fn partitions_delay_and_loss_on_command() {
-    let switch = Running::new("faults", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
     let groups = vec![vec!["1".to_string()], vec!["2".to_string()]];
     switch.ask(Request::Partition { groups }).unwrap();
@@ -293,9 +291,9 @@ fn partitions_delay_and_loss_on_command() {
 
 #[test]
 fn a_capture_is_a_pcap_file() {
-    let switch = Running::new("capture", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
-    let file = switch.folder.join("2.pcap");
+    let file = switch.folder.path().join("2.pcap");
     switch.ask(Request::Capture { port: "2".into(), file: file.clone() }).unwrap();
     first.send(&frame(2, 1, b"seen"));
     second.receive().unwrap();
@@ -310,8 +308,8 @@ fn a_capture_is_a_pcap_file() {
 
 #[test]
 fn ports_come_and_go() {
-    let switch = Running::new("ports", &RINGS[..1]);
-    let path = switch.folder.join("late.sock");
+    let switch = Running::new(&RINGS[..1]);
+    let path = switch.folder.path().join("late.sock");
     let add = |kind: &str| Request::AddPort {
         name: "late".into(),
         kind: kind.into(),
@@ -335,7 +333,7 @@ fn ports_come_and_go() {
 /// What is said of all of them is longer than a socket holds.
 #[test]
 fn a_switch_has_a_thousand_ports() {
-    let switch = Running::new("thousand", &[PortKind::Stream; vswitch::PORTS_MAX]);
+    let switch = Running::new(&[PortKind::Stream; vswitch::PORTS_MAX]);
     for _ in 0..3 {
         let answer = switch.ask(Request::Ports).unwrap();
         let ports = answer["ports"].as_array().unwrap();
@@ -345,7 +343,7 @@ fn a_switch_has_a_thousand_ports() {
     let late = Request::AddPort {
         name: "late".into(),
         kind: "stream".into(),
-        path: switch.folder.join("late"),
+        path: switch.folder.path().join("late"),
         mac: None,
     };
     assert!(switch.ask(late).unwrap_err().to_string().contains("at most 1024 ports"));
@@ -353,7 +351,7 @@ fn a_switch_has_a_thousand_ports() {
 
 #[test]
 fn a_switch_that_sleeps_does_not_look_for_events() {
-    let switch = Running::new("waits", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
     first.send(&frame(2, 1, b"once"));
     second.receive().unwrap();
@@ -367,8 +365,8 @@ fn a_switch_that_sleeps_does_not_look_for_events() {
 
 #[test]
 fn a_second_switch_is_refused() {
-    let switch = Running::new("twice", &RINGS[..1]);
-    let control = switch.folder.join("control");
+    let switch = Running::new(&RINGS[..1]);
+    let control = switch.folder.path().join("control");
     let config = Config { control, ports: Vec::new(), seed: 1, stop: None };
     let error = Switch::new(&config).unwrap_err();
     assert!(error.to_string().contains("another switch"), "{error}");

@@ -59,7 +59,7 @@ pub fn plug_in(switch: &Running, number: usize, features: u64) -> Guest {
 
 #[test]
 fn a_large_segment_goes_untouched_to_who_takes_it() {
-    let switch = Running::new("untouched", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, ALL);
     let sent = segment(2, 1, 20_000);
@@ -73,7 +73,7 @@ fn a_large_segment_goes_untouched_to_who_takes_it() {
 
 #[test]
 fn a_large_segment_is_cut_for_who_does_not() {
-    let switch = Running::new("cut", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, 0);
     let sent = segment(2, 1, 20_000);
@@ -90,7 +90,7 @@ fn a_large_segment_is_cut_for_who_does_not() {
 
 #[test]
 fn a_checksum_is_computed_for_who_does_not_trust_it() {
-    let switch = Running::new("checksum", &[PortKind::VhostUser, PortKind::VhostUser]);
+    let switch = Running::new(&[PortKind::VhostUser, PortKind::VhostUser]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, MRG_RXBUF);
     let sent = segment(2, 1, 77);
@@ -102,7 +102,7 @@ fn a_checksum_is_computed_for_who_does_not_trust_it() {
 
 #[test]
 fn a_frame_waits_until_there_are_buffers_for_all_of_it() {
-    let switch = Running::new("merges", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = Guest::plug_in_with(&switch.port(2), ALL, 1);
     receiver.offer_buffers(9);
@@ -115,7 +115,7 @@ fn a_frame_waits_until_there_are_buffers_for_all_of_it() {
 
 #[test]
 fn headers_that_make_no_sense_cost_their_frame() {
-    let switch = Running::new("headers", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, 0);
     let frame = segment(2, 1, 100);
@@ -158,7 +158,7 @@ fn answer(one: &mut Guest, payload: usize) -> Vec<u8> {
 
 #[test]
 fn a_flow_comes_back_to_the_pair_that_it_is_sent_from() {
-    let switch = Running::new("pairs", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let (mut one, mut two) = plug_in_pairs(&switch);
     for pair in [1, 0, 1] {
         speak(&mut two, &mut one, pair);
@@ -175,7 +175,7 @@ fn a_flow_comes_back_to_the_pair_that_it_is_sent_from() {
 #[test]
 fn a_flow_stays_where_earlier_frames_of_it_lie() {
     for count in [3, usize::from(RING) + 4] {
-        let switch = Running::new(&format!("idle-pair-{count}"), &RINGS[..2]);
+        let switch = Running::new(&RINGS[..2]);
         let (mut one, mut two) = plug_in_pairs(&switch);
         speak(&mut two, &mut one, 0);
         let sent: Vec<_> = (10..10 + count).map(|payload| answer(&mut one, payload)).collect();

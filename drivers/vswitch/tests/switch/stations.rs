@@ -7,8 +7,8 @@ use vswitch::port::PortKind;
 use crate::{RINGS, Running, frame};
 
 /// A switch with ports of rings, each with the station of its number pinned to it.
-fn pinned(name: &str, ports: u8) -> Running {
-    let switch = Running::new(name, &RINGS[..1]);
+fn pinned(ports: u8) -> Running {
+    let switch = Running::new(&RINGS[..1]);
     switch.ask(Request::RemovePort { name: "1".into() }).unwrap();
     for number in 1..=ports {
         let path = switch.port(number.into());
@@ -21,7 +21,7 @@ fn pinned(name: &str, ports: u8) -> Running {
 
 #[test]
 fn frames_with_a_pinned_address_come_from_its_port_only() {
-    let switch = pinned("pinned", 3);
+    let switch = pinned(3);
     assert_eq!(switch.of_port(1, "/mac"), "02:00:00:00:00:01");
     let [mut thief, mut victim, mut third] = [1, 2, 3].map(|number| switch.plug_in(number));
     thief.send(&frame(3, 2, b"I am the second"));
@@ -38,7 +38,7 @@ fn frames_with_a_pinned_address_come_from_its_port_only() {
 
 #[test]
 fn who_is_not_pinned_any_longer_is_free() {
-    let switch = pinned("unpinned", 2);
+    let switch = pinned(2);
     let [mut first, mut second] = [1, 2].map(|number| switch.plug_in(number));
     for port in ["1", "2"] {
         switch.ask(Request::Unpin { port: port.into() }).unwrap();
@@ -51,7 +51,7 @@ fn who_is_not_pinned_any_longer_is_free() {
 
 #[test]
 fn an_address_is_pinned_to_one_port() {
-    let switch = pinned("pinned-once", 2);
+    let switch = pinned(2);
     let add = |mac: &str| {
         let (name, kind) = ("3".into(), "vhost-user".into());
         let mac = Some(mac.into());
@@ -66,7 +66,7 @@ fn an_address_is_pinned_to_one_port() {
 
 #[test]
 fn made_up_addresses_keep_nobody_from_being_learnt() {
-    let switch = Running::new("made-up", &RINGS);
+    let switch = Running::new(&RINGS);
     let mut flooder = switch.plug_in(1);
     let flood = ADDRESSES_PER_PORT_MAX as u64 + 3;
     for number in 0..flood {

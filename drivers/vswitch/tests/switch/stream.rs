@@ -31,8 +31,8 @@ fn receive(socket: &mut UnixStream) -> Vec<u8> {
 
 #[test]
 fn the_switch_connects_once_to_a_machine_that_listens() {
-    let switch = Running::new("connects", &[PortKind::Stream; 2]);
-    let path = switch.folder.join("machine");
+    let switch = Running::new(&[PortKind::Stream; 2]);
+    let path = switch.folder.path().join("machine");
     let connect = || switch.ask(Request::Connect { port: "1".into(), path: path.clone() });
     assert!(connect().unwrap_err().to_string().contains("cannot connect"));
     let listener = UnixListener::bind(&path).unwrap();
@@ -45,7 +45,7 @@ fn the_switch_connects_once_to_a_machine_that_listens() {
 
 #[test]
 fn frames_go_between_both_kinds_of_ports() {
-    let switch = Running::new("mixed", &[PortKind::Stream, PortKind::VhostUser]);
+    let switch = Running::new(&[PortKind::Stream, PortKind::VhostUser]);
     let mut first = plug_in(&switch, 1);
     let mut second = switch.plug_in(2);
     // In two pieces, and two at once.
@@ -63,7 +63,7 @@ fn frames_go_between_both_kinds_of_ports() {
 
 #[test]
 fn odd_lengths() {
-    let switch = Running::new("lengths", &[PortKind::Stream, PortKind::Stream]);
+    let switch = Running::new(&[PortKind::Stream, PortKind::Stream]);
     let mut first = plug_in(&switch, 1);
     let mut second = plug_in(&switch, 2);
     for length in [1, 13, vswitch::FRAME_MAX_BYTES + 1, 60_000] {
@@ -90,7 +90,7 @@ fn odd_lengths() {
 #[test]
 fn a_machine_that_does_not_read_stops_nobody() {
     let kinds = [PortKind::Stream, PortKind::Stream, PortKind::Stream];
-    let switch = Running::new("slow", &kinds);
+    let switch = Running::new(&kinds);
     let mut first = plug_in(&switch, 1);
     let _second = plug_in(&switch, 2);
     let mut third = plug_in(&switch, 3);
@@ -108,8 +108,8 @@ fn a_machine_that_does_not_read_stops_nobody() {
 
 #[test]
 fn nonsense_on_the_control_socket() {
-    let switch = Running::new("nonsense", &[PortKind::Stream]);
-    let mut socket = UnixStream::connect(switch.folder.join("control")).unwrap();
+    let switch = Running::new(&[PortKind::Stream]);
+    let mut socket = UnixStream::connect(switch.folder.path().join("control")).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
     for line in [
         "",

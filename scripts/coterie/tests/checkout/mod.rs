@@ -13,12 +13,12 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
 const ATTEMPTS: usize = 20;
 
 /// A copy of the scripts and of the folders that they look at, deleted on drop.
-pub struct Checkout(pub PathBuf);
+pub struct Checkout(pub PathBuf, tempfile::TempDir);
 
 impl Checkout {
     pub fn new(name: &str) -> Checkout {
-        let folder = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
-        let checkout = Checkout(folder);
+        let folder = tempfile::TempDir::with_prefix(name).unwrap();
+        let checkout = Checkout(folder.path().into(), folder);
         for folder in ["apps", "drivers", "images", "tests/harness", "unikernel"] {
             fs::create_dir_all(checkout.0.join(folder)).unwrap();
         }
@@ -74,12 +74,6 @@ impl Checkout {
             }
         }
         panic!("{script} {arguments:?} takes {} ms", fastest.as_millis());
-    }
-}
-
-impl Drop for Checkout {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
