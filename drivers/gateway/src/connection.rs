@@ -30,9 +30,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(300);
 /// so a lost window update would stall the connection.
 const ZERO_WINDOW_KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// How long the node has to take what a server has sent before it reset the connection.
-const LAST_WORDS_WITHIN: Duration = Duration::from_secs(1);
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many segments a connection sends before others have their turn.
-const TURN_SEGMENTS: usize = 8;
+const BURST_SEGMENTS: usize = 8;
 
 pub(crate) struct Connection {
     pub(crate) host: Socket,
@@ -193,7 +193,7 @@ impl Connection {
             return self.abort();
         }
         // A server that refuses an upload responds and closes, and the unread rest turns that into a reset.
-        let deadline = *self.reset_at.get_or_insert(now + LAST_WORDS_WITHIN);
+        let deadline = *self.reset_at.get_or_insert(now + LAST_OUTPUT_TIMEOUT);
         self.read_last_words();
         if self.tcp().send_queue() == 0 || now >= deadline {
             self.abort();
@@ -256,7 +256,7 @@ impl Connection {
             self.is_tcp_over = true;
             return;
         }
-        for _ in 0..TURN_SEGMENTS {
+        for _ in 0..BURST_SEGMENTS {
             if !stack.transmit(&mut self.sockets, outbox, now) || !stack.pacer.has_room() {
                 break;
             }

@@ -71,7 +71,7 @@ impl Listeners {
                 Ok(socket) => self.bound.push_back((forward, socket)),
                 Err(error) => {
                     self.unbound.push(forward);
-                    self.note_failure(forward, &error, now);
+                    self.record_failure(forward, &error, now);
                 }
             }
         }
@@ -95,14 +95,14 @@ impl Listeners {
             match unless_blocked(listener.accept()) {
                 Ok(Some((client, _))) => return Some((client, forward.node_port)),
                 Ok(None) => {}
-                Err(error) => self.note_failure(*forward, &error, now),
+                Err(error) => self.record_failure(*forward, &error, now),
             }
         }
         self.is_readable = false;
         None
     }
 
-    fn note_failure(&mut self, forward: Forward, error: &io::Error, now: Duration) {
+    fn record_failure(&mut self, forward: Forward, error: &io::Error, now: Duration) {
         self.retry_at = Some(now + RETRY_AFTER);
         self.complain(format_args!("port {}: {error}; retrying", forward.host_port), now);
     }

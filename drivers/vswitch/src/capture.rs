@@ -1,6 +1,6 @@
 //! What a port sees, in a file that Wireshark and tcpdump open (pcap, nanosecond resolution).
 //!
-//! Checksums that a sender has left to its card are filled in, for a file cannot say that they are not there
+//! Checksums that a sender has left to its NIC are filled in, for a file cannot say that they are not there
 //! yet. Large segments stay whole, as on a Linux host.
 
 use std::fs::File;

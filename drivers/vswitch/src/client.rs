@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::control::Request;
 
 /// How long a switch may take to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a switch.
 #[derive(Debug)]
@@ -27,8 +27,8 @@ impl Client {
     pub fn connect(control: &Path) -> anyhow::Result<Client> {
         let socket = UnixStream::connect(control)
             .with_context(|| format!("cannot connect to the switch at {}", control.display()))?;
-        socket.set_read_timeout(Some(ANSWER_WITHIN))?;
-        socket.set_write_timeout(Some(ANSWER_WITHIN))?;
+        socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        socket.set_write_timeout(Some(REPLY_TIMEOUT))?;
         Ok(Client { socket: BufReader::new(socket) })
     }
 

@@ -174,9 +174,9 @@ fn perform(request: Request, switch: &mut Switch) -> anyhow::Result<Value> {
                 delay: Duration::from_millis(delay_ms.into()),
                 jitter: Duration::from_millis(jitter_ms.into()),
             };
-            switch.faults_mut().spoil(from, to, fault);
+            switch.faults_mut().set_link(from, to, fault);
             if !one_way {
-                switch.faults_mut().spoil(to, from, fault);
+                switch.faults_mut().set_link(to, from, fault);
             }
         }
         Request::Heal => switch.faults_mut().heal(),
@@ -207,7 +207,7 @@ fn partition(groups: &[Vec<String>], switch: &mut Switch) -> anyhow::Result<()> 
         }
         found.push(ports);
     }
-    switch.faults_mut().part(&found);
+    switch.faults_mut().partition(&found);
     Ok(())
 }
 

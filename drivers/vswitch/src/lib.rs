@@ -44,7 +44,7 @@ pub mod switch;
 pub const FRAME_MAX_BYTES: usize = 1500 + 14 + 4;
 /// The longest frame with pending segmentation: the longest IP packet and the same header.
 pub const LARGE_MAX_BYTES: usize = 65_535 + 14 + 4;
-/// The maximum number of queue pairs of a machine's network card.
+/// The maximum number of queue pairs of a machine's NIC.
 pub const PAIRS_MAX: usize = 8;
 /// The shortest frame: a header only.
 pub const FRAME_MIN_BYTES: usize = 14;

@@ -20,7 +20,7 @@ pub struct Statistics {
     pub refused: Refused,
     /// Frames for its machine that were dropped.
     pub dropped: Dropped,
-    /// Frames for its machine with pending offloads that its card does not support, completed by the switch.
+    /// Frames for its machine with pending offloads that its NIC does not support, completed by the switch.
     pub completed: u64,
     /// Bytes copied in addition to the one copy into the receiver's memory: see [`crate::frame`].
     pub copied: u64,

@@ -17,7 +17,7 @@ use store::anatomy::{self, Owner};
 use store::{Failure, Kind, Record, Table};
 
 use crate::device::Overlay;
-use crate::log::{Failed, Log, Place};
+use crate::log::{Failed, Location, Log};
 use crate::{Chain, Device, Keys, LedgerSummary, Link, Records};
 pub use report::{to_json, to_text};
 
@@ -160,7 +160,7 @@ pub fn audit_disk(
     let result = find_ledger(disk, keys).and_then(|(part, Owner { node, cluster, .. })| {
         audit.owner = Some((node, cluster));
         let (chain, mut disk) = (Chain::new(keys, wanted)?, Overlay::new(disk, disk.sectors()));
-        let log = Log::open(&mut disk, Place::of_part((cluster, node), part))?;
+        let log = Log::open(&mut disk, Location::of_part((cluster, node), part))?;
         verify_log(log, chain, &mut audit, progress)
     });
     audit.flaw = match result.map_err(anyhow::Error::downcast::<io::Error>) {

@@ -129,7 +129,7 @@ impl Device for Overlay<'_> {
 }
 
 /// Executes a request whose sectors are counted from `first`.
-pub(crate) fn carry_out(
+pub(crate) fn execute(
     device: &mut dyn Device,
     first: u64,
     request: BlockRequest,

@@ -11,7 +11,7 @@ use store::{Kind, Record, Recovered, Table};
 
 use crate::device::{Device, Overlay};
 use crate::images::Images;
-use crate::log::{Log, Place};
+use crate::log::{Location, Log};
 use crate::state::State;
 
 /// The last entry of a log. Of two logs, the one with the greater end is more recent.
@@ -91,9 +91,9 @@ impl<'a> NodeDisk<'a> {
         Overlay::new(self.device, self.sectors)
     }
 
-    fn log_place(&self) -> Place {
+    fn log_location(&self) -> Location {
         let others = self.region.iter().flat_map(|region| region.partitions());
-        Place::of_log(self.owner(), self.sectors, others.collect())
+        Location::of_log(self.owner(), self.sectors, others.collect())
     }
 
     /// The end of its replicated log.
@@ -101,7 +101,7 @@ impl<'a> NodeDisk<'a> {
     /// # Errors
     /// If the log cannot be recovered.
     pub fn log_end(&self) -> anyhow::Result<LogEnd> {
-        Ok(end_of(&Log::open(&mut self.overlay(), self.log_place())?.found))
+        Ok(end_of(&Log::open(&mut self.overlay(), self.log_location())?.found))
     }
 
     /// Replays the snapshot and the log, with at most this much memory for data: up to an entry that is known
@@ -115,7 +115,7 @@ impl<'a> NodeDisk<'a> {
         memory_bytes: usize,
     ) -> anyhow::Result<Replayed> {
         let mut overlay = self.overlay();
-        let mut log = Log::open(&mut overlay, self.log_place())?;
+        let mut log = Log::open(&mut overlay, self.log_location())?;
         let end = end_of(&log.found);
         let (mut replay, mut reached) = load_snapshot(&mut log, memory_bytes)?;
         let (snapshot, last) = (reached.index, committed.unwrap_or(end.index));
@@ -146,7 +146,7 @@ impl<'a> NodeDisk<'a> {
         visit: impl FnMut(Record) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let [_, entries] = self.region.context("the disk has no ledger")?.parts();
-        Log::open(&mut self.overlay(), Place::of_part(self.owner(), entries))?.visit(visit)
+        Log::open(&mut self.overlay(), Location::of_part(self.owner(), entries))?.visit(visit)
     }
 
     /// The highest number of a batch that the node has voted for, or knows to be decided.
@@ -156,14 +156,18 @@ impl<'a> NodeDisk<'a> {
     pub fn last_vote(&self) -> anyhow::Result<u64> {
         let [signed, _] = self.region.context("the disk has no ledger")?.parts();
         let mut last = 0;
-        Log::open(&mut self.overlay(), Place::of_part(self.owner(), signed))?.visit(|record| {
-            last = last.max(match bft::Record::decode(&record.payload) {
-                Ok(bft::Record::Accepted { sequence, .. }) => sequence.0,
-                Ok(bft::Record::Prepared(proof) | bft::Record::Stable(proof)) => proof.sequence.0,
-                _ => 0,
-            });
-            Ok(())
-        })?;
+        Log::open(&mut self.overlay(), Location::of_part(self.owner(), signed))?.visit(
+            |record| {
+                last = last.max(match bft::Record::decode(&record.payload) {
+                    Ok(bft::Record::Accepted { sequence, .. }) => sequence.0,
+                    Ok(bft::Record::Prepared(proof) | bft::Record::Stable(proof)) => {
+                        proof.sequence.0
+                    }
+                    _ => 0,
+                });
+                Ok(())
+            },
+        )?;
         Ok(last)
     }
 

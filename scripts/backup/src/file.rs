@@ -28,9 +28,9 @@ pub(crate) fn image_member(digest: &str) -> String {
     format!("images/{digest}.wasm")
 }
 
-/// The members with the records and the keys of the ledger at this place, counted from 0.
-pub(crate) fn ledger_members(place: usize) -> [String; 2] {
-    ["entries", "public"].map(|name| format!("ledgers/{}/{name}", place + 1))
+/// The members with the records and the keys of the ledger at this index, counted from 0.
+pub(crate) fn ledger_members(index: usize) -> [String; 2] {
+    ["entries", "public"].map(|name| format!("ledgers/{}/{name}", index + 1))
 }
 
 /// A backup that was verified. Its state is in memory, and the rest in the file.
@@ -69,9 +69,9 @@ impl<R: Read + Seek> Backup<R> {
 
     fn check_images(&mut self) -> anyhow::Result<()> {
         let mut wanted = self.state.images();
-        for place in 0..self.manifest.images.len() {
-            let (digest, image) = self.image(place)?;
-            let summary = &self.manifest.images[place];
+        for index in 0..self.manifest.images.len() {
+            let (digest, image) = self.image(index)?;
+            let summary = &self.manifest.images[index];
             ensure!(
                 wanted.remove(&digest).as_ref() == Some(&summary.names)
                     && image.len() as u64 == summary.bytes,
@@ -86,8 +86,8 @@ impl<R: Read + Seek> Backup<R> {
     }
 
     fn check_ledgers(&mut self) -> anyhow::Result<()> {
-        for (place, summary) in self.manifest.ledgers.iter().enumerate() {
-            let [entries, public] = ledger_members(place);
+        for (index, summary) in self.manifest.ledgers.iter().enumerate() {
+            let [entries, public] = ledger_members(index);
             let keys = summary.keys().with_context(|| public.clone())?;
             let chain = Chain::of_archive(&keys, self.reader.member(&entries)?);
             let found = chain.with_context(|| entries.clone())?.summary();
@@ -111,9 +111,9 @@ impl<R: Read + Seek> Backup<R> {
         &self.state
     }
 
-    /// The image at this place of the manifest.
-    pub(crate) fn image(&mut self, place: usize) -> anyhow::Result<(Digest, Vec<u8>)> {
-        let text = &self.manifest.images[place].digest;
+    /// The image at this index of the manifest.
+    pub(crate) fn image(&mut self, index: usize) -> anyhow::Result<(Digest, Vec<u8>)> {
+        let text = &self.manifest.images[index].digest;
         let digest =
             Digest(FromHex::from_hex(text).ok().context("the digest of an image is invalid")?);
         let image = self.reader.read(&image_member(text), BLOB_MAX_BYTES as u64)?;
@@ -121,12 +121,12 @@ impl<R: Read + Seek> Backup<R> {
         Ok((digest, image))
     }
 
-    /// Copies the file of the ledger at this place of the manifest.
+    /// Copies the file of the ledger at this index of the manifest.
     ///
     /// # Errors
     /// If there is none, or it cannot be copied.
-    pub fn copy_ledger(&mut self, place: usize, out: &mut impl Write) -> anyhow::Result<()> {
-        let [entries, _] = ledger_members(place);
+    pub fn copy_ledger(&mut self, index: usize, out: &mut impl Write) -> anyhow::Result<()> {
+        let [entries, _] = ledger_members(index);
         io::copy(&mut self.reader.member(&entries)?, out)?;
         Ok(())
     }

@@ -18,7 +18,7 @@ use crate::device::{Device, Overlay, Sparse};
 use crate::file::Backup;
 use crate::genesis::{self, Logs};
 use crate::images::Images;
-use crate::log::{Log, Place};
+use crate::log::{Location, Log};
 
 /// How far the log of a new cluster begins behind the backup. Indices are the versions of keys, and fencing
 /// tokens. The old cluster has issued more of them after the backup, and none may be used again.
@@ -60,9 +60,9 @@ impl Shape {
         found.filter(|_| self.has_images).map(|images| images.partition)
     }
 
-    pub(crate) fn log_place(self, owner: (ClusterId, NodeId)) -> Place {
+    pub(crate) fn log_location(self, owner: (ClusterId, NodeId)) -> Location {
         let ledger = self.region().into_iter().flat_map(Region::partitions);
-        Place::of_log(owner, self.disk_sectors, ledger.chain(self.images()).collect())
+        Location::of_log(owner, self.disk_sectors, ledger.chain(self.images()).collect())
     }
 
     /// Formats an empty disk, as a node does at its first start.
@@ -70,7 +70,7 @@ impl Shape {
     /// # Errors
     /// If it is not empty, or fails.
     pub fn format(self, disk: &mut dyn Device, owner: (ClusterId, NodeId)) -> anyhow::Result<()> {
-        Log::format(disk, self.log_place(owner))?;
+        Log::format(disk, self.log_location(owner))?;
         write_ledger(disk, self, owner, &Logs::default())
     }
 
@@ -88,7 +88,7 @@ impl<R: Read + Seek> Backup<R> {
         let owner = (ClusterId(1), *shape.ids().first().context("there are no nodes")?);
         let mut disk = Sparse::new(shape.disk_sectors);
         let room =
-            Log::format(&mut disk, shape.log_place(owner))?.store().status().snapshot_max_bytes;
+            Log::format(&mut disk, shape.log_location(owner))?.store().status().snapshot_max_bytes;
         let (needed, available) = (self.manifest.contents.memory_bytes, data_bytes_on_disk(room));
         ensure!(
             needed <= available
@@ -100,12 +100,12 @@ impl<R: Read + Seek> Backup<R> {
         self.place_images(shape).map(drop)
     }
 
-    /// For each disk, the places in the manifest of the images that it gets. Every image has one copy before
+    /// For each disk, the indices in the manifest of the images that it gets. Every image has one copy before
     /// any has a second.
     fn place_images(&self, shape: Shape) -> anyhow::Result<Vec<Vec<usize>>> {
         let mut empty = Sparse::new(shape.disk_sectors);
         let images = shape.images().map(|partition| Images::open(&mut empty, partition));
-        let (places, blocks) = images.transpose()?.map_or((0, 0), Images::room);
+        let (slots, blocks) = images.transpose()?.map_or((0, 0), Images::room);
         let mut disks = vec![(blocks, Vec::new()); shape.nodes.into()];
         let sizes = self.manifest.images.iter().map(|it| it.bytes.div_ceil(BLOCK_BYTES as u64));
         let mut images: Vec<(u64, usize)> = sizes.zip(0..).collect();
@@ -113,7 +113,7 @@ impl<R: Read + Seek> Backup<R> {
         for copy in 0..SCHED_IMAGE_COPIES {
             for &(blocks, image) in &images {
                 let has_room = |(free, held): &&mut (u64, Vec<usize>)| {
-                    *free >= blocks && held.len() < places && !held.contains(&image)
+                    *free >= blocks && held.len() < slots && !held.contains(&image)
                 };
                 match disks.iter_mut().filter(has_room).max_by_key(|(free, _)| *free) {
                     Some((free, held)) => {
@@ -182,9 +182,9 @@ impl<R: Read + Seek> Backup<R> {
         let (mut written, mut read) = (Hasher::new(), Hasher::new());
         let parts =
             self.state.snapshot(&meta.configuration).inspect(|part| _ = written.update(part));
-        Log::format(disk, shape.log_place(owner))?.install(meta.clone(), parts)?;
+        Log::format(disk, shape.log_location(owner))?.install(meta.clone(), parts)?;
         let mut overlay = Overlay::new(disk, shape.disk_sectors);
-        let mut log = Log::open(&mut overlay, shape.log_place(owner))?;
+        let mut log = Log::open(&mut overlay, shape.log_location(owner))?;
         let is_intact = log.visit_snapshot(|part| {
             read.update(part);
             Ok(())
@@ -200,12 +200,12 @@ impl<R: Read + Seek> Backup<R> {
         &mut self,
         disk: &mut dyn Device,
         shape: Shape,
-        places: &[usize],
+        indices: &[usize],
     ) -> anyhow::Result<()> {
-        let Some(partition) = shape.images().filter(|_| !places.is_empty()) else { return Ok(()) };
+        let Some(partition) = shape.images().filter(|_| !indices.is_empty()) else { return Ok(()) };
         let mut images = Images::open(disk, partition)?;
-        places.iter().try_for_each(|place| {
-            let (digest, image) = self.image(*place)?;
+        indices.iter().try_for_each(|index| {
+            let (digest, image) = self.image(*index)?;
             images.write(digest, &image)
         })
     }
@@ -219,9 +219,9 @@ fn write_ledger(
 ) -> anyhow::Result<()> {
     let parts = shape.region().into_iter().flat_map(Region::parts);
     for (part, records) in parts.zip([&logs.signed, &logs.entries]) {
-        Log::format(disk, Place::of_part(owner, part))?.fill(records)?;
+        Log::format(disk, Location::of_part(owner, part))?.fill(records)?;
         let (mut overlay, mut read) = (Overlay::new(disk, shape.disk_sectors), Vec::new());
-        Log::open(&mut overlay, Place::of_part(owner, part))?.visit(|record| {
+        Log::open(&mut overlay, Location::of_part(owner, part))?.visit(|record| {
             read.push((record.kind, record.payload));
             Ok(())
         })?;

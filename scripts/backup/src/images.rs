@@ -7,7 +7,7 @@ use crypto::Digest;
 use pool::Pool;
 use store::Partition;
 
-use crate::device::{Device, carry_out};
+use crate::device::{Device, execute};
 
 /// A store of blobs whose requests are carried out at once.
 pub(crate) struct Images<'a> {
@@ -19,22 +19,22 @@ impl<'a> Images<'a> {
     pub(crate) fn open(device: &'a mut dyn Device, at: Partition) -> anyhow::Result<Images<'a>> {
         let store = Store::new(at.first, at.sectors, Pool::on_heap(1, BLOCK_BYTES), 0);
         let mut images = Images { device, store };
-        images.turn()?;
+        images.drive()?;
         Ok(images)
     }
 
     /// Carries out all requests, and returns the last event.
-    fn turn(&mut self) -> anyhow::Result<Option<Event>> {
+    fn drive(&mut self) -> anyhow::Result<Option<Event>> {
         while let Some(request) = self.store.poll_request() {
-            self.store.handle_completion(carry_out(self.device, 0, request)?);
+            self.store.handle_completion(execute(self.device, 0, request)?);
         }
         Ok(std::iter::from_fn(|| self.store.poll_event()).last())
     }
 
     /// The room of an empty partition: the number of images, and of their blocks.
     pub(crate) fn room(mut self) -> (usize, u64) {
-        let places = (0..BLOBS_MAX).take_while(|_| self.store.begin().is_ok()).count();
-        (places, self.store.capacity_bytes() / BLOCK_BYTES as u64)
+        let slots = (0..BLOBS_MAX).take_while(|_| self.store.begin().is_ok()).count();
+        (slots, self.store.capacity_bytes() / BLOCK_BYTES as u64)
     }
 
     /// The image with this digest, if there is an intact copy.
@@ -43,7 +43,7 @@ impl<'a> Images<'a> {
         let mut image = Vec::new();
         for block in 0..size.div_ceil(BLOCK_BYTES as u32) {
             self.store.read(&digest, block)?;
-            let Some(Event::Read(_, Ok(bytes))) = self.turn()? else { return Ok(None) };
+            let Some(Event::Read(_, Ok(bytes))) = self.drive()? else { return Ok(None) };
             image.extend_from_slice(&bytes);
         }
         Ok((Digest::of(&image) == digest).then_some(image))
@@ -54,10 +54,10 @@ impl<'a> Images<'a> {
         let (id, mut rest) = (self.store.begin()?, image);
         while !rest.is_empty() {
             rest = &rest[self.store.write(id, rest)?..];
-            self.turn()?;
+            self.drive()?;
         }
         self.store.commit(id, digest)?;
-        if let Some(Event::Written(_, Err(error))) = self.turn()? {
+        if let Some(Event::Written(_, Err(error))) = self.drive()? {
             bail!("image sha256:{digest}: {error}");
         }
         self.read(digest)?.map(drop).context("an image differs from what was written")

@@ -10,7 +10,7 @@ use store::{
     Store,
 };
 
-use crate::device::{Device, carry_out};
+use crate::device::{Device, execute};
 
 /// How much of the log is read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -18,18 +18,18 @@ const READ_BYTES: usize = 1 << 20;
 const BUFFERS: (usize, usize) = (4, 1 << 16);
 
 /// Where a store is, and whose.
-pub(crate) struct Place {
+pub(crate) struct Location {
     first: u64,
     config: Config,
 }
 
-impl Place {
+impl Location {
     /// The replicated log on a disk of this size, beside these partitions.
     pub(crate) fn of_log(
         (cluster, node): (ClusterId, NodeId),
         capacity_sectors: u64,
         others: Vec<Partition>,
-    ) -> Place {
+    ) -> Location {
         let (wanted_kinds, may_format, has_snapshots) = (&[], false, true);
         let config = Config {
             cluster,
@@ -40,13 +40,13 @@ impl Place {
             has_snapshots,
             others,
         };
-        Place { first: 0, config }
+        Location { first: 0, config }
     }
 
     /// One of the ledger's logs.
-    pub(crate) fn of_part(owner: (ClusterId, NodeId), part: Part) -> Place {
-        let log = Place::of_log(owner, part.sectors(), Vec::new());
-        Place { first: part.first(), config: Config { has_snapshots: false, ..log.config } }
+    pub(crate) fn of_part(owner: (ClusterId, NodeId), part: Part) -> Location {
+        let log = Location::of_log(owner, part.sectors(), Vec::new());
+        Location { first: part.first(), config: Config { has_snapshots: false, ..log.config } }
     }
 }
 
@@ -72,12 +72,12 @@ struct Driver<'a> {
 
 impl Driver<'_> {
     /// Carries out all requests, and returns the other outputs.
-    fn turn(&mut self) -> anyhow::Result<Vec<Output>> {
+    fn drive(&mut self) -> anyhow::Result<Vec<Output>> {
         let mut outputs = Vec::new();
         while let Some(output) = self.store.poll_output() {
             match output {
                 Output::Request(request) => {
-                    let completion = carry_out(self.device, self.first, request)?;
+                    let completion = execute(self.device, self.first, request)?;
                     self.store.handle_completion(completion, Instant::ORIGIN);
                 }
                 Output::Failed(failure) => bail!(Failed(failure)),
@@ -90,10 +90,10 @@ impl Driver<'_> {
 
 impl<'a> Log<'a> {
     /// Recovers an existing store.
-    pub(crate) fn open(device: &'a mut dyn Device, place: Place) -> anyhow::Result<Log<'a>> {
-        let store = Store::new(place.config, Pool::on_heap(BUFFERS.0, BUFFERS.1))?;
-        let mut driver = Driver { device, first: place.first, store };
-        let found = driver.turn()?.into_iter().find_map(|output| match output {
+    pub(crate) fn open(device: &'a mut dyn Device, location: Location) -> anyhow::Result<Log<'a>> {
+        let store = Store::new(location.config, Pool::on_heap(BUFFERS.0, BUFFERS.1))?;
+        let mut driver = Driver { device, first: location.first, store };
+        let found = driver.drive()?.into_iter().find_map(|output| match output {
             Output::Recovered(found) => Some(found),
             _ => None,
         });
@@ -101,9 +101,12 @@ impl<'a> Log<'a> {
     }
 
     /// Creates a store on an empty disk.
-    pub(crate) fn format(device: &'a mut dyn Device, mut place: Place) -> anyhow::Result<Log<'a>> {
-        place.config.may_format = true;
-        let log = Log::open(device, place)?;
+    pub(crate) fn format(
+        device: &'a mut dyn Device,
+        mut location: Location,
+    ) -> anyhow::Result<Log<'a>> {
+        location.config.may_format = true;
+        let log = Log::open(device, location)?;
         anyhow::ensure!(log.found.is_fresh, "the disk is not empty");
         Ok(log)
     }
@@ -115,7 +118,7 @@ impl<'a> Log<'a> {
     /// Some records from `from` on, up to `to`. There are none if the first one is damaged.
     pub(crate) fn read(&mut self, from: LogIndex, to: LogIndex) -> anyhow::Result<Vec<Record>> {
         self.store().read(0, from, to, READ_BYTES).with_context(|| format!("entry {from}"))?;
-        let outputs = self.driver.turn()?;
+        let outputs = self.driver.drive()?;
         self.damaged_sector = outputs.iter().rev().find_map(|output| match output {
             Output::Damaged(damage) => Some(self.driver.first + damage.sector),
             _ => None,
@@ -149,7 +152,7 @@ impl<'a> Log<'a> {
         let (mut offset, total) = (0, self.store().status().snapshot_bytes);
         while offset < total {
             self.store().read_snapshot(0, offset, SNAPSHOT_BLOCK_BYTES)?;
-            let part = self.driver.turn()?.into_iter().find_map(|output| match output {
+            let part = self.driver.drive()?.into_iter().find_map(|output| match output {
                 Output::SnapshotRead { bytes, .. } if !bytes.is_empty() => Some(bytes),
                 _ => None,
             });
@@ -170,10 +173,10 @@ impl<'a> Log<'a> {
         self.store().begin_snapshot(meta)?;
         for part in parts {
             self.store().append_snapshot(&part)?;
-            self.driver.turn()?;
+            self.driver.drive()?;
         }
         self.store().finish_snapshot()?;
-        self.driver.turn()?;
+        self.driver.drive()?;
         self.store().reset_log(index, term).ok().context("the snapshot is not on the disk")?;
         self.persist(Some(HardState { term, vote: None }), Vec::new())?;
         self.close()
@@ -197,14 +200,14 @@ impl<'a> Log<'a> {
         records: Vec<Record>,
     ) -> anyhow::Result<()> {
         self.store().persist(1, hard_state, records).ok().context("the log is full")?;
-        self.driver.turn().map(drop)
+        self.driver.drive().map(drop)
     }
 
     /// Lets the store mark its last batch as complete.
     pub(crate) fn close(mut self) -> anyhow::Result<()> {
         while let Some(due) = self.store().poll_timeout() {
             self.store().handle_timeout(due);
-            self.driver.turn()?;
+            self.driver.drive()?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use crate::keys::Keys;
 /// A temporary file for what has been collected, which may be larger than the host's memory.
 pub(crate) struct Spool<S>(pub(crate) S);
 
-/// A place in the spool.
+/// A range of the spool.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     offset: u64,

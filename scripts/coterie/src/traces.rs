@@ -161,14 +161,15 @@ fn symbolize(tree: &str, image: &Path) -> String {
         eprintln!("stack traces need addr2line and {}", symbols.display());
         return tree.into();
     };
-    let places = String::from_utf8_lossy(&output.stdout);
-    let mut places = places.lines();
+    let locations = String::from_utf8_lossy(&output.stdout);
+    let mut locations = locations.lines();
     let replace =
-        |line: &str| match (line.split_once("0x"), address_in(line).and_then(|_| places.next())) {
-            (Some((front, _)), Some(place)) => {
+        |line: &str| match (line.split_once("0x"), address_in(line).and_then(|_| locations.next()))
+        {
+            (Some((front, _)), Some(location)) => {
                 // The symbols of an installed image have no lines.
-                let place = place.strip_suffix(" at ??:?").unwrap_or(place);
-                format!("{front}{}\n", place.replace(" at ", ", "))
+                let location = location.strip_suffix(" at ??:?").unwrap_or(location);
+                format!("{front}{}\n", location.replace(" at ", ", "))
             }
             _ => format!("{line}\n"),
         };

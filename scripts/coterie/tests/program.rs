@@ -13,11 +13,11 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_coterie");
 
 /// Runs a shell in a folder with the file `some.toml`, with `coterie` on its path. Returns its output.
 fn in_shell(shell: &str, options: &[&str], script: &str) -> String {
-    let place = Checkout::new(shell);
-    fs::write(place.0.join("some.toml"), "").unwrap();
+    let home = Checkout::new(shell);
+    fs::write(home.0.join("some.toml"), "").unwrap();
     let path = Path::new(PROGRAM).parent().unwrap().display();
     let mut command = Command::new(shell);
-    command.args(options).args(["-c", script]).current_dir(&place.0).env("HOME", &place.0);
+    command.args(options).args(["-c", script]).current_dir(&home.0).env("HOME", &home.0);
     let output = command
         .env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap()))
         .output()

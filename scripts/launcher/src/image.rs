@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use anyhow::Context;
 
-use crate::cluster::{moved, places};
+use crate::cluster::{moved, state_dir};
 use embedded::Embedded;
 
 /// Where a program gets its image from.
@@ -86,7 +86,7 @@ pub fn path(is_adversary: bool) -> anyhow::Result<PathBuf> {
         !is_adversary,
         "the test image is not installed; run 'scripts/cluster up --adversary' in a checkout"
     );
-    Ok(places::state_home()?.join(embedded::FOLDER).join(embedded.file_name()))
+    Ok(state_dir::state_home()?.join(embedded::FOLDER).join(embedded.file_name()))
 }
 
 /// Builds or unpacks the image of this command, unless it is up to date, and returns its absolute path.

@@ -3,7 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::places;
+use crate::cluster::state_dir;
 use crate::{image, program};
 
 /// The cluster that commands use without the option `--name`.
@@ -40,7 +40,7 @@ pub fn from_node(message: &str) -> String {
 
 /// A command for the cluster with this name.
 pub fn on_cluster(name: &str, words: &str) -> String {
-    on_cluster_in(places::chosen(), name, words)
+    on_cluster_in(state_dir::chosen(), name, words)
 }
 
 /// The same with this directory for `--state`, if any.

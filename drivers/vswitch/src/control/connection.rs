@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// How long a command may be.
 const COMMAND_MAX_BYTES: usize = 64 * 1024;
 
-/// See the module.
+/// A client of the control socket, with its partial command and unsent answer.
 #[derive(Debug)]
 pub(super) struct Connection {
     socket: UnixStream,
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_take_an_answer_gets_no_other() {
+    fn an_unread_answer_holds_back_the_next() {
         let (mut connection, mut client) = connect();
         let mut executed = 0;
         let mut execute = |_: &str| {

@@ -133,7 +133,7 @@ impl AddressTable {
         }
         let has_room = self.behind(port).learnt < ADDRESSES_PER_PORT_MAX || self.sweep(port, now);
         if has_room {
-            self.place(source, Station { port, heard: now, is_gone: false, is_pinned: false });
+            self.insert(source, Station { port, heard: now, is_gone: false, is_pinned: false });
         }
         Some(has_room)
     }
@@ -142,7 +142,7 @@ impl AddressTable {
         self.ports.get(&port).copied().unwrap_or_default()
     }
 
-    fn place(&mut self, address: MacAddress, station: Station) {
+    fn insert(&mut self, address: MacAddress, station: Station) {
         self.ports.entry(station.port).or_default().learnt += 1;
         if let Some(before) = self.stations.insert(address, station) {
             self.ports.entry(before.port).or_default().learnt -= 1;
@@ -174,7 +174,7 @@ impl AddressTable {
         let is_pinned = self.stations.get(&address).is_some_and(|station| station.is_pinned);
         anyhow::ensure!(!is_pinned, "{address} is already pinned to another port");
         // Its loss need not be announced before it has sent anything.
-        self.place(address, Station { port, heard: now, is_gone: true, is_pinned: true });
+        self.insert(address, Station { port, heard: now, is_gone: true, is_pinned: true });
         self.ports.entry(port).or_default().has_pin = true;
         Ok(())
     }
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_is_told_once_and_still_has_its_place() {
+    fn a_lost_station_is_announced_once_and_keeps_its_entry() {
         let mut table = AddressTable::default();
         let lost = MacAddress([2, 0, 0, 0, 0, 1]);
         to(&mut table, HERE, &frame(2, 1), 0);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_has_so_many_addresses_and_takes_no_place_of_others() {
+    fn the_addresses_of_a_port_are_limited_and_evict_no_others() {
         let most = u32::try_from(ADDRESSES_PER_PORT_MAX).unwrap();
         let mut table = AddressTable::default();
         for number in 0..most * 1_000 {
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pinned_station_cannot_be_stolen_and_its_port_is_nobody_else() {
+    fn a_pinned_address_and_its_port_belong_only_to_each_other() {
         let mut table = AddressTable::default();
         let station = MacAddress([2, 0, 0, 0, 0, 1]);
         // Somebody was there before.

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_for_so_many() {
+    fn the_queue_is_bounded() {
         let mut queue = DelayQueue::default();
         for _ in 0..crate::DELAYED_FRAMES {
             assert!(queue.push(Duration::ZERO, PortId(1), frame(b'x')));

@@ -1,4 +1,4 @@
-//! Trouble on command: partitions, and loss, delay, duplicates between two ports.
+//! Injected faults: partitions, and loss, delay, duplicates between two ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,23 +9,23 @@ use rand_xoshiro::SplitMix64;
 
 use super::PortId;
 
-/// What is wrong with the way from one port to another.
+/// The faults of the link from one port to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LinkFault {
-    /// Of 1000 frames so many are lost.
+    /// How many of 1000 frames are lost.
     pub loss_per_mille: u16,
-    /// Of 1000 frames so many come twice.
+    /// How many of 1000 frames are duplicated.
     pub duplicate_per_mille: u16,
-    /// How much later a frame comes.
+    /// The delay of every frame.
     pub delay: Duration,
-    /// How much later still, at random: frames overtake each other.
+    /// The longest additional, random delay, which reorders frames.
     pub jitter: Duration,
 }
 
 /// What happens to a frame between two ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
-    /// It arrives, after so long, so many times.
+pub enum Delivery {
+    /// It arrives, with this delay and this number of copies.
     Arrives(Duration, u8),
     /// It is lost by chance.
     Lost,
@@ -33,27 +33,27 @@ pub enum Fate {
     Cut,
 }
 
-/// All trouble.
+/// The faults of a switch.
 #[derive(Debug)]
 pub struct Faults {
     random: SplitMix64,
     links: BTreeMap<(PortId, PortId), LinkFault>,
-    /// The side on which a port is, if the ports are parted; those without one are on a side of their own.
+    /// The side on which a port is, during a partition; those without one are on a side of their own.
     sides: BTreeMap<PortId, usize>,
     /// Ports that are on every side of a partition.
     exempt: BTreeSet<PortId>,
 }
 
 impl Faults {
-    /// No trouble. All chance follows from `seed`.
+    /// No faults. All random decisions follow from `seed`.
     pub fn new(seed: u64) -> Faults {
         let random = SplitMix64::seed_from_u64(seed);
         Faults { random, links: BTreeMap::new(), sides: BTreeMap::new(), exempt: BTreeSet::new() }
     }
 
-    /// Parts the ports: frames stay within a group. Ports in no group are a group of their own. Takes the
-    /// place of an earlier partition.
-    pub fn part(&mut self, groups: &[Vec<PortId>]) {
+    /// Partitions the ports: frames stay within a group. Ports in no group are a group of their own. Replaces
+    /// an earlier partition.
+    pub fn partition(&mut self, groups: &[Vec<PortId>]) {
         let sides = groups.iter().enumerate();
         self.sides =
             sides.flat_map(|(side, ports)| ports.iter().map(move |port| (*port, side))).collect();
@@ -69,12 +69,12 @@ impl Faults {
         self.exempt.contains(&port)
     }
 
-    /// Spoils the way from one port to another; takes the place of an earlier fault there.
-    pub fn spoil(&mut self, from: PortId, to: PortId, fault: LinkFault) {
+    /// Replaces the faults of the link from one port to another.
+    pub fn set_link(&mut self, from: PortId, to: PortId, fault: LinkFault) {
         self.links.insert((from, to), fault);
     }
 
-    /// Ends all trouble.
+    /// Removes all faults.
     pub fn heal(&mut self) {
         self.links.clear();
         self.sides.clear();
@@ -88,23 +88,23 @@ impl Faults {
     }
 
     /// What happens to a frame.
-    pub fn fate(&mut self, from: PortId, to: PortId) -> Fate {
+    pub fn delivery(&mut self, from: PortId, to: PortId) -> Delivery {
         let are_apart = !self.sides.is_empty() && self.sides.get(&from) != self.sides.get(&to);
         if are_apart && !self.is_exempt(from) && !self.is_exempt(to) {
-            return Fate::Cut;
+            return Delivery::Cut;
         }
         let Some(fault) = self.links.get(&(from, to)).copied() else {
-            return Fate::Arrives(Duration::ZERO, 1);
+            return Delivery::Arrives(Duration::ZERO, 1);
         };
         if self.chance(fault.loss_per_mille) {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         let copies = 1 + u8::from(self.chance(fault.duplicate_per_mille));
         let jitter = match u64::try_from(fault.jitter.as_micros()).unwrap_or(u64::MAX) {
             0 => 0,
             most => self.random.next_u64() % most,
         };
-        Fate::Arrives(fault.delay + Duration::from_micros(jitter), copies)
+        Delivery::Arrives(fault.delay + Duration::from_micros(jitter), copies)
     }
 
     fn chance(&mut self, per_mille: u16) -> bool {
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     const PORTS: [PortId; 4] = [PortId(0), PortId(1), PortId(2), PortId(3)];
-    const WELL: Fate = Fate::Arrives(Duration::ZERO, 1);
+    const WELL: Delivery = Delivery::Arrives(Duration::ZERO, 1);
 
     #[test]
     fn an_exempt_port_reaches_every_side() {
@@ -125,28 +125,28 @@ mod tests {
         let mut faults = Faults::new(1);
         faults.exempt(c);
         faults.heal();
-        faults.part(&[vec![a], vec![b]]);
+        faults.partition(&[vec![a], vec![b]]);
         assert_eq!(
-            [faults.fate(a, c), faults.fate(c, b), faults.fate(a, b)],
-            [WELL, WELL, Fate::Cut]
+            [faults.delivery(a, c), faults.delivery(c, b), faults.delivery(a, b)],
+            [WELL, WELL, Delivery::Cut]
         );
     }
 
     #[test]
-    fn parts_and_heals() {
+    fn partitions_and_heals() {
         let [a, b, c, d] = PORTS;
         let mut faults = Faults::new(1);
-        faults.part(&[vec![a, b], vec![c]]);
-        assert_eq!(faults.fate(a, b), WELL);
-        assert_eq!(faults.fate(a, c), Fate::Cut);
-        assert_eq!(faults.fate(d, c), Fate::Cut);
-        assert_eq!(faults.fate(d, a), Fate::Cut);
+        faults.partition(&[vec![a, b], vec![c]]);
+        assert_eq!(faults.delivery(a, b), WELL);
+        assert_eq!(faults.delivery(a, c), Delivery::Cut);
+        assert_eq!(faults.delivery(d, c), Delivery::Cut);
+        assert_eq!(faults.delivery(d, a), Delivery::Cut);
         faults.heal();
-        assert_eq!(faults.fate(a, c), WELL);
+        assert_eq!(faults.delivery(a, c), WELL);
     }
 
     #[test]
-    fn one_way_is_spoilt_as_often_as_asked() {
+    fn faults_of_one_direction_have_the_requested_rate() {
         let [a, b, ..] = PORTS;
         let mut faults = Faults::new(7);
         let fault = LinkFault {
@@ -155,18 +155,18 @@ mod tests {
             delay: Duration::from_millis(5),
             jitter: Duration::from_millis(2),
         };
-        faults.spoil(a, b, fault);
+        faults.set_link(a, b, fault);
         let (mut lost, mut twice) = (0, 0);
         for _ in 0..10_000 {
-            match faults.fate(a, b) {
-                Fate::Arrives(delay, copies) => {
+            match faults.delivery(a, b) {
+                Delivery::Arrives(delay, copies) => {
                     assert!((5_000..7_000).contains(&delay.as_micros()));
                     twice += u32::from(copies == 2);
                 }
-                Fate::Lost => lost += 1,
-                Fate::Cut => unreachable!(),
+                Delivery::Lost => lost += 1,
+                Delivery::Cut => unreachable!(),
             }
-            assert_eq!(faults.fate(b, a), WELL);
+            assert_eq!(faults.delivery(b, a), WELL);
         }
         assert!((2_300..2_700).contains(&lost), "{lost}");
         assert!((600..900).contains(&twice), "{twice}");

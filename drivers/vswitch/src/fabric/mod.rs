@@ -6,7 +6,7 @@ pub mod faults;
 
 pub use addresses::{AddressTable, MacAddress, Route};
 pub use delay::{DelayQueue, Delayed};
-pub use faults::{Fate, Faults, LinkFault};
+pub use faults::{Delivery, Faults, LinkFault};
 
 /// A port's number within one switch; never used again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

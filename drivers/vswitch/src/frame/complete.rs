@@ -1,4 +1,4 @@
-//! What a sender has left for its card to do, done here for receivers whose cards do not take it: checksums
+//! What a sender has left for its NIC to do, done here for receivers whose NICs do not take it: checksums
 //! filled in, large segments cut.
 
 use netio::{OffloadEngine, OffloadSet};
@@ -169,7 +169,7 @@ mod tests {
         }
     }
 
-    /// The header of a large segment of pieces of so many bytes, whose checksum begins there.
+    /// The header of a large segment of pieces of this many bytes, whose checksum begins there.
     fn large(segment_bytes: u16, start: u16) -> Header {
         let segmentation = Segmentation {
             kind: SegmentKind::Tcp4,
@@ -194,7 +194,7 @@ mod tests {
             let done = complete(large(1_460, 34), segment(payload)).unwrap();
             assert!(done.len() == 1 && is_right(&done[0]), "{payload}");
         }
-        // With a tag, too: a card knows where the checksum is without knowing what it is of.
+        // With a tag, too: a NIC knows where the checksum is without knowing what it is of.
         let mut done = complete(large(1_460, 38), tagged(1_460)).unwrap();
         assert_eq!((done.len(), done[0].len()), (1, FRAME_MAX_BYTES));
         done[0].drain(12..16);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_longer_than_a_frame_and_cannot_be_cut_is_not_done() {
+    fn an_oversized_frame_without_segmentation_is_refused() {
         assert_eq!(complete(large(1_460, 38), tagged(1_461)), None);
         assert_eq!(complete(large(1_460, 38), tagged(20_000)), None);
         let mut fragment = segment(20_000);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_how_much_it_copies() {
+    fn copied_bytes_are_counted() {
         let copied = |header, payload| {
             let mut frame = segment(payload);
             let mut content = Scatter::default();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_not_done() {
+    fn invalid_offloads_are_refused() {
         let header = |start, offset| {
             let checksum = Checksum::Partial(PartialChecksum { start, offset });
             Header { checksum, ..Header::PLAIN }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_length_is_said_again_and_again() {
+    fn an_invalid_length_stays_an_error() {
         for length in [0, BELIEVABLE_BYTES as u32 + 1, u32::MAX] {
             let mut deframer = Deframer::default();
             fill(&mut deframer, &packed(b"good"));

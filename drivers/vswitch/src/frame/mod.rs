@@ -2,11 +2,11 @@
 //!
 //! It stays where its sender wrote it, and is copied once: into the memory of whoever gets it. That one copy
 //! is the price of machines that cannot see each other's memory. The sender may still write there meanwhile,
-//! so what decisions rest on, the Ethernet header and the card's, is read once and kept; the rest nobody here
+//! so what decisions rest on, the Ethernet header and the NIC's, is read once and kept; the rest nobody here
 //! believes.
 //!
 //! It is copied once more where it cannot stay: when it waits for a machine without buffers or on a delayed
-//! way ([`Stored`]), when something is done to it that its receiver's card does not do ([`Completer`], where
+//! way ([`Stored`]), when something is done to it that its receiver's NIC does not do ([`Completer`], where
 //! cut segments are copied again), and when it comes from or goes to a socket, through memory of ours on
 //! either side. These bytes are counted ([`crate::statistics::Statistics::copied`]), at the port that they
 //! are for, or, from a socket, at the port that they come from. What a capture copies is not.
@@ -31,7 +31,7 @@ pub struct Packet<'p, 'm> {
     pub header: Header,
     /// The Ethernet header.
     pub ethernet: [u8; FRAME_MIN_BYTES],
-    /// The whole frame, without the card's header.
+    /// The whole frame, without the NIC's header.
     pub content: &'p Scatter<'m>,
 }
 
@@ -64,7 +64,7 @@ impl<'p, 'm> Packet<'p, 'm> {
         bytes
     }
 
-    /// As [`Packet::to_vec`], with the checksum that the sender has left to its card, if it fits the frame.
+    /// As [`Packet::to_vec`], with the checksum that the sender has left to its NIC, if it fits the frame.
     pub fn to_checked_vec(&self) -> Vec<u8> {
         let mut bytes = self.to_vec();
         if let Checksum::Partial(checksum) = self.header.checksum {
@@ -75,7 +75,7 @@ impl<'p, 'm> Packet<'p, 'm> {
     }
 }
 
-/// A frame that waits, with the card's header before it. The memory can be used again.
+/// A frame that waits, with the NIC's header before it. The memory can be used again.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Stored(Vec<u8>);
 

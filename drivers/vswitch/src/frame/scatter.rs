@@ -3,8 +3,8 @@
 use heapless::Vec as Pieces;
 use vm_memory::VolatileSlice;
 
-/// In how many pieces a frame may be: a large one in receive buffers of 1526 bytes, the shortest that a card
-/// may have, is in 43; Linux sends at most 17, its headers, and the card's.
+/// In how many pieces a frame may be: a large one in receive buffers of 1526 bytes, the shortest that a NIC
+/// may have, is in 43; Linux sends at most 17, its headers, and the NIC's.
 pub const PIECES_MAX: usize = 64;
 
 /// Pieces of somebody's memory, one behind the other, of which the front is used up bit by bit.
@@ -108,18 +108,18 @@ impl<'m> Scatter<'m> {
         if self.length > destination.length {
             return None;
         }
-        let mut places = destination.rest().iter().copied();
-        let mut place = places.next();
+        let mut targets = destination.rest().iter().copied();
+        let mut target = targets.next();
         for piece in self.rest() {
             let mut piece = *piece;
             while !piece.is_empty() {
-                let room = place?;
+                let room = target?;
                 piece.copy_to_volatile_slice(room);
                 let count = piece.len().min(room.len());
                 piece = piece.offset(count).ok()?;
-                place = match count < room.len() {
+                target = match count < room.len() {
                     true => room.offset(count).ok(),
-                    false => places.next(),
+                    false => targets.next(),
                 };
             }
         }

@@ -32,7 +32,7 @@ struct Mark {
     frames: u64,
 }
 
-/// See the module.
+/// The queue pair of each flow of a machine.
 #[derive(Debug)]
 pub(super) struct Spread {
     hash: Toeplitz,
@@ -57,7 +57,7 @@ impl Spread {
         }
     }
 
-    /// Remembers how far a pair was filled, at the end of a turn.
+    /// Remembers how far a pair was filled, at the end of a burst.
     pub(super) fn mark(&mut self, pair: usize, progress: &impl Progress) {
         if pair >= usize::from(self.pairs) || self.marks[pair].is_some() {
             return;

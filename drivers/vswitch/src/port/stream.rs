@@ -14,7 +14,7 @@ use crate::{BURST_FRAMES, FRAME_MAX_BYTES, FRAME_MIN_BYTES};
 /// How much may wait for a machine that does not read.
 const OUTPUT_MAX_BYTES: usize = 1024 * 1024;
 
-/// See the module.
+/// A machine's socket, with the bytes that wait in each direction.
 #[derive(Debug)]
 pub(super) struct Stream {
     socket: UnixStream,

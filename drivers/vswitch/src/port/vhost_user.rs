@@ -1,6 +1,6 @@
 //! A machine whose rings are shared memory: the messages of the vhost-user protocol.
 
-mod card;
+mod nic;
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use vhost::vhost_user::{BackendReqHandler, Error, VhostUserBackendReqHandlerMut};
 
-use card::Card;
+use nic::Nic;
 use virtio::net::Header;
 
 use super::{Source, Unplug, Watch};
@@ -28,14 +28,14 @@ const ANSWERS_MAX_BYTES: usize = 16 * 1024;
 
 /// A connection with a machine's hypervisor.
 pub(super) struct Session {
-    handler: BackendReqHandler<Mutex<Card>>,
+    handler: BackendReqHandler<Mutex<Nic>>,
     socket: UnixStream,
-    card: Arc<Mutex<Card>>,
+    nic: Arc<Mutex<Nic>>,
 }
 
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Session").field("card", &self.card).finish_non_exhaustive()
+        f.debug_struct("Session").field("nic", &self.nic).finish_non_exhaustive()
     }
 }
 
@@ -43,14 +43,14 @@ impl Session {
     pub(super) fn new(socket: UnixStream, watch: Watch) -> std::result::Result<Session, Unplug> {
         socket.set_nonblocking(false)?;
         watch.add(socket.as_raw_fd(), Source::Session)?;
-        let card = Arc::new(Mutex::new(Card::new(watch)));
-        let handler = BackendReqHandler::from_stream(socket.try_clone()?, card.clone());
-        Ok(Session { handler, socket, card })
+        let nic = Arc::new(Mutex::new(Nic::new(watch)));
+        let handler = BackendReqHandler::from_stream(socket.try_clone()?, nic.clone());
+        Ok(Session { handler, socket, nic })
     }
 
     /// The handler requires a lock. With a single thread it is always free.
-    fn card(&self) -> MutexGuard<'_, Card> {
-        self.card.lock().expect("nothing panics with the lock held")
+    fn nic(&self) -> MutexGuard<'_, Nic> {
+        self.nic.lock().expect("nothing panics with the lock held")
     }
 
     /// The handler blocks until a message is complete and its reply is written, which would block the whole
@@ -86,7 +86,7 @@ impl Session {
             u32::from_ne_bytes(message[from..from + 4].try_into().expect("four bytes"))
         };
         let (index, is_enabled) = (word(MESSAGE_HEADER_BYTES), word(MESSAGE_HEADER_BYTES + 4) == 1);
-        let result = self.card().set_vring_enable(index, is_enabled);
+        let result = self.nic().set_vring_enable(index, is_enabled);
         if flags & FLAG_NEED_REPLY != 0 {
             let status = u64::from(result.is_err());
             let header = [SET_VRING_ENABLE, FLAG_VERSION | FLAG_REPLY, 8].map(u32::to_ne_bytes);
@@ -114,7 +114,7 @@ impl Session {
 
     /// Handles a notification. The port is polled from now on.
     pub(super) fn handle_kick(&mut self, queue: u8) {
-        if let Some(kicked) = self.card().queue(queue.into()) {
+        if let Some(kicked) = self.nic().queue(queue.into()) {
             kicked.quiet();
         }
     }
@@ -126,13 +126,13 @@ impl Session {
         statistics: &mut Statistics,
         forward: impl FnMut(&Packet<'_, '_>, &mut Statistics),
     ) -> std::result::Result<bool, Unplug> {
-        self.card().receive(statistics, forward)
+        self.nic().receive(statistics, forward)
     }
 
     /// Enables notifications. Returns true if there are frames already.
     pub(super) fn arm(&mut self) -> std::result::Result<bool, Unplug> {
         let mut has_something = false;
-        for pair in &mut self.card().pairs {
+        for pair in &mut self.nic().pairs {
             has_something |= pair.arm()?;
         }
         Ok(has_something)
@@ -140,7 +140,7 @@ impl Session {
 
     /// Whether the machine accepts a packet with pending offloads.
     pub(super) fn accepts(&self, header: &Header) -> bool {
-        self.card().accepts(header)
+        self.nic().accepts(header)
     }
 
     /// Delivers a frame. Returns true if it waits for a receive buffer.
@@ -149,17 +149,17 @@ impl Session {
         packet: &Packet<'_, '_>,
         statistics: &mut Statistics,
     ) -> std::result::Result<bool, Unplug> {
-        self.card().send(packet, statistics)
+        self.nic().send(packet, statistics)
     }
 
     /// Notifies the machine of changes to its rings.
     pub(super) fn flush(&mut self, statistics: &mut Statistics) {
-        self.card().flush(statistics);
+        self.nic().flush(statistics);
     }
 
     /// Whether part of the machine's memory was truncated.
     pub(super) fn has_lost_memory(&self) -> bool {
-        self.card().has_lost_memory()
+        self.nic().has_lost_memory()
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Switch;
 use super::polling::{FRAMES_WITH_REPLIES_MAX, NAP_AFTER_FRAMES, RECHECK_AFTER, RECHECKS};
 use crate::BURST_FRAMES;
-use crate::fabric::{Destination, Fate, PortId};
+use crate::fabric::{Delivery, Destination, PortId};
 use crate::frame::{Packet, Stored, with_packet};
 use crate::port::PortKind;
 use crate::statistics::Statistics;
@@ -143,16 +143,16 @@ impl Switch {
     }
 
     fn send(&mut self, from: PortId, to: PortId, packet: &Packet<'_, '_>) {
-        let fate = self.faults.fate(from, to);
+        let delivery = self.faults.delivery(from, to);
         let now = self.now;
         let Some(port) = self.ports.get_mut(to) else { return };
-        match fate {
-            Fate::Cut => port.statistics.dropped.cut += 1,
-            Fate::Lost => port.statistics.dropped.lost += 1,
-            Fate::Arrives(Duration::ZERO, copies) => {
+        match delivery {
+            Delivery::Cut => port.statistics.dropped.cut += 1,
+            Delivery::Lost => port.statistics.dropped.lost += 1,
+            Delivery::Arrives(Duration::ZERO, copies) => {
                 (0..copies).for_each(|_| self.give(to, packet));
             }
-            Fate::Arrives(delay, copies) => {
+            Delivery::Arrives(delay, copies) => {
                 for _ in 0..copies {
                     let mut stored = Stored::default();
                     stored.set(packet);
@@ -165,7 +165,7 @@ impl Switch {
         }
     }
 
-    /// Delivers a frame to a port, after completing the offloads that its network card does not support.
+    /// Delivers a frame to a port, after completing the offloads that its NIC does not support.
     fn give(&mut self, to: PortId, packet: &Packet<'_, '_>) {
         let Some(port) = self.ports.get_mut(to) else { return };
         let mut is_waiting = false;

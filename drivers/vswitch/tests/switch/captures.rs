@@ -37,7 +37,7 @@ fn assert_well_formed(bytes: &[u8]) {
 }
 
 #[test]
-fn what_machines_leave_to_their_cards_is_complete_in_a_capture() {
+fn offloads_are_completed_in_a_capture() {
     let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, ALL);
@@ -78,7 +78,7 @@ fn checksum(bytes: &[u8]) -> u16 {
 }
 
 #[test]
-fn what_makes_no_sense_is_captured_as_it_is() {
+fn invalid_offloads_are_captured_unchanged() {
     let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let file = switch.folder.path().join("1.pcap");
@@ -87,7 +87,7 @@ fn what_makes_no_sense_is_captured_as_it_is() {
     beyond[6..8].fill(0xff);
     let sent = frame(2, 1, b"no checksum has room there");
     sender.send_with(TRANSMIT, beyond, &sent);
-    assert!(crate::patience(|| switch.of_port(1, "/captured_frames") == 1));
+    assert!(crate::eventually(|| switch.of_port(1, "/captured_frames") == 1));
     switch.ask(Request::CaptureStop { port: "1".into() }).unwrap();
     assert_eq!(frames(&std::fs::read(file).unwrap())[0].0, sent);
 }

@@ -11,7 +11,7 @@ use vhost::{VhostBackend, VhostUserMemoryRegionInfo, VringConfigData};
 use vm_memory::{Bytes, FileOffset, GuestAddress, GuestMemoryMmap};
 use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 
-use crate::patience;
+use crate::eventually;
 
 pub const MEMORY_BYTES: usize = 2 << 20;
 pub const RING: u16 = 16;
@@ -45,7 +45,7 @@ pub enum Without {
     ProtocolFeatures,
 }
 
-/// See the module.
+/// A fake machine that is connected to a port.
 pub struct Guest {
     /// How many descriptors each ring has.
     size: u16,
@@ -57,12 +57,12 @@ pub struct Guest {
 }
 
 impl Guest {
-    /// Plugs in a card that takes over nothing.
+    /// Plugs in a NIC that takes over nothing.
     pub fn plug_in(path: &Path) -> Guest {
         Guest::plug_in_with(path, 0, 1)
     }
 
-    /// Plugs in a card with these features of network cards besides those of all devices, and so many pairs
+    /// Plugs in a NIC with these features of NICs besides those of all devices, and this many pairs
     /// of rings.
     pub fn plug_in_with(path: &Path, offloads: u64, pairs: usize) -> Guest {
         Guest::plug_in_sized(path, offloads, pairs, RING)
@@ -86,7 +86,7 @@ impl Guest {
         frontend.set_owner().unwrap();
         let offered = frontend.get_features().unwrap();
         assert_eq!(offered & offloads, offloads, "the switch offers them");
-        // Those of network cards are the first 24.
+        // Those of NICs are the first 24.
         let mut features = offered & (!0xff_ffff | offloads);
         if without == Without::ProtocolFeatures {
             features &= !VhostUserVirtioFeatures::PROTOCOL_FEATURES.bits();
@@ -109,9 +109,9 @@ impl Guest {
             mmap_handle: file.as_raw_fd(),
         };
         frontend.set_mem_table(&[region]).unwrap();
-        let bell = || EventFd::new(EFD_NONBLOCK).unwrap();
-        let kicks: Vec<_> = (0..rings).map(|_| bell()).collect();
-        let calls: Vec<_> = (0..rings).map(|_| bell()).collect();
+        let doorbell = || EventFd::new(EFD_NONBLOCK).unwrap();
+        let kicks: Vec<_> = (0..rings).map(|_| doorbell()).collect();
+        let calls: Vec<_> = (0..rings).map(|_| doorbell()).collect();
         let (next_available, next_used) = (vec![0; rings], vec![0; rings]);
         let mut guest = Guest { size, memory, kicks, next_available, next_used, frontend };
         for (ring, call) in calls.iter().enumerate() {
@@ -191,11 +191,11 @@ impl Guest {
         flags: u16,
         next: u16,
     ) {
-        let place = descriptors(ring) + u64::from(slot) * 16;
-        self.memory.write_obj(address, GuestAddress(place)).unwrap();
-        self.memory.write_obj(length, GuestAddress(place + 8)).unwrap();
-        self.memory.write_obj(flags, GuestAddress(place + 12)).unwrap();
-        self.memory.write_obj(next, GuestAddress(place + 14)).unwrap();
+        let location = descriptors(ring) + u64::from(slot) * 16;
+        self.memory.write_obj(address, GuestAddress(location)).unwrap();
+        self.memory.write_obj(length, GuestAddress(location + 8)).unwrap();
+        self.memory.write_obj(flags, GuestAddress(location + 12)).unwrap();
+        self.memory.write_obj(next, GuestAddress(location + 14)).unwrap();
     }
 
     /// Offers a chain, and rings.
@@ -206,8 +206,9 @@ impl Guest {
 
     /// Offers a chain, and does not ring.
     fn offer_in_silence(&mut self, ring: usize, head: u16) {
-        let place = self.available(ring) + 4 + u64::from(self.next_available[ring] % self.size) * 2;
-        self.memory.write_obj(head, GuestAddress(place)).unwrap();
+        let location =
+            self.available(ring) + 4 + u64::from(self.next_available[ring] % self.size) * 2;
+        self.memory.write_obj(head, GuestAddress(location)).unwrap();
         self.next_available[ring] = self.next_available[ring].wrapping_add(1);
         self.write_available(ring, self.next_available[ring]);
     }
@@ -267,9 +268,9 @@ impl Guest {
     pub fn put_in_silence(&mut self, frame: &[u8]) {
         let slot = self.next_available[TRANSMIT] % self.size;
         let bytes = [&[0; HEADER_BYTES], frame].concat();
-        let place = self.buffer(TRANSMIT, slot);
-        self.memory.write_slice(&bytes, GuestAddress(place)).unwrap();
-        self.describe(TRANSMIT, slot, place, u32::try_from(bytes.len()).unwrap(), 0, 0);
+        let location = self.buffer(TRANSMIT, slot);
+        self.memory.write_slice(&bytes, GuestAddress(location)).unwrap();
+        self.describe(TRANSMIT, slot, location, u32::try_from(bytes.len()).unwrap(), 0, 0);
         self.offer_in_silence(TRANSMIT, slot);
     }
 
@@ -285,7 +286,7 @@ impl Guest {
     }
 
     fn is_taken_in(&self, ring: usize) -> bool {
-        patience(|| {
+        eventually(|| {
             let index: u16 = self.memory.read_obj(GuestAddress(self.used(ring) + 2)).unwrap();
             index == self.next_available[ring]
         })
@@ -298,8 +299,8 @@ impl Guest {
 
     /// Which buffer it has used as the one of that number.
     pub fn used_head(&self, ring: usize, number: u16) -> u32 {
-        let place = self.used(ring) + 4 + u64::from(number % self.size) * 8;
-        self.memory.read_obj(GuestAddress(place)).unwrap()
+        let location = self.used(ring) + 4 + u64::from(number % self.size) * 8;
+        self.memory.read_obj(GuestAddress(location)).unwrap()
     }
 
     /// The next frame, if one comes soon.
@@ -321,15 +322,15 @@ impl Guest {
 
     fn take_buffer(&mut self, ring: usize) -> Option<Vec<u8>> {
         let next = self.next_used[ring];
-        let has_come = patience(|| {
+        let has_come = eventually(|| {
             self.memory.read_obj::<u16>(GuestAddress(self.used(ring) + 2)).unwrap() != next
         });
         if !has_come {
             return None;
         }
-        let place = self.used(ring) + 4 + u64::from(next % self.size) * 8;
-        let slot: u32 = self.memory.read_obj(GuestAddress(place)).unwrap();
-        let length: u32 = self.memory.read_obj(GuestAddress(place + 4)).unwrap();
+        let location = self.used(ring) + 4 + u64::from(next % self.size) * 8;
+        let slot: u32 = self.memory.read_obj(GuestAddress(location)).unwrap();
+        let length: u32 = self.memory.read_obj(GuestAddress(location + 4)).unwrap();
         self.next_used[ring] = next.wrapping_add(1);
         let mut bytes = vec![0; length as usize];
         let from = GuestAddress(self.buffer(ring, u16::try_from(slot).unwrap()));

@@ -15,7 +15,7 @@ use vswitch::frame::PIECES_MAX;
 use crate::guest::{
     Guest, MEMORY_BYTES, RECEIVE, RING, TRANSMIT, USER_BASE, available, memory_file,
 };
-use crate::{RINGS, Running, frame, patience};
+use crate::{RINGS, Running, eventually, frame};
 
 const MRG_RXBUF: u64 = 1 << 15;
 const NEXT: u16 = 1;
@@ -74,7 +74,7 @@ fn chains_that_lead_nowhere() {
 #[test]
 fn an_index_that_runs_away() {
     let switch = survives(|guest| guest.set_available(TRANSMIT, RING + 1));
-    assert!(patience(|| switch.of_port(1, "/plugged") == false));
+    assert!(eventually(|| switch.of_port(1, "/plugged") == false));
     assert_eq!(switch.of_port(1, "/statistics/faults"), 1);
     assert!(switch.of_port(1, "/last_fault").as_str().unwrap().contains("17 buffers"));
     // It may plug in again.
@@ -102,7 +102,7 @@ fn receive_buffers_that_cannot_be_written() {
         guest.offer(RECEIVE, slot);
         sender.send(&frame(2, 1, b"where to"));
     }
-    assert!(patience(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == 3));
+    assert!(eventually(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == 3));
 }
 
 /// A frame that would need more buffers than any may take is dropped, and all of them come back.
@@ -119,13 +119,13 @@ fn receive_buffers_that_are_too_many_for_a_frame() {
     let long = [frame(2, 1, b""), vec![7; 1_400]].concat();
     for dropped in 1..=3_u16 {
         sender.send(&long);
-        assert!(patience(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == dropped));
-        assert!(patience(|| guest.used_index(RECEIVE) == dropped * PIECES_MAX as u16));
+        assert!(eventually(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == dropped));
+        assert!(eventually(|| guest.used_index(RECEIVE) == dropped * PIECES_MAX as u16));
     }
     // The next frame has the very next buffer: none was taken and lost.
     sender.send(&frame(2, 1, b""));
     let next = 3 * PIECES_MAX as u16;
-    assert!(patience(|| guest.used_index(RECEIVE) == next + 6), "72 bytes in buffers of 13");
+    assert!(eventually(|| guest.used_index(RECEIVE) == next + 6), "72 bytes in buffers of 13");
     assert_eq!(guest.used_head(RECEIVE, next), u32::from(next));
 }
 
@@ -135,8 +135,8 @@ fn memory_that_changes_under_the_switch() {
         let mut state = 1u64;
         for _ in 0..2_000 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let place = available(TRANSMIT) - 0x1000 + (state >> 33) % 0x3000;
-            guest.memory.write_obj(state >> 8, GuestAddress(place)).unwrap();
+            let location = available(TRANSMIT) - 0x1000 + (state >> 33) % 0x3000;
+            guest.memory.write_obj(state >> 8, GuestAddress(location)).unwrap();
             if state & 0xf00 == 0 {
                 guest.set_available(TRANSMIT, (state >> 40) as u16);
             }
@@ -223,7 +223,7 @@ fn a_ring_that_is_aligned_only_as_its_hypervisor_counts() {
 }
 
 #[test]
-fn memory_of_which_its_file_has_less() {
+fn memory_that_is_longer_than_its_file() {
     let switch = Running::new(&RINGS);
     let file = memory_file(0x1000);
     let frontend = share(&switch, &file, 0, MEMORY_BYTES as u64);
@@ -240,7 +240,7 @@ fn memory_that_is_taken_away() {
         memory.file_offset().unwrap().file().set_len(0).unwrap();
         guest.ring(TRANSMIT);
     });
-    assert!(patience(|| switch.of_port(1, "/plugged") == false));
+    assert!(eventually(|| switch.of_port(1, "/plugged") == false));
     let fault = switch.of_port(1, "/last_fault");
     assert!(fault.as_str().unwrap().contains("memory"), "{fault}");
     // It may plug in again.

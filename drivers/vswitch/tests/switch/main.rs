@@ -1,8 +1,8 @@
 //! A whole switch, with machines that are played by the test.
 #![allow(missing_docs, reason = "a test")]
 
-mod bells;
 mod captures;
+mod doorbells;
 mod front_ends;
 mod guest;
 mod hostile;
@@ -24,10 +24,10 @@ use vswitch::control::Request;
 use vswitch::port::PortKind;
 use vswitch::switch::{Config, PortConfig, Switch};
 
-/// Waits, at most two seconds, until something is so.
-pub fn patience(mut is_so: impl FnMut() -> bool) -> bool {
+/// Waits, at most two seconds, until the condition holds.
+pub fn eventually(mut condition: impl FnMut() -> bool) -> bool {
     for _ in 0..2_000 {
-        if is_so() {
+        if condition() {
             return true;
         }
         std::thread::sleep(Duration::from_millis(1));
@@ -137,7 +137,7 @@ fn thousands_of_frames_in_order() {
     }
 }
 
-/// Rings of any size up to 1024, the longest of QEMU's card, all of whose descriptors are used at once.
+/// Rings of any size up to 1024, the longest of QEMU's NIC, all of whose descriptors are used at once.
 #[test]
 fn rings_of_every_size_are_served() {
     for size in [1, 2, 256, 512, 1024] {
@@ -216,7 +216,7 @@ fn a_machine_dies_and_comes_back() {
     assert_eq!(first.receive().unwrap(), frame(1, 2, b"here"));
     drop(third);
     drop(second);
-    assert!(patience(|| switch.of_port(2, "/plugged") == false));
+    assert!(eventually(|| switch.of_port(2, "/plugged") == false));
     let mut bystander = switch.plug_in(3);
     first.send(&frame(2, 1, b"lost"));
     assert!(bystander.receives_nothing(), "what is for the lost one bothers nobody else");

@@ -1,7 +1,7 @@
 //! Large segments, checksums that are not computed yet, and several pairs of rings.
 
 use crate::guest::{Guest, HEADER_BYTES, RECEIVE, RING, TRANSMIT};
-use crate::{RINGS, Running, patience};
+use crate::{RINGS, Running, eventually};
 use vswitch::port::PortKind;
 
 const CSUM: u64 = 1;
@@ -58,7 +58,7 @@ pub fn plug_in(switch: &Running, number: usize, features: u64) -> Guest {
 }
 
 #[test]
-fn a_large_segment_goes_untouched_to_who_takes_it() {
+fn a_receiver_with_offloads_gets_a_large_segment_unchanged() {
     let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, ALL);
@@ -72,7 +72,7 @@ fn a_large_segment_goes_untouched_to_who_takes_it() {
 }
 
 #[test]
-fn a_large_segment_is_cut_for_who_does_not() {
+fn a_receiver_without_offloads_gets_small_segments() {
     let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, 0);
@@ -89,7 +89,7 @@ fn a_large_segment_is_cut_for_who_does_not() {
 }
 
 #[test]
-fn a_checksum_is_computed_for_who_does_not_trust_it() {
+fn a_receiver_without_offloads_gets_a_complete_checksum() {
     let switch = Running::new(&[PortKind::VhostUser, PortKind::VhostUser]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, MRG_RXBUF);
@@ -114,7 +114,7 @@ fn a_frame_waits_until_there_are_buffers_for_all_of_it() {
 }
 
 #[test]
-fn headers_that_make_no_sense_cost_their_frame() {
+fn frames_with_invalid_headers_are_dropped() {
     let switch = Running::new(&RINGS[..2]);
     let mut sender = plug_in(&switch, 1, ALL);
     let mut receiver = plug_in(&switch, 2, 0);
@@ -124,11 +124,11 @@ fn headers_that_make_no_sense_cost_their_frame() {
     for nonsense in [header(9), without_length] {
         sender.send_with(TRANSMIT, nonsense, &frame);
     }
-    assert!(patience(|| switch.of_port(1, "/statistics/refused/malformed") == 2));
+    assert!(eventually(|| switch.of_port(1, "/statistics/refused/malformed") == 2));
     let mut far_away = header(0);
     far_away[6..8].fill(0xff);
     sender.send_with(TRANSMIT, far_away, &frame);
-    assert!(patience(|| switch.of_port(2, "/statistics/dropped/senseless") == 1));
+    assert!(eventually(|| switch.of_port(2, "/statistics/dropped/senseless") == 1));
     sender.send(&frame);
     assert_eq!(receiver.receive().unwrap(), frame);
 }
@@ -173,7 +173,7 @@ fn a_flow_comes_back_to_the_pair_that_it_is_sent_from() {
 /// Nobody works on the pair that a flow comes to, so it stays there: its frames come in order, be they all in
 /// the ring, or more than there are buffers, so that the last ones wait for some.
 #[test]
-fn a_flow_stays_where_earlier_frames_of_it_lie() {
+fn a_flow_stays_in_the_queue_with_its_earlier_frames() {
     for count in [3, usize::from(RING) + 4] {
         let switch = Running::new(&RINGS[..2]);
         let (mut one, mut two) = plug_in_pairs(&switch);

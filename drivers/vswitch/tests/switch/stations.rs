@@ -37,7 +37,7 @@ fn frames_with_a_pinned_address_come_from_its_port_only() {
 }
 
 #[test]
-fn who_is_not_pinned_any_longer_is_free() {
+fn unpinning_frees_the_port_and_the_address() {
     let switch = pinned(2);
     let [mut first, mut second] = [1, 2].map(|number| switch.plug_in(number));
     for port in ["1", "2"] {

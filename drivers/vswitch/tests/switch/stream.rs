@@ -7,12 +7,12 @@ use std::time::Duration;
 use vswitch::control::Request;
 use vswitch::port::PortKind;
 
-use crate::{Running, frame, patience};
+use crate::{Running, eventually, frame};
 
 fn plug_in(switch: &Running, number: usize) -> UnixStream {
     let socket = UnixStream::connect(switch.port(number)).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    assert!(patience(|| switch.of_port(number, "/plugged") == true));
+    assert!(eventually(|| switch.of_port(number, "/plugged") == true));
     socket
 }
 
@@ -77,7 +77,7 @@ fn odd_lengths() {
     // Lengths that cannot be lengths end the connection, and nobody else's.
     for length in [0u32, u32::MAX, 70_000] {
         first.write_all(&length.to_be_bytes()).unwrap();
-        assert!(patience(|| switch.of_port(1, "/plugged") == false));
+        assert!(eventually(|| switch.of_port(1, "/plugged") == false));
         first = plug_in(&switch, 1);
     }
     assert_eq!(switch.of_port(1, "/statistics/faults"), 3);

@@ -13,7 +13,7 @@ use store::Record;
 use store::anatomy::{Anatomy, DiskImage, Place};
 
 use crate::audit::{Audit, Verified, audit_disk, read};
-use crate::log::{self, Log};
+use crate::log::{Location, Log};
 use crate::{Device, Keys, Sparse};
 
 const CLUSTER: ClusterId = ClusterId(0xc0ffee);
@@ -34,7 +34,7 @@ fn key(number: u8) -> SigningKey {
 
 /// The public keys of four nodes, whose secrets are these numbers and those that follow.
 fn public(cluster: ClusterId, first_secret: u8) -> Keys {
-    let member = |place: u8| (id(u16::from(place) + 1), key(first_secret + place).verifying_key());
+    let member = |index: u8| (id(u16::from(index) + 1), key(first_secret + index).verifying_key());
     let keyring = Keyring::new(cluster, Identity::EPOCH, (0..MEMBERS).map(member).collect());
     Keys { cluster, keyring: keyring.unwrap() }
 }
@@ -57,7 +57,7 @@ fn certify(phase: PhaseState, sequence: u64, digest: Digest) -> Arc<QuorumCertif
     Arc::new(QuorumCertificate { phase, view, sequence, digest, signers, signatures })
 }
 
-/// What an honest node keeps of so many blocks, each of one entry, and the ledger there.
+/// What an honest node keeps of this many blocks, each of one entry, and the ledger there.
 fn log(blocks: u64) -> (Vec<Archived>, Ledger) {
     let (mut ledger, mut log) = (Ledger::new(keyring()), Vec::new());
     for number in 1..=blocks {
@@ -87,7 +87,7 @@ impl Image {
     /// With the replicated log and these other partitions.
     fn formatted(others: &[store::Partition]) -> Image {
         let mut image = Image::empty();
-        let location = log::Place::of_log((CLUSTER, id(1)), DISK_SECTORS, others.to_vec());
+        let location = Location::of_log((CLUSTER, id(1)), DISK_SECTORS, others.to_vec());
         Log::format(&mut image.0, location).unwrap();
         image
     }
@@ -95,7 +95,7 @@ impl Image {
     /// With these entries, written record by record.
     fn with(records: &[Archived]) -> Image {
         let mut image = Image::formatted(&Region::of(DISK_SECTORS).partitions());
-        let location = log::Place::of_part((CLUSTER, id(1)), entries());
+        let location = Location::of_part((CLUSTER, id(1)), entries());
         let mut log = Log::format(&mut image.0, location).unwrap();
         for (archived, index) in records.iter().zip(1..) {
             let (kind, payload) = archived.encode();
@@ -157,12 +157,12 @@ fn a_clean_disk_is_proven() {
     assert_eq!((audit.chain.blocks, audit.chain.entries), (BLOCKS, BLOCKS));
     assert_eq!((audit.chain.head, audit.chain.checkpoints), (ledger.head(), 1));
     assert_eq!((audit.chain.absent, audit.remarks), (0, Default::default()));
-    // One that has nothing yet keeps nothing back.
+    // An empty ledger is valid.
     let audit = Image::with(&[]).audit();
     assert_eq!((audit.flaw, audit.chain.blocks), (None, 0));
 }
 
-/// Bits that rot: whichever it is, the result is what it was, or the first block that has it is named.
+/// After corruption, either the result is the same, or the first damaged block is named.
 #[test]
 fn a_flipped_bit_is_found_wherever_it_matters() {
     let log = log(BLOCKS).0;
@@ -173,15 +173,15 @@ fn a_flipped_bit_is_found_wherever_it_matters() {
     // Of a payload there is one copy. The record behind 32 blocks is the checkpoint.
     for (at, block) in [(0, 1), (8, 9), (31, 32), (32, 33), (33, 33)] {
         let (first, last) = records[at].payload.unwrap();
-        for place in [first, last] {
-            image.flip(place, 1);
+        for byte in [first, last] {
+            image.flip(byte, 1);
             let audit = image.audit();
             let flaw = audit.flaw.expect("it is found");
             assert_eq!(flaw.block, Some(Sequence(block)));
             assert_eq!(flaw.record, Some(LogIndex(at as u64 + 1)));
             assert!(flaw.reason.contains("damaged on the disk (sector "), "{}", flaw.reason);
             assert_eq!((audit.chain.records, audit.chain.blocks), (at as u64, block - 1));
-            image.flip(place, 1);
+            image.flip(byte, 1);
         }
     }
     // Of a header there are two.
@@ -199,7 +199,7 @@ fn a_flipped_bit_is_found_wherever_it_matters() {
 
 /// The same for any bit of any sector that something was written to.
 #[test]
-fn no_bit_makes_a_disk_lie() {
+fn no_flipped_bit_falsifies_the_result() {
     let (log, _) = log(6);
     let mut image = Image::with(&log);
     let whole = image.audit().chain;
@@ -209,23 +209,23 @@ fn no_bit_makes_a_disk_lie() {
     let (mut harmless, mut found) = (0, 0);
     for sector in written.keys().map(|sector| sector - entries().first()) {
         for _ in 0..4 {
-            let place = Place { sector, offset: prng.below(SECTOR_BYTES as u64) as usize };
+            let byte = Place { sector, offset: prng.below(SECTOR_BYTES as u64) as usize };
             let bit = 1 << prng.below(8);
-            image.flip(place, bit);
+            image.flip(byte, bit);
             let audit = image.audit();
             match audit.flaw {
-                None => assert_eq!(audit.chain, whole, "{place:?}"),
-                Some(_) => assert!(audit.chain.blocks < whole.blocks, "{place:?}"),
+                None => assert_eq!(audit.chain, whole, "{byte:?}"),
+                Some(_) => assert!(audit.chain.blocks < whole.blocks, "{byte:?}"),
             }
             harmless += u32::from(audit.flaw.is_none());
             found += u32::from(audit.flaw.is_some());
-            image.flip(place, bit);
+            image.flip(byte, bit);
         }
     }
     assert!(harmless > 20 && found > 5, "{harmless} {found}");
 }
 
-/// What a liar has written with all checksums as they should be.
+/// What a Byzantine node has written, with valid checksums.
 #[test]
 fn forgeries_are_named() {
     let whole = log(BLOCKS).0;
@@ -269,12 +269,12 @@ fn forgeries_are_named() {
     expect(flaw("swapped", &|log| log.swap(6, 7)), (7, 7, "not the one that follows"));
 }
 
-/// The block of this number with an entry of the liar's choice, under the certificate of the honest one.
+/// The block of this number with a forged entry, under the certificate of the honest one.
 fn log_with_other_entry(number: u64) -> Archived {
     let Archived::Decision { decision, .. } = log(number).0.pop().unwrap() else {
         panic!("a block")
     };
-    let entries = vec![b"a lie".to_vec().into()];
+    let entries = vec![b"forged".to_vec().into()];
     let request = Request { author: Author::Gateway(id(2)), serial: number, entries };
     let batch = Batch::new(vec![request.seal(&key(2), &keyring())]);
     Archived::Decision { decision: Decision { batch, ..decision }, is_clean: true }
@@ -290,7 +290,7 @@ fn change_certificate(archived: &mut Archived, change: impl Fn(&mut QuorumCertif
 
 /// A state in the place of blocks that the node has not seen is proven by its certificate, and counted.
 #[test]
-fn a_fetched_state_takes_the_place_of_blocks() {
+fn a_fetched_state_replaces_blocks() {
     let (_, ledger) = log(BLOCKS);
     let state = ledger.snapshot();
     let certificate = certify(PhaseState::Checkpoint, BLOCKS, Digest::of(&state));
@@ -333,7 +333,7 @@ fn other_keys_prove_nothing() {
 }
 
 #[test]
-fn what_is_no_disk_with_a_ledger_is_refused() {
+fn images_without_a_ledger_are_refused() {
     is_refused(&Image::empty().audit(), "the disk is empty");
 
     let mut image = Image::with(&log(2).0);

@@ -57,10 +57,10 @@ fn every_truncation_and_every_changed_byte_is_found() {
             error(&file[..length])
         );
     }
-    for place in 0..file.len() {
+    for offset in 0..file.len() {
         let mut changed = file.clone();
-        changed[place] ^= 1 << (place % 8);
-        assert!(open(&changed).is_err(), "byte {place}");
+        changed[offset] ^= 1 << (offset % 8);
+        assert!(open(&changed).is_err(), "byte {offset}");
     }
     assert!(error(&[&file[..], &[1; 512]].concat()).contains("damaged"));
 }

@@ -9,7 +9,7 @@ use crypto::{Digest, SigningKey, Statement};
 use ledger::{Archived, Author, Decision, Ledger, Request};
 
 use super::{History, NEW, OLD, back_up, collect, id, keys, open, restore, secret, shape, write};
-use crate::log::{Log, Place};
+use crate::log::{Location, Log};
 use crate::{Chain, Records, Sparse};
 
 /// A certificate of the nodes 1 and 2, of three.
@@ -45,7 +45,7 @@ pub(super) fn decisions(count: u64) -> (Vec<Archived>, Option<Archived>, Ledger)
 /// Fills the signature log (0) or the entry log (1).
 pub(super) fn fill(disk: &mut Sparse, node: u16, part: usize, records: &[(u8, bytes::Bytes)]) {
     let part = shape(1, 64).region().unwrap().parts()[part];
-    Log::open(disk, Place::of_part((OLD, id(node)), part)).unwrap().fill(records).unwrap();
+    Log::open(disk, Location::of_part((OLD, id(node)), part)).unwrap().fill(records).unwrap();
 }
 
 fn disk(node: u16, log: &[Archived]) -> Sparse {

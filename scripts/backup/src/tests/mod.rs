@@ -19,7 +19,7 @@ use sched::{NodeKey, Profile, ResourceRequirement};
 use store::Record;
 
 use crate::images::Images;
-use crate::log::{Log, Place};
+use crate::log::{Location, Log};
 use crate::{Backup, Collector, Keys, NewCluster, NodeDisk, Origin, Replayed, Shape, Sparse};
 
 const OLD: ClusterId = ClusterId(0xa);
@@ -128,10 +128,10 @@ impl History {
     fn disk(&self, node: u16, images: &[Vec<u8>]) -> Sparse {
         let (shape, owner) = (shape(1, 64), (OLD, id(node)));
         let mut disk = Sparse::new(shape.disk_sectors);
-        Log::format(&mut disk, shape.log_place(owner)).unwrap();
+        Log::format(&mut disk, shape.log_location(owner)).unwrap();
         self.append_to(&mut disk, shape, owner);
         for part in shape.region().unwrap().parts() {
-            Log::format(&mut disk, Place::of_part(owner, part)).unwrap();
+            Log::format(&mut disk, Location::of_part(owner, part)).unwrap();
         }
         let mut store = Images::open(&mut disk, shape.images().unwrap()).unwrap();
         images.iter().for_each(|image| store.write(Digest::of(image), image).unwrap());
@@ -139,7 +139,7 @@ impl History {
     }
 
     fn append_to(&self, disk: &mut Sparse, shape: Shape, owner: (ClusterId, NodeId)) {
-        let mut log = Log::open(disk, shape.log_place(owner)).unwrap();
+        let mut log = Log::open(disk, shape.log_location(owner)).unwrap();
         self.records.iter().for_each(|record| log.persist(None, vec![record.clone()]).unwrap());
         log.close().unwrap();
     }
@@ -188,7 +188,7 @@ fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
 }
 
 /// Flips a bit of these bytes, wherever they are on the disk.
-fn spoil(disk: &mut Sparse, bytes: &[u8]) {
+fn corrupt(disk: &mut Sparse, bytes: &[u8]) {
     let mut count = 0;
     for sector in disk.written.values_mut() {
         if let Some(at) = find(sector, bytes) {

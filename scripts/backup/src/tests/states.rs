@@ -13,8 +13,8 @@ use sched::state::{Command as Scheduling, Spot, Step};
 use sched::{NodeKey, ReplicaId};
 
 use super::{
-    GAP, History, NEW, OLD, back_up, collect, find, id, keys, open, replay, restore, shape, spoil,
-    write,
+    GAP, History, NEW, OLD, back_up, collect, corrupt, find, id, keys, open, replay, restore,
+    shape, write,
 };
 use crate::{NodeDisk, Sparse, State};
 
@@ -147,7 +147,7 @@ fn images_come_from_any_disk_that_has_them_intact() {
     let mut history = History::new();
     history.upload(&images);
     let mut first = history.disk(1, &images[..2]);
-    spoil(&mut first, b"image \x02");
+    corrupt(&mut first, b"image \x02");
     let disks = [first, history.disk(2, &images[1..2]), history.disk(3, &images[2..])];
     assert!(collect(&disks[..2], keys(OLD, 1)).wants(id(3)));
     let missing = back_up(&disks[..1], keys(OLD, 1)).manifest().missing.clone();
@@ -186,7 +186,7 @@ fn a_damaged_entry_ends_a_recovery_and_fails_a_backup() {
     let [first, second, third] =
         [b"first", b"#2nd#", b"third"].map(|value| history.write(&[b"SET", b"key", value]));
     let mut disk = history.disk(1, &[]);
-    spoil(&mut disk, b"#2nd#");
+    corrupt(&mut disk, b"#2nd#");
     let before = disk.written.clone();
     let replayed = replay(&disk, OLD, None).unwrap();
     assert_eq!((replayed.state.index(), replayed.end.index), (first, third));
@@ -210,6 +210,6 @@ fn a_disk_without_a_state_is_refused() {
     let mut history = History::new();
     history.write(&[b"SET", b"key", b"#value#"]);
     let mut disks = restore(&mut back_up(&[history.disk(1, &[])], keys(OLD, 1)), NEW, shape(1, 16));
-    spoil(&mut disks[0], b"#value#");
+    corrupt(&mut disks[0], b"#value#");
     assert!(error(&disks[0], NEW).contains("is damaged, and the log before it is gone"));
 }

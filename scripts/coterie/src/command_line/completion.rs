@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::Arg;
 use clap_complete::engine::{self, ArgValueCompleter, CompletionCandidate};
-use launcher::cluster::{config, places};
+use launcher::cluster::{config, state_dir};
 
 use super::{Selection, grammar, reorder};
 
@@ -45,7 +45,11 @@ impl Existing {
     fn find(selection: Selection) -> Existing {
         let description = selection.folder().and_then(|folder| folder.load()).ok().flatten();
         Existing {
-            clusters: places::all().iter().flatten().map(|folder| folder.name().into()).collect(),
+            clusters: state_dir::all()
+                .iter()
+                .flatten()
+                .map(|folder| folder.name().into())
+                .collect(),
             nodes: description.iter().flat_map(|it| &it.nodes).map(u16::to_string).collect(),
         }
     }

@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, FromArgMatches, Subcommand};
 use launcher::arguments::{absolute_path, port};
-use launcher::cluster::places;
 use launcher::cluster::state::Folder;
+use launcher::cluster::state_dir;
 use launcher::program::{NAME, UsageError};
 use launcher::{image, script};
 use mesh::config::Name;
@@ -69,9 +69,9 @@ impl Selection {
     /// The folder of the cluster. From now on, the process looks for clusters only in `--state`.
     pub(crate) fn folder(self) -> anyhow::Result<Folder> {
         if let Some(state) = self.state {
-            places::choose(state);
+            state_dir::choose(state);
         }
-        places::find(&self.cluster.unwrap_or_else(script::default_cluster))
+        state_dir::find(&self.cluster.unwrap_or_else(script::default_cluster))
     }
 
     fn of(matches: &ArgMatches) -> Selection {
@@ -97,9 +97,20 @@ fn grammar(call: fn(&str) -> String) -> clap::Command {
         .help("The cluster (default: 'default', or the value of COTERIE_CLUSTER)");
     let state = Arg::new("state").long("state").value_name("DIR").value_parser(absolute_path());
     let globals = [
-        state.help("The directory of the clusters (default: $XDG_STATE_HOME/coterie, or ~/.local/state/coterie)"),
-        Arg::new("help").short('h').long("help").action(ArgAction::HelpShort).help("Print this help"),
-        Arg::new("version").short('V').long("version").action(ArgAction::Version).help("Print the version"),
+        state.help(
+            "The directory of the clusters (default: $XDG_STATE_HOME/coterie, or \
+             ~/.local/state/coterie)",
+        ),
+        Arg::new("help")
+            .short('h')
+            .long("help")
+            .action(ArgAction::HelpShort)
+            .help("Print this help"),
+        Arg::new("version")
+            .short('V')
+            .long("version")
+            .action(ArgAction::Version)
+            .help("Print the version"),
     ];
     let allow_hyphens = |it: Arg| {
         let is_allowed = takes_value(&it);

@@ -11,7 +11,7 @@ use super::{Replica, refusal, stacks};
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// Longer than a node waits for the owner of a replica.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Excerpt {
     epoch: u64,
@@ -54,7 +54,7 @@ pub(crate) fn show(
 
 fn fetch(port: u16, path: &str) -> anyhow::Result<Excerpt> {
     let response =
-        client::agent(ANSWER_WITHIN).get(format!("http://127.0.0.1:{port}{path}")).call();
+        client::agent(REPLY_TIMEOUT).get(format!("http://127.0.0.1:{port}{path}")).call();
     let (head, mut body) = response.context("no answer on the node's HTTP port")?.into_parts();
     let bytes = body.read_to_vec()?;
     if !head.status.is_success() {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{Replica, document, refusal};
 
 /// Longer than a node waits for the end of a migration.
-const ENDS_WITHIN: Duration = Duration::from_secs(130);
+const END_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
@@ -42,7 +42,7 @@ pub(super) fn run(description: &Description, command: &Migrate) -> anyhow::Resul
     let mut nodes = Nodes::find(description)?;
     document(nodes.ask(&format!("/v1/containers/{name}/status"), None)?)?;
     let (status, text) =
-        client::call("POST", nodes.latest(), &path, ENDS_WITHIN).with_context(|| {
+        client::call("POST", nodes.latest(), &path, END_TIMEOUT).with_context(|| {
             format!("the result is unknown (see '{}')", script::on_this_cluster("ps"))
         })?;
     if status != 200 {

@@ -21,7 +21,7 @@ use launcher::script;
 use crate::command_line::{Output, parse_name};
 
 /// Longer than nodes take to copy an image.
-const ANSWER_WITHIN: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -87,7 +87,7 @@ fn remove(description: &Description, name: &str) -> anyhow::Result<()> {
     let mut deleted = Vec::new();
     for kind in ["container", "image"] {
         let path = format!("/v1/{kind}s/{name}");
-        let request = |port| client::call("DELETE", port, &path, ANSWER_WITHIN);
+        let request = |port| client::call("DELETE", port, &path, REPLY_TIMEOUT);
         if document(api::send(description, request)?)?["result"] != "unchanged" {
             deleted.push(kind);
         }

@@ -12,7 +12,7 @@ use launcher::cluster::{client, enter};
 use launcher::script;
 
 use super::specification::Run;
-use super::{ANSWER_WITHIN, document, image, show_dry_run};
+use super::{REPLY_TIMEOUT, document, image, show_dry_run};
 
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const WATCH_FOR: Duration = Duration::from_millis(250);
 /// How long a container may stay without room. After the first upload, nodes may still be joining.
 const BLOCKED_MAX: Duration = Duration::from_millis(500);
-const HEALTHY_WITHIN: Duration = Duration::from_secs(3);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer than an update takes to be rolled back.
 const STALL_MAX: Duration = Duration::from_secs(90);
 
@@ -72,7 +72,7 @@ fn upload(nodes: &mut Nodes, image: &[u8], name: &str) -> anyhow::Result<String>
     }
     let url = |port| format!("http://127.0.0.1:{port}/v1/images/{name}");
     let request =
-        |port| client::status_and_text(client::agent(ANSWER_WITHIN).put(url(port)).send(image));
+        |port| client::status_and_text(client::agent(REPLY_TIMEOUT).put(url(port)).send(image));
     let answer = document(nodes.send(request)?)?;
     Ok(answer["digest"].as_str().context("the node has named no digest")?.into())
 }
@@ -136,7 +136,7 @@ fn blockage(nodes: &mut Nodes, name: &str) -> anyhow::Result<Option<String>> {
 /// A replica gets requests once it has passed its check. One that never does shows in `ps`.
 fn wait_for_instance(nodes: &mut Nodes, name: &str) -> anyhow::Result<()> {
     let progress = Progress::new();
-    while progress.elapsed() < HEALTHY_WITHIN {
+    while progress.elapsed() < HEALTH_TIMEOUT {
         if let Answer::Document(health) = nodes.ask(&format!("/v1/mesh/health/{name}"), None)?
             && health["instances"][0].is_object()
         {

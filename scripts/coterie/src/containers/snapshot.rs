@@ -20,7 +20,7 @@ use wasm::SnapshotError;
 
 use super::{Replica, document, refusal};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it waits for the snapshots of others.
 const BUSY_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -61,7 +61,7 @@ pub(super) fn take(description: &Description, command: &Snapshot) -> anyhow::Res
     let status = document(api::ask(description, &format!("/v1/containers/{name}/status"), None)?)?;
     let (number, node) = find_replica(&status, name, command.replica.number)?;
     paused::check(node)?;
-    let owner = Owner { agent: client::agent(ANSWER_WITHIN), port: description.http_port(node) };
+    let owner = Owner { agent: client::agent(REPLY_TIMEOUT), port: description.http_port(node) };
     let captured = owner.capture(name, number).with_context(|| format!("node {node}"))?;
     let image =
         owner.image(&captured.image).with_context(|| format!("the image on node {node}"))?;

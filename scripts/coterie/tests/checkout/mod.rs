@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 /// The fastest attempt counts, because other processes may slow down the others.
 const ATTEMPTS: usize = 20;
 
@@ -69,7 +69,7 @@ impl Checkout {
             let started = Instant::now();
             let output = command.output().unwrap();
             fastest = fastest.min(started.elapsed());
-            if fastest <= ANSWERS_WITHIN {
+            if fastest <= REPLY_TIMEOUT {
                 return output;
             }
         }

@@ -16,9 +16,9 @@ pub(super) const KVM_DEVICE: &str = "/dev/kvm";
 
 /// Exit status of the image when a setting is invalid (see `Exit` in `unikernel/platform`).
 const BAD_SETTING: i32 = 33;
-const BOOTS_WITHIN: Duration = Duration::from_secs(5);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// KVM has at least this long, and three times as long as emulation takes at the same time.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// Checks that this user may use KVM.
 ///
@@ -92,16 +92,16 @@ impl Drop for TestBoot {
 fn boots_with_kvm(image: &Path) -> Result<(), String> {
     let mut kvm = TestBoot::start(image, "kvm", "host")?;
     let mut emulated = TestBoot::start(image, "tcg", "max")?;
-    let (start, mut patience) = (clock::now(), BOOTS_WITHIN);
+    let (start, mut timeout) = (clock::now(), BOOT_TIMEOUT);
     loop {
         let elapsed = clock::now() - start;
         if emulated.status().is_some_and(|status| status.code() == Some(BAD_SETTING)) {
-            patience = patience.min(PATIENCE_MIN.max(3 * elapsed));
+            timeout = timeout.min(TIMEOUT_MIN.max(3 * elapsed));
         }
         match kvm.status() {
             Some(status) if status.code() == Some(BAD_SETTING) => return Ok(()),
             Some(status) => return Err(format!("test boot failed with {status}")),
-            None if elapsed < patience => std::thread::sleep(Duration::from_millis(10)),
+            None if elapsed < timeout => std::thread::sleep(Duration::from_millis(10)),
             None => return Err("test boot timed out".into()),
         }
     }

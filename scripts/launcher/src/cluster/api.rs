@@ -11,7 +11,7 @@ use crate::cluster::{client, status};
 use crate::{clock, script};
 
 /// Longer than a node needs to report that it has no majority.
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Long enough for an election, and for the first moments of a new cluster.
 const RETRY_FOR: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -45,7 +45,7 @@ pub fn ask_and_wait(
     body: Option<&str>,
     wait: Duration,
 ) -> anyhow::Result<Answer> {
-    let request = |port| client::request(port, path, body, wait + ANSWER_WITHIN);
+    let request = |port| client::request(port, path, body, wait + REPLY_TIMEOUT);
     Nodes::find(description)?.send_as(body.is_some(), request)
 }
 
@@ -91,7 +91,7 @@ impl Nodes {
 
     /// Like [`ask`].
     pub fn ask(&mut self, path: &str, body: Option<&str>) -> anyhow::Result<Answer> {
-        self.send_as(body.is_some(), |port| client::request(port, path, body, ANSWER_WITHIN))
+        self.send_as(body.is_some(), |port| client::request(port, path, body, REPLY_TIMEOUT))
     }
 
     /// Like [`send`]. The node that serves it is asked first the next time.

@@ -33,9 +33,9 @@ pub(super) fn extend(words: &mut String, node: u16, settings: &str) {
 pub(super) fn renumber(words: &str, old: &std::collections::BTreeSet<u16>) -> String {
     let renumber = |word| {
         let (Some(nodes), setting) = split(word) else { return Some(word.to_owned()) };
-        let places = old.iter().zip(1..).filter(|(node, _)| nodes.contains(node));
-        let places: Vec<_> = places.map(|(_, place): (_, u16)| place.to_string()).collect();
-        (!places.is_empty()).then(|| format!("{}:{setting}", places.join(",")))
+        let numbers = old.iter().zip(1..).filter(|(node, _)| nodes.contains(node));
+        let numbers: Vec<_> = numbers.map(|(_, number): (_, u16)| number.to_string()).collect();
+        (!numbers.is_empty()).then(|| format!("{}:{setting}", numbers.join(",")))
     };
     words.split_whitespace().filter_map(renumber).collect::<Vec<_>>().join(" ")
 }

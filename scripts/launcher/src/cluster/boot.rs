@@ -6,8 +6,8 @@ use std::process::Child;
 use std::time::Duration;
 
 use super::disks::{self, Problem};
-use super::launch::{self, Progress, REQUEST_TIMEOUT, SERVES_WITHIN};
-use super::roster::{self, Roster};
+use super::launch::{self, Progress, READY_TIMEOUT, REQUEST_TIMEOUT};
+use super::membership::{self, Membership};
 use super::state::Description;
 use super::{client, is_running, moved, paused, status};
 use crate::{interrupt, script};
@@ -74,7 +74,7 @@ pub(super) fn boot(
         launch::stop_all(description)?;
     }
     result?;
-    disks::note_formatted(description)?;
+    disks::record_formatted(description)?;
     Ok(Outcome {
         first_serving: boot.serving.first().copied().ok_or_else(|| boot.failure()),
         have_options_worked,
@@ -131,7 +131,7 @@ impl Boot<'_> {
     }
 
     fn has_enough_disks(&self) -> bool {
-        roster::is_majority(&self.description.nodes, |node| !self.bad_disks.contains(&node))
+        membership::is_majority(&self.description.nodes, |node| !self.bad_disks.contains(&node))
     }
 
     /// Waits until each node serves or is given up, or the rest cannot be a majority.
@@ -194,14 +194,14 @@ impl Boot<'_> {
         let is_left = |node| self.waiting.contains(&node);
         let is_short = |node: &u16| {
             client::raft_status(self.description.http_port(*node)).is_ok_and(|raft| {
-                let roster = Roster::ask(self.description, *node);
-                roster.map_or(raft["leader"].is_null(), |it| {
-                    !roster::is_majority(&it.voters, is_left)
+                let membership = Membership::ask(self.description, *node);
+                membership.map_or(raft["leader"].is_null(), |it| {
+                    !membership::is_majority(&it.voters, is_left)
                 })
             })
         };
         self.serving.is_empty()
-            && !roster::is_majority(&self.description.nodes, is_left)
+            && !membership::is_majority(&self.description.nodes, is_left)
             && self.waiting.iter().all(is_short)
     }
 
@@ -222,9 +222,9 @@ impl Boot<'_> {
         }
         let now = self.progress.elapsed();
         anyhow::ensure!(
-            now < SERVES_WITHIN,
+            now < READY_TIMEOUT,
             "node {node} is not ready after {} s; see '{}'",
-            SERVES_WITHIN.as_secs(),
+            READY_TIMEOUT.as_secs(),
             script::on_this_cluster(&format!("logs {node}"))
         );
         let ask = || client::raft_status(self.description.http_port(node)).ok();
@@ -249,7 +249,7 @@ impl Boot<'_> {
         let nodes = &self.description.nodes;
         let (all, needed) = (nodes.len(), nodes.len() / 2 + 1);
         let running =
-            roster::names(self.description.node_numbers().filter(|node| is_running(*node)));
+            membership::names(self.description.node_numbers().filter(|node| is_running(*node)));
         if self.has_enough_disks() {
             return anyhow::anyhow!(
                 "the cluster does not serve: it needs {needed} of its {all} nodes (running: {running})"

@@ -14,7 +14,7 @@ use ureq::middleware::MiddlewareNext;
 use super::token;
 
 /// How long a node may take for a report.
-pub(super) const PAGE_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first line of a Redis reply is a length or an error message.
 const REPLY_LINE_MAX_BYTES: u64 = 4_096;
 
@@ -76,7 +76,7 @@ pub fn page(port: u16, path: &str) -> anyhow::Result<Value> {
 /// # Errors
 /// If the request fails or takes more than two seconds.
 pub fn text(port: u16, path: &str) -> anyhow::Result<String> {
-    let (status, text) = request(port, path, None, PAGE_WITHIN)?;
+    let (status, text) = request(port, path, None, PAGE_TIMEOUT)?;
     anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
     Ok(text)
 }
@@ -164,7 +164,7 @@ pub fn status_and_text(
 /// # Errors
 /// If the request fails or takes more than two seconds.
 pub fn put(port: u16, path: &str, body: &str) -> anyhow::Result<()> {
-    let (status, text) = request(port, path, Some(body), PAGE_WITHIN)?;
+    let (status, text) = request(port, path, Some(body), PAGE_TIMEOUT)?;
     anyhow::ensure!((200..300).contains(&status), "{}", text.trim_end());
     Ok(())
 }

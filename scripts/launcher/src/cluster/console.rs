@@ -17,11 +17,11 @@ use anyhow::Context;
 
 use crate::clock;
 pub(super) use frames::{END_OF_TEXT, START_OF_TEXT};
-use port::{Port, Turn};
+use port::{Port, PortLock};
 pub use session::attach;
 
 /// The timeout of a command.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,17 +48,17 @@ pub fn run(socket: &Path, command: &str) -> anyhow::Result<Answer> {
         "a command must be one line of printable ASCII; write other bytes as \"\\xHH\" in quotes"
     );
     let connect = || {
-        let turn = Turn::take(socket)?;
+        let lock = PortLock::take(socket)?;
         // An attached shell may be just ending.
         let shared = match sharing::connect(socket).map(Port::greet) {
             Some(Err(error)) if error.is::<port::Closed>() => None,
             shared => shared,
         };
-        anyhow::Ok((turn, shared.unwrap_or_else(|| Port::open(socket))?))
+        anyhow::Ok((lock, shared.unwrap_or_else(|| Port::open(socket))?))
     };
-    let (_turn, mut port) = connect().context(NotRun)?;
+    let (_lock, mut port) = connect().context(NotRun)?;
     let tag = port.request(command);
-    let answer = port.wait_for(&tag, clock::now() + ANSWER_WITHIN);
+    let answer = port.wait_for(&tag, clock::now() + REPLY_TIMEOUT);
     answer
         .and_then(|answer| answer.context("the node has not answered within 10 s"))
         .context("the outcome of the command is unknown")

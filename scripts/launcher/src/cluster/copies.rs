@@ -14,8 +14,8 @@ use super::state::Description;
 use super::{client, disks, is_running};
 
 /// How long running founders may take to store entries that were decided a moment ago.
-const STORED_WITHIN: Duration = Duration::from_secs(3);
-/// A message names at most so many ranges.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A message names at most this many ranges.
 const NAMED_MAX: usize = 5;
 
 /// What the other founders lack of a node's entries.
@@ -54,7 +54,7 @@ pub(super) fn lack(description: &Description, node: u16) -> Lack {
         }
         others.retain(|other| is_running(*other));
         let is_late =
-            progress.elapsed() >= *deadline.get_or_insert(progress.elapsed() + STORED_WITHIN);
+            progress.elapsed() >= *deadline.get_or_insert(progress.elapsed() + STORE_TIMEOUT);
         if only.is_empty() || others.is_empty() || is_late {
             break;
         }

@@ -221,12 +221,12 @@ fn make(path: &Path, description: &Description) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If the record cannot be written.
-pub fn note_formatted(description: &Description) -> anyhow::Result<()> {
+pub fn record_formatted(description: &Description) -> anyhow::Result<()> {
     description.node_numbers().for_each(|node| starts::record(description, node));
-    note_formatted_by(Path::new(FILE), description)
+    record_formatted_by(Path::new(FILE), description)
 }
 
-fn note_formatted_by(file: &Path, description: &Description) -> anyhow::Result<()> {
+fn record_formatted_by(file: &Path, description: &Description) -> anyhow::Result<()> {
     let mut known = load(file)?;
     let before = known.clone();
     for (node, known) in &mut known {

@@ -3,7 +3,7 @@
 use std::io::{Write, stdout};
 
 use super::state::Folder;
-use super::{change, disks, launch, places, process, strays};
+use super::{change, disks, launch, process, state_dir, strays};
 use crate::script;
 
 /// Stops all processes of a cluster. With `wipe`, also deletes its folder and its disks.
@@ -51,7 +51,7 @@ pub fn down(folder: Folder, wipe: bool) -> anyhow::Result<()> {
 
 /// Stops machines of this name that no other command finds. Returns whether there were any.
 fn stop_strays(folder: &Folder) -> anyhow::Result<bool> {
-    let mut strays = strays::find(&places::all()?);
+    let mut strays = strays::find(&state_dir::all()?);
     strays.retain(|stray| stray.name() == folder.name());
     let is_running = process::running(folder.path()).keys().any(|role| role.is_node());
     let mut has_stopped = false;

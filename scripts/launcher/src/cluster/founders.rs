@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bft::{FaultBound, Quorums};
 use serde_json::{Value, json};
 
-use super::roster::names;
+use super::membership::names;
 use super::state::Description;
 use super::status::NodeStatus;
 use super::{client, disks};

@@ -154,22 +154,22 @@ mod tests {
         let files: Vec<Vec<u8>> =
             (1..=4).map(|node| fs::read(path(folder, node)).unwrap()).collect();
         assert_ne!(before[..KEY_BYTES], files[0][..KEY_BYTES], "made anew");
-        for (place, file) in files.iter().enumerate() {
-            let mode = fs::metadata(path(folder, place as u16 + 1)).unwrap().permissions().mode();
+        for (index, file) in files.iter().enumerate() {
+            let mode = fs::metadata(path(folder, index as u16 + 1)).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600);
             assert_eq!(file.len(), KEY_BYTES + 2 + 4 * (2 + KEY_BYTES));
             assert_eq!(file[KEY_BYTES..], files[0][KEY_BYTES..]);
-            assert!(files[..place].iter().all(|other| other[..KEY_BYTES] != file[..KEY_BYTES]));
+            assert!(files[..index].iter().all(|other| other[..KEY_BYTES] != file[..KEY_BYTES]));
             let mut seed: [u8; KEY_BYTES] = file[..KEY_BYTES].try_into().unwrap();
             let public = SigningKey::take(&mut seed).verifying_key().to_bytes();
-            let listed = KEY_BYTES + 2 + place * (2 + KEY_BYTES) + 2;
+            let listed = KEY_BYTES + 2 + index * (2 + KEY_BYTES) + 2;
             assert_eq!(file[listed..listed + KEY_BYTES], public);
         }
     }
 
     /// The public file has the keys of all, and no secret of anybody.
     #[test]
-    fn the_public_file_is_everybodys() {
+    fn the_public_file_has_all_keys_and_no_secret() {
         let temporary = tempfile::tempdir().unwrap();
         make(temporary.path(), CLUSTER, 32).unwrap();
         let text = fs::read_to_string(public_path(temporary.path())).unwrap();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_keys_is_refused() {
+    fn invalid_key_files_are_refused() {
         let temporary = tempfile::tempdir().unwrap();
         make(temporary.path(), CLUSTER, 2).unwrap();
         let path = public_path(temporary.path());

@@ -17,7 +17,7 @@ use super::{
 use crate::{clock, interrupt, script};
 
 /// How long nodes may take until they serve.
-pub(super) const SERVES_WITHIN: Duration = Duration::from_secs(120);
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout of one request to a node.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Progress is reported after this time.
@@ -37,7 +37,7 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     let format = disks::prepare(description, node)?;
     // It may not exist.
     let _ = fs::remove_file(machine::start_failure(node));
-    ports::check(description, node).map_err(|error| note_failure(node, error))?;
+    ports::check(description, node).map_err(|error| record_failure(node, error))?;
     mesh::port::claim(description, node)?;
     supervisor::reload(Some(node))?;
     let tap = network::tap(description, node)?;
@@ -52,9 +52,9 @@ pub fn start_node(description: &Description, node: u16) -> anyhow::Result<Child>
     let tap_number = tap.as_ref().map(AsRawFd::as_raw_fd);
     super::token::ensure(Path::new("."))?;
     let mut command = machine::command(description, node, tap_number, format, contact);
-    serial_log::note_start(node)?;
+    serial_log::record_start(node)?;
     booted::record(node, &description.image);
-    upgrade::tidy_images(configured);
+    upgrade::remove_unused_images(configured);
     process::start(&mut command, &machine::node_folder(node).join("qemu.log"))
 }
 
@@ -116,9 +116,9 @@ pub fn wait_until_serving(
         let served = nodes.len() - waiting.len();
         progress.show(&format!("{served} of {} nodes are ready", nodes.len()));
         anyhow::ensure!(
-            progress.elapsed() < SERVES_WITHIN,
+            progress.elapsed() < READY_TIMEOUT,
             "node {next} is not ready after {} s; see '{}'",
-            SERVES_WITHIN.as_secs(),
+            READY_TIMEOUT.as_secs(),
             script::on_this_cluster(&format!("logs {next}"))
         );
     }
@@ -133,7 +133,7 @@ pub fn check_machines(children: &mut [(u16, Child)]) -> anyhow::Result<()> {
     for (node, child) in children {
         if let Some(status) = child.try_wait()? {
             let line = last_log_line(*node);
-            return Err(note_failure(
+            return Err(record_failure(
                 *node,
                 anyhow::anyhow!("node {node} stopped ({status}): {line}"),
             ));
@@ -143,7 +143,7 @@ pub fn check_machines(children: &mut [(u16, Child)]) -> anyhow::Result<()> {
 }
 
 /// Keeps the reason why a node did not start, for `status`.
-fn note_failure(node: u16, error: anyhow::Error) -> anyhow::Error {
+fn record_failure(node: u16, error: anyhow::Error) -> anyhow::Error {
     // The reason may well be a full disk.
     let _ = fs::write(machine::start_failure(node), format!("{error:#}"));
     error

@@ -45,14 +45,14 @@ struct Source {
     path: PathBuf,
     /// The file that was read last, and how much of it.
     file: Option<u64>,
-    place: u64,
+    offset: u64,
     /// The file with its earlier content.
     previous: Option<u64>,
 }
 
 impl Source {
     fn new(path: PathBuf) -> Source {
-        Source { path, file: None, place: 0, previous: None }
+        Source { path, file: None, offset: 0, previous: None }
     }
 
     /// What is new.
@@ -64,28 +64,29 @@ impl Source {
             return Ok(bytes);
         };
         let found = file.metadata()?;
-        if self.file != Some(found.ino()) || found.len() < self.place {
+        if self.file != Some(found.ino()) || found.len() < self.offset {
             let path = serial_log::previous(&self.path);
             let previous = fs::metadata(&path).ok().map(|found| found.ino());
             if previous.is_some() && previous != self.previous {
                 // It was moved there, with lines that were not read yet.
-                read_from(&mut File::open(path)?, self.place, &mut bytes)?;
+                read_from(&mut File::open(path)?, self.offset, &mut bytes)?;
             }
-            *self = Source { path: self.path.clone(), file: Some(found.ino()), place: 0, previous };
+            *self =
+                Source { path: self.path.clone(), file: Some(found.ino()), offset: 0, previous };
         }
-        self.place += read_from(&mut file, self.place, &mut bytes)?;
+        self.offset += read_from(&mut file, self.offset, &mut bytes)?;
         Ok(bytes)
     }
 }
 
-fn read_from(file: &mut File, place: u64, bytes: &mut Vec<u8>) -> std::io::Result<u64> {
-    file.seek(SeekFrom::Start(place))?;
+fn read_from(file: &mut File, offset: u64, bytes: &mut Vec<u8>) -> std::io::Result<u64> {
+    file.seek(SeekFrom::Start(offset))?;
     Ok(file.read_to_end(bytes)? as u64)
 }
 
 /// The current position in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-enum Place {
+enum ParserState {
     /// In the log itself.
     #[default]
     Text,
@@ -100,7 +101,7 @@ enum Place {
 /// Selects the lines for people, and adds their dates.
 #[derive(Default)]
 struct Reader {
-    place: Place,
+    state: ParserState,
     /// When the machine was started.
     started_ms: Option<u64>,
     line: Vec<u8>,
@@ -110,28 +111,30 @@ struct Reader {
 impl Reader {
     fn take(&mut self, bytes: &[u8]) {
         for byte in bytes {
-            self.place = match (self.place, *byte) {
+            self.state = match (self.state, *byte) {
                 // The machine may have been killed anywhere.
                 (_, START) => {
                     self.end_line();
-                    Place::Start
+                    ParserState::Start
                 }
-                (Place::Start, b'\n') => {
+                (ParserState::Start, b'\n') => {
                     self.start();
-                    Place::Text
+                    ParserState::Text
                 }
-                (Place::Text, START_OF_TEXT) => Place::Answer,
-                (Place::Answer, END_OF_TEXT) => Place::Status,
-                (Place::Status, b'\n') => Place::Text,
-                (Place::Text, b'\r') | (Place::Answer | Place::Status, _) => self.place,
-                (Place::Text, b'\n') => {
+                (ParserState::Text, START_OF_TEXT) => ParserState::Answer,
+                (ParserState::Answer, END_OF_TEXT) => ParserState::Status,
+                (ParserState::Status, b'\n') => ParserState::Text,
+                (ParserState::Text, b'\r') | (ParserState::Answer | ParserState::Status, _) => {
+                    self.state
+                }
+                (ParserState::Text, b'\n') => {
                     self.line.push(b'\n');
                     self.end_line();
-                    Place::Text
+                    ParserState::Text
                 }
-                (Place::Text | Place::Start, byte) => {
+                (ParserState::Text | ParserState::Start, byte) => {
                     self.line.push(byte);
-                    self.place
+                    self.state
                 }
             }
         }

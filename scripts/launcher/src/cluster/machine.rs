@@ -16,7 +16,7 @@ use crate::clock;
 /// The cache for translated code, in MiB: enough for a small image.
 const TRANSLATION_CACHE_MIB: u32 = 32;
 
-/// The smallest ring size that QEMU's network card supports.
+/// The smallest ring size that QEMU's NIC supports.
 pub(super) const RING_SIZE_MIN_QEMU: u16 = 256;
 
 /// The folder of a node, within the cluster's.
@@ -50,7 +50,7 @@ pub fn port_socket(node: u16) -> PathBuf {
 }
 
 /// The socket on which a node's machine waits for our switch.
-pub fn card_socket(node: u16) -> PathBuf {
+pub fn nic_socket(node: u16) -> PathBuf {
     node_folder(node).join("card.sock")
 }
 
@@ -61,7 +61,7 @@ pub fn events_socket(node: u16) -> PathBuf {
 
 /// All sockets in a node's folder.
 pub fn sockets(node: u16) -> [PathBuf; 5] {
-    [serial_socket, qmp_socket, port_socket, card_socket, events_socket].map(|socket| socket(node))
+    [serial_socket, qmp_socket, port_socket, nic_socket, events_socket].map(|socket| socket(node))
 }
 
 /// QEMU separates options by commas; a comma in a value is doubled.
@@ -87,8 +87,8 @@ pub fn command(
         board(description),
         serial_port(node, &serial_log(node)),
         boot(description, node, &format!("coterie.wall_ms={launched_ms} {settings}")),
-        cluster_card(description, node, tap),
-        client_card(description, node),
+        cluster_nic(description, node, tap),
+        client_nic(description, node),
         drive(description, node),
     ] {
         command.args(words);
@@ -229,20 +229,20 @@ fn device(description: &Description, name: &str, options: &str, pci_options: &st
     ["-device".into(), device]
 }
 
-/// No boot ROM for network cards: it costs time and memory.
+/// No boot ROM for NICs: it costs time and memory.
 const NO_ROM: &str = ",romfile=";
 
-pub(super) fn card(description: &Description, netdev: &str, network: u8, node: u16) -> [String; 2] {
+pub(super) fn nic(description: &Description, netdev: &str, network: u8, node: u16) -> [String; 2] {
     let options = format!("netdev={netdev},mac={}", network::mac(network, node));
     device(description, "virtio-net", &options, NO_ROM)
 }
 
-fn cluster_card(description: &Description, node: u16, tap: Option<i32>) -> Vec<String> {
+fn cluster_nic(description: &Description, node: u16, tap: Option<i32>) -> Vec<String> {
     // A machine that listens can be connected to a restarted switch.
     let (socket, server, wait) = match description.net {
         Net::Ovs => (port_socket(node), "on", ""),
         _ if network::switch::is_legacy() => (port_socket(node), "off", ""),
-        _ => (card_socket(node), "on", ",wait=off"),
+        _ => (nic_socket(node), "on", ",wait=off"),
     };
     let socket = socket.display();
     let mut words = match description.net {
@@ -261,7 +261,7 @@ fn cluster_card(description: &Description, node: u16, tap: Option<i32>) -> Vec<S
             vec!["-netdev".into(), format!("tap,id=cluster,fd={fd},vhost=off")]
         }
     };
-    let [option, mut device] = card(description, "cluster", network::CLUSTER, node);
+    let [option, mut device] = nic(description, "cluster", network::CLUSTER, node);
     // QEMU has a minimum size, and a maximum for the transmit ring unless the rings are shared. The node uses
     // at most the size in its settings.
     let size = description.ring_size.max(RING_SIZE_MIN_QEMU);
@@ -269,15 +269,15 @@ fn cluster_card(description: &Description, node: u16, tap: Option<i32>) -> Vec<S
     let (net, machine) = (description.net, description.machine);
     if net.shares_memory() && (description.accel, machine) == (Accel::Tcg, Machine::Q35) {
         // Without KVM, QEMU 7.2 crashes when a guest unmasks an MSI-X vector of a vhost-user device, so the
-        // card uses a legacy interrupt.
+        // NIC uses a legacy interrupt.
         device.push_str(",vectors=0");
     }
     words.extend([option, device]);
     words
 }
 
-/// The card on QEMU's user network, which blocks outgoing connections. With the gateway it stays idle.
-fn client_card(description: &Description, node: u16) -> Vec<String> {
+/// The NIC on QEMU's user network, which blocks outgoing connections. With the gateway it stays idle.
+fn client_nic(description: &Description, node: u16) -> Vec<String> {
     let mut netdev = String::from("user,id=clients,restrict=on");
     if !description.has_gateway() {
         for Forward { host_port, node_port } in description.forwards(node) {
@@ -285,7 +285,7 @@ fn client_card(description: &Description, node: u16) -> Vec<String> {
         }
     }
     let mut words = vec!["-netdev".into(), netdev];
-    words.extend(card(description, "clients", network::CLIENTS, node));
+    words.extend(nic(description, "clients", network::CLIENTS, node));
     words
 }
 

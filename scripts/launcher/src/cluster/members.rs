@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::state::{Description, Folder};
 use super::up::NODES_MAX;
 use super::{
-    append, change, client, disks, is_running, launch, machine, network, paused, removal, roster,
-    status,
+    append, change, client, disks, is_running, launch, machine, membership, network, paused,
+    removal, status,
 };
 use crate::{interrupt, script};
 
@@ -20,7 +20,7 @@ pub(super) const NUMBER_MAX: u16 = 254;
 const NO_PROGRESS_MAX: Duration = Duration::from_secs(120);
 
 /// How long a cluster whose nodes are running may be without a leader.
-const ELECTION_WITHIN: Duration = Duration::from_secs(15);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Adds a node and prints its status.
 pub fn add(folder: Folder, settings: &str, is_json: bool) -> anyhow::Result<()> {
@@ -75,7 +75,7 @@ fn add_with(folder: Folder, settings: &str) -> anyhow::Result<(Description, u16)
         removal::take_back(&folder, &mut description, node)?;
         return Err(error);
     }
-    disks::note_formatted(&description)?;
+    disks::record_formatted(&description)?;
     Ok((description, node))
 }
 
@@ -84,14 +84,15 @@ fn check_majority(description: &Description) -> anyhow::Result<()> {
     let mut progress = launch::Progress::new();
     loop {
         let nodes = status::of(description);
-        let voters = roster::Roster::of(description, &nodes).map(|roster| roster.voters);
+        let voters =
+            membership::Membership::of(description, &nodes).map(|membership| membership.voters);
         let is_running = |node| nodes.iter().any(|it| it.node == node && it.state == "running");
-        let may_serve = voters.is_none_or(|voters| roster::is_majority(&voters, is_running));
+        let may_serve = voters.is_none_or(|voters| membership::is_majority(&voters, is_running));
         if may_serve && status::serves(description, &nodes) {
             return Ok(());
         }
         anyhow::ensure!(
-            may_serve && progress.elapsed() < ELECTION_WITHIN,
+            may_serve && progress.elapsed() < ELECTION_TIMEOUT,
             "no node is added: the cluster has no majority that could admit it; see '{}'",
             script::on_this_cluster("status")
         );

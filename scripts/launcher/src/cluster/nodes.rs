@@ -8,7 +8,7 @@ use super::{change, client, disks, is_running, launch, machine, network, paused,
 use crate::interrupt;
 
 /// How long to wait until a node answers. After that it is assumed to be reading its disk.
-const STARTS_WITHIN: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts a node, and waits until it answers.
 ///
@@ -24,7 +24,7 @@ pub fn start(folder: Folder, node: &str) -> anyhow::Result<()> {
     network::start(&description)?;
     let mut children = [(node, launch::start_node(&description, node)?)];
     // It can only serve if a majority is running, so it is enough that it answers.
-    let deadline = crate::clock::now() + STARTS_WITHIN;
+    let deadline = crate::clock::now() + START_TIMEOUT;
     while crate::clock::now() < deadline {
         if let Err(interrupted) = interrupt::check() {
             launch::kill_nodes([node].into_iter())?;
@@ -33,7 +33,7 @@ pub fn start(folder: Folder, node: &str) -> anyhow::Result<()> {
         launch::check_machines(&mut children)?;
         paused::check(node)?;
         if client::raft_status(description.http_port(node)).is_ok() {
-            disks::note_formatted(&description)?;
+            disks::record_formatted(&description)?;
             break;
         }
         std::thread::sleep(Duration::from_millis(20));

@@ -3,7 +3,7 @@
 use std::io::{Write, stdout};
 
 use super::state::Description;
-use super::{founders, places, removal, status, strays, supervisor, upgrade};
+use super::{founders, removal, state_dir, status, strays, supervisor, upgrade};
 use crate::script;
 
 /// Prints the status of all nodes.
@@ -43,7 +43,7 @@ pub fn show_status(description: &Description, is_json: bool, is_check: bool) -> 
 /// # Errors
 /// If the user has no state directory.
 pub fn list() -> anyhow::Result<()> {
-    let folders = places::all()?;
+    let folders = state_dir::all()?;
     let mut last = None;
     for folder in &folders {
         let Ok(Some(description)) = folder.load() else { continue };

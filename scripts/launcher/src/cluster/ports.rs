@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::state::{Description, Folder, HTTP_OFFSET, MESH_OFFSET, required_forwards};
-use super::{mesh, places};
+use super::{mesh, state_dir};
 use crate::{clock, script};
 
 /// The port base of the first cluster, and the distance to the next.
@@ -16,7 +16,7 @@ const BLOCKS: u16 = 9;
 /// Further port bases, above all ports of those.
 const SPARE: std::ops::Range<u16> = 10_100..11_000;
 /// A machine that was just stopped may hold its ports a little longer.
-const FREE_WITHIN: Duration = Duration::from_secs(2);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks that the required ports of a node are free.
 ///
@@ -28,7 +28,7 @@ pub(super) fn check(description: &Description, node: u16) -> anyhow::Result<()> 
             continue;
         }
         mesh::port::evict(port)?;
-        if is_free(port, FREE_WITHIN) {
+        if is_free(port, RELEASE_TIMEOUT) {
             continue;
         }
         let base = choose(description.nodes.last().copied().unwrap_or(node));
@@ -60,7 +60,7 @@ pub(super) fn is_free(port: u16, within: Duration) -> bool {
 /// # Errors
 /// If there is none.
 pub(super) fn choose(nodes: u16) -> anyhow::Result<u16> {
-    choose_within(nodes, FREE_WITHIN)
+    choose_within(nodes, RELEASE_TIMEOUT)
 }
 
 /// A port base that is free now, also if none of the usual ones is.
@@ -108,7 +108,7 @@ fn reserved() -> anyhow::Result<Vec<(String, u16)>> {
 pub(super) fn clusters() -> anyhow::Result<Vec<(Folder, Description)>> {
     // A damaged description is reported when its cluster is used.
     let load = |folder: Folder| folder.load().ok()?.map(|description| (folder, description));
-    Ok(places::all()?.into_iter().filter_map(load).collect())
+    Ok(state_dir::all()?.into_iter().filter_map(load).collect())
 }
 
 fn free_blocks(reserved: &[u16]) -> impl Iterator<Item = u16> {

@@ -14,7 +14,7 @@ use super::containers::{DrainPolicy, drain};
 use super::copies::{self, Lack};
 use super::disks::{self, Problem};
 use super::founders::{Founders, Guard};
-use super::roster::{self, Roster};
+use super::membership::{self, Membership};
 use super::state::{Description, Folder};
 use super::status::{self, Health, NodeStatus};
 use super::{change, console, is_running, launch, machine, network};
@@ -47,7 +47,9 @@ pub fn remove(folder: Folder, node: &str, options: Options) -> anyhow::Result<()
     let node = description.parse_node(node)?;
     interrupt::watch()?;
     let nodes = statuses(&description);
-    if !Roster::of(&description, &nodes).is_some_and(|roster| roster.removed.contains(&node)) {
+    if !Membership::of(&description, &nodes)
+        .is_some_and(|membership| membership.removed.contains(&node))
+    {
         try_to_remove(&description, &nodes, node, options)
             .map_err(|error| explain(node, options, &error))?;
     }
@@ -93,9 +95,9 @@ fn try_to_remove(
         anyhow::bail!(problem.explain(description, node));
     }
     let asked = find_member(nodes, node)?;
-    let voters =
-        Roster::of(description, nodes).map_or_else(|| description.nodes.clone(), |it| it.voters);
-    roster::check_removal(&voters, nodes, node)?;
+    let voters = Membership::of(description, nodes)
+        .map_or_else(|| description.nodes.clone(), |it| it.voters);
+    membership::check_removal(&voters, nodes, node)?;
     let leaving =
         description.node_numbers().filter(|other| *other != node && mark(*other).exists());
     let guard = match Founders::of(description, nodes) {
@@ -232,7 +234,7 @@ pub(super) fn take_back(
 /// The status of all nodes, with the removals that the description does not reflect yet.
 pub(super) fn statuses(description: &Description) -> Vec<NodeStatus> {
     let mut nodes = status::of(description);
-    let removed = Roster::of(description, &nodes).unwrap_or_default().removed;
+    let removed = Membership::of(description, &nodes).unwrap_or_default().removed;
     for status in &mut nodes {
         let remove = || script::on_this_cluster(&format!("remove {}", status.node));
         if removed.contains(&status.node) {
@@ -252,7 +254,7 @@ pub(super) fn statuses(description: &Description) -> Vec<NodeStatus> {
 /// # Errors
 /// If a machine does not exit, or the description cannot be saved.
 pub(super) fn catch_up(folder: &Folder, description: &mut Description) -> anyhow::Result<()> {
-    let removed = Roster::of(description, &status::of(description)).unwrap_or_default().removed;
+    let removed = Membership::of(description, &status::of(description)).unwrap_or_default().removed;
     for node in description.node_numbers().filter(|node| removed.contains(node)) {
         let deletes_disk = fs::read_to_string(mark(node)).is_ok_and(|text| text == DELETE_DISK);
         eprintln!(

@@ -32,7 +32,7 @@ pub(super) fn previous(log: &Path) -> PathBuf {
 ///
 /// # Errors
 /// If the file cannot be written.
-pub fn note_start(node: u16) -> io::Result<()> {
+pub fn record_start(node: u16) -> io::Result<()> {
     let path = machine::serial_log(node);
     limit(&path, BYTES_MAX)?;
     let record = start_record(u64::try_from(clock::since_1970().as_millis()).unwrap_or(u64::MAX));
@@ -87,7 +87,7 @@ fn limit(path: &Path, bytes_max: u64) -> io::Result<()> {
     file.write_all(start)
 }
 
-/// The place of the last complete record of a start.
+/// The offset of the last complete record of a start.
 fn last_start(text: &[u8]) -> Option<Range<usize>> {
     let start = text.iter().rposition(|byte| *byte == START)?;
     let length = text[start..].iter().position(|byte| *byte == b'\n')? + 1;

@@ -45,7 +45,7 @@ pub enum Clients {
     /// Through the gateway, on the cluster's network.
     #[default]
     Gateway,
-    /// Through QEMU's user network, on the second card.
+    /// Through QEMU's user network, on the second NIC.
     User,
 }
 
@@ -144,7 +144,7 @@ pub struct Description {
     /// How reads are served.
     #[serde(default)]
     pub reads: Reads,
-    /// Descriptors per virtqueue of the cluster's network cards.
+    /// Descriptors per virtqueue of the cluster's NICs.
     #[serde(default = "ring_size_default")]
     pub ring_size: u16,
     /// Whether their devices use packed virtqueues.

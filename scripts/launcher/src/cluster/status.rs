@@ -145,12 +145,12 @@ fn of_node(description: &Description, node: u16, running: &BTreeMap<Role, Pid>) 
 }
 
 /// How long a node may take to answer whether the cluster serves.
-const SERVES_WITHIN: Duration = Duration::from_secs(2);
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the cluster serves: a running node answers a linearizable read, for which it needs a majority.
 pub(super) fn serves(description: &Description, nodes: &[NodeStatus]) -> bool {
     let running = nodes.iter().filter(|status| status.state == "running").map(|status| status.node);
-    at_once(running, |node| client::serves(description.resp_port(node), SERVES_WITHIN))
+    at_once(running, |node| client::serves(description.resp_port(node), READY_TIMEOUT))
         .contains(&true)
 }
 

@@ -112,7 +112,7 @@ pub(super) fn link(description: &Description, node: u16) -> anyhow::Result<Strin
         "the cluster's image has no web console; '{}' replaces it",
         script::on_this_cluster("upgrade")
     );
-    let is_accepted = || match client::request(port, "/v1/console", None, client::PAGE_WITHIN) {
+    let is_accepted = || match client::request(port, "/v1/console", None, client::PAGE_TIMEOUT) {
         Ok((status, text)) => status == 200 && text.contains("\"may_write\":true"),
         // It may be reading its disk.
         Err(_) => true,

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::process::{self, Role};
 use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use super::{
-    accel, boot, config, disks, keys, mesh, moved, paused, places, ports, removal, status,
+    accel, boot, config, disks, keys, mesh, moved, paused, ports, removal, state_dir, status,
     supervisor, token, tracing, upgrade,
 };
 use crate::arguments::absolute_path;
@@ -436,7 +436,7 @@ pub fn create(folder: &Folder, options: &Options) -> anyhow::Result<Description>
     };
     anyhow::ensure!(image.exists(), "no image at {}", image.display());
     let (accel, reason) = match options.accel.unwrap_or_default() {
-        AccelOption::Auto => accel::choose(&image, &places::kvm_failure()?),
+        AccelOption::Auto => accel::choose(&image, &state_dir::kvm_failure()?),
         AccelOption::Kvm => (Accel::Kvm, "by option".into()),
         AccelOption::Tcg => (Accel::Tcg, "by option".into()),
     };

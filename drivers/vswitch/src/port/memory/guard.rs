@@ -19,7 +19,7 @@ use crate::PORTS_MAX;
 /// As many mappings as a hypervisor can share at once for each port, and for one that is just sharing others.
 const WATCHED_MAX: usize = MAX_ATTACHED_FD_ENTRIES * (PORTS_MAX + 1);
 
-/// A place in the table that nobody has, and one that is being filled in: no mapping begins there.
+/// A free slot of the table, and one that is being filled in: no mapping begins there.
 const FREE: usize = 0;
 const CLAIMED: usize = 1;
 
@@ -54,9 +54,9 @@ impl Watched {
         let bytes = self.bytes.load(Ordering::Relaxed);
         // SAFETY: all of it is one mapping of machine's memory, which is watched only while it is there, and
         // to which others write at any time anyway.
-        let place = unsafe { libc::mmap(start, bytes, protection, flags, -1, 0) };
+        let mapped = unsafe { libc::mmap(start, bytes, protection, flags, -1, 0) };
         self.is_lost.store(true, Ordering::Relaxed);
-        place != libc::MAP_FAILED
+        mapped != libc::MAP_FAILED
     }
 }
 

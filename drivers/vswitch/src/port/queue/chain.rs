@@ -48,7 +48,7 @@ pub(super) fn gather<'m>(
 
 fn descriptor(table: &VolatileSlice<'_>, index: u16) -> Option<Descriptor> {
     let offset = usize::from(index) * DESCRIPTOR_BYTES;
-    table.get_ref(offset).ok().map(|place| place.load())
+    table.get_ref(offset).ok().map(|entry| entry.load())
 }
 
 /// The pieces of [`Scatter`] are bounded, so a circle ends.

@@ -34,7 +34,7 @@ impl Cursor {
     }
 
     /// The notification descriptors were replaced: notifies the machine again and enables its notifications.
-    pub(super) fn forget_bells(&mut self) {
+    pub(super) fn forget_doorbells(&mut self) {
         self.told = self.published.wrapping_sub(1);
         self.is_armed = true;
     }

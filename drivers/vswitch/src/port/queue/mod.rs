@@ -5,9 +5,9 @@
 //! rung at most once.
 
 mod arrival;
-mod bell;
 mod chain;
 mod cursor;
+mod doorbell;
 mod shared;
 
 use std::fs::File;
@@ -27,7 +27,7 @@ use cursor::Cursor;
 pub(super) use shared::Addresses;
 use shared::Mapped;
 
-/// The longest ring (virtio 1.3, section 2.7: at most 32768; QEMU's network card: 1024).
+/// The longest ring (virtio 1.3, section 2.7: at most 32768; QEMU's NIC: 1024).
 pub(super) const RING_MAX: u16 = 1024;
 /// What became of a frame for the machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +38,7 @@ pub(super) enum Given {
     NoBuffer,
 }
 
-/// A ring, how far both sides have come in it, and its two bells.
+/// A ring, how far both sides have come in it, and its two doorbells.
 #[derive(Debug)]
 pub(super) struct Queue {
     /// How many entries it has; none if the machine's hypervisor asked for what is no size.
@@ -125,16 +125,16 @@ impl Queue {
 
     pub(super) fn set_kick(
         &mut self,
-        bell: Option<File>,
+        doorbell: Option<File>,
         watch: &Watch,
         number: u8,
     ) -> std::io::Result<()> {
         self.drop_kick(watch);
-        if let Some(bell) = bell {
-            let bell = bell::from_file(bell)?;
-            watch.add(bell.as_raw_fd(), Source::Kick(number))?;
-            self.kick = Some(bell);
-            self.cursor.forget_bells();
+        if let Some(doorbell) = doorbell {
+            let doorbell = doorbell::from_file(doorbell)?;
+            watch.add(doorbell.as_raw_fd(), Source::Kick(number))?;
+            self.kick = Some(doorbell);
+            self.cursor.forget_doorbells();
         }
         Ok(())
     }
@@ -142,23 +142,23 @@ impl Queue {
     /// The machine holds the other end: closing ours alone would leave it in `epoll`.
     pub(super) fn drop_kick(&mut self, watch: &Watch) {
         self.is_started = false;
-        if let Some(bell) = self.kick.take() {
-            watch.remove(bell.as_raw_fd());
+        if let Some(doorbell) = self.kick.take() {
+            watch.remove(doorbell.as_raw_fd());
         }
     }
 
-    pub(super) fn set_call(&mut self, bell: Option<File>) -> std::io::Result<()> {
-        self.call = bell.map(bell::from_file).transpose()?;
-        self.cursor.forget_bells();
+    pub(super) fn set_call(&mut self, doorbell: Option<File>) -> std::io::Result<()> {
+        self.call = doorbell.map(doorbell::from_file).transpose()?;
+        self.cursor.forget_doorbells();
         Ok(())
     }
 
-    /// Silences the bell until it is rung again.
+    /// Silences the doorbell until it is rung again.
     pub(super) fn quiet(&mut self) {
-        if let Some(bell) = &self.kick {
+        if let Some(doorbell) = &self.kick {
             self.is_started = true;
             // It does not block, and what it counts does not matter.
-            let _ = bell.read();
+            let _ = doorbell.read();
         }
     }
 
@@ -261,18 +261,18 @@ impl Queue {
         let Queue { mapped: Some(mapped), cursor, call, .. } = self else { return };
         let shared = mapped.shared();
         cursor.publish(shared);
-        // A machine without a bell polls.
-        if let Some(bell) = call
+        // A machine without a doorbell polls.
+        if let Some(doorbell) = call
             && cursor.must_call(shared)
         {
             statistics.calls += 1;
-            // A bell that cannot count further is ringing already.
-            let _ = bell.write(1);
+            // A doorbell that cannot count further is ringing already.
+            let _ = doorbell.write(1);
         }
     }
 }
 
-/// Gives the frame in a chain to `forward`, without the card's header.
+/// Gives the frame in a chain to `forward`, without the NIC's header.
 fn read(
     chain: &mut Scatter<'_>,
     statistics: &mut Statistics,
@@ -284,7 +284,7 @@ fn read(
         return;
     };
     chain.advance(HEADER_BYTES);
-    // A card is not told by its driver that something is right.
+    // A NIC is not told by its driver that something is right.
     let header = match header.checksum {
         Checksum::Valid => Header { checksum: Checksum::Unknown, ..header },
         Checksum::Unknown | Checksum::Partial(_) => header,

@@ -103,8 +103,8 @@ impl<'m> Shared<'m> {
     fn map(memory: &'m Memory, addresses: &Addresses, size: u16) -> Option<Shared<'m>> {
         let map = |address: u64, bytes: usize, alignment: usize| {
             let part = memory.whole(address, bytes)?;
-            let place = part.ptr_guard().as_ptr().addr();
-            place.is_multiple_of(alignment).then_some(part)
+            let host_address = part.ptr_guard().as_ptr().addr();
+            host_address.is_multiple_of(alignment).then_some(part)
         };
         let entries = usize::from(size);
         let around = ENTRIES + EVENT_BYTES;
@@ -156,8 +156,8 @@ impl<'m> Shared<'m> {
     /// Writes an entry; the machine does not see it before [`Shared::publish`].
     pub(super) fn write_used(&self, index: u16, head: u16, written: u32) {
         let offset = ENTRIES + self.slot(index) * USED_BYTES;
-        let place: VolatileRef<'_, UsedElement> = self.used.get_ref(offset).expect(INSIDE);
-        place.store(UsedElement { head: head.into(), written });
+        let element: VolatileRef<'_, UsedElement> = self.used.get_ref(offset).expect(INSIDE);
+        element.store(UsedElement { head: head.into(), written });
     }
 
     /// Shows the machine everything up to `index`.

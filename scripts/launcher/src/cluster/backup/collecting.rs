@@ -16,8 +16,8 @@ use crate::cluster::{client, is_running, status};
 use crate::{clock, interrupt, script};
 
 /// How long a cluster may be without a leader, a disk behind the log, or a batch of the ledger undecided.
-const PATIENCE: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// More than any node has. It is only reserved.
 const MEMORY_BYTES: usize = 2_304 << 20;
@@ -45,18 +45,18 @@ pub(super) fn replay(disk: &NodeDisk<'_>, committed: Option<u64>) -> anyhow::Res
 }
 
 /// A backup in the making, in the cluster's folder.
-pub(super) struct Gathering<'a> {
+pub(super) struct Collection<'a> {
     description: &'a Description,
     collector: Collector<Watched>,
     /// The disks that could not be read.
     failures: Vec<String>,
 }
 
-impl<'a> Gathering<'a> {
+impl<'a> Collection<'a> {
     pub(super) fn new(
         description: &'a Description,
         state: Replayed,
-    ) -> anyhow::Result<Gathering<'a>> {
+    ) -> anyhow::Result<Collection<'a>> {
         let public =
             description.has_keys.then(|| keys::read_public(&keys::public_path(Path::new("."))));
         let origin = Origin {
@@ -76,7 +76,7 @@ impl<'a> Gathering<'a> {
                 Err(error) => collector.note_missing(format!("an earlier ledger: {error:#}")),
             }
         }
-        Ok(Gathering { description, collector, failures: Vec::new() })
+        Ok(Collection { description, collector, failures: Vec::new() })
     }
 
     /// Takes what is needed from a disk. Others may make up for one that cannot be read.
@@ -95,7 +95,7 @@ impl<'a> Gathering<'a> {
 
     /// Waits for the batches that the founders have voted for, while enough of them run to decide them.
     fn await_decisions(&mut self) -> anyhow::Result<()> {
-        let (description, deadline) = (self.description, clock::now() + PATIENCE);
+        let (description, deadline) = (self.description, clock::now() + TIMEOUT);
         while let Some(batch) = self.collector.awaited_batch() {
             files::announce("waiting for the ledger's latest entries");
             let founders = description.node_numbers().filter(|node| *node <= description.founders);
@@ -133,15 +133,15 @@ pub(super) fn from_running(
     description: &Description,
 ) -> anyhow::Result<(Collector<Watched>, Vec<String>)> {
     let (first, file, state) = committed_state(description)?;
-    let mut gathering = Gathering::new(description, state)?;
-    gathering.add(first, Ok(file))?;
+    let mut collection = Collection::new(description, state)?;
+    collection.add(first, Ok(file))?;
     for node in followers_first(description).into_iter().filter(|node| *node != first) {
-        if gathering.collector.wants(node_id(node)?) {
-            gathering.add(node, copying::disk_of(description, node))?;
+        if collection.collector.wants(node_id(node)?) {
+            collection.add(node, copying::disk_of(description, node))?;
         }
     }
-    gathering.await_decisions()?;
-    let (collector, mut warnings) = gathering.finish();
+    collection.await_decisions()?;
+    let (collector, mut warnings) = collection.finish();
     warnings.extend(collector.doubts().iter().map(|doubt| format!("the backup may lack {doubt}")));
     Ok((collector, warnings))
 }
@@ -166,13 +166,13 @@ pub(super) fn committed_state(
         !nodes.is_empty(),
         "the cluster is stopped; start it with '{up}', and try again"
     );
-    let (mut failures, deadline) = (Vec::new(), clock::now() + PATIENCE);
+    let (mut failures, deadline) = (Vec::new(), clock::now() + TIMEOUT);
     let survivor = nodes[0];
     while !nodes.is_empty() && clock::now() < deadline {
         for node in nodes.clone() {
             files::announce("waiting for a node that serves");
             files::advance(0)?;
-            if !client::serves(description.resp_port(node), ANSWER_WITHIN) {
+            if !client::serves(description.resp_port(node), REPLY_TIMEOUT) {
                 continue;
             }
             match state_of(description, node) {
@@ -201,7 +201,7 @@ fn state_of(description: &Description, node: u16) -> anyhow::Result<(Watched, Re
     let index = |name: &str| {
         client::raft_status(description.http_port(node))?[name].as_u64().context("no Raft status")
     };
-    let (commit, deadline) = (index("commit_index")?, clock::now() + PATIENCE);
+    let (commit, deadline) = (index("commit_index")?, clock::now() + TIMEOUT);
     while index("persisted_index")? < commit {
         anyhow::ensure!(clock::now() < deadline, "its disk stays behind entry {commit}");
         files::advance(0)?;

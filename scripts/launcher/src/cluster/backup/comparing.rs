@@ -17,10 +17,10 @@ use crate::cluster::api::{Answer, Nodes};
 use crate::cluster::client;
 use crate::cluster::state::Description;
 
-/// A request has at most so many keys, and ends after so many bytes.
+/// A request has at most so many keys, and ends after this many bytes.
 const BATCH: (usize, usize) = (500, 1 << 20);
 /// How long a node may fail to answer, for example during an election.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// A key is gone for clients a moment before an entry of the log says so.
 const EXPLANATIONS_MAX: usize = 3;
@@ -100,7 +100,7 @@ fn compare_keys(description: &Description, state: &State) -> anyhow::Result<Vec<
             break;
         }
         let keys: Vec<&[u8]> = batch.iter().map(|(key, _)| &key[..]).collect();
-        let found = retry(|| client::values(description.resp_port(*node), &keys, PATIENCE))
+        let found = retry(|| client::values(description.resp_port(*node), &keys, TIMEOUT))
             .with_context(|| format!("node {node}"))?;
         let differing =
             batch.into_iter().zip(found).filter(|((_, it), found)| found.as_ref() != Some(it));
@@ -137,7 +137,7 @@ fn compare_services(description: &Description, state: &State) -> anyhow::Result<
 }
 
 fn retry<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let deadline = clock::now() + PATIENCE;
+    let deadline = clock::now() + TIMEOUT;
     loop {
         files::advance(0)?;
         match ask() {

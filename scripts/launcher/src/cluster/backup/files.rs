@@ -16,7 +16,7 @@ use crate::interrupt;
 /// A backup in a file.
 pub(super) type Opened = Backup<BufReader<Watched>>;
 
-/// Progress is reported whenever so many more bytes were read or written.
+/// Progress is reported whenever this many more bytes were read or written.
 const STEP_BYTES: u64 = 256 << 20;
 
 thread_local! {
@@ -29,7 +29,7 @@ pub(super) fn announce(step: &str) {
     ACTIVITY.with_borrow_mut(|(_, text, bytes)| (*text, *bytes) = (step.into(), 0));
 }
 
-/// The step has moved so many more bytes.
+/// The step has moved this many more bytes.
 ///
 /// # Errors
 /// After Ctrl-C.

@@ -50,13 +50,13 @@ pub fn all(folder: &Path) -> Vec<Files> {
 
 /// Writes the ledgers of a backup to this folder.
 pub(super) fn keep(backup: &mut Opened, folder: &Path) -> anyhow::Result<()> {
-    for (place, summary) in backup.manifest().ledgers.clone().iter().enumerate() {
-        let Files { entries, public } = Files::of(folder, place + 1);
+    for (index, summary) in backup.manifest().ledgers.clone().iter().enumerate() {
+        let Files { entries, public } = Files::of(folder, index + 1);
         let own = entries.parent().context("the file is in a folder")?;
         fs::create_dir_all(own)?;
         fs::write(&public, summary.keys()?.to_toml())?;
         let mut out = BufWriter::new(Watched(File::create(&entries)?));
-        backup.copy_ledger(place, &mut out)?;
+        backup.copy_ledger(index, &mut out)?;
         out.flush()?;
         [&entries, &public, own, folder].into_iter().try_for_each(files::sync)?;
     }

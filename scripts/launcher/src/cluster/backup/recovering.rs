@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use backup::{LogEnd, Replayed};
 use serde_json::json;
 
-use super::collecting::{self, Gathering};
+use super::collecting::{self, Collection};
 use super::files::{self, Opened, Watched};
 use super::restoring::{self, Plan, Restored};
 use super::{copying, report};
@@ -18,11 +18,11 @@ use crate::cluster::config::UpArguments;
 use crate::cluster::starts;
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::{self, Options};
-use crate::cluster::{build_image, change, disks, launch, places, status};
+use crate::cluster::{build_image, change, disks, launch, state_dir, status};
 use crate::{clock, interrupt, script};
 
 /// Enough for nodes to boot and elect a leader on a busy host.
-const ELECTION_WITHIN: Duration = Duration::from_secs(5);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `recover`.
 #[derive(Debug, clap::Args)]
@@ -62,7 +62,7 @@ pub fn recover(folder: Folder, recover: Recover) -> anyhow::Result<()> {
     let (folder, old) = change(folder)?;
     let node = old.parse_node(&from)?;
     let into =
-        into.filter(|name| name != folder.name()).map(|name| places::find(&name)).transpose()?;
+        into.filter(|name| name != folder.name()).map(|name| state_dir::find(&name)).transpose()?;
     if let Some(into) = &into {
         restoring::check_vacant(into, |name| {
             script::on_this_cluster(&format!("recover --from {node} --into {name}"))
@@ -121,7 +121,7 @@ pub fn recover(folder: Folder, recover: Recover) -> anyhow::Result<()> {
 
 /// Whether the cluster serves. If a majority of its machines runs, it gets the time for an election.
 fn serves(old: &Description) -> bool {
-    let deadline = clock::now() + ELECTION_WITHIN;
+    let deadline = clock::now() + ELECTION_TIMEOUT;
     loop {
         let nodes = status::of(old);
         if status::serves(old, &nodes) {
@@ -147,14 +147,14 @@ fn unusable(node: u16) -> String {
 }
 
 /// The new cluster runs on the same host. If it takes the place of the old one, it gets its ports, too.
-fn options_of_host(old: &Description, takes_place: bool) -> Options {
+fn options_of_host(old: &Description, replaces_old: bool) -> Options {
     let default = crate::image::path(false);
     Options {
         net: Some(old.net),
         ovs_db: old.ovs_db.clone(),
         clients: Some(old.clients),
         machine: Some(old.machine),
-        port_base: takes_place.then_some(old.port_base),
+        port_base: replaces_old.then_some(old.port_base),
         disk_dir: old.disk_dir.clone(),
         // The default image is built if need be.
         image: Some(old.image.clone())
@@ -173,13 +173,13 @@ fn survey(old: &Description, node: u16) -> anyhow::Result<Survey> {
     let reached = LogEnd { term: replayed.term, index: replayed.state.index() };
     let (mut may_be_missing, mut notes) = judge_log(old, node, &replayed);
     let is_truncated = disk.is_truncated();
-    let mut gathering = Gathering::new(old, replayed)?;
+    let mut collection = Collection::new(old, replayed)?;
     if is_truncated {
-        gathering.note_missing(format!(
+        collection.note_missing(format!(
             "whatever was at the end of the disk of node {node}: it is truncated"
         ));
     }
-    gathering.add(node, Ok(file))?;
+    collection.add(node, Ok(file))?;
     let mut readable = 1;
     for other in old.node_numbers().filter(|other| *other != node) {
         let file = copying::disk_of(old, other);
@@ -188,7 +188,7 @@ fn survey(old: &Description, node: u16) -> anyhow::Result<Survey> {
             readable += 1;
             may_be_missing.extend((end > reached).then(|| newer(other, end)));
         }
-        gathering.add(other, file)?;
+        collection.add(other, file)?;
     }
     if 2 * readable > old.nodes.len() {
         let up = script::on_this_cluster("up");
@@ -196,7 +196,7 @@ fn survey(old: &Description, node: u16) -> anyhow::Result<Survey> {
             "a majority of the disks can be read, so '{up}' may lose nothing at all"
         ));
     }
-    let (collector, failures) = gathering.finish();
+    let (collector, failures) = collection.finish();
     let (doubts, scratch) = (collector.doubts(), files::scratch()?);
     files::announce("collecting the data");
     may_be_missing
@@ -278,7 +278,7 @@ fn replace(
     let kept = Folder::within(folder.path().parent().context("the folder has no parent")?, &name)?;
     let renamed = Description { name: name.clone(), ..old.clone() };
     rename((folder, old), (&kept, &renamed))?;
-    let new = places::find(folder.name())?;
+    let new = state_dir::find(folder.name())?;
     match restoring::create(&new, backup, plan) {
         Ok(restored) => Ok((restored, name)),
         Err(error) if !new.exists() && rename((&kept, &renamed), (folder, old)).is_ok() => {

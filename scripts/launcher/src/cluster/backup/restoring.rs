@@ -20,7 +20,7 @@ use super::settings::Settings;
 use super::{collecting, comparing, ledgers, report};
 use crate::cluster::state::{Description, Folder};
 use crate::cluster::up::{self, Options};
-use crate::cluster::{boot, disks, keys, launch, mesh, places, status};
+use crate::cluster::{boot, disks, keys, launch, mesh, state_dir, status};
 use crate::{interrupt, script};
 
 /// Beside the folders of clusters. It is not a valid name of one.
@@ -86,7 +86,7 @@ pub(super) fn free_name(name: &str, suffix: &str) -> anyhow::Result<String> {
     for number in 1.. {
         let suffix = if number == 1 { format!("-{suffix}") } else { format!("-{suffix}-{number}") };
         let candidate = format!("{}{suffix}", &name[..name.len().min(32 - suffix.len())]);
-        if !places::find(&candidate)?.path().exists() {
+        if !state_dir::find(&candidate)?.path().exists() {
             return Ok(candidate);
         }
     }
@@ -260,7 +260,7 @@ impl Staging {
             disk.0.sync_all()?;
             disks::path(description, node).parent().map(files::sync).transpose()?;
         }
-        disks::note_formatted(description)?;
+        disks::record_formatted(description)?;
         Ok(index)
     }
 

@@ -12,7 +12,7 @@ use crate::cluster::{append, ports, tracing};
 use crate::script;
 
 /// A supervisor that was just stopped may hold its ports a little longer.
-const FREE_WITHIN: Duration = Duration::from_millis(500);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The fields are those of [`Description`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ impl Settings {
         new.allowed_ports.extend(&self.allowed_ports);
         let mut warnings = Vec::new();
         for (port, exposure) in &self.exposed {
-            if !new.requires_port(*port) && ports::is_free(*port, FREE_WITHIN) {
+            if !new.requires_port(*port) && ports::is_free(*port, RELEASE_TIMEOUT) {
                 new.exposed.insert(*port, exposure.clone());
                 continue;
             }

@@ -23,7 +23,7 @@ pub(super) enum Next {
     End,
 }
 
-/// See the module.
+/// The keys that were typed, but not yet sent to the node.
 #[derive(Debug, Default)]
 pub(super) struct Input {
     waiting: VecDeque<u8>,

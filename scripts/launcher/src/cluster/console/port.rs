@@ -1,4 +1,4 @@
-//! A connection to a serial port that never blocks, and whose turn it is to make one.
+//! A connection to a serial port that never blocks, and the lock for making one.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -13,13 +13,13 @@ use nix::fcntl::{Flock, FlockArg};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::frames::{Frame, REQUEST, Splitter};
-use super::{ANSWER_WITHIN, Answer};
+use super::{Answer, REPLY_TIMEOUT};
 use crate::{clock, interrupt};
 
 /// The user is told what is awaited after this time, and a request without effect is repeated.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for the commands of other users.
-const TURN_WITHIN: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The start of the tags of all launchers.
 pub(super) const TAG_PREFIX: &str = "x0";
 
@@ -33,27 +33,27 @@ const SILENT: &str = "the node does not answer on its serial port: it is booting
 pub(super) struct Closed;
 
 /// The right to connect to a port.
-pub(super) struct Turn {
+pub(super) struct PortLock {
     _lock: Flock<File>,
 }
 
-impl Turn {
+impl PortLock {
     /// Waits for the commands of other users.
-    pub(super) fn take(socket: &Path) -> anyhow::Result<Turn> {
+    pub(super) fn take(socket: &Path) -> anyhow::Result<PortLock> {
         let mut file = File::create(socket.with_extension("lock")).context(NOT_RUNNING)?;
         let (started, mut has_told) = (clock::now(), false);
         loop {
             file = match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
-                Ok(lock) => return Ok(Turn { _lock: lock }),
+                Ok(lock) => return Ok(PortLock { _lock: lock }),
                 Err((file, Errno::EWOULDBLOCK)) => file,
                 Err((_, error)) => return Err(error).context("cannot lock the serial port"),
             };
             let waited = clock::now() - started;
             anyhow::ensure!(
-                waited < TURN_WITHIN,
+                waited < LOCK_TIMEOUT,
                 "other commands keep the node's serial port busy"
             );
-            if waited > PATIENCE && !std::mem::replace(&mut has_told, true) {
+            if waited > ATTEMPT_TIMEOUT && !std::mem::replace(&mut has_told, true) {
                 eprintln!("waiting for another command that uses the node's serial port");
             }
             interrupt::check()?;
@@ -64,7 +64,7 @@ impl Turn {
 
 /// Connects to the socket of a serial port.
 pub(super) fn connect(path: &Path) -> anyhow::Result<UnixStream> {
-    crate::cluster::socket::connect(path, 2 * PATIENCE).map_err(|error| {
+    crate::cluster::socket::connect(path, 2 * ATTEMPT_TIMEOUT).map_err(|error| {
         let reason = if error.kind() == ErrorKind::WouldBlock { SILENT } else { NOT_RUNNING };
         anyhow::Error::new(error).context(reason)
     })
@@ -136,12 +136,12 @@ impl Port {
         let number = clock::since_1970().as_nanos() as u64;
         let mut port = Port { pipe: Pipe::new(stream)?, splitter: Splitter::default(), number };
         let tag = port.request("");
-        for attempt in 0..ANSWER_WITHIN.as_secs() / PATIENCE.as_secs() {
-            if port.wait_for(&tag, clock::now() + PATIENCE)?.is_some() {
+        for attempt in 0..REPLY_TIMEOUT.as_secs() / ATTEMPT_TIMEOUT.as_secs() {
+            if port.wait_for(&tag, clock::now() + ATTEMPT_TIMEOUT)?.is_some() {
                 return Ok(port);
             }
             if attempt == 0 {
-                eprintln!("{SILENT}; waiting up to {} s", ANSWER_WITHIN.as_secs());
+                eprintln!("{SILENT}; waiting up to {} s", REPLY_TIMEOUT.as_secs());
             }
             // A node that restarts discards it.
             port.repeat(&tag, "");

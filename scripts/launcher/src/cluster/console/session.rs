@@ -14,9 +14,9 @@ use nix::sys::termios::{self, SetArg, Termios};
 
 use super::frames::Frame;
 use super::input::{Input, Next};
-use super::port::{self, Closed, PATIENCE, Port, TAG_PREFIX, Turn};
+use super::port::{self, ATTEMPT_TIMEOUT, Closed, Port, PortLock, TAG_PREFIX};
 use super::sharing::{self, Sharing};
-use super::{ANSWER_WITHIN, Answer};
+use super::{Answer, REPLY_TIMEOUT};
 use crate::{clock, interrupt, script};
 
 /// Clears a half-typed line and shows the prompt.
@@ -58,7 +58,7 @@ impl Drop for RawTerminal {
 /// # Errors
 /// If another shell is attached, or the session ends before all input was answered.
 pub fn attach(socket: &Path, node: u16) -> anyhow::Result<ExitCode> {
-    let turn = Turn::take(socket)?;
+    let lock = PortLock::take(socket)?;
     anyhow::ensure!(
         sharing::connect(socket).is_none(),
         "another shell is attached to node {node}; detach that one with Ctrl-], or run single commands \
@@ -66,7 +66,7 @@ pub fn attach(socket: &Path, node: u16) -> anyhow::Result<ExitCode> {
         script::on_this_cluster(&format!("sh {node} help"))
     );
     let mut session = Session::new(Port::open(socket)?, Sharing::open(socket)?);
-    drop(turn);
+    drop(lock);
     interrupt::watch()?;
     if session.is_terminal {
         eprintln!("attached to node {node}; press Ctrl-] to detach, type 'help' for the commands");
@@ -152,7 +152,8 @@ impl Session {
 
     fn await_line(&mut self) {
         let (tag, since) = (self.port.request(SYNC), clock::now());
-        self.awaited = Some(Awaited { tag, since, repeat_at: since + PATIENCE, is_slow: false });
+        self.awaited =
+            Some(Awaited { tag, since, repeat_at: since + ATTEMPT_TIMEOUT, is_slow: false });
     }
 
     /// Waits for something to do, and reads the input.
@@ -163,7 +164,8 @@ impl Session {
             ready.push(PollFd::new(stdin.as_fd(), PollFlags::POLLIN));
         }
         let due = self.awaited.as_ref().map(|awaited| awaited.repeat_at);
-        let timeout = due.map_or(PATIENCE, |due| due.saturating_duration_since(clock::now()));
+        let timeout =
+            due.map_or(ATTEMPT_TIMEOUT, |due| due.saturating_duration_since(clock::now()));
         port::wait(&mut ready, timeout)?;
         if ready.get(2).is_some_and(|input| input.any().unwrap_or(false)) {
             // Not through `Stdin`, whose buffer `poll` does not see.
@@ -206,14 +208,14 @@ impl Session {
             (Some(0), _) if self.lines > 0 && self.line.trim_ascii() != b"reboot" => {
                 eprint!(
                     "\r\nthe node has restarted; the outcome of {} is unknown\r\n",
-                    self.place()
+                    self.position()
                 );
                 true
             }
             (Some(_), _) => answer.status != 0 && self.lines > 0,
         };
         if has_failed {
-            let first = self.place();
+            let first = self.position();
             self.failures.get_or_insert((0, first)).0 += 1;
         }
         self.awaited = None;
@@ -221,7 +223,7 @@ impl Session {
     }
 
     /// The current line, for messages.
-    fn place(&self) -> String {
+    fn position(&self) -> String {
         format!("line {} ('{}')", self.lines, String::from_utf8_lossy(&self.line))
     }
 
@@ -230,7 +232,7 @@ impl Session {
         let now = clock::now();
         let Some(awaited) = &mut self.awaited else { return Ok(()) };
         if now >= awaited.repeat_at {
-            awaited.repeat_at = now + PATIENCE;
+            awaited.repeat_at = now + ATTEMPT_TIMEOUT;
             if self.port.pipe.unsent.is_empty() {
                 self.port.repeat(&awaited.tag, SYNC);
             }
@@ -246,10 +248,13 @@ impl Session {
 
     /// Lets a guest finish, and removes the prompt. The node may be gone.
     fn leave(&mut self) {
-        let deadline = clock::now() + ANSWER_WITHIN;
+        let deadline = clock::now() + REPLY_TIMEOUT;
         while self.sharing.has_guest() && clock::now() < deadline {
             // After a signal this fails, but it still waits.
-            let _ = port::wait(&mut [self.port.pipe.interest(), self.sharing.interest()], PATIENCE);
+            let _ = port::wait(
+                &mut [self.port.pipe.interest(), self.sharing.interest()],
+                ATTEMPT_TIMEOUT,
+            );
             if self.exchange(false).is_err() {
                 return;
             }
@@ -257,7 +262,7 @@ impl Session {
         self.port.pipe.unsent.extend(SLEEP);
         // QEMU discards what it has not delivered when the connection is closed.
         let tag = self.port.request("");
-        let _ = self.port.wait_for(&tag, clock::now() + PATIENCE);
+        let _ = self.port.wait_for(&tag, clock::now() + ATTEMPT_TIMEOUT);
     }
 
     /// Reports how the session has ended.
@@ -267,11 +272,14 @@ impl Session {
             Ok(has_ended) => has_ended,
             Err(error) if error.is::<Closed>() && is_off && !self.input.has_commands() => true,
             Err(error) if error.is::<Closed>() && is_off => {
-                anyhow::bail!("the node has stopped; the input after {} was not run", self.place())
+                anyhow::bail!(
+                    "the node has stopped; the input after {} was not run",
+                    self.position()
+                )
             }
             Err(error) if self.awaited.is_some() && self.lines > 0 => anyhow::bail!(
                 "{error:#}; the outcome of {} is unknown, and no later line was run",
-                self.place()
+                self.position()
             ),
             Err(error) if self.input.has_commands() => {
                 anyhow::bail!("{error:#}; the input from line {} on was not run", self.lines + 1)

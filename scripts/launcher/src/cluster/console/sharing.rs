@@ -28,7 +28,7 @@ pub(super) struct Sharing {
 }
 
 impl Sharing {
-    /// Starts to listen. The caller has the turn, and has found no other shell.
+    /// Starts to listen. The caller holds the lock, and has found no other shell.
     pub(super) fn open(socket: &Path) -> anyhow::Result<Sharing> {
         let path = path_beside(socket);
         // A shell that was killed has left it behind.

@@ -15,9 +15,9 @@ use crate::cluster::state::Description;
 use crate::cluster::{client, is_running, machine};
 use crate::{file, interrupt, script};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(50);
-/// An error names at most so many replicas and images.
+/// An error names at most this many replicas and images.
 const NAMED_MAX: usize = 10;
 
 /// The arguments of the command.
@@ -68,7 +68,7 @@ impl Target {
         self.nodes.prefer(self.port);
         match method {
             "GET" => self.nodes.ask(&path, None),
-            _ => self.nodes.send(|port| client::call(method, port, &path, ANSWER_WITHIN)),
+            _ => self.nodes.send(|port| client::call(method, port, &path, REPLY_TIMEOUT)),
         }
     }
 
@@ -189,7 +189,7 @@ pub(in crate::cluster) fn and_then(
     policy: DrainPolicy,
     remove: &dyn Fn() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    if matches!(has_joined(description.http_port(asked), client::PAGE_WITHIN), Ok(false)) {
+    if matches!(has_joined(description.http_port(asked), client::PAGE_TIMEOUT), Ok(false)) {
         return remove();
     }
     let mut target = Target::find(description, node)?;
@@ -227,7 +227,7 @@ pub(in crate::cluster) fn during<T>(
     policy: DrainPolicy,
     restart: &mut dyn FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    match has_joined(description.http_port(node), ANSWER_WITHIN) {
+    match has_joined(description.http_port(node), REPLY_TIMEOUT) {
         Ok(true) => {}
         Err(error) if !policy.is_forced => anyhow::bail!(
             "node {node} is not restarted, because it does not say whether it runs containers: {error:#}\n\

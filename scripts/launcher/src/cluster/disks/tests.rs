@@ -3,14 +3,14 @@
 use super::*;
 
 /// A cluster's folder, gone when the test is over.
-struct Scene {
+struct Fixture {
     folder: tempfile::TempDir,
     register: PathBuf,
     description: Description,
 }
 
-impl Scene {
-    fn new() -> Scene {
+impl Fixture {
+    fn new() -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join("volume")).unwrap();
         let description = Description {
@@ -19,9 +19,9 @@ impl Scene {
             disk_dir: Some(folder.path().join("volume")),
             ..Description::example("a")
         };
-        let scene = Scene { register: folder.path().join(FILE), folder, description };
-        prepare_by(&scene.register, &scene.description, 2).unwrap();
-        scene
+        let fixture = Fixture { register: folder.path().join(FILE), folder, description };
+        prepare_by(&fixture.register, &fixture.description, 2).unwrap();
+        fixture
     }
 
     fn prepare(&self) -> anyhow::Result<Format> {
@@ -64,126 +64,130 @@ fn format_as(disk: &Path, cluster: u64, node: u16) {
 
 #[test]
 fn a_disk_is_made_and_formatted_once() {
-    let scene = Scene::new();
-    assert_eq!(scene.prepare().unwrap(), Format::Allowed);
-    assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
-    assert_eq!(scene.prepare().unwrap(), Format::Allowed, "its machine has not got that far");
-    scene.format();
-    assert_eq!(scene.prepare().unwrap(), Format::Forbidden);
+    let fixture = Fixture::new();
+    assert_eq!(fixture.prepare().unwrap(), Format::Allowed);
+    assert_eq!(fs::metadata(fixture.disk()).unwrap().len(), 1 << 20);
+    assert_eq!(fixture.prepare().unwrap(), Format::Allowed, "its machine has not got that far");
+    fixture.format();
+    assert_eq!(fixture.prepare().unwrap(), Format::Forbidden);
     // An empty one in its place is none that is new.
-    File::create(scene.disk()).unwrap().set_len(1 << 20).unwrap();
-    assert_eq!(scene.problem(1), Some(Problem::Empty));
-    assert_eq!(prepare_by(&scene.register, &scene.description, 1).unwrap(), Format::Forbidden);
+    File::create(fixture.disk()).unwrap().set_len(1 << 20).unwrap();
+    assert_eq!(fixture.problem(1), Some(Problem::Empty));
+    assert_eq!(prepare_by(&fixture.register, &fixture.description, 1).unwrap(), Format::Forbidden);
 }
 
 #[test]
 fn a_disk_that_is_gone_is_not_made_again() {
-    let scene = Scene::new();
-    scene.prepare().unwrap();
+    let fixture = Fixture::new();
+    fixture.prepare().unwrap();
     // The launcher was interrupted: it has not seen that the disk was formatted.
-    scene.format();
-    fs::remove_file(scene.disk()).unwrap();
+    fixture.format();
+    fs::remove_file(fixture.disk()).unwrap();
     for _ in 0..2 {
-        let error = scene.prepare().unwrap_err().to_string();
+        let error = fixture.prepare().unwrap_err().to_string();
         assert!(error.contains("must not rejoin"), "{error}");
     }
-    assert!(!scene.disk().exists());
+    assert!(!fixture.disk().exists());
     // What was seen is written down, and outlives the disk.
-    let scene = Scene::new();
-    scene.prepare().unwrap();
-    scene.format();
-    note_formatted_by(&scene.register, &scene.description).unwrap();
-    File::create(scene.disk()).unwrap().set_len(1 << 20).unwrap();
-    assert_eq!(scene.problem(1), Some(Problem::Empty));
-    assert_eq!(prepare_by(&scene.register, &scene.description, 1).unwrap(), Format::Forbidden);
+    let fixture = Fixture::new();
+    fixture.prepare().unwrap();
+    fixture.format();
+    record_formatted_by(&fixture.register, &fixture.description).unwrap();
+    File::create(fixture.disk()).unwrap().set_len(1 << 20).unwrap();
+    assert_eq!(fixture.problem(1), Some(Problem::Empty));
+    assert_eq!(prepare_by(&fixture.register, &fixture.description, 1).unwrap(), Format::Forbidden);
 }
 
 #[test]
 fn disks_grow_also_after_an_interruption_and_never_shrink() {
-    let mut scene = Scene::new();
-    enlarge(&scene.description, 2).unwrap();
-    assert!(!scene.disk().exists(), "it is made when it is needed");
-    scene.prepare().unwrap();
-    scene.format();
+    let mut fixture = Fixture::new();
+    enlarge(&fixture.description, 2).unwrap();
+    assert!(!fixture.disk().exists(), "it is made when it is needed");
+    fixture.prepare().unwrap();
+    fixture.format();
     for _ in 0..2 {
-        enlarge(&scene.description, 2).unwrap();
-        assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 2 << 20);
-        assert!(scene.prepare().is_err(), "the description is still to be written");
+        enlarge(&fixture.description, 2).unwrap();
+        assert_eq!(fs::metadata(fixture.disk()).unwrap().len(), 2 << 20);
+        assert!(fixture.prepare().is_err(), "the description is still to be written");
     }
-    scene.description.disk_mib = 2;
-    assert_eq!(scene.prepare().unwrap(), Format::Forbidden, "it is the same disk");
-    scene.description.disk_mib = 4;
-    assert!(enlarge(&scene.description, 8).unwrap_err().to_string().contains("was not changed"));
-    assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 2 << 20);
+    fixture.description.disk_mib = 2;
+    assert_eq!(fixture.prepare().unwrap(), Format::Forbidden, "it is the same disk");
+    fixture.description.disk_mib = 4;
+    assert!(enlarge(&fixture.description, 8).unwrap_err().to_string().contains("was not changed"));
+    assert_eq!(fs::metadata(fixture.disk()).unwrap().len(), 2 << 20);
 }
 
 /// Wherever the launcher is interrupted before a machine has had the disk, the disk is as good as new.
 #[test]
 fn a_disk_that_was_never_formatted_is_not_refused() {
-    let scene = Scene::new();
-    File::create(scene.disk()).unwrap();
-    assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it had no length yet");
-    fs::remove_file(&scene.register).unwrap();
-    assert_eq!(scene.prepare().unwrap(), Format::Allowed, "it was not written down yet");
-    assert_eq!(fs::metadata(scene.disk()).unwrap().len(), 1 << 20);
+    let fixture = Fixture::new();
+    File::create(fixture.disk()).unwrap();
+    assert_eq!(fixture.prepare().unwrap(), Format::Allowed, "it had no length yet");
+    fs::remove_file(&fixture.register).unwrap();
+    assert_eq!(fixture.prepare().unwrap(), Format::Allowed, "it was not written down yet");
+    assert_eq!(fs::metadata(fixture.disk()).unwrap().len(), 1 << 20);
 }
 
 #[test]
 fn each_problem_is_named_and_changes_nothing() {
-    let scene = Scene::new();
-    assert_eq!(scene.problem(1), None);
-    assert!(!scene.disk().exists());
-    scene.prepare().unwrap();
-    scene.format();
-    scene.prepare().unwrap();
-    let recorded = fs::read(&scene.register).unwrap();
+    let fixture = Fixture::new();
+    assert_eq!(fixture.problem(1), None);
+    assert!(!fixture.disk().exists());
+    fixture.prepare().unwrap();
+    fixture.format();
+    fixture.prepare().unwrap();
+    let recorded = fs::read(&fixture.register).unwrap();
     let expect = |problem: Problem, is_lost: bool| {
         assert_eq!(problem.is_lost(), is_lost, "{problem:?}");
-        assert_eq!(scene.problem(1), Some(problem));
-        assert!(scene.prepare().is_err());
+        assert_eq!(fixture.problem(1), Some(problem));
+        assert!(fixture.prepare().is_err());
     };
-    scene.resize((1 << 20) + 1);
+    fixture.resize((1 << 20) + 1);
     expect(Problem::WrongSize((1 << 20) + 1), false);
     for bytes in [(1 << 20) - 1, 4_096, 1] {
-        scene.resize(bytes);
+        fixture.resize(bytes);
         expect(Problem::Truncated(bytes), true);
     }
-    scene.resize(0);
+    fixture.resize(0);
     expect(Problem::Empty, true);
-    fs::write(scene.disk(), vec![7; 1 << 20]).unwrap();
+    fs::write(fixture.disk(), vec![7; 1 << 20]).unwrap();
     expect(Problem::OtherData, true);
-    format_as(&scene.disk(), 9, 1);
+    format_as(&fixture.disk(), 9, 1);
     expect(Problem::Foreign(base::ClusterId(9)), true);
-    format_as(&scene.disk(), 1, 2);
+    format_as(&fixture.disk(), 1, 2);
     expect(Problem::Swapped { owner: 2, own: None }, true);
-    let other = path(&scene.description, 2);
+    let other = path(&fixture.description, 2);
     format_as(&other, 1, 1);
     expect(Problem::Swapped { owner: 2, own: Some(other) }, false);
-    fs::remove_file(scene.disk()).unwrap();
+    fs::remove_file(fixture.disk()).unwrap();
     expect(Problem::Missing, true);
-    fs::create_dir(scene.disk()).unwrap();
-    assert!(matches!(scene.problem(1), Some(Problem::Unreadable(_))));
-    fs::remove_dir(scene.disk()).unwrap();
-    scene.format();
-    assert_eq!((scene.problem(1), fs::read(&scene.register).unwrap()), (None, recorded));
+    fs::create_dir(fixture.disk()).unwrap();
+    assert!(matches!(fixture.problem(1), Some(Problem::Unreadable(_))));
+    fs::remove_dir(fixture.disk()).unwrap();
+    fixture.format();
+    assert_eq!((fixture.problem(1), fs::read(&fixture.register).unwrap()), (None, recorded));
     // Permissions do not bind root.
-    fs::set_permissions(scene.disk(), std::os::unix::fs::PermissionsExt::from_mode(0o444)).unwrap();
-    let is_refused = matches!(scene.problem(1), Some(Problem::ReadOnly(_)));
+    fs::set_permissions(fixture.disk(), std::os::unix::fs::PermissionsExt::from_mode(0o444))
+        .unwrap();
+    let is_refused = matches!(fixture.problem(1), Some(Problem::ReadOnly(_)));
     assert_eq!(is_refused, !nix::unistd::geteuid().is_root());
 }
 
 #[test]
 fn the_disks_of_a_volume_that_is_not_mounted_are_not_lost() {
-    let scene = Scene::new();
-    let (volume, away) = (scene.folder.path().join("volume"), scene.folder.path().join("away"));
+    let fixture = Fixture::new();
+    let (volume, away) = (fixture.folder.path().join("volume"), fixture.folder.path().join("away"));
     fs::rename(&volume, &away).unwrap();
     for has_mount_point in [false, true] {
-        assert_eq!([1, 2].map(|node| scene.problem(node)), [const { Some(Problem::Unmounted) }; 2]);
-        let error = scene.prepare().unwrap_err().to_string();
+        assert_eq!(
+            [1, 2].map(|node| fixture.problem(node)),
+            [const { Some(Problem::Unmounted) }; 2]
+        );
+        let error = fixture.prepare().unwrap_err().to_string();
         assert!(error.contains("mounted") && !error.contains("lost"), "{error}");
         assert_eq!(fs::read_dir(&volume).map(Iterator::count).ok(), has_mount_point.then_some(0));
         fs::create_dir_all(&volume).unwrap();
     }
     fs::rename(away, volume).unwrap();
-    assert_eq!(scene.prepare().unwrap(), Format::Allowed);
+    assert_eq!(fixture.prepare().unwrap(), Format::Allowed);
 }

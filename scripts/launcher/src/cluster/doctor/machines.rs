@@ -10,8 +10,8 @@ use nix::unistd::{Gid, Group};
 
 use super::{Finding, Status, as_root, user};
 use crate::cluster::accel::{self, KVM_DEVICE, QEMU};
-use crate::cluster::places;
 use crate::cluster::state::Accel;
+use crate::cluster::state_dir;
 use crate::image;
 
 /// The first version with `-netdev stream`, and the one that is tested.
@@ -99,7 +99,7 @@ fn test_boot() -> anyhow::Result<Finding> {
     let image =
         if image::embedded().is_some() { image::prepare(false) } else { image::path(false) }?;
     anyhow::ensure!(image.exists(), "the image is not built yet");
-    let failure = places::kvm_failure()?;
+    let failure = state_dir::kvm_failure()?;
     // It may not exist.
     let _ = fs::remove_file(&failure);
     let (accel, reason) = accel::choose(&image, &failure);

@@ -67,14 +67,17 @@ pub(super) fn ports(folder: &Folder, known: Option<&Description>) -> Finding {
 }
 
 pub(super) fn disk(folder: &Folder, known: Option<&Description>) -> Finding {
-    let place = nearest(known.and_then(|known| known.disk_dir.as_deref()).unwrap_or(folder.path()));
-    let free_mib = match statvfs(place) {
+    let directory =
+        nearest(known.and_then(|known| known.disk_dir.as_deref()).unwrap_or(folder.path()));
+    let free_mib = match statvfs(directory) {
         Ok(volume) => volume.blocks_available().saturating_mul(volume.fragment_size()) >> 20,
-        Err(error) => return Finding::new(Status::Error, format!("{}: {error}", place.display())),
+        Err(error) => {
+            return Finding::new(Status::Error, format!("{}: {error}", directory.display()));
+        }
     };
     let Some(known) = known else {
         let (nodes, size_mib) = (u64::from(NODES_DEFAULT), u64::from(DISK_MIB_DEFAULT));
-        let finding = judge_space(place, free_mib, nodes * size_mib);
+        let finding = judge_space(directory, free_mib, nodes * size_mib);
         let words = format!("up --disk-size {}", free_mib / nodes);
         return match finding.status {
             Status::Warning => finding.with_fix(script::on_cluster(folder.name(), &words)),
@@ -86,12 +89,13 @@ pub(super) fn disk(folder: &Folder, known: Option<&Description>) -> Finding {
         let file = folder.path().join(disks::path(known, node)).metadata();
         u64::from(known.disk_mib).saturating_sub(file.map_or(0, |file| (file.blocks() * 512) >> 20))
     };
-    judge_space(place, free_mib, known.node_numbers().map(growth_mib).sum())
+    judge_space(directory, free_mib, known.node_numbers().map(growth_mib).sum())
 }
 
-fn judge_space(place: &Path, free_mib: u64, growth_mib: u64) -> Finding {
-    let place = place.display();
-    let detail = format!("{free_mib} MiB free in {place}; the disks can grow by {growth_mib} MiB");
+fn judge_space(directory: &Path, free_mib: u64, growth_mib: u64) -> Finding {
+    let directory = directory.display();
+    let detail =
+        format!("{free_mib} MiB free in {directory}; the disks can grow by {growth_mib} MiB");
     if free_mib >= growth_mib {
         return Finding::new(Status::Ok, detail);
     }

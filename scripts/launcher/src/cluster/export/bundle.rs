@@ -140,11 +140,13 @@ pub(super) fn write(folder: &Path, plan: &mut Plan, files: Files) -> anyhow::Res
         let _ = fs::remove_file(folder.join(stale));
     }
     plan.layout.files = files.into_keys().collect();
-    for (node, seat) in plan.layout.seats.iter_mut().filter(|(_, seat)| !seat.has_disk) {
+    for (node, placement) in
+        plan.layout.placements.iter_mut().filter(|(_, placement)| !placement.has_disk)
+    {
         let owner =
             (cluster_id(&plan.cluster)?, NodeId::new(*node).context("invalid node number")?);
         let has_ledger = plan.cluster.has_keys && *node <= plan.cluster.founders;
-        let disk_sectors = (u64::from(seat.disk_mib) << 20) / SECTOR_BYTES as u64;
+        let disk_sectors = (u64::from(placement.disk_mib) << 20) / SECTOR_BYTES as u64;
         let shape =
             Shape { nodes: plan.cluster.founders, disk_sectors, has_ledger, has_images: true };
         let file = create(disk_name(*node).as_ref())?;
@@ -152,7 +154,7 @@ pub(super) fn write(folder: &Path, plan: &mut Plan, files: Files) -> anyhow::Res
         let mut disk = Watched(file);
         shape.format(&mut disk, owner).with_context(|| format!("the disk of node {node}"))?;
         disk.0.sync_all()?;
-        seat.has_disk = true;
+        placement.has_disk = true;
     }
     // A disk leaves the state only after it has been recorded.
     origin::save_layout(&plan.layout)?;

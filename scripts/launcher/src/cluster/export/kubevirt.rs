@@ -81,7 +81,7 @@ pub(super) fn files(plan: &Plan, node: &Node) -> anyhow::Result<Vec<File>> {
     let metadata = metadata(plan, &node.name);
     let secret =
         json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data });
-    let size = format!("{}Mi", plan.layout.seats[&node.id].disk_mib);
+    let size = format!("{}Mi", plan.layout.placements[&node.id].disk_mib);
     // The machine does not own the volume, so deleting it keeps the disk.
     let volume = json!({
         "apiVersion": "cdi.kubevirt.io/v1beta1",

@@ -10,7 +10,7 @@ use bft::{FaultBound, Quorums};
 use serde::{Deserialize, Serialize};
 
 use super::options::{Host, Options, Tool};
-use crate::cluster::roster::{is_majority, names};
+use crate::cluster::membership::{is_majority, names};
 use crate::cluster::state::Description;
 
 /// The most hosts. They have the last addresses of the cluster's network, …
@@ -28,16 +28,17 @@ pub(super) struct Layout {
     pub(super) options: Options,
     /// The last byte of each host's address on the cluster's network.
     pub(super) numbers: BTreeMap<String, u8>,
-    pub(super) seats: BTreeMap<u16, Seat>,
+    #[serde(rename = "seats")]
+    pub(super) placements: BTreeMap<u16, Placement>,
     /// Whether the image has ever been replaced.
     pub(super) is_upgraded: bool,
     /// The files for the hosts that the last export has written, without the disks.
     pub(super) files: BTreeSet<PathBuf>,
 }
 
-/// The place of a node.
+/// The host and the disk of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Seat {
+pub(super) struct Placement {
     pub(super) host: String,
     pub(super) disk_mib: u32,
     /// Whether its disk was ever made. A second one would have forgotten the node's votes.
@@ -47,8 +48,8 @@ pub(super) struct Seat {
 impl Layout {
     /// A layout without hosts.
     pub(super) fn new(tool: Tool) -> Layout {
-        let (options, numbers, seats, files) = Default::default();
-        Layout { tool, options, numbers, seats, is_upgraded: false, files }
+        let (options, numbers, placements, files) = Default::default();
+        Layout { tool, options, numbers, placements, is_upgraded: false, files }
     }
 
     /// Takes new options, and places the nodes if that has not been done.
@@ -66,20 +67,20 @@ impl Layout {
             let free = (1..u8::MAX).rev().find(is_free).context("there are too many hosts")?;
             self.numbers.entry(host.name.clone()).or_insert(free);
         }
-        if self.seats.is_empty() {
+        if self.placements.is_empty() {
             let placements = [false, true].map(|by_zone| self.placed(cluster, by_zone));
             let best = placements.into_iter().min_by_key(|layout| {
                 let risks = layout.risks(cluster);
                 (risks.iter().filter(|risk| risk.ends_with(MAJORITY)).count(), risks.len())
             });
-            self.seats = best.map(|layout| layout.seats).unwrap_or_default();
+            self.placements = best.map(|layout| layout.placements).unwrap_or_default();
         }
-        for (node, seat) in &self.seats {
+        for (node, placement) in &self.placements {
             ensure!(
-                self.numbers.contains_key(&seat.host),
+                self.numbers.contains_key(&placement.host),
                 "node {node} is on host '{}', which is missing from the hosts; to give the host up, remove \
                  the node first",
-                seat.host
+                placement.host
             );
         }
         Ok(())
@@ -96,15 +97,16 @@ impl Layout {
                 if by_zone { (in_zone, on_host) } else { (on_host, in_zone) }
             };
             if let Some(host) = self.options.hosts.iter().min_by_key(load) {
-                layout.seat(node, &host.name, cluster);
+                layout.assign(node, &host.name, cluster);
             }
         }
         layout
     }
 
-    pub(super) fn seat(&mut self, node: u16, host: &str, cluster: &Description) {
-        let seat = Seat { host: host.into(), disk_mib: cluster.disk_mib, has_disk: false };
-        self.seats.insert(node, seat);
+    pub(super) fn assign(&mut self, node: u16, host: &str, cluster: &Description) {
+        let placement =
+            Placement { host: host.into(), disk_mib: cluster.disk_mib, has_disk: false };
+        self.placements.insert(node, placement);
     }
 
     pub(super) fn host(&self, name: &str) -> anyhow::Result<&Host> {
@@ -121,8 +123,12 @@ impl Layout {
     }
 
     pub(super) fn nodes_on(&self, is_meant: impl Fn(&Host) -> bool) -> BTreeSet<u16> {
-        let is_there = |seat: &Seat| self.host(&seat.host).is_ok_and(&is_meant);
-        self.seats.iter().filter(|(_, seat)| is_there(seat)).map(|(node, _)| *node).collect()
+        let is_there = |placement: &Placement| self.host(&placement.host).is_ok_and(&is_meant);
+        self.placements
+            .iter()
+            .filter(|(_, placement)| is_there(placement))
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     /// A sentence for each host and zone whose loss would stop the cluster or its ledger.
@@ -139,9 +145,9 @@ impl Layout {
                 groups.push((format!("zone {zone}"), nodes));
             }
         }
-        let risk = |(place, lost): (String, BTreeSet<u16>)| {
+        let risk = |(domain, lost): (String, BTreeSet<u16>)| {
             let cost = cost(cluster, &lost)?;
-            Some(format!("the loss of {place} ({}) would cost {cost}", names(lost)))
+            Some(format!("the loss of {domain} ({}) would cost {cost}", names(lost)))
         };
         groups.into_iter().filter_map(risk).collect()
     }
@@ -171,8 +177,8 @@ pub(super) fn check_number(node: u16) -> anyhow::Result<()> {
 fn check_hosts(hosts: &[Host]) -> anyhow::Result<()> {
     ensure!(!hosts.is_empty(), "name the hosts, each with --host NAME=ADDRESS[,ZONE]");
     ensure!(hosts.len() <= HOSTS_MAX.into(), "a cluster can have up to {HOSTS_MAX} hosts");
-    for (place, host) in hosts.iter().enumerate() {
-        for other in &hosts[..place] {
+    for (index, host) in hosts.iter().enumerate() {
+        for other in &hosts[..index] {
             let (one, two) = (&other.name, &host.name);
             ensure!(other.label() != host.label(), "host '{two}' is named twice");
             ensure!(
@@ -211,7 +217,7 @@ mod tests {
         let mut layout = Layout::new(Tool::Libvirt);
         layout.configure(hosts(zones), &cluster(nodes)).unwrap();
         (
-            layout.seats.values().map(|seat| seat.host.as_str()).collect(),
+            layout.placements.values().map(|placement| placement.host.as_str()).collect(),
             layout.risks(&cluster(nodes)),
         )
     }
@@ -240,7 +246,7 @@ mod tests {
         let (before, mut reversed) = (layout.clone(), hosts("---"));
         reversed.hosts.reverse();
         layout.configure(reversed, &cluster(3)).unwrap();
-        assert_eq!(layout.seats, before.seats);
+        assert_eq!(layout.placements, before.placements);
         assert!(layout.numbers.values().eq(&[254, 253, 252]));
         let error = layout.configure(hosts("-"), &cluster(3)).unwrap_err().to_string();
         assert!(error.starts_with("node 2 is on host 'b'"), "{error}");

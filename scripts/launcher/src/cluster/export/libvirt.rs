@@ -59,7 +59,7 @@ fn secrets(plan: &Plan, node: &Node) -> String {
     }
 }
 
-/// The disk and the cards. They are on the root bus, as with `up`, where libvirt would add a bridge for each.
+/// The disk and the NICs. They are on the root bus, as with `up`, where libvirt would add a bridge for each.
 fn devices(plan: &Plan, node: &Node) -> String {
     let address = |slot: u8| format!("<address type='pci' bus='0' slot='{slot}' function='0'/>");
     let packed = if plan.cluster.is_packed { " packed='on'" } else { "" };

@@ -131,14 +131,14 @@ fn remove(cluster: &mut Description, layout: &mut Layout, node: &str) -> anyhow:
     let node = cluster.parse_node(node)?;
     ensure!(cluster.nodes.len() > 1, "node {node} is the last one");
     cluster.nodes.remove(&node);
-    layout.seats.remove(&node);
+    layout.placements.remove(&node);
     Ok(())
 }
 
 fn add(cluster: &mut Description, layout: &mut Layout, host: &str) -> anyhow::Result<()> {
     layout.host(host)?;
     ensure!(cluster.nodes.len() < NODES_MAX.into(), "a cluster can have up to {NODES_MAX} nodes");
-    layout.seat(cluster.next_node, host, cluster);
+    layout.assign(cluster.next_node, host, cluster);
     cluster.nodes.insert(cluster.next_node);
     cluster.next_node += 1;
     Ok(())

@@ -1,6 +1,6 @@
 //! A Nomad job for each node: Nomad would update the groups of one job at the same time.
 //!
-//! The jobs use the driver `raw_exec`. The driver `qemu` wants a disk to boot from, cannot connect a card to
+//! The jobs use the driver `raw_exec`. The driver `qemu` wants a disk to boot from, cannot connect a NIC to
 //! Open vSwitch, and stops machines by a power button that the nodes do not have.
 
 use anyhow::ensure;

@@ -18,7 +18,9 @@ use crate::cluster::disks::{self, Format};
 use crate::cluster::launch::Progress;
 use crate::cluster::state::{self, Accel, Clients, Description, Folder, Net};
 use crate::cluster::up::{self, AccelOption, Options};
-use crate::cluster::{change, machine, moved, network, places, process, status, tracing, upgrade};
+use crate::cluster::{
+    change, machine, moved, network, process, state_dir, status, tracing, upgrade,
+};
 use crate::{image, script};
 
 /// The folders of the state, and of one that is being made.
@@ -94,7 +96,7 @@ impl Origin {
             [name.as_str(), script::DEFAULT_CLUSTER].contains(&local.name()),
             "{shown} is the export of cluster '{name}'; name a new folder"
         );
-        let twin = places::find(&name).and_then(|twin| twin.load()).ok().flatten();
+        let twin = state_dir::find(&name).and_then(|twin| twin.load()).ok().flatten();
         ensure!(
             twin.is_none_or(|twin| twin.id != known.id),
             "cluster '{name}' is still on this machine, because its move was interrupted; delete {shown}, \
@@ -258,12 +260,12 @@ fn copy(known: &Description, to: &Path, layout: &mut Layout) -> anyhow::Result<(
         }
     }
     let mut progress = Progress::new();
-    for (node, seat) in &mut layout.seats {
+    for (node, placement) in &mut layout.placements {
         progress.show(&format!("copying the disk of node {node}"));
         fs::create_dir_all(machine::node_folder(*node))?;
-        seat.has_disk = disks::prepare(known, *node)? == Format::Forbidden;
-        if seat.has_disk {
-            seat.disk_mib = known.disk_mib;
+        placement.has_disk = disks::prepare(known, *node)? == Format::Forbidden;
+        if placement.has_disk {
+            placement.disk_mib = known.disk_mib;
             let disk = to.join(super::bundle::disk_name(*node));
             copy(&fs::canonicalize(disks::path(known, *node))?, &disk)?;
             fs::set_permissions(disk, fs::Permissions::from_mode(0o600))?;

@@ -92,8 +92,9 @@ impl Plan {
 
     fn node(&self, id: u16, common: &[String]) -> anyhow::Result<Node> {
         layout::check_number(id)?;
-        let seat = self.layout.seats.get(&id).with_context(|| format!("node {id} has no host"))?;
-        let host = self.layout.host(&seat.host)?.clone();
+        let placement =
+            self.layout.placements.get(&id).with_context(|| format!("node {id} has no host"))?;
+        let host = self.layout.host(&placement.host)?.clone();
         let (address, mut own) = (self.address(id)?, common.to_vec());
         own.extend(
             self.layout
@@ -156,12 +157,12 @@ impl Plan {
         format!("cot{}", self.network_id())
     }
 
-    /// The TAP device of a node's card on a network.
+    /// The TAP device of a node's NIC on a network.
     pub(super) fn tap(&self, network: u8, node: u16) -> String {
         format!("{}{}{node}", self.bridge(), if network == network::CLUSTER { 'n' } else { 'c' })
     }
 
-    /// The networks on which each node has a card, with their bridges.
+    /// The networks on which each node has a NIC, with their bridges.
     pub(super) fn networks(&self) -> Vec<(u8, String)> {
         let clients =
             self.layout.options.client_bridge.clone().map(|name| (network::CLIENTS, name));
@@ -184,14 +185,14 @@ impl Plan {
             words.push("-netdev".into());
             words
                 .push(format!("tap,id={netdev},ifname={tap},script=no,downscript=no,vnet_hdr=off"));
-            let [option, device] = machine::card(cluster, &netdev, network, id);
+            let [option, device] = machine::nic(cluster, &netdev, network, id);
             words.extend([option, format!("{device},rx_queue_size={}", self.ring_size())]);
         }
         words.extend(machine::drive(cluster, id));
         words
     }
 
-    /// The size of the cards' receive rings. QEMU fixes that of the others.
+    /// The size of the NICs' receive rings. QEMU fixes that of the others.
     pub(super) fn ring_size(&self) -> u16 {
         self.cluster.ring_size.max(machine::RING_SIZE_MIN_QEMU)
     }

@@ -11,7 +11,7 @@ use crate::cluster::state::{Description, MESH_OFFSET};
 use crate::cluster::{machine, ports};
 
 /// A machine that was just stopped releases it together with its other ports, which were checked before.
-const FREE_WITHIN: Duration = Duration::from_millis(100);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A file that exists while a node does without the port.
 fn marker(node: u16) -> PathBuf {
@@ -31,7 +31,7 @@ pub(in crate::cluster) fn forward(description: &Description, node: u16) -> Optio
 
 /// Whether no program listens on the mesh port of a node.
 pub(in crate::cluster) fn is_free(base: u16, node: u16) -> bool {
-    ports::is_free(wanted(base, node), FREE_WITHIN)
+    ports::is_free(wanted(base, node), RELEASE_TIMEOUT)
 }
 
 /// Decides whether a node that is about to start gets its port.

@@ -83,7 +83,7 @@ impl Bridge {
     /// If it cannot be created.
     pub fn taps(&self, device: &str, queues: usize) -> anyhow::Result<Vec<OwnedFd>> {
         let several = if queues > 1 { libc::IFF_MULTI_QUEUE } else { 0 };
-        // Each frame has a virtio header, so that QEMU's card can pass pending offloads to the kernel.
+        // Each frame has a virtio header, so that QEMU's NIC can pass pending offloads to the kernel.
         let flags = libc::IFF_VNET_HDR | several;
         let open = || (0..queues).map(|_| open(device, flags)).collect::<anyhow::Result<_>>();
         let taps = self.within(open)?;
@@ -121,8 +121,8 @@ fn open(name: &str, flags: libc::c_int) -> anyhow::Result<OwnedFd> {
     let device = File::options().read(true).write(true).open(TUN).context(TUN)?;
     // SAFETY: all zeros is a request without a name or flags.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-    for (place, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
-        *place = libc::c_char::try_from(byte)?;
+    for (slot, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
+        *slot = libc::c_char::try_from(byte)?;
     }
     let flags = libc::IFF_TAP | libc::IFF_NO_PI | flags;
     request.ifr_ifru.ifru_flags = libc::c_short::try_from(flags)?;

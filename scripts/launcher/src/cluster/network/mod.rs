@@ -34,7 +34,7 @@ pub const CLUSTER: u8 = 0;
 /// The network to the clients.
 pub const CLIENTS: u8 = 1;
 
-/// The MAC address of a node's card on a network.
+/// The MAC address of a node's NIC on a network.
 pub fn mac(network: u8, node: u16) -> String {
     let [high, low] = node.to_be_bytes();
     format!("02:77:{network:02x}:00:{high:02x}:{low:02x}")

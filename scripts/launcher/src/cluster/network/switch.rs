@@ -14,7 +14,7 @@ use vswitch::control::Request;
 use vswitch::fabric::MacAddress;
 
 use super::{CLUSTER, GATEWAY, mac};
-use crate::cluster::machine::{card_socket, port_socket};
+use crate::cluster::machine::{nic_socket, port_socket};
 use crate::cluster::process::{self, Role};
 use crate::cluster::state::{Description, Net};
 use crate::program::Daemon;
@@ -94,7 +94,7 @@ pub(super) fn gateway_port() -> anyhow::Result<UnixStream> {
 /// If one of them does not answer.
 pub fn plug(description: &Description, node: u16) -> anyhow::Result<()> {
     if description.net.is_own_switch() && !is_legacy() {
-        request(&Request::Connect { port: node.to_string(), path: card_socket(node) })?;
+        request(&Request::Connect { port: node.to_string(), path: nic_socket(node) })?;
     }
     Ok(())
 }
@@ -106,7 +106,7 @@ pub fn stranded(description: &Description) -> Vec<u16> {
     }
     let (running, ports) = (process::running(Path::new(".")), ports());
     let is_stranded = |node: &u16| {
-        let (name, socket) = (node.to_string(), card_socket(*node));
+        let (name, socket) = (node.to_string(), nic_socket(*node));
         let listens = |pid| process::has_argument(pid, &socket.to_string_lossy());
         let is_unplugged = !running.contains_key(&Role::Switch)
             || ports.iter().any(|port| port["name"] == name && port["plugged"] == false);

@@ -19,13 +19,13 @@ use crate::cluster::state::{Description, Folder};
 use crate::cluster::{disks, machine, mesh, paused, process, serial_log, socket};
 
 /// A frozen machine must not hold up the supervisor. It is tried again at the next check.
-const CONNECT_WITHIN: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How often it limits the logs, looks for machines that were started by hand, and repeats what has failed.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How often, and for how long, it looks for a machine that a command has announced.
 const STARTING_CHECK_EVERY: Duration = Duration::from_millis(4);
-const STARTS_WITHIN: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// Descriptors that clients cannot use up: three for each of 64 nodes, and some for commands and logs.
 const RESERVED_FILES: usize = 256;
 
@@ -127,14 +127,14 @@ impl Supervisor {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Reload(Reload { starting }, socket) => {
-                self.starting.extend(starting.map(|node| (node, clock::now() + STARTS_WITHIN)));
+                self.starting.extend(starting.map(|node| (node, clock::now() + START_TIMEOUT)));
                 let reply: Reply = self.reload().map_err(|error| format!("{error:#}"));
                 // The command may have been interrupted.
                 let _ = send(&socket, &reply);
             }
             Event::Rebooted(node) => {
                 // The node's clock starts again, and `logs` derives dates from it. The disk may be full.
-                let _ = serial_log::note_start(node);
+                let _ = serial_log::record_start(node);
                 self.attach(node);
             }
             Event::Ended(node) => {
@@ -189,7 +189,7 @@ impl Supervisor {
             if self.machines.contains(&node) {
                 continue;
             }
-            let Ok(socket) = socket::connect(&machine::events_socket(node), CONNECT_WITHIN) else {
+            let Ok(socket) = socket::connect(&machine::events_socket(node), CONNECT_TIMEOUT) else {
                 continue;
             };
             self.machines.insert(node);

@@ -23,7 +23,7 @@ pub use daemon::main;
 const SOCKET: &str = "supervisor.sock";
 const LOG: &str = "supervisor.log";
 /// It may have to wait for Open vSwitch.
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Asks the supervisor to apply the saved description.
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ fn send(mut socket: &UnixStream, message: &impl Serialize) -> anyhow::Result<()>
 }
 
 fn receive<T: DeserializeOwned>(socket: &UnixStream) -> anyhow::Result<T> {
-    socket.set_read_timeout(Some(ANSWER_WITHIN))?;
+    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let mut line = String::new();
     BufReader::new(socket).read_line(&mut line)?;
     Ok(serde_json::from_str(&line)?)

@@ -17,12 +17,12 @@ use anyhow::Context;
 use serde_json::json;
 
 use super::containers::{DrainPolicy, drain};
-use super::launch::{Progress, SERVES_WITHIN};
+use super::launch::{Progress, READY_TIMEOUT};
 use super::state::{Description, Folder};
-use super::{booted, roster};
+use super::{booted, membership};
 use crate::arguments::{absolute_path, timeout};
 use crate::{image, interrupt, script};
-pub(super) use record::{HOLD_KEY, for_node, tidy_images};
+pub(super) use record::{HOLD_KEY, for_node, remove_unused_images};
 use record::{Phase, Record};
 use restart::Restarts;
 
@@ -65,7 +65,7 @@ enum Outcome {
 pub fn run(folder: Folder, options: &Options) -> anyhow::Result<()> {
     let (folder, description) = super::change(folder)?;
     drain::end_after_restarts(&description);
-    let timeout = options.timeout_s.map_or(SERVES_WITHIN, Duration::from_secs);
+    let timeout = options.timeout_s.map_or(READY_TIMEOUT, Duration::from_secs);
     let cluster = Restarts { description: &description, policy: options.policy, timeout };
     let mut upgrade = Upgrade { folder: &folder, cluster, options, restarted: Vec::new() };
     let result = if options.is_rollback { upgrade.back() } else { upgrade.forward() };
@@ -84,7 +84,7 @@ pub(super) fn notice() -> Option<String> {
         true => String::new(),
         false => format!(", or go back with '{}'", script::on_this_cluster("upgrade --rollback")),
     };
-    let nodes = roster::names(record.upgraded);
+    let nodes = membership::names(record.upgraded);
     Some(format!(
         "An upgrade is not finished ({nodes} with the new image). Finish it with '{on}'{back}"
     ))
@@ -190,7 +190,7 @@ impl Upgrade<'_> {
     /// majority.
     fn revive(&mut self, record: &mut Record) -> anyhow::Result<()> {
         let nodes = record.upgraded.intersection(&self.cluster.description.nodes).copied();
-        let failing: Vec<_> = nodes.filter(|node| self.cluster.trouble(*node).is_some()).collect();
+        let failing: Vec<_> = nodes.filter(|node| self.cluster.problem(*node).is_some()).collect();
         let mut children = Vec::new();
         for node in failing {
             self.cluster.stop(node)?;

@@ -100,7 +100,7 @@ pub(in crate::cluster) fn for_node(
 }
 
 /// Deletes the copies of images that neither a node nor a rollback needs.
-pub(in crate::cluster) fn tidy_images(description: &Description) {
+pub(in crate::cluster) fn remove_unused_images(description: &Description) {
     let Ok(record) = Record::load() else { return };
     let mut needed: Vec<_> = description.node_numbers().filter_map(booted::of).collect();
     needed.push(description.image.clone());

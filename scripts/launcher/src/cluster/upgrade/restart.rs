@@ -15,7 +15,7 @@ use crate::{interrupt, script};
 /// A restarted node has proved healthy when it has been so for this long.
 const HEALTHY_FOR: Duration = Duration::from_secs(1);
 /// How long the other nodes may take to become healthy, for example during an election.
-const OTHERS_WITHIN: Duration = Duration::from_secs(10);
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(10);
 /// A transfer of leadership is requested again after this time.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -45,7 +45,7 @@ impl Restarts<'_> {
     }
 
     /// What is wrong with a node, if anything.
-    pub(super) fn trouble(&self, node: u16) -> Option<String> {
+    pub(super) fn problem(&self, node: u16) -> Option<String> {
         let health = status::of_one(self.description, node).health;
         (health.name != "healthy").then(|| health.sentence(node))
     }
@@ -57,18 +57,18 @@ impl Restarts<'_> {
     pub(super) fn check_all(&self) -> anyhow::Result<()> {
         let mut progress = Progress::new();
         loop {
-            let troubled = |node| Some((node, self.trouble(node)?));
-            let Some((node, trouble)) = self.description.node_numbers().find_map(troubled) else {
+            let unhealthy = |node| Some((node, self.problem(node)?));
+            let Some((node, problem)) = self.description.node_numbers().find_map(unhealthy) else {
                 return Ok(());
             };
             anyhow::ensure!(
-                is_running(node) && progress.elapsed() < OTHERS_WITHIN,
-                "{trouble}\nAll nodes must be healthy. Start them with '{}', or remove one that is lost \
+                is_running(node) && progress.elapsed() < OTHERS_TIMEOUT,
+                "{problem}\nAll nodes must be healthy. Start them with '{}', or remove one that is lost \
                  with '{}'",
                 script::on_this_cluster("up"),
                 script::on_this_cluster(&format!("remove {node}"))
             );
-            pause(&mut progress, &trouble)?;
+            pause(&mut progress, &problem)?;
         }
     }
 
@@ -103,7 +103,7 @@ impl Restarts<'_> {
         while self.leads(node) {
             let now = progress.elapsed();
             anyhow::ensure!(
-                now < OTHERS_WITHIN,
+                now < OTHERS_TIMEOUT,
                 "node {successor} does not take over from node {node}"
             );
             if asked_at.is_none_or(|at| now - at >= TRANSFER_AGAIN) {
@@ -150,7 +150,7 @@ impl Restarts<'_> {
             let status = status::of_one(self.description, node);
             anyhow::ensure!(!status.health.is_out(), status.health.sentence(node));
             let applied = status.raft.and_then(|raft| raft["last_applied"].as_u64());
-            let trouble = match status.health.name.as_str() {
+            let problem = match status.health.name.as_str() {
                 "healthy" if applied < committed => format!("node {node} is catching up"),
                 "healthy" if had_ledger && !self.keeps_ledger(node) => {
                     format!("node {node} does not vote in the ledger")
@@ -167,8 +167,8 @@ impl Restarts<'_> {
             };
             healthy_since = None;
             let seconds = self.timeout.as_secs();
-            anyhow::ensure!(progress.elapsed() < self.timeout, "after {seconds} s, {trouble}");
-            pause(&mut progress, &trouble)?;
+            anyhow::ensure!(progress.elapsed() < self.timeout, "after {seconds} s, {problem}");
+            pause(&mut progress, &problem)?;
         }
     }
 

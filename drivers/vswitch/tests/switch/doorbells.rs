@@ -1,4 +1,4 @@
-//! Bells that a machine should have rung, and did not.
+//! Doorbells that a machine should have rung, and did not.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::{RINGS, Running, frame};
 /// was asked it need not ring, and long after it must: only a frame that follows soon is looked for, so a
 /// test on a busy machine may need several attempts.
 #[test]
-fn a_frame_that_was_not_rung_for_is_found_all_the_same() {
+fn a_frame_without_a_kick_is_found() {
     let switch = Running::new(&RINGS[..2]);
     let (mut sender, mut receiver) = (switch.plug_in(1), switch.plug_in(2));
     for _ in 0..200 {
@@ -26,7 +26,7 @@ fn a_frame_that_was_not_rung_for_is_found_all_the_same() {
             return;
         }
     }
-    panic!("no frame was found without a bell");
+    panic!("no frame was found without a doorbell");
 }
 
 /// A machine that says nothing is left in peace: it is not looked at again and again.

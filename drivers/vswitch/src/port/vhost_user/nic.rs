@@ -1,4 +1,4 @@
-//! One network card of a machine: its memory and its rings, as its hypervisor describes them.
+//! One NIC of a machine: its memory and its rings, as its hypervisor describes them.
 
 use std::fs::File;
 
@@ -22,7 +22,7 @@ use crate::PAIRS_MAX;
 use crate::frame::Packet;
 use crate::statistics::Statistics;
 
-/// Features of a network card (Virtio 1.3, section 5.1.3): what we do for the machine …
+/// Features of a NIC (Virtio 1.3, section 5.1.3): what we do for the machine …
 const CSUM: u64 = 1;
 const HOST_TSO4: u64 = 1 << 11;
 const HOST_TSO6: u64 = 1 << 12;
@@ -57,9 +57,9 @@ const OFFERED: u64 = CSUM
     | VERSION_1
     | VhostUserVirtioFeatures::PROTOCOL_FEATURES.bits();
 
-/// One network card, as its hypervisor describes it.
+/// One NIC, as its hypervisor describes it.
 #[derive(Debug)]
-pub(super) struct Card {
+pub(super) struct Nic {
     watch: Watch,
     memory: Option<Memory>,
     pub(super) pairs: Vec<Pair>,
@@ -67,16 +67,16 @@ pub(super) struct Card {
     features: u64,
 }
 
-impl Drop for Card {
+impl Drop for Nic {
     fn drop(&mut self) {
-        let Card { pairs, watch, .. } = self;
+        let Nic { pairs, watch, .. } = self;
         pairs.iter_mut().flat_map(Pair::queues).for_each(|queue| queue.drop_kick(watch));
     }
 }
 
-impl Card {
-    pub(super) fn new(watch: Watch) -> Card {
-        Card { watch, memory: None, pairs: Card::fresh_pairs(), spread: Spread::new(), features: 0 }
+impl Nic {
+    pub(super) fn new(watch: Watch) -> Nic {
+        Nic { watch, memory: None, pairs: Nic::fresh_pairs(), spread: Spread::new(), features: 0 }
     }
 
     fn fresh_pairs() -> Vec<Pair> {
@@ -101,7 +101,7 @@ impl Card {
     fn reset(&mut self) {
         let watch = self.watch.clone();
         self.queues().for_each(|queue| queue.drop_kick(&watch));
-        self.pairs = Card::fresh_pairs();
+        self.pairs = Nic::fresh_pairs();
     }
 
     /// Whether rings are enabled without a message: a hypervisor without protocol features has none.
@@ -190,7 +190,7 @@ fn unsupported<T>() -> Result<T> {
     Err(Error::InvalidOperation("not offered"))
 }
 
-impl VhostUserBackendReqHandlerMut for Card {
+impl VhostUserBackendReqHandlerMut for Nic {
     fn set_owner(&mut self) -> Result<()> {
         Ok(())
     }
@@ -291,7 +291,7 @@ impl VhostUserBackendReqHandlerMut for Card {
         if starts_enabled {
             queue.set_enabled(true);
         }
-        // A bell starts the ring (vhost-user specification, "Ring states").
+        // A doorbell starts the ring (vhost-user specification, "Ring states").
         queue.set_kick(fd, &watch, index).map_err(Error::ReqHandlerError)
     }
 

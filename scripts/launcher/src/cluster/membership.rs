@@ -11,31 +11,31 @@ use crate::script;
 
 /// The members according to one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Roster {
+pub(super) struct Membership {
     /// The nodes that vote.
     pub(super) voters: BTreeSet<u16>,
     /// The nodes whose removal is committed.
     pub(super) removed: BTreeSet<u16>,
 }
 
-impl Roster {
+impl Membership {
     /// Asks the node that knows the most.
-    pub(super) fn of(description: &Description, nodes: &[NodeStatus]) -> Option<Roster> {
+    pub(super) fn of(description: &Description, nodes: &[NodeStatus]) -> Option<Membership> {
         let committed = |status: &NodeStatus| {
             Some((status.raft.as_ref()?["commit_index"].as_u64(), status.node))
         };
-        Roster::ask(description, nodes.iter().filter_map(committed).max()?.1)
+        Membership::ask(description, nodes.iter().filter_map(committed).max()?.1)
     }
 
     /// Asks a node. Those of earlier versions do not tell.
-    pub(super) fn ask(description: &Description, node: u16) -> Option<Roster> {
+    pub(super) fn ask(description: &Description, node: u16) -> Option<Membership> {
         let rows = client::page(description.http_port(node), "/v1/raft/nodes").ok()?;
         let with = |memberships: &[&str]| {
             let is_such = |row: &&Value| memberships.iter().any(|it| row["membership"] == *it);
             let rows = rows.as_array().into_iter().flatten().filter(is_such);
             rows.filter_map(|row| u16::try_from(row["id"].as_u64()?).ok()).collect()
         };
-        Some(Roster {
+        Some(Membership {
             voters: with(&["voter", "incoming", "outgoing"]),
             removed: with(&["retired"]),
         })
