@@ -42,7 +42,8 @@ fn fish_completes() {
         for line in 'dow' 'up --net=so' 'up --config so' 'get -o '; complete -C \"coterie $line\"; end";
     let found = in_shell("fish", &["--no-config"], script);
     let found: Vec<_> = found.lines().map(str::trim_end).collect();
-    assert_eq!(found, ["down\tStop all machines", "--net=socket", "some.toml", "json", "toml"]);
+    let socket = "--net=socket\tOur switch, over Unix sockets";
+    assert_eq!(found, ["down\tStop all machines", socket, "some.toml", "json", "toml"]);
 }
 
 /// Zsh only completes on a terminal. Each line is completed, and then printed instead of being run.
