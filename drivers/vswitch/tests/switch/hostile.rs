@@ -15,7 +15,7 @@ use vswitch::frame::PIECES_MAX;
 use crate::guest::{
     Guest, MEMORY_BYTES, RECEIVE, RING, TRANSMIT, USER_BASE, available, memory_file,
 };
-use crate::{RINGS, Running, frame, patience};
+use crate::{RINGS, Running, eventually, frame};
 
 const MRG_RXBUF: u64 = 1 << 15;
 const NEXT: u16 = 1;
@@ -23,8 +23,8 @@ const WRITE: u16 = 2;
 const INDIRECT: u16 = 4;
 
 /// Lets a machine at port 1 do something, then sees whether machines 2 and 3 can still talk.
-fn survives(name: &str, nonsense: impl FnOnce(&mut Guest)) -> Running {
-    let switch = Running::new(name, &RINGS);
+fn survives(nonsense: impl FnOnce(&mut Guest)) -> Running {
+    let switch = Running::new(&RINGS);
     let (mut second, mut third) = (switch.plug_in(2), switch.plug_in(3));
     let mut first = switch.plug_in(1);
     nonsense(&mut first);
@@ -40,7 +40,7 @@ fn survives(name: &str, nonsense: impl FnOnce(&mut Guest)) -> Running {
 
 #[test]
 fn chains_that_lead_nowhere() {
-    let switch = survives("chains", |guest| {
+    let switch = survives(|guest| {
         let end = MEMORY_BYTES as u64;
         for (address, length, flags, next) in [
             (end - 10, 100, 0, 0),
@@ -73,8 +73,8 @@ fn chains_that_lead_nowhere() {
 
 #[test]
 fn an_index_that_runs_away() {
-    let switch = survives("index", |guest| guest.set_available(TRANSMIT, RING + 1));
-    assert!(patience(|| switch.of_port(1, "/plugged") == false));
+    let switch = survives(|guest| guest.set_available(TRANSMIT, RING + 1));
+    assert!(eventually(|| switch.of_port(1, "/plugged") == false));
     assert_eq!(switch.of_port(1, "/statistics/faults"), 1);
     assert!(switch.of_port(1, "/last_fault").as_str().unwrap().contains("17 buffers"));
     // It may plug in again.
@@ -84,12 +84,12 @@ fn an_index_that_runs_away() {
 
 #[test]
 fn a_head_that_is_no_descriptor() {
-    survives("head", |guest| guest.offer(TRANSMIT, 60_000));
+    survives(|guest| guest.offer(TRANSMIT, 60_000));
 }
 
 #[test]
 fn receive_buffers_that_cannot_be_written() {
-    let switch = Running::new("receive", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = switch.plug_in(1);
     let mut guest = Guest::plug_in(&switch.port(2));
     for (slot, (address, length, flags)) in
@@ -102,14 +102,14 @@ fn receive_buffers_that_cannot_be_written() {
         guest.offer(RECEIVE, slot);
         sender.send(&frame(2, 1, b"where to"));
     }
-    assert!(patience(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == 3));
+    assert!(eventually(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == 3));
 }
 
 /// A frame that would need more buffers than any may take is dropped, and all of them come back.
 #[test]
 fn receive_buffers_that_are_too_many_for_a_frame() {
     const SIZE: u16 = 256;
-    let switch = Running::new("many", &RINGS[..2]);
+    let switch = Running::new(&RINGS[..2]);
     let mut sender = switch.plug_in(1);
     let mut guest = Guest::plug_in_sized(&switch.port(2), MRG_RXBUF, 1, SIZE);
     for slot in 0..SIZE {
@@ -119,24 +119,24 @@ fn receive_buffers_that_are_too_many_for_a_frame() {
     let long = [frame(2, 1, b""), vec![7; 1_400]].concat();
     for dropped in 1..=3_u16 {
         sender.send(&long);
-        assert!(patience(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == dropped));
-        assert!(patience(|| guest.used_index(RECEIVE) == dropped * PIECES_MAX as u16));
+        assert!(eventually(|| switch.of_port(2, "/statistics/dropped/bad_buffer") == dropped));
+        assert!(eventually(|| guest.used_index(RECEIVE) == dropped * PIECES_MAX as u16));
     }
     // The next frame has the very next buffer: none was taken and lost.
     sender.send(&frame(2, 1, b""));
     let next = 3 * PIECES_MAX as u16;
-    assert!(patience(|| guest.used_index(RECEIVE) == next + 6), "72 bytes in buffers of 13");
+    assert!(eventually(|| guest.used_index(RECEIVE) == next + 6), "72 bytes in buffers of 13");
     assert_eq!(guest.used_head(RECEIVE, next), u32::from(next));
 }
 
 #[test]
 fn memory_that_changes_under_the_switch() {
-    survives("random", |guest| {
+    survives(|guest| {
         let mut state = 1u64;
         for _ in 0..2_000 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let place = available(TRANSMIT) - 0x1000 + (state >> 33) % 0x3000;
-            guest.memory.write_obj(state >> 8, GuestAddress(place)).unwrap();
+            let location = available(TRANSMIT) - 0x1000 + (state >> 33) % 0x3000;
+            guest.memory.write_obj(state >> 8, GuestAddress(location)).unwrap();
             if state & 0xf00 == 0 {
                 guest.set_available(TRANSMIT, (state >> 40) as u16);
             }
@@ -146,7 +146,7 @@ fn memory_that_changes_under_the_switch() {
 
 #[test]
 fn a_hypervisor_that_does_not_speak_the_protocol() {
-    let switch = Running::new("protocol", &RINGS);
+    let switch = Running::new(&RINGS);
     let (mut second, mut third) = (switch.plug_in(2), switch.plug_in(3));
     for nonsense in [
         b"".as_slice(),
@@ -214,7 +214,7 @@ fn is_well(switch: &Running) {
 
 #[test]
 fn a_ring_that_is_aligned_only_as_its_hypervisor_counts() {
-    let switch = Running::new("askew", &RINGS);
+    let switch = Running::new(&RINGS);
     let file = memory_file(MEMORY_BYTES);
     let frontend = share(&switch, &file, 1, MEMORY_BYTES as u64);
     set_ring(&frontend, 0x1000);
@@ -223,8 +223,8 @@ fn a_ring_that_is_aligned_only_as_its_hypervisor_counts() {
 }
 
 #[test]
-fn memory_of_which_its_file_has_less() {
-    let switch = Running::new("short-file", &RINGS);
+fn memory_that_is_longer_than_its_file() {
+    let switch = Running::new(&RINGS);
     let file = memory_file(0x1000);
     let frontend = share(&switch, &file, 0, MEMORY_BYTES as u64);
     set_ring(&frontend, 0x8000);
@@ -234,13 +234,13 @@ fn memory_of_which_its_file_has_less() {
 
 #[test]
 fn memory_that_is_taken_away() {
-    let switch = survives("taken-away", |guest| {
+    let switch = survives(|guest| {
         guest.send(&frame(9, 1, b"before"));
         let memory = guest.memory.find_region(GuestAddress(0)).unwrap();
         memory.file_offset().unwrap().file().set_len(0).unwrap();
         guest.ring(TRANSMIT);
     });
-    assert!(patience(|| switch.of_port(1, "/plugged") == false));
+    assert!(eventually(|| switch.of_port(1, "/plugged") == false));
     let fault = switch.of_port(1, "/last_fault");
     assert!(fault.as_str().unwrap().contains("memory"), "{fault}");
     // It may plug in again.

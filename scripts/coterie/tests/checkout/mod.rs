@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-const ANSWERS_WITHIN: Duration = Duration::from_millis(200);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 /// The fastest attempt counts, because other processes may slow down the others.
 const ATTEMPTS: usize = 20;
 
 /// A copy of the scripts and of the folders that they look at, deleted on drop.
-pub struct Checkout(pub PathBuf);
+pub struct Checkout(pub PathBuf, tempfile::TempDir);
 
 impl Checkout {
     pub fn new(name: &str) -> Checkout {
-        let folder = std::env::temp_dir().join(format!("coterie-{name}-{}", std::process::id()));
-        let checkout = Checkout(folder);
+        let folder = tempfile::TempDir::with_prefix(name).unwrap();
+        let checkout = Checkout(folder.path().into(), folder);
         for folder in ["apps", "drivers", "images", "tests/harness", "unikernel"] {
             fs::create_dir_all(checkout.0.join(folder)).unwrap();
         }
@@ -69,17 +69,11 @@ impl Checkout {
             let started = Instant::now();
             let output = command.output().unwrap();
             fastest = fastest.min(started.elapsed());
-            if fastest <= ANSWERS_WITHIN {
+            if fastest <= REPLY_TIMEOUT {
                 return output;
             }
         }
         panic!("{script} {arguments:?} takes {} ms", fastest.as_millis());
-    }
-}
-
-impl Drop for Checkout {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
