@@ -26,7 +26,7 @@ const HEARD_MAX: usize = 200;
 
 /// A kind of Byzantine behaviour.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Lie {
+pub enum Behaviour {
     /// As the primary it proposes different batches to different replicas, and votes accordingly.
     Equivocate,
     /// It sends nothing.
@@ -48,42 +48,42 @@ pub enum Lie {
     Flood,
 }
 
-impl Lie {
+impl Behaviour {
     /// All kinds.
-    pub const ALL: [Lie; 9] = [
-        Lie::Equivocate,
-        Lie::Silent,
-        Lie::Delay,
-        Lie::Replay,
-        Lie::Forge,
-        Lie::Withhold,
-        Lie::Split,
-        Lie::Garbage,
-        Lie::Flood,
+    pub const ALL: [Behaviour; 9] = [
+        Behaviour::Equivocate,
+        Behaviour::Silent,
+        Behaviour::Delay,
+        Behaviour::Replay,
+        Behaviour::Forge,
+        Behaviour::Withhold,
+        Behaviour::Split,
+        Behaviour::Garbage,
+        Behaviour::Flood,
     ];
 
     /// The name in commands.
     pub const fn name(self) -> &'static str {
         match self {
-            Lie::Equivocate => "equivocate",
-            Lie::Silent => "silent",
-            Lie::Delay => "delay",
-            Lie::Replay => "replay",
-            Lie::Forge => "forge",
-            Lie::Withhold => "withhold",
-            Lie::Split => "split",
-            Lie::Garbage => "garbage",
-            Lie::Flood => "flood",
+            Behaviour::Equivocate => "equivocate",
+            Behaviour::Silent => "silent",
+            Behaviour::Delay => "delay",
+            Behaviour::Replay => "replay",
+            Behaviour::Forge => "forge",
+            Behaviour::Withhold => "withhold",
+            Behaviour::Split => "split",
+            Behaviour::Garbage => "garbage",
+            Behaviour::Flood => "flood",
         }
     }
 
     /// The kind with this name.
-    pub fn parse(name: &str) -> Option<Lie> {
-        Lie::ALL.into_iter().find(|lie| lie.name() == name)
+    pub fn parse(name: &str) -> Option<Behaviour> {
+        Behaviour::ALL.into_iter().find(|behaviour| behaviour.name() == name)
     }
 }
 
-impl fmt::Display for Lie {
+impl fmt::Display for Behaviour {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -91,7 +91,7 @@ impl fmt::Display for Lie {
 
 /// A message that a Byzantine replica sends.
 #[derive(Clone, Debug)]
-pub struct Said {
+pub struct Outgoing {
     /// The slot of the claimed sender. Links may know the actual one.
     pub from: usize,
     /// The slot of the receiver.
@@ -105,7 +105,7 @@ pub struct Said {
 /// Makes a replica Byzantine: all of its outgoing messages pass through it.
 #[derive(Debug)]
 pub struct Adversary {
-    lie: Lie,
+    behaviour: Behaviour,
     slot: usize,
     key: SigningKey,
     keyring: Keyring,
@@ -124,18 +124,26 @@ fn encoded(message: &Message) -> Bytes {
 
 impl Adversary {
     /// Makes the replica with this slot Byzantine, using its key.
-    pub fn new(lie: Lie, slot: usize, key: SigningKey, keyring: Keyring) -> Adversary {
-        Adversary { lie, slot, key, keyring, heard: Vec::new(), certificate: None, made_up: 0 }
+    pub fn new(behaviour: Behaviour, slot: usize, key: SigningKey, keyring: Keyring) -> Adversary {
+        Adversary {
+            behaviour,
+            slot,
+            key,
+            keyring,
+            heard: Vec::new(),
+            certificate: None,
+            made_up: 0,
+        }
     }
 
     /// The current behaviour.
-    pub fn lie(&self) -> Lie {
-        self.lie
+    pub fn behaviour(&self) -> Behaviour {
+        self.behaviour
     }
 
     /// Changes the behaviour.
-    pub fn change(&mut self, lie: Lie) {
-        self.lie = lie;
+    pub fn change(&mut self, behaviour: Behaviour) {
+        self.behaviour = behaviour;
     }
 
     /// Records a message that the replica receives.
@@ -157,35 +165,35 @@ impl Adversary {
     }
 
     /// Tampers with an outgoing message.
-    pub fn tamper(&mut self, to: usize, message: &Message, prng: &mut Prng) -> Vec<Said> {
-        let plain = |bytes: Bytes| Said { from: self.slot, to, bytes, late: Duration::ZERO };
+    pub fn tamper(&mut self, to: usize, message: &Message, prng: &mut Prng) -> Vec<Outgoing> {
+        let plain = |bytes: Bytes| Outgoing { from: self.slot, to, bytes, late: Duration::ZERO };
         let said = plain(encoded(message));
-        match self.lie {
-            Lie::Silent => Vec::new(),
-            Lie::Delay => {
+        match self.behaviour {
+            Behaviour::Silent => Vec::new(),
+            Behaviour::Delay => {
                 let late = Duration::from_millis(prng.between(100, 900));
-                vec![Said { late, ..said }]
+                vec![Outgoing { late, ..said }]
             }
-            Lie::Withhold if to >= self.keyring.size() / 2 => Vec::new(),
-            Lie::Withhold => vec![said],
-            Lie::Split if to >= self.keyring.size() / 2 => {
+            Behaviour::Withhold if to >= self.keyring.size() / 2 => Vec::new(),
+            Behaviour::Withhold => vec![said],
+            Behaviour::Split if to >= self.keyring.size() / 2 => {
                 vec![plain(encoded(&self.left(message)))]
             }
-            Lie::Split => vec![said],
-            Lie::Replay => self.with_old(said, 2, prng),
-            Lie::Flood => self.with_old(said, 12, prng),
-            Lie::Garbage => {
+            Behaviour::Split => vec![said],
+            Behaviour::Replay => self.with_old(said, 2, prng),
+            Behaviour::Flood => self.with_old(said, 12, prng),
+            Behaviour::Garbage => {
                 let mut changed = said.bytes.to_vec();
                 let at = prng.below(changed.len() as u64) as usize;
                 changed[at] ^= 1 << prng.below(8);
                 let noise: Vec<u8> = (0..prng.below(64)).map(|_| prng.next_u64() as u8).collect();
                 vec![plain(changed.into()), plain(noise.into())]
             }
-            Lie::Forge => {
+            Behaviour::Forge => {
                 let mut all = vec![said];
                 for from in (0..self.keyring.size()).filter(|from| *from != to) {
                     let bytes = encoded(&forge(message, prng));
-                    all.push(Said { from, to, bytes, late: Duration::ZERO });
+                    all.push(Outgoing { from, to, bytes, late: Duration::ZERO });
                 }
                 let mutated = self.mutate(message, prng).map(|message| encoded(&message));
                 all.extend(
@@ -193,7 +201,7 @@ impl Adversary {
                 );
                 all
             }
-            Lie::Equivocate => vec![plain(encoded(&self.equivocate(to, message)))],
+            Behaviour::Equivocate => vec![plain(encoded(&self.equivocate(to, message)))],
         }
     }
 
@@ -225,13 +233,13 @@ impl Adversary {
         Some(Message::Vote(vote))
     }
 
-    fn with_old(&self, said: Said, copies: usize, prng: &mut Prng) -> Vec<Said> {
+    fn with_old(&self, said: Outgoing, copies: usize, prng: &mut Prng) -> Vec<Outgoing> {
         let to = said.to;
         let mut all = vec![said];
         for _ in 0..copies.min(self.heard.len()) {
             let bytes = self.heard[prng.below(self.heard.len() as u64) as usize].clone();
             let late = Duration::from_millis(prng.below(300));
-            all.push(Said { from: self.slot, to, bytes, late });
+            all.push(Outgoing { from: self.slot, to, bytes, late });
         }
         all
     }

@@ -30,7 +30,7 @@ pub struct Config {
     /// Delay before a decision is sent to replicas that do not wait for its result.
     pub tell_after: Duration,
     /// Maximum gap between two votes while a primary waits for a fast quorum.
-    pub fast_patience: Duration,
+    pub fast_timeout: Duration,
     /// Interval at which unanswered messages are sent again.
     pub resend_every: Duration,
     /// Interval at which the replica sends its status to another one.
@@ -117,7 +117,7 @@ impl Config {
             tell_after: Duration::from_millis(tell_after_ms),
             gone_after: span(limits::BFT_GONE_AFTER_MS),
             relay_after: span(limits::BFT_RELAY_AFTER_MS),
-            fast_patience: span(limits::BFT_FAST_PATIENCE_MS),
+            fast_timeout: span(limits::BFT_FAST_TIMEOUT_MS),
             resend_every: span(limits::BFT_RESEND_EVERY_MS),
             status_every: span(limits::BFT_STATUS_EVERY_MS),
             vouches: replicas >= limits::BFT_VOUCHING_FROM_REPLICAS,

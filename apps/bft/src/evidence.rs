@@ -98,7 +98,7 @@ impl BftNode {
     }
 
     /// The replicas that are known to be Byzantine, by their slots in [`crypto::Keyring`].
-    pub fn liars(&self) -> Evidence {
+    pub fn evidence(&self) -> Evidence {
         self.evidence
     }
 }

@@ -68,7 +68,7 @@ impl BftNode {
 
     /// Starts an iteration of the caller's loop.
     pub(crate) fn begin_turn(&mut self) {
-        self.verified_limit = self.counters.verified + limits::BFT_CHECKS_PER_TURN;
+        self.verified_limit = self.counters.verified + limits::BFT_CHECKS_PER_ITERATION;
         self.examine();
     }
 

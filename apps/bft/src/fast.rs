@@ -32,11 +32,11 @@ impl BftNode {
 
     /// The sequence numbers that wait for a fast quorum, and until when.
     fn fast_until(&self) -> impl Iterator<Item = (Sequence, Instant)> {
-        let (view, timeout) = (self.view, self.config.fast_patience + self.backoff.extra());
+        let (view, timeout) = (self.view, self.config.fast_timeout + self.backoff.extra());
         let until = move |entry: &Entry| {
             let began = entry.quorum_at?;
             let heard = entry.heard_at.map_or(began, |at| at.max(began));
-            Some((heard + timeout).min(began + timeout.times(limits::BFT_FAST_PATIENCE_MOST)))
+            Some((heard + timeout).min(began + timeout.times(limits::BFT_FAST_TIMEOUTS_MAX)))
         };
         let is_open = move |entry: &Entry| {
             entry.is_fast && entry.committed.is_none() && entry.accepted_in(view).is_some()

@@ -116,7 +116,7 @@
 //! `BFT_WASTED_CHECKS_MAX`, plus those of one certificate. Then the peer is muted. The replica answers
 //! `BFT_ANSWERS_MAX` requests for data, the last of them with `BFT_FETCH_BATCHES_MAX` decisions. At most
 //! `BFT_PENDING_PER_PEER_MAX` requests of a peer are pending; further ones are not even verified, and a batch
-//! contains requests of each replica in turn. The replica verifies `BFT_CHECKS_PER_TURN` signatures per
+//! contains requests of each replica in turn. The replica verifies `BFT_CHECKS_PER_ITERATION` signatures per
 //! iteration before the caller passes the next message. The caller selects that message: with a queue for
 //! each peer, served in turn, a message waits for at most one of each other peer.
 //!
@@ -169,7 +169,7 @@ mod votes;
 mod vouching;
 
 #[cfg(feature = "adversary")]
-pub use adversary::{Adversary, Lie, Said};
+pub use adversary::{Adversary, Behaviour, Outgoing};
 pub use batch::Batch;
 pub use certificate::{CertificateError, QuorumCertificate};
 pub use change::{Claim, NewView, ViewChange};

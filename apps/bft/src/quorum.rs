@@ -99,7 +99,7 @@ impl Quorums {
     }
 
     /// Maximum number of Byzantine replicas (f).
-    pub fn liars(self) -> usize {
+    pub fn faulty(self) -> usize {
         self.faulty
     }
 
@@ -164,7 +164,7 @@ mod tests {
     /// another batch, or for none; a quorum reports to the next primary, and Byzantine replicas report
     /// anything, so that another batch has enough `witnesses`, or both have.
     fn can_lose(quorums: Quorums, fast: usize, witnesses: usize) -> bool {
-        let (faulty, quorum) = (quorums.liars(), quorums.quorum());
+        let (faulty, quorum) = (quorums.faulty(), quorums.quorum());
         let honest = quorums.replicas() - faulty;
         // All Byzantine replicas have voted for it, because otherwise more honest votes would be needed.
         (fast.saturating_sub(faulty)..=honest).any(|voters| {
@@ -205,7 +205,7 @@ mod tests {
     fn the_usual_numbers() {
         let of = |replicas, bound| {
             let quorums = Quorums::of(replicas, bound).unwrap();
-            (quorums.liars(), quorums.weak(), quorums.quorum(), quorums.fast_quorum())
+            (quorums.faulty(), quorums.weak(), quorums.quorum(), quorums.fast_quorum())
         };
         assert_eq!(of(1, FaultBound::Quarter), (0, 1, 1, 1));
         assert_eq!(of(4, FaultBound::Quarter), (1, 2, 3, 4));

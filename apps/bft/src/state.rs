@@ -183,7 +183,7 @@ impl BftNode {
             verified: Remembered::default(),
             examining: None,
             proven_view: None,
-            verified_limit: limits::BFT_CHECKS_PER_TURN,
+            verified_limit: limits::BFT_CHECKS_PER_ITERATION,
             outputs: VecDeque::new(),
             counters: Counters::default(),
             now,

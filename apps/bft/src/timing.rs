@@ -99,7 +99,7 @@ impl BftNode {
     fn suspects_at(&self) -> Option<Instant> {
         let oldest = self.requests.oldest()?;
         let timeout = match self.guard.is_muted(self.primary()) {
-            true => self.view_timeout().as_nanos() / limits::BFT_MUTED_PATIENCE_SHARE,
+            true => self.view_timeout().as_nanos() / limits::BFT_MUTED_TIMEOUT_SHARE,
             false => self.view_timeout().as_nanos(),
         };
         let timeout = Duration::from_nanos(timeout);

@@ -59,7 +59,7 @@ pub struct Executed {
     /// Its serial number.
     pub serial: u64,
     /// Its index in the batch.
-    pub place: usize,
+    pub index: usize,
     /// The position of its first entry.
     pub first: u64,
     /// The heads after each of its entries.
@@ -121,9 +121,9 @@ impl Ledger {
         self.applied = sequence;
         let requests = batch.requests().iter().enumerate();
         requests
-            .filter_map(|(place, bytes)| {
+            .filter_map(|(index, bytes)| {
                 let request = Request::open(bytes, &self.keyring)?;
-                self.execute(place, request)
+                self.execute(index, request)
             })
             .collect()
     }
@@ -138,11 +138,11 @@ impl Ledger {
         self.applied = sequence;
         let requests = batch.requests().iter().enumerate();
         requests
-            .filter_map(|(place, bytes)| self.execute(place, Request::read(bytes).ok()?))
+            .filter_map(|(index, bytes)| self.execute(index, Request::read(bytes).ok()?))
             .collect()
     }
 
-    fn execute(&mut self, place: usize, request: Request) -> Option<Executed> {
+    fn execute(&mut self, index: usize, request: Request) -> Option<Executed> {
         let Request { author, serial, entries } = request;
         self.judge(author, serial).ok()?;
         let serials = match author {
@@ -152,7 +152,7 @@ impl Ledger {
         serials.admit(serial);
         let first = self.length + 1;
         let heads = entries.iter().map(|entry| self.append(author, entry)).collect();
-        Some(Executed { author, serial, place, first, heads })
+        Some(Executed { author, serial, index, first, heads })
     }
 
     fn append(&mut self, author: Author, entry: &[u8]) -> Digest {
@@ -234,14 +234,14 @@ mod tests {
         let batch = Batch::new(vec![twice.clone(), Bytes::from_static(b"nobody's"), twice.clone()]);
         let executed = ledger.apply(Sequence(1), &batch);
         assert_eq!(executed.len(), 1);
-        assert_eq!((executed[0].first, executed[0].heads.len(), executed[0].place), (1, 2, 0));
+        assert_eq!((executed[0].first, executed[0].heads.len(), executed[0].index), (1, 2, 0));
         assert_eq!((ledger.length(), ledger.head()), (2, executed[0].heads[1]));
         // The same request again in a later batch, together with a new one, and one that has another node's
         // signature.
         let forged = request(2, 1, &[b"x"]).seal(&key(3), &keyring());
         let batch = Batch::new(vec![twice, forged, sealed(2, 1, &[b"a"])]);
         let executed = ledger.apply(Sequence(2), &batch);
-        assert_eq!((executed.len(), executed[0].place, executed[0].first), (1, 2, 3));
+        assert_eq!((executed.len(), executed[0].index, executed[0].first), (1, 2, 3));
         assert_eq!((ledger.applied(), ledger.length()), (Sequence(2), 3));
         assert!(ledger.apply(Sequence(3), &Batch::null()).is_empty());
     }
@@ -278,7 +278,7 @@ mod tests {
         let batch =
             Batch::new(vec![of(70, 2), of(71, 2), of(70, 1), of(70, 2), of(70, 100), of(70, 3)]);
         let executed = ledger.apply(Sequence(1), &batch);
-        assert_eq!(executed.iter().map(|one| one.place).collect::<Vec<_>>(), [0, 1, 2, 4]);
+        assert_eq!(executed.iter().map(|one| one.index).collect::<Vec<_>>(), [0, 1, 2, 4]);
         let author = of_client(70, 1, b"").author;
         assert_eq!(ledger.judge(author, 100), Err(Unfit::Stale(Stale::Repeated)));
         assert_eq!(ledger.judge(author, 36), Err(Unfit::Stale(Stale::Old)));
@@ -293,7 +293,7 @@ mod tests {
         }
         assert_eq!(Ledger::restore(&ledger.snapshot(), keyring()).unwrap(), ledger);
         let executed = ledger.apply(Sequence(2), &Batch::new(vec![of(72, 1), of(70, 101)]));
-        assert_eq!(executed.iter().map(|one| one.place).collect::<Vec<_>>(), [1]);
+        assert_eq!(executed.iter().map(|one| one.index).collect::<Vec<_>>(), [1]);
         let newcomer = of_client(72, 1, b"").author;
         assert_eq!(ledger.judge(newcomer, 1), Err(Unfit::TooManyClients));
     }

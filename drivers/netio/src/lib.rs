@@ -6,7 +6,7 @@
 //! - [`FlowTable`] tracks traffic, rate and latency of each flow.
 //! - [`Classes`] selects the next [`NetworkPacket`] to send: eight strict priorities, with optional shaping.
 //! - [`OffloadEngine`] segments and merges TCP packets where the NIC does not.
-//! - [`NetStatistics`] and [`CardOffloads`] describe a NIC, and [`ZeroCopyPath`] how its frames are
+//! - [`NetStatistics`] and [`NicOffloads`] describe a NIC, and [`ZeroCopyPath`] how its frames are
 //!   transported.
 //!
 //! Time is always an argument: nanoseconds (`u64`) of one monotonic clock. Nothing allocates after its
@@ -35,7 +35,7 @@ pub use classes::{
 pub use flows::{FlowMetadata, FlowStatistics, FlowTable};
 pub use histogram::{Latencies, LatencyHistogram};
 pub use key::FlowKey;
-pub use nic::{CardOffloads, Names, NetStatistics, OffloadCounts};
+pub use nic::{Names, NetStatistics, NicOffloads, OffloadCounts};
 pub use offload::{
     MergeStatistics, OffloadEngine, OffloadSet, OffloadStatus, OffloadUse, Outgoing,
     PartialChecksum, SegmentError, SegmentKind, Segmentation, TransmitOffload,

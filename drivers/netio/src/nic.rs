@@ -123,7 +123,7 @@ impl Add for OffloadCounts {
 
 /// Offloads of a NIC: offered, negotiated and used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct CardOffloads {
+pub struct NicOffloads {
     /// The offloads that the NIC supports.
     pub offered: OffloadSet,
     /// The negotiated offloads.
@@ -154,7 +154,7 @@ impl fmt::Display for Names {
     }
 }
 
-impl fmt::Display for CardOffloads {
+impl fmt::Display for NicOffloads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

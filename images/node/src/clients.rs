@@ -1,4 +1,4 @@
-//! Clients over TCP, on both cards: Redis clients on one TCP port, HTTP clients on another.
+//! Clients over TCP, on both NICs: Redis clients on one TCP port, HTTP clients on another.
 
 mod admission;
 mod events;
@@ -17,7 +17,7 @@ use kv::{Connection, KvService};
 use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, outside_mac};
 use net::host::{self, ConnectionId, HostStack};
 use pool::{Frame, Pool};
-use service::{Card, Definition, LocalStreams, StreamNews, Ticket};
+use service::{Definition, LocalStreams, Nic, StreamNews, Ticket};
 
 use crate::memory::{ConnectionBudget, MemoryPlan};
 use crate::services::SERVICES;
@@ -31,8 +31,8 @@ use pages::Pages;
 /// The client connections of a node.
 #[derive(Debug)]
 pub(crate) struct Clients {
-    /// The network stack of each card.
-    stacks: Vec<(Card, HostStack)>,
+    /// The network stack of each NIC.
+    stacks: Vec<(Nic, HostStack)>,
     /// The ports of services.
     listeners: Vec<(u16, &'static Definition)>,
     connections: BTreeMap<ConnectionKey, Client>,
@@ -68,10 +68,10 @@ enum Client {
 }
 
 /// Identifies the connection of a client.
-pub(crate) type ConnectionKey = (Card, ConnectionId);
+pub(crate) type ConnectionKey = (Nic, ConnectionId);
 
 impl Clients {
-    /// Creates listening network stacks on the node's cards.
+    /// Creates listening network stacks on the node's NICs.
     pub(crate) fn new(
         settings: &Settings,
         packets: &Pool,
@@ -89,7 +89,7 @@ impl Clients {
             ports: ports(),
             mtu: settings.mtu.into(),
         };
-        stacks.push((Card::Cluster, HostStack::new(cluster, packets.clone(), seed, now)));
+        stacks.push((Nic::Cluster, HostStack::new(cluster, packets.clone(), seed, now)));
         if let Some(Outside { address, prefix, gateway }) = settings.outside {
             let outside = host::Config {
                 mac: outside_mac(settings.id),
@@ -99,7 +99,7 @@ impl Clients {
                 ports: ports(),
                 mtu: Settings::MTU_MAX.into(),
             };
-            stacks.push((Card::Outside, HostStack::new(outside, packets.clone(), !seed, now)));
+            stacks.push((Nic::Outside, HostStack::new(outside, packets.clone(), !seed, now)));
         }
         let mut clients = Clients {
             stacks,
@@ -136,8 +136,8 @@ impl Clients {
         self.places.contains_key(&client)
     }
 
-    pub(crate) fn handle_frame(&mut self, card: Card, frame: Frame, now: Instant) {
-        if let Some(stack) = stack_mut(&mut self.stacks, card) {
+    pub(crate) fn handle_frame(&mut self, nic: Nic, frame: Frame, now: Instant) {
+        if let Some(stack) = stack_mut(&mut self.stacks, nic) {
             stack.handle_frame(frame, now);
         }
     }
@@ -157,28 +157,28 @@ impl Clients {
             && self.pages.poll_timeout().is_none_or(|at| now < at)
     }
 
-    /// When [`Clients::work`] is due next, considering only cards for which `is_open` holds.
+    /// When [`Clients::work`] is due next, considering only NICs for which `is_open` holds.
     pub(crate) fn poll_timeout(
         &self,
-        is_open: impl Fn(&Card) -> bool,
+        is_open: impl Fn(&Nic) -> bool,
         now: Instant,
     ) -> Option<Instant> {
-        let open = self.stacks.iter().filter(|(card, _)| is_open(card));
+        let open = self.stacks.iter().filter(|(nic, _)| is_open(nic));
         open.filter_map(|(_, stack)| stack.poll_timeout(now)).chain(self.pages.poll_timeout()).min()
     }
 
     /// Sets the other nodes of the cluster, so that their MAC addresses need not be resolved.
     pub(crate) fn set_peers(&mut self, peers: &[NodeId]) {
         self.pages.gate.set_peers(peers);
-        if let Some(stack) = stack_mut(&mut self.stacks, Card::Cluster) {
+        if let Some(stack) = stack_mut(&mut self.stacks, Nic::Cluster) {
             stack.set_neighbours(peers.iter().map(|peer| (cluster_ip(*peer), cluster_mac(*peer))));
         }
     }
 
-    /// Sets how many more frames of each origin may be produced for each card.
-    pub(crate) fn set_room(&mut self, room: impl Fn(Card, Origin) -> usize) {
-        for (card, stack) in &mut self.stacks {
-            stack.set_room(|service| room(*card, Origin::of_service(service)));
+    /// Sets how many more frames of each origin may be produced for each NIC.
+    pub(crate) fn set_room(&mut self, room: impl Fn(Nic, Origin) -> usize) {
+        for (nic, stack) in &mut self.stacks {
+            stack.set_room(|service| room(*nic, Origin::of_service(service)));
         }
     }
 
@@ -187,13 +187,13 @@ impl Clients {
         self.stacks.iter().any(|(_, stack)| stack.is_short_of_room())
     }
 
-    pub(crate) fn poll_transmit(&mut self) -> Option<(Card, Frame)> {
-        self.stacks.iter_mut().find_map(|(card, stack)| Some((*card, stack.poll_transmit()?)))
+    pub(crate) fn poll_transmit(&mut self) -> Option<(Nic, Frame)> {
+        self.stacks.iter_mut().find_map(|(nic, stack)| Some((*nic, stack.poll_transmit()?)))
     }
 
     /// The current statistics.
     pub(crate) fn counts(&self) -> ClientCounts {
-        let counters = |card| self.stack(card).map(HostStack::counters);
+        let counters = |nic| self.stack(nic).map(HostStack::counters);
         ClientCounts {
             connections: self.accepted(),
             outgoing: self.outgoing + self.local.count(),
@@ -203,7 +203,7 @@ impl Clients {
             http_streams: self.pages.watchers.len(),
             http_answered: self.pages.answered,
             http_refused: self.pages.refused,
-            stacks: [Card::Cluster, Card::Outside].map(|card| (card, counters(card))),
+            stacks: [Nic::Cluster, Nic::Outside].map(|nic| (nic, counters(nic))),
         }
     }
 
@@ -212,16 +212,16 @@ impl Clients {
     pub(crate) fn work(&mut self, kv: &mut KvService, now: Instant) -> bool {
         self.share_capacity();
         for index in 0..self.stacks.len() {
-            let card = self.stacks[index].0;
+            let nic = self.stacks[index].0;
             self.stacks[index].1.poll(now);
             while let Some(event) = self.stacks[index].1.poll_event() {
                 match event {
-                    host::Event::Accepted(id, port) => self.accept((card, id), port, kv, now),
-                    host::Event::Connected(id) => self.note_connected((card, id)),
-                    host::Event::Closed(id) => self.forget((card, id), kv, now),
+                    host::Event::Accepted(id, port) => self.accept((nic, id), port, kv, now),
+                    host::Event::Connected(id) => self.note_connected((nic, id)),
+                    host::Event::Closed(id) => self.forget((nic, id), kv, now),
                 }
             }
-            self.touched.extend(self.stacks[index].1.with_news().map(|id| (card, id)));
+            self.touched.extend(self.stacks[index].1.with_news().map(|id| (nic, id)));
         }
         let mut has_commands = false;
         for socket in core::mem::take(&mut self.touched) {
@@ -254,8 +254,8 @@ impl Clients {
 
     /// Whether a Redis or HTTP client has not acknowledged all that was sent to it.
     pub(crate) fn have_replies_in_flight(&self) -> bool {
-        let is_in_flight = |(card, id): &ConnectionKey| {
-            self.stack(*card).is_some_and(|it| it.unacknowledged(*id) > 0)
+        let is_in_flight = |(nic, id): &ConnectionKey| {
+            self.stack(*nic).is_some_and(|it| it.unacknowledged(*id) > 0)
         };
         self.places.values().any(is_in_flight)
     }
@@ -274,15 +274,15 @@ impl Clients {
 
     /// Resets the connection of a client.
     pub(crate) fn abort(&mut self, client: ClientId) {
-        if let Some((card, id)) = self.places.get(&client)
-            && let Some(stack) = stack_mut(&mut self.stacks, *card)
+        if let Some((nic, id)) = self.places.get(&client)
+            && let Some(stack) = stack_mut(&mut self.stacks, *nic)
         {
             stack.abort(*id);
         }
     }
 
-    fn stack(&self, card: Card) -> Option<&HostStack> {
-        self.stacks.iter().find(|(other, _)| *other == card).map(|(_, stack)| stack)
+    fn stack(&self, nic: Nic) -> Option<&HostStack> {
+        self.stacks.iter().find(|(other, _)| *other == nic).map(|(_, stack)| stack)
     }
 
     /// Finds a client, and marks it to be served.
@@ -293,6 +293,6 @@ impl Clients {
     }
 }
 
-fn stack_mut(stacks: &mut [(Card, HostStack)], card: Card) -> Option<&mut HostStack> {
-    stacks.iter_mut().find(|(other, _)| *other == card).map(|(_, stack)| stack)
+fn stack_mut(stacks: &mut [(Nic, HostStack)], nic: Nic) -> Option<&mut HostStack> {
+    stacks.iter_mut().find(|(other, _)| *other == nic).map(|(_, stack)| stack)
 }

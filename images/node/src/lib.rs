@@ -16,7 +16,7 @@
 //! | `clients` | TCP connections |
 //! | `web`, `commands` | HTTP routes and shell commands |
 //! | `metrics`, `reports`, `view` | what they show |
-//! | `traffic`, `state`, `health` | queues of the network cards; what the log is applied to; its progress |
+//! | `traffic`, `state`, `health` | queues of the network interfaces; what the log is applied to; its progress |
 //! | `hardware`, `memory`, `settings` | what the node has, and how it divides that |
 //! | `services` | the list of services |
 #![cfg_attr(not(test), no_std)]
@@ -49,11 +49,11 @@ pub use hardware::Hardware;
 pub use node::{FinishedSpans, Node};
 pub use output::{Output, RequestId};
 pub use replica::{Beginning, SnapshotCounts, admission, members};
-pub use service::{Card, Identity, Stop};
+pub use service::{Identity, Nic, Stop};
 pub use settings::{
     Access, HTTP_PORT, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls, image_has_setting,
     settings_marker,
 };
 pub use statistics::MachineReport;
 pub use telemetry::{Collector, Instruments, Sampling, Tracing};
-pub use traffic::CardReport;
+pub use traffic::NicReport;

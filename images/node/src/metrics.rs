@@ -5,14 +5,14 @@ mod store;
 
 use alloc::string::String;
 
-use service::Card;
+use service::Nic;
 use telemetry::{Format, Page, Seconds};
 use wire::FrameError;
 
 use crate::health::State;
 use crate::reports::cluster;
 use crate::reports::memory::{self, Share};
-use crate::traffic::views::{CARDS, CLASS_FIGURES, FIGURES, drops};
+use crate::traffic::views::{CLASS_FIGURES, FIGURES, NICS, drops};
 use crate::view::View;
 use distributions::{histogram, summary};
 
@@ -29,7 +29,7 @@ pub(crate) fn text(view: &View<'_>, format: Format) -> String {
     }
     disk(&mut page, view);
     network(&mut page, view);
-    cards(&mut page, view);
+    nics(&mut page, view);
     latencies(&mut page, view);
     clients(&mut page, view);
     page.into_text()
@@ -145,22 +145,22 @@ fn network(page: &mut Page, view: &View<'_>) {
     }
 }
 
-fn cards(page: &mut Page, view: &View<'_>) {
+fn nics(page: &mut Page, view: &View<'_>) {
     let traffic = view.traffic;
-    let card = |name| alloc::format!("card=\"{name}\"");
+    let nic = |name| alloc::format!("card=\"{name}\"");
     for (name, figure) in FIGURES {
         let metric = alloc::format!("coterie_netio_{name}_total");
         page.metric(&metric, "counter", "Network card counter; see 'netio stats'.");
-        for (name, statistics) in traffic.cards() {
-            page.sample(&metric, &card(name), figure(statistics));
+        for (name, statistics) in traffic.nics() {
+            page.sample(&metric, &nic(name), figure(statistics));
         }
     }
     for (name, counts) in drops(traffic, view.clients, view.links) {
         let metric = alloc::format!("coterie_netio_{name}_total");
         page.metric(&metric, "counter", "Dropped frames; see 'netio stats'.");
-        for (name, count) in CARDS.into_iter().zip(counts) {
+        for (name, count) in NICS.into_iter().zip(counts) {
             if let Some(count) = count {
-                page.sample(&metric, &card(name), count);
+                page.sample(&metric, &nic(name), count);
             }
         }
     }
@@ -175,7 +175,7 @@ fn cards(page: &mut Page, view: &View<'_>) {
     page.metric(metric, "counter", "Frames handled by hardware offloads.");
     for (name, used) in traffic.offloads_used() {
         for (offload, count) in used {
-            page.sample(metric, &alloc::format!("{},offload=\"{offload}\"", card(name)), count);
+            page.sample(metric, &alloc::format!("{},offload=\"{offload}\"", nic(name)), count);
         }
     }
     let flows = traffic.flow_counts();
@@ -198,13 +198,13 @@ fn latencies(page: &mut Page, view: &View<'_>) {
     let metric = "coterie_netio_packet_seconds";
     page.metric(metric, "summary", "Processing time per frame.");
     summary(page, metric, "", traffic.costs());
-    let waits = || traffic.waits().map(|(card, waits)| (alloc::format!("card=\"{card}\""), waits));
+    let waits = || traffic.waits().map(|(nic, waits)| (alloc::format!("card=\"{nic}\""), waits));
     let metric = "coterie_netio_wait_seconds";
     page.metric(metric, "summary", "Queueing time before transmission.");
-    waits().for_each(|(card, waits)| summary(page, metric, &card, waits));
+    waits().for_each(|(nic, waits)| summary(page, metric, &nic, waits));
     let metric = "coterie_netio_queue_seconds";
     page.metric(metric, "histogram", "Queueing time before transmission.");
-    waits().for_each(|(card, waits)| histogram(page, metric, &card, waits));
+    waits().for_each(|(nic, waits)| histogram(page, metric, &nic, waits));
 }
 
 fn clients(page: &mut Page, view: &View<'_>) {
@@ -221,10 +221,10 @@ fn clients(page: &mut Page, view: &View<'_>) {
     let help = "HTTP requests rejected.";
     page.counter("coterie_http_requests_refused_total", help, counts.http_refused);
     page.metric("coterie_tcp_accepted_total", "counter", "Connections accepted, by card.");
-    for (card, counters) in counts.stacks {
-        let label = match card {
-            Card::Cluster => "card=\"cluster\"",
-            Card::Outside => "card=\"outside\"",
+    for (nic, counters) in counts.stacks {
+        let label = match nic {
+            Nic::Cluster => "card=\"cluster\"",
+            Nic::Outside => "card=\"outside\"",
         };
         if let Some(counters) = counters {
             page.sample("coterie_tcp_accepted_total", label, counters.accepted);

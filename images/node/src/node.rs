@@ -8,10 +8,10 @@ use block::BlockCompletion;
 use kv::service::ClientId;
 use kv::{KvMachine, KvService};
 use pool::Frame;
-use replica::admission::Permit;
+use replica::admission::AdmissionState;
 use replica::members::Founders;
 use replica::{ReplicatedLog, Signed, SnapshotCounts};
-use service::{Card, Identity, RequestId, Service, Stop};
+use service::{Identity, Nic, RequestId, Service, Stop};
 use sessions::Timekeeper;
 use shell::Console;
 use store::Store;
@@ -31,7 +31,6 @@ use crate::traffic::Traffic;
 
 mod administration;
 mod applying;
-mod cards;
 mod connections;
 mod console;
 mod dispatch;
@@ -39,6 +38,7 @@ mod executing;
 mod health;
 mod held;
 mod iteration;
+mod nics;
 mod proposals;
 mod requests;
 mod shutdown;
@@ -166,7 +166,7 @@ impl Node {
             cluster: settings.cluster,
             seed: prng.next_u64(),
             nonce: u32::try_from(prng.between(1, u64::from(u32::MAX))).expect("it is below that"),
-            patience: settings.patience,
+            admission_timeout: settings.admission_timeout,
             holds_formats: settings.holds_formats,
             signed: if hardware.identity.is_some() { Signed::Unknown } else { Signed::Known(None) },
             snapshot_entries,
@@ -255,22 +255,22 @@ impl Node {
     }
 
     /// Handles a received frame.
-    pub fn handle_frame(&mut self, card: Card, frame: Frame, now: Instant) {
+    pub fn handle_frame(&mut self, nic: Nic, frame: Frame, now: Instant) {
         self.note_time(now);
         if !self.state.is_serving() {
-            return self.traffic.drop_early(card);
+            return self.traffic.drop_early(nic);
         }
-        let Some(frame) = self.traffic.receive(card, frame, now) else { return };
-        match card {
-            Card::Cluster => {
+        let Some(frame) = self.traffic.receive(nic, frame, now) else { return };
+        match nic {
+            Nic::Cluster => {
                 self.pending = self.pending.max(Pending::Log);
                 let Some(frame) = self.replica.handle_frame(frame, now) else { return };
                 match notice::time::parse_reply(&frame) {
                     Some(reply) => self.probe.get().handle_time_reply(reply),
-                    None => self.clients.handle_frame(card, frame, now),
+                    None => self.clients.handle_frame(nic, frame, now),
                 }
             }
-            Card::Outside => self.clients.handle_frame(card, frame, now),
+            Nic::Outside => self.clients.handle_frame(nic, frame, now),
         }
         self.pending = Pending::Anything;
     }
@@ -313,8 +313,8 @@ impl Node {
             return None;
         }
         let is_serving = self.state.is_serving();
-        // Clients are not served before the disk has been read, nor while a card is congested.
-        let is_open = |card: &Card| !self.traffic.is_congested(*card);
+        // Clients are not served before the disk has been read, nor while a NIC is congested.
+        let is_open = |nic: &Nic| !self.traffic.is_congested(*nic);
         let clients = is_serving.then(|| self.clients.poll_timeout(is_open, now)).flatten();
         let leaving = self.leaving.as_ref().map(Leaving::until);
         let services = Instant::earliest([
@@ -344,8 +344,8 @@ impl Node {
     }
 
     /// Whether this start may take part in consensus.
-    pub fn permit(&self) -> Permit {
-        self.replica.member().map_or(Permit::Pending, |member| member.admission.permit())
+    pub fn permit(&self) -> AdmissionState {
+        self.replica.member().map_or(AdmissionState::Pending, |member| member.admission.permit())
     }
 
     /// The key-value service, once the disk has been read.

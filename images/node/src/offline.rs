@@ -104,8 +104,8 @@ impl Replay {
     /// # Panics
     /// If it is not after the last one.
     pub fn apply(&mut self, entry: LogEntry) -> Result<(), String> {
-        while !self.machine.can_apply() && self.machine.is_untidy() {
-            self.machine.tidy();
+        while !self.machine.can_apply() && self.machine.can_reclaim() {
+            self.machine.reclaim();
         }
         if !self.machine.can_apply() {
             return Err(format!("not enough memory for entry {}", entry.index));

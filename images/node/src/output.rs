@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use block::BlockRequest;
 use kv::Reply;
 use pool::Frame;
-use service::{Card, Stop};
+use service::{Nic, Stop};
 
 /// ID of a request made with [`crate::Node::execute`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -15,7 +15,7 @@ pub struct RequestId(pub u64);
 #[derive(Debug)]
 pub enum Output {
     /// Send a frame.
-    Transmit(Card, Frame),
+    Transmit(Nic, Frame),
     /// Submit a request to the disk.
     Disk(BlockRequest),
     /// Write to the console.

@@ -37,7 +37,7 @@ pub struct Settings {
     pub beginning: Beginning,
     /// Whether to format an empty disk. If not, an empty disk is treated as one that has lost its data.
     pub may_format: bool,
-    /// The address for clients, if the node has a card for their network.
+    /// The address for clients, if the node has a NIC for their network.
     pub outside: Option<Outside>,
     /// Whether to accept a disk that cannot flush, and so may lose acknowledged writes.
     pub without_flush: bool,
@@ -48,16 +48,16 @@ pub struct Settings {
     pub has_continuous_clock: bool,
     /// Whether the node signs with the keys of its machine. By default, it does if there are any.
     pub signs: Option<bool>,
-    /// How frames travel between the nodes, if configured: a card cannot detect it.
+    /// How frames travel between the nodes, if configured: a NIC cannot detect it.
     pub path: Option<ZeroCopyPath>,
-    /// Number of descriptors in each ring of the cluster card, if the card supports that.
+    /// Number of descriptors in each ring of the cluster NIC, if the NIC supports that.
     pub ring_size: u16,
     /// The size of the largest packet on the cluster network.
     pub mtu: u16,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub snapshot_entries: u64,
     /// How long a start waits for members that do not answer, before it takes part without their check.
-    pub patience: base::Duration,
+    pub admission_timeout: base::Duration,
     /// Whether the cluster must not enable new formats before an operator allows it.
     pub holds_formats: bool,
     /// The time at launch in milliseconds since 1970; 0 if unknown.

@@ -135,12 +135,12 @@ impl State {
     }
 
     /// Frees some memory that is no longer needed. Returns whether there is more.
-    pub(crate) fn tidy(&mut self) -> bool {
+    pub(crate) fn reclaim(&mut self) -> bool {
         if let Some(machine) = &mut self.loading {
-            machine.tidy();
-            return machine.is_untidy();
+            machine.reclaim();
+            return machine.can_reclaim();
         }
-        self.serving_mut().is_some_and(KvService::tidy)
+        self.serving_mut().is_some_and(KvService::reclaim)
     }
 
     /// Discards the state; the parts of a snapshot follow.

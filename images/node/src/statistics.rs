@@ -1,7 +1,7 @@
 //! What the machine and the connections report about themselves.
 
 use net::host;
-use service::Card;
+use service::Nic;
 
 /// Statistics of the machine, for reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,6 +34,6 @@ pub(crate) struct ClientCounts {
     pub(crate) http_streams: usize,
     pub(crate) http_answered: u64,
     pub(crate) http_refused: u64,
-    /// The counters of the network stack on each card, if the node has that card.
-    pub(crate) stacks: [(Card, Option<host::Counters>); 2],
+    /// The counters of the network stack on each NIC, if the node has that NIC.
+    pub(crate) stacks: [(Nic, Option<host::Counters>); 2],
 }

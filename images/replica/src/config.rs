@@ -25,7 +25,7 @@ pub struct Config {
     /// Distinguishes this start of the node from others for its peers; not 0.
     pub nonce: u32,
     /// How long a start waits for members that do not answer.
-    pub patience: base::Duration,
+    pub admission_timeout: base::Duration,
     /// Whether it starts by holding back new formats.
     pub holds_formats: bool,
     /// What the ledger has found on the disk.

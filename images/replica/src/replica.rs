@@ -31,7 +31,7 @@ use telemetry::Step;
 use wire::{FrameError, ServiceId};
 
 use crate::Config;
-use crate::admission::{Admission, Permit};
+use crate::admission::{Admission, AdmissionState};
 use crate::budget::Budget;
 use crate::members::{Members, RemovalError};
 pub use admitting::Signed;
@@ -62,7 +62,7 @@ pub enum LogOutput {
     /// A read has failed and must be retried.
     ReadFailed { context: u64 },
     /// Whether this node may take part in consensus from now on.
-    Permit(Permit),
+    AdmissionState(AdmissionState),
     /// There is a new leader, or none.
     LeaderChanged,
     /// All nodes that this one communicates with from now on.

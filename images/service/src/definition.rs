@@ -25,7 +25,7 @@ pub struct Definition {
     pub shell: &'static [ShellCommand],
     /// Its HTTP routes.
     pub routes: &'static [Route],
-    /// The TCP ports on which it listens, on both cards.
+    /// The TCP ports on which it listens, on both NICs.
     pub ports: &'static [u16],
     /// Connections of other services to IPv4 addresses with this first byte stay in the node, and lead to
     /// this service. It has to [accept](crate::Stream::accept) or refuse each within five seconds.

@@ -40,7 +40,7 @@ pub use request::{NEXT_PART, Request, RequestId, Route, ShellCommand, parse};
 pub use response::{ErrorCode, Response, ServiceError};
 pub use start::{MemorySizes, Start, Started, Stop, Volume};
 pub use state_machine::{MachineDefinition, Position, StateMachine};
-pub use stream::{Card, Carrier, Stream, StreamId, StreamNews, Streams};
+pub use stream::{Carrier, Nic, Stream, StreamId, StreamNews, Streams};
 
 /// Only tests check invariants. Without this, the image would contain the checks, as they are in a vtable.
 pub const CHECKS_INVARIANTS: bool = cfg!(not(target_os = "none"));

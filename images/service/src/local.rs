@@ -9,7 +9,7 @@ use base::limits::{LOCAL_STREAMS_MAX_BYTES, TUNNEL_WINDOW_BYTES};
 use net::host::ConnectionId;
 
 use super::{Definition, StreamId, StreamNews, Ticket};
-use crate::Card;
+use crate::Nic;
 
 /// Marks their IDs. Below it are the number of the connection and, in the lowest bit, the side.
 const LOCAL: u64 = 1 << 56;
@@ -54,7 +54,7 @@ impl StreamId {
     }
 
     fn local(number: u64, side: usize) -> StreamId {
-        StreamId(Card::Cluster, ConnectionId(LOCAL | number << 1 | side as u64))
+        StreamId(Nic::Cluster, ConnectionId(LOCAL | number << 1 | side as u64))
     }
 
     fn number_and_side(self) -> (u64, usize) {

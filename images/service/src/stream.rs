@@ -6,29 +6,29 @@ use net::host::{ConnectError, ConnectionId, HostStack};
 
 use super::{LocalStreams, Ticket};
 
-/// One of the node's network cards.
+/// One of the node's network interfaces.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Card {
-    /// The card of the cluster network.
+pub enum Nic {
+    /// The NIC of the cluster network.
     Cluster,
-    /// The card for clients.
+    /// The NIC for clients.
     Outside,
 }
 
 /// Identifies a connection of a service. IDs are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct StreamId(pub Card, pub ConnectionId);
+pub struct StreamId(pub Nic, pub ConnectionId);
 
 impl StreamId {
     /// The ID as a number.
     pub fn to_number(self) -> u64 {
-        self.1.0 << 1 | u64::from(self.0 == Card::Outside)
+        self.1.0 << 1 | u64::from(self.0 == Nic::Outside)
     }
 
     /// The reverse.
     pub fn from_number(number: u64) -> StreamId {
-        let card = if number & 1 == 0 { Card::Cluster } else { Card::Outside };
-        StreamId(card, ConnectionId(number >> 1))
+        let nic = if number & 1 == 0 { Nic::Cluster } else { Nic::Outside };
+        StreamId(nic, ConnectionId(number >> 1))
     }
 }
 
@@ -78,7 +78,7 @@ pub trait Streams {
 /// What carries a connection.
 #[derive(Debug)]
 pub enum Carrier<'a> {
-    /// The network stack of a card.
+    /// The network stack of a NIC.
     Tcp(&'a mut HostStack),
     /// Buffers within the node.
     Local(&'a mut LocalStreams),

@@ -136,7 +136,7 @@ pub struct Telemetry {
     /// The start of the current iteration of the event loop.
     pub iteration: Instant,
     marks: Ring<Mark>,
-    /// When a frame last had to wait for the card.
+    /// When a frame last had to wait for the NIC.
     last_queued: Instant,
     /// Requests that end when their replies are sent.
     answered: [SpanHandle; requests::ANSWERED_MAX],

@@ -23,7 +23,7 @@ pub enum Step {
     Committed,
     /// Entries were applied.
     Applied,
-    /// A frame for `peer` has waited for the card since `first`.
+    /// A frame for `peer` has waited for the NIC since `first`.
     Queued,
     /// `peer`, which may be this node, has asked for the read index of round `first` …
     ReadAsked,
@@ -113,7 +113,7 @@ impl Telemetry {
         self.marks.iter().take_while(|mark| mark.at >= start || mark.step == Step::Written).count()
     }
 
-    /// A frame of the log's traffic class leaves, after it has waited for the card.
+    /// A frame of the log's traffic class leaves, after it has waited for the NIC.
     pub fn frame_delayed(&mut self, peer: NodeId, since: Instant) {
         let mark = Mark { peer, ..self.new_mark(Step::Queued, since.as_nanos()) };
         self.last_queued = mark.at;

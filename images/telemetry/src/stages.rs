@@ -124,7 +124,7 @@ impl Telemetry {
         });
     }
 
-    /// Adds the longest time that a frame for a peer has waited for the card during a span.
+    /// Adds the longest time that a frame for a peer has waited for the NIC during a span.
     pub(super) fn emit_queueing(&mut self, origin: &Origin, span: &StageSpan, peer: NodeId) {
         if self.last_queued < span.start {
             return;

@@ -94,7 +94,9 @@ fn the_build_names_missing_tools() {
     };
     let error = build(None);
     assert!(
-        error.contains("ld.lld strip; on Debian, run 'sudo apt-get install lld binutils'"),
+        error.contains(
+            "ld.lld strip patch; on Debian, run 'sudo apt-get install lld binutils patch'"
+        ),
         "{error}"
     );
     // Debian's compiler is used even if it is not on the path.

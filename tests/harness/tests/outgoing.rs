@@ -58,7 +58,7 @@ impl Node {
 #[test]
 fn a_node_reaches_a_port_of_the_host_while_it_is_allowed() {
     let (gateway, handle) =
-        Gateway::new(Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP }, 8, |_| ()).unwrap();
+        Gateway::new(Station { mac: GATEWAY_MAC.0, ip: GATEWAY_IP }, 8).unwrap();
     std::thread::spawn(|| gateway.run().unwrap());
     let mut node = Node::attach(254, &handle);
     let server = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -57,7 +57,7 @@ impl Entries {
         while let Some((kind, payload)) = records.read().expect("it was verified") {
             if let Ok(Archived::Decision { decision, .. }) = Archived::decode(kind, &payload) {
                 for executed in ledger.replay(decision.certificate.sequence, &decision.batch) {
-                    let request = Request::read(&decision.batch.requests()[executed.place]);
+                    let request = Request::read(&decision.batch.requests()[executed.index]);
                     found.extend(request.expect("it was executed").entries);
                 }
             }

@@ -2,11 +2,9 @@
 
 use base::{ClusterId, Instant, NodeId, Prng};
 use containers_service::Containers;
-use containers_service::Containers;
 use ledger_service::Region;
 use node::{Beginning, Hardware, Node, Reads, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
-use store::Kind;
 
 use crate::bug::Bug;
 use crate::counts::{Counts, Kind};
@@ -190,7 +188,7 @@ impl Machine {
             path: None,
             ring_size: base::limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
-            patience: self.tuning.admission_timeout,
+            admission_timeout: self.tuning.admission_timeout,
             holds_formats: false,
             access: node::Access::default(),
             snapshot_entries: self.tuning.snapshot_entries,
@@ -207,8 +205,9 @@ impl Machine {
             identity: self.ledger.map(|members| ledger::identity(self.id, self.cluster, members)),
             has_continuous_clock: self.tuning.lease_reads,
         };
-        let ledger = [Kind::SIGNED, Kind::ENTRIES].into_iter().zip(self.ledger_blocks.clone());
-        let images = self.restores_every.map(|_| (Kind::IMAGES, self.image_blocks.clone()));
+        let ledger =
+            [store::Kind::SIGNED, store::Kind::ENTRIES].into_iter().zip(self.ledger_blocks.clone());
+        let images = self.restores_every.map(|_| (store::Kind::IMAGES, self.image_blocks.clone()));
         let hardware = hardware.with_volumes(&[], &Vec::from_iter(ledger.chain(images)));
         let now = self.local(now);
         let raft = self.raft_config(settings.consensus());

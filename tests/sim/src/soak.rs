@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use base::{Duration, Instant, NodeId, Prng};
 use bytes::Bytes;
 use net::addresses::node_of_mac;
-use node::{Card, Node, Output, RequestId};
+use node::{Nic, Node, Output, RequestId};
 use simkit::{Conditions, Network, Queue};
 
 use crate::disk::DiskModel;
@@ -65,7 +65,7 @@ impl Soak {
             nodes: NODES,
             disk_model: DiskModel::calm(),
             tuning: Tuning {
-                admission_timeout: node::admission::PATIENCE,
+                admission_timeout: node::admission::ADMISSION_TIMEOUT,
                 append_entries_max: 512,
                 append_in_flight_max: 16,
                 entry_cache_max_bytes: 1 << 20,
@@ -177,7 +177,7 @@ impl Soak {
             Event::Frame { bytes, .. } => {
                 let Some(mut frame) = machine.packets.allocate_frame() else { return };
                 frame.append_copy(&bytes);
-                node.handle_frame(Card::Cluster, frame, now);
+                node.handle_frame(Nic::Cluster, frame, now);
             }
             Event::Disk { operation, .. } => {
                 if let Some(completion) = machine.disk.complete(operation) {

@@ -119,8 +119,8 @@ fn describe_content(repr: &Repr, content: &[u8]) -> String {
         Kind::Data { service, sequence, is_first: true, is_last: true, .. } => {
             format!("#{sequence} {}", describe_message(service, content))
         }
-        Kind::Data { service, sequence, place, message_length, .. } => {
-            format!("#{sequence} {service:?} from byte {place} of {message_length}")
+        Kind::Data { service, sequence, offset, message_length, .. } => {
+            format!("#{sequence} {service:?} from byte {offset} of {message_length}")
         }
     }
 }

@@ -23,7 +23,7 @@ except (ImportError, FileNotFoundError):
 
 SPEC = yaml.safe_load((Path(__file__).parents[3] / "docs/openapi.yaml").read_text())
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
-PATIENCE = 30
+TIMEOUT = 30
 
 
 def resolved(node):
@@ -63,7 +63,7 @@ class Cluster:
         self.unused = {(m, p) for p, item in self.paths.items() for m in item if m != "parameters"}
 
     def open(self, method, target, body=None, node=1, headers=None):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port + node - 1, timeout=PATIENCE)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port + node - 1, timeout=TIMEOUT)
         headers = {"Authorization": f"Bearer {self.token}", **(headers or {})}
         if isinstance(body, dict):
             body, headers["Content-Type"] = json.dumps(body), "application/json"
@@ -84,7 +84,7 @@ class Cluster:
 
     def ask(self, method, target, body=None, status=200, until=lambda _: True, **options):
         """Repeats a request until its response has this status and meets the condition."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while True:
             response = self.open(method, target, body, **options)
             kind, text = response.headers.get_content_type(), response.read().decode(errors="replace")

@@ -3,8 +3,8 @@
 //! Sizes are in bytes and durations in milliseconds; the unit is the last word of a name unless the limit is
 //! a count. Tests cover each limit at, above and far above its value.
 
+mod byzantine;
 mod containers;
-mod liars;
 mod mesh;
 mod network;
 mod proxy;
@@ -13,8 +13,8 @@ mod tracing;
 mod wasi;
 mod wasm;
 
+pub use byzantine::*;
 pub use containers::*;
-pub use liars::*;
 pub use mesh::*;
 pub use network::*;
 pub use proxy::*;

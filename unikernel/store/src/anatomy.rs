@@ -44,7 +44,7 @@ pub fn owner(front: &[u8]) -> Option<Owner> {
 
 /// The position of a byte on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Place {
+pub struct DiskOffset {
     /// The sector.
     pub sector: u64,
     /// The offset in the sector.
@@ -59,11 +59,11 @@ pub struct RecordImage {
     /// Its term.
     pub term: Term,
     /// Position of its header.
-    pub slot: Place,
+    pub slot: DiskOffset,
     /// Position of the copy of the header, in front of the payload.
-    pub copy: Place,
+    pub copy: DiskOffset,
     /// First and last byte of the payload, if it is not empty.
-    pub payload: Option<(Place, Place)>,
+    pub payload: Option<(DiskOffset, DiskOffset)>,
     /// Whether the header is intact …
     pub is_slot_intact: bool,
     /// … and its copy …
@@ -227,7 +227,7 @@ impl<R: Fn(u64) -> [u8; SECTOR_BYTES]> Look<'_, R> {
     ) -> Option<(Header, RecordImage)> {
         let is_it = |header: &Header| header.index == index && header.checksum == checksum;
         let sector = self.layout.headers().sector(self.layout.header_position(index));
-        let slot = Place { sector, offset: header_offset(index) };
+        let slot = DiskOffset { sector, offset: header_offset(index) };
         let (read, bytes) = (self.read, (self.read)(sector));
         let in_slot = Header::decode(&bytes[slot.offset..slot.offset + HEADER_BYTES]).ok();
         let in_slot = in_slot.filter(is_it);
@@ -290,9 +290,9 @@ impl<R: Fn(u64) -> [u8; SECTOR_BYTES]> Look<'_, R> {
     }
 }
 
-fn position_of(area: Area, position: u64) -> Place {
+fn position_of(area: Area, position: u64) -> DiskOffset {
     let sector = area.sector(position / SECTOR_BYTES as u64);
-    Place { sector, offset: (position % SECTOR_BYTES as u64) as usize }
+    DiskOffset { sector, offset: (position % SECTOR_BYTES as u64) as usize }
 }
 
 /// Reads bytes from a ring, starting at a position.

@@ -95,7 +95,7 @@ pub enum Kind {
         /// Size of the whole message.
         message_length: u32,
         /// Offset of the fragment in the message.
-        place: u32,
+        offset: u32,
         /// The trace context of the message.
         trace: TraceContext,
     },
@@ -164,7 +164,7 @@ impl Repr {
                 is_first: flags & FLAG_FIRST != 0,
                 is_last: flags & FLAG_LAST != 0,
                 message_length: packet.u32(field::MESSAGE_LENGTH),
-                place: packet.u32(field::OFFSET),
+                offset: packet.u32(field::OFFSET),
                 trace,
             },
             KIND_DATAGRAM if length > 0 && flags == 0 => {
@@ -222,11 +222,11 @@ impl Repr {
             Kind::Datagram { service, trace, reads_bundles } => {
                 (KIND_DATAGRAM, service.code(), u32::from(reads_bundles), trace)
             }
-            Kind::Data { service, sequence, is_first, is_last, message_length, place, trace } => {
+            Kind::Data { service, sequence, is_first, is_last, message_length, offset, trace } => {
                 bytes[field::FLAGS] =
                     u8::from(is_first) * FLAG_FIRST + u8::from(is_last) * FLAG_LAST;
                 bytes[field::MESSAGE_LENGTH].copy_from_slice(&message_length.to_le_bytes());
-                bytes[field::OFFSET].copy_from_slice(&place.to_le_bytes());
+                bytes[field::OFFSET].copy_from_slice(&offset.to_le_bytes());
                 (KIND_DATA, service.code(), sequence, trace)
             }
         };
@@ -271,7 +271,7 @@ mod tests {
                 is_first: true,
                 is_last: false,
                 message_length: 10_000,
-                place: 0,
+                offset: 0,
                 trace,
             },
         }

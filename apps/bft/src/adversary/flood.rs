@@ -8,14 +8,14 @@ use base::{Duration, Prng, limits};
 use bytes::Bytes;
 use crypto::Digest;
 
-use super::{Adversary, Said, encoded, made_up};
+use super::{Adversary, Outgoing, encoded, made_up};
 use crate::batch::Batch;
 use crate::message::{Message, Vote};
 use crate::numbers::{PhaseState, Sequence, ViewNumber};
 
 impl Adversary {
     /// The next message of a flood.
-    pub fn make_up(&mut self, to: usize, prng: &mut Prng) -> Said {
+    pub fn make_up(&mut self, to: usize, prng: &mut Prng) -> Outgoing {
         self.made_up += 1;
         let digest = Digest::of(&self.made_up.to_le_bytes());
         let (view, sequence) = (ViewNumber(prng.below(4)), Sequence(prng.below(1_000)));
@@ -41,7 +41,7 @@ impl Adversary {
             // A request of maximum size.
             _ => pre_prepare(vec![self.made_up as u8; limits::BFT_REQUEST_MAX_BYTES]),
         };
-        Said { from: self.slot, to, bytes: encoded(&message), late: Duration::ZERO }
+        Outgoing { from: self.slot, to, bytes: encoded(&message), late: Duration::ZERO }
     }
 
     /// A valid vote of this replica for something that was never proposed.

@@ -268,7 +268,7 @@ impl Keyspace {
         }
     }
 
-    /// Removes all keys. [`Keyspace::tidy`] then frees their memory in steps.
+    /// Removes all keys. [`Keyspace::reclaim`] then frees their memory in steps.
     pub fn clear(&mut self) {
         if let Some(Incomplete { item, .. }) = self.incomplete.take() {
             self.cells.release(item);

@@ -36,8 +36,8 @@ impl KvMachine {
         (self.settings.store_bytes / CELL_BYTES as u64).min(self.ceiling as u64) as usize
     }
 
-    /// Leaves this much memory to others, in place of the previous amount. [`tidy`](Self::tidy) returns it to
-    /// the heap. Entries wait if the data needs it.
+    /// Leaves this much memory to others, in place of the previous amount. [`reclaim`](Self::reclaim) returns
+    /// it to the heap. Entries wait if the data needs it.
     pub fn lend_memory(&mut self, bytes: usize) {
         self.keyspace.cells.lend(bytes.div_ceil(CELL_BYTES));
     }

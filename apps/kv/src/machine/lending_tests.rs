@@ -17,8 +17,8 @@ fn bench() -> Bench {
 
 fn settle(machine: &mut KvMachine) {
     let steps = (0..100_000).take_while(|_| {
-        machine.tidy();
-        machine.is_untidy()
+        machine.reclaim();
+        machine.can_reclaim()
     });
     assert!(steps.count() < 100_000, "it comes to rest");
 }
@@ -108,7 +108,7 @@ fn the_lower_of_ceiling_and_settings_limits_the_data() {
 enum Action {
     Write(String),
     Lend(usize),
-    Tidy(usize),
+    Reclaim(usize),
     Pin(u8),
     Unpin,
     Snapshot,
@@ -122,7 +122,7 @@ fn any_action() -> impl Strategy<Value = Action> {
         8 => (0..40u8, 1..40_000usize, 1..9u32).prop_map(set),
         5 => (0..40u8).prop_map(|key| Action::Write(format!("DEL k{key}"))),
         2 => (0..=MEMORY_BYTES).prop_map(Action::Lend),
-        6 => (1..12usize).prop_map(Action::Tidy),
+        6 => (1..12usize).prop_map(Action::Reclaim),
         1 => (0..40u8).prop_map(Action::Pin),
         1 => Just(Action::Unpin),
         2 => Just(Action::Snapshot),
@@ -147,7 +147,7 @@ proptest! {
                     prop_assert_eq!(lender.at(0, &line), other.at(0, &line));
                 }
                 Action::Lend(bytes) => lender.machine.lend_memory(bytes),
-                Action::Tidy(steps) => (0..steps).for_each(|_| lender.machine.tidy()),
+                Action::Reclaim(steps) => (0..steps).for_each(|_| lender.machine.reclaim()),
                 Action::Pin(key) if pinned.is_none() => {
                     let read = Read::Get(format!("k{key}").into());
                     pinned = Some((lender.machine.read(&read, 0), other.machine.read(&read, 0)));

@@ -79,9 +79,9 @@ fn filling_and_emptying_with_changing_sizes_changes_nothing() {
                 0 => drop(bench.at(0, "FLUSHALL")),
                 _ => (0..number).for_each(|number| drop(bench.at(0, &format!("DEL {number}")))),
             }
-            while bench.machine.is_untidy() {
+            while bench.machine.can_reclaim() {
                 assert!(bench.machine.can_apply(), "nobody has to wait");
-                bench.machine.tidy();
+                bench.machine.reclaim();
             }
             assert_eq!(bench.machine.memory_used_bytes(), 0);
         }

@@ -69,7 +69,7 @@ const DATA_MIN_BYTES: usize = limits::KV_FIRST_RELEASE_MAX_BYTES / CONTENT_BYTES
 /// Default amount of memory for data, in bytes.
 const MEMORY_DEFAULT_BYTES: usize = 32 << 20;
 const _: () = assert!(MEMORY_DEFAULT_BYTES > DATA_MIN_BYTES + RESERVE_BYTES);
-/// Approximate number of items that a call of [`KvMachine::tidy`] frees.
+/// Approximate number of items that a call of [`KvMachine::reclaim`] frees.
 const RECLAIM_ITEMS: usize = 64;
 
 /// A snapshot that was restored.
@@ -217,8 +217,8 @@ impl KvMachine {
         false
     }
 
-    /// Whether the next entry may be applied now. If not, memory is about to be freed by [`Self::tidy`], by
-    /// the snapshot in progress, or by sending replies; or a restore is in progress.
+    /// Whether the next entry may be applied now. If not, memory is about to be freed by [`Self::reclaim`],
+    /// by the snapshot in progress, or by sending replies; or a restore is in progress.
     pub fn can_apply(&self) -> bool {
         self.keyspace.has_room_for_entry() && self.restore.is_none()
     }
@@ -233,15 +233,15 @@ impl KvMachine {
         is_outgrown.then_some(RestoreError::TooLarge { bytes_max })
     }
 
-    /// Whether [`tidy`](Self::tidy) can free memory.
+    /// Whether [`reclaim`](Self::reclaim) can free memory.
     #[inline(always)]
-    pub fn is_untidy(&self) -> bool {
-        self.keyspace.is_untidy() || self.keyspace.has_loan_to_settle()
+    pub fn can_reclaim(&self) -> bool {
+        self.keyspace.can_reclaim() || self.keyspace.has_loan_to_settle()
     }
 
     /// Frees some memory that is no longer needed, with a bounded amount of work.
-    pub fn tidy(&mut self) {
-        self.keyspace.tidy(RECLAIM_ITEMS);
+    pub fn reclaim(&mut self) {
+        self.keyspace.reclaim(RECLAIM_ITEMS);
         if self.keyspace.has_loan_to_settle() {
             self.keyspace.settle_loan();
         }

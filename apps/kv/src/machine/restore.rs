@@ -421,8 +421,8 @@ impl KvMachine {
     /// If no restore is in progress.
     pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         // The memory of the old data is needed.
-        while self.keyspace.is_untidy() {
-            self.tidy();
+        while self.keyspace.can_reclaim() {
+            self.reclaim();
         }
         let restore = self.restore.as_mut().expect("a snapshot was begun");
         restore.take(bytes, &mut Some(&mut self.keyspace))

@@ -207,12 +207,12 @@ fn a_snapshot_outlives_the_data() {
         bench.at(1, "FLUSHALL");
         assert_eq!(bench.machine.len(), 0);
         bench.at(1, "SET new value");
-        bench.machine.tidy();
+        bench.machine.reclaim();
         bytes = [&bytes[..], &rest_of(&mut bench.machine, 100_000)].concat().into();
         let restored = restore(&bytes, 65_536).expect("a whole snapshot");
         assert_eq!((restored.len(), restored.digest()), (20, digest));
-        while bench.machine.is_untidy() {
-            bench.machine.tidy();
+        while bench.machine.can_reclaim() {
+            bench.machine.reclaim();
         }
         assert_eq!(bench.machine.memory_used_bytes(), bench.machine.memory_bytes());
     }
@@ -228,8 +228,8 @@ fn a_snapshot_that_is_given_up_leaves_nothing_behind() {
     assert!(bench.machine.memory_used_bytes() > bench.machine.memory_bytes(), "it was needed");
     bench.machine.abandon_snapshot();
     assert_eq!(bench.machine.snapshot_part(100), SnapshotPart::Lost);
-    while bench.machine.is_untidy() {
-        bench.machine.tidy();
+    while bench.machine.can_reclaim() {
+        bench.machine.reclaim();
         bench.machine.check_invariants();
     }
     assert_eq!(bench.machine.memory_used_bytes(), bench.machine.memory_bytes());
@@ -250,8 +250,8 @@ fn a_restore_that_ends_within_a_value_leaves_nothing_behind() {
         machine.check_invariants();
     }
     machine.abandon_restore();
-    while machine.is_untidy() {
-        machine.tidy();
+    while machine.can_reclaim() {
+        machine.reclaim();
         machine.check_invariants();
     }
     assert_eq!(machine.memory_used_bytes(), 0);

@@ -160,17 +160,17 @@ impl Keyspace {
         self.flushed.push(Flushed { table, bucket });
     }
 
-    /// Whether [`Keyspace::tidy`] can free memory.
-    pub fn is_untidy(&self) -> bool {
+    /// Whether [`Keyspace::reclaim`] can free memory.
+    pub fn can_reclaim(&self) -> bool {
         let walked = self.walk.as_ref().and_then(|walk| walk.flushed);
         let is_abandoned = self.walk.as_ref().is_some_and(|walk| walk.is_abandoned);
         is_abandoned || self.flushed.len() > usize::from(walked.is_some())
     }
 
     /// Frees about this many items that are no longer needed.
-    pub fn tidy(&mut self, items_max: usize) {
+    pub fn reclaim(&mut self, items_max: usize) {
         let mut left = items_max;
-        while left > 0 && self.is_untidy() {
+        while left > 0 && self.can_reclaim() {
             left -= 1;
             if self.walk.as_ref().is_some_and(|walk| walk.is_abandoned) {
                 self.advance_walk();

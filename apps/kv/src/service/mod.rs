@@ -370,18 +370,18 @@ impl KvService {
         self.machine.can_apply()
     }
 
-    /// Whether [`tidy`](Self::tidy) can free memory.
-    pub fn is_untidy(&self) -> bool {
-        self.machine.is_untidy()
+    /// Whether [`reclaim`](Self::reclaim) can free memory.
+    pub fn can_reclaim(&self) -> bool {
+        self.machine.can_reclaim()
     }
 
     /// Frees some memory that is no longer needed. Returns whether there is more.
-    pub fn tidy(&mut self) -> bool {
-        self.machine.tidy();
+    pub fn reclaim(&mut self) -> bool {
+        self.machine.reclaim();
         if self.machine.owes_memory_of_replies() {
             self.relieve();
         }
-        self.machine.is_untidy()
+        self.machine.can_reclaim()
     }
 
     /// The index of the last applied entry.

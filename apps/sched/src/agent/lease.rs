@@ -54,13 +54,11 @@ impl Lease {
         if let Some(leader) = leader {
             let usual = self.renewed.map_or(now, |renewed| renewed + RENEW_AFTER);
             let next = match self.asked {
-                Some((at, to, reign)) if (to, reign) == (leader, state.reign()) => {
-                    at + REPEAT_AFTER
-                }
+                Some((at, to, term)) if (to, term) == (leader, state.term()) => at + REPEAT_AFTER,
                 _ => now,
             };
             if outbox.is_due(usual.max(next), now) {
-                self.asked = Some((now, leader, state.reign()));
+                self.asked = Some((now, leader, state.term()));
                 outbox.send(leader, Message::Renew { session: self.session, sent: now.as_nanos() });
                 outbox.is_due(now + REPEAT_AFTER, now);
             }

@@ -25,7 +25,7 @@ pub(super) struct Consolidation {
     /// The number of nodes that were visited.
     visited: usize,
     /// Those replicas, and their nodes.
-    seats: Vec<Allocation>,
+    allocations: Vec<Allocation>,
     items: Vec<(Vector, Allowed)>,
     homes: Plan,
     search: Option<Search>,
@@ -39,12 +39,12 @@ pub(super) struct Consolidation {
 impl Consolidation {
     pub(super) fn new(state: &State) -> Consolidation {
         let (draft, rest) = (Draft::of(state), state.room().clone());
-        let (visited, seats, items, homes, search, slices, schedule) = Default::default();
+        let (visited, allocations, items, homes, search, slices, schedule) = Default::default();
         Consolidation {
             draft,
             rest,
             visited,
-            seats,
+            allocations,
             items,
             homes,
             search,
@@ -72,7 +72,7 @@ impl Consolidation {
             }
             let begin = || Schedule::new(&self.draft, &self.homes, search.best());
             let schedule = self.schedule.get_or_insert_with(begin);
-            match schedule.step(&self.seats, &self.items, &mut work) {
+            match schedule.step(&self.allocations, &self.items, &mut work) {
                 Some(()) if schedule.left.is_empty() => {
                     return Some(schedule.moves.drain(..).rev().collect());
                 }
@@ -91,8 +91,8 @@ impl Consolidation {
     fn visit(&mut self, state: &State, clock_ms: u64, work: &mut usize) {
         let (room, index) = (&self.draft.room, self.visited);
         let host = &room.hosts()[index];
-        (self.visited, *work) = (index + 1, *work + 1 + 4 * host.seats.len());
-        for allocation in host.seats.iter().filter(|_| host.is_open()) {
+        (self.visited, *work) = (index + 1, *work + 1 + 4 * host.allocations.len());
+        for allocation in host.allocations.iter().filter(|_| host.is_open()) {
             match Eligibility::of(state, allocation) {
                 Some(it) if it.strategy != SchedulingStrategy::BinPack => {}
                 Some(it) if it.settled_ms > clock_ms => {
@@ -103,7 +103,7 @@ impl Consolidation {
                         allowed(room, &allocation.id, &allocation.revision, host.key, work);
                     if !is_pinned(&allowed) {
                         self.rest.remove(host.key, &allocation.id);
-                        self.seats.push(allocation.clone());
+                        self.allocations.push(allocation.clone());
                         self.items.push((needs(&allocation.revision), allowed));
                         self.homes.push(Some(index as u16));
                     }
@@ -150,7 +150,7 @@ impl Schedule {
     /// Tries the next move. Returns `None` if there is no order, or the moves cost more than a node is worth.
     fn step(
         &mut self,
-        seats: &[Allocation],
+        allocations: &[Allocation],
         items: &[(Vector, Allowed)],
         work: &mut usize,
     ) -> Option<()> {
@@ -158,7 +158,7 @@ impl Schedule {
         let is_stuck = self.blocked >= self.left.len();
         (self.blocked < 2 * self.left.len()).then_some(())?;
         let mut journey = self.left.remove(0);
-        let (allocation, room) = (&seats[journey.item], &self.draft.room);
+        let (allocation, room) = (&allocations[journey.item], &self.draft.room);
         let may_wait_at = |node: NodeKey| {
             let allowed = items[journey.item].1.as_ref().zip(room.index_of(node));
             !journey.has_stepped_aside && allowed.is_none_or(|(allowed, index)| allowed[index])

@@ -128,7 +128,7 @@ impl Defragmenter {
             .any(|it| it.policy.strategy == SchedulingStrategy::BinPack && it.policy.is_movable)
             && let bound = nodes_bound(room)
             && bound + bound / SPARE_NODE_PER
-                < room.hosts().iter().filter(|it| !it.seats.is_empty()).count()
+                < room.hosts().iter().filter(|it| !it.allocations.is_empty()).count()
         {
             self.task = Task::Consolidating(Box::new(Consolidation::new(state)));
         } else if Mix::of(state.demand(), room).pressure >= PRESSURE_MIN {
@@ -149,7 +149,7 @@ impl Defragmenter {
         for (index, host) in hosts.enumerate().skip(first) {
             work += 4;
             let is_fragmented = host.is_open() && mix.waste(&room.free(host)) > GAIN_MIN;
-            while let Some(allocation) = host.seats.get(next).filter(|_| is_fragmented) {
+            while let Some(allocation) = host.allocations.get(next).filter(|_| is_fragmented) {
                 if work >= SLICE_WORK {
                     return None;
                 }
@@ -221,7 +221,7 @@ fn better_spot(
         (allowed(room, id, revision, from.key, work), siblings(from, &id.container));
     let is_allowed = |host: &Host| {
         let allowed = allowed.as_ref().zip(room.index_of(host.key));
-        !host.seats.is_empty()
+        !host.allocations.is_empty()
             && allowed.is_none_or(|(allowed, index)| allowed[index])
             && siblings(host, &id.container) < crowd
     };

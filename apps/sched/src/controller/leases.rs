@@ -28,7 +28,7 @@ struct Lease {
 
 #[derive(Debug)]
 pub(super) struct Leases {
-    reign: LogIndex,
+    term: LogIndex,
     leases: BTreeMap<NodeKey, Lease>,
     needs_read: bool,
     /// The reads without an outcome, and the latest one that has succeeded.
@@ -38,9 +38,9 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    pub(super) fn new(reign: LogIndex) -> Leases {
+    pub(super) fn new(term: LogIndex) -> Leases {
         let (leases, reads, expiries) = Default::default();
-        Leases { reign, leases, needs_read: false, reads, confirmed: Ticket(0), expiries }
+        Leases { term, leases, needs_read: false, reads, confirmed: Ticket(0), expiries }
     }
 
     pub(super) fn handle_renewal(
@@ -102,7 +102,7 @@ impl Leases {
         }
         if !sessions.is_empty() && self.expiries.is_ready(outbox, now) {
             outbox.counters.expiries += sessions.len() as u64;
-            self.expiries.propose(&Command::Expire { reign: self.reign, sessions }, now, outbox);
+            self.expiries.propose(&Command::Expire { term: self.term, sessions }, now, outbox);
         }
     }
 
@@ -110,7 +110,7 @@ impl Leases {
     fn follow_sessions(&mut self, state: &State, now: Instant) {
         self.leases.retain(|node, lease| state.has_session(*node, lease.session));
         for (&key, node) in state.nodes().iter().filter(|(_, node)| node.is_live) {
-            let is_hasty = Bug::NoWaitAfterLeaderChange.is_planted() && node.session < self.reign;
+            let is_hasty = Bug::NoWaitAfterLeaderChange.is_planted() && node.session < self.term;
             let deadline = if is_hasty { now } else { now + LEASE };
             let lease = Lease { session: node.session, deadline, waiting: VecDeque::new() };
             self.leases.entry(key).or_insert(lease);

@@ -43,14 +43,14 @@ pub(crate) struct Controller {
     claims: Proposer,
     /// The last term that this node has taken up. It is never resumed, because what it promised is
     /// forgotten.
-    reign: LogIndex,
+    term: LogIndex,
     office: Option<(Leases, Planner)>,
 }
 
 impl Controller {
     pub(crate) fn new(id: NodeKey, boot: u64, prng: Prng) -> Controller {
-        let (claims, reign) = Default::default();
-        Controller { id, boot, prng, is_leader: false, members: None, claims, reign, office: None }
+        let (claims, term) = Default::default();
+        Controller { id, boot, prng, is_leader: false, members: None, claims, term, office: None }
     }
 
     pub(crate) fn is_active(&self) -> bool {
@@ -107,12 +107,12 @@ impl Controller {
         if !self.is_leader {
             return;
         }
-        let latest = state.reign().map(|reign| reign.since).unwrap_or_default();
-        if latest != self.reign {
-            let is_own = state.reign().is_some_and(|it| (it.node, it.boot) == (self.id, self.boot));
+        let latest = state.term().map(|term| term.since).unwrap_or_default();
+        if latest != self.term {
+            let is_own = state.term().is_some_and(|it| (it.node, it.boot) == (self.id, self.boot));
             self.office = None;
-            if is_own && latest > self.reign {
-                self.reign = latest;
+            if is_own && latest > self.term {
+                self.term = latest;
                 self.office = Some((Leases::new(latest), Planner::new(latest, self.prng.fork())));
             }
         }

@@ -163,8 +163,8 @@ pub(crate) fn evacuate(state: &State, id: &ReplicaId, slice: &mut Slice) -> (Dep
         return done(Departure::Stops);
     };
     let departures =
-        host.seats.iter().filter(|allocation| allocation.role == Role::Departing).count();
-    slice.work += 1 + host.seats.len() / 16;
+        host.allocations.iter().filter(|allocation| allocation.role == Role::Departing).count();
+    slice.work += 1 + host.allocations.len() / 16;
     if replica.phase.is_dormant() {
         slice.stop(id, replica, None);
         return done(Departure::Stops);

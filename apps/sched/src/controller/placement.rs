@@ -163,7 +163,8 @@ impl<'a> Choice<'a> {
 
     /// Fills in the rank from its cheap parts to its dear ones, as long as the node can still win.
     fn consider(&mut self, host: &Host, free: &Load, penalty: u32, work: &mut usize) {
-        let opens_node = self.strategy == SchedulingStrategy::BinPack && host.seats.is_empty();
+        let opens_node =
+            self.strategy == SchedulingStrategy::BinPack && host.allocations.is_empty();
         let ignores_advice = self.advised != Some(host.key);
         let mut rank = Rank { penalty, ignores_advice, opens_node, ..Rank::default() };
         if self.strategy == SchedulingStrategy::BinPack {
@@ -201,8 +202,8 @@ impl<'a> Choice<'a> {
 
 /// The number of allocations that a container has on a node.
 pub(super) fn siblings(host: &Host, container: &Name) -> usize {
-    let first = host.seats.partition_point(|allocation| allocation.id.container < *container);
-    host.seats[first..]
+    let first = host.allocations.partition_point(|allocation| allocation.id.container < *container);
+    host.allocations[first..]
         .iter()
         .take_while(|allocation| allocation.id.container == *container)
         .count()

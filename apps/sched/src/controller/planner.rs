@@ -22,7 +22,7 @@ const MEND_GAP_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Planner {
-    reign: LogIndex,
+    term: LogIndex,
     prng: Prng,
     plans: Proposer,
     /// The index and the clock of the state, and when they were first seen.
@@ -41,10 +41,10 @@ pub(super) struct Planner {
 }
 
 impl Planner {
-    pub(super) fn new(reign: LogIndex, prng: Prng) -> Planner {
+    pub(super) fn new(term: LogIndex, prng: Prng) -> Planner {
         let (plans, seen, pass, next_slice) = Default::default();
         Planner {
-            reign,
+            term,
             prng,
             plans,
             seen,
@@ -90,7 +90,7 @@ impl Planner {
         } else {
             self.look_again();
             self.pace(outbox.counters.skipped_steps, steps.len(), now);
-            let plan = Command::Plan { reign: self.reign, view: state.index(), steps, is_atomic };
+            let plan = Command::Plan { term: self.term, view: state.index(), steps, is_atomic };
             self.plans.propose(&plan, now, outbox);
         }
     }
@@ -112,9 +112,9 @@ impl Planner {
                 outbox.counters.slices += 1;
             }
             if let Some(step) = self.defragmenter.advance(state, clock_ms) {
-                let (reign, view, steps) = (self.reign, state.index(), alloc::vec![step]);
+                let (term, view, steps) = (self.term, state.index(), alloc::vec![step]);
                 self.plans.propose(
-                    &Command::Plan { reign, view, steps, is_atomic: false },
+                    &Command::Plan { term, view, steps, is_atomic: false },
                     now,
                     outbox,
                 );

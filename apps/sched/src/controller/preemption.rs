@@ -187,9 +187,9 @@ impl<'a> Search<'a> {
         let taken = host.held.plus(&host.nominated).minus(&host.leaving);
         let mut site = Site { host, index, taken, victims: Vec::new() };
         if self.claimant.priority > 0 && !self.fits(host, &taken) {
-            self.slice.work += host.seats.len();
+            self.slice.work += host.allocations.len();
             site.victims = host
-                .seats
+                .allocations
                 .iter()
                 .filter_map(|allocation| self.victim(host.key, allocation))
                 .collect();

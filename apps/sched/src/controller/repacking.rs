@@ -204,7 +204,7 @@ pub(super) fn problem(room: &Capacity, items: &[(Vector, Allowed)]) -> Problem {
     let mut bins = Vec::new();
     for host in room.hosts() {
         let free = if host.is_open() { vector(&room.free(host)) } else { Vector::default() };
-        bins.push((free, !host.seats.is_empty()));
+        bins.push((free, !host.allocations.is_empty()));
     }
     Problem::new(items, &bins)
 }

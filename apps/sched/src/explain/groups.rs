@@ -52,8 +52,9 @@ pub fn group(state: &State, name: &str) -> Option<GroupStatus> {
 fn describe(state: &State, name: &Name, membership: &GroupMembers) -> GroupStatus {
     let (room, group) = (state.room(), &membership.group);
     let of_hosts = room.domains(group);
-    let seats = by_domain(room, membership, &of_hosts);
-    let mut is_listed: Vec<bool> = seats.iter().map(|seats| !seats.is_empty()).collect();
+    let allocations = by_domain(room, membership, &of_hosts);
+    let mut is_listed: Vec<bool> =
+        allocations.iter().map(|allocations| !allocations.is_empty()).collect();
     let request = membership
         .members
         .first()
@@ -65,10 +66,10 @@ fn describe(state: &State, name: &Name, membership: &GroupMembers) -> GroupStatu
     let domain = |index: usize| {
         let host = &room.hosts()[index];
         let label = group.domain.as_ref().and_then(|key| host.profile.label(key)).cloned();
-        Domain { label, node: host.key, members: seats[index].len() }
+        Domain { label, node: host.key, members: allocations[index].len() }
     };
     let domains: Vec<Domain> =
-        (0..seats.len()).filter(|index| is_listed[*index]).map(domain).collect();
+        (0..allocations.len()).filter(|index| is_listed[*index]).map(domain).collect();
     let counts = domains.iter().map(|domain| domain.members);
     let most = counts.clone().max().unwrap_or(0);
     let skew = most - counts.clone().min().unwrap_or(0);
@@ -82,7 +83,7 @@ fn describe(state: &State, name: &Name, membership: &GroupMembers) -> GroupStatu
             (counts.sum::<usize>() > most).then_some(Obstacle::Cluster)
         }
         Some(PlacementGroup::Partition { partitions }) => {
-            let mut pairs = seats.iter().flat_map(|seats| seats.windows(2));
+            let mut pairs = allocations.iter().flat_map(|allocations| allocations.windows(2));
             pairs
                 .any(|it| it[0].partition(partitions) != it[1].partition(partitions))
                 .then_some(Obstacle::Partition)
@@ -93,7 +94,7 @@ fn describe(state: &State, name: &Name, membership: &GroupMembers) -> GroupStatu
         let is_broken = |other: &Rc<GroupMembers>| {
             let theirs = by_domain(room, other, &of_hosts);
             let mut pairs =
-                seats.iter().zip(&theirs).map(|(own, it)| (!own.is_empty(), !it.is_empty()));
+                allocations.iter().zip(&theirs).map(|(own, it)| (!own.is_empty(), !it.is_empty()));
             match obstacle {
                 Obstacle::Apart => pairs.any(|(own, theirs)| own && theirs),
                 _ => {
@@ -123,13 +124,13 @@ fn by_domain<'a>(
     membership: &'a GroupMembers,
     of_hosts: &[usize],
 ) -> Vec<Vec<&'a Allocation>> {
-    let mut seats = alloc::vec![Vec::new(); of_hosts.len()];
+    let mut allocations = alloc::vec![Vec::new(); of_hosts.len()];
     for (node, allocation) in
         membership.members.iter().filter(|(_, allocation)| !allocation.role.is_leaving())
     {
         if let Some(index) = room.index_of(*node) {
-            seats[of_hosts[index]].push(allocation);
+            allocations[of_hosts[index]].push(allocation);
         }
     }
-    seats
+    allocations
 }

@@ -24,8 +24,9 @@ pub(crate) fn vector(load: &Load) -> Vector {
 pub(crate) fn nodes_bound(room: &Capacity) -> usize {
     let hosts = || room.hosts().iter().filter(|host| host.is_live);
     let bins: Vec<Vector> = hosts().map(|host| vector(&host.capacity)).collect();
-    let seats = hosts().flat_map(|host| &host.seats).filter(|allocation| counts(allocation));
-    let items: Vec<Vector> = seats.map(|allocation| vector(&allocation.load())).collect();
+    let allocations =
+        hosts().flat_map(|host| &host.allocations).filter(|allocation| counts(allocation));
+    let items: Vec<Vector> = allocations.map(|allocation| vector(&allocation.load())).collect();
     let by_groups = room.groups().values().map(|membership| by_rule(room, membership));
     let by_sums = (0..DIMENSIONS).map(|at| by_sum(&bins, &items, at));
     by_groups.chain(by_sums).fold(by_conflicts(&bins, &items), usize::max)
@@ -83,11 +84,11 @@ fn by_conflicts(bins: &[Vector], items: &[Vector]) -> usize {
 fn by_rule(room: &Capacity, GroupMembers { group, members }: &GroupMembers) -> usize {
     let staying =
         |allocation: &&Allocation| counts(allocation) && allocation.role != Role::Draining;
-    let seats = || members.iter().map(|(_, allocation)| allocation).filter(staying);
+    let allocations = || members.iter().map(|(_, allocation)| allocation).filter(staying);
     match group.rule.filter(|_| group.is_hard) {
         Some(PlacementGroup::Spread { max_skew, per_domain_max }) => {
-            let needed = |each: u16| seats().count().div_ceil(each.max(1).into());
-            let may_go_anywhere = seats().all(|allocation| {
+            let needed = |each: u16| allocations().count().div_ceil(each.max(1).into());
+            let may_go_anywhere = allocations().all(|allocation| {
                 let wanted = &allocation.revision.template.constraints;
                 wanted.labels.is_empty() && wanted.gpu_models.is_empty()
             });
@@ -100,7 +101,8 @@ fn by_rule(room: &Capacity, GroupMembers { group, members }: &GroupMembers) -> u
             by_skew.max(per_domain_max.map_or(0, needed))
         }
         Some(PlacementGroup::Partition { partitions }) => {
-            let mut taken: Vec<u64> = seats().map(|it| it.partition(partitions).into()).collect();
+            let mut taken: Vec<u64> =
+                allocations().map(|it| it.partition(partitions).into()).collect();
             taken.sort_unstable();
             taken.dedup();
             taken.len()

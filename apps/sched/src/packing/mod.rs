@@ -42,7 +42,7 @@ pub fn summary(state: &State) -> Summary {
         waste += mix.waste(&room.free(host));
         worth += mix.worth(&host.capacity);
     }
-    let nodes_used = room.hosts().iter().filter(|host| !host.seats.is_empty()).count();
+    let nodes_used = room.hosts().iter().filter(|host| !host.allocations.is_empty()).count();
     Summary {
         nodes_used,
         // More than that only follows from a rule that is broken at present.

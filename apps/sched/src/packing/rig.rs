@@ -170,9 +170,9 @@ impl Rig {
     }
 
     pub(super) fn place(&mut self, replica: ReplicaId, spot: Spot) {
-        let reign = self.state.reign().map_or(LogIndex(0), |reign| reign.since);
+        let term = self.state.term().map_or(LogIndex(0), |term| term.since);
         let steps = alloc::vec![Step::Place { replica, spot }];
-        let plan = Command::Plan { reign, view: self.state.index(), steps, is_atomic: false };
+        let plan = Command::Plan { term, view: self.state.index(), steps, is_atomic: false };
         assert!(self.must(&plan) == Effect::Planned { skipped: 0 }, "a placement was refused");
     }
 

@@ -81,14 +81,14 @@ pub struct Host {
     /// The disk space of the images that it keeps, or that its allocations need.
     pub image_bytes: u64,
     /// In the order of their replicas.
-    pub seats: Vec<Allocation>,
+    pub allocations: Vec<Allocation>,
     /// Those images in the order of their digests, each with the number of reasons to have it.
     images: Vec<(Digest, usize)>,
 }
 
 impl Host {
     pub(super) fn new(key: NodeKey, profile: Rc<Profile>) -> Host {
-        let (capacity, held, leaving, nominated, seats, images) = Default::default();
+        let (capacity, held, leaving, nominated, allocations, images) = Default::default();
         let (is_live, is_cordoned, image_bytes) = (false, false, 0);
         Host {
             key,
@@ -100,7 +100,7 @@ impl Host {
             leaving,
             nominated,
             image_bytes,
-            seats,
+            allocations,
             images,
         }
     }
@@ -117,7 +117,10 @@ impl Host {
 
     /// The allocation of a replica.
     pub fn allocation(&self, id: &ReplicaId) -> Option<&Allocation> {
-        Some(&self.seats[self.seats.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?])
+        Some(
+            &self.allocations
+                [self.allocations.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?],
+        )
     }
 
     pub(super) fn follow(&mut self, node: &Node, settings: &Settings) {
@@ -140,14 +143,16 @@ impl Host {
     pub(super) fn add(&mut self, allocation: &Allocation) {
         self.count(allocation, Load::plus);
         self.keep_image(allocation.revision.digest, allocation.revision.image_bytes);
-        self.seats
-            .insert(self.seats.partition_point(|it| it.id < allocation.id), allocation.clone());
+        self.allocations.insert(
+            self.allocations.partition_point(|it| it.id < allocation.id),
+            allocation.clone(),
+        );
     }
 
     pub(super) fn remove(&mut self, id: &ReplicaId) -> Option<Allocation> {
         let allocation = self
-            .seats
-            .remove(self.seats.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?);
+            .allocations
+            .remove(self.allocations.binary_search_by(|allocation| allocation.id.cmp(id)).ok()?);
         self.count(&allocation, Load::minus);
         self.release_image(&allocation.revision.digest, allocation.revision.image_bytes);
         Some(allocation)

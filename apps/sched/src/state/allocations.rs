@@ -52,7 +52,7 @@ impl State {
         let revision =
             self.containers.get(&id.container).and_then(|it| it.revision(replica.revision));
         let Some(revision) = revision else { return };
-        for (Spot { node, gpus }, epoch, role) in seats(replica) {
+        for (Spot { node, gpus }, epoch, role) in allocations(replica) {
             let Some(record) = self.nodes.get_mut(&node) else { continue };
             let list =
                 if role == Role::Arriving { &mut record.arrivals } else { &mut record.replicas };
@@ -72,7 +72,7 @@ impl State {
         self.count_member(id, replica, -1);
         self.usage.nominees -= usize::from(replica.phase == Phase::Nominated);
         self.usage.migrations -= usize::from(replica.migration.is_some());
-        for (Spot { node, .. }, epoch, _) in seats(replica) {
+        for (Spot { node, .. }, epoch, _) in allocations(replica) {
             let Some(record) = self.nodes.get_mut(&node) else { continue };
             record.replicas.remove(&epoch);
             record.arrivals.remove(&epoch);
@@ -87,9 +87,9 @@ impl State {
             return;
         }
         let hosts = self.room.hosts().iter().filter(|host| host.nominated != Default::default());
-        let seats =
-            hosts.flat_map(|host| host.seats.iter().map(|allocation| (host.key, allocation)));
-        let nominees = seats.filter(|(_, allocation)| allocation.role == Role::Nominated);
+        let allocations =
+            hosts.flat_map(|host| host.allocations.iter().map(|allocation| (host.key, allocation)));
+        let nominees = allocations.filter(|(_, allocation)| allocation.role == Role::Nominated);
         let nominees: Vec<(NodeKey, Allocation)> =
             nominees.map(|(key, it)| (key, it.clone())).collect();
         for (node, allocation) in nominees {
@@ -111,7 +111,7 @@ impl State {
 }
 
 /// The allocations of a replica: none, one, or two while it migrates.
-fn seats(replica: &Replica) -> impl Iterator<Item = (Spot, Epoch, Role)> {
+fn allocations(replica: &Replica) -> impl Iterator<Item = (Spot, Epoch, Role)> {
     let role = match replica.phase {
         Phase::Succeeded | Phase::Failed => None,
         Phase::Draining => Some(Role::Draining),

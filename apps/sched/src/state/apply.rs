@@ -61,8 +61,8 @@ impl State {
                 Ok(Effect::Updated)
             }
             Command::Lead { node, boot, previous } => self.lead(node, boot, previous),
-            Command::Expire { reign, sessions } => {
-                self.check_term(reign)?;
+            Command::Expire { term, sessions } => {
+                self.check_term(term)?;
                 for (node, session) in sessions {
                     if self.has_session(node, session) {
                         self.end_session(node);
@@ -70,8 +70,8 @@ impl State {
                 }
                 Ok(Effect::Updated)
             }
-            Command::Plan { reign, view, steps, is_atomic } => {
-                self.check_term(reign)?;
+            Command::Plan { term, view, steps, is_atomic } => {
+                self.check_term(term)?;
                 Refusal::conflict_unless(view < self.index, "the plan is ahead of the state")?;
                 let skipped = match is_atomic {
                     true => self.try_all(&steps, view).map_or(steps.len(), |()| 0),
@@ -83,8 +83,8 @@ impl State {
     }
 
     /// A proposal of a deposed leader is forwarded to the next one, so the log alone does not keep it out.
-    fn check_term(&self, reign: LogIndex) -> Result<(), Refusal> {
-        let is_current = self.reign.is_some_and(|current| current.since == reign);
+    fn check_term(&self, term: LogIndex) -> Result<(), Refusal> {
+        let is_current = self.term.is_some_and(|current| current.since == term);
         let is_obeyed = is_current || Bug::FormerLeaderObeyed.is_planted();
         Refusal::conflict_unless(is_obeyed, "the reign has ended")
     }

@@ -54,10 +54,10 @@ pub enum Command {
     /// Begins the term of a leader, if the last one is `previous` (0 for none).
     Lead { node: NodeKey, boot: u64, previous: LogIndex },
     /// Ends these sessions, whose leases have run out.
-    Expire { reign: LogIndex, sessions: Vec<(NodeKey, LogIndex)> },
+    Expire { term: LogIndex, sessions: Vec<(NodeKey, LogIndex)> },
     /// What the controller has decided from the state at index `view`. Steps that are out of date are
     /// skipped, and in an atomic plan all others with them.
-    Plan { reign: LogIndex, view: LogIndex, steps: Vec<Step>, is_atomic: bool },
+    Plan { term: LogIndex, view: LogIndex, steps: Vec<Step>, is_atomic: bool },
 }
 
 choice!(Command {
@@ -68,8 +68,8 @@ choice!(Command {
     4 => Join { node, boot, previous, profile },
     5 => Report { node, session, view, replicas, images },
     6 => Lead { node, boot, previous },
-    7 => Expire { reign, sessions },
-    8 => Plan { reign, view, steps, is_atomic },
+    7 => Expire { term, sessions },
+    8 => Plan { term, view, steps, is_atomic },
     9 => PutGroup { name, group },
     10 => DeleteGroup { name },
     11 => Configure { settings },

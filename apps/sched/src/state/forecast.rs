@@ -18,8 +18,8 @@ impl State {
 
     /// The same for a plan. Returns whether all steps were carried out.
     pub(crate) fn suppose_plan(&mut self, steps: Vec<Step>, is_atomic: bool) -> bool {
-        let Some(reign) = self.reign.map(|reign| reign.since) else { return false };
-        let plan = Command::Plan { reign, view: self.index, steps, is_atomic };
+        let Some(term) = self.term.map(|term| term.since) else { return false };
+        let plan = Command::Plan { term, view: self.index, steps, is_atomic };
         self.suppose(&plan) == Ok(Effect::Planned { skipped: 0 })
     }
 

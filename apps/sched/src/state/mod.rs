@@ -49,7 +49,7 @@ pub struct State {
     index: LogIndex,
     clock_ms: u64,
     last_epoch: Epoch,
-    reign: Option<ControllerTerm>,
+    term: Option<ControllerTerm>,
     nodes: BTreeMap<NodeKey, Node>,
     images: BTreeMap<Digest, Image>,
     image_names: BTreeMap<Name, ImageName>,
@@ -74,7 +74,7 @@ impl State {
             index: LogIndex(0),
             clock_ms: 0,
             last_epoch: Epoch(0),
-            reign: None,
+            term: None,
             nodes: BTreeMap::new(),
             images: BTreeMap::new(),
             image_names: BTreeMap::new(),
@@ -105,8 +105,8 @@ impl State {
     }
 
     /// Whose controller is obeyed.
-    pub fn reign(&self) -> Option<ControllerTerm> {
-        self.reign
+    pub fn term(&self) -> Option<ControllerTerm> {
+        self.term
     }
 
     /// The nodes that have joined, including those whose lease has expired.
@@ -162,7 +162,7 @@ impl State {
 
     /// How much memory replicas leave to the store on the node where that is least; `None` without replicas.
     pub fn store_bytes_max(&self) -> Option<u64> {
-        let hosts = self.room.hosts().iter().filter(|host| !host.seats.is_empty());
+        let hosts = self.room.hosts().iter().filter(|host| !host.allocations.is_empty());
         hosts.map(|host| host.capacity.minus(&host.held).amounts[MEMORY]).min()
     }
 

@@ -121,14 +121,14 @@ impl State {
             self.end_session(key);
             self.forget(key);
         }
-        self.reign = None;
+        self.term = None;
         self.history.clear();
     }
 
     pub(super) fn lead(&mut self, node: NodeKey, boot: u64, previous: LogIndex) -> Outcome {
-        let last = self.reign.map(|reign| reign.since).unwrap_or_default();
+        let last = self.term.map(|term| term.since).unwrap_or_default();
         Refusal::conflict_unless(last == previous, "another reign has begun since")?;
-        self.reign = Some(ControllerTerm { since: self.index, node, boot });
+        self.term = Some(ControllerTerm { since: self.index, node, boot });
         Ok(Effect::Updated)
     }
 }

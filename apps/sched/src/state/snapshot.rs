@@ -16,7 +16,7 @@ use crate::{Epoch, GpuSet, Name, NodeKey, ReplicaId};
 impl Codec for State {
     fn write(&self, writer: &mut Writer<'_>) {
         self.last_epoch.write(writer.log_index(self.index).u64(self.clock_ms));
-        self.reign.write(writer);
+        self.term.write(writer);
         self.nodes.write(writer);
         self.images.write(writer);
         self.image_names.write(writer);
@@ -33,7 +33,7 @@ impl Codec for State {
             index: reader.log_index()?,
             clock_ms: reader.u64()?,
             last_epoch: Codec::read(reader)?,
-            reign: Codec::read(reader)?,
+            term: Codec::read(reader)?,
             nodes: Codec::read(reader)?,
             images: Codec::read(reader)?,
             image_names: Codec::read(reader)?,
@@ -100,7 +100,7 @@ impl State {
     fn check_nodes_and_images(&self) -> Decoded<()> {
         ensure(self.nodes.len() <= self.capacities.nodes)?;
         ensure(self.images.len().max(self.image_names.len()) <= self.capacities.images)?;
-        ensure(self.reign.is_none_or(|reign| reign.since <= self.index))?;
+        ensure(self.term.is_none_or(|term| term.since <= self.index))?;
         ensure(
             self.nodes.values().all(|it| it.session <= self.index && it.profile.validate().is_ok()),
         )?;

@@ -219,7 +219,7 @@ fn a_migration_ends_with_a_session_or_with_its_program() {
         event(&mut bench);
         bench.conclude(2, epoch, Ending::Moved);
         assert_eq!((bench.state.history()[0].ending, &bench.nodes_of("web")[..]), (ending, nodes));
-        assert!(bench.state.room().host(NodeKey(2)).unwrap().seats.is_empty());
+        assert!(bench.state.room().host(NodeKey(2)).unwrap().allocations.is_empty());
         bench.state.check_invariants();
     }
 }

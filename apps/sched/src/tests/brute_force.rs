@@ -134,9 +134,9 @@ fn a_replica_is_placed_if_it_fits_and_each_node_says_its_first_failing_constrain
         match dice.0.below(6) {
             0 => bench.cordon(2, true),
             1 => {
-                let (reign, sessions) =
-                    (bench.state.reign().unwrap().since, vec![(NodeKey(2), bench.session(2))]);
-                bench.apply(&Command::Expire { reign, sessions }).unwrap();
+                let (term, sessions) =
+                    (bench.state.term().unwrap().since, vec![(NodeKey(2), bench.session(2))]);
+                bench.apply(&Command::Expire { term, sessions }).unwrap();
             }
             2 => _ = bench.migrate("a", 1, 2),
             3 => _ = bench.apply(&Command::DeleteContainer { name: name("b") }),

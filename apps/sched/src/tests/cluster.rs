@@ -72,8 +72,8 @@ impl Bench {
 
     /// Returns how many steps of an atomic plan were skipped.
     pub(super) fn plan_all(&mut self, steps: Vec<Step>) -> u16 {
-        let (reign, view) = (self.state.reign().unwrap().since, self.state.index());
-        match self.apply(&Command::Plan { reign, view, steps, is_atomic: true }) {
+        let (term, view) = (self.state.term().unwrap().since, self.state.index());
+        match self.apply(&Command::Plan { term, view, steps, is_atomic: true }) {
             Ok(Effect::Planned { skipped }) => skipped,
             other => panic!("{other:?}"),
         }

@@ -115,9 +115,9 @@ fn only_the_owner_ends_an_epoch_and_only_when_told_to() {
 #[test]
 fn commands_of_sessions_and_reigns_that_have_ended_are_refused() {
     let mut bench = updating();
-    let (node, session, reign) = (NodeKey(1), bench.session(1), bench.state.reign().unwrap().since);
+    let (node, session, term) = (NodeKey(1), bench.session(1), bench.state.term().unwrap().since);
     bench.join(1, PLENTY).unwrap();
-    bench.apply(&Command::Lead { node, boot: 2, previous: reign }).unwrap();
+    bench.apply(&Command::Lead { node, boot: 2, previous: term }).unwrap();
     let view = bench.state.index();
     for command in [
         Command::Join {
@@ -127,13 +127,13 @@ fn commands_of_sessions_and_reigns_that_have_ended_are_refused() {
             profile: crate::Profile::of(PLENTY).into(),
         },
         Command::Report { node, session, view, replicas: vec![], images: vec![] },
-        Command::Lead { node, boot: 1, previous: reign },
-        Command::Expire { reign, sessions: vec![(node, bench.session(1))] },
-        Command::Plan { reign, view, steps: vec![place("web", 1, 1)], is_atomic: false },
+        Command::Lead { node, boot: 1, previous: term },
+        Command::Expire { term, sessions: vec![(node, bench.session(1))] },
+        Command::Plan { term, view, steps: vec![place("web", 1, 1)], is_atomic: false },
     ] {
         bench.refused(|bench| bench.apply(&command));
     }
-    bench.apply(&Command::Expire { reign: view, sessions: vec![(node, session)] }).unwrap();
+    bench.apply(&Command::Expire { term: view, sessions: vec![(node, session)] }).unwrap();
     assert!(
         bench.state.nodes()[&node].is_live && bench.state.containers()["web"].replicas.is_empty()
     );

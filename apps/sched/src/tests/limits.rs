@@ -132,7 +132,7 @@ fn the_room_that_is_set_aside_is_that_of_the_largest_records() {
     let sizes = [encoded_bytes(&Migration { to, epoch, reason }), encoded_bytes(&past)];
     assert_eq!(sizes, [MIGRATION_BYTES, MOVE_BYTES]);
     let sizes = [
-        empty + encoded_bytes(&state.reign().unwrap()),
+        empty + encoded_bytes(&state.term().unwrap()),
         encoded_bytes(&(NodeKey(1), Node { profile, ..state.nodes()[&NodeKey(1)].clone() })),
         encoded_bytes(&(digest(1), state.images()[&digest(1)].clone())) - HOLDING_BYTES,
         encoded_bytes(&(name(&long_name(1)), entry)),
@@ -172,7 +172,7 @@ fn sizes_of_images_are_limited() {
 fn batches_are_limited_and_the_largest_fits_a_command() {
     let plan = |count| {
         let steps = vec![place(&long_name(1), 1, 1); count];
-        Command::Plan { reign: LogIndex(1), view: LogIndex(1), steps, is_atomic: false }.encode()
+        Command::Plan { term: LogIndex(1), view: LogIndex(1), steps, is_atomic: false }.encode()
     };
     let counts = [SCHED_BATCH_MAX, SCHED_BATCH_MAX + 1, 100 * SCHED_BATCH_MAX];
     assert_eq!(counts.map(|count| Command::decode(&plan(count)).is_ok()), [true, false, false]);

@@ -111,8 +111,8 @@ impl Bench {
 
     /// Returns how many steps were skipped.
     fn plan_from(&mut self, view: LogIndex, steps: Vec<Step>) -> u16 {
-        let reign = self.state.reign().unwrap().since;
-        match self.apply(&Command::Plan { reign, view, steps, is_atomic: false }) {
+        let term = self.state.term().unwrap().since;
+        match self.apply(&Command::Plan { term, view, steps, is_atomic: false }) {
             Ok(Effect::Planned { skipped }) => skipped,
             other => panic!("{other:?}"),
         }

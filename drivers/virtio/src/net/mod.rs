@@ -63,7 +63,7 @@ pub use netio::{
 pub use nic::{MultiQueueConfig, MultiQueueNet, PAIRS_MAX, Spreading, Started};
 pub use nic_pair::NicPair;
 use offloads::Agreement;
-pub use offloads::{CardOffloads, OffloadCounts, Received};
+pub use offloads::{NicOffloads, OffloadCounts, Received};
 use pair::{Kick, QueuePair};
 use receive::Receiver;
 use transmit::Transmitter;
@@ -161,8 +161,8 @@ impl<T: Transport> VirtioNet<T> {
     }
 
     /// The offloads: offered, negotiated and used.
-    pub fn offloads(&self) -> CardOffloads {
-        CardOffloads {
+    pub fn offloads(&self) -> NicOffloads {
+        NicOffloads {
             offered: offloads::set_of(self.device.offered()),
             negotiated: offloads::set_of(self.device.features()),
             used: self.pair.used(),

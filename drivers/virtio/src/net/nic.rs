@@ -12,7 +12,7 @@ use pool::{Pool, Region};
 use super::configuration::{self, LinkState, MacAddress, NetConfig};
 use super::control::{ControlQueue, Rss};
 use super::nic_pair::{Bells, NicPair};
-use super::offloads::{self, Agreement, CardOffloads};
+use super::offloads::{self, Agreement, NicOffloads};
 use super::pair::{QueuePair, receive_queue};
 use super::receive::Receiver;
 use super::transmit::Transmitter;
@@ -171,11 +171,11 @@ impl<T: Doorbells> MultiQueueNet<T> {
     }
 
     /// The offered and negotiated offloads; the counters are in each pair.
-    pub fn offloads(&self) -> CardOffloads {
-        CardOffloads {
+    pub fn offloads(&self) -> NicOffloads {
+        NicOffloads {
             offered: offloads::set_of(self.device.offered()),
             negotiated: offloads::set_of(self.device.features()),
-            ..CardOffloads::default()
+            ..NicOffloads::default()
         }
     }
 

@@ -1,6 +1,6 @@
 //! Offloads: maps the feature bits of the standard (Virtio 1.3, section 5.1.3) to the types of `netio`.
 
-pub use netio::{CardOffloads, OffloadCounts};
+pub use netio::{NicOffloads, OffloadCounts};
 use netio::{OffloadSet, SegmentKind, Segmentation, TransmitOffload};
 use pool::FrameChain;
 

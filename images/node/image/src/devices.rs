@@ -24,9 +24,9 @@ const BATCH_WRITES: u16 = 4;
 
 /// The devices of a node. All use the same transport: PCI, or MMIO on machines without a PCI bus.
 pub struct Devices<T: Transport> {
-    /// The card on the cluster network.
+    /// The NIC on the cluster network.
     pub cluster: VirtioNet<T>,
-    /// The card on the clients' network, if there is one.
+    /// The NIC on the clients' network, if there is one.
     pub outside: Option<VirtioNet<T>>,
     /// The disk.
     pub disk: VirtioBlk<T>,
@@ -40,7 +40,7 @@ pub enum DeviceError {
     Twice(&'static str),
     /// A device cannot be used.
     Unusable(&'static str, InitError),
-    /// A card whose MAC address does not identify its network.
+    /// A NIC whose MAC address does not identify its network.
     Stranger(virtio::net::MacAddress),
     /// A device could not be set up.
     Unready(DiscoveryError),
@@ -119,15 +119,15 @@ impl<'a, T: Transport> Finder<'a, T> {
 
     fn take(&mut self, kind: DeviceType, transport: T) -> Result<(), DeviceError> {
         match kind {
-            DeviceType::Network => self.take_card(transport),
+            DeviceType::Network => self.take_nic(transport),
             DeviceType::Block => self.take_disk(transport),
             // Other devices are ignored.
             _ => Ok(()),
         }
     }
 
-    fn take_card(&mut self, transport: T) -> Result<(), DeviceError> {
-        let kind = card_kind(&transport);
+    fn take_nic(&mut self, transport: T) -> Result<(), DeviceError> {
+        let kind = nic_kind(&transport);
         let (name, index, queue_size_max, receive_buffers) = match kind {
             Some(MAC_CLUSTER) => {
                 let size = self.settings.ring_size;
@@ -137,18 +137,18 @@ impl<'a, T: Transport> Finder<'a, T> {
         };
         let config = NetConfig { queue_size_max, receive_buffers, ..NetConfig::default() };
         let arena = &mut *self.arena;
-        let card = VirtioNet::new(transport, config, self.packets.clone(), |bytes| {
+        let nic = VirtioNet::new(transport, config, self.packets.clone(), |bytes| {
             devices::cut(arena, bytes)
         })
         .map_err(|error| DeviceError::Unusable(name, error))?;
         // Informational only, so errors on the serial port are ignored.
-        let (rings, offloads) = (card.ring_format(), card.offloads());
+        let (rings, offloads) = (nic.ring_format(), nic.offloads());
         let _ = writeln!(Serial::new(), "coterie: {name}: {rings} rings, {offloads}");
-        let [first, second, kind, ..] = card.mac().0;
+        let [first, second, kind, ..] = nic.mac().0;
         if [first, second] != MAC_PREFIX || kind > MAC_OUTSIDE {
-            return Err(DeviceError::Stranger(card.mac()));
+            return Err(DeviceError::Stranger(nic.mac()));
         }
-        match index.replace(card) {
+        match index.replace(nic) {
             None => Ok(()),
             Some(_) => Err(DeviceError::Twice(name)),
         }
@@ -181,7 +181,7 @@ impl<'a, T: Transport> Finder<'a, T> {
     }
 }
 
-/// The byte of the MAC address that identifies the card's network, read from the configuration space.
-fn card_kind<T: Transport>(transport: &T) -> Option<u8> {
+/// The byte of the MAC address that identifies the NIC's network, read from the configuration space.
+fn nic_kind<T: Transport>(transport: &T) -> Option<u8> {
     transport.read_config_space::<u8>(2).ok()
 }

@@ -7,7 +7,7 @@ use core::mem::ManuallyDrop;
 use base::limits::{CLUSTER_NODES_MAX, CLUSTER_TRANSMIT_FRAMES_MAX, OUTSIDE_TRANSMIT_FRAMES_MAX};
 use base::{Duration, Instant};
 use block::{BlockDevice, BlockRequest};
-use node::{Card, CardReport, MachineReport, Node, Output, Stop};
+use node::{MachineReport, Nic, NicReport, Node, Output, Stop};
 use platform::clock::{self, Clock};
 use platform::idle::Idle;
 use platform::interrupts;
@@ -20,7 +20,7 @@ use crate::devices::Devices;
 use crate::moment::Moment;
 use crate::terminal::Terminal;
 
-/// Maximum number of frames received from a card per iteration.
+/// Maximum number of frames received from a NIC per iteration.
 const BURST: usize = 32;
 /// The same for frames of other nodes. It is never reduced: on a busy host every iteration is long, and a
 /// leader that reads fewer answers per iteration than it sends heartbeats falls further and further behind.
@@ -30,7 +30,7 @@ const PEER_FRAMES_MAX: usize = 4 * CLUSTER_NODES_MAX;
 const ITERATION_MAX: Duration = Duration::from_millis(10);
 /// The time is checked after this many outputs.
 const OUTPUTS_PER_CHECK: usize = 32;
-/// Interval at which devices are checked for faults, and cards for the state of their link, if they do not
+/// Interval at which devices are checked for faults, and NICs for the state of their link, if they do not
 /// signal changes themselves.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The check may wait this long for another reason to wake up.
@@ -89,7 +89,7 @@ pub fn run<T: Transport>(
         let has_console_work = terminal.send(&mut node);
         let took = clock.now().since(began);
         burst = if took > ITERATION_MAX { (burst / 2).max(1) } else { (burst * 2).min(BURST) };
-        node.handle_turn((received + sent) as u64, took);
+        node.handle_iteration((received + sent) as u64, took);
         if now >= check_at || changes != interrupts::changes() || is_changed(&devices) {
             check_at = now + CHECK_EVERY;
             changes = interrupts::changes();
@@ -97,7 +97,7 @@ pub fn run<T: Transport>(
                 return stop;
             }
             tell_of_machine(&mut node);
-            tell_of_cards(&mut node, &devices, now);
+            tell_of_nics(&mut node, &devices, now);
             if turns > BUSY_ITERATIONS {
                 memory::flush_translations();
             }
@@ -137,7 +137,7 @@ fn rest<T: Transport>(devices: &mut Devices<T>, idle: &mut Idle, deadline: Optio
     disarm(devices);
 }
 
-/// Processes new input, with about `burst` frames of clients from each card. Returns the number of frames.
+/// Processes new input, with about `burst` frames of clients from each NIC. Returns the number of frames.
 fn take_input<T: Transport>(
     node: &mut Node,
     devices: &mut Devices<T>,
@@ -145,15 +145,15 @@ fn take_input<T: Transport>(
     burst: usize,
     moment: &mut Moment,
 ) -> usize {
-    let mut receive = |node: &mut Node, name, card: &mut VirtioNet<T>| {
-        card.receive_burst(burst, |frame| {
+    let mut receive = |node: &mut Node, name, nic: &mut VirtioNet<T>| {
+        nic.receive_burst(burst, |frame| {
             let now = moment.of_input(node);
             node.handle_frame(name, frame, now);
         })
     };
     let (before, mut frames) = (node.frames_from_peers(), 0);
     loop {
-        let received = receive(node, Card::Cluster, &mut devices.cluster);
+        let received = receive(node, Nic::Cluster, &mut devices.cluster);
         frames += received;
         let of_peers = node.frames_from_peers().saturating_sub(before) as usize;
         if received < burst || frames >= of_peers + burst || of_peers >= PEER_FRAMES_MAX {
@@ -161,7 +161,7 @@ fn take_input<T: Transport>(
         }
     }
     if let Some(outside) = &mut devices.outside {
-        frames += receive(node, Card::Outside, outside);
+        frames += receive(node, Nic::Outside, outside);
     }
     while let Some(completion) = devices.disk.poll() {
         node.handle_completion(completion, moment.now);
@@ -172,7 +172,7 @@ fn take_input<T: Transport>(
     if !typed.is_empty() {
         // The input may be a command that shows these statistics.
         tell_of_machine(node);
-        tell_of_cards(node, devices, now);
+        tell_of_nics(node, devices, now);
         node.handle_console(typed, now);
     }
     frames
@@ -191,8 +191,8 @@ fn take_output(
     loop {
         let output = if is_cut_short { node.next_output(now) } else { node.poll_output(now) };
         match output? {
-            Output::Transmit(Card::Cluster, frame) => waiting.cluster.push_back(frame),
-            Output::Transmit(Card::Outside, frame) => waiting.outside.push_back(frame),
+            Output::Transmit(Nic::Cluster, frame) => waiting.cluster.push_back(frame),
+            Output::Transmit(Nic::Outside, frame) => waiting.outside.push_back(frame),
             Output::Disk(request) => waiting.disk.push_back(request),
             Output::Console(bytes) => terminal.queue(&bytes),
             // Only the simulator makes such requests.
@@ -204,18 +204,18 @@ fn take_output(
     }
 }
 
-/// Tells the node how many frames each card accepts now. Buffers of sent frames are reclaimed first, before
+/// Tells the node how many frames each NIC accepts now. Buffers of sent frames are reclaimed first, before
 /// the pool runs out.
 fn tell_room<T: Transport>(node: &mut Node, devices: &mut Devices<T>, waiting: &Waiting) {
-    let mut tell = |name, card: &mut VirtioNet<T>, frames_max: usize, waiting: usize| {
-        card.reclaim();
-        let taken = usize::from(card.in_flight()) + waiting;
+    let mut tell = |name, nic: &mut VirtioNet<T>, frames_max: usize, waiting: usize| {
+        nic.reclaim();
+        let taken = usize::from(nic.in_flight()) + waiting;
         node.handle_room(name, frames_max.saturating_sub(taken));
     };
     let waits = waiting.cluster.len();
-    tell(Card::Cluster, &mut devices.cluster, CLUSTER_TRANSMIT_FRAMES_MAX, waits);
+    tell(Nic::Cluster, &mut devices.cluster, CLUSTER_TRANSMIT_FRAMES_MAX, waits);
     if let Some(outside) = &mut devices.outside {
-        tell(Card::Outside, outside, OUTSIDE_TRANSMIT_FRAMES_MAX, waiting.outside.len());
+        tell(Nic::Outside, outside, OUTSIDE_TRANSMIT_FRAMES_MAX, waiting.outside.len());
     }
 }
 
@@ -232,14 +232,12 @@ fn tell_of_machine(node: &mut Node) {
 }
 
 #[optimize(size)]
-fn tell_of_cards<T: Transport>(node: &mut Node, devices: &Devices<T>, now: Instant) {
-    let report = |card: &VirtioNet<T>| CardReport {
-        statistics: card.statistics(),
-        offloads: card.offloads(),
-    };
-    node.handle_card(Card::Cluster, report(&devices.cluster), now);
+fn tell_of_nics<T: Transport>(node: &mut Node, devices: &Devices<T>, now: Instant) {
+    let report =
+        |nic: &VirtioNet<T>| NicReport { statistics: nic.statistics(), offloads: nic.offloads() };
+    node.handle_nic(Nic::Cluster, report(&devices.cluster), now);
     if let Some(outside) = &devices.outside {
-        node.handle_card(Card::Outside, report(outside), now);
+        node.handle_nic(Nic::Outside, report(outside), now);
     }
 }
 
@@ -251,21 +249,21 @@ fn give_output<T: Transport>(
 ) -> usize {
     devices.disk.submit_burst(&mut waiting.disk);
     let mut sent =
-        send(&mut devices.cluster, &mut waiting.cluster, node.is_congested(Card::Cluster));
+        send(&mut devices.cluster, &mut waiting.cluster, node.is_congested(Nic::Cluster));
     if let Some(outside) = &mut devices.outside {
-        sent += send(outside, &mut waiting.outside, node.is_congested(Card::Outside));
+        sent += send(outside, &mut waiting.outside, node.is_congested(Nic::Outside));
     }
     sent
 }
 
 fn send<T: Transport>(
-    card: &mut VirtioNet<T>,
+    nic: &mut VirtioNet<T>,
     frames: &mut VecDeque<Frame>,
     is_congested: bool,
 ) -> usize {
-    let sent = if frames.is_empty() { 0 } else { card.send_burst(frames) };
+    let sent = if frames.is_empty() { 0 } else { nic.send_burst(frames) };
     if is_congested {
-        card.await_departures();
+        nic.await_departures();
     }
     sent
 }
@@ -292,7 +290,7 @@ fn disarm<T: Transport>(devices: &mut Devices<T>) {
     devices.disk.disarm_interrupts();
 }
 
-/// Whether a card has signalled a change by its configuration interrupt.
+/// Whether a NIC has signalled a change by its configuration interrupt.
 fn is_changed<T: Transport>(devices: &Devices<T>) -> bool {
     devices.cluster.is_changed() || devices.outside.as_ref().is_some_and(VirtioNet::is_changed)
 }
@@ -305,8 +303,8 @@ fn check<T: Transport>(devices: &mut Devices<T>) -> Option<Stop> {
     }
     devices.disk.check_device();
     let outside = devices.outside.as_ref().and_then(VirtioNet::fault);
-    let card = devices.cluster.fault().or(outside);
-    let card = card.map(|fault| Stop::Device(alloc::format!("a network card failed: {fault}")));
+    let nic = devices.cluster.fault().or(outside);
+    let nic = nic.map(|fault| Stop::Device(alloc::format!("a network card failed: {fault}")));
     let disk = devices.disk.fault();
-    disk.map(|fault| Stop::Device(alloc::format!("the disk failed: {fault}"))).or(card)
+    disk.map(|fault| Stop::Device(alloc::format!("the disk failed: {fault}"))).or(nic)
 }

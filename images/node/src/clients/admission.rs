@@ -40,7 +40,7 @@ impl Clients {
         self.stacks.iter().map(|(_, stack)| stack.other_connections()).sum()
     }
 
-    /// The connections on all cards.
+    /// The connections on all NICs.
     fn usage(&self) -> Capacity {
         self.stacks.iter().fold(Capacity::default(), |sum, (_, stack)| Capacity {
             connections: sum.connections + stack.usage().connections,
@@ -96,8 +96,8 @@ impl Clients {
     }
 
     /// Tells a client in its protocol that there are too many.
-    fn reject(&mut self, (card, id): ConnectionKey, port: u16) {
-        let Some(stack) = stack_mut(&mut self.stacks, card) else { return };
+    fn reject(&mut self, (nic, id): ConnectionKey, port: u16) {
+        let Some(stack) = stack_mut(&mut self.stacks, nic) else { return };
         self.rejected += 1;
         match port {
             RESP_PORT => stack.send(id, b"-ERR max number of clients reached\r\n"),

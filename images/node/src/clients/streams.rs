@@ -6,7 +6,7 @@ use base::Instant;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
 use service::{
-    Card, Carrier, Definition, ErrorCode, Event, Outcome, ServiceError, Stream, StreamId,
+    Carrier, Definition, ErrorCode, Event, Nic, Outcome, ServiceError, Stream, StreamId,
     StreamNews, Streams, Ticket,
 };
 
@@ -49,14 +49,13 @@ impl Clients {
         {
             return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));
         }
-        let card = if is_on_cluster(to.ip()) { Card::Cluster } else { Card::Outside };
-        let stack = stack_mut(&mut self.stacks, card).ok_or(ConnectError::Unreachable)?;
+        let nic = if is_on_cluster(to.ip()) { Nic::Cluster } else { Nic::Outside };
+        let stack = stack_mut(&mut self.stacks, nic).ok_or(ConnectError::Unreachable)?;
         let id = stack.connect(to)?;
-        let opening = Some(ticket(StreamId(card, id)));
-        self.connections
-            .insert((card, id), Client::Service { service, opening, is_outgoing: true });
+        let opening = Some(ticket(StreamId(nic, id)));
+        self.connections.insert((nic, id), Client::Service { service, opening, is_outgoing: true });
         self.outgoing += 1;
-        Ok(StreamId(card, id))
+        Ok(StreamId(nic, id))
     }
 
     /// Sets the ports of a service beyond those of its definition.
@@ -103,8 +102,8 @@ impl Clients {
     /// Lets services handle the news of their connections.
     pub(crate) fn serve_streams(&mut self, services: &mut Services, now: Instant) {
         if !self.stream_news.is_empty() {
-            for ((card, id), service, news) in core::mem::take(&mut self.stream_news) {
-                tell(services, service, self.stream(StreamId(card, id)), news, now);
+            for ((nic, id), service, news) in core::mem::take(&mut self.stream_news) {
+                tell(services, service, self.stream(StreamId(nic, id)), news, now);
             }
             self.stacks.iter_mut().for_each(|(_, stack)| stack.flush(now));
         }
@@ -143,8 +142,8 @@ struct Lent<'a> {
 }
 
 impl Lent<'_> {
-    fn stack(&self, StreamId(card, _): StreamId) -> &HostStack {
-        self.clients.stack(card).expect("the card of a connection exists")
+    fn stack(&self, StreamId(nic, _): StreamId) -> &HostStack {
+        self.clients.stack(nic).expect("the card of a connection exists")
     }
 }
 

@@ -14,7 +14,7 @@ const _: () = assert!(FRONT_BYTES * (CLIENTS_PER_OUTGOING + 1) > CONNECTION_BYTE
 /// Memory for this many new connections is kept free, because taking buffers back takes a few iterations.
 const HEADROOM: usize = 128;
 
-/// The limits for the connections on all cards. Memory that connections leave is used for larger buffers.
+/// The limits for the connections on all NICs. Memory that connections leave is used for larger buffers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ConnectionBudget {
     /// Maximum number of clients that are served.

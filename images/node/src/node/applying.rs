@@ -63,9 +63,9 @@ impl Node {
 
     /// Does a bounded amount of work on the state.
     pub(super) fn advance_state(&mut self, now: Instant) {
-        let is_untidy = self.state.tidy();
+        let can_reclaim = self.state.reclaim();
         // The memory of the previous state is freed first.
-        if !is_untidy
+        if !can_reclaim
             && self.can_restore()
             && let Some((bytes, then)) = self.incoming.parts.pop_front()
         {
@@ -129,7 +129,10 @@ impl Node {
     pub(super) fn has_state_to_advance(&self) -> bool {
         let is_waiting = !self.incoming.entries.is_empty();
         self.can_restore()
-            || self.state.serving().is_some_and(|kv| kv.is_untidy() || is_waiting && kv.can_apply())
+            || self
+                .state
+                .serving()
+                .is_some_and(|kv| kv.can_reclaim() || is_waiting && kv.can_apply())
     }
 
     /// Applies some of the committed entries, as long as there is enough memory.

@@ -8,7 +8,7 @@ use kv::command::ServiceCommand;
 use kv::service::{ClientMemory, Config, Output as StoreOutput, Proposal, ProposalError};
 use raft::{NamedCommand, ProposeError};
 use replica::LogOutput;
-use replica::admission::Permit;
+use replica::admission::AdmissionState;
 use service::{Event, Request, Stop};
 use sessions::ClockMessage;
 
@@ -122,9 +122,11 @@ impl Node {
                     kv.handle_read_failed(context, now);
                 }
             }
-            LogOutput::Permit(Permit::Denied) => self.services.broadcast(&|| Event::Rejected, now),
-            LogOutput::Permit(permit) => {
-                self.services.broadcast(&|| Event::Admitted(permit == Permit::Granted), now)
+            LogOutput::AdmissionState(AdmissionState::Denied) => {
+                self.services.broadcast(&|| Event::Rejected, now)
+            }
+            LogOutput::AdmissionState(permit) => {
+                self.services.broadcast(&|| Event::Admitted(permit == AdmissionState::Granted), now)
             }
             LogOutput::LeaderChanged => {
                 self.clients.watchers().hurry(now);

@@ -37,7 +37,7 @@ impl Node {
         if let Some(output) = self.outputs.pop_front() {
             return Some(output);
         }
-        let (card, frame) = self.traffic.poll_transmit(now)?;
+        let (nic, frame) = self.traffic.poll_transmit(now)?;
         if let Some((peer, since)) = self.traffic.take_delay() {
             self.probe.get().frame_delayed(peer, since);
         }
@@ -45,7 +45,7 @@ impl Node {
         if self.clients.are_short_of_room() {
             self.pending = Pending::Anything;
         }
-        Some(Output::Transmit(card, frame))
+        Some(Output::Transmit(nic, frame))
     }
 
     /// Lets only the replica work. Returns false if the rest of the node is concerned.

@@ -2,7 +2,7 @@
 
 use base::Instant;
 use bytes::Bytes;
-use service::Card;
+use service::Nic;
 use trace::SpanHandle;
 
 use super::Node;
@@ -54,7 +54,7 @@ impl Node {
             && let Some(mut frame) = self.about.packets.allocate_frame()
         {
             frame.append(request.len()).copy_from_slice(&request);
-            self.traffic.send_of_stack(Card::Cluster, frame, now);
+            self.traffic.send_of_stack(Nic::Cluster, frame, now);
         }
     }
 

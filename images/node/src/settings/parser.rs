@@ -7,7 +7,7 @@ use core::str::FromStr;
 use base::{ClusterId, Duration, NodeId, limits};
 use netio::ZeroCopyPath;
 use replica::Beginning;
-use replica::admission::PATIENCE;
+use replica::admission::ADMISSION_TIMEOUT;
 use service::Offer;
 use telemetry::{Collector, Sampling, Tracing};
 use trace::otlp::Encoding;
@@ -71,7 +71,7 @@ impl Settings {
             ring_size: limits::RING_SIZE,
             mtu: Settings::MTU_MAX,
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
-            patience: PATIENCE,
+            admission_timeout: ADMISSION_TIMEOUT,
             holds_formats: false,
             wall_ms: 0,
             tracing: Tracing::default(),
@@ -122,7 +122,7 @@ impl Settings {
             }
             "coterie.admission_ms" => {
                 let ms: u32 = parse(value, "a number of milliseconds")?;
-                self.patience = Duration::from_millis(ms.into());
+                self.admission_timeout = Duration::from_millis(ms.into());
             }
             "coterie.wall_ms" => {
                 self.wall_ms = parse(value, "a number of milliseconds since 1970")?

@@ -4,7 +4,7 @@ use base::{Duration, Instant, NodeId};
 use net::addresses::{CLUSTER_PREFIX, cluster_ip, cluster_mac, node_of_mac};
 use net::host::{Capacity, Config, ConnectionId, HostStack};
 use pool::{Frame, PAGE_BYTES, Pool};
-use service::Card;
+use service::Nic;
 use service::testing::{Disk, id};
 
 use crate::hardware::Hardware;
@@ -155,7 +155,7 @@ impl World {
                         if is_first
                             && self.is_mute
                             && !frame.starts_with(&cluster_mac(id(2)).0) => {}
-                    Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
+                    Output::Transmit(Nic::Cluster, frame) => frames.push(frame.to_vec()),
                     _ => {}
                 }
             }
@@ -165,9 +165,9 @@ impl World {
         self.machine.set_room(|_| 32);
         self.machine.flush(self.now);
         while let Some(frame) = self.machine.poll_transmit() {
-            self.node.handle_frame(Card::Cluster, self.copy(&frame), self.now);
+            self.node.handle_frame(Nic::Cluster, self.copy(&frame), self.now);
         }
-        self.node.handle_turn(1, Duration::from_micros(100));
+        self.node.handle_iteration(1, Duration::from_micros(100));
     }
 
     fn deliver(&mut self, bytes: &[u8]) {
@@ -175,8 +175,8 @@ impl World {
         let (to, frame) = (node_of_mac(*address).map_or(2, NodeId::get), self.copy(bytes));
         let other = self.others.iter_mut().find(|(number, ..)| *number == to);
         match (to, other) {
-            (_, Some((_, node, _))) => node.handle_frame(Card::Cluster, frame, self.now),
-            (1, _) => self.node.handle_frame(Card::Cluster, frame, self.now),
+            (_, Some((_, node, _))) => node.handle_frame(Nic::Cluster, frame, self.now),
+            (1, _) => self.node.handle_frame(Nic::Cluster, frame, self.now),
             (2, _) => self.machine.handle_frame(frame, self.now),
             _ => {}
         }

@@ -1,6 +1,6 @@
-//! Frame queues between the services and the network cards: priorities, queue limits and statistics.
+//! Frame queues between the services and the network interfaces: priorities, queue limits and statistics.
 //!
-//! Outgoing frames are queued in eight classes per card until the card has room. They are only fetched from
+//! Outgoing frames are queued in eight classes per NIC until the NIC has room. They are only fetched from
 //! the links and the network stacks while the queues have room, so none are dropped because a queue is full.
 //!
 //! Incoming frames are counted, and passed on unless they are addressed to another machine.
@@ -13,9 +13,9 @@ pub(crate) mod views;
 use base::{Duration, Instant, NodeId};
 use net::addresses::{cluster_mac, node_of_mac, outside_mac};
 use net::links::Urgency;
-use netio::{CardOffloads, Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket};
+use netio::{Class, Classes, FlowKey, FlowTable, NetStatistics, NetworkPacket, NicOffloads};
 use pool::Frame;
-use service::Card;
+use service::Nic;
 
 pub(crate) use self::plan::Origin;
 pub(crate) use netio::Latencies;
@@ -23,16 +23,16 @@ pub(crate) use netio::Latencies;
 /// Minimum interval over which rates are measured.
 const RATE_OVER: Duration = Duration::from_millis(500);
 
-/// The latest report of a card.
+/// The latest report of a NIC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct CardReport {
+pub struct NicReport {
     /// Its counters.
     pub statistics: NetStatistics,
     /// Its offloads.
-    pub offloads: CardOffloads,
+    pub offloads: NicOffloads,
 }
 
-/// Recent traffic of a card per second.
+/// Recent traffic of a NIC per second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Rates {
     received_frames: u64,
@@ -41,12 +41,12 @@ struct Rates {
     sent_bits: u64,
 }
 
-/// The queues and statistics of a card.
+/// The queues and statistics of a NIC.
 #[derive(Debug)]
 struct Gate {
     mac: [u8; 6],
     classes: Classes,
-    /// Number of frames that the card accepts now.
+    /// Number of frames that the NIC accepts now.
     room: usize,
     /// Number of frames that were addressed to another machine.
     filtered: u64,
@@ -54,14 +54,14 @@ struct Gate {
     early: u64,
     /// Time that packets have spent in the queues.
     waits: Latencies,
-    /// The latest report of the card.
-    card: Option<CardReport>,
+    /// The latest report of the NIC.
+    nic: Option<NicReport>,
     rates: Rates,
     /// The start of the current measurement of rates, and the counters at that time.
     rated: (Instant, NetStatistics),
 }
 
-/// The traffic of both cards.
+/// The traffic of both NICs.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     cluster: Gate,
@@ -78,7 +78,7 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    /// Starts with empty queues and unlimited room on the cards. `hash_key` must be random for every start.
+    /// Starts with empty queues and unlimited room on the NICs. `hash_key` must be random for every start.
     pub(crate) fn new(id: NodeId, hash_key: [u64; 2], now: Instant) -> Traffic {
         Traffic {
             cluster: Gate::new(cluster_mac(id).0, now),
@@ -93,8 +93,8 @@ impl Traffic {
 
     /// Handles a received frame. Returns `None` if it is addressed to another machine: the switch floods
     /// frames whose destination it has not learned yet.
-    pub(crate) fn receive(&mut self, card: Card, frame: Frame, now: Instant) -> Option<Frame> {
-        let gate = self.gate_mut(card);
+    pub(crate) fn receive(&mut self, nic: Nic, frame: Frame, now: Instant) -> Option<Frame> {
+        let gate = self.gate_mut(nic);
         let is_for_group = frame.first().is_some_and(|first| first & 1 != 0);
         if !is_for_group && !frame.starts_with(&gate.mac) {
             gate.filtered += 1;
@@ -107,8 +107,8 @@ impl Traffic {
 
     /// Drops a frame that arrived before the disk was read, when no service is available yet. Senders
     /// retransmit.
-    pub(crate) fn drop_early(&mut self, card: Card) {
-        self.gate_mut(card).early += 1;
+    pub(crate) fn drop_early(&mut self, nic: Nic) {
+        self.gate_mut(nic).early += 1;
     }
 
     /// Fetches outgoing frames from the links while there is room. `next` returns the next one; its argument
@@ -118,57 +118,50 @@ impl Traffic {
         mut next: impl FnMut(bool) -> Option<(Urgency, Frame)>,
         now: Instant,
     ) {
-        while self.room(Card::Cluster, Origin::Urgent) > 0 {
-            let has_room_for_bulk = self.room(Card::Cluster, Origin::Bulk) > 0;
+        while self.room(Nic::Cluster, Origin::Urgent) > 0 {
+            let has_room_for_bulk = self.room(Nic::Cluster, Origin::Bulk) > 0;
             let Some((urgency, frame)) = next(has_room_for_bulk) else { break };
             let flow = FlowKey::of_frame(&frame);
-            self.send(Card::Cluster, plan::class_of_link(urgency), flow, frame, now);
+            self.send(Nic::Cluster, plan::class_of_link(urgency), flow, frame, now);
         }
     }
 
     /// Queues a frame from a network stack. If there is no room for it (see [`Traffic::room`]), it is counted
     /// and dropped.
-    pub(crate) fn send_of_stack(&mut self, card: Card, frame: Frame, now: Instant) {
+    pub(crate) fn send_of_stack(&mut self, nic: Nic, frame: Frame, now: Instant) {
         let flow = FlowKey::of_frame(&frame);
-        self.send(card, plan::class_of_client(flow.as_ref()), flow, frame, now);
+        self.send(nic, plan::class_of_client(flow.as_ref()), flow, frame, now);
     }
 
-    fn send(
-        &mut self,
-        card: Card,
-        class: Class,
-        flow: Option<FlowKey>,
-        frame: Frame,
-        now: Instant,
-    ) {
+    fn send(&mut self, nic: Nic, class: Class, flow: Option<FlowKey>, frame: Frame, now: Instant) {
         let packet = NetworkPacket { frame, class, flow, since_ns: now.as_nanos() };
         // Rejected frames are counted there.
-        let _ = self.gate_mut(card).classes.enqueue(packet);
+        let _ = self.gate_mut(nic).classes.enqueue(packet);
     }
 
-    /// Number of further packets from this origin that can be queued for a card.
-    pub(crate) fn room(&self, card: Card, origin: Origin) -> usize {
-        let gate = self.gate(card);
+    /// Number of further packets from this origin that can be queued for a NIC.
+    pub(crate) fn room(&self, nic: Nic, origin: Origin) -> usize {
+        let gate = self.gate(nic);
         let is_from_there = |class: &Class| plan::CLASS[usize::from(class.number())].1 == origin;
         let waiting = Class::all().filter(is_from_there).map(|class| gate.classes.waiting(class));
         origin.frames_max().saturating_sub(waiting.sum())
     }
 
-    /// Sets how many frames the card accepts now.
-    pub(crate) fn set_room(&mut self, card: Card, frames: usize) {
-        self.gate_mut(card).room = frames;
+    /// Sets how many frames the NIC accepts now.
+    pub(crate) fn set_room(&mut self, nic: Nic, frames: usize) {
+        self.gate_mut(nic).room = frames;
     }
 
-    /// Whether packets are queued until the card accepts more.
-    pub(crate) fn is_congested(&self, card: Card) -> bool {
-        let gate = self.gate(card);
+    /// Whether packets are queued until the NIC accepts more.
+    pub(crate) fn is_congested(&self, nic: Nic) -> bool {
+        let gate = self.gate(nic);
         gate.room == 0 && !gate.classes.is_empty()
     }
 
-    /// The next frame for a card that has room.
-    pub(crate) fn poll_transmit(&mut self, now: Instant) -> Option<(Card, Frame)> {
-        for card in [Card::Cluster, Card::Outside] {
-            if let Some(packet) = self.gate_mut(card).take(now) {
+    /// The next frame for a NIC that has room.
+    pub(crate) fn poll_transmit(&mut self, now: Instant) -> Option<(Nic, Frame)> {
+        for nic in [Nic::Cluster, Nic::Outside] {
+            if let Some(packet) = self.gate_mut(nic).take(now) {
                 self.note_flow(packet.flow.as_ref(), packet.frame.len(), now);
                 if packet.since_ns < now.as_nanos()
                     && packet.class == plan::class_of_link(Urgency::Bulk)
@@ -176,7 +169,7 @@ impl Traffic {
                     let peer = packet.frame.first_chunk().copied().and_then(node_of_mac);
                     self.delay = peer.map(|peer| (peer, Instant::from_nanos(packet.since_ns)));
                 }
-                return Some((card, packet.frame));
+                return Some((nic, packet.frame));
             }
         }
         None
@@ -198,19 +191,19 @@ impl Traffic {
         self.flows.handle_timeout(now.as_nanos());
     }
 
-    /// Handles a report of a card.
-    pub(crate) fn handle_card(&mut self, card: Card, report: CardReport, now: Instant) {
-        let gate = self.gate_mut(card);
+    /// Handles a report of a NIC.
+    pub(crate) fn handle_nic(&mut self, nic: Nic, report: NicReport, now: Instant) {
+        let gate = self.gate_mut(nic);
         let (since, before) = gate.rated;
         if now.since(since) >= RATE_OVER {
             gate.rates = Rates::between(&before, &report.statistics, now.since(since));
             gate.rated = (now, report.statistics);
         }
-        gate.card = Some(report);
+        gate.nic = Some(report);
     }
 
     /// Records how many frames an iteration of the event loop has processed, and how long it took.
-    pub(crate) fn handle_turn(&mut self, frames: u64, span: Duration) {
+    pub(crate) fn handle_iteration(&mut self, frames: u64, span: Duration) {
         self.busy = self.busy + span;
         if let Some(each) = span.as_nanos().checked_div(frames) {
             self.costs.record(each);
@@ -218,7 +211,7 @@ impl Traffic {
         }
     }
 
-    /// Limits the rate of a class on both cards to this many Mbit/s; `None` removes the limit.
+    /// Limits the rate of a class on both NICs to this many Mbit/s; `None` removes the limit.
     ///
     /// # Errors
     /// If the class or the rate is invalid.
@@ -249,17 +242,17 @@ impl Traffic {
         }
     }
 
-    fn gate(&self, card: Card) -> &Gate {
-        match card {
-            Card::Cluster => &self.cluster,
-            Card::Outside => &self.outside,
+    fn gate(&self, nic: Nic) -> &Gate {
+        match nic {
+            Nic::Cluster => &self.cluster,
+            Nic::Outside => &self.outside,
         }
     }
 
-    fn gate_mut(&mut self, card: Card) -> &mut Gate {
-        match card {
-            Card::Cluster => &mut self.cluster,
-            Card::Outside => &mut self.outside,
+    fn gate_mut(&mut self, nic: Nic) -> &mut Gate {
+        match nic {
+            Nic::Cluster => &mut self.cluster,
+            Nic::Outside => &mut self.outside,
         }
     }
 }
@@ -273,13 +266,13 @@ impl Gate {
             filtered: 0,
             early: 0,
             waits: Latencies::new(),
-            card: None,
+            nic: None,
             rates: Rates::default(),
             rated: (now, NetStatistics::default()),
         }
     }
 
-    /// The next packet, if the card has room.
+    /// The next packet, if the NIC has room.
     fn take(&mut self, now: Instant) -> Option<NetworkPacket> {
         let left = self.room.checked_sub(1)?;
         let packet = self.classes.dequeue(now.as_nanos())?;

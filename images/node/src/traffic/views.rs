@@ -1,4 +1,4 @@
-//! Reports of `netio` about cards, traffic classes and flows, for the shell and Prometheus.
+//! Reports of `netio` about NICs, traffic classes and flows, for the shell and Prometheus.
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -16,10 +16,10 @@ use shell::{Listing, Record, Value};
 use super::{Gate, Latencies, Traffic, plan};
 use crate::statistics::{ClientCounts, MachineReport};
 
-/// The name of a card's counter, and how to read it.
+/// The name of a NIC's counter, and how to read it.
 pub(crate) type Figure = (&'static str, fn(&NetStatistics) -> u64);
 
-/// The counters of a card.
+/// The counters of a NIC.
 pub(crate) const FIGURES: [Figure; 17] = [
     ("received_frames", |it| it.received_frames),
     ("received_bytes", |it| it.received_bytes),
@@ -58,21 +58,21 @@ pub(crate) const CLASS_FIGURES: [ClassFigure; 5] = [
     }),
 ];
 
-/// The names of the cards.
-pub(crate) const CARDS: [&str; 2] = ["cluster", "outside"];
+/// The names of the NICs.
+pub(crate) const NICS: [&str; 2] = ["cluster", "outside"];
 
 impl Traffic {
-    /// Both cards with their names.
+    /// Both NICs with their names.
     fn gates(&self) -> impl Iterator<Item = (&'static str, &Gate)> {
-        CARDS.into_iter().zip([&self.cluster, &self.outside])
+        NICS.into_iter().zip([&self.cluster, &self.outside])
     }
 
-    /// The counters of all cards that have reported any.
-    pub(crate) fn cards(&self) -> impl Iterator<Item = (&'static str, &NetStatistics)> {
-        self.gates().filter_map(|(name, gate)| Some((name, &gate.card.as_ref()?.statistics)))
+    /// The counters of all NICs that have reported any.
+    pub(crate) fn nics(&self) -> impl Iterator<Item = (&'static str, &NetStatistics)> {
+        self.gates().filter_map(|(name, gate)| Some((name, &gate.nic.as_ref()?.statistics)))
     }
 
-    /// The counters of each class, summed over both cards, in the order of [`CLASS_FIGURES`].
+    /// The counters of each class, summed over both NICs, in the order of [`CLASS_FIGURES`].
     pub(crate) fn class_counts(&self) -> impl Iterator<Item = (&'static str, [u64; 5])> {
         Class::all().zip(plan::CLASS).map(|(class, (name, _))| {
             let both = [&self.cluster, &self.outside].map(|gate| gate.classes.statistics(class));
@@ -95,27 +95,27 @@ impl Traffic {
         &self.turns
     }
 
-    /// Queueing time of frames for each card.
+    /// Queueing time of frames for each NIC.
     pub(crate) fn waits(&self) -> impl Iterator<Item = (&'static str, &Latencies)> {
         self.gates().map(|(name, gate)| (name, &gate.waits))
     }
 
-    /// How often each card has used its offloads.
+    /// How often each NIC has used its offloads.
     pub(crate) fn offloads_used(
         &self,
     ) -> impl Iterator<Item = (&'static str, [(&'static str, u64); 5])> {
-        let used = |gate: &Gate| Some(used(&gate.card.as_ref()?.offloads.used));
+        let used = |gate: &Gate| Some(used(&gate.nic.as_ref()?.offloads.used));
         self.gates().filter_map(move |(name, gate)| Some((name, used(gate)?)))
     }
 }
 
-/// `netio status`: rates and queues of the cards, processing time per packet.
+/// `netio status`: rates and queues of the NICs, processing time per packet.
 pub(crate) fn status(
     traffic: &Traffic,
     path: Option<ZeroCopyPath>,
     machine: MachineReport,
 ) -> Record {
-    let mut cards = Listing::new(&[
+    let mut nics = Listing::new(&[
         "card",
         "link",
         "received_per_second",
@@ -130,19 +130,19 @@ pub(crate) fn status(
         "wait_us_p99",
     ]);
     for (name, gate) in traffic.gates() {
-        let Some(card) = &gate.card else { continue };
+        let Some(nic) = &gate.nic else { continue };
         let rates = &gate.rates;
-        cards.push([
+        nics.push([
             name.into(),
-            if card.statistics.link_up { "up" } else { "down" }.into(),
+            if nic.statistics.link_up { "up" } else { "down" }.into(),
             rates.received_frames.into(),
             gbit(rates.received_bits),
             rates.sent_frames.into(),
             gbit(rates.sent_bits),
             gate.classes.len().into(),
-            card.statistics.transmit_buffers.into(),
-            card.statistics.receive_ring.into(),
-            card.statistics.transmit_ring.into(),
+            nic.statistics.transmit_buffers.into(),
+            nic.statistics.receive_ring.into(),
+            nic.statistics.transmit_ring.into(),
             micros(gate.waits.quantiles(), 500),
             micros(gate.waits.quantiles(), 990),
         ]);
@@ -155,7 +155,7 @@ pub(crate) fn status(
         .with("flows", traffic.flows.statistics().active)
         .with("device_interrupts", machine.device_interrupts)
         .with("timer_interrupts", machine.timer_interrupts)
-        .with("cards", Value::Listing(cards))
+        .with("cards", Value::Listing(nics))
 }
 
 /// `netio packets`: packet buffers and traffic classes.
@@ -175,7 +175,7 @@ pub(crate) fn packets(traffic: &Traffic, packets: &Pool) -> Record {
         "starved",
         "longest_wait_us",
     ]);
-    for (card, gate) in traffic.gates() {
+    for (nic, gate) in traffic.gates() {
         for (class, (name, _)) in Class::all().zip(plan::CLASS) {
             let it = gate.classes.statistics(class);
             if it.sent_frames == 0 && it.waiting == 0 && it.refused_full == 0 {
@@ -183,7 +183,7 @@ pub(crate) fn packets(traffic: &Traffic, packets: &Pool) -> Record {
             }
             let shape = gate.classes.shape(class);
             classes.push([
-                card.into(),
+                nic.into(),
                 u64::from(class.number()).into(),
                 name.into(),
                 it.waiting.into(),
@@ -291,17 +291,17 @@ fn flow_row(flow: &FlowMetadata, now_ns: u64) -> [Value; 8] {
     ]
 }
 
-/// `netio offloads`: which offloads each card offers, which were negotiated, and how often they were used.
+/// `netio offloads`: which offloads each NIC offers, which were negotiated, and how often they were used.
 pub(crate) fn offloads(traffic: &Traffic) -> Listing {
     let mut rows = Listing::new(&["card", "offload", "offered", "negotiated", "used"]);
     for (name, gate) in traffic.gates() {
-        let Some(card) = &gate.card else { continue };
-        let used = used(&card.offloads.used);
+        let Some(nic) = &gate.nic else { continue };
+        let used = used(&nic.offloads.used);
         for (offload, has) in OFFLOADS {
             // Cards do not count segmentation offloads separately for IPv4 and IPv6.
             let count = used.iter().find(|(name, _)| *name == offload).map(|(_, count)| *count);
             let [offered, negotiated] =
-                [&card.offloads.offered, &card.offloads.negotiated].map(|set| has(set).into());
+                [&nic.offloads.offered, &nic.offloads.negotiated].map(|set| has(set).into());
             rows.push([name.into(), offload.into(), offered, negotiated, count.into()]);
         }
     }
@@ -324,7 +324,7 @@ const OFFLOADS: [Offload; 9] = [
     ("mergeable_buffers", |set| set.mergeable_buffers),
 ];
 
-/// How often a card has used each offload.
+/// How often a NIC has used each offload.
 fn used(used: &OffloadCounts) -> [(&'static str, u64); 5] {
     [
         ("transmit_checksum", used.sent_partial),
@@ -335,12 +335,12 @@ fn used(used: &OffloadCounts) -> [(&'static str, u64); 5] {
     ]
 }
 
-/// `netio stats`: all counters of the cards, and drops by cause.
+/// `netio stats`: all counters of the NICs, and drops by cause.
 pub(crate) fn stats(traffic: &Traffic, clients: &ClientCounts, links: Option<&Links>) -> Listing {
     let mut rows = Listing::new(&["figure", "cluster", "outside"]);
     let both = [&traffic.cluster, &traffic.outside];
     let of = |gate: &Gate, figure: fn(&NetStatistics) -> u64| -> Value {
-        gate.card.as_ref().map(|card| figure(&card.statistics)).into()
+        gate.nic.as_ref().map(|nic| figure(&nic.statistics)).into()
     };
     for (name, figure) in FIGURES {
         let [cluster, outside] = both.map(|gate| of(gate, figure));
@@ -354,7 +354,7 @@ pub(crate) fn stats(traffic: &Traffic, clients: &ClientCounts, links: Option<&Li
     rows
 }
 
-/// Frames that were dropped after reception or before transmission, by cause and card.
+/// Frames that were dropped after reception or before transmission, by cause and NIC.
 pub(crate) fn drops(
     traffic: &Traffic,
     clients: &ClientCounts,

@@ -3,7 +3,7 @@
 use base::{Duration, Instant, NodeId};
 use net::links::Life;
 
-use super::{Admission, Greeting, Message, Output, Permit, Record, Stage, Verdict};
+use super::{Admission, AdmissionState, Hello, Message, Output, Record, Stage, Verdict};
 
 /// Interval of greetings to nodes that have not answered. Once the permit is decided it doubles each time, …
 pub(super) const GREET_EVERY: Duration = Duration::from_millis(100);
@@ -19,12 +19,12 @@ impl Admission {
             self.outputs.push_back(Output::Send(*id, greeting.clone()));
             self.greet_at = Some(now + self.greet_every.times(pace));
         }
-        if self.permit != Permit::Pending {
+        if self.permit != AdmissionState::Pending {
             self.greet_every = self.greet_every.times(2).min(GREET_EVERY_MAX);
         }
         // A node that is alone cannot achieve anything, and would not give the others a chance when they
         // come.
-        let first = (has_heard || self.patience == 0).then_some(self.patience);
+        let first = (has_heard || self.admission_timeout == 0).then_some(self.admission_timeout);
         self.rounds_left = self.rounds_left.map(|left| left.saturating_sub(pace)).or(first);
         self.decide(now);
     }
@@ -50,20 +50,20 @@ impl Admission {
             Some(Verdict::Lost(_, record)) => Some(record),
             Some(Verdict::Diverged(_)) | None => None,
         };
-        Message::Greeting(Greeting { history: self.notes.history.clone(), answers, lacks })
+        Message::Hello(Hello { history: self.notes.history.clone(), answers, lacks })
     }
 
     /// Grants the permit if nobody is left to wait for.
     fn decide(&mut self, now: Instant) {
         let is_over = self.silent().next().is_none() || self.rounds_left == Some(0);
-        if self.permit == Permit::Pending && is_over {
-            self.permit = Permit::Granted;
-            self.outputs.push_back(Output::Permit(Permit::Granted));
+        if self.permit == AdmissionState::Pending && is_over {
+            self.permit = AdmissionState::Granted;
+            self.outputs.push_back(Output::AdmissionState(AdmissionState::Granted));
             self.note_progress(now);
         }
     }
 
-    pub(super) fn take_greeting(&mut self, from: NodeId, greeting: &Greeting, now: Instant) {
+    pub(super) fn take_greeting(&mut self, from: NodeId, greeting: &Hello, now: Instant) {
         let Some(start) = greeting.history.latest() else { return };
         let refutes = |record: &Record| !greeting.history.contains(*record);
         let known = self.notes.records.get(&from).copied();
@@ -105,7 +105,7 @@ impl Admission {
         let Some(contact) = self.contacts.get_mut(&from) else { return };
         if !core::mem::replace(&mut contact.has_answered, true) {
             // Machines that were started together come one after the other.
-            self.rounds_left = Some(self.patience);
+            self.rounds_left = Some(self.admission_timeout);
             self.decide(now);
         }
     }

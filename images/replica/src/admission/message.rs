@@ -12,7 +12,7 @@ use super::evidence::{History, Record};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// Introduces the sender's present start.
-    Greeting(Greeting),
+    Hello(Hello),
     /// The answer to a greeting of a start that lacks something.
     Rejection {
         /// That start.
@@ -28,9 +28,9 @@ pub enum Message {
     Differs(Fingerprint),
 }
 
-/// See [`Message::Greeting`].
+/// See [`Message::Hello`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Greeting {
+pub struct Hello {
     /// The starts of the sender's disk; at least one.
     pub history: History,
     /// The start of the receiver whose greeting is accepted hereby. Without one, this asks for an answer.
@@ -50,7 +50,7 @@ pub struct Fingerprint {
     pub checksum: u32,
 }
 
-const GREETING: u8 = 1;
+const HELLO: u8 = 1;
 const REJECTION: u8 = 2;
 const PROGRESS: u8 = 3;
 const ASSUMED: u8 = 4;
@@ -59,7 +59,7 @@ const DIFFERS: u8 = 5;
 impl Message {
     /// Whether it must pass between starts that have not admitted each other.
     pub(crate) fn is_datagram(&self) -> bool {
-        matches!(self, Message::Greeting(_) | Message::Rejection { .. })
+        matches!(self, Message::Hello(_) | Message::Rejection { .. })
     }
 
     /// Encodes the message.
@@ -67,8 +67,8 @@ impl Message {
         let mut bytes = Vec::new();
         let mut writer = Writer::new(&mut bytes);
         match self {
-            Message::Greeting(Greeting { history, answers, lacks }) => {
-                history.encode(writer.u8(GREETING));
+            Message::Hello(Hello { history, answers, lacks }) => {
+                history.encode(writer.u8(HELLO));
                 writer.bool(answers.is_some());
                 answers.iter().for_each(|life| _ = writer.u32(life.epoch).u32(life.nonce));
                 writer.bool(lacks.is_some());
@@ -94,7 +94,7 @@ impl Message {
         let mut all = Reader::new(bytes);
         let reader = &mut all;
         let message = match reader.u8()? {
-            GREETING => Message::Greeting(greeting(reader)?),
+            HELLO => Message::Hello(greeting(reader)?),
             REJECTION => Message::Rejection { to: life(reader)?, record: Record::decode(reader)? },
             PROGRESS => Message::Progress(Record::decode(reader)?),
             ASSUMED => Message::Assumed(fingerprint(reader)?),
@@ -105,12 +105,12 @@ impl Message {
     }
 }
 
-fn greeting(reader: &mut Reader<'_>) -> Result<Greeting, DecodeError> {
+fn greeting(reader: &mut Reader<'_>) -> Result<Hello, DecodeError> {
     let history = History::decode(reader)?;
     history.latest().ok_or(DecodeError)?;
     let answers = if reader.bool()? { Some(life(reader)?) } else { None };
     let lacks = if reader.bool()? { Some(Record::decode(reader)?) } else { None };
-    Ok(Greeting { history, answers, lacks })
+    Ok(Hello { history, answers, lacks })
 }
 
 fn life(reader: &mut Reader<'_>) -> Result<Life, DecodeError> {

@@ -26,15 +26,15 @@ use raft::{Configuration, Promise};
 use evidence::UNREADABLE;
 pub use evidence::{History, Record, STARTS_MAX};
 use greeting::GREET_EVERY;
-pub use message::{Fingerprint, Greeting, Message};
-pub use notes::{Notes, Verdict};
+pub use message::{Fingerprint, Hello, Message};
+pub use notes::{PeerProgress, Verdict};
 
 /// How long a start usually waits for members that do not answer.
-pub const PATIENCE: Duration = Duration::from_secs(1);
+pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a start may take part in consensus.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Permit {
+pub enum AdmissionState {
     /// Not yet.
     Pending,
     /// Yes.
@@ -53,7 +53,7 @@ pub(crate) enum Output {
     /// Accept frames from this start of the peer only, or from any.
     Expect(NodeId, Option<Life>),
     /// The permit of this node has changed.
-    Permit(Permit),
+    AdmissionState(AdmissionState),
     /// An error for the node's log.
     Error(String),
     /// The node must stop for this reason, which is durable.
@@ -88,15 +88,15 @@ struct Contact {
 /// The admission service.
 #[derive(Debug)]
 pub struct Admission {
-    notes: Notes,
+    notes: PeerProgress,
     /// This start, and how far it has come.
     own: Record,
     stage: Stage,
-    permit: Permit,
+    permit: AdmissionState,
     contacts: BTreeMap<NodeId, Contact>,
     /// Rounds of greetings without news after which silent members count as unreachable. They are counted
     /// rather than timed, so that a pause of the machine does not use them up.
-    patience: u64,
+    admission_timeout: u64,
     /// How many of them are left. They only count once another node was heard.
     rounds_left: Option<u64>,
     greet_at: Option<Instant>,
@@ -113,16 +113,22 @@ pub struct Admission {
 
 impl Admission {
     /// The service of a start that has found these notes and this promise on its disk. It waits for silent
-    /// members for `patience`. [`Admission::handle_signed`] must follow.
-    pub(crate) fn new(notes: Notes, life: Life, found: Promise, patience: Duration) -> Admission {
-        let permit = if notes.verdict.is_some() { Permit::Denied } else { Permit::Pending };
+    /// members for `admission_timeout`. [`Admission::handle_signed`] must follow.
+    pub(crate) fn new(
+        notes: PeerProgress,
+        life: Life,
+        found: Promise,
+        admission_timeout: Duration,
+    ) -> Admission {
+        let permit =
+            if notes.verdict.is_some() { AdmissionState::Denied } else { AdmissionState::Pending };
         let mut admission = Admission {
             notes,
             own: Record { life, raft: found, signed: 0 },
             stage: Stage::Reading,
             permit,
             contacts: BTreeMap::new(),
-            patience: patience.as_millis().div_ceil(GREET_EVERY.as_millis()),
+            admission_timeout: admission_timeout.as_millis().div_ceil(GREET_EVERY.as_millis()),
             rounds_left: None,
             greet_at: None,
             greet_every: GREET_EVERY,
@@ -131,7 +137,7 @@ impl Admission {
             are_records_changed: false,
             awaits_disk: false,
             rejections: 0,
-            outputs: VecDeque::from([Output::Permit(permit)]),
+            outputs: VecDeque::from([Output::AdmissionState(permit)]),
         };
         if let Some(verdict @ Verdict::Lost(..)) = admission.notes.verdict {
             admission.outputs.push_back(Output::Error(alloc::format!("{verdict}")));
@@ -198,7 +204,7 @@ impl Admission {
     pub(crate) fn handle_message(&mut self, from: NodeId, message: Message, now: Instant) {
         match message {
             _ if self.stage != Stage::Known => {}
-            Message::Greeting(greeting) => self.take_greeting(from, &greeting, now),
+            Message::Hello(greeting) => self.take_greeting(from, &greeting, now),
             Message::Rejection { to, record } if to == self.own.life => {
                 self.take_rejection(from, record, now);
             }
@@ -212,8 +218,8 @@ impl Admission {
         if self.notes.verdict.is_some() {
             return;
         }
-        (self.notes.verdict, self.permit) = (Some(verdict), Permit::Denied);
-        self.outputs.push_back(Output::Permit(Permit::Denied));
+        (self.notes.verdict, self.permit) = (Some(verdict), AdmissionState::Denied);
+        self.outputs.push_back(Output::AdmissionState(AdmissionState::Denied));
         self.keep_now(now);
         if let Verdict::Lost(..) = verdict {
             self.outputs.push_back(Output::Error(alloc::format!("{verdict}")));
@@ -246,7 +252,7 @@ impl Admission {
     }
 
     /// Whether this start may take part.
-    pub fn permit(&self) -> Permit {
+    pub fn permit(&self) -> AdmissionState {
         self.permit
     }
 

@@ -57,7 +57,7 @@ impl fmt::Display for Verdict {
 
 /// This node's starts, and how far its peers have come.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Notes {
+pub struct PeerProgress {
     /// Whether no member can return to the first release, which does not ask for admission.
     pub is_strict: bool,
     /// The starts of this disk.
@@ -68,7 +68,7 @@ pub struct Notes {
     pub records: BTreeMap<NodeId, Record>,
 }
 
-impl Notes {
+impl PeerProgress {
     /// Encodes the notes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -88,10 +88,10 @@ impl Notes {
     ///
     /// # Errors
     /// If they are of another version, or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Notes, DecodeError> {
+    pub fn decode(bytes: &[u8]) -> Result<PeerProgress, DecodeError> {
         let mut reader = Reader::new(bytes);
         match reader.u8() {
-            Err(DecodeError) => return Ok(Notes::default()),
+            Err(DecodeError) => return Ok(PeerProgress::default()),
             Ok(VERSION) => {}
             Ok(_) => return Err(DecodeError),
         }
@@ -107,7 +107,7 @@ impl Notes {
             records.insert(reader.node_id()?, Record::decode(&mut reader)?);
         }
         reader.finish()?;
-        let notes = Notes { is_strict, history, verdict, records };
+        let notes = PeerProgress { is_strict, history, verdict, records };
         if notes.records.len() <= RECORDS_MAX { Ok(notes) } else { Err(DecodeError) }
     }
 }

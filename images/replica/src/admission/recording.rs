@@ -8,7 +8,7 @@ use net::links::Life;
 use raft::{Configuration, Promise};
 
 use super::notes::RECORDS_MAX;
-use super::{Admission, Message, Output, Permit, Record};
+use super::{Admission, AdmissionState, Message, Output, Record};
 
 /// Interval at which the next peer is told, and changed records are passed to the store.
 const RECORD_EVERY: Duration = Duration::from_millis(100);
@@ -96,6 +96,6 @@ impl Admission {
         };
         let mut behind = self.contacts.keys().copied().filter(is_behind);
         let next = behind.clone().find(|id| Some(*id) > self.last_told).or_else(|| behind.next());
-        next.filter(|_| self.permit == Permit::Granted)
+        next.filter(|_| self.permit == AdmissionState::Granted)
     }
 }

@@ -46,16 +46,16 @@ fn a_record_from_before_the_history_is_compared_with_its_oldest_start() {
 #[test]
 fn the_largest_notes_fit_and_are_read_back() {
     let id = |number| NodeId::new(number as u16).unwrap();
-    let mut notes = Notes {
+    let mut notes = PeerProgress {
         is_strict: true,
         history: history((1..99).map(|epoch| record(epoch, 1, 2, 3))),
         verdict: Some(Verdict::Lost(id(1), record(1, 2, 3, 4))),
         records: (1..=RECORDS_MAX).map(|number| (id(number), record(5, 6, 7, 8))).collect(),
     };
     assert!(notes.encode().len() <= store::NOTES_MAX_BYTES);
-    assert_eq!(Notes::decode(&notes.encode()).as_ref(), Ok(&notes));
+    assert_eq!(PeerProgress::decode(&notes.encode()).as_ref(), Ok(&notes));
     notes.records.insert(id(RECORDS_MAX + 1), record(5, 6, 7, 8));
-    assert!(Notes::decode(&notes.encode()).is_err() && Notes::decode(&[2]).is_err());
+    assert!(PeerProgress::decode(&notes.encode()).is_err() && PeerProgress::decode(&[2]).is_err());
 }
 
 /// It has greeted before it was a member, and its progress overtakes its answer to this node's greeting.
@@ -64,13 +64,14 @@ fn the_progress_of_a_new_member_is_recorded_before_its_greeting() {
     let (now, peer) = (Instant::from_millis(1), NodeId::new(6).unwrap());
     let (start, progress) = (record(3, 7, 0, 0), record(3, 7, 42, 0));
     let own = record(1, 1, 0, 0);
-    let mut admission = Admission::new(Notes::default(), own.life, own.raft, PATIENCE);
+    let mut admission =
+        Admission::new(PeerProgress::default(), own.life, own.raft, ADMISSION_TIMEOUT);
     admission.handle_signed(None, now);
     admission.handle_durable(now);
-    let greeting = Greeting { history: history([start]), answers: None, lacks: None };
-    admission.handle_message(peer, Message::Greeting(greeting.clone()), now);
+    let greeting = Hello { history: history([start]), answers: None, lacks: None };
+    admission.handle_message(peer, Message::Hello(greeting.clone()), now);
     admission.set_contacts(&[peer].into(), &Configuration::default(), now);
     admission.handle_message(peer, Message::Progress(progress), now);
-    admission.handle_message(peer, Message::Greeting(greeting), now);
+    admission.handle_message(peer, Message::Hello(greeting), now);
     assert_eq!(admission.notes.records.get(&peer), Some(&progress));
 }

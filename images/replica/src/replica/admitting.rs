@@ -5,7 +5,7 @@ use log::Level;
 use wire::{Lane, ServiceId, TraceContext};
 
 use super::{LogOutput, Member, ReplicatedLog};
-use crate::admission::{Message, Output, Permit};
+use crate::admission::{AdmissionState, Message, Output};
 
 /// What the ledger of this node has signed, as far as it has reported that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,11 +50,11 @@ impl ReplicatedLog {
                 self.store.handle_timeout(now);
             }
             Output::Expect(peer, life) => member.links.expect(peer, life),
-            Output::Permit(permit) => {
-                member.links.set_muted(permit != Permit::Granted);
-                member.raft.set_suspended(permit != Permit::Granted, now);
-                member.members.set_rejected(permit == Permit::Denied);
-                self.outputs.push_back(LogOutput::Permit(permit));
+            Output::AdmissionState(permit) => {
+                member.links.set_muted(permit != AdmissionState::Granted);
+                member.raft.set_suspended(permit != AdmissionState::Granted, now);
+                member.members.set_rejected(permit == AdmissionState::Denied);
+                self.outputs.push_back(LogOutput::AdmissionState(permit));
                 self.watch_leader();
             }
             Output::Error(text) => {

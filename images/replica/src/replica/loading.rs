@@ -14,7 +14,7 @@ use store::{Damage, Record, Recovered};
 
 use super::restoring::{QUESTION, Restoring};
 use super::{LogOutput, Member, ReplicatedLog, Signed};
-use crate::admission::{Admission, Notes};
+use crate::admission::{Admission, PeerProgress};
 use crate::members::Members;
 
 /// Configurations are small; this reads one record at a time.
@@ -159,13 +159,13 @@ impl ReplicatedLog {
         let took = now.since(self.started);
         self.snapshots.restored(newest, recovered.first_index, bytes_since, took);
         let config = self.config.raft.clone();
-        let Ok(notes) = Notes::decode(&recovered.notes) else {
+        let Ok(notes) = PeerProgress::decode(&recovered.notes) else {
             return self.fail("the disk has notes of a later version: boot a newer image".into());
         };
         let epoch = u32::try_from(recovered.epoch).unwrap_or(u32::MAX);
         let life = links::Life { epoch, nonce: self.config.nonce };
         let mut admission =
-            Admission::new(notes, life, promise_of(recovered), self.config.patience);
+            Admission::new(notes, life, promise_of(recovered), self.config.admission_timeout);
         if let Signed::Known(signed) = self.config.signed {
             admission.handle_signed(signed, now);
         }

@@ -92,7 +92,7 @@ impl ReplicatedLog {
         let _ = member.links.send(to, service, lane, trace, content, now);
     }
 
-    /// Sends a message without acknowledgement or flow control, as fast as the card accepts it.
+    /// Sends a message without acknowledgement or flow control, as fast as the NIC accepts it.
     pub fn send_datagram(&mut self, service: ServiceId, to: NodeId, content: Bytes) {
         let Some(member) = &mut self.member else { return };
         // The excess is dropped.

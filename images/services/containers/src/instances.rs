@@ -151,11 +151,13 @@ impl AffectedReplicas {
             _ => Vec::new(),
         };
         let mut replicas = Vec::new();
-        for seat in
-            nodes.iter().filter_map(|node| state.room().host(*node)).flat_map(|it| &it.seats)
+        for allocation in
+            nodes.iter().filter_map(|node| state.room().host(*node)).flat_map(|it| &it.allocations)
         {
-            let origin = state.replica(&seat.id).map(|replica| replica.origin);
-            replicas.extend(origin.map(|origin| (seat.id.clone(), origin, seat.revision.clone())));
+            let origin = state.replica(&allocation.id).map(|replica| replica.origin);
+            replicas.extend(
+                origin.map(|origin| (allocation.id.clone(), origin, allocation.revision.clone())),
+            );
         }
         AffectedReplicas(replicas)
     }

@@ -193,7 +193,7 @@ impl Containers {
         self.logs.prune(state, self.id.into());
         self.tunnels.handle_state(&self.scheduler, now);
         // Until then, a replica that starts again finds its program.
-        if state.room().host(self.id.into()).is_none_or(|host| host.seats.is_empty()) {
+        if state.room().host(self.id.into()).is_none_or(|host| host.allocations.is_empty()) {
             self.programs.prune();
         }
     }

@@ -63,7 +63,7 @@ impl LedgerService {
             Command::Show(view) => Some(self.show_view(view)),
             Command::Verify { is_anew } => Some(self.verify(is_anew, now)),
             #[cfg(feature = "adversary")]
-            Command::Lie(lie) => Some(self.set_behaviour(lie, now)),
+            Command::Behaviour(behaviour) => Some(self.set_behaviour(behaviour, now)),
             _ if self.reason.is_some() => Some(self.refusal()),
             Command::Append(entry) => self.accept(|gateway, _| gateway.append(id, entry)),
             Command::AppendSigned(signed) => {

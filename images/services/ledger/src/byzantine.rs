@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 
 use base::{Duration, Instant, NodeId, Prng};
-use bft::{Adversary, Lie, Message, Said};
+use bft::{Adversary, Behaviour, Message, Outgoing};
 use bytes::Bytes;
 use crypto::{Keyring, SigningKey};
 use log::Level;
@@ -43,7 +43,7 @@ impl Byzantine {
         // A node that is not a member is ignored by everybody, so its slot does not matter.
         let slot = keyring.slot(id).unwrap_or_default();
         Byzantine {
-            adversary: Adversary::new(Lie::Silent, slot, key, keyring.clone()),
+            adversary: Adversary::new(Behaviour::Silent, slot, key, keyring.clone()),
             is_on: false,
             prng: Prng::new(!seed),
             late: BTreeMap::new(),
@@ -71,19 +71,19 @@ impl Byzantine {
 
 impl LedgerService {
     /// Switches to a kind of misbehaviour, or back to honest behaviour.
-    pub(super) fn set_behaviour(&mut self, lie: Option<Lie>, now: Instant) -> Response {
-        self.byzantine.is_on = lie.is_some();
-        if let Some(lie) = lie {
-            self.byzantine.adversary.change(lie);
+    pub(super) fn set_behaviour(&mut self, behaviour: Option<Behaviour>, now: Instant) -> Response {
+        self.byzantine.is_on = behaviour.is_some();
+        if let Some(behaviour) = behaviour {
+            self.byzantine.adversary.change(behaviour);
         }
-        self.byzantine.flood_at = (lie == Some(Lie::Flood)).then_some(now);
-        let text = alloc::format!("lies: {}", lie.map_or("off", Lie::name));
+        self.byzantine.flood_at = (behaviour == Some(Behaviour::Flood)).then_some(now);
+        let text = alloc::format!("lies: {}", behaviour.map_or("off", Behaviour::name));
         self.log(Level::Warn, text.clone());
         Response::Report(Report::Text(text))
     }
 
     /// Sends what the adversary substitutes for this message.
-    pub(super) fn lie(&mut self, to: NodeId, message: &Message, now: Instant) {
+    pub(super) fn behaviour(&mut self, to: NodeId, message: &Message, now: Instant) {
         let Some(to) = self.keyring.slot(to) else { return };
         let Byzantine { adversary, prng, .. } = &mut self.byzantine;
         for said in adversary.tamper(to, message, prng) {
@@ -92,7 +92,7 @@ impl LedgerService {
     }
 
     /// Links authenticate the sender, so even a message that claims another sender arrives as this node's.
-    fn say(&mut self, said: Said, now: Instant) {
+    fn say(&mut self, said: Outgoing, now: Instant) {
         let Some(to) = self.keyring.member(said.to).filter(|to| *to != self.id) else { return };
         if said.late == Duration::ZERO {
             return self.outputs.push_back(Effect::Send(to, Delivery::Prompt, said.bytes));

@@ -26,7 +26,7 @@ pub(super) enum Command {
     Verify { is_anew: bool },
     /// Make this node behave maliciously, or stop that.
     #[cfg(feature = "adversary")]
-    Lie(Option<bft::Lie>),
+    Behaviour(Option<bft::Behaviour>),
 }
 
 const NOT_INTEGER: ServiceError =
@@ -56,12 +56,12 @@ impl Command {
             ("bft.verify", []) => Command::Verify { is_anew: false },
             ("bft.verify", [word]) if word == "again" => Command::Verify { is_anew: true },
             #[cfg(feature = "adversary")]
-            ("bft.adversary", [word]) if word == "off" => Command::Lie(None),
+            ("bft.adversary", [word]) if word == "off" => Command::Behaviour(None),
             #[cfg(feature = "adversary")]
             ("bft.adversary", [word]) => {
-                let lie = core::str::from_utf8(word).ok().and_then(bft::Lie::parse);
+                let behaviour = core::str::from_utf8(word).ok().and_then(bft::Behaviour::parse);
                 let unknown = ServiceError::new(ErrorCode::Invalid, "there is no such lie");
-                Command::Lie(Some(lie.ok_or(unknown)?))
+                Command::Behaviour(Some(behaviour.ok_or(unknown)?))
             }
             (command, []) if let Some(view) = View::named(command) => Command::Show(view),
             (command, _) => {

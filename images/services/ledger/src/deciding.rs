@@ -41,7 +41,9 @@ impl LedgerService {
         self.observation.output(&output);
         match output {
             #[cfg(feature = "adversary")]
-            Output::Send { to, message } if self.byzantine.is_on() => self.lie(to, &message, now),
+            Output::Send { to, message } if self.byzantine.is_on() => {
+                self.behaviour(to, &message, now)
+            }
             Output::Send { to, message } => {
                 let content = self.encode(message);
                 self.outputs.push_back(Effect::Send(to, Delivery::Prompt, content));

@@ -37,7 +37,7 @@ impl History {
     /// Adds a request that was executed, from the decision in this record.
     pub(super) fn log(&mut self, executed: &Executed, record: LogIndex) {
         let Some(head) = executed.heads.first().copied() else { return };
-        let (first, index) = (executed.first, executed.place);
+        let (first, index) = (executed.first, executed.index);
         let end = self.runs.last().map(|run| run.first + run.count);
         self.gaps.extend(end.filter(|end| *end < first).map(|end| end..first));
         self.runs.push(Run { first, count: executed.heads.len() as u64, record, index, head });
@@ -93,7 +93,7 @@ mod tests {
         for (first, count, record) in [(1, 2, 3), (3, 1, 3), (9, 4, 7)] {
             let author = ledger::Author::Gateway(NodeId::new(1).unwrap());
             let heads = alloc::vec![Digest::default(); count];
-            let executed = Executed { author, serial: 1, place: 0, first, heads };
+            let executed = Executed { author, serial: 1, index: 0, first, heads };
             history.log(&executed, LogIndex(record));
         }
         let found = |position| history.find(position).map(|run| (run.first, run.record.0));

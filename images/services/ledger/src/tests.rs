@@ -365,12 +365,15 @@ fn a_client_signs_for_itself() {
 #[cfg(feature = "adversary")]
 #[test]
 fn a_node_that_lies_is_outvoted_and_named() {
-    use bft::Lie;
-    for lie in Lie::ALL {
+    use bft::Behaviour;
+    for behaviour in Behaviour::ALL {
         for liar in [1, 3] {
             let mut world = World::new(6);
             let now = world.now;
-            world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(Some(lie), now);
+            world.nodes[usize::from(liar) - 1]
+                .as_mut()
+                .unwrap()
+                .set_behaviour(Some(behaviour), now);
             let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
             for at in 0..18 {
                 // A node that makes no progress is avoided for a while. Then it gets another chance to
@@ -384,13 +387,15 @@ fn a_node_that_lies_is_outvoted_and_named() {
             world.run(2_000);
             let head = |node: &u16| world.of(*node).ledger().map(|one| (one.length(), one.head()));
             let heads: Vec<_> = honest.iter().map(head).collect();
-            assert!(heads.windows(2).all(|two| two[0] == two[1]), "{lie} {liar}: {heads:?}");
-            let named: Vec<u32> =
-                honest.iter().map(|node| world.of(*node).bft().unwrap().liars().proven.0).collect();
+            assert!(heads.windows(2).all(|two| two[0] == two[1]), "{behaviour} {liar}: {heads:?}");
+            let named: Vec<u32> = honest
+                .iter()
+                .map(|node| world.of(*node).bft().unwrap().evidence().proven.0)
+                .collect();
             let others = !(1 << (liar - 1));
-            assert!(named.iter().all(|named| named & others == 0), "{lie} {liar}: {named:?}");
-            if lie == Lie::Equivocate && liar == 1 {
-                assert!(named.iter().any(|named| *named != 0), "{lie} {liar}");
+            assert!(named.iter().all(|named| named & others == 0), "{behaviour} {liar}: {named:?}");
+            if behaviour == Behaviour::Equivocate && liar == 1 {
+                assert!(named.iter().any(|named| *named != 0), "{behaviour} {liar}");
             }
         }
     }

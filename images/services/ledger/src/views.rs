@@ -63,7 +63,7 @@ impl LedgerService {
             .with("state", self.state())
             .with("reason", self.reason.as_deref().or(full).map(Value::text))
             .with("replicas", quorums.replicas() as u64)
-            .with("liars", quorums.liars() as u64)
+            .with("liars", quorums.faulty() as u64)
             .with("quorum", quorums.quorum() as u64)
             .with("fast_quorum", quorums.fast_quorum() as u64)
             .with("view", number(|status| status.view.0))
@@ -83,10 +83,10 @@ impl LedgerService {
             .with("signed", number(|status| status.counters.signed))
             .with("verified", number(|status| status.counters.verified))
             .with("bad_signatures", number(|status| status.counters.bad_signatures))
-            .with("proven_liars", self.bft().map(|bft| self.names(bft.liars().proven)))
+            .with("proven_liars", self.bft().map(|bft| self.names(bft.evidence().proven)))
             .with(
                 "bad_signatures_from",
-                self.bft().map(|bft| self.names(bft.liars().bad_signatures)),
+                self.bft().map(|bft| self.names(bft.evidence().bad_signatures)),
             )
             .with("disk_bytes_used", entries.body_bytes_used)
             .with("disk_bytes", entries.body_bytes)

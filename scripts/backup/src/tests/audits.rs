@@ -11,7 +11,7 @@ use ledger::{Archived, Author, Decision, Ledger, Request};
 use ledger_service::{Part, Region};
 use node::Identity;
 use store::Record;
-use store::anatomy::{Anatomy, DiskImage, Place};
+use store::anatomy::{Anatomy, DiskImage, DiskOffset};
 
 use crate::audit::{Audit, Verified, audit_disk, read};
 use crate::log::{Location, Log};
@@ -126,7 +126,7 @@ impl Image {
     }
 
     /// Flips bits of a byte in the log of entries.
-    fn flip(&mut self, at: Place, bits: u8) {
+    fn flip(&mut self, at: DiskOffset, bits: u8) {
         self.0.written.get_mut(&(entries().first() + at.sector)).unwrap()[at.offset] ^= bits;
     }
 
@@ -210,7 +210,7 @@ fn no_flipped_bit_falsifies_the_result() {
     let (mut harmless, mut found) = (0, 0);
     for sector in written.keys().map(|sector| sector - entries().first()) {
         for _ in 0..4 {
-            let byte = Place { sector, offset: prng.below(SECTOR_BYTES as u64) as usize };
+            let byte = DiskOffset { sector, offset: prng.below(SECTOR_BYTES as u64) as usize };
             let bit = 1 << prng.below(8);
             image.flip(byte, bit);
             let audit = image.audit();

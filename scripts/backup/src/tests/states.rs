@@ -89,10 +89,10 @@ fn containers_and_routes_are_kept_without_the_old_nodes_and_the_secret() {
     let specification = Specification::of("image0".parse().unwrap());
     history.schedule(&Scheduling::PutContainer { name: "web".parse().unwrap(), specification });
     let (node, previous) = (NodeKey(7), LogIndex(0));
-    let reign = history.schedule(&Scheduling::Lead { node, boot: 1, previous });
+    let term = history.schedule(&Scheduling::Lead { node, boot: 1, previous });
     let replica = ReplicaId { container: "web".parse().unwrap(), number: 1 };
     let steps = vec![Step::Place { replica, spot: Spot { node, gpus: Default::default() } }];
-    history.schedule(&Scheduling::Plan { reign, view: reign, steps, is_atomic: false });
+    history.schedule(&Scheduling::Plan { term, view: term, steps, is_atomic: false });
     for (name, json) in [
         ("replica", r#"{"address":"240.0.0.1:1","ttl_seconds":15}"#),
         ("leased", r#"{"address":"host:3000","ttl_seconds":15}"#),
@@ -123,7 +123,7 @@ fn containers_and_routes_are_kept_without_the_old_nodes_and_the_secret() {
     let state = replay(&disks[0], NEW, None).unwrap().state;
     let schedule = state.schedule();
     assert!(
-        schedule.nodes().is_empty() && schedule.origins().is_empty() && schedule.reign().is_none()
+        schedule.nodes().is_empty() && schedule.origins().is_empty() && schedule.term().is_none()
     );
     assert!(schedule.containers().contains_key("web") && state.registry().region("west").is_some());
     let instances = &state.registry().service("web").unwrap().instances;

@@ -72,8 +72,8 @@ impl Manifest {
 
     /// The ports of its instances and regions on the host.
     pub(super) fn host_ports(&self) -> BTreeSet<u16> {
-        let instances = self.content.instances.iter().flat_map(|(_, instances)| instances.iter());
-        let regions = self.content.regions.iter().flat_map(|(_, region)| &region.addresses);
+        let instances = self.content.instances.values().flatten();
+        let regions = self.content.regions.values().flat_map(|region| &region.addresses);
         let addresses = instances.map(|(_, it)| &it.address).chain(regions).map(|it| it.socket());
         addresses.filter(|it| *it.ip() == Address::HOST).map(|it| it.port()).collect()
     }

@@ -60,7 +60,7 @@ pub fn setback(description: &Description, node: u16) -> Option<(Age, Age)> {
 /// Why the node on a disk has found that it must not vote again, if it has.
 pub fn verdict(description: &Description, node: u16) -> Option<node::admission::Verdict> {
     let (_, notes) = read(&File::open(disks::path(description, node)).ok()?)?;
-    node::admission::Notes::decode(&notes).ok()?.verdict
+    node::admission::PeerProgress::decode(&notes).ok()?.verdict
 }
 
 /// Removes the record of a removed node.

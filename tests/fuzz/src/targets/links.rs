@@ -116,7 +116,7 @@ fn frame(input: &mut Input<'_>) -> Vec<u8> {
                 2 => u32::from(first) << 16,
                 _ => u32::MAX - message_length as u32,
             },
-            place: if first & 4 != 0 { 0 } else { u32::from(input.u8()) },
+            offset: if first & 4 != 0 { 0 } else { u32::from(input.u8()) },
             trace,
         },
     };

@@ -1,7 +1,7 @@
 //! A whole node that leads alone: keys on its console, frames at both NICs, clients over TCP, time.
 
 use base::{Duration, Instant};
-use node::{Card, HTTP_PORT, Hardware, Node, Output, RESP_PORT, Settings, Stop};
+use node::{HTTP_PORT, Hardware, Nic, Node, Output, RESP_PORT, Settings, Stop};
 use pool::{PAGE_BYTES, Pool};
 
 use super::console::check_output;
@@ -70,7 +70,7 @@ impl World {
         let mut world = World { node, packets, disk, now, clients, is_stopped: false };
         world.pass(Duration::from_secs(5));
         assert!(world.node.raft().is_some_and(|raft| raft.leader().is_some()), "it leads");
-        world.deliver(Card::Outside, &ip::arp());
+        world.deliver(Nic::Outside, &ip::arp());
         for which in 0..2 {
             world.segment(which, SYN, &[]);
             world.segment(which, ACK, &[]);
@@ -91,8 +91,8 @@ impl World {
                 self.node.handle_console(&[bytes, b"\r"].concat(), self.now);
                 self.drain();
             }
-            2 => self.deliver(Card::Outside, bytes),
-            3 => self.deliver(Card::Cluster, bytes),
+            2 => self.deliver(Nic::Outside, bytes),
+            3 => self.deliver(Nic::Cluster, bytes),
             4 => self.pass(Duration::from_millis(length as u64)),
             5 => self.segment(usize::from(choice >> 7), choice & FIN | ACK, bytes),
             6 => self.segment(1, ACK, bytes),
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    fn deliver(&mut self, nic: Card, bytes: &[u8]) {
+    fn deliver(&mut self, nic: Nic, bytes: &[u8]) {
         let Some(mut frame) = self.packets.allocate_frame() else { panic!("no buffer is free") };
         frame.append_copy(bytes);
         self.node.handle_frame(nic, frame, self.now);
@@ -115,11 +115,11 @@ impl World {
         let marks = u32::from(flags & SYN != 0) + u32::from(flags & FIN != 0);
         client.sequence = sequence.wrapping_add(content.len() as u32 + marks);
         let before = client.acknowledged;
-        self.deliver(Card::Outside, &frame);
+        self.deliver(Nic::Outside, &frame);
         let client = &self.clients[which];
         if client.acknowledged != before {
             let frame = ip::tcp(port, client.sequence, client.acknowledged, ACK, &[]);
-            self.deliver(Card::Outside, &frame);
+            self.deliver(Nic::Outside, &frame);
         }
     }
 
@@ -146,8 +146,8 @@ impl World {
                 return self.node.check_invariants();
             };
             match output {
-                Output::Transmit(Card::Outside, frame) => self.hear(&frame),
-                Output::Transmit(Card::Cluster, _) | Output::Answer(..) => {}
+                Output::Transmit(Nic::Outside, frame) => self.hear(&frame),
+                Output::Transmit(Nic::Cluster, _) | Output::Answer(..) => {}
                 Output::Disk(request) => {
                     let completion = self.disk.serve(request);
                     self.node.handle_completion(completion, self.now);

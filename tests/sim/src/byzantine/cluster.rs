@@ -1,7 +1,9 @@
 //! A group of replicas with their disks, the network and the time, all determined by a seed.
 
 use base::{ClusterId, Duration, Instant, NodeId, Prng};
-use bft::{Adversary, BftNode, Config, FaultBound, Lie, Message, Record, SigningRecord, Ticket};
+use bft::{
+    Adversary, Behaviour, BftNode, Config, FaultBound, Message, Record, SigningRecord, Ticket,
+};
 use bytes::Bytes;
 use crypto::{Keyring, SigningKey};
 use simkit::Queue;
@@ -131,7 +133,7 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is no such replica.
-    pub fn make_byzantine(&mut self, index: usize, behaviour: Lie) {
+    pub fn make_byzantine(&mut self, index: usize, behaviour: Behaviour) {
         let slot = self.copies[index].slot;
         let keyring = self.config.keyring.clone();
         self.copies[index].adversary =

@@ -1,6 +1,6 @@
 //! The faults and events that are counted.
 
-use bft::Lie;
+use bft::Behaviour;
 use simkit::counters;
 
 /// How often each kind of event occurred.
@@ -10,7 +10,7 @@ counters! {
     /// What is counted.
     pub enum Kind {
         /// Messages of honest code that a Byzantine replica of this kind replaced.
-        Tampered(Lie) in Lie::ALL,
+        Tampered(Behaviour) in Behaviour::ALL,
         /// Messages of a replica with a twin.
         Twinned,
         /// Messages that were sent …

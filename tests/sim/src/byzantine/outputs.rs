@@ -1,7 +1,7 @@
 //! Carries out the outputs of replicas.
 
 use base::Duration;
-use bft::{Event, Message, Output, Said};
+use bft::{Event, Message, Outgoing, Output};
 use bytes::Bytes;
 use crypto::Digest;
 
@@ -127,13 +127,13 @@ impl Cluster {
         self.counts.add(Kind::Twinned, copy.is_twin.into());
         let said = match &mut copy.adversary {
             Some(adversary) => {
-                self.counts.increment(Kind::Tampered(adversary.lie()));
+                self.counts.increment(Kind::Tampered(adversary.behaviour()));
                 adversary.tamper(to, &message, &mut self.prng)
             }
             None => {
                 let mut bytes = Vec::new();
                 message.encode(&mut bytes);
-                vec![Said { from: copy.slot, to, bytes: bytes.into(), late: Duration::ZERO }]
+                vec![Outgoing { from: copy.slot, to, bytes: bytes.into(), late: Duration::ZERO }]
             }
         };
         for said in said {
@@ -144,8 +144,8 @@ impl Cluster {
     }
 
     /// Sends a message to every copy of the recipient.
-    fn put_on_wire(&mut self, index: usize, said: &Said) {
-        let Said { from, to, late, .. } = *said;
+    fn put_on_wire(&mut self, index: usize, said: &Outgoing) {
+        let Outgoing { from, to, late, .. } = *said;
         let indexes: Vec<usize> =
             (0..self.copies.len()).filter(|at| self.copies[*at].slot == to).collect();
         for to in indexes {

@@ -1,7 +1,7 @@
 //! The plan of a run.
 
 use base::{Duration, Instant, Prng};
-use bft::{FaultBound, Lie, Quorums};
+use bft::{Behaviour, FaultBound, Quorums};
 use simkit::Conditions;
 
 use super::network::STABLE;
@@ -10,7 +10,7 @@ use super::network::STABLE;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Attack {
     /// It modifies its messages.
-    Adversary(Lie),
+    Adversary(Behaviour),
     /// It runs twice with the same key.
     Twin,
 }
@@ -47,9 +47,9 @@ impl Plan {
             let at = prng.below(indexes.len() as u64) as usize;
             indexes.swap_remove(at)
         };
-        let byzantine = prng.below(quorums.liars() as u64 * 4 + 1).div_ceil(4) as usize;
+        let byzantine = prng.below(quorums.faulty() as u64 * 4 + 1).div_ceil(4) as usize;
         let byzantine = (0..byzantine).map(|_| {
-            let behaviour = Lie::ALL[prng.below(Lie::ALL.len() as u64) as usize];
+            let behaviour = Behaviour::ALL[prng.below(Behaviour::ALL.len() as u64) as usize];
             let attacker =
                 if prng.chance(1, 8) { Attack::Twin } else { Attack::Adversary(behaviour) };
             (draw(&mut prng), attacker)

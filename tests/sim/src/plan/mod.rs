@@ -117,7 +117,7 @@ impl Plan {
         plan.has_ledger |=
             !is_given && profile.allows_ledger() && Prng::new(!seed).chance(1, LEDGER_EVERY);
         if !is_given && seed.is_multiple_of(ADMISSION_TIMEOUT_EVERY) {
-            plan.tuning.admission_timeout = node::admission::PATIENCE;
+            plan.tuning.admission_timeout = node::admission::ADMISSION_TIMEOUT;
         }
         plan
     }

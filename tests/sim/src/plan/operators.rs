@@ -22,7 +22,7 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.fault_phase = Duration::from_millis(prng.between(4_000, 8_000));
     plan.fault_interval = Duration::from_millis(prng.between(60, 200));
     plan.think_max = Duration::from_millis(prng.between(10, 60));
-    plan.tuning.admission_timeout = node::admission::PATIENCE;
+    plan.tuning.admission_timeout = node::admission::ADMISSION_TIMEOUT;
     plan.faults = vec![
         (3, Fault::CopyDisk(Target::Anyone)),
         (1, Fault::CopyDisk(Target::Leader)),

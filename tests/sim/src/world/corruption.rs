@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use base::{LogIndex, NodeId, Prng, Term};
-use store::anatomy::{Anatomy, DiskImage, Place, RecordImage, SnapshotImage};
+use store::anatomy::{Anatomy, DiskImage, DiskOffset, RecordImage, SnapshotImage};
 
 use super::World;
 use crate::counts::Kind;
@@ -247,7 +247,7 @@ fn is_open(disk: &SimDisk, sector: u64) -> Option<()> {
 fn flip(
     prng: &mut Prng,
     disk: &SimDisk,
-    position: Place,
+    position: DiskOffset,
     bits: u64,
     kind: Kind,
 ) -> Option<Corruption> {

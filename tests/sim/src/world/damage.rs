@@ -1,7 +1,7 @@
 //! Faults that tests inject directly: damaged disks and refused memory.
 
 use base::{LogIndex, NodeId};
-use store::anatomy::{DiskImage, Place, RecordImage};
+use store::anatomy::{DiskImage, DiskOffset, RecordImage};
 
 use super::World;
 
@@ -13,7 +13,7 @@ impl World {
     pub fn destroy_an_entry(&mut self) -> LogIndex {
         let images = self.inspect_disks();
         let last = self.checkers.committed();
-        let payloads = |index: LogIndex| -> Option<Vec<(NodeId, Place)>> {
+        let payloads = |index: LogIndex| -> Option<Vec<(NodeId, DiskOffset)>> {
             let position = |(id, image): (&NodeId, &DiskImage)| {
                 let is_it = |record: &&RecordImage| record.index == index;
                 Some((*id, image.records.iter().find(is_it)?.payload?.0))

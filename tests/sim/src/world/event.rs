@@ -1,13 +1,13 @@
 //! The events of the simulated cluster.
 
 use base::{Instant, NodeId};
-use node::Card;
+use node::Nic;
 
 /// A future event.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A frame arrives.
-    Arrival { to: NodeId, card: Card, bytes: Vec<u8> },
+    Arrival { to: NodeId, card: Nic, bytes: Vec<u8> },
     /// A disk operation completes.
     DiskDone { id: NodeId, boot: u64, operation: u64 },
     /// A node's timeout expires, unless the node has set another one since.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term};
-use node::admission::{Notes, Record};
+use node::admission::{PeerProgress, Record};
 use node::{Beginning, Node};
 use store::anatomy::Anatomy;
 
@@ -84,11 +84,11 @@ impl World {
         }
     }
 
-    fn notes_of(&self, id: NodeId) -> Option<(store::anatomy::Age, Notes)> {
+    fn notes_of(&self, id: NodeId) -> Option<(store::anatomy::Age, PeerProgress)> {
         let disk = &self.machine(id).disk;
         let anatomy = Anatomy::new(disk.capacity_sectors()).expect("the disk is large enough");
         let (age, notes) = anatomy.age(&|sector| disk.stored(sector))?;
-        Some((age, Notes::decode(&notes).expect("notes are well-formed")))
+        Some((age, PeerProgress::decode(&notes).expect("notes are well-formed")))
     }
 
     fn record_of(&self, id: NodeId, witness: NodeId) -> Option<Record> {

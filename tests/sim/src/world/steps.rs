@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use base::{Duration, Instant, LogIndex, NodeId, Term};
 use kv::KvService;
 use net::addresses::node_of_mac;
-use node::{Card, Node, Output};
+use node::{Nic, Node, Output};
 use raft::{Configuration, RaftNode};
 
 use super::World;
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, to: NodeId, card: Card, bytes: &[u8]) {
+    fn arrive(&mut self, to: NodeId, card: Nic, bytes: &[u8]) {
         let now = self.now;
         let machine = self.machine_mut(to);
         let local = machine.local(now);
@@ -232,8 +232,8 @@ impl World {
             outputs += 1;
             assert!(outputs < OUTPUTS_AT_ONCE_MAX, "liveness: node {id} never comes to an end");
             match output {
-                Output::Transmit(Card::Cluster, frame) => self.transmit(id, &frame),
-                Output::Transmit(Card::Outside, frame) => self.host().handle_frame(&frame, now),
+                Output::Transmit(Nic::Cluster, frame) => self.transmit(id, &frame),
+                Output::Transmit(Nic::Outside, frame) => self.host().handle_frame(&frame, now),
                 Output::Disk(request) => {
                     self.costs.flushes += u64::from(request.operation == block::Operation::Flush);
                     let machine = self.machine_mut(id);
@@ -300,9 +300,8 @@ impl World {
         let to = node_of_mac(mac);
         for other in self.ids().filter(|id| to.is_none_or(|to| to == *id) && *id != from) {
             let queue = &mut self.queue;
-            let arrive = |at, bytes| {
-                queue.push(at, Event::Arrival { to: other, card: Card::Cluster, bytes })
-            };
+            let arrive =
+                |at, bytes| queue.push(at, Event::Arrival { to: other, card: Nic::Cluster, bytes });
             self.network.send((from, other), bytes, self.now, arrive);
         }
     }
@@ -327,7 +326,7 @@ impl World {
             node.check_invariants();
         }
         if self.operators.lost == Some(id) {
-            let is_granted = node.permit() == node::admission::Permit::Granted;
+            let is_granted = node.permit() == node::admission::AdmissionState::Granted;
             return assert!(!is_granted, "lost state: node {id} takes part with an old disk");
         }
         let (Some(raft), Some(kv)) = (node.raft(), node.kv()) else { return };

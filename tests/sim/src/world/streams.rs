@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId};
 use containers_service::Containers;
-use containers_service::Containers;
 use sched::Epoch;
 use sched::state::Replica;
 

@@ -5,6 +5,7 @@
 //! only matters that one of the first seeds finds the bug.
 
 use base::Duration;
+use containers_service::slicing::ContainerMutant;
 use sim::bug::Bug;
 use sim::plan::{Action, Fault, Moment, Plan, Profile, Reaction, Target};
 use sim::trace::Trace;
@@ -81,11 +82,11 @@ found! {
     a_clock_that_catches_up_with_the_wall_clock:
         Bug::Kv(kv::Mutant::ClockFollowsWall), Some(Profile::Clocks), "expires early";
     a_request_that_is_carried_out_again_after_a_restore:
-        Bug::Containers(containers_service::slicing::ContainerMutant::RepeatsRequests), Some(Profile::Containers), "exactly once";
+        Bug::Containers(ContainerMutant::RepeatsRequests), Some(Profile::Containers), "exactly once";
     a_migration_that_is_committed_before_its_state_is_complete:
-        Bug::Containers(containers_service::slicing::ContainerMutant::CommitsEarly), Some(Profile::Containers), "complete state";
+        Bug::Containers(ContainerMutant::CommitsEarly), Some(Profile::Containers), "complete state";
     a_reset_of_a_tunnel_that_has_moved:
-        Bug::Containers(containers_service::slicing::ContainerMutant::ResetsAnyEpoch), Some(Profile::Containers),
+        Bug::Containers(ContainerMutant::ResetsAnyEpoch), Some(Profile::Containers),
         "cut without a fault";
 }
 
@@ -108,7 +109,7 @@ fn a_lease_that_is_as_long_as_the_promise_by_the_wrong_clock() {
 /// prevent. So these runs have only long pauses.
 #[test]
 fn a_write_of_a_replica_whose_epoch_has_ended() {
-    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::WritesWithoutFence);
+    let bug = Bug::Containers(ContainerMutant::WritesWithoutFence);
     assert_found(Some(Profile::Containers), bug, "one owner", |plan| {
         (plan.nodes, plan.faults) = (3, vec![(1, Fault::LongPauseWithWrites)]);
         (plan.fault_phase, plan.fault_interval) = (Duration::from_secs(30), Duration::from_secs(8));
@@ -120,7 +121,7 @@ fn a_write_of_a_replica_whose_epoch_has_ended() {
 /// The source must be cut off between its last part and the commit, which few of the profile's faults do.
 #[test]
 fn a_source_that_goes_on_without_asking_the_log() {
-    let bug = Bug::Containers(containers_service::slicing::ContainerMutant::ThawsWithoutLog);
+    let bug = Bug::Containers(ContainerMutant::ThawsWithoutLog);
     assert_found(Some(Profile::Containers), bug, "one owner", |plan| {
         let (moment, delay_max) = (Moment::Frozen, Duration::from_millis(2));
         plan.reactions =

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use block::SECTOR_BYTES;
 use harness::{Cluster, TIMEOUT, resp, wait};
-use store::anatomy::{Anatomy, DiskImage, Place};
+use store::anatomy::{Anatomy, DiskImage, DiskOffset};
 
 use super::{World, other_nodes};
 
@@ -27,7 +27,7 @@ pub fn repaired(world: &mut World) -> Result<()> {
     let disk = cluster.disk(victim);
     let image = read_log(&disk)?;
     let snapshot = image.snapshots.last().context("a snapshot was taken")?;
-    flip_bit(&disk, Place { sector: snapshot.data.start, offset: 7 })?;
+    flip_bit(&disk, DiskOffset { sector: snapshot.data.start, offset: 7 })?;
     flip_bit(&disk, payload_of(&image, image.records.len() - 20)?)?;
 
     cluster.control("start", victim)?;
@@ -69,7 +69,7 @@ pub fn recalled(world: &mut World) -> Result<()> {
         let reaches_back = image.records.first().is_some_and(|record| record.index.0 == 1);
         ensure!(!reaches_back, "the log should have been given up");
         for snapshot in &image.snapshots {
-            flip_bit(&disk, Place { sector: snapshot.data.start, offset: 7 })?;
+            flip_bit(&disk, DiskOffset { sector: snapshot.data.start, offset: 7 })?;
         }
     }
     cluster.control_each("start", &[1, 2, 3])?;
@@ -151,13 +151,13 @@ pub(super) fn read_region(disk: &Path, anatomy: &Anatomy, first: u64) -> Result<
 }
 
 /// The first payload byte of the record at a position, or of the next record that has a payload.
-fn payload_of(image: &DiskImage, position: usize) -> Result<Place> {
+fn payload_of(image: &DiskImage, position: usize) -> Result<DiskOffset> {
     let payload = image.records.iter().skip(position).find_map(|record| record.payload);
     Ok(payload.context("there are records with content")?.0)
 }
 
 /// Flips a bit. A second call restores it.
-pub(super) fn flip_bit(disk: &Path, location: Place) -> Result<()> {
+pub(super) fn flip_bit(disk: &Path, location: DiskOffset) -> Result<()> {
     let file = fs::File::options().read(true).write(true).open(disk)?;
     let at = location.sector * SECTOR_BYTES as u64 + location.offset as u64;
     let mut byte = [0];

@@ -14,7 +14,7 @@ pub(super) struct Part {
     pub(super) is_first: bool,
     pub(super) is_last: bool,
     pub(super) message_length: u32,
-    pub(super) place: u32,
+    pub(super) offset: u32,
     pub(super) content: Bytes,
 }
 
@@ -41,12 +41,12 @@ impl Assembly {
     /// Validates a fragment by itself.
     pub(super) fn check(part: &Part) -> Result<(), FrameError> {
         let length = part.message_length as usize;
-        let end = part.place as usize + part.content.len();
+        let end = part.offset as usize + part.content.len();
         let is_whole = length > 0
             && length <= limits::MESSAGE_MAX_BYTES
             && !part.content.is_empty()
             && end <= length
-            && part.is_first == (part.place == 0)
+            && part.is_first == (part.offset == 0)
             && part.is_last == (end == length);
         if is_whole { Ok(()) } else { Err(FrameError::Malformed) }
     }
@@ -68,7 +68,7 @@ impl Assembly {
             self.begun = Some((service, trace, part.message_length));
         }
         let continues = self.begun == Some((service, trace, part.message_length))
-            && self.content.len() == part.place as usize;
+            && self.content.len() == part.offset as usize;
         if !continues {
             self.clear();
             return None;

@@ -66,7 +66,7 @@ struct Sending {
     queue: VecDeque<Outgoing>,
     queued_bytes: usize,
     /// Number of bytes already sent of the first message in the queue.
-    place: usize,
+    offset: usize,
     next_sequence: u32,
     /// Consecutive frames; the last one has the sequence number `next_sequence - 1`.
     in_flight: VecDeque<InFlight>,
@@ -105,7 +105,7 @@ impl LaneState {
         let sending = Sending {
             queue: VecDeque::new(),
             queued_bytes: 0,
-            place: 0,
+            offset: 0,
             next_sequence: 0,
             in_flight: VecDeque::new(),
             lost: 0,
@@ -315,8 +315,8 @@ impl LaneState {
         let mut lost = sending.in_flight.len() as u64;
         sending.in_flight.clear();
         sending.lost = 0;
-        if sending.place > 0 {
-            sending.place = 0;
+        if sending.offset > 0 {
+            sending.offset = 0;
             lost += 1;
             if let Some(message) = sending.queue.pop_front() {
                 sending.queued_bytes -= message.content.len();
@@ -334,7 +334,7 @@ impl LaneState {
         let dropped = sending.queue.len() as u64;
         sending.queue.clear();
         sending.queued_bytes = 0;
-        sending.place = 0;
+        sending.offset = 0;
         dropped
     }
 
@@ -363,7 +363,7 @@ impl LaneState {
         assert!(sending.in_flight.len() <= WINDOW_MAX);
         let lost = sending.in_flight.iter().filter(|frame| frame.is_lost).count();
         assert_eq!(lost, sending.lost, "what is lost is sent again");
-        assert!(sending.queue.front().is_none_or(|message| sending.place < message.content.len()));
+        assert!(sending.queue.front().is_none_or(|message| sending.offset < message.content.len()));
         assert!(
             sending.deadline.is_some() || sending.in_flight.is_empty(),
             "frames are consecutive"
@@ -383,7 +383,7 @@ impl Sending {
     /// Takes the next fragment from the queue. The last one comes with the message's reservation.
     fn cut(&mut self, content_max: usize) -> Option<(Part, Option<Arc<Reservation>>)> {
         let message = self.queue.front()?;
-        let (start, length) = (self.place, message.content.len());
+        let (start, length) = (self.offset, message.content.len());
         let end = length.min(start + content_max);
         let part = Part {
             service: message.service,
@@ -391,14 +391,14 @@ impl Sending {
             is_first: start == 0,
             is_last: end == length,
             message_length: length as u32,
-            place: start as u32,
+            offset: start as u32,
             content: message.content.slice(start..end),
         };
-        self.place = end;
+        self.offset = end;
         if !part.is_last {
             return Some((part, None));
         }
-        self.place = 0;
+        self.offset = 0;
         self.queued_bytes -= length;
         let reservation = self.queue.pop_front().and_then(|message| message.reservation);
         Some((part, reservation))

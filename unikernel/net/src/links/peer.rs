@@ -212,10 +212,10 @@ impl Peer {
                 self.datagrams.may_bundle = reads_bundles;
                 datagrams::unpack(service, trace, content, &mut self.incoming)
             }
-            Kind::Data { service, sequence, is_first, is_last, message_length, place, trace } => {
+            Kind::Data { service, sequence, is_first, is_last, message_length, offset, trace } => {
                 let content = Bytes::copy_from_slice(content);
                 let part =
-                    Part { service, trace, is_first, is_last, message_length, place, content };
+                    Part { service, trace, is_first, is_last, message_length, offset, content };
                 let incoming = &mut self.incoming;
                 lane.handle_part(sequence, part, memory, now, |message| incoming.push_back(message))
             }
@@ -320,7 +320,7 @@ impl Peer {
                     is_first: part.is_first,
                     is_last: part.is_last,
                     message_length: part.message_length,
-                    place: part.place,
+                    offset: part.offset,
                     trace: part.trace,
                 };
                 (kind, part.content)

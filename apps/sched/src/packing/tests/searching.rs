@@ -87,9 +87,9 @@ fn local_search_finds_a_perfect_packing_that_was_planted() {
 }
 
 /// The fewest nodes on which the state would admit these replicas, one after another.
-fn fewest_nodes(room: &mut Capacity, seats: &[Allocation]) -> Option<usize> {
-    let Some((allocation, others)) = seats.split_first() else {
-        return Some(room.hosts().iter().filter(|host| !host.seats.is_empty()).count());
+fn fewest_nodes(room: &mut Capacity, allocations: &[Allocation]) -> Option<usize> {
+    let Some((allocation, others)) = allocations.split_first() else {
+        return Some(room.hosts().iter().filter(|host| !host.allocations.is_empty()).count());
     };
     let mut results = Vec::new();
     for index in 0..room.hosts().len() {
@@ -139,10 +139,10 @@ fn the_bound_is_never_above_the_optimum() {
         run(&mut rig, 1);
         let allocation =
             |id| rig.state().room().hosts().iter().find_map(|host| host.allocation(id)).cloned();
-        let seats: Vec<Allocation> =
+        let allocations: Vec<Allocation> =
             rig.state().origins().values().filter_map(allocation).collect();
         let (optimum, bound) =
-            (fewest_nodes(&mut empty, &seats).unwrap(), summary(rig.state()).nodes_bound);
+            (fewest_nodes(&mut empty, &allocations).unwrap(), summary(rig.state()).nodes_bound);
         assert!(bound <= optimum, "seed {seed}: {bound} > {optimum}");
         tight += usize::from(bound == optimum);
     }

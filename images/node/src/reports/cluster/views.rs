@@ -9,7 +9,7 @@ use net::links::Links;
 use raft::{
     Configuration, DamageStatus, ElectionOutcome, PeerStatus, ProgressState, RaftNode, RaftState,
 };
-use replica::admission::{Admission, Permit};
+use replica::admission::{Admission, AdmissionState};
 use replica::members::Members;
 use shell::{Listing, Record, Value};
 use wire::FrameError;
@@ -62,7 +62,7 @@ fn admission(admission: &Admission) -> Option<Value> {
         return Some(Value::text(verdict));
     }
     let silent: Vec<String> = admission.silent().map(|id| id.to_string()).collect();
-    (admission.permit() == Permit::Pending).then(|| {
+    (admission.permit() == AdmissionState::Pending).then(|| {
         Value::text(format_args!(
             "waiting for these members to check its disk: {}",
             silent.join(", ")

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use kv::Reply;
 use net::addresses::node_of_mac;
 use pool::{PAGE_BYTES, Pool};
-use replica::admission::Permit;
+use replica::admission::AdmissionState;
 use service::testing::Disk;
-use service::{Card, Stop};
+use service::{Nic, Stop};
 
 use crate::node::Node;
 use crate::output::Output;
@@ -56,7 +56,7 @@ impl Group {
         self.start(id);
     }
 
-    pub(super) fn permit(&self, id: u16) -> Permit {
+    pub(super) fn permit(&self, id: u16) -> AdmissionState {
         self.nodes[&id].permit()
     }
 
@@ -109,7 +109,7 @@ impl Group {
                     disk.requests.push_back(request);
                     node.handle_completion(disk.finish().expect("there is a request"), now);
                 }
-                Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
+                Output::Transmit(Nic::Cluster, frame) => frames.push(frame.to_vec()),
                 Output::Answer(_, reply) => self.answer = Some(reply),
                 Output::Stop(stop) => self.stops.push((id, stop)),
                 Output::Transmit(..) | Output::Console(_) => {}
@@ -125,7 +125,7 @@ impl Group {
         if let Some(node) = self.nodes.get_mut(&to).filter(|_| !is_lost) {
             let mut frame = self.packets.allocate_frame().expect("the pool suffices");
             frame.append_copy(bytes);
-            node.handle_frame(Card::Cluster, frame, self.now);
+            node.handle_frame(Nic::Cluster, frame, self.now);
         }
     }
 }

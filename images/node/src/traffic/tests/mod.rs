@@ -1,4 +1,4 @@
-//! Tests with frames from a real pool, and cards with a given amount of room.
+//! Tests with frames from a real pool, and NICs with a given amount of room.
 
 mod saturation;
 
@@ -28,7 +28,7 @@ const NOBODY: ClientCounts = ClientCounts {
     connections: 0,
     http_answered: 0,
     http_refused: 0,
-    stacks: [(Card::Cluster, None), (Card::Outside, None)],
+    stacks: [(Nic::Cluster, None), (Nic::Outside, None)],
 };
 
 fn id(number: u16) -> NodeId {
@@ -94,32 +94,32 @@ fn services_and_lanes_have_the_classes_of_the_table() {
 fn a_heartbeat_leaves_before_everything_that_waits() {
     let pool = Pool::on_heap(64, PAGE_BYTES);
     let mut traffic = traffic();
-    traffic.set_room(Card::Cluster, 0);
+    traffic.set_room(Nic::Cluster, 0);
     for _ in 0..10 {
-        traffic.send_of_stack(Card::Cluster, reply(&pool), NOW);
+        traffic.send_of_stack(Nic::Cluster, reply(&pool), NOW);
     }
     let mut frames = [(Urgency::Bulk, 1_000), (Urgency::Datagram, 150), (Urgency::Urgent, 200)]
         .map(|(urgency, bytes)| Some((urgency, link_frame(&pool, bytes))))
         .into_iter();
     traffic.fetch_from_links(|_| frames.next().flatten(), NOW);
-    assert!(traffic.is_congested(Card::Cluster) && !traffic.is_congested(Card::Outside));
+    assert!(traffic.is_congested(Nic::Cluster) && !traffic.is_congested(Nic::Outside));
     assert!(traffic.poll_transmit(NOW).is_none() && traffic.poll_timeout().is_none());
 
-    traffic.set_room(Card::Cluster, 4);
+    traffic.set_room(Nic::Cluster, 4);
     let sent = core::iter::from_fn(|| traffic.poll_transmit(NOW));
     let lengths: Vec<usize> = sent.map(|(_, frame)| frame.len()).collect();
     assert_eq!(lengths, [150, 200, 1_000, 1_514], "and no more than the card takes");
-    assert!(traffic.is_congested(Card::Cluster));
-    traffic.set_room(Card::Cluster, usize::MAX);
+    assert!(traffic.is_congested(Nic::Cluster));
+    traffic.set_room(Nic::Cluster, usize::MAX);
     assert_eq!(core::iter::from_fn(|| traffic.poll_transmit(NOW)).count(), 9);
-    assert!(!traffic.is_congested(Card::Cluster) && pool.free() == 64);
+    assert!(!traffic.is_congested(Nic::Cluster) && pool.free() == 64);
 }
 
 #[test]
 fn only_what_there_is_room_for_is_fetched_and_bulk_stays_before_votes_do() {
     let pool = Pool::on_heap(256, PAGE_BYTES);
     let mut traffic = traffic();
-    traffic.set_room(Card::Cluster, 0);
+    traffic.set_room(Nic::Cluster, 0);
     // The links have an unlimited number of frames of each kind.
     let (mut bulk, mut urgent) = (0, 0);
     let next = |has_room_for_bulk: bool| {
@@ -129,16 +129,16 @@ fn only_what_there_is_room_for_is_fetched_and_bulk_stays_before_votes_do() {
     };
     traffic.fetch_from_links(next, NOW);
     assert_eq!((bulk, urgent), (BULK_FRAMES_MAX, URGENT_FRAMES_MAX));
-    assert_eq!(traffic.room(Card::Cluster, Origin::Redis), REDIS_FRAMES_MAX);
+    assert_eq!(traffic.room(Nic::Cluster, Origin::Redis), REDIS_FRAMES_MAX);
 
     let refused = |traffic: &Traffic| {
         traffic.class_counts().map(|(_, [_, refused, ..])| refused).sum::<u64>()
     };
     for _ in 0..REDIS_FRAMES_MAX {
-        traffic.send_of_stack(Card::Outside, reply(&pool), NOW);
+        traffic.send_of_stack(Nic::Outside, reply(&pool), NOW);
     }
-    assert_eq!((traffic.room(Card::Outside, Origin::Redis), refused(&traffic)), (0, 0));
-    traffic.send_of_stack(Card::Outside, reply(&pool), NOW);
+    assert_eq!((traffic.room(Nic::Outside, Origin::Redis), refused(&traffic)), (0, 0));
+    traffic.send_of_stack(Nic::Outside, reply(&pool), NOW);
     assert_eq!(refused(&traffic), 1, "who does not ask for room is counted");
 }
 
@@ -150,13 +150,13 @@ fn a_shape_keeps_a_class_back_and_says_when_it_goes_on() {
     assert!(traffic.shape(5, Some(100_001), NOW).is_err());
     traffic.shape(5, Some(8), NOW).expect("eight megabits, a million bytes a second");
     let (mut now, mut bytes) = (NOW, 0);
-    traffic.send_of_stack(Card::Outside, reply(&pool), now);
+    traffic.send_of_stack(Nic::Outside, reply(&pool), now);
     while now < NOW + Duration::from_secs(2) {
         while let Some((_, frame)) = traffic.poll_transmit(now) {
             bytes += frame.len();
-            traffic.send_of_stack(Card::Outside, reply(&pool), now);
+            traffic.send_of_stack(Nic::Outside, reply(&pool), now);
         }
-        assert!(traffic.room(Card::Outside, Origin::Redis) > 0);
+        assert!(traffic.room(Nic::Outside, Origin::Redis) > 0);
         now = now.max(traffic.poll_timeout().expect("frames wait for their time"));
     }
     let burst = base::limits::SHAPE_BURST_MIN_BYTES as usize;
@@ -172,17 +172,17 @@ fn a_class_that_is_kept_back_takes_the_room_of_no_other() {
     let pool = Pool::on_heap(256, PAGE_BYTES);
     let mut traffic = traffic();
     traffic.shape(5, Some(1), NOW).expect("it is a rate");
-    while traffic.room(Card::Outside, Origin::Redis) > 0 {
-        traffic.send_of_stack(Card::Outside, reply(&pool), NOW);
+    while traffic.room(Nic::Outside, Origin::Redis) > 0 {
+        traffic.send_of_stack(Nic::Outside, reply(&pool), NOW);
         // Sends the initial burst, which the rate limit allows.
         while traffic.poll_transmit(NOW).is_some() {}
     }
     for origin in [Origin::Neighbours, Origin::Http, Origin::Other] {
-        assert_eq!(traffic.room(Card::Outside, origin), origin.frames_max());
+        assert_eq!(traffic.room(Nic::Outside, origin), origin.frames_max());
     }
     assert_eq!(Origin::of_service(80), Origin::Http);
     let ping = frame(&pool, 9, 1, (0, 0), 98);
-    traffic.send_of_stack(Card::Outside, ping, NOW);
+    traffic.send_of_stack(Nic::Outside, ping, NOW);
     let (_, sent) = traffic.poll_transmit(NOW).expect("ping does not wait");
     assert_eq!(sent.len(), 98);
 }
@@ -195,7 +195,7 @@ fn flows_are_listed_in_the_order_that_is_asked_for() {
         for _ in 0..frames {
             let mut frame = frame(&pool, to, 17, (7077, 7077), bytes);
             frame[..6].copy_from_slice(&cluster_mac(id(1)).0);
-            assert!(traffic.receive(Card::Cluster, frame, NOW).is_some());
+            assert!(traffic.receive(Nic::Cluster, frame, NOW).is_some());
         }
     }
     let listed = |count, order| {
@@ -216,12 +216,12 @@ fn frames_for_others_are_dropped_and_flows_are_known_with_what_their_answers_too
     let pool = Pool::on_heap(8, PAGE_BYTES);
     let mut second = Traffic::new(id(2), [1, 2], NOW);
     let mut third = Traffic::new(id(3), [1, 2], NOW);
-    assert!(third.receive(Card::Cluster, link_frame(&pool, 100), NOW).is_none());
-    assert!(second.receive(Card::Cluster, link_frame(&pool, 100), NOW).is_some());
+    assert!(third.receive(Nic::Cluster, link_frame(&pool, 100), NOW).is_none());
+    assert!(second.receive(Nic::Cluster, link_frame(&pool, 100), NOW).is_some());
     let mut broadcast = link_frame(&pool, 100);
     broadcast[..6].fill(0xff);
-    assert!(third.receive(Card::Cluster, broadcast, NOW).is_some());
-    third.drop_early(Card::Cluster);
+    assert!(third.receive(Nic::Cluster, broadcast, NOW).is_some());
+    third.drop_early(Nic::Cluster);
     let dropped = |traffic: &Traffic, cause| {
         let causes = views::drops(traffic, &NOBODY, None);
         causes.iter().find(|(name, _)| *name == cause).expect("it is a cause").1[0]
@@ -252,7 +252,7 @@ fn frames_for_others_are_dropped_and_flows_are_known_with_what_their_answers_too
 }
 
 #[test]
-fn what_cards_tell_is_shown_with_its_rates() {
+fn what_nics_tell_is_shown_with_its_rates() {
     let mut traffic = traffic();
     let statistics = |frames: u64| NetStatistics {
         received_frames: frames,
@@ -261,14 +261,14 @@ fn what_cards_tell_is_shown_with_its_rates() {
         link_up: true,
         ..NetStatistics::default()
     };
-    let report = |frames| CardReport { statistics: statistics(frames), ..CardReport::default() };
-    traffic.handle_card(Card::Cluster, report(0), NOW);
+    let report = |frames| NicReport { statistics: statistics(frames), ..NicReport::default() };
+    traffic.handle_nic(Nic::Cluster, report(0), NOW);
     let half = NOW + Duration::from_millis(500);
-    traffic.handle_card(Card::Cluster, report(500_000), half);
+    traffic.handle_nic(Nic::Cluster, report(500_000), half);
     // Too early to update the rates, but the counters are updated.
-    traffic.handle_card(Card::Cluster, report(500_001), half + Duration::from_millis(1));
-    traffic.handle_turn(4, Duration::from_micros(4));
-    traffic.handle_turn(0, Duration::from_micros(4));
+    traffic.handle_nic(Nic::Cluster, report(500_001), half + Duration::from_millis(1));
+    traffic.handle_iteration(4, Duration::from_micros(4));
+    traffic.handle_iteration(0, Duration::from_micros(4));
 
     let machine =
         MachineReport { device_interrupts: 11, timer_interrupts: 13, ..MachineReport::default() };
@@ -277,13 +277,13 @@ fn what_cards_tell_is_shown_with_its_rates() {
     assert_eq!([&shown["device_interrupts"], &shown["timer_interrupts"]], [11, 13]);
     assert_eq!(shown["cards"][0]["link"], "up");
     assert_eq!(shown["packet_ns_p50"], 1_000);
-    let card = &shown["cards"][0];
+    let nic = &shown["cards"][0];
     assert_eq!(
-        (&card["received_per_second"], &card["received_gbit"]),
+        (&nic["received_per_second"], &nic["received_gbit"]),
         (&1_000_000.into(), &1.0.into())
     );
     let counters = host::Counters { bad_checksum: 3, overrun: 5, ..host::Counters::default() };
-    let stacks = [(Card::Cluster, Some(counters)), (Card::Outside, None)];
+    let stacks = [(Nic::Cluster, Some(counters)), (Nic::Outside, None)];
     let clients = ClientCounts { stacks, ..NOBODY };
     let stats = Report::Listing(views::stats(&traffic, &clients, None)).to_json();
     let stats: serde_json::Value = serde_json::from_str(&stats).expect("it is JSON");

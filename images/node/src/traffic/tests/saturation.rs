@@ -1,6 +1,7 @@
-//! Simulates a cluster with 16 Mbit/s network cards, whose leader also serves clients that read continuously.
+//! Simulates a cluster with 16 Mbit/s network interfaces, whose leader also serves clients that read
+//! continuously.
 //!
-//! Members and links are real. Between them and the card are either the traffic classes of the node or, for
+//! Members and links are real. Between them and the NIC are either the traffic classes of the node or, for
 //! comparison, a single FIFO queue that is only limited by the number of buffers.
 
 use std::boxed::Box;
@@ -15,7 +16,7 @@ use net::addresses::node_of_mac;
 use net::links::{Config, Disposition, Links};
 use pool::{Frame, PAGE_BYTES, Pool};
 use raft::{Encoder, Message, Output, RaftNode, Restored};
-use service::Card;
+use service::Nic;
 use wire::{Lane, ServiceId, TraceContext};
 
 use super::{id, reply};
@@ -25,7 +26,7 @@ const NODES: u16 = 3;
 const NANOS_PER_BYTE: u64 = 500;
 const STEP: Duration = Duration::from_micros(500);
 
-/// The queues between links or clients and the card.
+/// The queues between links or clients and the NIC.
 enum Way {
     Classes(Box<Traffic>),
     /// A single FIFO queue.
@@ -38,7 +39,7 @@ struct Member {
     encoder: Encoder,
     pool: Pool,
     way: Way,
-    /// Frames in the card's ring, and the time until which the card is busy.
+    /// Frames in the NIC's ring, and the time until which the NIC is busy.
     ring: VecDeque<Frame>,
     busy_until: Instant,
 }
@@ -120,22 +121,22 @@ impl Member {
         }
     }
 
-    /// Fetches outgoing frames and fills the card's ring.
+    /// Fetches outgoing frames and fills the NIC's ring.
     fn fetch(&mut self, has_clients: bool, now: Instant) {
         if self.ring.is_empty() {
-            // The card was idle, so it starts to send now.
+            // The NIC was idle, so it starts to send now.
             self.busy_until = now;
         }
         let (links, pool) = (&mut self.links, &self.pool);
         match &mut self.way {
             Way::Classes(traffic) => {
-                traffic.set_room(Card::Cluster, CLUSTER_TRANSMIT_FRAMES_MAX - self.ring.len());
+                traffic.set_room(Nic::Cluster, CLUSTER_TRANSMIT_FRAMES_MAX - self.ring.len());
                 traffic.fetch_from_links(
                     |bulk| if bulk { links.poll_transmit(now) } else { links.poll_urgent(now) },
                     now,
                 );
-                while has_clients && traffic.room(Card::Cluster, Origin::Redis) > 0 {
-                    traffic.send_of_stack(Card::Cluster, reply(pool), now);
+                while has_clients && traffic.room(Nic::Cluster, Origin::Redis) > 0 {
+                    traffic.send_of_stack(Nic::Cluster, reply(pool), now);
                 }
                 while let Some((_, frame)) = traffic.poll_transmit(now) {
                     self.ring.push_back(frame);
@@ -154,7 +155,7 @@ impl Member {
         }
     }
 
-    /// Frames that the card has sent by now.
+    /// Frames that the NIC has sent by now.
     fn transmit(&mut self, now: Instant) -> Vec<Frame> {
         let mut sent = Vec::new();
         while let Some(first) = self.ring.front() {
@@ -190,7 +191,7 @@ impl Group {
         self.members.iter().map(of).sum()
     }
 
-    /// Runs for this time, while clients read through the card of member `busy`.
+    /// Runs for this time, while clients read through the NIC of member `busy`.
     fn run(&mut self, span: Duration, busy: Option<usize>) {
         let end = self.now + span;
         while self.now < end {
@@ -233,7 +234,7 @@ fn candidates_under_load(has_classes: bool) -> u64 {
         group.run(fit, leader);
         group.run(Duration::from_millis(400), None);
     }
-    // Clients got the full bandwidth of the card, except for a few heartbeats.
+    // Clients got the full bandwidth of the NIC, except for a few heartbeats.
     let carried = 20 * fit.as_nanos() / NANOS_PER_BYTE;
     let read = group.read as u64;
     assert!(read * 100 >= carried * 95, "{read} of {carried} bytes");
@@ -241,7 +242,7 @@ fn candidates_under_load(has_classes: bool) -> u64 {
 }
 
 #[test]
-fn nobody_stands_for_election_while_a_bulk_transfer_saturates_the_leaders_card() {
+fn nobody_stands_for_election_while_a_bulk_transfer_saturates_the_leaders_nic() {
     assert_eq!(candidates_under_load(true), 0);
 }
 

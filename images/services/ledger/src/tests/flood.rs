@@ -1,6 +1,6 @@
 //! Measures what a flooding node costs the others.
 
-use bft::Lie;
+use bft::Behaviour;
 
 use super::*;
 
@@ -21,11 +21,11 @@ struct Cost {
 
 /// Appends entries through all honest nodes while `liar` misbehaves. Returns the highest cost of any honest
 /// node.
-fn appending(liar: u16, lie: Option<Lie>) -> Cost {
+fn appending(liar: u16, behaviour: Option<Behaviour>) -> Cost {
     let mut world = World::new(3);
     let now = world.now;
     let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
-    world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(lie, now);
+    world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(behaviour, now);
     let begun: Vec<Cost> = honest.iter().map(|node| cost(&world, *node, liar)).collect();
     for at in 0..ENTRIES {
         let node = honest[at as usize % honest.len()];
@@ -55,7 +55,8 @@ fn cost(world: &World, node: u16, liar: u16) -> Cost {
 /// checks and replies, and decisions are not delayed.
 #[test]
 fn a_flood_costs_no_more_than_it_may() {
-    let (calm, flooded) = (appending(ADVERSARY, None), appending(ADVERSARY, Some(Lie::Flood)));
+    let (calm, flooded) =
+        (appending(ADVERSARY, None), appending(ADVERSARY, Some(Behaviour::Flood)));
     assert!(flooded.verified > calm.verified, "there was a flood: {flooded:?} and {calm:?}");
     let spans = flooded.millis / limits::BFT_ALLOWANCE_EVERY_MS + 1;
     // The last message before the peer is muted may contain a certificate, and so may the last reply.
@@ -76,7 +77,7 @@ fn a_flood_costs_no_more_than_it_may() {
 #[test]
 fn a_primary_that_floods_is_left() {
     let calm = appending(PRIMARY, None);
-    let flooded = appending(PRIMARY, Some(Lie::Flood));
+    let flooded = appending(PRIMARY, Some(Behaviour::Flood));
     assert!(calm.view == 0 && flooded.view > 0, "{flooded:?} and {calm:?}");
     let change = limits::BFT_PROGRESS_TIMEOUT_MS;
     assert!(flooded.millis <= calm.millis + calm.millis / 4 + change, "{flooded:?} and {calm:?}");

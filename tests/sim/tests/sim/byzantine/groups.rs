@@ -2,7 +2,7 @@
 
 use base::{Duration, Instant};
 
-use bft::Lie;
+use bft::Behaviour;
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
 
@@ -10,7 +10,7 @@ use sim::byzantine::network::Network;
 /// network.
 #[test]
 fn one_byzantine_replica_of_four() {
-    for behaviour in Lie::ALL {
+    for behaviour in Behaviour::ALL {
         for (index, lost, seed) in [(0, 0, 1), (0, 100, 2), (2, 0, 3), (2, 100, 4)] {
             let stable_from = Instant::from_millis(3_000);
             let network =
@@ -32,8 +32,8 @@ fn one_byzantine_replica_of_four() {
 #[test]
 fn two_byzantine_replicas_of_eight() {
     let mut seed = 10;
-    for one in Lie::ALL {
-        for other in Lie::ALL {
+    for one in Behaviour::ALL {
+        for other in Behaviour::ALL {
             seed += 1;
             let mut cluster = Cluster::new(8, seed, Network::calm());
             cluster.make_byzantine(0, one);
@@ -54,7 +54,7 @@ fn two_byzantine_replicas_of_eight() {
 #[test]
 fn a_flood_does_not_slow_the_others() {
     let time_for =
-        |behaviour: Option<Lie>| {
+        |behaviour: Option<Behaviour>| {
             let mut cluster = Cluster::new(4, 20, Network::calm());
             if let Some(behaviour) = behaviour {
                 cluster.make_byzantine(3, behaviour);
@@ -71,7 +71,7 @@ fn a_flood_does_not_slow_the_others() {
             (cluster.now.as_millis(), checks)
         };
     let (alone, checks_alone) = time_for(None);
-    for behaviour in [Lie::Flood, Lie::Forge, Lie::Garbage] {
+    for behaviour in [Behaviour::Flood, Behaviour::Forge, Behaviour::Garbage] {
         let (flooded, checks) = time_for(Some(behaviour));
         assert!(flooded <= 2 * alone + 100, "{behaviour:?}: {flooded} ms instead of {alone}");
         let bound = |index: usize| 3 * checks_alone[index] + 500;

@@ -130,7 +130,7 @@ fn who_floods_is_asked_last() {
         let began = cluster.now;
         cluster.submit(0);
         cluster.expect_everything(Duration::from_secs(1));
-        let has_waited = cluster.now.since(began) > cluster.config.fast_patience;
+        let has_waited = cluster.now.since(began) > cluster.config.fast_timeout;
         assert_eq!(has_waited, !floods, "{}", cluster.now.since(began));
     }
 }

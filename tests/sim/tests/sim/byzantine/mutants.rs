@@ -6,7 +6,7 @@ use base::{Duration, Instant, Prng};
 use bft::{Config, Mutant};
 use simkit::seeds::failures;
 
-use bft::Lie;
+use bft::Behaviour;
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
 use sim::byzantine::twins;
@@ -23,7 +23,7 @@ fn with(mutant: Mutant) -> impl Fn(&mut Config) {
 }
 
 /// Four replicas, one of which is a Byzantine replica.
-fn with_byzantine(behaviour: Lie, seed: u64, change: impl Fn(&mut Config)) {
+fn with_byzantine(behaviour: Behaviour, seed: u64, change: impl Fn(&mut Config)) {
     let mut cluster = Cluster::with(4, seed, Network::calm(), change);
     cluster.make_byzantine(0, behaviour);
     for at in 0..20 {
@@ -52,7 +52,7 @@ fn decided_and_left(seed: u64, change: impl Fn(&mut Config)) {
     let mut prng = Prng::new(seed);
     let network = Network { stable_from: Instant::from_millis(8_000), ..Network::calm() };
     let mut cluster = Cluster::with(4, seed, network, change);
-    cluster.make_byzantine(1 + prng.below(3) as usize, Lie::Forge);
+    cluster.make_byzantine(1 + prng.below(3) as usize, Behaviour::Forge);
     cluster.submit(0);
     let is_decided = |cluster: &Cluster| !cluster.copies[0].machine.executed.is_empty();
     let end = cluster.now + Duration::from_micros(prng.between(500, 20_000));
@@ -89,14 +89,14 @@ fn equivocated_and_left(seed: u64, change: impl Fn(&mut Config)) {
 
 #[test]
 fn votes_before_the_disk_has_them_are_found() {
-    let run = |seed| with_byzantine(Lie::Silent, seed, with(Mutant::NoPersistBeforeVote));
+    let run = |seed| with_byzantine(Behaviour::Silent, seed, with(Mutant::NoPersistBeforeVote));
     assert_found("not on the disk", 1..2, run);
 }
 
 #[test]
 fn two_votes_in_one_view_are_found() {
     assert_found("votes twice", 0..20 + 64, |seed| match (seed as u32).checked_sub(20) {
-        None => with_byzantine(Lie::Replay, seed, with(Mutant::AcceptTwice)),
+        None => with_byzantine(Behaviour::Replay, seed, with(Mutant::AcceptTwice)),
         Some(code) => twins::run(0, code % 16, code / 16, with(Mutant::AcceptTwice)),
     });
 }
@@ -119,7 +119,7 @@ fn votes_that_are_forgotten_are_found() {
 
 #[test]
 fn certificates_that_are_not_looked_at_are_found() {
-    let run = |seed| with_byzantine(Lie::Forge, seed, with(Mutant::TrustCertificates));
+    let run = |seed| with_byzantine(Behaviour::Forge, seed, with(Mutant::TrustCertificates));
     assert_found("anybody can check", 0..20, run);
 }
 
@@ -147,6 +147,6 @@ fn without_a_bug_nothing_is_found() {
     }
     for seed in 0..10 {
         partitioned(seed, |_| {});
-        with_byzantine(Lie::Forge, seed, |_| {});
+        with_byzantine(Behaviour::Forge, seed, |_| {});
     }
 }

@@ -1,7 +1,7 @@
 //! Replicas that crash, restart, and have lost data.
 
 use base::{Duration, Instant, Prng, limits};
-use bft::{Event, Lie, Sequence, SigningRecord};
+use bft::{Behaviour, Event, Sequence, SigningRecord};
 
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::machine;
@@ -131,7 +131,7 @@ fn a_replica_that_waits_alone_for_another_view_follows() {
             cluster.run(SECOND);
         }
         assert_eq!(cluster.node(3).status().view.0, 2);
-        cluster.make_byzantine(2, Lie::Withhold);
+        cluster.make_byzantine(2, Behaviour::Withhold);
         cluster.partition(vec![0, 0, 0, 1]);
         cluster.submit(3);
         cluster.run(SECOND.times(3));

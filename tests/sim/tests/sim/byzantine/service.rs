@@ -118,7 +118,7 @@ fn replicas_that_are_silent_are_asked_last() {
             let began = cluster.now;
             cluster.submit(0);
             cluster.expect_everything(SECOND);
-            slow += usize::from(cluster.now.since(began) > cluster.config.fast_patience);
+            slow += usize::from(cluster.now.since(began) > cluster.config.fast_timeout);
             cluster.run(Duration::from_millis(20));
         }
         assert!((1..=3).contains(&slow), "{replicas}: {slow}");

@@ -1,7 +1,7 @@
 //! View changes: how long they take, and how many signatures are verified.
 
 use base::{Duration, Instant, limits};
-use bft::{Lie, ViewNumber};
+use bft::{Behaviour, ViewNumber};
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
 
@@ -209,7 +209,7 @@ fn what_is_decided_goes_on_without_votes() {
 /// The time that each entry takes in milliseconds, while the first primary delays all its messages.
 fn spans_with_delays(replicas: usize, entries: usize) -> (Cluster, Vec<u64>) {
     let mut cluster = Cluster::new(replicas, 8, Network::calm());
-    cluster.make_byzantine(0, Lie::Delay);
+    cluster.make_byzantine(0, Behaviour::Delay);
     let mut spans = Vec::new();
     for at in 0..entries {
         let began = cluster.now;

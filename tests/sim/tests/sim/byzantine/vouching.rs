@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{Duration, NodeId};
-use bft::{BftNode, Lie, Message, Output, QuorumCertificate, Sequence, ViewNumber, VoterSet};
+use bft::{Behaviour, BftNode, Message, Output, QuorumCertificate, Sequence, ViewNumber, VoterSet};
 use crypto::{Digest, Signature};
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
@@ -81,7 +81,7 @@ fn a_checkpoint_of_32_replicas_is_vouched_for() {
 /// The first backups are the first vouchers.
 #[test]
 fn lying_vouchers_delay_no_client_and_keep_nobody_behind() {
-    for behaviour in Lie::ALL {
+    for behaviour in Behaviour::ALL {
         let mut cluster = Cluster::new(12, 2, Network::calm());
         (2..5).for_each(|index| cluster.make_byzantine(index, behaviour));
         decide(&mut cluster, 10);

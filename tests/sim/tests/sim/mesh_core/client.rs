@@ -13,7 +13,7 @@ use super::settings::{ORDERS, RELAY, SHADOW, TUNNEL_SERVICE_PORT};
 use super::socket::Socket;
 
 /// No request takes this long, with the timeouts that the routes have.
-const PATIENCE: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 struct Request {
     number: u64,
@@ -111,7 +111,7 @@ impl Client {
             return;
         };
         let (number, now) = (request.number, context.now);
-        assert!(now.since(request.sent_at) < PATIENCE, "request {number} has no outcome");
+        assert!(now.since(request.sent_at) < RESPONSE_TIMEOUT, "request {number} has no outcome");
         if context.is_chaotic() && context.once_in(5_000) {
             context.count(Count::ClientStall);
             request.stalls_until = context.after(100, 3_000);

@@ -214,7 +214,10 @@ fn restart_policies() {
         let phase = world.web().replicas[0].1.phase;
         assert_eq!(phase.is_final().then_some(phase), end, "{program} {restart:?}");
         assert_eq!(world.total(|it| it.starts) == 1, end.is_some());
-        assert_eq!(world.log.state.room().host(key(0)).unwrap().seats.is_empty(), end.is_some());
+        assert_eq!(
+            world.log.state.room().host(key(0)).unwrap().allocations.is_empty(),
+            end.is_some()
+        );
     }
 }
 

@@ -52,7 +52,7 @@ pub const BFT_SPANS_DOUBLE_PER_REPLICAS: u64 = 21;
 pub const BFT_PROGRESS_TIMEOUT_MS: u64 = 600;
 
 /// A replica that has muted its primary leaves the view after the timeout divided by this.
-pub const BFT_MUTED_PATIENCE_SHARE: u64 = 6;
+pub const BFT_MUTED_TIMEOUT_SHARE: u64 = 6;
 
 /// Time for a primary to respond after the network reported it gone, before its view is left.
 pub const BFT_GONE_AFTER_MS: u64 = 50;
@@ -73,10 +73,10 @@ pub const BFT_TIMEOUT_DOUBLINGS_MAX: u32 = 6;
 
 /// A primary that has a quorum keeps waiting for a fast quorum while the gap between two votes is no longer
 /// than this …
-pub const BFT_FAST_PATIENCE_MS: u64 = 40;
+pub const BFT_FAST_TIMEOUT_MS: u64 = 40;
 
 /// … and for at most this multiple of it in total.
-pub const BFT_FAST_PATIENCE_MOST: u64 = 3;
+pub const BFT_FAST_TIMEOUTS_MAX: u64 = 3;
 
 /// Interval at which unanswered messages are sent again.
 pub const BFT_RESEND_EVERY_MS: u64 = 200;
@@ -131,7 +131,7 @@ pub const BFT_ANSWERS_MAX: u32 = 32;
 /// Maximum number of signatures verified before the other services of the node run; the rest of a message is
 /// verified in the next turn. A turn costs a busy machine as much as some signatures do: with four, a
 /// decision of 32 replicas on two cores took three times as long.
-pub const BFT_CHECKS_PER_TURN: u64 = BFT_REPLICAS_MAX as u64 / 2;
+pub const BFT_CHECKS_PER_ITERATION: u64 = BFT_REPLICAS_MAX as u64 / 2;
 
 /// In groups of at least this size, replicas keep a table for each key, if they can spare the memory.
 pub const BFT_TABLES_FROM_REPLICAS: usize = 8;
@@ -172,7 +172,7 @@ const _: () = assert!(2 * BFT_RELAY_AFTER_MS < BFT_PROGRESS_TIMEOUT_MS);
 // A replica that is told of a decision late does not ask for it first.
 const _: () = assert!(BFT_TELL_AFTER_MS < BFT_RESEND_EVERY_MS);
 // It is known whether there is a fast quorum before anything is sent again.
-const _: () = assert!(BFT_FAST_PATIENCE_MOST * BFT_FAST_PATIENCE_MS < BFT_RESEND_EVERY_MS);
+const _: () = assert!(BFT_FAST_TIMEOUTS_MAX * BFT_FAST_TIMEOUT_MS < BFT_RESEND_EVERY_MS);
 // Faulty replicas that repeatedly stop answering cost less than half of the time.
 const _: () = assert!(BFT_RESEND_EVERY_MS * 8 * 2 < BFT_DOUBT_MS);
 

@@ -1,0 +1,196 @@
+//! The options of `up`, and their limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use base::limits;
+use serde::Deserialize;
+
+use super::{DISK_MIB_MIN, NODES_MAX};
+use crate::arguments::absolute_path;
+use crate::cluster::process::{self, Role};
+use crate::cluster::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
+use crate::cluster::{
+    accel, boot, config, disks, keys, mesh, moved, paused, ports, removal, state_dir, status,
+    supervisor, token, tracing, upgrade,
+};
+use crate::{image, interrupt, script};
+
+/// The options of `up`, from the command line or a file. Those that are not set have defaults.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, clap::Args)]
+#[group(skip)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Options {
+    /// Number of nodes, 1 to 64 (default 3)
+    #[arg(long, value_name = "N")]
+    #[serde(deserialize_with = "config::nodes")]
+    pub nodes: Option<u16>,
+    /// raft: key-value store only; bft: store and ledger, a node without keys does not boot; both
+    /// (default): store, and ledger in clusters of up to 32 nodes
+    #[arg(long, value_name = "NAME")]
+    pub services: Option<Services>,
+    /// Network between the nodes: switch (default), socket, bridge or ovs; also --switch
+    #[arg(long, alias = "switch", value_name = "NAME")]
+    pub net: Option<Net>,
+    /// With --net ovs, use the Open vSwitch that has this database socket
+    #[arg(long, value_name = "SOCKET", value_parser = absolute_path())]
+    pub ovs_db: Option<PathBuf>,
+    /// How clients reach the nodes: gateway (default), or user for QEMU's user network
+    #[arg(long, value_name = "NAME")]
+    pub clients: Option<Clients>,
+    /// QEMU machine type: q35 (default) or microvm
+    #[arg(long, value_name = "NAME")]
+    pub machine: Option<Machine>,
+    /// Accelerator: auto (default), kvm or tcg
+    #[arg(long, value_name = "NAME")]
+    pub accel: Option<AccelOption>,
+    /// Memory of each node (default 64)
+    #[arg(long = "memory", value_name = "MIB")]
+    #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
+    pub memory_mib: Option<u32>,
+    /// Disk of each node (default 256); a later 'up' can at least double it
+    #[arg(long = "disk-size", value_name = "MIB")]
+    #[serde(rename = "disk-size", deserialize_with = "config::disk_mib")]
+    pub disk_mib: Option<u32>,
+    /// Base of the port numbers (default: the first free one of 7100, 7200, ...); a later 'up' moves a
+    /// stopped cluster
+    #[arg(long, value_name = "PORT")]
+    #[serde(deserialize_with = "config::port_base")]
+    pub port_base: Option<u16>,
+    /// Directory for the disks (default: the cluster's folder, ~/.local/state/coterie/NAME)
+    #[arg(long, value_name = "DIR", value_parser = absolute_path())]
+    pub disk_dir: Option<PathBuf>,
+    /// Boot this image
+    #[arg(long, value_name = "FILE", value_parser = absolute_path())]
+    pub image: Option<PathBuf>,
+    /// Boot the test image, whose nodes can be made Byzantine with 'bft adversary'
+    #[arg(long = "adversary")]
+    #[serde(skip)]
+    pub is_adversary: bool,
+    /// Linearizable reads by index (default) or lease. Leases need a clock that runs on while a machine is
+    /// paused: KVM, or --append coterie.clock=continuous
+    #[arg(long, value_name = "NAME")]
+    pub reads: Option<Reads>,
+    /// Descriptors per virtqueue, a power of two up to 1024 (default 256)
+    #[arg(long, value_name = "N")]
+    #[serde(deserialize_with = "config::ring_size")]
+    pub ring_size: Option<u16>,
+    /// Use packed virtqueues; not supported by --net switch
+    #[arg(long = "packed", num_args = 0, default_missing_value = "true")]
+    #[serde(rename = "packed")]
+    pub is_packed: Option<bool>,
+    /// Traces to sample per operation: a rate (default 5/s), a share such as 1%, or off
+    #[arg(long, value_name = "SAMPLING", value_parser = |text: &str| tracing::check_sampling(text.into()))]
+    #[serde(deserialize_with = "config::sampling")]
+    pub trace: Option<String>,
+    /// Export traces, metrics and logs to a collector, such as `http://127.0.0.1:4318`; or off
+    #[arg(long, value_name = "URL", value_parser = |text: &str| tracing::check_collector(text.into()))]
+    #[serde(deserialize_with = "config::collector")]
+    pub otlp: Option<String>,
+    /// open (default): only changes from a browser need the token; token: all HTTP requests do, except for
+    /// the health pages
+    #[arg(long, value_name = "NAME")]
+    pub http: Option<token::Http>,
+    /// Additional kernel parameters, such as coterie.snapshot=1000; a word such as
+    /// 1,2:coterie.labels=zone:a is only for these nodes
+    #[arg(long, value_name = "WORDS")]
+    pub append: Option<String>,
+    /// The hosts, for `export`; `up` ignores them.
+    #[arg(skip)]
+    pub export: super::export::Options,
+}
+
+/// The option `--accel`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum AccelOption {
+    /// KVM if it works, else TCG.
+    #[default]
+    Auto,
+    /// Hardware virtualisation.
+    Kvm,
+    /// Emulation by QEMU.
+    Tcg,
+}
+
+impl Options {
+    /// These options; those that are not set are taken from `others`.
+    pub fn or(self, others: Options) -> Options {
+        Options {
+            nodes: self.nodes.or(others.nodes),
+            services: self.services.or(others.services),
+            net: self.net.or(others.net),
+            ovs_db: self.ovs_db.or(others.ovs_db),
+            clients: self.clients.or(others.clients),
+            machine: self.machine.or(others.machine),
+            accel: self.accel.or(others.accel),
+            memory_mib: self.memory_mib.or(others.memory_mib),
+            disk_mib: self.disk_mib.or(others.disk_mib),
+            port_base: self.port_base.or(others.port_base),
+            disk_dir: self.disk_dir.or(others.disk_dir),
+            image: self.image.or(others.image),
+            is_adversary: self.is_adversary || others.is_adversary,
+            reads: self.reads.or(others.reads),
+            ring_size: self.ring_size.or(others.ring_size),
+            is_packed: self.is_packed.or(others.is_packed),
+            trace: self.trace.or(others.trace),
+            otlp: self.otlp.or(others.otlp),
+            http: self.http.or(others.http),
+            append: self.append.or(others.append),
+            export: self.export.or(others.export),
+        }
+    }
+}
+
+/// Checks the values that are set, so that mistakes are reported before an image is built.
+pub(in crate::cluster) fn check(options: &Options) -> Result<(), String> {
+    options.nodes.map(check_nodes).transpose()?;
+    options.memory_mib.map(check_memory).transpose()?;
+    options.disk_mib.map(check_disk).transpose()?;
+    options.port_base.map(check_port_base).transpose()?;
+    options.ring_size.map(check_ring_size).transpose().map(drop)
+}
+
+/// Checks the number of nodes.
+pub(in crate::cluster) fn check_nodes(nodes: u16) -> Result<u16, String> {
+    within(nodes, 1..=NODES_MAX, || format!("a cluster can have 1 to {NODES_MAX} nodes"))
+}
+
+/// Checks the memory size.
+pub(in crate::cluster) fn check_memory(mib: u32) -> Result<u32, String> {
+    within(mib, 32..=4_096, || "the memory of a node must be 32 to 4096 MiB".into())
+}
+
+/// Checks the disk size.
+pub(in crate::cluster) fn check_disk(mib: u32) -> Result<u32, String> {
+    within(mib, DISK_MIB_MIN..=65_536, || "the disk of a node must be 16 to 65536 MiB".into())
+}
+
+/// Checks the port base: no well-known ports, and room above for the HTTP and mesh ports.
+pub(in crate::cluster) fn check_port_base(base: u16) -> Result<u16, String> {
+    within(base, 1_024..=59_999, || "the port base must be 1024 to 59999".into())
+}
+
+/// Checks the ring size.
+pub(in crate::cluster) fn check_ring_size(size: u16) -> Result<u16, String> {
+    let rule = || format!("the ring size must be a power of two up to {}", limits::RING_SIZE_MAX);
+    if limits::is_ring_size(size) { Ok(size) } else { Err(rule()) }
+}
+
+/// Checks that the network supports packed virtqueues.
+pub(in crate::cluster) fn check_packed(is_packed: bool, net: Net) -> Result<bool, String> {
+    // QEMU would silently use split virtqueues.
+    let rule = "--net switch does not support --packed; use --net socket, bridge or ovs";
+    if is_packed && net == Net::Switch { Err(rule.into()) } else { Ok(is_packed) }
+}
+
+fn within<T: PartialOrd>(
+    value: T,
+    range: RangeInclusive<T>,
+    rule: impl Fn() -> String,
+) -> Result<T, String> {
+    if range.contains(&value) { Ok(value) } else { Err(rule()) }
+}
