@@ -3,8 +3,7 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
-use base::limits;
+use base::codec::{Codec, DecodeError, Reader, Writer};
 use crypto::{Digest, Hasher, Keyring, Signature, Signed, Statement};
 
 use crate::numbers::{PhaseState, Sequence, ViewNumber, VoterSet};
@@ -139,12 +138,7 @@ impl QuorumCertificate {
 
     /// Encodes the certificate.
     pub fn encode(&self, writer: &mut Writer<'_>) {
-        writer.u8(self.phase.number()).u64(self.view.0).u64(self.sequence.0);
-        self.digest.encode(writer);
-        writer.u32(self.signers.0);
-        for signature in &self.signatures {
-            signature.encode(writer);
-        }
+        self.write(writer);
     }
 
     /// Decodes a certificate without verifying it.
@@ -152,27 +146,8 @@ impl QuorumCertificate {
     /// # Errors
     /// If it is malformed.
     pub fn decode(reader: &mut Reader<'_>) -> Result<QuorumCertificate, DecodeError> {
-        let phase = PhaseState::from_number(reader.u8()?).ok_or(DecodeError)?;
-        let (view, sequence) = (view(reader)?, sequence(reader)?);
-        let digest = Digest::decode(reader)?;
-        let signers = VoterSet(reader.u32()?);
-        let signatures =
-            (0..signers.len()).map(|_| Signature::decode(reader)).collect::<Result<_, _>>()?;
-        Ok(QuorumCertificate { phase, view, sequence, digest, signers, signatures })
+        QuorumCertificate::read(reader)
     }
-}
-
-pub(crate) fn view(reader: &mut Reader<'_>) -> Result<ViewNumber, DecodeError> {
-    number(reader).map(ViewNumber)
-}
-
-pub(crate) fn sequence(reader: &mut Reader<'_>) -> Result<Sequence, DecodeError> {
-    number(reader).map(Sequence)
-}
-
-fn number(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
-    let number = reader.u64()?;
-    if number > limits::BFT_NUMBER_MAX { Err(DecodeError) } else { Ok(number) }
 }
 
 /// The statement that the replica with this slot signs when it votes. The primary's proposal counts as its

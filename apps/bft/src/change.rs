@@ -15,11 +15,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
-use base::limits;
-use crypto::{Digest, Keyring, Signature, Statement};
+use base::codec::Codec;
+use crypto::{Digest, Keyring, SIGNATURE_BYTES, Signature, Statement};
 
-use crate::certificate::{self, PROTOCOL, QuorumCertificate};
+use crate::certificate::{PROTOCOL, QuorumCertificate};
 use crate::numbers::{PhaseState, Sequence, ViewNumber, VoterSet};
 use crate::order::Order;
 use crate::quorum::Quorums;
@@ -71,9 +70,7 @@ pub struct ViewChange {
 impl ViewChange {
     /// The digest of everything but the signature.
     pub(crate) fn content(&self) -> Digest {
-        let mut bytes = Vec::new();
-        self.encode_unsigned(&mut Writer::new(&mut bytes));
-        Digest::of(&bytes)
+        unsigned_digest(self)
     }
 
     pub(crate) fn statement(keyring: &Keyring, view: ViewNumber, content: Digest) -> Statement {
@@ -109,54 +106,12 @@ impl ViewChange {
         let last = [&self.prepared, &self.voted].map(|claims| claims.last());
         last.into_iter().flatten().map(|claim| claim.sequence).max()
     }
-
-    fn encode_unsigned(&self, writer: &mut Writer<'_>) {
-        writer.u64(self.view.0).u8(u8::try_from(self.slot).expect("slots are below 32"));
-        writer.u64(self.stable.0);
-        self.state.encode(writer);
-        encode_claims(&self.prepared, writer);
-        encode_claims(&self.voted, writer);
-    }
-
-    pub(crate) fn encode(&self, writer: &mut Writer<'_>) {
-        self.encode_unsigned(writer);
-        self.signature.encode(writer);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<ViewChange, DecodeError> {
-        let view = certificate::view(reader)?;
-        let slot = usize::from(reader.u8()?);
-        ensure(slot < limits::BFT_REPLICAS_MAX)?;
-        let stable = certificate::sequence(reader)?;
-        let state = Digest::decode(reader)?;
-        let (prepared, voted) = (decode_claims(reader)?, decode_claims(reader)?);
-        let signature = Signature::decode(reader)?;
-        Ok(ViewChange { view, slot, stable, state, prepared, voted, signature })
-    }
 }
 
 /// Finds the claim for a sequence number in sorted claims.
 fn find(claims: &[Claim], number: Sequence) -> Option<Claim> {
     let position = claims.binary_search_by_key(&number, |claim| claim.sequence).ok()?;
     Some(claims[position])
-}
-
-fn encode_claims(claims: &[Claim], writer: &mut Writer<'_>) {
-    writer.u16(u16::try_from(claims.len()).expect("the window is below 2^16"));
-    for claim in claims {
-        writer.u64(claim.sequence.0).u64(claim.view.0);
-        claim.digest.encode(writer);
-    }
-}
-
-fn decode_claims(reader: &mut Reader<'_>) -> Result<Vec<Claim>, DecodeError> {
-    let count = count(reader)?;
-    let mut claims = Vec::with_capacity(count);
-    for _ in 0..count {
-        let (sequence, view) = (certificate::sequence(reader)?, certificate::view(reader)?);
-        claims.push(Claim { sequence, view, digest: Digest::decode(reader)? });
-    }
-    Ok(claims)
 }
 
 /// The new view that the next primary derives from a quorum's view changes (OSDI '99, section 4.4: V and O).
@@ -179,9 +134,7 @@ pub struct NewView {
 impl NewView {
     /// The digest of everything but the signature.
     pub(crate) fn content(&self) -> Digest {
-        let mut bytes = Vec::new();
-        self.encode_unsigned(&mut Writer::new(&mut bytes));
-        Digest::of(&bytes)
+        unsigned_digest(self)
     }
 
     pub(crate) fn statement(keyring: &Keyring, view: ViewNumber, content: Digest) -> Statement {
@@ -220,39 +173,6 @@ impl NewView {
             && prepared.zip(&self.proofs).all(|(claim, proof)| claim.is_proven_by(proof))
             && self.proposals.len() == order.chosen.len()
     }
-
-    fn encode_unsigned(&self, writer: &mut Writer<'_>) {
-        writer.u64(self.view.0);
-        writer.u8(u8::try_from(self.changes.len()).expect("there are at most 32 replicas"));
-        self.changes.iter().for_each(|change| change.encode(writer));
-        writer.bool(self.stable.is_some());
-        if let Some(stable) = &self.stable {
-            stable.encode(writer);
-        }
-        writer.u16(u16::try_from(self.proofs.len()).expect("the window is below 2^16"));
-        self.proofs.iter().for_each(|proof| proof.encode(writer));
-        writer.u16(u16::try_from(self.proposals.len()).expect("the window is below 2^16"));
-        self.proposals.iter().for_each(|signature| signature.encode(writer));
-    }
-
-    pub(crate) fn encode(&self, writer: &mut Writer<'_>) {
-        self.encode_unsigned(writer);
-        self.signature.encode(writer);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<NewView, DecodeError> {
-        let view = certificate::view(reader)?;
-        let changes = usize::from(reader.u8()?);
-        ensure(changes <= limits::BFT_REPLICAS_MAX)?;
-        let changes = (0..changes).map(|_| ViewChange::decode(reader)).collect::<Result<_, _>>()?;
-        let stable = if reader.bool()? { Some(proof(reader)?) } else { None };
-        let proofs = proofs(reader)?;
-        let proposals = count(reader)?;
-        let proposals =
-            (0..proposals).map(|_| Signature::decode(reader)).collect::<Result<_, _>>()?;
-        let signature = Signature::decode(reader)?;
-        Ok(NewView { view, changes, stable, proofs, proposals, signature })
-    }
 }
 
 /// A statement without a sequence number.
@@ -261,18 +181,10 @@ fn unordered(keyring: &Keyring, phase: u8, view: ViewNumber, digest: Digest) -> 
     Statement { protocol: PROTOCOL, group, phase, view: view.0, sequence: 0, digest }
 }
 
-/// Decodes the length of a list with at most one element per sequence number in the window.
-fn count(reader: &mut Reader<'_>) -> Result<usize, DecodeError> {
-    let count = u64::from(reader.u16()?);
-    if count > limits::BFT_WINDOW_MAX { Err(DecodeError) } else { Ok(count as usize) }
-}
-
-pub(crate) fn proof(reader: &mut Reader<'_>) -> Result<Arc<QuorumCertificate>, DecodeError> {
-    QuorumCertificate::decode(reader).map(Arc::new)
-}
-
-pub(crate) fn proofs(reader: &mut Reader<'_>) -> Result<Vec<Arc<QuorumCertificate>>, DecodeError> {
-    (0..count(reader)?).map(|_| proof(reader)).collect()
+/// The digest of a value without the signature at the end of its encoding.
+fn unsigned_digest(signed: &impl Codec) -> Digest {
+    let bytes = signed.to_bytes();
+    Digest::of(&bytes[..bytes.len() - SIGNATURE_BYTES])
 }
 
 #[cfg(test)]

@@ -78,17 +78,6 @@ impl PhaseState {
             PhaseState::Checkpoint => 4,
         }
     }
-
-    /// The phase with this number.
-    pub const fn from_number(number: u8) -> Option<PhaseState> {
-        match number {
-            1 => Some(PhaseState::PrePrepare),
-            2 => Some(PhaseState::Prepare),
-            3 => Some(PhaseState::Commit),
-            4 => Some(PhaseState::Checkpoint),
-            _ => None,
-        }
-    }
 }
 
 impl fmt::Display for PhaseState {

@@ -5,13 +5,13 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, Format, Reader, Writer, choice};
 use bytes::Bytes;
 use crypto::{Digest, Signature};
 
 use crate::batch::Batch;
-use crate::certificate::{self, QuorumCertificate};
-use crate::change::{NewView, ViewChange, proof};
+use crate::certificate::QuorumCertificate;
+use crate::change::{NewView, ViewChange};
 use crate::numbers::{Sequence, ViewNumber};
 
 /// An entry of the signing record.
@@ -49,15 +49,17 @@ pub enum Record {
     Entered(Arc<NewView>),
 }
 
-mod tag {
-    pub(super) const ACCEPTED: u8 = 1;
-    pub(super) const PREPARED: u8 = 2;
-    pub(super) const COMMITTED: u8 = 3;
-    pub(super) const CHECKPOINT: u8 = 4;
-    pub(super) const STABLE: u8 = 5;
-    pub(super) const LEFT: u8 = 6;
-    pub(super) const ENTERED: u8 = 7;
-}
+/// The tag of the record whose batch shares the buffer that it is read from.
+const ACCEPTED: u8 = 1;
+
+choice!(Record as Plain {
+    2 => Prepared(certificate),
+    3 => Committed(certificate),
+    4 => Checkpoint { sequence, digest },
+    5 => Stable(certificate),
+    6 => Left(change),
+    7 => Entered(new_view),
+} except Accepted);
 
 impl Record {
     /// Encodes the record.
@@ -65,18 +67,11 @@ impl Record {
         let mut writer = Writer::new(bytes);
         match self {
             Record::Accepted { view, sequence, batch, signature } => {
-                writer.u8(tag::ACCEPTED).u64(view.0).u64(sequence.0);
+                writer.u8(ACCEPTED).u64(view.0).u64(sequence.0);
                 signature.encode(&mut writer);
                 batch.encode(&mut writer);
             }
-            Record::Prepared(certificate) => certificate.encode(writer.u8(tag::PREPARED)),
-            Record::Committed(certificate) => certificate.encode(writer.u8(tag::COMMITTED)),
-            Record::Checkpoint { sequence, digest } => {
-                digest.encode(writer.u8(tag::CHECKPOINT).u64(sequence.0));
-            }
-            Record::Stable(certificate) => certificate.encode(writer.u8(tag::STABLE)),
-            Record::Left(change) => change.encode(writer.u8(tag::LEFT)),
-            Record::Entered(new_view) => new_view.encode(writer.u8(tag::ENTERED)),
+            _ => Plain.write(&mut writer, self),
         }
     }
 
@@ -88,22 +83,13 @@ impl Record {
         let mut reader = Reader::new(bytes);
         let reader = &mut reader;
         let record = match reader.u8()? {
-            tag::ACCEPTED => Record::Accepted {
-                view: certificate::view(reader)?,
-                sequence: certificate::sequence(reader)?,
+            ACCEPTED => Record::Accepted {
+                view: ViewNumber::read(reader)?,
+                sequence: Sequence::read(reader)?,
                 signature: Signature::decode(reader)?,
                 batch: Batch::decode(reader, bytes)?,
             },
-            tag::PREPARED => Record::Prepared(proof(reader)?),
-            tag::COMMITTED => Record::Committed(proof(reader)?),
-            tag::CHECKPOINT => Record::Checkpoint {
-                sequence: certificate::sequence(reader)?,
-                digest: Digest::decode(reader)?,
-            },
-            tag::STABLE => Record::Stable(proof(reader)?),
-            tag::LEFT => Record::Left(Box::new(ViewChange::decode(reader)?)),
-            tag::ENTERED => Record::Entered(Arc::new(NewView::decode(reader)?)),
-            _ => return Err(DecodeError),
+            _ => return Plain.decode(bytes),
         };
         reader.clone().finish()?;
         Ok(record)

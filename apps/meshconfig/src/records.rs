@@ -2,12 +2,16 @@
 
 use alloc::string::String;
 
+use base::codec::record;
+
 use crate::{Canary, Name, Phase, ServiceInstance};
 
 /// Identifies an instance among those of all services, on all nodes. An instance that is registered anew, or
 /// changes its address, gets a new key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct InstanceKey(pub u32);
+
+record!(InstanceKey(number));
 
 /// An instance in the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]

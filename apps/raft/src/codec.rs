@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
+use base::codec::{Codec, Custom, DecodeError, Format, Reader, Writer, choice, ensure};
 use base::{LogIndex, Term, limits};
 use bytes::Bytes;
 
@@ -17,71 +17,51 @@ const ENCODED_USUALLY_BYTES: usize = 128;
 /// The header of an entry in a message: term, kind and payload length.
 const ENTRY_HEADER_BYTES: usize = 8 + 1 + 4;
 
-/// The tag of each message. A tag is never reused for another message.
+/// The tags of the messages that share the buffer that they are read from. [`Plain`] has the others.
 mod tag {
-    pub(super) const PRE_VOTE: u8 = 1;
-    pub(super) const PRE_VOTE_REPLY: u8 = 2;
-    pub(super) const VOTE: u8 = 3;
-    pub(super) const VOTE_REPLY: u8 = 4;
     pub(super) const APPEND: u8 = 5;
-    pub(super) const APPEND_ACCEPTED: u8 = 6;
-    pub(super) const APPEND_REJECTED: u8 = 7;
-    pub(super) const HEARTBEAT: u8 = 8;
-    pub(super) const HEARTBEAT_REPLY: u8 = 9;
-    pub(super) const COMMIT: u8 = 10;
-    pub(super) const READ_INDEX: u8 = 11;
-    pub(super) const READ_INDEX_REPLY: u8 = 12;
-    pub(super) const TIMEOUT_NOW: u8 = 13;
-    pub(super) const VOTE_ON_TRANSFER: u8 = 14;
     pub(super) const SNAPSHOT: u8 = 15;
-    pub(super) const SNAPSHOT_ACCEPTED: u8 = 16;
-    pub(super) const REPAIR: u8 = 17;
     pub(super) const REPAIRED: u8 = 18;
-    pub(super) const RECALL: u8 = 19;
     pub(super) const RECALLED: u8 = 20;
 }
+
+// Every message starts with a term, whose limit `Message::decode` checks.
+choice!(Message as Plain {
+    1 => PreVote { term, last_index as INDEX, last_term as TERM },
+    2 => PreVoteReply { term, granted },
+    3 => Vote { term, last_index as INDEX, last_term as TERM; on_transfer: false },
+    4 => VoteReply { term, granted },
+    6 => AppendAccepted { term, match_index as INDEX },
+    7 => AppendRejected { term, prev_index as INDEX, hint_index as INDEX, hint_term as TERM },
+    8 => Heartbeat { term, commit as INDEX, round },
+    9 => HeartbeatReply { term, round, is_bound },
+    10 => Commit { term, commit as INDEX },
+    11 => ReadIndex { term, context },
+    12 => ReadIndexReply { term, context, index as OPTIONAL_INDEX },
+    13 => TimeoutNow { term },
+    14 => Vote { term, last_index as INDEX, last_term as TERM; on_transfer: true },
+    16 => SnapshotAccepted { term, index, snapshot_term, next_offset },
+    17 => Repair { term, from as INDEX, to as INDEX } if from.0 != 0 && to >= from,
+    19 => Recall { term, index as INDEX, offset },
+} except Append, Snapshot, Repaired, Recalled);
+
+const TERM: Custom<Term> = Custom { write: |writer, term| term.write(writer), read: read_term };
+const INDEX: Custom<LogIndex> =
+    Custom { write: |writer, index| index.write(writer), read: read_index };
+const OPTIONAL_INDEX: Custom<Option<LogIndex>> = Custom {
+    write: |writer, index| (index.is_some(), index.unwrap_or_default()).write(writer),
+    read: |reader| Ok(reader.bool()?.then_some(read_index(reader)?)),
+};
 
 impl Message {
     /// Appends the message to `bytes`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         let mut writer = Writer::new(bytes);
         match self {
-            Message::PreVote { term, last_index, last_term } => {
-                writer.u8(tag::PRE_VOTE).term(*term).log_index(*last_index).term(*last_term);
-            }
-            Message::PreVoteReply { term, granted } => {
-                writer.u8(tag::PRE_VOTE_REPLY).term(*term).bool(*granted);
-            }
-            Message::Vote { term, last_index, last_term, on_transfer } => {
-                let tag = if *on_transfer { tag::VOTE_ON_TRANSFER } else { tag::VOTE };
-                writer.u8(tag).term(*term).log_index(*last_index).term(*last_term);
-            }
-            Message::VoteReply { term, granted } => {
-                writer.u8(tag::VOTE_REPLY).term(*term).bool(*granted);
-            }
             Message::Append { term, prev_index, prev_term, commit, entries } => {
                 writer.u8(tag::APPEND).term(*term).log_index(*prev_index).term(*prev_term);
                 writer.log_index(*commit);
                 encode_entries(&mut writer, entries);
-            }
-            Message::AppendAccepted { term, match_index } => {
-                writer.u8(tag::APPEND_ACCEPTED).term(*term).log_index(*match_index);
-            }
-            Message::AppendRejected { term, prev_index, hint_index, hint_term } => {
-                writer.u8(tag::APPEND_REJECTED).term(*term).log_index(*prev_index);
-                writer.log_index(*hint_index).term(*hint_term);
-            }
-            Message::Heartbeat { term, commit, round } => {
-                writer.u8(tag::HEARTBEAT).term(*term).log_index(*commit).u64(*round);
-            }
-            Message::HeartbeatReply { term, round, is_bound } => {
-                writer.u8(tag::HEARTBEAT_REPLY).term(*term).u64(*round).bool(*is_bound);
-            }
-            Message::Commit { term, commit } => {
-                writer.u8(tag::COMMIT).term(*term).log_index(*commit);
-            }
-            Message::TimeoutNow { term } => {
-                writer.u8(tag::TIMEOUT_NOW).term(*term);
             }
             Message::Snapshot { term, meta, total_bytes, offset, bytes } => {
                 encode_part(
@@ -92,31 +72,15 @@ impl Message {
                     bytes,
                 );
             }
-            Message::SnapshotAccepted { term, index, snapshot_term, next_offset } => {
-                writer.u8(tag::SNAPSHOT_ACCEPTED).term(*term).log_index(*index);
-                writer.term(*snapshot_term).u64(*next_offset);
-            }
-            Message::ReadIndex { term, context } => {
-                writer.u8(tag::READ_INDEX).term(*term).u64(*context);
-            }
-            Message::ReadIndexReply { term, context, index } => {
-                writer.u8(tag::READ_INDEX_REPLY).term(*term).u64(*context);
-                writer.bool(index.is_some()).log_index(index.unwrap_or_default());
-            }
-            Message::Repair { term, from, to } => {
-                writer.u8(tag::REPAIR).term(*term).log_index(*from).log_index(*to);
-            }
             Message::Repaired { term, from, answer } => {
                 writer.u8(tag::REPAIRED).term(*term).log_index(*from);
                 encode_answer(&mut writer, answer);
-            }
-            Message::Recall { term, index, offset } => {
-                writer.u8(tag::RECALL).term(*term).log_index(*index).u64(*offset);
             }
             Message::Recalled { meta, total_bytes, offset, bytes } => {
                 let writer = writer.u8(tag::RECALLED).term(meta.term);
                 encode_part(writer, meta, *total_bytes, *offset, bytes);
             }
+            _ => Plain.write(&mut writer, self),
         }
     }
 
@@ -129,78 +93,27 @@ impl Message {
         let tag = reader.u8()?;
         let term = read_term(&mut reader)?;
         let message = match tag {
-            tag::PRE_VOTE => Message::PreVote {
-                term,
-                last_index: read_index(&mut reader)?,
-                last_term: read_term(&mut reader)?,
-            },
-            tag::PRE_VOTE_REPLY => Message::PreVoteReply { term, granted: reader.bool()? },
-            tag::VOTE | tag::VOTE_ON_TRANSFER => Message::Vote {
-                term,
-                last_index: read_index(&mut reader)?,
-                last_term: read_term(&mut reader)?,
-                on_transfer: tag == tag::VOTE_ON_TRANSFER,
-            },
             tag::SNAPSHOT => {
                 let (meta, total_bytes, offset, bytes) = decode_part(&mut reader, bytes)?;
                 Message::Snapshot { term, meta, total_bytes, offset, bytes }
             }
-            tag::SNAPSHOT_ACCEPTED => Message::SnapshotAccepted {
-                term,
-                index: reader.log_index()?,
-                snapshot_term: reader.term()?,
-                next_offset: reader.u64()?,
-            },
-            tag::TIMEOUT_NOW => Message::TimeoutNow { term },
-            tag::VOTE_REPLY => Message::VoteReply { term, granted: reader.bool()? },
             tag::APPEND => {
                 let (prev_index, prev_term) = (read_index(&mut reader)?, read_term(&mut reader)?);
                 let commit = read_index(&mut reader)?;
                 let entries = Arc::new(decode_entries(&mut reader, bytes, prev_index)?);
                 Message::Append { term, prev_index, prev_term, commit, entries }
             }
-            tag::APPEND_ACCEPTED => {
-                Message::AppendAccepted { term, match_index: read_index(&mut reader)? }
-            }
-            tag::APPEND_REJECTED => Message::AppendRejected {
-                term,
-                prev_index: read_index(&mut reader)?,
-                hint_index: read_index(&mut reader)?,
-                hint_term: read_term(&mut reader)?,
-            },
-            tag::HEARTBEAT => {
-                Message::Heartbeat { term, commit: read_index(&mut reader)?, round: reader.u64()? }
-            }
-            tag::HEARTBEAT_REPLY => {
-                let (round, is_bound) = (reader.u64()?, reader.bool()?);
-                Message::HeartbeatReply { term, round, is_bound }
-            }
-            tag::COMMIT => Message::Commit { term, commit: read_index(&mut reader)? },
-            tag::READ_INDEX => Message::ReadIndex { term, context: reader.u64()? },
-            tag::READ_INDEX_REPLY => {
-                let context = reader.u64()?;
-                let (known, index) = (reader.bool()?, read_index(&mut reader)?);
-                Message::ReadIndexReply { term, context, index: known.then_some(index) }
-            }
-            tag::REPAIR => {
-                let (from, to) = (read_index(&mut reader)?, read_index(&mut reader)?);
-                ensure(from.0 != 0 && to >= from)?;
-                Message::Repair { term, from, to }
-            }
             tag::REPAIRED => {
                 let from = read_index(&mut reader)?;
                 let answer = decode_answer(&mut reader, bytes, from)?;
                 Message::Repaired { term, from, answer }
-            }
-            tag::RECALL => {
-                Message::Recall { term, index: read_index(&mut reader)?, offset: reader.u64()? }
             }
             tag::RECALLED => {
                 let (meta, total_bytes, offset, bytes) = decode_part(&mut reader, bytes)?;
                 ensure(meta.term == term)?;
                 Message::Recalled { meta, total_bytes, offset, bytes }
             }
-            _ => return Err(DecodeError),
+            _ => return Plain.decode(bytes),
         };
         reader.finish()?;
         Ok(message)

@@ -7,7 +7,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
+use base::codec::{DecodeError, Format, List, Writer, record};
 use base::{NodeId, limits};
 
 use crate::errors::ChangeError;
@@ -187,13 +187,7 @@ impl Configuration {
 
     /// Encodes the configuration: each list with its length in front.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
-        let mut writer = Writer::new(bytes);
-        for list in self.lists() {
-            writer.u16(u16::try_from(list.len()).expect("lists are shorter than 2^16"));
-            list.iter().for_each(|id| {
-                writer.node_id(*id);
-            });
-        }
+        Lists.write(&mut Writer::new(bytes), self);
     }
 
     /// Decodes a configuration.
@@ -201,15 +195,7 @@ impl Configuration {
     /// # Errors
     /// If the bytes are not exactly one valid configuration.
     pub fn decode(bytes: &[u8]) -> Result<Configuration, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let configuration = Configuration {
-            voters: decode_list(&mut reader, limits::CLUSTER_NODES_MAX)?,
-            voters_outgoing: decode_list(&mut reader, limits::CLUSTER_NODES_MAX)?,
-            learners: decode_list(&mut reader, limits::CLUSTER_NODES_MAX)?,
-            learners_next: decode_list(&mut reader, limits::CLUSTER_NODES_MAX)?,
-            retired: decode_list(&mut reader, usize::from(limits::NODE_ID_MAX))?,
-        };
-        reader.finish()?;
+        let configuration = Lists.decode(bytes)?;
         if configuration.is_valid() { Ok(configuration) } else { Err(DecodeError) }
     }
 
@@ -224,11 +210,15 @@ impl Configuration {
     }
 }
 
-fn decode_list(reader: &mut Reader<'_>, count_max: usize) -> Result<Vec<NodeId>, DecodeError> {
-    let count = usize::from(reader.u16()?);
-    ensure(count <= count_max)?;
-    (0..count).map(|_| reader.node_id()).collect()
-}
+const MEMBERS: List = List::U16(limits::CLUSTER_NODES_MAX);
+
+record!(Configuration as Lists {
+    voters as MEMBERS,
+    voters_outgoing as MEMBERS,
+    learners as MEMBERS,
+    learners_next as MEMBERS,
+    retired as List::U16(limits::NODE_ID_MAX.into()),
+});
 
 #[cfg(test)]
 mod tests {

@@ -2,28 +2,14 @@
 
 use core::fmt;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::record;
 use base::{Name, NodeId};
-
-use crate::encoding::{Codec, Decoded, record};
-
-impl Codec for Name {
-    fn write(&self, writer: &mut Writer<'_>) {
-        writer.u8(self.as_str().len() as u8).bytes(self.as_str().as_bytes());
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Decoded<Name> {
-        let length = reader.u8()?;
-        let text = str::from_utf8(reader.bytes(length.into())?).map_err(|_| DecodeError)?;
-        text.parse().map_err(|_| DecodeError)
-    }
-}
 
 /// The number of a node. Unlike a [`NodeId`], it also covers simulated clusters of thousands.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct NodeKey(pub u16);
 
-record!(NodeKey { 0 });
+record!(NodeKey(number));
 
 impl From<NodeId> for NodeKey {
     fn from(id: NodeId) -> NodeKey {
@@ -41,7 +27,7 @@ impl fmt::Display for NodeKey {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Epoch(pub u64);
 
-record!(Epoch { 0 });
+record!(Epoch(number));
 
 /// The name of a replica, such as `web/2`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -1,8 +1,7 @@
 //! The messages between agents and the controller.
 
 use base::LogIndex;
-
-use crate::encoding::choice;
+use base::codec::choice;
 
 /// `sent` is the agent's clock in nanoseconds, which the controller only returns. A session belongs to one
 /// start of one node, so it also identifies the clock.

@@ -3,11 +3,11 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use base::codec::record;
 use base::limits::{SCHED_CONSTRAINTS_MAX, SCHED_GPUS_MAX, SCHED_LABELS_MAX_BYTES};
 use serde::{Deserialize, Serialize};
 
 use crate::Name;
-use crate::encoding::record;
 
 /// A whole GPU, in thousandths.
 pub const GPU_MILLIS: u16 = 1_000;
@@ -79,7 +79,7 @@ pub const BANDWIDTH: usize = 3;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct GpuSet(pub u16);
 
-record!(GpuSet { 0 });
+record!(GpuSet(bits));
 
 const _: () = assert!(SCHED_GPUS_MAX == u16::BITS as usize);
 

@@ -6,7 +6,7 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, record};
 
 /// The settings of the cluster. The default applies before the first such entry: the limits and formats of
 /// the first release.
@@ -19,12 +19,12 @@ pub struct Settings {
     pub store_bytes: u64,
 }
 
+record!(Settings { version, store_bytes });
+
 impl Settings {
     /// Encodes the settings.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(12);
-        Writer::new(&mut bytes).u32(self.version).u64(self.store_bytes);
-        bytes
+        self.to_bytes()
     }
 
     /// Decodes settings. Their version may be one that this image does not support.
@@ -32,9 +32,7 @@ impl Settings {
     /// # Errors
     /// If the bytes are not valid settings.
     pub fn decode(bytes: &[u8]) -> Result<Settings, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let settings = Settings { version: reader.u32()?, store_bytes: reader.u64()? };
-        reader.finish()?;
+        let settings = Settings::from_bytes(bytes)?;
         if settings.version > 0 { Ok(settings) } else { Err(DecodeError) }
     }
 }

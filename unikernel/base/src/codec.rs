@@ -2,15 +2,28 @@
 //!
 //! A reader never panics on any input: it returns [`DecodeError`]. Call [`Reader::finish`] at the end of a
 //! format, so that trailing bytes are rejected too.
+//!
+//! Most formats are declared once, with [`record!`] or [`choice!`], which generate both directions. Those
+//! that share the buffer that they are read from use [`Reader`] and [`Writer`] directly.
+
+mod formats;
+mod macros;
+mod values;
 
 use alloc::vec::Vec;
 
+pub use self::formats::{Custom, Format, List, OneOf, Optional};
+pub use self::values::Codec;
 use crate::{LogIndex, NodeId, Term};
+pub use crate::{choice, record};
 
 /// The bytes do not match the format. There is only one error, without details: malformed data is dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed data")]
 pub struct DecodeError;
+
+/// The result of decoding.
+pub type Decoded<T> = Result<T, DecodeError>;
 
 /// Rejects the data unless the condition holds.
 #[inline]
@@ -262,6 +275,34 @@ mod tests {
         assert_eq!(reader.optional_node_id(), Ok(None));
         assert_eq!(reader.length_prefixed(4), Ok(&b"tail"[..]));
         assert_eq!(reader.finish(), Ok(()));
+    }
+
+    #[derive(PartialEq, Debug)]
+    enum Example {
+        Range { from: u8, to: u8 },
+        Counted(Vec<u8>),
+        Rest(Vec<u8>),
+    }
+
+    choice!(Example {
+        1 => Range { to, from } if from <= to,
+        2 => Counted(items as List::U16(2)),
+        3 => Rest(items as List::Rest(2)),
+    });
+
+    #[test]
+    fn a_declaration_sets_tags_order_and_limits() {
+        for (value, bytes) in [
+            (Example::Range { from: 4, to: 5 }, &[1, 5, 4][..]),
+            (Example::Counted(vec![7, 8]), &[2, 2, 0, 7, 8]),
+            (Example::Rest(vec![7, 8]), &[3, 7, 8]),
+        ] {
+            assert_eq!(value.to_bytes(), bytes);
+            assert_eq!(Example::from_bytes(bytes), Ok(value));
+        }
+        for bytes in [&[4][..], &[1, 4, 5], &[1, 5, 4, 0], &[2, 3, 0, 7, 8, 9], &[3, 7, 8, 9]] {
+            assert_eq!(Example::from_bytes(bytes), Err(DecodeError), "{bytes:?}");
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, Reader, Writer, record};
 use sha2::Digest as _;
 
 /// Size of a digest.
@@ -11,6 +11,8 @@ pub const DIGEST_BYTES: usize = 32;
 /// A SHA-256 digest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Digest(pub [u8; DIGEST_BYTES]);
+
+record!(Digest(bytes));
 
 impl Digest {
     /// The digest of `bytes`.
@@ -25,8 +27,7 @@ impl Digest {
     /// # Errors
     /// If there are too few bytes.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Digest, DecodeError> {
-        let bytes = reader.bytes(DIGEST_BYTES)?.try_into().map_err(|_| DecodeError)?;
-        Ok(Digest(bytes))
+        Digest::read(reader)
     }
 
     /// Encodes the digest.

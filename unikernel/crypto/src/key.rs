@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, Reader, Writer, record};
 use ed25519_dalek::{Signer as _, Verifier as _};
 use zeroize::Zeroize;
 
@@ -19,14 +19,15 @@ pub const SIGNATURE_BYTES: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Signature(pub [u8; SIGNATURE_BYTES]);
 
+record!(Signature(bytes));
+
 impl Signature {
     /// Decodes a signature without verifying it.
     ///
     /// # Errors
     /// If there are too few bytes.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Signature, DecodeError> {
-        let bytes = reader.bytes(SIGNATURE_BYTES)?.try_into().map_err(|_| DecodeError)?;
-        Ok(Signature(bytes))
+        Signature::read(reader)
     }
 
     /// Encodes the signature.

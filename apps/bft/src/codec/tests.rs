@@ -1,13 +1,11 @@
 //! Messages survive a round trip, and anything that can be decoded is encoded to the same bytes.
 
+use crypto::Digest;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use super::*;
-use crate::certificate::QuorumCertificate;
-use crate::change::Claim;
-use crate::numbers::{Sequence, ViewNumber, VoterSet};
 use crate::record::Record;
 
 fn number() -> impl Strategy<Value = u64> {

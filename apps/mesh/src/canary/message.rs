@@ -2,8 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::Duration;
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, Format, OneOf, Reader, Writer, record};
 
 use super::tally::Tally;
 use super::{Evidence, Figures, Measure, Need, Verdict};
@@ -23,6 +22,10 @@ const VERDICTS: [Verdict; 8] = [
     Verdict::RollBack(Measure::Latency),
 ];
 
+// The step is part of the subject.
+record!(Evidence as Summary { elapsed, verdict as OneOf(&VERDICTS), baseline, canary; step });
+record!(Figures { requests, errors, p99 } if errors <= requests);
+
 /// The step that a message is about.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Subject<'a> {
@@ -41,18 +44,13 @@ pub(super) enum Body {
 impl Subject<'_> {
     pub(super) fn report(self, epoch: u64, tally: &Tally) -> Vec<u8> {
         let mut message = self.header(REPORT);
-        tally.encode(Writer::new(&mut message).u64(epoch));
+        tally.write(Writer::new(&mut message).u64(epoch));
         message
     }
 
     pub(super) fn summary(self, evidence: &Evidence) -> Vec<u8> {
         let mut message = self.header(SUMMARY);
-        let mut writer = Writer::new(&mut message);
-        let verdict = VERDICTS.iter().take_while(|it| **it != evidence.verdict).count();
-        writer.u64(evidence.elapsed.as_nanos()).u8(verdict as u8);
-        for side in [evidence.baseline, evidence.canary] {
-            writer.u64(side.requests).u64(side.errors).u64(side.p99.as_nanos());
-        }
+        Summary.write(&mut Writer::new(&mut message), evidence);
         message
     }
 
@@ -71,22 +69,10 @@ pub(super) fn decode(message: &[u8]) -> Result<(Subject<'_>, Body), DecodeError>
     let name = str::from_utf8(reader.bytes(length.into())?).map_err(|_| DecodeError)?;
     let subject = Subject { name, started: reader.u64()?, step: reader.u8()? };
     let body = match kind {
-        REPORT => Body::Report { epoch: reader.u64()?, tally: Tally::decode(&mut reader)? },
-        SUMMARY => Body::Summary(Evidence {
-            step: subject.step,
-            elapsed: Duration::from_nanos(reader.u64()?),
-            verdict: *VERDICTS.get(usize::from(reader.u8()?)).ok_or(DecodeError)?,
-            baseline: decode_figures(&mut reader)?,
-            canary: decode_figures(&mut reader)?,
-        }),
+        REPORT => Body::Report { epoch: reader.u64()?, tally: Tally::read(&mut reader)? },
+        SUMMARY => Body::Summary(Evidence { step: subject.step, ..Summary.read(&mut reader)? }),
         _ => return Err(DecodeError),
     };
     reader.finish()?;
     Ok((subject, body))
-}
-
-fn decode_figures(reader: &mut Reader<'_>) -> Result<Figures, DecodeError> {
-    let (requests, errors, p99) =
-        (reader.u64()?, reader.u64()?, Duration::from_nanos(reader.u64()?));
-    (errors <= requests).then_some(Figures { requests, errors, p99 }).ok_or(DecodeError)
 }

@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 
 use base::Duration;
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{List, record};
 
 use super::{Figures, Side};
 
@@ -24,6 +24,8 @@ pub(super) struct Sample {
     first: u8,
     counts: Vec<u32>,
 }
+
+record!(Sample { errors, first, counts as List::U8(BUCKETS) });
 
 impl Sample {
     pub(super) fn record(&mut self, is_error: bool, latency: Duration) {
@@ -80,20 +82,6 @@ impl Sample {
         other.buckets().for_each(|(bucket, count)| self.add(bucket, count));
     }
 
-    fn encode(&self, writer: &mut Writer<'_>) {
-        writer.u32(self.errors).u8(self.first).u8(self.counts.len() as u8);
-        for count in &self.counts {
-            writer.u32(*count);
-        }
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Sample, DecodeError> {
-        let (errors, first, length) = (reader.u32()?, reader.u8()?, usize::from(reader.u8()?));
-        let (counts, _) = reader.bytes(4 * length)?.as_chunks();
-        let counts = counts.iter().copied().map(u32::from_le_bytes).collect();
-        Some(Sample { errors, first, counts }).filter(Sample::is_valid).ok_or(DecodeError)
-    }
-
     fn is_valid(&self) -> bool {
         usize::from(self.first) + self.counts.len() <= BUCKETS
             && u64::from(self.errors) <= self.requests()
@@ -106,6 +94,8 @@ pub(super) struct Tally {
     pub(super) baseline: Sample,
     pub(super) canary: Sample,
 }
+
+record!(Tally { baseline, canary } if Sample::is_valid(&baseline) && Sample::is_valid(&canary));
 
 impl Tally {
     pub(super) fn side(&mut self, side: Side) -> &mut Sample {
@@ -122,15 +112,6 @@ impl Tally {
     pub(super) fn merge(&mut self, other: &Tally) {
         self.baseline.merge(&other.baseline);
         self.canary.merge(&other.canary);
-    }
-
-    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
-        self.baseline.encode(writer);
-        self.canary.encode(writer);
-    }
-
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Tally, DecodeError> {
-        Ok(Tally { baseline: Sample::decode(reader)?, canary: Sample::decode(reader)? })
     }
 
     pub(super) fn heap_bytes(&self) -> usize {

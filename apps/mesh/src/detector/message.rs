@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use base::NodeId;
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, Custom, DecodeError, List, OneOf, choice, record};
 use base::limits::{CLUSTER_NODES_MAX, MESH_HEALTH_ITEMS_MAX, MESH_HEALTH_MESSAGE_MAX_BYTES};
 
 use super::Reason;
@@ -17,20 +17,11 @@ const _: () = assert!(
     PAGE_HEADER_BYTES + MESH_HEALTH_ITEMS_MAX * VOTE_BYTES <= MESH_HEALTH_MESSAGE_MAX_BYTES
 );
 
-const HEARTBEAT: u8 = 1;
-const PING: u8 = 2;
-const PONG: u8 = 3;
-const CHECK: u8 = 4;
-const VOTES: u8 = 5;
-const FETCH: u8 = 6;
-const PAGE: u8 = 7;
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[repr(u8)]
 pub enum ReportKind {
-    Heartbeat = HEARTBEAT,
-    Ping = PING,
-    Pong = PONG,
+    Heartbeat,
+    Ping,
+    Pong,
 }
 
 /// Why an instance should be probed at once.
@@ -75,94 +66,30 @@ pub enum Message {
     Page { digest: u64, keys: RangeInclusive<InstanceKey>, votes: Vec<Vote> },
 }
 
-impl Message {
-    pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let mut writer = Writer::new(&mut bytes);
-        match self {
-            Message::Report { kind, role, digest, down } => {
-                writer.u8(*kind as u8).bool(role.is_starved).bool(role.is_sole_judge).u64(*digest);
-                for &node in down {
-                    writer.node_id(node);
-                }
-            }
-            Message::Check(requests) => {
-                writer.u8(CHECK);
-                for request in requests {
-                    writer.u32(request.key.0).u8(request.cause as u8);
-                }
-            }
-            Message::Votes { role, digest, votes } => write_votes(
-                writer.u8(VOTES).bool(role.is_starved).bool(role.is_sole_judge).u64(*digest),
-                votes,
-            ),
-            Message::Fetch { first } => {
-                writer.u8(FETCH).u32(first.0);
-            }
-            Message::Page { digest, keys, votes } => {
-                write_votes(
-                    writer.u8(PAGE).u64(*digest).u32(keys.start().0).u32(keys.end().0),
-                    votes,
-                );
-            }
-        }
-        bytes
-    }
+choice!(Message {
+    1 => Report { role, digest, down as NODES; kind: ReportKind::Heartbeat },
+    2 => Report { role, digest, down as NODES; kind: ReportKind::Ping },
+    3 => Report { role, digest, down as NODES; kind: ReportKind::Pong },
+    4 => Check(requests as ITEMS),
+    5 => Votes { role, digest, votes as ITEMS },
+    6 => Fetch { first },
+    7 => Page { digest, keys as RANGE, votes as ITEMS },
+});
+record!(Role { is_starved, is_sole_judge });
+record!(Request { key, cause as OneOf(&CAUSES) });
+record!(Vote { key, status as StatusFormat, reason as REASON });
+choice!(HealthStatus as StatusFormat { 0 => Healthy, 1 => Degraded, 2 => Unhealthy });
 
-    pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let message = match reader.u8()? {
-            HEARTBEAT => read_report(&mut reader, ReportKind::Heartbeat)?,
-            PING => read_report(&mut reader, ReportKind::Ping)?,
-            PONG => read_report(&mut reader, ReportKind::Pong)?,
-            CHECK => Message::Check(read_requests(&mut reader)?),
-            VOTES => Message::Votes {
-                role: read_role(&mut reader)?,
-                digest: reader.u64()?,
-                votes: read_votes(&mut reader)?,
-            },
-            FETCH => Message::Fetch { first: InstanceKey(reader.u32()?) },
-            PAGE => Message::Page {
-                digest: reader.u64()?,
-                keys: InstanceKey(reader.u32()?)..=InstanceKey(reader.u32()?),
-                votes: read_votes(&mut reader)?,
-            },
-            _ => return Err(DecodeError),
-        };
-        reader.finish().map(|()| message)
-    }
-}
-
-fn read_role(reader: &mut Reader) -> Result<Role, DecodeError> {
-    Ok(Role { is_starved: reader.bool()?, is_sole_judge: reader.bool()? })
-}
-
-fn read_report(reader: &mut Reader, kind: ReportKind) -> Result<Message, DecodeError> {
-    let (role, digest, mut down) = (read_role(reader)?, reader.u64()?, Vec::new());
-    while reader.remaining() > 0 && down.len() < CLUSTER_NODES_MAX {
-        down.push(reader.node_id()?);
-    }
-    Ok(Message::Report { kind, role, digest, down })
-}
-
-fn read_requests(reader: &mut Reader) -> Result<Vec<Request>, DecodeError> {
-    let mut requests = Vec::new();
-    while reader.remaining() > 0 && requests.len() < MESH_HEALTH_ITEMS_MAX {
-        let key = InstanceKey(reader.u32()?);
-        let cause = *CAUSES.get(usize::from(reader.u8()?)).ok_or(DecodeError)?;
-        requests.push(Request { key, cause });
-    }
-    Ok(requests)
-}
-
-fn write_votes(writer: &mut Writer, votes: &[Vote]) {
-    for vote in votes {
-        let status = match vote.status {
-            HealthStatus::Healthy => 0,
-            HealthStatus::Degraded => 1,
-            HealthStatus::Unhealthy => 2,
-        };
-        let (reason, code) = match vote.reason {
+const NODES: List = List::Rest(CLUSTER_NODES_MAX);
+const ITEMS: List = List::Rest(MESH_HEALTH_ITEMS_MAX);
+const RANGE: Custom<RangeInclusive<InstanceKey>> = Custom {
+    write: |writer, keys| (*keys.start(), *keys.end()).write(writer),
+    read: |reader| Ok(InstanceKey::read(reader)?..=InstanceKey::read(reader)?),
+};
+/// Every reason has room for a status code, so that all votes have the same size.
+const REASON: Custom<Option<Reason>> = Custom {
+    write: |writer, reason| {
+        let (tag, code) = match *reason {
             None => (0, 0),
             Some(Reason::Refused) => (1, 0),
             Some(Reason::Timeout) => (2, 0),
@@ -170,30 +97,25 @@ fn write_votes(writer: &mut Writer, votes: &[Vote]) {
             Some(Reason::WrongIdentity) => (4, 0),
             Some(Reason::BadResponse) => (5, 0),
         };
-        writer.u32(vote.key.0).u8(status).u8(reason).u16(code);
-    }
-}
+        writer.u8(tag).u16(code);
+    },
+    read: |reader| match (reader.u8()?, reader.u16()?) {
+        (0, 0) => Ok(None),
+        (1, 0) => Ok(Some(Reason::Refused)),
+        (2, 0) => Ok(Some(Reason::Timeout)),
+        (3, code) => Ok(Some(Reason::Status(code))),
+        (4, 0) => Ok(Some(Reason::WrongIdentity)),
+        (5, 0) => Ok(Some(Reason::BadResponse)),
+        _ => Err(DecodeError),
+    },
+};
 
-fn read_votes(reader: &mut Reader) -> Result<Vec<Vote>, DecodeError> {
-    let mut votes = Vec::new();
-    while reader.remaining() > 0 && votes.len() < MESH_HEALTH_ITEMS_MAX {
-        let key = InstanceKey(reader.u32()?);
-        let status = match reader.u8()? {
-            0 => HealthStatus::Healthy,
-            1 => HealthStatus::Degraded,
-            2 => HealthStatus::Unhealthy,
-            _ => return Err(DecodeError),
-        };
-        let reason = match (reader.u8()?, reader.u16()?) {
-            (0, 0) => None,
-            (1, 0) => Some(Reason::Refused),
-            (2, 0) => Some(Reason::Timeout),
-            (3, code) => Some(Reason::Status(code)),
-            (4, 0) => Some(Reason::WrongIdentity),
-            (5, 0) => Some(Reason::BadResponse),
-            _ => return Err(DecodeError),
-        };
-        votes.push(Vote { key, status, reason });
+impl Message {
+    pub fn encode(&self) -> Vec<u8> {
+        self.to_bytes()
     }
-    Ok(votes)
+
+    pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
+        Message::from_bytes(bytes)
+    }
 }

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
+use base::codec::{Custom, DecodeError, Format, List, Reader, Writer, choice, ensure, record};
 use base::limits::{
     MESH_EXPIRED_PER_COMMAND_MAX, MESH_INSTANCES_MAX, MESH_MANIFEST_MAX_BYTES,
     MESH_REASON_MAX_BYTES, MESH_ROUTES_MEMORY_MAX_BYTES, MESH_SERVICES_MAX,
@@ -68,21 +68,41 @@ pub enum Prune {
     Yes,
 }
 
+// The tags of the commands with settings, whose decoders say what is wrong with them.
 const PUT_SERVICE: u8 = 1;
-const DELETE_SERVICE: u8 = 2;
 const PUT_INSTANCE: u8 = 3;
-const DELETE_INSTANCE: u8 = 4;
 const PUT_ROUTE: u8 = 5;
-const DELETE_ROUTE: u8 = 6;
 const START_CANARY: u8 = 7;
-const DELETE_CANARY: u8 = 8;
-const ADVANCE_CANARY: u8 = 9;
-const EXPIRE: u8 = 10;
 const APPLY_MANIFEST: u8 = 11;
 const PUT_REGION: u8 = 12;
-const DELETE_REGION: u8 = 13;
-const SET_TOKEN: u8 = 14;
-const DELETE_UNUSED_SERVICE: u8 = 15;
+
+choice!(Command as Plain {
+    2 => DeleteService { name as NAME },
+    4 => DeleteInstance { service as NAME, id as NAME },
+    6 => DeleteRoute { name as NAME },
+    8 => DeleteCanary { name as NAME },
+    9 => AdvanceCanary { name as NAME, started, from as PHASE, to as PHASE, reason as REASON }
+        if reason.len() <= MESH_REASON_MAX_BYTES,
+    10 => Expire { leases as List::U16(MESH_EXPIRED_PER_COMMAND_MAX) },
+    13 => DeleteRegion { name as NAME },
+    14 => SetToken { token as TOKEN },
+    15 => DeleteUnusedService { name as NAME },
+} except PutService, PutInstance, PutRoute, StartCanary, ApplyManifest, PutRegion);
+record!(LeaseId(number));
+
+const NAME: Custom<Name> = Custom { write: write_name, read: read_name };
+const PHASE: Custom<Phase> =
+    Custom { write: |writer, phase| write_phase(writer, *phase), read: read_phase };
+const REASON: Custom<String> = Custom {
+    write: |writer, text| {
+        write_text(writer, &text[..text.floor_char_boundary(MESH_REASON_MAX_BYTES)])
+    },
+    read: |reader| read_text(reader).map(String::from),
+};
+const TOKEN: Custom<Token> = Custom {
+    write: |writer, token| Token::encode(Some(*token), writer),
+    read: |reader| Token::decode(reader)?.ok_or(DecodeError),
+};
 
 impl Command {
     /// The command as bytes for [`super::Registry::apply`].
@@ -93,41 +113,18 @@ impl Command {
             Command::PutService { name, policy } => {
                 write_named(writer.u8(PUT_SERVICE), name, &policy.to_json())
             }
-            Command::DeleteService { name } => write_name(writer.u8(DELETE_SERVICE), name),
-            Command::DeleteUnusedService { name } => {
-                write_name(writer.u8(DELETE_UNUSED_SERVICE), name)
-            }
             Command::PutInstance { service, id, instance } => {
                 write_named(writer.u8(PUT_INSTANCE), service, id.as_str());
                 write_instance(writer, instance);
             }
-            Command::DeleteInstance { service, id } => {
-                write_named(writer.u8(DELETE_INSTANCE), service, id.as_str());
-            }
             Command::PutRoute { name, table } => {
                 write_named(writer.u8(PUT_ROUTE), name, &table.to_json())
             }
-            Command::DeleteRoute { name } => write_name(writer.u8(DELETE_ROUTE), name),
             Command::StartCanary { name, canary } => {
                 write_named(writer.u8(START_CANARY), name, &canary.to_json())
             }
-            Command::DeleteCanary { name } => write_name(writer.u8(DELETE_CANARY), name),
-            Command::AdvanceCanary { name, started, from, to, reason } => {
-                write_name(writer.u8(ADVANCE_CANARY), name);
-                write_phase(writer.u64(*started), *from);
-                write_phase(writer, *to);
-                write_text(writer, &reason[..reason.floor_char_boundary(MESH_REASON_MAX_BYTES)]);
-            }
             Command::PutRegion { name, region } => {
                 write_named(writer.u8(PUT_REGION), name, &region.to_json())
-            }
-            Command::DeleteRegion { name } => write_name(writer.u8(DELETE_REGION), name),
-            Command::SetToken { token } => Token::encode(Some(*token), writer.u8(SET_TOKEN)),
-            Command::Expire { leases } => {
-                write_count(writer.u8(EXPIRE), leases.len());
-                for lease in leases {
-                    writer.u32(lease.0);
-                }
             }
             Command::ApplyManifest { manifest, prune, expected_version } => {
                 writer
@@ -136,6 +133,7 @@ impl Command {
                     .bool(expected_version.is_some());
                 write_manifest(writer.u64(expected_version.unwrap_or(0)), manifest);
             }
+            _ => Plain.write(writer, self),
         }
         bytes
     }
@@ -145,19 +143,34 @@ impl Command {
         ensure(bytes.len() <= MESH_MANIFEST_MAX_BYTES)?;
         let reader = &mut Reader::new(bytes);
         let command = match reader.u8()? {
-            EXPIRE => {
-                let count = read_count(reader, MESH_EXPIRED_PER_COMMAND_MAX)?;
-                let leases =
-                    (0..count).map(|_| reader.u32().map(LeaseId)).collect::<Result<_, _>>()?;
-                Command::Expire { leases }
-            }
-            SET_TOKEN => Command::SetToken { token: Token::decode(reader)?.ok_or(DecodeError)? },
             APPLY_MANIFEST => Command::ApplyManifest {
                 prune: if reader.bool()? { Prune::Yes } else { Prune::No },
                 expected_version: reader.bool()?.then_some(reader.u64()?),
                 manifest: read_manifest(reader)?,
             },
-            code => read_named(code, read_name(reader)?, reader)?,
+            PUT_SERVICE => Command::PutService {
+                name: read_name(reader)?,
+                policy: TrafficPolicy::parse(read_json(reader)?)?,
+            },
+            PUT_ROUTE => Command::PutRoute {
+                name: read_name(reader)?,
+                table: RouteTable::parse(read_json(reader)?)?,
+            },
+            START_CANARY => Command::StartCanary {
+                name: read_name(reader)?,
+                canary: Canary::parse(read_json(reader)?)?,
+            },
+            PUT_REGION => Command::PutRegion {
+                name: read_name(reader)?,
+                region: Region::parse(read_json(reader)?)?,
+            },
+            PUT_INSTANCE => {
+                let (service, id) = (read_name(reader)?, read_name(reader)?);
+                let instance = read_instance(reader)?;
+                instance.validate()?;
+                Command::PutInstance { service, id, instance }
+            }
+            _ => return Ok(Plain.decode(bytes)?),
         };
         ensure(reader.remaining() == 0)?;
         Ok(command)
@@ -167,36 +180,6 @@ impl Command {
 fn write_named(writer: &mut Writer<'_>, name: &Name, text: &str) {
     write_name(writer, name);
     write_text(writer, text);
-}
-
-/// Reads the rest of a command that is about one name.
-fn read_named(code: u8, name: Name, reader: &mut Reader<'_>) -> Result<Command, Refusal> {
-    Ok(match code {
-        PUT_SERVICE => {
-            Command::PutService { name, policy: TrafficPolicy::parse(read_json(reader)?)? }
-        }
-        DELETE_SERVICE => Command::DeleteService { name },
-        DELETE_UNUSED_SERVICE => Command::DeleteUnusedService { name },
-        PUT_INSTANCE => {
-            let (id, instance) = (read_name(reader)?, read_instance(reader)?);
-            instance.validate()?;
-            Command::PutInstance { service: name, id, instance }
-        }
-        DELETE_INSTANCE => Command::DeleteInstance { service: name, id: read_name(reader)? },
-        PUT_ROUTE => Command::PutRoute { name, table: RouteTable::parse(read_json(reader)?)? },
-        DELETE_ROUTE => Command::DeleteRoute { name },
-        START_CANARY => Command::StartCanary { name, canary: Canary::parse(read_json(reader)?)? },
-        DELETE_CANARY => Command::DeleteCanary { name },
-        PUT_REGION => Command::PutRegion { name, region: Region::parse(read_json(reader)?)? },
-        DELETE_REGION => Command::DeleteRegion { name },
-        ADVANCE_CANARY => {
-            let (started, from, to) = (reader.u64()?, read_phase(reader)?, read_phase(reader)?);
-            let reason = read_text(reader)?;
-            ensure(reason.len() <= MESH_REASON_MAX_BYTES)?;
-            Command::AdvanceCanary { name, started, from, to, reason: reason.into() }
-        }
-        _ => return Err(DecodeError.into()),
-    })
 }
 
 fn read_json<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, Custom, DecodeError, Optional, choice, record};
 
 use super::encoding::{read_address, read_text, write_address, write_text};
 use crate::config::{Address, ConfigError, InstanceKey};
@@ -70,28 +70,26 @@ impl From<DecodeError> for Refusal {
     }
 }
 
-/// In the order of their codes.
-const EFFECTS: [Effect; 4] = [Effect::Unchanged, Effect::Created, Effect::Updated, Effect::Deleted];
-const KINDS: [RefusalKind; 3] = [RefusalKind::Invalid, RefusalKind::Conflict, RefusalKind::Full];
+record!(Applied { effect, version, instance as Optional(INSTANCE) });
+choice!(Effect { 0 => Unchanged, 1 => Created, 2 => Updated, 3 => Deleted });
+record!(Refusal { kind, error as ERROR });
+choice!(RefusalKind { 0 => Invalid, 1 => Conflict, 2 => Full });
+
+const INSTANCE: Custom<(InstanceKey, Address)> = Custom {
+    write: |writer, (key, address)| write_address(writer.u32(key.0), *address),
+    read: |reader| Ok((InstanceKey::read(reader)?, read_address(reader)?)),
+};
+const ERROR: Custom<ConfigError> = Custom {
+    write: |writer, error| {
+        write_text(writer, &error.field);
+        write_text(writer, &error.problem);
+    },
+    read: |reader| Ok(ConfigError::new(read_text(reader)?, read_text(reader)?)),
+};
 
 /// The result of [`super::Registry::apply`] as bytes.
 pub fn encode_result(result: &Result<Applied, Refusal>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let writer = &mut Writer::new(&mut bytes);
-    writer.bool(result.is_ok());
-    match result {
-        Ok(applied) => {
-            writer.u8(applied.effect as u8).u64(applied.version).bool(applied.instance.is_some());
-            if let Some((key, address)) = applied.instance {
-                write_address(writer.u32(key.0), address);
-            }
-        }
-        Err(refusal) => {
-            write_text(writer.u8(refusal.kind as u8), &refusal.error.field);
-            write_text(writer, &refusal.error.problem);
-        }
-    }
-    bytes
+    result.to_bytes()
 }
 
 /// The inverse of [`encode_result`].
@@ -99,20 +97,5 @@ pub fn encode_result(result: &Result<Applied, Refusal>) -> Vec<u8> {
 /// # Errors
 /// If the bytes are not a result.
 pub fn decode_result(bytes: &[u8]) -> Result<Result<Applied, Refusal>, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    let (is_applied, code) = (reader.bool()?, usize::from(reader.u8()?));
-    let result = if is_applied {
-        let (effect, version) = (*EFFECTS.get(code).ok_or(DecodeError)?, reader.u64()?);
-        let instance = if reader.bool()? {
-            Some((InstanceKey(reader.u32()?), read_address(&mut reader)?))
-        } else {
-            None
-        };
-        Ok(Applied { version, effect, instance })
-    } else {
-        let kind = *KINDS.get(code).ok_or(DecodeError)?;
-        Err(Refusal::new(kind, read_text(&mut reader)?, read_text(&mut reader)?))
-    };
-    reader.finish()?;
-    Ok(result)
+    Result::from_bytes(bytes)
 }

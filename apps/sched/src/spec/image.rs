@@ -3,11 +3,11 @@
 use core::fmt;
 use core::str::FromStr;
 
+use base::codec::choice;
 use crypto::Digest;
 use hex::FromHex;
 
 use crate::Name;
-use crate::encoding::choice;
 
 /// `NAME`, `sha256:HEX` or `NAME@sha256:HEX`.
 #[derive(Clone, PartialEq, Eq, Debug)]

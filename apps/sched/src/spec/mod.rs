@@ -13,6 +13,7 @@ mod validate;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use base::codec::{choice, record};
 use serde::{Deserialize, Serialize};
 
 pub use image::ImageReference;
@@ -20,7 +21,6 @@ pub use placement::{Constraints, Group, PlacementGroup, SchedulingStrategy, Sett
 pub use validate::SpecError;
 
 use crate::ResourceRequirement;
-use crate::encoding::{choice, record};
 
 /// The body of a `PUT`.
 #[derive(Clone, PartialEq, Eq, Debug)]

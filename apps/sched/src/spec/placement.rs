@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
+use base::codec::{choice, record};
 use serde::{Deserialize, Serialize};
 
 use crate::Name;
-use crate::encoding::{choice, record};
 
 /// Where the replicas of a revision may run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

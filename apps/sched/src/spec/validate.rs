@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 
+use base::codec::record;
 use base::limits::{
     SCHED_AMOUNT_MAX, SCHED_BATCH_MAX, SCHED_CONSTRAINTS_MAX, SCHED_DURATION_MAX_MS,
     SCHED_GPUS_MAX, SCHED_LIST_MAX, SCHED_OVERSUBSCRIPTION_MAX_PERCENT, SCHED_PATH_MAX_BYTES,
@@ -12,7 +13,6 @@ use base::limits::{
 use super::{
     Constraints, Group, HealthCheck, PlacementGroup, Policy, Settings, Specification, Template,
 };
-use crate::encoding::record;
 use crate::resources::GPU_MILLIS;
 use crate::{Name, ResourceRequirement};
 

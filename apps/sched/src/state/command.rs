@@ -4,12 +4,12 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::LogIndex;
-use base::codec::{DecodeError, ensure};
+use base::codec::{DecodeError, choice, ensure, record};
 use base::limits::{SCHED_BATCH_MAX, SCHED_COMMAND_MAX_BYTES};
 use crypto::Digest;
 
 use super::{Cause, Ending, Exit, Measurement, Phase, Reason, Spot};
-use crate::encoding::{self, choice, record};
+use crate::encoding;
 use crate::spec::{Group, Settings, Specification};
 use crate::{Epoch, Name, NodeKey, Profile, ReplicaId};
 

@@ -5,11 +5,12 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use base::LogIndex;
+use base::codec::{choice, record};
 use crypto::Digest;
 
 use super::capacities::CONTAINER_BYTES;
 use super::{Exit, Failure, Migration};
-use crate::encoding::{choice, encoded_bytes, record};
+use crate::encoding::encoded_bytes;
 use crate::spec::{ImageReference, Policy, Specification, Template};
 use crate::{Epoch, GpuSet, Name, NodeKey};
 

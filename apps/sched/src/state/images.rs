@@ -4,12 +4,12 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 
 use base::LogIndex;
+use base::codec::{choice, record};
 use base::limits::{SCHED_IMAGE_COPIES, SCHED_UPLOAD_TIMEOUT_MS, WASM_MODULE_MAX_BYTES};
 use crypto::Digest;
 
 use super::capacities::check_room;
 use super::{Effect, Outcome, Refusal, RefusalKind, State};
-use crate::encoding::{choice, record};
 use crate::planted::Bug;
 use crate::resources::STORAGE;
 use crate::room::Capacity;

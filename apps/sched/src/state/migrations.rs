@@ -4,10 +4,10 @@
 //! before it sends the last of its state. Only the target can commit, when it has all of it, and only the log
 //! lets the source go on. So at most one of them runs the program.
 
+use base::codec::{choice, record};
 use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
 use super::{Effect, Outcome, Phase, Refusal, RefusalKind, Replica, Spot, State};
-use crate::encoding::{choice, record};
 use crate::planted::Bug;
 use crate::room::Role;
 use crate::{Epoch, NodeKey, ReplicaId};

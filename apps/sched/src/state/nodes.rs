@@ -4,10 +4,10 @@ use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 
 use base::LogIndex;
+use base::codec::record;
 
 use super::capacities::check_room;
 use super::{Effect, Ending, Holding, Outcome, Refusal, RefusalKind, State};
-use crate::encoding::record;
 use crate::{Epoch, NodeKey, Profile, ReplicaId};
 
 /// A node that runs containers.

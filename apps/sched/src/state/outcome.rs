@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{DecodeError, choice, record};
 
 use crate::Epoch;
-use crate::encoding::{self, Codec, Decoded, choice, record};
+use crate::encoding;
 use crate::spec::SpecError;
 
 /// The result of a command.
@@ -82,19 +82,6 @@ impl Refusal {
 impl From<SpecError> for Refusal {
     fn from(error: SpecError) -> Refusal {
         Refusal { kind: RefusalKind::Invalid, error }
-    }
-}
-
-impl Codec for Outcome {
-    fn write(&self, writer: &mut Writer<'_>) {
-        match self {
-            Ok(effect) => effect.write(writer.bool(true)),
-            Err(refusal) => refusal.write(writer.bool(false)),
-        }
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Decoded<Outcome> {
-        if reader.bool()? { Effect::read(reader).map(Ok) } else { Refusal::read(reader).map(Err) }
     }
 }
 

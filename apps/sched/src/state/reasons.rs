@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-use crate::encoding::{choice, record};
+use base::codec::{choice, record};
+
 use crate::room::Obstacle;
 
 /// How a program has ended.

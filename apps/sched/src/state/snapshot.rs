@@ -3,13 +3,13 @@
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer, ensure};
+use base::codec::{Codec, DecodeError, Decoded, Reader, Writer, ensure};
 use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
 use super::groups::group_bytes;
 use super::images::is_valid_size;
 use super::{Capacities, Container, Phase, Replica, State};
-use crate::encoding::{self, Codec, Decoded};
+use crate::encoding;
 use crate::spec::Group;
 use crate::{Epoch, GpuSet, Name, NodeKey, ReplicaId};
 

@@ -7,11 +7,8 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, List, choice, record};
 use base::{Duration, Instant, NodeId, Term, limits};
-
-const POLL: u8 = 1;
-const REPORT: u8 = 2;
 
 /// A member whose wall clock disagrees with the majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,24 +50,16 @@ pub enum ClockMessage {
     },
 }
 
+record!(Skew { node, ahead_ms });
+choice!(ClockMessage {
+    1 => Poll { term, token, time_ms, unix_ms, skews as List::Rest(limits::CLUSTER_NODES_MAX) },
+    2 => Report { term, token, epoch, running, unix_ms },
+});
+
 impl ClockMessage {
     /// Encodes the message.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(1 + 5 * 8);
-        let mut writer = Writer::new(&mut bytes);
-        match self {
-            ClockMessage::Poll { term, token, time_ms, unix_ms, skews } => {
-                writer.u8(POLL).u64(term.0).u64(token.as_nanos()).u64(*time_ms).u64(*unix_ms);
-                for skew in skews {
-                    writer.node_id(skew.node).u64(skew.ahead_ms.cast_unsigned());
-                }
-            }
-            ClockMessage::Report { term, token, epoch, running, unix_ms } => {
-                writer.u8(REPORT).u64(term.0).u64(token.as_nanos());
-                writer.u64(*epoch).u64(running.as_nanos()).u64(*unix_ms);
-            }
-        }
-        bytes
+        self.to_bytes()
     }
 
     /// Decodes `bytes` as one message.
@@ -78,25 +67,6 @@ impl ClockMessage {
     /// # Errors
     /// If they are not a valid message.
     pub fn decode(bytes: &[u8]) -> Result<ClockMessage, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let (kind, term) = (reader.u8()?, Term(reader.u64()?));
-        let token = Instant::from_nanos(reader.u64()?);
-        let message = match kind {
-            POLL => {
-                let (time_ms, unix_ms, mut skews) = (reader.u64()?, reader.u64()?, Vec::new());
-                while reader.remaining() > 0 && skews.len() < limits::CLUSTER_NODES_MAX {
-                    let node = reader.node_id()?;
-                    skews.push(Skew { node, ahead_ms: reader.u64()?.cast_signed() });
-                }
-                ClockMessage::Poll { term, token, time_ms, unix_ms, skews }
-            }
-            REPORT => {
-                let (epoch, running) = (reader.u64()?, Duration::from_nanos(reader.u64()?));
-                ClockMessage::Report { term, token, epoch, running, unix_ms: reader.u64()? }
-            }
-            _ => return Err(DecodeError),
-        };
-        reader.finish()?;
-        Ok(message)
+        ClockMessage::from_bytes(bytes)
     }
 }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{List, record};
 use net::links::Life;
 use raft::Promise;
 
@@ -23,6 +23,10 @@ pub struct Record {
     pub signed: u64,
 }
 
+record!(Record { life as LifeFormat, raft as PromiseFormat, signed });
+record!(Life as LifeFormat { epoch, nonce });
+record!(Promise as PromiseFormat { term, index, has_voted });
+
 /// A start of a node, and what it found on its disk. `signed` is [`UNREADABLE`] if it did not run the ledger.
 pub(super) type Start = Record;
 
@@ -40,23 +44,13 @@ impl Record {
         let signed = if start.signed == UNREADABLE { 0 } else { start.signed };
         Record { signed, ..start }
     }
-
-    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
-        let Record { life, raft, signed } = *self;
-        writer.u32(life.epoch).u32(life.nonce).term(raft.term).log_index(raft.index);
-        writer.bool(raft.has_voted).u64(signed);
-    }
-
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Record, DecodeError> {
-        let life = Life { epoch: reader.u32()?, nonce: reader.u32()? };
-        let (term, index, has_voted) = (reader.term()?, reader.log_index()?, reader.bool()?);
-        Ok(Record { life, raft: Promise { term, index, has_voted }, signed: reader.u64()? })
-    }
 }
 
 /// The latest starts of a disk, the oldest first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History(Vec<Start>);
+
+record!(History(starts as List::U8(STARTS_MAX)));
 
 impl History {
     /// Adds the present start.
@@ -82,22 +76,5 @@ impl History {
             None => return false,
         };
         later.iter().all(|found| found.raft.keeps(record.raft) && found.signed >= record.signed)
-    }
-
-    pub(super) fn encode(&self, writer: &mut Writer<'_>) {
-        writer.u8(self.0.len() as u8);
-        self.0.iter().for_each(|start| start.encode(writer));
-    }
-
-    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<History, DecodeError> {
-        let count = usize::from(reader.u8()?);
-        if count > STARTS_MAX {
-            return Err(DecodeError);
-        }
-        let mut history = History::default();
-        for _ in 0..count {
-            history.push(Record::decode(reader)?);
-        }
-        Ok(history)
     }
 }

@@ -2,11 +2,11 @@
 
 use alloc::vec::Vec;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, DecodeError, Optional, choice, record};
 use base::{LogIndex, Term};
 use net::links::Life;
 
-use super::evidence::{History, Record};
+use super::evidence::{History, LifeFormat, Record};
 
 /// A message. Greetings and rejections are datagrams, which reach any start of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,11 +50,15 @@ pub struct Fingerprint {
     pub checksum: u32,
 }
 
-const GREETING: u8 = 1;
-const REJECTION: u8 = 2;
-const PROGRESS: u8 = 3;
-const ASSUMED: u8 = 4;
-const DIFFERS: u8 = 5;
+choice!(Message {
+    1 => Greeting(greeting),
+    2 => Rejection { to as LifeFormat, record },
+    3 => Progress(record),
+    4 => Assumed(entry),
+    5 => Differs(entry),
+});
+record!(Greeting { history, answers as Optional(LifeFormat), lacks } if History::latest(&history).is_some());
+record!(Fingerprint { index, term, checksum });
 
 impl Message {
     /// Whether it must pass between starts that have not admitted each other.
@@ -64,26 +68,7 @@ impl Message {
 
     /// Encodes the message.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let mut writer = Writer::new(&mut bytes);
-        match self {
-            Message::Greeting(Greeting { history, answers, lacks }) => {
-                history.encode(writer.u8(GREETING));
-                writer.bool(answers.is_some());
-                answers.iter().for_each(|life| _ = writer.u32(life.epoch).u32(life.nonce));
-                writer.bool(lacks.is_some());
-                lacks.iter().for_each(|record| record.encode(&mut writer));
-            }
-            Message::Rejection { to, record } => {
-                record.encode(writer.u8(REJECTION).u32(to.epoch).u32(to.nonce));
-            }
-            Message::Progress(record) => record.encode(writer.u8(PROGRESS)),
-            Message::Assumed(entry) | Message::Differs(entry) => {
-                writer.u8(if matches!(self, Message::Assumed(_)) { ASSUMED } else { DIFFERS });
-                writer.log_index(entry.index).term(entry.term).u32(entry.checksum);
-            }
-        }
-        bytes
+        self.to_bytes()
     }
 
     /// Decodes a message.
@@ -91,32 +76,6 @@ impl Message {
     /// # Errors
     /// If the bytes are not exactly one valid message.
     pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-        let mut all = Reader::new(bytes);
-        let reader = &mut all;
-        let message = match reader.u8()? {
-            GREETING => Message::Greeting(greeting(reader)?),
-            REJECTION => Message::Rejection { to: life(reader)?, record: Record::decode(reader)? },
-            PROGRESS => Message::Progress(Record::decode(reader)?),
-            ASSUMED => Message::Assumed(fingerprint(reader)?),
-            DIFFERS => Message::Differs(fingerprint(reader)?),
-            _ => return Err(DecodeError),
-        };
-        all.finish().map(|()| message)
+        Message::from_bytes(bytes)
     }
-}
-
-fn greeting(reader: &mut Reader<'_>) -> Result<Greeting, DecodeError> {
-    let history = History::decode(reader)?;
-    history.latest().ok_or(DecodeError)?;
-    let answers = if reader.bool()? { Some(life(reader)?) } else { None };
-    let lacks = if reader.bool()? { Some(Record::decode(reader)?) } else { None };
-    Ok(Greeting { history, answers, lacks })
-}
-
-fn life(reader: &mut Reader<'_>) -> Result<Life, DecodeError> {
-    Ok(Life { epoch: reader.u32()?, nonce: reader.u32()? })
-}
-
-fn fingerprint(reader: &mut Reader<'_>) -> Result<Fingerprint, DecodeError> {
-    Ok(Fingerprint { index: reader.log_index()?, term: reader.term()?, checksum: reader.u32()? })
 }

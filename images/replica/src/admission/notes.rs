@@ -11,7 +11,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, Custom, DecodeError, Writer, choice, record};
 use base::{LogIndex, NodeId, limits};
 
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
@@ -68,19 +68,29 @@ pub struct Notes {
     pub records: BTreeMap<NodeId, Record>,
 }
 
+record!(Notes {
+    is_strict, history, verdict as VerdictFormat, records as RECORDS
+} if records.len() <= RECORDS_MAX);
+
+choice!(Option<Verdict> as VerdictFormat {
+    0 => None,
+    1 => Some[witness, record] in (Verdict::Lost(witness, record)),
+    2 => Some[index] in (Verdict::Diverged(index)),
+});
+
+const RECORDS: Custom<BTreeMap<NodeId, Record>> = Custom {
+    write: |writer, records| {
+        writer.u8(records.len() as u8);
+        records.iter().for_each(|(id, record)| record.write(writer.node_id(*id)));
+    },
+    read: |reader| (0..reader.u8()?).map(|_| <(NodeId, Record)>::read(reader)).collect(),
+};
+
 impl Notes {
     /// Encodes the notes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let mut writer = Writer::new(&mut bytes);
-        self.history.encode(writer.u8(VERSION).bool(self.is_strict));
-        match self.verdict {
-            None => _ = writer.u8(0),
-            Some(Verdict::Lost(witness, record)) => record.encode(writer.u8(1).node_id(witness)),
-            Some(Verdict::Diverged(index)) => _ = writer.u8(2).log_index(index),
-        }
-        writer.u8(self.records.len() as u8);
-        self.records.iter().for_each(|(id, record)| record.encode(writer.node_id(*id)));
+        self.write(Writer::new(&mut bytes).u8(VERSION));
         bytes
     }
 
@@ -89,25 +99,10 @@ impl Notes {
     /// # Errors
     /// If they are of another version, or malformed.
     pub fn decode(bytes: &[u8]) -> Result<Notes, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        match reader.u8() {
-            Err(DecodeError) => return Ok(Notes::default()),
-            Ok(VERSION) => {}
-            Ok(_) => return Err(DecodeError),
+        match bytes {
+            [] => Ok(Notes::default()),
+            [VERSION, rest @ ..] => Notes::from_bytes(rest),
+            _ => Err(DecodeError),
         }
-        let (is_strict, history) = (reader.bool()?, History::decode(&mut reader)?);
-        let verdict = match reader.u8()? {
-            0 => None,
-            1 => Some(Verdict::Lost(reader.node_id()?, Record::decode(&mut reader)?)),
-            2 => Some(Verdict::Diverged(reader.log_index()?)),
-            _ => return Err(DecodeError),
-        };
-        let mut records = BTreeMap::new();
-        for _ in 0..reader.u8()? {
-            records.insert(reader.node_id()?, Record::decode(&mut reader)?);
-        }
-        reader.finish()?;
-        let notes = Notes { is_strict, history, verdict, records };
-        if notes.records.len() <= RECORDS_MAX { Ok(notes) } else { Err(DecodeError) }
     }
 }

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use base::codec::{DecodeError, Reader, Writer};
+use base::codec::{Codec, Custom, DecodeError, Format, List, OneOf, Writer, choice, ensure};
 use base::{LogIndex, NodeId, limits};
 use sessions::Settings;
 
@@ -153,15 +153,31 @@ impl fmt::Display for Reason {
     }
 }
 
-const ASK_JOIN: u8 = 1;
-const ASK_REMOVE: u8 = 2;
-const ACCEPTED: u8 = 3;
-const NOT_YET: u8 = 4;
-const REFUSED: u8 = 5;
-const REMOVED: u8 = 6;
-const STORAGE: u8 = 7;
-const ASK_REMOVE_ON_TERMS: u8 = 8;
-const FOUNDERS: u8 = 9;
+choice!(Message {
+    1 => Ask[requester, number, last] in (Request { requester, number, wish: Wish::Join(last) }),
+    2 => Ask[requester, number, node]
+        in (Request { requester, number, wish: Wish::Remove(node, DEFAULT_TERMS) }),
+    3 => Answer { requester, number, members as MEMBERS; verdict: Verdict::Accepted },
+    4 => Answer[requester, number, delay as OneOf(&DELAYS), members as MEMBERS]
+        in { requester, number, verdict: Verdict::NotYet(delay), members },
+    5 => Answer[requester, number, reason as OneOf(&REASONS), members as MEMBERS]
+        in { requester, number, verdict: Verdict::Refused(reason), members },
+    6 => Removed,
+    7 => Storage(settings),
+    8 => Ask[requester, number, node, terms as OneOf(&TERMS)]
+        in (Request { requester, number, wish: Wish::Remove(node, terms) }),
+    9 => Founders(founders as MEMBERS),
+});
+
+const NODES: List = List::U16(limits::CLUSTER_NODES_MAX);
+/// Nodes in ascending order.
+const MEMBERS: Custom<Vec<NodeId>> = Custom {
+    write: |writer, members| NODES.write(writer, members),
+    read: |reader| {
+        let members = NODES.read(reader)?;
+        ensure(members.is_sorted_by(|a, b| a < b)).map(|()| members)
+    },
+};
 
 const DELAYS: [Delay; 5] = [
     Delay::NoLeader,
@@ -178,6 +194,7 @@ const REASONS: [Reason; 6] = [
     Reason::LastVoter,
     Reason::Ledger,
 ];
+const DEFAULT_TERMS: Terms = Terms { is_dry_run: false, abandons_ledger: false };
 /// All terms but the default.
 const TERMS: [Terms; 3] = [
     Terms { is_dry_run: true, abandons_ledger: false },
@@ -188,53 +205,7 @@ const TERMS: [Terms; 3] = [
 impl Message {
     /// Appends the encoded message to `bytes`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
-        let mut writer = Writer::new(bytes);
-        match self {
-            Message::Ask(Request { requester, number, wish }) => {
-                writer.u8(match wish {
-                    Wish::Join(_) => ASK_JOIN,
-                    Wish::Remove(_, terms) if TERMS.contains(terms) => ASK_REMOVE_ON_TERMS,
-                    Wish::Remove(..) => ASK_REMOVE,
-                });
-                writer.node_id(*requester);
-                writer.u64(*number);
-                match wish {
-                    Wish::Join(last) => writer.log_index(*last),
-                    Wish::Remove(node, _) => writer.node_id(*node),
-                };
-                if let Wish::Remove(_, terms) = wish
-                    && let Some(index) = TERMS.iter().position(|known| known == terms)
-                {
-                    writer.u8(index as u8);
-                }
-            }
-            Message::Answer { requester, number, verdict, members } => {
-                writer.u8(match verdict {
-                    Verdict::Accepted => ACCEPTED,
-                    Verdict::NotYet(_) => NOT_YET,
-                    Verdict::Refused(_) => REFUSED,
-                });
-                writer.node_id(*requester);
-                writer.u64(*number);
-                match verdict {
-                    Verdict::Accepted => {}
-                    Verdict::NotYet(delay) => {
-                        writer.u8(*delay as u8);
-                    }
-                    Verdict::Refused(reason) => {
-                        writer.u8(*reason as u8);
-                    }
-                }
-                encode_members(&mut writer, members);
-            }
-            Message::Founders(founders) => encode_members(writer.u8(FOUNDERS), founders),
-            Message::Removed => {
-                writer.u8(REMOVED);
-            }
-            Message::Storage(Settings { version, store_bytes }) => {
-                writer.u8(STORAGE).u32(*version).u64(*store_bytes);
-            }
-        }
+        self.write(&mut Writer::new(bytes));
     }
 
     /// Decodes a message.
@@ -242,58 +213,8 @@ impl Message {
     /// # Errors
     /// If the bytes are not exactly one valid message.
     pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let kind = reader.u8()?;
-        let message = match kind {
-            ASK_JOIN | ASK_REMOVE | ASK_REMOVE_ON_TERMS => {
-                let (requester, number) = (reader.node_id()?, reader.u64()?);
-                let wish = match kind {
-                    ASK_JOIN => Wish::Join(reader.log_index()?),
-                    ASK_REMOVE => Wish::Remove(reader.node_id()?, Terms::default()),
-                    _ => Wish::Remove(reader.node_id()?, pick(&TERMS, reader.u8()?)?),
-                };
-                Message::Ask(Request { requester, number, wish })
-            }
-            ACCEPTED | NOT_YET | REFUSED => {
-                let (requester, number) = (reader.node_id()?, reader.u64()?);
-                let verdict = match kind {
-                    ACCEPTED => Verdict::Accepted,
-                    NOT_YET => Verdict::NotYet(pick(&DELAYS, reader.u8()?)?),
-                    _ => Verdict::Refused(pick(&REASONS, reader.u8()?)?),
-                };
-                let members = decode_members(&mut reader)?;
-                Message::Answer { requester, number, verdict, members }
-            }
-            REMOVED => Message::Removed,
-            FOUNDERS => Message::Founders(decode_members(&mut reader)?),
-            STORAGE => {
-                Message::Storage(Settings { version: reader.u32()?, store_bytes: reader.u64()? })
-            }
-            _ => return Err(DecodeError),
-        };
-        reader.finish()?;
-        Ok(message)
+        Message::from_bytes(bytes)
     }
-}
-
-fn encode_members(writer: &mut Writer<'_>, members: &[NodeId]) {
-    writer.u16(members.len() as u16);
-    for member in members {
-        writer.node_id(*member);
-    }
-}
-
-fn decode_members(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
-    let count = usize::from(reader.u16()?);
-    if count > limits::CLUSTER_NODES_MAX {
-        return Err(DecodeError);
-    }
-    let members = (0..count).map(|_| reader.node_id()).collect::<Result<Vec<NodeId>, _>>()?;
-    if members.is_sorted_by(|a, b| a < b) { Ok(members) } else { Err(DecodeError) }
-}
-
-fn pick<T: Copy>(all: &[T], index: u8) -> Result<T, DecodeError> {
-    all.get(usize::from(index)).copied().ok_or(DecodeError)
 }
 
 #[cfg(test)]
