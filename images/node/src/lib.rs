@@ -16,7 +16,7 @@
 //! | `clients` | TCP connections |
 //! | `web`, `commands` | HTTP routes and shell commands |
 //! | `metrics`, `reports`, `view` | what they show |
-//! | `traffic`, `state`, `health` | queues of the network interfaces; what the log is applied to; its progress |
+//! | `traffic`, `state`, `health` | queues of the NICs; what the log is applied to; its progress |
 //! | `hardware`, `memory`, `settings` | what the node has, and how it divides that |
 //! | `services` | the list of services |
 #![cfg_attr(not(test), no_std)]

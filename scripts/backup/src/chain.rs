@@ -141,7 +141,7 @@ fn prove(mut ledger: Ledger, decision: &Decision, position: u64) -> Option<Strin
     entry_proof(
         ledger.keyring(),
         decision,
-        (request.place, at),
+        (request.index, at),
         (position, *request.heads.get(at)?),
     )
 }

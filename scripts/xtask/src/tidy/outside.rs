@@ -40,7 +40,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("fastrace", "native"),
     ("libc", "vswitch launcher coterie"),
     ("libfuzzer-sys", "fuzz"),
-    ("libtest-mimic", "vm"),
+    ("libtest-mimic", "vm fuzz"),
     ("linux-loader", "vm"),
     ("memchr", "launcher"),
     ("nix", "vswitch launcher coterie harness bench vm"),
