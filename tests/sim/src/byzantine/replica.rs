@@ -119,7 +119,7 @@ impl Replica {
             counts.add(Kind::ViewsLeft, status.counters.views_left);
             counts.add(Kind::StatesInstalled, status.counters.states_installed);
             counts.add(Kind::BadSignatures, status.counters.bad_signatures);
-            let byzantine = self.node.as_ref().map(BftNode::liars).unwrap_or_default();
+            let byzantine = self.node.as_ref().map(BftNode::evidence).unwrap_or_default();
             counts.add(Kind::Convicted, byzantine.proven.len() as u64);
         }
     }

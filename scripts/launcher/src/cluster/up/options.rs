@@ -9,6 +9,7 @@ use anyhow::Context;
 use base::limits;
 use serde::Deserialize;
 
+use crate::cluster::export;
 use super::{DISK_MIB_MIN, NODES_MAX};
 use crate::arguments::absolute_path;
 use crate::cluster::process::{self, Role};
@@ -100,7 +101,7 @@ pub struct Options {
     pub append: Option<String>,
     /// The hosts, for `export`; `up` ignores them.
     #[arg(skip)]
-    pub export: super::export::Options,
+    pub export: export::Options,
 }
 
 /// The option `--accel`.
