@@ -3,6 +3,7 @@
 mod crowds;
 mod long_commands;
 mod notifications;
+mod transcripts;
 
 use std::collections::BTreeMap;
 
@@ -26,10 +27,14 @@ struct Server {
 
 impl Server {
     fn new() -> Server {
+        Server::start(1, Term(1), 0)
+    }
+
+    fn start(epoch: u64, term: Term, wall_ms: u64) -> Server {
         const NOW: Instant = Instant::ORIGIN;
         let id = NodeId::new(1).unwrap();
-        let mut service = KvService::new(Config { id, epoch: 1 }, 0, NOW);
-        service.handle_leader(Some(id), Term(1), NOW);
+        let mut service = KvService::new(Config { id, epoch }, wall_ms, NOW);
+        service.handle_leader(Some(id), term, NOW);
         Server {
             service,
             connections: BTreeMap::new(),
@@ -43,11 +48,16 @@ impl Server {
 
     /// A server whose cluster has agreed on the new formats, with the clients from 1 to `count`.
     fn upgraded(count: u64) -> Server {
-        let mut server = Server { log_length: 1, ..Server::new() };
-        let settings = Settings { version: 1, store_bytes: 16 << 20 };
-        server.service.handle_settings(LogIndex(1), settings, server.now);
+        let mut server = Server::new();
+        server.agree_on(1);
         (1..=count).for_each(|client| server.open(client));
         server
+    }
+
+    fn agree_on(&mut self, version: u32) {
+        self.log_length += 1;
+        let settings = Settings { version, store_bytes: 16 << 20 };
+        self.service.handle_settings(LogIndex(self.log_length), settings, self.now);
     }
 
     /// Sends a command for each line. Returns all that the client gets, with spaces for line ends.
