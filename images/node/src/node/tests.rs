@@ -12,6 +12,7 @@ use super::{Hardware, Node};
 use crate::output::Output;
 use crate::services::VERSION;
 use crate::settings::Settings;
+use crate::tests::world::next_output;
 
 /// 16 MiB.
 const DISK_SECTORS: u64 = 32 * 1024;
@@ -62,15 +63,9 @@ fn reads_by_lease_need_a_clock_that_goes_on() {
 fn run(node: &mut Node, disk: &mut Disk, now: &mut Instant) -> Option<Stop> {
     let end = *now + Duration::from_secs(1);
     while *now < end {
-        while let Some(output) = node.poll_output(*now) {
-            match output {
-                Output::Disk(request) => {
-                    disk.requests.push_back(request);
-                    let completion = disk.finish().expect("there is a request");
-                    node.handle_completion(completion, *now);
-                }
-                Output::Stop(stop) => return Some(stop),
-                _ => {}
+        while let Some(output) = next_output(node, disk, *now) {
+            if let Output::Stop(stop) = output {
+                return Some(stop);
             }
         }
         *now += Duration::from_millis(1);

@@ -4,7 +4,7 @@ use mesh::MESH_PORT;
 use net::host::{ConnectionId, Event};
 use serde_json::{Value, json};
 
-use crate::tests::world::{COLLECTOR_PORT, World, statuses};
+use crate::tests::world::{Answer, COLLECTOR_PORT, World, statuses};
 
 const INSTANCE: &str = r#"{"address":"10.77.0.2:4318"}"#;
 const UNCHECKED: &str = r#"{"check":{"enabled":false}}"#;
@@ -17,15 +17,13 @@ fn request(method: &str, path: &str, body: &str) -> String {
 }
 
 fn split(response: &str) -> (u16, String) {
-    let (head, body) = response.split_once("\r\n\r\n").expect("there is a response");
-    (head[9..12].parse().expect("it has a status"), body.into())
+    let answer = Answer::of(response);
+    (answer.status, answer.body)
 }
 
 fn call(world: &mut World, method: &str, path: &str, body: &str) -> (u16, String) {
-    let connection = world.connect();
-    let response = world.send(connection, &request(method, path, body));
-    world.machine.abort(connection);
-    split(&response)
+    let answer = world.exchange(&request(method, path, body));
+    (answer.status, answer.body)
 }
 
 fn json(world: &mut World, method: &str, path: &str, body: &str) -> Value {
@@ -68,8 +66,7 @@ fn a_request_reaches_its_instance_within_its_trace() {
     let (client, instance, received) = forward(&mut world, &fields);
     world.send(instance, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
     assert_eq!(split(&world.send(client, "")), (200, "ok".into()));
-    let tree: Value =
-        serde_json::from_str(&world.request("GET", &format!("/v1/traces/{trace}")).1).unwrap();
+    let tree = world.json(&format!("/v1/traces/{trace}"));
     let (root, child) = (&tree["spans"][0], &tree["spans"][1]);
     assert_eq!((&root["name"], &child["name"]), (&json!("mesh orders"), &json!("mesh.try")));
     assert_eq!(child["attributes"]["server.address"], "10.77.0.2");

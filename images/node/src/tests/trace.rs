@@ -13,16 +13,6 @@ use crate::tests::world::{World, statuses};
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-fn json(world: &mut World, path: &str) -> Value {
-    let body = world.request("GET", path).1;
-    body.parse().expect(&body)
-}
-
-fn redis(world: &mut World, commands: &str) -> String {
-    let connection = world.connect_many(RESP_PORT, 1)[0];
-    world.send(connection, &(commands.replace("; ", "\r\n") + "\r\n"))
-}
-
 fn http(world: &mut World, start: &str, fields: &str, body: &str) -> String {
     let connection = world.connect();
     world.send(
@@ -36,16 +26,16 @@ fn column(rows: &Value, name: &str) -> Vec<String> {
 }
 
 fn listed(world: &mut World, query: &str) -> Vec<String> {
-    column(&json(world, &format!("/v1/traces?{query}"))["traces"], "operation")
+    column(&world.json(&format!("/v1/traces?{query}"))["traces"], "operation")
 }
 
 #[test]
 fn a_context_applies_to_the_next_command_or_transaction_only() {
     for (commands, root) in [("SET a 1", "SET"), ("MULTI; SET a 1; EXEC", "EXEC")] {
         let mut world = World::with("coterie.trace=0%");
-        redis(&mut world, &format!("DEL a; TRACE.CONTEXT {PARENT} ot=th:8; {commands}; INCR a"));
+        world.redis(&format!("DEL a; TRACE.CONTEXT {PARENT} ot=th:8; {commands}; INCR a"));
         assert_eq!(listed(&mut world, ""), [root, "raft.election"]);
-        let spans = &json(&mut world, &format!("/v1/traces/{TRACE}"))["spans"];
+        let spans = &world.json(&format!("/v1/traces/{TRACE}"))["spans"];
         let mut names = column(spans, "name");
         names.sort();
         assert_eq!(
@@ -78,10 +68,8 @@ fn invalid_headers_are_counted_and_do_not_affect_the_request() {
     ] {
         assert_eq!(statuses(&http(&mut world, "PUT /v1/kv/a", &fields, "1")), ["200"]);
     }
-    assert!(
-        redis(&mut world, "TRACE.CONTEXT x; INCR a").ends_with("invalid traceparent\r\n:2\r\n")
-    );
-    let status = json(&mut world, "/v1/tracing");
+    assert!(world.redis("TRACE.CONTEXT x; INCR a").ends_with("invalid traceparent\r\n:2\r\n"));
+    let status = world.json("/v1/tracing");
     assert_eq!(
         ["traceparent", "tracestate", "baggage"]
             .map(|name| status[format!("invalid_{name}")].clone()),
@@ -94,7 +82,7 @@ fn invalid_headers_are_counted_and_do_not_affect_the_request() {
 fn searches_have_filters_and_leave_no_traces() {
     let mut world = World::start();
     for command in ["SET a text", "INCR a", "PING", "GET a"] {
-        redis(&mut world, command);
+        world.redis(command);
     }
     world.request("GET", "/healthz");
     assert_eq!(listed(&mut world, "error=true&service=coterie"), ["INCR"]);
@@ -129,10 +117,10 @@ fn every_request_is_timed_and_no_span_stays_live() {
     let clients = world.connect_many(RESP_PORT, 50);
     world.send_all(&clients, &"SET a 1\r\n".repeat(100));
     assert_eq!(world.metric("coterie_operation_seconds_count{operation=\"SET\"}"), 5_000);
-    let version = json(&mut world, "/v1/raft/status")["commit_index"].clone();
+    let version = world.json("/v1/raft/status")["commit_index"].clone();
     let waiting = world.connect();
     world.send(waiting, &format!("GET /v1/kv/a?wait={version} HTTP/1.1\r\n\r\n"));
-    assert_eq!(json(&mut world, "/v1/tracing")["spans_live"], 1);
+    assert_eq!(world.json("/v1/tracing")["spans_live"], 1);
     clients.iter().for_each(|client| {
         _ = world.machine.send(*client, b"SET b 1\r\nGET b\r\nCLIENT KILL TYPE normal\r\n")
     });
@@ -157,7 +145,7 @@ fn sampling_can_be_changed_and_is_shown_as_it_was_written() {
         http(&mut world, "PUT /v1/tracing/sampling", "Host: a", "off\n")
             .contains(r#""sampling":"off""#)
     );
-    redis(&mut world, &format!("TRACE.CONTEXT {PARENT}; SET a text; INCR a"));
+    world.redis(&format!("TRACE.CONTEXT {PARENT}; SET a text; INCR a"));
     assert_eq!(listed(&mut world, ""), ["raft.election"]);
 }
 
@@ -187,7 +175,7 @@ fn imports_are_validated_and_limited() {
             "{fields}"
         );
     }
-    let status = json(&mut world, "/v1/tracing");
+    let status = world.json("/v1/tracing");
     assert_eq!(
         ["imported_total", "invalid_spans", "invalid_imports"].map(|name| status[name].clone()),
         [1, 1, 5]

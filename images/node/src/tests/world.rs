@@ -10,7 +10,7 @@ use service::testing::{Disk, id};
 use crate::hardware::Hardware;
 use crate::node::Node;
 use crate::output::Output;
-use crate::settings::{HTTP_PORT, Settings};
+use crate::settings::{HTTP_PORT, RESP_PORT, Settings};
 
 /// The port on which the machine with the clients listens.
 pub(crate) const COLLECTOR_PORT: u16 = 4318;
@@ -141,16 +141,13 @@ impl World {
                 node.handle_completion(completion, self.now);
             }
             node.handle_timeout(self.now);
-            while let Some(output) = node.poll_output(self.now) {
+            while let Some(output) = if is_stalled {
+                node.poll_output(self.now)
+            } else {
+                next_output(node, disk, self.now)
+            } {
                 match output {
-                    Output::Disk(request) if is_stalled => disk.requests.push_back(request),
-                    Output::Disk(request) => {
-                        disk.requests.push_back(request);
-                        node.handle_completion(
-                            disk.finish().expect("there is a request"),
-                            self.now,
-                        );
-                    }
+                    Output::Disk(request) => disk.requests.push_back(request),
                     Output::Transmit(_, frame)
                         if is_first
                             && self.is_mute
@@ -250,17 +247,64 @@ impl World {
 
     /// Sends a request on a new connection. Returns the header and the body of the response.
     pub(crate) fn request(&mut self, method: &str, path: &str) -> (String, String) {
+        let answer = self.exchange(&format!("{method} {path} HTTP/1.1\r\nHost: node\r\n\r\n"));
+        (answer.header, answer.body)
+    }
+
+    /// Sends the text of an HTTP request on a new connection, which ends after the response.
+    pub(crate) fn exchange(&mut self, request: &str) -> Answer {
         let connection = self.connect();
-        let response =
-            self.send(connection, &format!("{method} {path} HTTP/1.1\r\nHost: node\r\n\r\n"));
+        let response = self.send(connection, request);
         self.machine.abort(connection);
-        let (header, body) = response.split_once("\r\n\r\n").expect("a response has a header");
-        (header.into(), body.into())
+        Answer::of(&response)
+    }
+
+    /// Fetches a JSON document.
+    pub(crate) fn json(&mut self, path: &str) -> serde_json::Value {
+        let body = self.request("GET", path).1;
+        body.parse().expect(&body)
+    }
+
+    /// Sends inline commands, separated by `; `, on a new connection. Returns their replies.
+    pub(crate) fn redis(&mut self, commands: &str) -> String {
+        let connection = self.connect_many(RESP_PORT, 1)[0];
+        self.send(connection, &(commands.replace("; ", "\r\n") + "\r\n"))
     }
 
     /// Whether the node has closed its side of the connection.
     pub(crate) fn is_closed(&self, connection: ConnectionId) -> bool {
         self.machine.is_finished(connection)
+    }
+}
+
+/// An HTTP response.
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) header: String,
+    pub(crate) body: String,
+}
+
+impl Answer {
+    pub(crate) fn of(response: &str) -> Answer {
+        let (header, body) = response.split_once("\r\n\r\n").expect("it has a header");
+        Answer { status: header[9..12].parse().unwrap(), header: header.into(), body: body.into() }
+    }
+
+    pub(crate) fn field(&self, name: &str) -> &str {
+        let value =
+            self.header.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+        value.unwrap_or_default()
+    }
+}
+
+/// The node's next output, except for requests to its disk, which are completed at once.
+pub(crate) fn next_output(node: &mut Node, disk: &mut Disk, now: Instant) -> Option<Output> {
+    loop {
+        match node.poll_output(now)? {
+            Output::Disk(request) => disk.requests.push_back(request),
+            output => return Some(output),
+        }
+        node.handle_completion(disk.finish().expect("there is a request"), now);
     }
 }
 

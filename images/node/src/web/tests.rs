@@ -20,13 +20,10 @@ fn with_token(settings: &str) -> String {
 
 /// Sends a request on a new connection. Returns the status, the header and the body of the response.
 fn ask(world: &mut World, request: &str, fields: &str, body: &str) -> (u16, String, String) {
-    let connection = world.connect();
     let text =
         format!("{request} HTTP/1.1\r\n{fields}Content-Length: {}\r\n\r\n{body}", body.len());
-    let response = world.send(connection, &text);
-    world.machine.abort(connection);
-    let (header, body) = response.split_once("\r\n\r\n").expect(request);
-    (header[9..12].parse().unwrap(), header.into(), body.into())
+    let answer = world.exchange(&text);
+    (answer.status, answer.header, answer.body)
 }
 
 #[test]

@@ -4,27 +4,10 @@ use std::collections::BTreeSet;
 
 use base::limits;
 
-use crate::settings::{HTTP_PORT, RESP_PORT};
-use crate::tests::world::{World, statuses};
-
-struct Answer {
-    status: u16,
-    header: String,
-    body: String,
-}
+use crate::settings::HTTP_PORT;
+use crate::tests::world::{Answer, World, statuses};
 
 impl Answer {
-    fn of(response: &str) -> Answer {
-        let (header, body) = response.split_once("\r\n\r\n").expect("it has a header");
-        Answer { status: header[9..12].parse().unwrap(), header: header.into(), body: body.into() }
-    }
-
-    fn field(&self, name: &str) -> &str {
-        let value =
-            self.header.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-        value.unwrap_or_default()
-    }
-
     fn version(&self) -> &str {
         self.field("ETag").trim_matches('"')
     }
@@ -38,15 +21,7 @@ fn text(lines: &str, body: &str) -> String {
 
 impl World {
     fn ask(&mut self, lines: &str, body: &str) -> Answer {
-        let connection = self.connect();
-        let response = self.send(connection, &text(lines, body));
-        self.machine.abort(connection);
-        Answer::of(&response)
-    }
-
-    fn redis(&mut self, command: &str) -> String {
-        let connection = self.connect_many(RESP_PORT, 1)[0];
-        self.send(connection, &format!("{command}\r\n"))
+        self.exchange(&text(lines, body))
     }
 
     fn client_bytes(&mut self) -> usize {

@@ -13,7 +13,7 @@ use service::{Card, Stop};
 
 use crate::node::Node;
 use crate::output::Output;
-use crate::tests::world::boot;
+use crate::tests::world::{boot, next_output};
 
 /// The nodes 1, 2 and 3. Two groups that are treated alike behave alike.
 pub(super) struct Group {
@@ -103,16 +103,12 @@ impl Group {
         if node.poll_timeout(now).is_some_and(|at| at <= now) {
             node.handle_timeout(now);
         }
-        while let Some(output) = node.poll_output(now) {
+        while let Some(output) = next_output(node, disk, now) {
             match output {
-                Output::Disk(request) => {
-                    disk.requests.push_back(request);
-                    node.handle_completion(disk.finish().expect("there is a request"), now);
-                }
                 Output::Transmit(Card::Cluster, frame) => frames.push(frame.to_vec()),
                 Output::Answer(_, reply) => self.answer = Some(reply),
                 Output::Stop(stop) => self.stops.push((id, stop)),
-                Output::Transmit(..) | Output::Console(_) => {}
+                Output::Transmit(..) | Output::Console(_) | Output::Disk(_) => {}
             }
         }
         frames

@@ -6,7 +6,6 @@ use net::host::{ConnectionId, Event};
 use net::http::Parser;
 use trace::Span;
 
-use super::{json, redis};
 use crate::tests::world::{COLLECTOR_PORT, World};
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
@@ -65,13 +64,10 @@ impl Rig {
 
     /// How many spans were sent, overwritten, rejected and given up. Together, they are all.
     fn outcomes(&mut self) -> [usize; 4] {
-        let row = &json(&mut self.world, "/v1/tracing/export")["signals"][0];
+        let row = &self.world.json("/v1/tracing/export")["signals"][0];
         let counts = ["sent", "queue_full", "rejected", "unavailable"]
             .map(|name| row[name].as_u64().unwrap() as usize);
-        assert_eq!(
-            json(&mut self.world, "/v1/tracing")["spans_total"],
-            counts.iter().sum::<usize>()
-        );
+        assert_eq!(self.world.json("/v1/tracing")["spans_total"], counts.iter().sum::<usize>());
         counts
     }
 }
@@ -79,7 +75,7 @@ impl Rig {
 /// The times of the attempts to export one write, and what became of the spans.
 fn export(millis: usize, responses: &[&str]) -> (Vec<usize>, [usize; 4]) {
     let mut rig = Rig::start("");
-    assert_eq!(redis(&mut rig.world, "SET a 1"), "+OK\r\n");
+    assert_eq!(rig.world.redis("SET a 1"), "+OK\r\n");
     let batches = rig.serve(millis, responses);
     assert!(batches.iter().all(|(_, spans)| *spans == SPANS), "{batches:?}");
     (batches.iter().map(|(time, _)| time - batches[0].0).collect(), rig.outcomes())
@@ -132,7 +128,7 @@ fn a_batch_is_given_up_after_eight_attempts() {
 #[test]
 fn clients_are_served_while_the_collector_hangs_and_full_batches_do_not_wait() {
     let mut rig = Rig::start("coterie.trace=100%");
-    assert_eq!(redis(&mut rig.world, &["SET a 1"; 1_000].join("; ")), "+OK\r\n".repeat(1_000));
+    assert_eq!(rig.world.redis(&["SET a 1"; 1_000].join("; ")), "+OK\r\n".repeat(1_000));
     let batches = rig.serve(3_000, &[]);
     assert!(batches[4].0 - batches[1].0 < 400, "{batches:?}");
     assert!(matches!(rig.outcomes(), [(1_000..), (1_000..), 0, 0]));

@@ -5,7 +5,6 @@ use base::{Instant, NodeId, Prng};
 use bytes::Bytes;
 use wire::TraceContext;
 
-use super::{json, redis};
 use crate::tests::world::World;
 
 /// Mostly a small number, which is likely to name a real entry.
@@ -44,10 +43,10 @@ fn no_message_harms_the_node() {
                 TraceContext { trace_id, span_id: number(&mut prng), flags: prng.next_u64() as u8 };
             world.node.handle_trace_message(peer, field, message(&mut prng), Instant::ORIGIN);
         }
-        assert_eq!(redis(&mut world, "INCR a"), format!(":{count}\r\n"));
+        assert_eq!(world.redis("INCR a"), format!(":{count}\r\n"));
     }
     assert!(
-        json(&mut world, "/v1/tracing")["invalid_messages"]
+        world.json("/v1/tracing")["invalid_messages"]
             .as_u64()
             .is_some_and(|count| (1_000..9_000).contains(&count))
     );

@@ -10,10 +10,6 @@ use crate::tests::world::{World, statuses};
 use crate::web::own::{TARGET_MAX_BYTES, WATCHED_MAX};
 use crate::web::watchers::STREAMS_MAX;
 
-fn get(world: &mut World, path: &str) -> Value {
-    serde_json::from_str(&ask(world, &format!("GET {path}"), "", "").2).expect(path)
-}
-
 fn watch(query: &str) -> String {
     format!("GET /v1/events?{query} HTTP/1.1\r\n\r\n")
 }
@@ -152,14 +148,13 @@ fn the_log_shows_keys_and_no_values() {
         "SET a secret\r\nMSET b 1 c 2\r\nDEL \"\\x1b\\xff\"\r\nINCR {long}\r\nFLUSHALL\r\n"
     );
     world.send(redis, &commands);
-    let entries = get(&mut world, "/v1/raft/log?limit=5");
+    let entries = world.json("/v1/raft/log?limit=5");
     let summaries: Vec<_> = entries.as_array().unwrap().iter().map(|it| &it["summary"]).collect();
     let cut = format!("INCRBY {}…", &long[2..]);
     assert_eq!(summaries, ["SET a", "MSET b and 1 more", "DEL \u{fffd}\u{fffd}", &cut, "FLUSHALL"]);
-    assert_eq!(entries[4]["index"], get(&mut world, "/v1/raft/status")["commit_index"]);
+    assert_eq!(entries[4]["index"], world.json("/v1/raft/status")["commit_index"]);
     world.send(redis, &"INCR n\r\n".repeat(200));
-    let mut count =
-        |query| get(&mut world, &format!("/v1/raft/log{query}")).as_array().unwrap().len();
+    let mut count = |query| world.json(&format!("/v1/raft/log{query}")).as_array().unwrap().len();
     assert_eq!([count(""), count("?limit=100")], [20, 100]);
     for query in ["limit=0", "limit=101", "limit=99999999999999999999", "limit=", "other=1"] {
         assert_eq!(ask(&mut world, &format!("GET /v1/raft/log?{query}"), "", "").0, 400, "{query}");
@@ -169,7 +164,7 @@ fn the_log_shows_keys_and_no_values() {
 #[test]
 fn a_disconnected_leader_is_replaced_and_stays_reachable() {
     let mut world = World::with_three_nodes();
-    if get(&mut world, "/v1/raft/status")["leader"] != 1 {
+    if world.json("/v1/raft/status")["leader"] != 1 {
         let now = world.now();
         [3, 4]
             .into_iter()
@@ -179,7 +174,7 @@ fn a_disconnected_leader_is_replaced_and_stays_reachable() {
     let stream = world.connect();
     let first = reports(&world.send(stream, &watch("watch=/v1/raft/status")));
     assert_eq!(first[0]["body"]["role"], "leader");
-    let lines = get(&mut world, "/v1/log?limit=1")[0]["number"].clone();
+    let lines = world.json("/v1/log?limit=1")[0]["number"].clone();
     let links: Value =
         serde_json::from_str(&ask(&mut world, "PUT /v1/links/disconnected", "", "").2).unwrap();
     assert!(links["is_disconnected"] == true && links["peers"][0]["bytes_sent"].as_u64() > Some(0));
@@ -188,13 +183,13 @@ fn a_disconnected_leader_is_replaced_and_stays_reachable() {
             .2
             .starts_with("isolated: this node was disconnected")
     );
-    let line = &get(&mut world, &format!("/v1/log?after={lines}"))[0];
+    let line = &world.json(&format!("/v1/log?after={lines}"))[0];
     assert!(line["text"].as_str().unwrap().starts_with("disconnected"), "{line}");
 
     let last = reports_within(&mut world, stream, 3_000).pop().unwrap();
     assert_eq!(last["body"]["leader"], Value::Null);
     assert!(world.node_mut(3).raft().unwrap().leader().is_some_and(|leader| leader.get() != 1));
-    let later = get(&mut world, "/v1/links");
+    let later = world.json("/v1/links");
     for field in ["frames_sent", "frames_received"] {
         assert_eq!(later["peers"][1][field], links["peers"][1][field]);
     }
