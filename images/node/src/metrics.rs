@@ -11,7 +11,7 @@ use wire::FrameError;
 
 use crate::health::State;
 use crate::reports::cluster;
-use crate::reports::memory::{self, Share};
+use crate::reports::memory;
 use crate::traffic::views::{CARDS, CLASS_FIGURES, FIGURES, drops};
 use crate::view::View;
 use distributions::{histogram, summary};
@@ -40,16 +40,10 @@ fn node(page: &mut Page, view: &View<'_>) {
     let labels =
         alloc::format!("node=\"{}\",cluster=\"{}\"", view.settings.id, view.settings.cluster);
     page.sample("coterie_node_info", &labels, 1);
-    page.metric(
-        "coterie_health",
-        "gauge",
-        "1 for the state of this node's health, 0 for the others.",
-    );
     let health = view.health();
-    for state in State::ALL {
-        let label = alloc::format!("state=\"{}\"", state.name());
-        page.sample("coterie_health", &label, u8::from(state == health.state));
-    }
+    let help = "1 for the state of this node's health, 0 for the others.";
+    page.metric("coterie_health", "gauge", help)
+        .by("state", State::ALL.map(|state| (state.name(), u8::from(state == health.state))));
     let uptime = view.now.as_millis();
     let seconds = alloc::format!("{}.{:03}", uptime / 1_000, uptime % 1_000);
     page.gauge("coterie_uptime_seconds", "Time since the image was started.", seconds);
@@ -63,16 +57,10 @@ fn node(page: &mut Page, view: &View<'_>) {
     page.gauge("coterie_heap_capacity_bytes", help, view.machine.heap_capacity_bytes);
     let shares = memory::shares(view);
     let help = "Memory budget of each component.";
-    page.metric("coterie_memory_budget_bytes", "gauge", help);
-    for Share { component, budget, .. } in &shares {
-        let component = alloc::format!("component=\"{component}\"");
-        page.sample("coterie_memory_budget_bytes", &component, budget);
-    }
-    page.metric("coterie_memory_used_bytes", "gauge", "Memory in use by each component.");
-    for Share { component, used, .. } in &shares {
-        let component = alloc::format!("component=\"{component}\"");
-        page.sample("coterie_memory_used_bytes", &component, used);
-    }
+    page.metric("coterie_memory_budget_bytes", "gauge", help)
+        .by("component", shares.iter().map(|share| (&share.component, share.budget)));
+    page.metric("coterie_memory_used_bytes", "gauge", "Memory in use by each component.")
+        .by("component", shares.iter().map(|share| (&share.component, share.used)));
     page.metric("coterie_interrupts_total", "counter", "Interrupts handled.");
     page.sample("coterie_interrupts_total", "source=\"device\"", view.machine.device_interrupts);
     page.sample("coterie_interrupts_total", "source=\"timer\"", view.machine.timer_interrupts);
@@ -129,53 +117,35 @@ fn network(page: &mut Page, view: &View<'_>) {
     page.counter("coterie_link_frames_sent_total", "Frames sent to other nodes.", counters.sent);
     let help = "Link-down notices received from the switch.";
     page.counter("coterie_link_notices_total", help, counters.notices);
-    page.metric(
-        "coterie_link_frames_refused_total",
-        "counter",
-        "Frames from other nodes rejected, by cause.",
-    );
-    for (refusal, count) in FrameError::ALL.iter().zip(counters.refused) {
-        let labels = alloc::format!("cause=\"{refusal}\"");
-        page.sample("coterie_link_frames_refused_total", &labels, count);
-    }
-    page.metric("coterie_link_frames_resent_total", "counter", "Frames retransmitted, by peer.");
-    for (peer, status) in links.status(view.now) {
-        let labels = alloc::format!("peer=\"{peer}\"");
-        page.sample("coterie_link_frames_resent_total", &labels, status.resent);
-    }
+    let help = "Frames from other nodes rejected, by cause.";
+    page.metric("coterie_link_frames_refused_total", "counter", help)
+        .by("cause", FrameError::ALL.iter().zip(counters.refused));
+    page.metric("coterie_link_frames_resent_total", "counter", "Frames retransmitted, by peer.")
+        .by("peer", links.status(view.now).map(|(peer, status)| (peer, status.resent)));
 }
 
 fn cards(page: &mut Page, view: &View<'_>) {
     let traffic = view.traffic;
-    let card = |name| alloc::format!("card=\"{name}\"");
     for (name, figure) in FIGURES {
         let metric = alloc::format!("coterie_netio_{name}_total");
-        page.metric(&metric, "counter", "Network card counter; see 'netio stats'.");
-        for (name, statistics) in traffic.cards() {
-            page.sample(&metric, &card(name), figure(statistics));
-        }
+        page.metric(&metric, "counter", "Network card counter; see 'netio stats'.")
+            .by("card", traffic.cards().map(|(name, statistics)| (name, figure(statistics))));
     }
     for (name, counts) in drops(traffic, view.clients, view.links) {
         let metric = alloc::format!("coterie_netio_{name}_total");
-        page.metric(&metric, "counter", "Dropped frames; see 'netio stats'.");
-        for (name, count) in CARDS.into_iter().zip(counts) {
-            if let Some(count) = count {
-                page.sample(&metric, &card(name), count);
-            }
-        }
+        page.metric(&metric, "counter", "Dropped frames; see 'netio stats'.")
+            .by("card", CARDS.into_iter().zip(counts).filter_map(|(name, it)| Some((name, it?))));
     }
     for (index, (figure, help, _)) in CLASS_FIGURES.into_iter().enumerate() {
         let metric = alloc::format!("coterie_netio_class_{figure}_total");
-        page.metric(&metric, "counter", help);
-        for (class, counts) in traffic.class_counts() {
-            page.sample(&metric, &alloc::format!("class=\"{class}\""), counts[index]);
-        }
+        page.metric(&metric, "counter", help)
+            .by("class", traffic.class_counts().map(|(class, counts)| (class, counts[index])));
     }
     let metric = "coterie_netio_offload_used_total";
     page.metric(metric, "counter", "Frames handled by hardware offloads.");
     for (name, used) in traffic.offloads_used() {
         for (offload, count) in used {
-            page.sample(metric, &alloc::format!("{},offload=\"{offload}\"", card(name)), count);
+            page.sample(metric, &alloc::format!("card=\"{name}\",offload=\"{offload}\""), count);
         }
     }
     let flows = traffic.flow_counts();

@@ -37,31 +37,18 @@ pub(crate) fn network(
     for (cause, count) in FrameError::ALL.iter().zip(counters.refused) {
         refused.push([Value::text(cause), count.into()]);
     }
-    let mut peers = Listing::new(&[
-        "id",
-        "is_guest",
-        "heard_ms_ago",
-        "rtt_us",
-        "in_flight",
-        "queued",
-        "resent",
-        "duplicates",
-        "dropped",
-    ]);
-    for (id, link) in links.status(now) {
-        peers.push([
-            id.get().into(),
-            link.is_guest.into(),
-            link.silent.map(Duration::as_millis).into(),
-            link.rtt.map(Duration::as_micros).into(),
-            link.in_flight.into(),
-            link.queued.into(),
-            link.resent.into(),
-            link.duplicates.into(),
-            link.dropped.into(),
-        ]);
-    }
-    record.with("peers", Value::Listing(peers)).with("refused", Value::Listing(refused))
+    let peers = Listing::of(links.status(now))
+        .column("id", |(id, _)| id.get())
+        .column("is_guest", |(_, link)| link.is_guest)
+        .column("heard_ms_ago", |(_, link)| link.silent.map(Duration::as_millis))
+        .column("rtt_us", |(_, link)| link.rtt.map(Duration::as_micros))
+        .column("in_flight", |(_, link)| link.in_flight)
+        .column("queued", |(_, link)| link.queued)
+        .column("resent", |(_, link)| link.resent)
+        .column("duplicates", |(_, link)| link.duplicates)
+        .column("dropped", |(_, link)| link.dropped)
+        .build();
+    record.with("peers", peers).with("refused", refused)
 }
 
 /// `disk`: the durable log.
@@ -83,34 +70,25 @@ pub(crate) fn disk(store: &Store) -> Record {
 
 /// `log`: the last `count` lines of the node's log.
 pub(crate) fn log(log: &LogBuffer, count: usize) -> Listing {
-    let mut lines = Listing::new(&["at_ms", "level", "service", "text"]);
     let skipped = log.lines().count().saturating_sub(count);
-    for line in log.lines().skip(skipped) {
-        lines.push([
-            line.at.as_millis().into(),
-            Value::text(line.level_name()),
-            Value::text(&line.service),
-            Value::text(&line.text),
-        ]);
-    }
-    lines
+    Listing::of(log.lines().skip(skipped))
+        .column("at_ms", |line| line.at.as_millis())
+        .column("level", |line| Value::text(line.level_name()))
+        .column("service", |line| Value::text(&line.service))
+        .column("text", |line| Value::text(&line.text))
+        .build()
 }
 
 /// `/v1/log`: the last `count` of the lines with a number above `after`.
 pub(crate) fn numbered_log(log: &LogBuffer, after: u64, count: usize) -> Listing {
-    let mut lines = Listing::new(&["number", "at_ms", "level", "service", "text"]);
     let skipped = log.lines().count().saturating_sub(count);
-    for (number, line) in log.numbered_lines().skip(skipped).filter(|(number, _)| *number > after) {
-        let (level, text) = (Value::text(line.level_name()), Value::text(&line.text));
-        lines.push([
-            number.into(),
-            line.at.as_millis().into(),
-            level,
-            Value::text(&line.service),
-            text,
-        ]);
-    }
-    lines
+    Listing::of(log.numbered_lines().skip(skipped).filter(|(number, _)| *number > after))
+        .column("number", |(number, _)| *number)
+        .column("at_ms", |(_, line)| line.at.as_millis())
+        .column("level", |(_, line)| Value::text(line.level_name()))
+        .column("service", |(_, line)| Value::text(&line.service))
+        .column("text", |(_, line)| Value::text(&line.text))
+        .build()
 }
 
 /// How far a clock is from another, such as `400 days ahead` or `25 s behind`.

@@ -30,16 +30,6 @@ pub(crate) struct State {
     loan: Loan,
 }
 
-/// Calls a method that the state has in both phases.
-macro_rules! in_any_phase {
-    ($state:ident.$method:ident($($argument:expr),*)) => {
-        match (&mut $state.serving, &mut $state.loading) {
-            (Some(serving), _) => serving.$method($($argument),*),
-            (None, loading) => loading.as_mut().expect("it is in one phase").$method($($argument),*),
-        }
-    };
-}
-
 impl State {
     pub(crate) fn new(machine: KvMachine) -> State {
         State { loading: Some(machine), serving: None, lent_bytes: 0, loan: Loan::default() }
@@ -75,6 +65,12 @@ impl State {
             .map(KvService::machine)
             .or(self.loading.as_ref())
             .expect("it is in one phase")
+    }
+
+    /// The data, for what [`KvService::machine_mut`] allows.
+    pub(crate) fn machine_mut(&mut self) -> &mut KvMachine {
+        let serving = self.serving.as_mut().map(KvService::machine_mut);
+        serving.or(self.loading.as_mut()).expect("it is in one phase")
     }
 
     /// The version that the cluster has agreed on.
@@ -129,11 +125,6 @@ impl State {
         }
     }
 
-    /// See [`KvMachine::set_ceiling`].
-    pub(crate) fn set_ceiling(&mut self, bytes: u64) {
-        in_any_phase!(self.set_ceiling(bytes));
-    }
-
     /// Frees some memory that is no longer needed. Returns whether there is more.
     pub(crate) fn tidy(&mut self) -> bool {
         if let Some(machine) = &mut self.loading {
@@ -143,26 +134,11 @@ impl State {
         self.serving_mut().is_some_and(KvService::tidy)
     }
 
-    /// Discards the state; the parts of a snapshot follow.
-    pub(crate) fn begin_restore(&mut self) {
-        in_any_phase!(self.begin_restore());
-    }
-
-    /// Restores the next part of a snapshot.
-    pub(crate) fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        in_any_phase!(self.restore(bytes))
-    }
-
-    /// Returns to the initial state.
-    pub(crate) fn abandon_restore(&mut self) {
-        in_any_phase!(self.abandon_restore());
-    }
-
     /// All parts of the snapshot are restored.
     pub(crate) fn finish_restore(&mut self, now: Instant) -> Result<Restored, RestoreError> {
         match &mut self.serving {
             Some(serving) => serving.finish_restore(now),
-            None => self.loading.as_mut().expect("it is in one phase").finish_restore(),
+            None => self.machine_mut().finish_restore(),
         }
     }
 

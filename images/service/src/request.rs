@@ -77,7 +77,10 @@ pub struct Route {
     pub body: Option<http::BodyRule>,
 }
 
-type Arguments = fn(&http::Request, &str) -> Result<Vec<Bytes>, ServiceError>;
+/// The arguments that a route finds in an HTTP request, or why that is invalid.
+pub type RouteArguments = Result<Vec<Bytes>, ServiceError>;
+
+type Arguments = fn(&http::Request, &str) -> RouteArguments;
 
 impl Route {
     /// A row of the table; see the fields.

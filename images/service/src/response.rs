@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv::Reply;
 use net::http;
 use serde_json::{Value, json};
-use shell::Report;
+use shell::{Record, Report};
 
 /// The response to a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -152,6 +152,17 @@ impl ServiceError {
     /// The error as an HTTP response.
     pub fn to_http(&self) -> http::Response {
         http::Response::text(self.code.http(), &self.text)
+    }
+}
+
+/// The error for an invalid request, with this explanation.
+pub fn invalid(text: impl fmt::Display) -> ServiceError {
+    ServiceError::of(ErrorCode::Invalid, text)
+}
+
+impl From<Record> for Response {
+    fn from(record: Record) -> Response {
+        Response::Report(Report::Record(record))
     }
 }
 

@@ -46,7 +46,7 @@ pub use context::{CONTEXT_COMMAND, context_fields, parse_context};
 pub use keep::KEEP;
 pub use log_buffer::{Line, LogBuffer};
 use marks::Mark;
-pub use page::{Format, Page, Seconds};
+pub use page::{Family, Format, Page, Seconds};
 pub use settings::{Collector, Sampling, Tracing, decimal};
 
 pub use marks::Step;

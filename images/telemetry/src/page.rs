@@ -58,13 +58,14 @@ impl Page {
     }
 
     /// Starts a metric with its name, type and help text. Its samples follow.
-    pub fn metric(&mut self, name: &str, kind: &str, help: &str) {
+    pub fn metric<'a>(&'a mut self, name: &'a str, kind: &str, help: &str) -> Family<'a> {
         let family = name
             .strip_suffix("_total")
             .filter(|_| self.format == Format::OpenMetrics && kind == "counter");
-        let name = family.unwrap_or(name);
+        let family = family.unwrap_or(name);
         // Writing to a string does not fail, here and below.
-        let _ = write!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        let _ = write!(self.text, "# HELP {family} {help}\n# TYPE {family} {kind}\n");
+        Family { page: self, name }
     }
 
     /// Adds a sample of the last metric. `labels` has the form `card="cluster"`, or is empty.
@@ -77,8 +78,7 @@ impl Page {
 
     /// Adds a counter without labels.
     pub fn counter(&mut self, name: &str, help: &str, value: impl Display) {
-        self.metric(name, "counter", help);
-        self.sample(name, "", value);
+        self.metric(name, "counter", help).sample("", value);
     }
 
     /// Adds the histogram of an operation's latencies. In OpenMetrics, a bucket names one of its traces.
@@ -112,8 +112,32 @@ impl Page {
 
     /// Adds a gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
-        self.metric(name, "gauge", help);
-        self.sample(name, "", value);
+        self.metric(name, "gauge", help).sample("", value);
+    }
+}
+
+/// The metric that was started last, which takes samples.
+#[derive(Debug)]
+pub struct Family<'a> {
+    page: &'a mut Page,
+    name: &'a str,
+}
+
+impl Family<'_> {
+    /// Adds a sample, with labels as for [`Page::sample`].
+    pub fn sample(&mut self, labels: &str, value: impl Display) {
+        self.page.sample(self.name, labels, value);
+    }
+
+    /// Adds a sample for each value of the metric's only label.
+    pub fn by(
+        mut self,
+        label: &str,
+        samples: impl IntoIterator<Item = (impl Display, impl Display)>,
+    ) {
+        for (key, value) in samples {
+            self.sample(&alloc::format!("{label}=\"{key}\""), value);
+        }
     }
 }
 

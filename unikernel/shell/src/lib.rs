@@ -36,4 +36,4 @@ pub mod words;
 pub use commands::{Command, CommandTable, Match};
 pub use console::{Console, Line, Source};
 pub use editor::LINE_MAX;
-pub use report::{Listing, Record, Report, Value};
+pub use report::{Listing, ListingBuilder, Record, Report, Value};

@@ -1,6 +1,7 @@
 //! The output of commands, as text for people and as JSON for programs.
 
 use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
@@ -105,14 +106,19 @@ impl Record {
 /// A table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listing {
-    columns: &'static [&'static str],
+    columns: Box<[&'static str]>,
     rows: Vec<Vec<Value>>,
 }
 
 impl Listing {
     /// Creates a table without rows.
     pub fn new(columns: &'static [&'static str]) -> Listing {
-        Listing { columns, rows: Vec::new() }
+        Listing { columns: columns.into(), rows: Vec::new() }
+    }
+
+    /// Starts a table with a row for each item. Its columns follow.
+    pub fn of<'a, I: IntoIterator>(items: I) -> ListingBuilder<'a, I> {
+        ListingBuilder { items, columns: Vec::new() }
     }
 
     /// Adds a row.
@@ -122,6 +128,43 @@ impl Listing {
     pub fn push<const N: usize>(&mut self, row: [Value; N]) {
         assert_eq!(N, self.columns.len(), "a row has a value for each column");
         self.rows.push(row.into());
+    }
+}
+
+impl From<Listing> for Value {
+    fn from(listing: Listing) -> Value {
+        Value::Listing(listing)
+    }
+}
+
+/// The name of a column, and how to get its value from an item.
+type Column<'a, T> = (&'static str, Box<dyn Fn(&T) -> Value + 'a>);
+
+/// Defines a [`Listing`] by its columns, so that each name stands next to its value.
+#[must_use]
+pub struct ListingBuilder<'a, I: IntoIterator> {
+    items: I,
+    columns: Vec<Column<'a, I::Item>>,
+}
+
+impl<'a, I: IntoIterator> ListingBuilder<'a, I> {
+    /// Adds a column.
+    pub fn column<V: Into<Value>>(
+        mut self,
+        name: &'static str,
+        value: impl Fn(&I::Item) -> V + 'a,
+    ) -> Self {
+        self.columns.push((name, Box::new(move |item| value(item).into())));
+        self
+    }
+
+    /// Computes the rows.
+    pub fn build(self) -> Listing {
+        let mut rows = Vec::new();
+        for item in self.items {
+            rows.push(self.columns.iter().map(|(_, value)| value(&item)).collect());
+        }
+        Listing { columns: self.columns.iter().map(|(name, _)| *name).collect(), rows }
     }
 }
 

@@ -3,27 +3,18 @@
 use alloc::vec::Vec;
 
 /// Why a line cannot be split.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WordsError {
     /// Unclosed quote.
+    #[error("unclosed quote")]
     OpenQuote,
     /// A closing quote is followed by something other than a space.
+    #[error("a closing quote must be followed by a space")]
     AfterQuote,
     /// Unknown escape sequence within double quotes.
+    #[error(r#"unknown escape: double quotes allow \n \r \t \\ \" and \xHH"#)]
     Escape,
 }
-
-impl core::fmt::Display for WordsError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str(match self {
-            WordsError::OpenQuote => "unclosed quote",
-            WordsError::AfterQuote => "a closing quote must be followed by a space",
-            WordsError::Escape => r#"unknown escape: double quotes allow \n \r \t \\ \" and \xHH"#,
-        })
-    }
-}
-
-impl core::error::Error for WordsError {}
 
 /// Splits a line into words. Within `"…"` a backslash escapes `\n \r \t \\ \" \xHH`; within `'…'` only `\'`.
 ///

@@ -73,8 +73,9 @@ impl From<DecodeError> for RestoreError {
 }
 
 /// Which records may follow.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Expected {
+    #[default]
     Head,
     /// Records of the section with this ID; 0 before the first section.
     Contents(u16),
@@ -90,7 +91,7 @@ struct Partial {
 }
 
 /// A snapshot that is being read. Everything except the items is kept here until the end.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Restore {
     expected: Expected,
     version: u8,
@@ -108,26 +109,6 @@ pub struct Restore {
     partial: Option<Partial>,
     /// The beginning of an incomplete record.
     pending: Vec<u8>,
-}
-
-impl Default for Restore {
-    fn default() -> Restore {
-        Restore {
-            expected: Expected::Head,
-            version: 0,
-            applied: LogIndex(0),
-            settings: Settings::default(),
-            sessions: Sessions::default(),
-            history: History::default(),
-            configuration: Bytes::new(),
-            states: Vec::new(),
-            items: 0,
-            digest: 0,
-            last: None,
-            partial: None,
-            pending: Vec::new(),
-        }
-    }
 }
 
 impl Restore {

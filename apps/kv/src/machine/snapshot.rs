@@ -115,6 +115,7 @@ impl KvMachine {
     ///
     /// # Panics
     /// If `states` is not empty, although the cluster has not agreed on a format for them.
+    #[inline(never)]
     pub fn begin_snapshot(&mut self, configuration: &[u8], states: &States) -> LogIndex {
         let is_first_release = self.settings.version == 0;
         assert!(
@@ -175,6 +176,7 @@ impl KvMachine {
     }
 
     /// The next bytes of the snapshot, at most `bytes_max`.
+    #[inline(never)]
     pub fn snapshot_part(&mut self, bytes_max: usize) -> SnapshotPart {
         let Some(mut snapshot) = self.snapshot.take() else { return SnapshotPart::Lost };
         while snapshot.bytes.len() < bytes_max && !snapshot.is_complete {

@@ -77,9 +77,10 @@ pub struct Fed {
     pub parsed: Option<Parsed>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum State {
     /// Between two commands. The next byte determines the kind of the command.
+    #[default]
     Idle,
     /// In an inline command.
     Inline,
@@ -96,7 +97,7 @@ enum State {
 /// An incremental parser for requests.
 ///
 /// Invariant: the result does not depend on how the input is split into chunks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Parser {
     state: State,
     /// The incomplete line, in the states `Inline`, `Count` and `Length`.
@@ -111,23 +112,10 @@ pub struct Parser {
     refusal: Option<LimitExceeded>,
 }
 
-impl Default for Parser {
-    fn default() -> Parser {
-        Parser::new()
-    }
-}
-
 impl Parser {
     /// Creates a parser for a new connection.
     pub fn new() -> Parser {
-        Parser {
-            state: State::Idle,
-            line: Vec::new(),
-            words_left: 0,
-            body: Vec::new(),
-            ends: Vec::new(),
-            refusal: None,
-        }
+        Parser::default()
     }
 
     /// Memory used by the incomplete command, in bytes.

@@ -76,18 +76,20 @@ pub struct Slot {
 }
 
 /// How a client is connected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Origin {
     /// By a TCP connection from this address, which fetches replies when it can send them.
     Connection(SocketAddr),
     /// From within this node. Replies are returned immediately.
+    #[default]
     Internal,
 }
 
 /// The phase of a client's session.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Phase {
     /// The client may send commands.
+    #[default]
     Open,
     /// The client's last command was received. The connection closes after the last reply.
     Finishing,
@@ -96,7 +98,7 @@ pub enum Phase {
 }
 
 /// A client and its pending commands.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Client {
     /// How the client is connected.
     pub origin: Origin,
@@ -144,27 +146,7 @@ const _: () = assert!(size_of::<Client>() <= 304);
 impl Client {
     /// Creates a client that connects at `now`.
     pub fn new(origin: Origin, now: Instant) -> Client {
-        Client {
-            origin,
-            labels: Box::default(),
-            protocol: Protocol::default(),
-            opened_at: now,
-            active_at: now,
-            phase: Phase::Open,
-            transaction: None,
-            watched: Vec::new(),
-            topics: Vec::new(),
-            kept_bytes: 0,
-            slots: VecDeque::new(),
-            first_slot: 0,
-            weight: Weight::default(),
-            input_bytes: 0,
-            replies: Replies::default(),
-            is_announced: false,
-            moved_at: now,
-            is_listed: false,
-            is_starved: false,
-        }
+        Client { origin, opened_at: now, active_at: now, moved_at: now, ..Client::default() }
     }
 
     /// Whether the client's next command would be accepted.

@@ -104,11 +104,6 @@ impl KvService {
         self.relieve();
     }
 
-    /// See [`crate::KvMachine::set_ceiling`].
-    pub fn set_ceiling(&mut self, bytes: u64) {
-        self.machine.set_ceiling(bytes);
-    }
-
     fn is_short_of_memory(&self) -> bool {
         let ClientMemory { buffers, values } = self.memory.limits;
         self.buffered_bytes > buffers - limits::KV_CLIENT_MEMORY_LEFT_BYTES

@@ -1,54 +1,16 @@
 //! Snapshots of the service: taken while it runs, and restored.
 
-use base::{Instant, LogIndex};
+use base::Instant;
 
 use super::KvService;
-use crate::machine::{RestoreError, Restored, SnapshotPart, States};
+use crate::machine::{KvMachine, RestoreError, Restored};
 
 impl KvService {
-    /// Starts a snapshot of the current state. Returns the index of the last entry that it includes. A
-    /// snapshot that is already in progress is aborted. `configuration` contains the members, in a format of
-    /// the caller. `states` are those of other state machines.
-    ///
-    /// # Panics
-    /// If `states` is not empty, although the cluster has not agreed on a format for them.
-    #[inline(never)]
-    pub fn begin_snapshot(&mut self, configuration: &[u8], states: &States) -> LogIndex {
-        self.machine.begin_snapshot(configuration, states)
-    }
-
-    /// The next bytes of the snapshot, at most `bytes_max`. The work is proportional to that.
-    #[inline(never)]
-    pub fn snapshot_part(&mut self, bytes_max: usize) -> SnapshotPart {
-        self.machine.snapshot_part(bytes_max)
-    }
-
-    /// Aborts the snapshot in progress.
-    pub fn abandon_snapshot(&mut self) {
-        self.machine.abandon_snapshot();
-    }
-
-    /// Starts to replace all data by a snapshot: this node's own after a restart, or that of a leader whose
-    /// log begins after the last entry of this node. Until [`finish_restore`](Self::finish_restore), no read
+    /// The state machine, to take or restore a snapshot, or to set its ceiling. Entries must be applied
+    /// through the service. A restore ends with [`finish_restore`](Self::finish_restore); until then, no read
     /// is executed and no entry may be applied.
-    pub fn begin_restore(&mut self) {
-        self.machine.begin_restore();
-    }
-
-    /// Aborts the restore and resets the data. No entry may have been applied before.
-    pub fn abandon_restore(&mut self) {
-        self.machine.abandon_restore();
-    }
-
-    /// Restores the next bytes of the snapshot.
-    ///
-    /// # Errors
-    /// If the snapshot is invalid, or if there is not enough memory. The service then has no usable data.
-    ///
-    /// # Panics
-    /// If no restore is in progress.
-    pub fn restore(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        self.machine.restore(bytes)
+    pub fn machine_mut(&mut self) -> &mut KvMachine {
+        &mut self.machine
     }
 
     /// Completes the restore. This is transparent to clients: a pending write is answered if the snapshot

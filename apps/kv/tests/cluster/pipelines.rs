@@ -1,11 +1,9 @@
 //! Pipelines in which reads and writes alternate.
 
-use crate::harness::{Cluster, text};
+use crate::harness::{Cluster, led, text};
 
-fn led(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(3, seed);
-    cluster.elect(Some(1));
-    (1..=3).for_each(|number| cluster.open(number, 1));
+fn settled() -> Cluster {
+    let mut cluster = led(3);
     cluster.run(1);
     cluster
 }
@@ -18,7 +16,7 @@ fn replies(cluster: &mut Cluster, number: u16) -> Vec<String> {
 #[test]
 fn each_read_sees_the_writes_before_it_and_none_behind_it() {
     for number in [1, 2] {
-        let (mut cluster, mut expected) = (led(7), Vec::new());
+        let (mut cluster, mut expected) = (settled(), Vec::new());
         for value in 0..40 {
             for line in ["GET k", &format!("SET k v{value}"), "GET k"] {
                 assert!(cluster.submit(number, 1, line));
@@ -34,7 +32,7 @@ fn each_read_sees_the_writes_before_it_and_none_behind_it() {
 /// The read arrives when the write before it is committed, but not applied on this node.
 #[test]
 fn a_read_sees_what_another_client_has_written_meanwhile() {
-    let mut cluster = led(7);
+    let mut cluster = settled();
     assert!(cluster.submit(2, 1, "SET k own"));
     let applied = std::mem::replace(&mut cluster.node(2).applied, usize::MAX);
     cluster.run(10);
@@ -47,7 +45,7 @@ fn a_read_sees_what_another_client_has_written_meanwhile() {
 
 #[test]
 fn a_read_fails_if_a_snapshot_contains_the_write_behind_it() {
-    let mut cluster = led(7);
+    let mut cluster = settled();
     for line in ["SET k 1", "GET k", "SET k 2", "GET k"] {
         assert!(cluster.submit(2, 1, line));
     }
@@ -65,7 +63,7 @@ fn a_read_fails_if_a_snapshot_contains_the_write_behind_it() {
 #[test]
 fn large_writes_wait_in_the_connection() {
     for (kib, at_once) in [(100, 6), (511, 2), (512, 1), (1_024, 1)] {
-        let (mut cluster, set) = (led(7), format!("SET k {}", "v".repeat(kib * 1024)));
+        let (mut cluster, set) = (settled(), format!("SET k {}", "v".repeat(kib * 1024)));
         let accepted = (0..30).take_while(|_| cluster.submit(2, 1, &set)).count();
         assert_eq!(accepted, at_once, "{kib} KiB");
         cluster.run(20);

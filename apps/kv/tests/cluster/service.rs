@@ -1,19 +1,10 @@
 //! Tests of what clients see when leaders change, messages are lost, and disks are full.
 
-use crate::harness::{Cluster, command, id, text};
+use crate::harness::{Cluster, command, id, led, text};
 use base::{Duration, Instant, LogIndex, Term, limits};
 use bytes::Bytes;
 use kv::Reply;
 use kv::service::{ClientId, Config, KvService, Output, Proposal, ProposalError, SubmitError};
-
-fn led(count: u16) -> Cluster {
-    let mut cluster = Cluster::new(count, 7);
-    cluster.elect(Some(1));
-    for number in 1..=count {
-        cluster.open(number, 1);
-    }
-    cluster
-}
 
 #[test]
 fn every_node_takes_every_command() {

@@ -1,6 +1,6 @@
 //! Tests of versions: conditional writes, and clients that wait for changes.
 
-use crate::harness::{Cluster, text};
+use crate::harness::{Cluster, led, text};
 use base::{LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
@@ -9,15 +9,8 @@ use kv::{Command, Reply};
 
 const KEY: Bytes = Bytes::from_static(b"k");
 
-fn first_release() -> Cluster {
-    let mut cluster = Cluster::new(3, 7);
-    cluster.elect(Some(1));
-    (1..=3).for_each(|node| cluster.open(node, 1));
-    cluster
-}
-
 fn upgraded() -> Cluster {
-    let mut cluster = first_release();
+    let mut cluster = led(3);
     cluster.enable_formats();
     cluster.run(1);
     cluster
@@ -104,7 +97,7 @@ fn writes_depend_on_the_version() {
 
 #[test]
 fn nodes_agree_on_versions_after_a_snapshot_of_the_first_release() {
-    let cluster = &mut first_release();
+    let cluster = &mut led(3);
     let early = versions::set(KEY, KEY, SetCondition::Always, Expiry::Never);
     assert!(text(&ask(cluster, early).unwrap()).contains("upgrade"));
     cluster.ask(1, 1, "SET k 1");

@@ -48,12 +48,12 @@ impl Node {
             Restoring::Begin => {
                 // The snapshot contains everything that was committed before.
                 self.incoming = Incoming::default();
-                self.state.begin_restore();
+                self.state.machine_mut().begin_restore();
             }
             Restoring::Part(bytes, then) => self.incoming.parts.push_back((bytes, then)),
             Restoring::Nothing => {
                 self.incoming.parts.clear();
-                self.state.abandon_restore();
+                self.state.machine_mut().abandon_restore();
                 // The initial state is always valid.
                 let _ = self.services.restore(States::new());
                 self.limit_store();
@@ -92,7 +92,7 @@ impl Node {
         then: Then,
         now: Instant,
     ) -> Result<Progress, RestoreError> {
-        self.state.restore(bytes)?;
+        self.state.machine_mut().restore(bytes)?;
         match then {
             Then::Finish => {
                 let restored = self.state.finish_restore(now)?;

@@ -108,7 +108,7 @@ impl Node {
             LogOutput::Restore(restoring) => self.restore(restoring),
             LogOutput::SnapshotAbandoned => {
                 if let Some(kv) = self.state.serving_mut() {
-                    kv.abandon_snapshot();
+                    kv.machine_mut().abandon_snapshot();
                 }
             }
             LogOutput::Apply(entries) => self.take_committed(entries, now),

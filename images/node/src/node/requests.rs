@@ -7,7 +7,7 @@ use base::Instant;
 use replica::ReplicatedLog;
 use service::{
     Call, CollectMetrics, Definition, Delivery, Effect, ErrorCode, Event, Outcome, Owner, Request,
-    RequestId, Resource, Response, Service, StreamAction, Ticket,
+    RequestId, Resource, Response, StreamAction, Ticket,
 };
 use telemetry::Format;
 use trace::SpanHandle;

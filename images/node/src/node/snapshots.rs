@@ -33,7 +33,7 @@ impl Node {
         {
             match self.services.save(kv.machine().settings().version) {
                 Ok(states) => {
-                    kv.begin_snapshot(&configuration, &states);
+                    kv.machine_mut().begin_snapshot(&configuration, &states);
                 }
                 Err(error) => {
                     log::error!(logger: self.log.at(now), target: "disk", "no snapshot: {error}");
@@ -44,7 +44,7 @@ impl Node {
         if !self.replica.wants_snapshot_part() {
             return;
         }
-        match kv.snapshot_part(PART_BYTES) {
+        match kv.machine_mut().snapshot_part(PART_BYTES) {
             SnapshotPart::Bytes(bytes) => self.replica.append_snapshot(bytes, now),
             SnapshotPart::End => self.replica.finish_snapshot(now),
             SnapshotPart::Lost => self.replica.abandon_snapshot(now),

@@ -48,7 +48,7 @@ impl Node {
 
     /// A state machine has changed: limits the data to what all of them leave.
     pub(super) fn limit_store(&mut self) {
-        self.state.set_ceiling(self.services.store_bytes_max());
+        self.state.machine_mut().set_ceiling(self.services.store_bytes_max());
         self.tell_store_bytes();
     }
 

@@ -56,5 +56,5 @@ pub(crate) fn show(view: &View<'_>) -> Record {
         .with("heap_bytes", machine.heap_capacity_bytes)
         .with("heap_used_bytes", machine.heap_bytes)
         .with("heap_peak_bytes", machine.heap_peak_bytes)
-        .with("components", Value::Listing(components))
+        .with("components", components)
 }

@@ -76,7 +76,7 @@ impl Traffic {
     pub(crate) fn class_counts(&self) -> impl Iterator<Item = (&'static str, [u64; 5])> {
         Class::all().zip(plan::CLASS).map(|(class, (name, _))| {
             let both = [&self.cluster, &self.outside].map(|gate| gate.classes.statistics(class));
-            (name, CLASS_FIGURES.map(|(_, _, figure)| both.iter().map(figure).sum()))
+            (name, CLASS_FIGURES.map(|(.., figure)| both.iter().map(figure).sum()))
         })
     }
 
@@ -115,38 +115,22 @@ pub(crate) fn status(
     path: Option<ZeroCopyPath>,
     machine: MachineReport,
 ) -> Record {
-    let mut cards = Listing::new(&[
-        "card",
-        "link",
-        "received_per_second",
-        "received_gbit",
-        "sent_per_second",
-        "sent_gbit",
-        "waiting",
-        "in_ring",
-        "receive_ring",
-        "transmit_ring",
-        "wait_us_p50",
-        "wait_us_p99",
-    ]);
-    for (name, gate) in traffic.gates() {
-        let Some(card) = &gate.card else { continue };
-        let rates = &gate.rates;
-        cards.push([
-            name.into(),
-            if card.statistics.link_up { "up" } else { "down" }.into(),
-            rates.received_frames.into(),
-            gbit(rates.received_bits),
-            rates.sent_frames.into(),
-            gbit(rates.sent_bits),
-            gate.classes.len().into(),
-            card.statistics.transmit_buffers.into(),
-            card.statistics.receive_ring.into(),
-            card.statistics.transmit_ring.into(),
-            micros(gate.waits.quantiles(), 500),
-            micros(gate.waits.quantiles(), 990),
-        ]);
-    }
+    let present =
+        traffic.gates().filter_map(|(name, gate)| Some((name, gate, gate.card.as_ref()?)));
+    let cards = Listing::of(present)
+        .column("card", |(name, ..)| *name)
+        .column("link", |(.., card)| if card.statistics.link_up { "up" } else { "down" })
+        .column("received_per_second", |(_, gate, _)| gate.rates.received_frames)
+        .column("received_gbit", |(_, gate, _)| gbit(gate.rates.received_bits))
+        .column("sent_per_second", |(_, gate, _)| gate.rates.sent_frames)
+        .column("sent_gbit", |(_, gate, _)| gbit(gate.rates.sent_bits))
+        .column("waiting", |(_, gate, _)| gate.classes.len())
+        .column("in_ring", |(.., card)| card.statistics.transmit_buffers)
+        .column("receive_ring", |(.., card)| card.statistics.receive_ring)
+        .column("transmit_ring", |(.., card)| card.statistics.transmit_ring)
+        .column("wait_us_p50", |(_, gate, _)| micros(gate.waits.quantiles(), 500))
+        .column("wait_us_p99", |(_, gate, _)| micros(gate.waits.quantiles(), 990))
+        .build();
     let costs = traffic.costs.quantiles();
     Record::default()
         .with("path", path.map(ZeroCopyPath::name))
@@ -155,55 +139,38 @@ pub(crate) fn status(
         .with("flows", traffic.flows.statistics().active)
         .with("device_interrupts", machine.device_interrupts)
         .with("timer_interrupts", machine.timer_interrupts)
-        .with("cards", Value::Listing(cards))
+        .with("cards", cards)
 }
 
 /// `netio packets`: packet buffers and traffic classes.
 pub(crate) fn packets(traffic: &Traffic, packets: &Pool) -> Record {
     let pool = packets.statistics();
-    let mut classes = Listing::new(&[
-        "card",
-        "class",
-        "name",
-        "waiting",
-        "sent",
-        "sent_bytes",
-        "refused",
-        "shape_mbit",
-        "shaped",
-        "passed_over",
-        "starved",
-        "longest_wait_us",
-    ]);
-    for (card, gate) in traffic.gates() {
-        for (class, (name, _)) in Class::all().zip(plan::CLASS) {
-            let it = gate.classes.statistics(class);
-            if it.sent_frames == 0 && it.waiting == 0 && it.refused_full == 0 {
-                continue;
-            }
-            let shape = gate.classes.shape(class);
-            classes.push([
-                card.into(),
-                u64::from(class.number()).into(),
-                name.into(),
-                it.waiting.into(),
-                it.sent_frames.into(),
-                it.sent_bytes.into(),
-                (it.refused_full + it.refused_long).into(),
-                shape.map(|shape| shape.bytes_per_second() / 125_000).into(),
-                it.shaped.into(),
-                it.passed_over.into(),
-                it.starved.into(),
-                (it.longest_wait_ns / 1_000).into(),
-            ]);
-        }
-    }
+    let all = traffic.gates().flat_map(|(card, Gate { classes, .. })| {
+        Class::all()
+            .map(move |class| (card, class, classes.statistics(class), classes.shape(class)))
+    });
+    let used =
+        all.filter(|(.., it, _)| it.sent_frames > 0 || it.waiting > 0 || it.refused_full > 0);
+    let classes = Listing::of(used)
+        .column("card", |(card, ..)| *card)
+        .column("class", |(_, class, ..)| u64::from(class.number()))
+        .column("name", |(_, class, ..)| plan::CLASS[usize::from(class.number())].0)
+        .column("waiting", |(.., it, _)| it.waiting)
+        .column("sent", |(.., it, _)| it.sent_frames)
+        .column("sent_bytes", |(.., it, _)| it.sent_bytes)
+        .column("refused", |(.., it, _)| it.refused_full + it.refused_long)
+        .column("shape_mbit", |(.., shape)| shape.map(|shape| shape.bytes_per_second() / 125_000))
+        .column("shaped", |(.., it, _)| it.shaped)
+        .column("passed_over", |(.., it, _)| it.passed_over)
+        .column("starved", |(.., it, _)| it.starved)
+        .column("longest_wait_us", |(.., it, _)| it.longest_wait_ns / 1_000)
+        .build();
     Record::default()
         .with("buffers", pool.buffers)
         .with("buffers_free", pool.free)
         .with("pool_empty", pool.exhausted)
         .with("copied_bytes", pool.copied_bytes)
-        .with("classes", Value::Listing(classes))
+        .with("classes", classes)
 }
 
 /// `netio shape`: the rate limit of a class.
@@ -242,53 +209,40 @@ impl FlowOrder {
 /// `netio flows`: the first `count` active flows.
 pub(crate) fn flows(traffic: &Traffic, count: usize, order: FlowOrder, now_ns: u64) -> Record {
     let counts = traffic.flows.statistics();
-    let mut rows = Listing::new(&[
-        "source",
-        "destination",
-        "protocol",
-        "packets",
-        "bytes",
-        "seen_ms_ago",
-        "answer_us_p50",
-        "answer_us_p99",
-    ]);
+
     let mut flows: Vec<_> = traffic.flows.iter().collect();
     flows.sort_by_cached_key(|flow| Reverse(order.rank(flow)));
-    for flow in flows.into_iter().take(count) {
-        rows.push(flow_row(flow, now_ns));
-    }
+
     Record::default()
         .with("active", counts.active)
         .with("room", FLOWS_MAX)
         .with("new", counts.inserted)
         .with("evicted", counts.evicted)
         .with("expired", counts.expired)
-        .with("flows", Value::Listing(rows))
+        .with("flows", flow_rows(flows.into_iter().take(count), now_ns))
 }
 
-fn flow_row(flow: &FlowMetadata, now_ns: u64) -> [Value; 8] {
-    let key = &flow.key;
+fn flow_rows<'a>(flows: impl Iterator<Item = &'a FlowMetadata>, now_ns: u64) -> Listing {
     let end = |address, port| match port {
         Some(port) => Value::text(core::net::SocketAddr::new(address, port)),
         None => Value::text(address),
     };
-    let protocol = match key.protocol {
-        1 => "icmp".into(),
-        6 => "tcp".into(),
-        17 => "udp".into(),
-        58 => "icmpv6".into(),
-        other => u64::from(other).into(),
-    };
-    [
-        end(key.source, key.ports.map(|(source, _)| source)),
-        end(key.destination, key.ports.map(|(_, destination)| destination)),
-        protocol,
-        flow.packets.into(),
-        flow.bytes.into(),
-        (now_ns.saturating_sub(flow.last_seen_ns) / 1_000_000).into(),
-        micros(&flow.latency, 500),
-        micros(&flow.latency, 990),
-    ]
+    Listing::of(flows)
+        .column("source", |it| end(it.key.source, it.key.ports.map(|(port, _)| port)))
+        .column("destination", |it| end(it.key.destination, it.key.ports.map(|(_, port)| port)))
+        .column("protocol", |it| match it.key.protocol {
+            1 => "icmp".into(),
+            6 => "tcp".into(),
+            17 => "udp".into(),
+            58 => "icmpv6".into(),
+            other => Value::Integer(other.into()),
+        })
+        .column("packets", |it| it.packets)
+        .column("bytes", |it| it.bytes)
+        .column("seen_ms_ago", |it| now_ns.saturating_sub(it.last_seen_ns) / 1_000_000)
+        .column("answer_us_p50", |it| micros(&it.latency, 500))
+        .column("answer_us_p99", |it| micros(&it.latency, 990))
+        .build()
 }
 
 /// `netio offloads`: which offloads each card offers, which were negotiated, and how often they were used.

@@ -32,7 +32,7 @@ pub(super) fn console(has_token: bool, view: &View<'_>) -> Response {
         .with("http", if access.is_closed { "token" } else { "open" })
         .with("may_write", has_token)
         .with("has_token", access.token.is_some())
-        .with("nodes", Value::Listing(nodes));
+        .with("nodes", nodes);
     Response::json(Report::Record(record).to_json())
 }
 

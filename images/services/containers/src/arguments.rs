@@ -9,15 +9,11 @@ use crypto::Digest;
 use net::http;
 use sched::spec::ImageReference;
 use sched::{Name, NodeKey};
-use service::{ErrorCode, Request, ServiceError};
+use service::{ErrorCode, Request, RouteArguments, ServiceError, invalid};
 
 pub(super) const NO_NODE: ServiceError =
     ServiceError::new(ErrorCode::Invalid, "nodes have numbers from 1 to 254");
 const DRY_RUN: &str = "dry_run=true";
-
-pub(super) fn invalid(text: impl core::fmt::Display) -> ServiceError {
-    ServiceError::of(ErrorCode::Invalid, text)
-}
 
 fn words(request: &http::Request, segments: &str, numbers: &[u64]) -> Vec<Bytes> {
     join(segments.split('/').next().unwrap_or_default(), &request.content, numbers)
@@ -28,7 +24,7 @@ fn join(name: &str, body: &Bytes, numbers: &[u64]) -> Vec<Bytes> {
     [Bytes::copy_from_slice(name.as_bytes()), body.clone()].into_iter().chain(numbers).collect()
 }
 
-pub(super) fn of_item(request: &http::Request, segments: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_item(request: &http::Request, segments: &str) -> RouteArguments {
     match request.parameters().next() {
         None => Ok(words(request, segments, &[])),
         Some(_) => Err(invalid("this path has no parameters")),
@@ -36,40 +32,30 @@ pub(super) fn of_item(request: &http::Request, segments: &str) -> Result<Vec<Byt
 }
 
 /// The numbers are the connection, the offset of the part, and 1 if it is the last.
-pub(super) fn of_part(request: &http::Request, segments: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_part(request: &http::Request, segments: &str) -> RouteArguments {
     of_item(request, segments)?;
     let part = request.part.expect("the body of an image comes in parts");
     Ok(words(request, segments, &[part.connection, part.offset as u64, part.is_last.into()]))
 }
 
 /// The number is that of the block.
-pub(super) fn of_block(
-    request: &http::Request,
-    segments: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_block(request: &http::Request, segments: &str) -> RouteArguments {
     of_item(request, segments)?;
     let number = segments.rsplit('/').next().and_then(|number| number.parse().ok());
     Ok(words(request, segments, &[number.ok_or_else(|| invalid("blocks are numbered from 0"))?]))
 }
 
 /// The numbers are the replica, or 0 for the first, and the offset.
-pub(super) fn of_logs(request: &http::Request, segments: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_logs(request: &http::Request, segments: &str) -> RouteArguments {
     of_replica(request, segments, "from")
 }
 
 /// The numbers are the replica, or 0 for the first, and the name of the part, or 0 to begin.
-pub(super) fn of_snapshot(
-    request: &http::Request,
-    segments: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_snapshot(request: &http::Request, segments: &str) -> RouteArguments {
     of_replica(request, segments, "next")
 }
 
-fn of_replica(
-    request: &http::Request,
-    segments: &str,
-    other: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+fn of_replica(request: &http::Request, segments: &str, other: &str) -> RouteArguments {
     let mut numbers = [0; 2];
     for (key, value) in request.parameters() {
         match value.and_then(|value| value.parse().ok()) {
@@ -86,43 +72,27 @@ fn of_replica(
 }
 
 /// The first number of every change is 1 for a dry run.
-pub(super) fn of_change(
-    request: &http::Request,
-    segments: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_change(request: &http::Request, segments: &str) -> RouteArguments {
     with_parameters(request, segments, &[DRY_RUN])
 }
 
 /// The second number is the size of an image that a dry run takes for uploaded.
-pub(super) fn of_container(
-    request: &http::Request,
-    segments: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_container(request: &http::Request, segments: &str) -> RouteArguments {
     with_parameters(request, segments, &[DRY_RUN, "image_bytes=NUMBER"])
 }
 
 /// The second number is 1 if the relayed connections are to be closed.
-pub(super) fn of_drain(
-    request: &http::Request,
-    segments: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_drain(request: &http::Request, segments: &str) -> RouteArguments {
     with_parameters(request, segments, &[DRY_RUN, "close=true"])
 }
 
 /// The further numbers are the replica and the node, or 0 for any.
-pub(super) fn of_migration(
-    request: &http::Request,
-    segments: &str,
-) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_migration(request: &http::Request, segments: &str) -> RouteArguments {
     with_parameters(request, segments, &[DRY_RUN, "replica=NUMBER", "node=NUMBER"])
 }
 
 /// Makes a number of each parameter, which is 0 if it is left out. A mistake must not make a dry run real.
-fn with_parameters(
-    request: &http::Request,
-    segments: &str,
-    known: &[&str],
-) -> Result<Vec<Bytes>, ServiceError> {
+fn with_parameters(request: &http::Request, segments: &str, known: &[&str]) -> RouteArguments {
     let mut found = alloc::vec![None; known.len()];
     for (key, value) in request.parameters() {
         let index = known.iter().position(|it| it.split('=').next() == Some(key));

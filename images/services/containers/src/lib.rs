@@ -151,7 +151,7 @@ impl Containers {
             uploads: Uploads::new(program_bytes),
             programs: Programs::new(program_bytes),
             assignments: VecDeque::new(),
-            runs: RunningReplicas::new(),
+            runs: RunningReplicas::default(),
             tunnels: Tunnels::new(id, Spans::new(probe.clone()), seed),
             migrations: Migrations::default(),
             spans: Spans::new(probe.clone()),

@@ -6,7 +6,7 @@ mod dry_runs;
 mod migrate;
 
 use alloc::boxed::Box;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::{Instant, NodeId};
@@ -16,7 +16,7 @@ use net::http;
 use sched::state::{self, Command, Refusal, RefusalKind, Upload};
 use sched::{Name, explain, status};
 use service::{Effect, ErrorCode, Outcome, Request, RequestId, Response, ServiceError};
-use shell::{Record, Report};
+use shell::Record;
 
 use super::logs::Excerpt;
 use super::outbox::{Awaited, Topic};
@@ -74,8 +74,7 @@ impl Containers {
         };
         match request.command {
             "status" => {
-                let status = Report::Record(views::status(self, now));
-                self.outbox.respond(id, Response::Report(status));
+                self.outbox.respond(id, views::status(self, now).into());
                 return Ok(());
             }
             "image.put" if self.memory.shared_bytes == 0 => return Err(TOO_SMALL),
@@ -139,7 +138,7 @@ impl Containers {
                 self.is_state_changed = true;
                 return Ok(());
             }
-            (_, Outcome::Applied(result)) => report(changes::describe(effect_of(&result)?)),
+            (_, Outcome::Applied(result)) => Response::from(changes::describe(effect_of(&result)?)),
             _ => unreachable!("it has only asked for a read or a command"),
         };
         self.outbox.respond(id, response);
@@ -153,7 +152,7 @@ impl Containers {
             let Pending::Image { name, digest, is_applied: true } = pending else { return true };
             let response = match state.upload(name.as_str(), *digest) {
                 Upload::Copying => return true,
-                Upload::Accepted => report(
+                Upload::Accepted => Response::from(
                     Record::default()
                         .with("digest", shell::Value::text(format_args!("sha256:{digest}"))),
                 ),
@@ -189,16 +188,18 @@ impl Containers {
 
     fn query(&self, request: &Request) -> Result<Response, ServiceError> {
         let (state, name) = (self.scheduler.state(), arguments::optional_name(request)?);
-        Ok(report(match (request.command, name) {
+        Ok(Response::from(match (request.command, name) {
             ("container.get", name) => {
                 let container = name.and_then(|name| state.containers().get(&name));
-                return Ok(json(&container.ok_or(NO_CONTAINER)?.specification().to_json()));
+                return Ok(Response::json(
+                    &container.ok_or(NO_CONTAINER)?.specification().to_json(),
+                ));
             }
             ("group.get", name) => {
                 let group = name.and_then(|name| state.group(name.as_str()));
-                return Ok(json(&group.ok_or(NO_GROUP)?.to_json()));
+                return Ok(Response::json(&group.ok_or(NO_GROUP)?.to_json()));
             }
-            ("settings.get", _) => return Ok(json(&state.settings().to_json())),
+            ("settings.get", _) => return Ok(Response::json(&state.settings().to_json())),
             ("explain", name) => {
                 let found = name.and_then(|name| explain::container(state, name.as_str()));
                 views::explanations::container(&found.ok_or(NO_CONTAINER)?)
@@ -281,12 +282,4 @@ fn refused(refusal: Refusal) -> ServiceError {
         RefusalKind::Full => ErrorCode::Full,
     };
     ServiceError::of(code, refusal)
-}
-
-fn report(record: Record) -> Response {
-    Response::Report(Report::Record(record))
-}
-
-fn json(value: &serde_json::Value) -> Response {
-    Response::Json(value.to_string().into())
 }

@@ -23,7 +23,7 @@ const STACK_PART: u64 = 16;
 const FRAMES_SHOWN_MAX: usize = 32;
 
 /// Identifies one start of a replica's program. IDs are never reused.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct RunId(u64);
 
 /// What the scheduler wants started.
@@ -123,6 +123,7 @@ impl RunningReplica {
     }
 }
 
+#[derive(Default)]
 pub(super) struct RunningReplicas {
     runs: BTreeMap<RunId, RunningReplica>,
     by_epoch: BTreeMap<Epoch, RunId>,
@@ -136,18 +137,6 @@ pub(super) struct RunningReplicas {
 }
 
 impl RunningReplicas {
-    pub(super) fn new() -> RunningReplicas {
-        RunningReplicas {
-            runs: BTreeMap::new(),
-            by_epoch: BTreeMap::new(),
-            reserved_bytes: 0,
-            last_id: RunId(0),
-            runnable: VecDeque::new(),
-            timers: BTreeSet::new(),
-            touched: BTreeSet::new(),
-        }
-    }
-
     /// Starts a program. Its random bytes are as secret as `seed`.
     pub(super) fn start(
         &mut self,

@@ -13,10 +13,10 @@ use bytes::{Buf, Bytes};
 use crypto::Digest;
 use net::http;
 use sched::Name;
-use service::{Effect, ErrorCode, NEXT_PART, Request, RequestId, Response, ServiceError};
+use service::{Effect, ErrorCode, NEXT_PART, Request, RequestId, Response, ServiceError, invalid};
 use wasm::Translator;
 
-use super::arguments::{self, invalid};
+use super::arguments;
 use super::outbox::Outbox;
 
 const IDLE_MAX: Duration = Duration::from_millis(UPLOAD_IDLE_MAX_MS);

@@ -94,25 +94,11 @@ fn labels(replica: &ReplicaId) -> String {
 }
 
 pub(super) fn status(service: &Containers, now: Instant) -> Record {
-    let mut replicas = Listing::new(&[
-        "replica",
-        "fuel",
-        "memory_bytes",
-        "received_bytes",
-        "sent_bytes",
-        "unsupported_calls",
-    ]);
-    for run in service.runs.all() {
-        let [fuel, memory, received, sent, unsupported] =
-            OF_REPLICAS.map(|(.., value)| value(run).into());
-        replicas.push([
-            Value::text(&run.assignment.replica),
-            fuel,
-            memory,
-            received,
-            sent,
-            unsupported,
-        ]);
+    let mut replicas = Listing::of(service.runs.all())
+        .column("replica", |run| Value::text(&run.assignment.replica));
+    let names = ["fuel", "memory_bytes", "received_bytes", "sent_bytes", "unsupported_calls"];
+    for (name, (.., value)) in names.into_iter().zip(OF_REPLICAS) {
+        replicas = replicas.column(name, move |run| value(run));
     }
     let status = service.scheduler.status(now);
     cluster::status(service.scheduler.state())
@@ -134,7 +120,7 @@ pub(super) fn status(service: &Containers, now: Instant) -> Record {
                 + service.tunnels.malformed
                 + status.counters.malformed_messages,
         )
-        .with("replicas", Value::Listing(replicas))
+        .with("replicas", replicas.build())
 }
 
 pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Record {
@@ -173,48 +159,31 @@ pub(super) fn containers(all: impl IntoIterator<Item = ContainerStatus>) -> Reco
             ]);
         }
     }
-    Record::default()
-        .with("containers", Value::Listing(containers))
-        .with("replicas", Value::Listing(replicas))
+    Record::default().with("containers", containers).with("replicas", replicas)
 }
 
 pub(super) fn nodes(state: &State) -> Record {
-    let mut nodes = Listing::new(&[
-        "node",
-        "live",
-        "replicas",
-        "cpu_millis",
-        "cpu_free_millis",
-        "memory_bytes",
-        "memory_free_bytes",
-        "storage_free_bytes",
-        "bandwidth_free",
-        "gpus",
-        "gpu_free_millis",
-        "gpu_model",
-        "draining",
-        "labels",
-    ]);
-    for ((key, node), host) in state.nodes().iter().zip(state.room().hosts()) {
-        let (capacity, free) = (host.capacity.amounts, state.room().free(host).amounts);
-        nodes.push([
-            key.0.into(),
-            node.is_live.into(),
-            node.replicas.len().into(),
-            capacity[CPU].into(),
-            free[CPU].into(),
-            capacity[MEMORY].into(),
-            free[MEMORY].into(),
-            free[STORAGE].into(),
-            free[BANDWIDTH].into(),
-            node.profile.capacity.gpus.into(),
-            state.room().free(host).gpu_millis().into(),
-            node.profile.gpu_model.as_ref().map(Value::text).into(),
-            node.is_cordoned.into(),
-            list(&mut node.profile.labels.iter().map(|(key, value)| format!("{key}:{value}"))),
-        ]);
-    }
-    Record::default().with("nodes", Value::Listing(nodes))
+    let hosts = state.nodes().iter().zip(state.room().hosts());
+    let hosts = hosts.map(|((key, node), host)| (key, node, host, state.room().free(host)));
+    let nodes = Listing::of(hosts)
+        .column("node", |(key, ..)| key.0)
+        .column("live", |(_, node, ..)| node.is_live)
+        .column("replicas", |(_, node, ..)| node.replicas.len())
+        .column("cpu_millis", |(.., host, _)| host.capacity.amounts[CPU])
+        .column("cpu_free_millis", |(.., free)| free.amounts[CPU])
+        .column("memory_bytes", |(.., host, _)| host.capacity.amounts[MEMORY])
+        .column("memory_free_bytes", |(.., free)| free.amounts[MEMORY])
+        .column("storage_free_bytes", |(.., free)| free.amounts[STORAGE])
+        .column("bandwidth_free", |(.., free)| free.amounts[BANDWIDTH])
+        .column("gpus", |(_, node, ..)| node.profile.capacity.gpus)
+        .column("gpu_free_millis", |(.., free)| free.gpu_millis())
+        .column("gpu_model", |(_, node, ..)| node.profile.gpu_model.as_ref().map(Value::text))
+        .column("draining", |(_, node, ..)| node.is_cordoned)
+        .column("labels", |(_, node, ..)| {
+            list(&mut node.profile.labels.iter().map(|(name, value)| format!("{name}:{value}")))
+        })
+        .build();
+    Record::default().with("nodes", nodes)
 }
 
 /// Words with commas between them, or null.
@@ -239,5 +208,5 @@ pub(super) fn images(state: &State) -> Record {
             ]);
         }
     }
-    Record::default().with("images", Value::Listing(images))
+    Record::default().with("images", images)
 }

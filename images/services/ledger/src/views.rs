@@ -160,15 +160,12 @@ impl LedgerService {
     fn show_checkpoints(&self) -> Option<Listing> {
         let replica = self.replica.as_ref()?;
         let low = replica.bft.status().low;
-        let mut listing = Listing::new(&["number", "stable", "bytes", "digest"]);
-        for (number, copy) in &replica.copies {
-            listing.push([
-                number.0.into(),
-                (*number <= low).into(),
-                (copy.len() as u64).into(),
-                Value::text(crypto::Digest::of(copy)),
-            ]);
-        }
+        let listing = Listing::of(&replica.copies)
+            .column("number", |(number, _)| number.0)
+            .column("stable", |(number, _)| **number <= low)
+            .column("bytes", |(_, copy)| copy.len())
+            .column("digest", |(_, copy)| Value::text(crypto::Digest::of(copy)))
+            .build();
         Some(listing)
     }
 }

@@ -10,13 +10,9 @@ use bytes::Bytes;
 use mesh::config::Name;
 use net::http;
 use proxy::{Fields, RequestHead};
-use service::{ErrorCode, Request, ServiceError};
+use service::{Request, RouteArguments, ServiceError, invalid};
 
-pub(super) fn invalid(text: impl core::fmt::Display) -> ServiceError {
-    ServiceError::of(ErrorCode::Invalid, text)
-}
-
-pub(super) fn of_http(request: &http::Request, segments: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_http(request: &http::Request, segments: &str) -> RouteArguments {
     let mut segments =
         segments.split('/').map(|segment| Bytes::copy_from_slice(segment.as_bytes()));
     let (name, id) = (segments.next().unwrap_or_default(), segments.nth(1).unwrap_or_default());
@@ -28,7 +24,7 @@ pub(super) fn of_http(request: &http::Request, segments: &str) -> Result<Vec<Byt
 }
 
 /// The words of `mesh explain`.
-pub(super) fn of_explain(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_explain(request: &http::Request, _: &str) -> RouteArguments {
     let mut words = Vec::from([Bytes::from_static(b"GET"), Bytes::new()]);
     for parameter in request.parameters() {
         match parameter {

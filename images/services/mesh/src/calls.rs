@@ -6,10 +6,9 @@ use base::{Instant, Name};
 use mesh::ServiceInstance;
 use mesh::config::Address;
 use mesh::registry::Command;
-use service::{RequestId, Response};
+use service::{RequestId, Response, invalid};
 use wire::ServiceId;
 
-use crate::arguments::invalid;
 use crate::changes::{Change, DRAIN_DEFAULT};
 use crate::{DEFINITION, MeshService};
 

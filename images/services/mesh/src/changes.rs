@@ -11,9 +11,9 @@ use mesh::registry::{
     Verdict,
 };
 use mesh::{ServiceInstance, TrafficPolicy};
-use service::{Effect, ErrorCode, Outcome, Request, RequestId, ServiceError};
+use service::{Effect, ErrorCode, Outcome, Request, RequestId, ServiceError, invalid};
 
-use super::arguments::{Arguments, invalid};
+use super::arguments::Arguments;
 use super::receipt::Receipt;
 use super::{MeshService, ticket_of};
 

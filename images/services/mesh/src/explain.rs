@@ -92,7 +92,7 @@ fn with_routing(record: Record, routing: &Explanation) -> Record {
         .with("split", split.map(Value::text))
         .with("canary", canary.map(Value::text))
         .with("action", Value::text(&routing.action))
-        .with("other_rules", Value::Listing(losers))
+        .with("other_rules", losers)
 }
 
 fn choice(preview: &Preview) -> String {
@@ -113,32 +113,22 @@ fn with_balancing(
     choice: String,
     now: Instant,
 ) -> Record {
-    let mut instances = Listing::new(&[
-        "id",
-        "address",
-        "standing",
-        "health",
-        "breaker",
-        "weight",
-        "active",
-        "tier_percent",
-    ]);
-    for (instance, endpoint) in preview.instances.iter().zip(service.balancer.endpoints(now)) {
-        let tier = preview.tiers.iter().find(|tier| tier.members.contains(&instance.key));
-        instances.push([
-            Value::text(&instance.id),
-            Value::text(endpoint.address),
-            instance.standing.name().into(),
-            endpoint.health.name().into(),
-            endpoint.breaker.name().into(),
-            endpoint.effective_weight.into(),
-            endpoint.in_progress.into(),
-            tier.map_or(0, |tier| (tier.permille + 5) / 10).into(),
-        ]);
-    }
+    let instances = Listing::of(preview.instances.iter().zip(service.balancer.endpoints(now)))
+        .column("id", |(instance, _)| Value::text(&instance.id))
+        .column("address", |(_, endpoint)| Value::text(endpoint.address))
+        .column("standing", |(instance, _)| instance.standing.name())
+        .column("health", |(_, endpoint)| endpoint.health.name())
+        .column("breaker", |(_, endpoint)| endpoint.breaker.name())
+        .column("weight", |(_, endpoint)| endpoint.effective_weight)
+        .column("active", |(_, endpoint)| endpoint.in_progress)
+        .column("tier_percent", |(instance, _)| {
+            let tier = preview.tiers.iter().find(|tier| tier.members.contains(&instance.key));
+            tier.map_or(0, |tier| (tier.permille + 5) / 10)
+        })
+        .build();
     record
         .with("balancing", word(to_tree(&preview.policy)))
         .with("panic", preview.is_in_panic)
         .with("choice", Value::text(choice))
-        .with("instances", Value::Listing(instances))
+        .with("instances", instances)
 }

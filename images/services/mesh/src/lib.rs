@@ -34,7 +34,7 @@ use mesh::{Output, ServiceMesh};
 use proxy::Proxy;
 use service::{
     Delivery, Effect, Event, Outcome, Position, Request, RequestId, Resource, Response, Service,
-    ServiceError, Start, StateMachine, StreamAction, Streams, Ticket,
+    ServiceError, Start, StateMachine, StreamAction, Ticket,
 };
 use telemetry::Page;
 

@@ -86,14 +86,8 @@ pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
         "Requests that were routed.",
         mesh.counters().requests,
     );
-    page.metric("coterie_mesh_failures_total", "counter", "Requests that have failed.");
-    for (failure, count) in Failure::ALL.into_iter().zip(service.failures()) {
-        page.sample(
-            "coterie_mesh_failures_total",
-            &format!("failure=\"{}\"", failure.name()),
-            count,
-        );
-    }
+    page.metric("coterie_mesh_failures_total", "counter", "Requests that have failed.")
+        .by("failure", Failure::ALL.iter().map(|it| it.name()).zip(service.failures()));
     page.metric("coterie_mesh_connections", "gauge", "Connections of the proxy.");
     page.sample("coterie_mesh_connections", "side=\"client\"", proxy.client_connections);
     page.sample("coterie_mesh_connections", "side=\"instance\"", proxy.instance_connections);
@@ -113,21 +107,16 @@ pub(super) fn write(service: &MeshService, page: &mut Page, now: Instant) {
 
 fn write_services(mesh: &ServiceMesh, page: &mut Page, now: Instant) {
     for (name, kind, help, value) in OF_SERVICES {
-        page.metric(name, kind, help);
-        for host in service_hosts(mesh) {
-            page.sample(name, &format!("service=\"{}\"", host.name), value(host, now));
-        }
+        page.metric(name, kind, help)
+            .by("service", service_hosts(mesh).map(|host| (&host.name, value(host, now))));
     }
-    page.metric(
-        "coterie_mesh_service_failures_total",
-        "counter",
-        "Requests for a service that have failed.",
-    );
+    let help = "Requests for a service that have failed.";
+    let mut failures = page.metric("coterie_mesh_service_failures_total", "counter", help);
     let all = service_hosts(mesh)
         .flat_map(|host| Failure::ALL.into_iter().zip(host.failures).map(move |it| (host, it)));
     for (host, (failure, count)) in all.filter(|(_, (_, count))| *count > 0).take(SAMPLES_MAX) {
         let labels = format!("service=\"{}\",failure=\"{}\"", host.name, failure.name());
-        page.sample("coterie_mesh_service_failures_total", &labels, count);
+        failures.sample(&labels, count);
     }
 }
 
@@ -149,11 +138,8 @@ fn write_instances(mesh: &ServiceMesh, page: &mut Page, now: Instant) {
             .flat_map(|host| host.balancer.endpoints(now).map(move |it| (host, it)));
         for (host, endpoint) in all.take(SAMPLES_MAX) {
             // Prometheus uses the label `instance` for the node.
-            page.sample(
-                name,
-                &format!("service=\"{}\",id=\"{}\"", host.name, endpoint.id),
-                value(&endpoint),
-            );
+            let labels = format!("service=\"{}\",id=\"{}\"", host.name, endpoint.id);
+            page.sample(name, &labels, value(&endpoint));
         }
     }
 }

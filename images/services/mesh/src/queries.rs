@@ -6,7 +6,6 @@ use base::{Duration, Instant};
 use mesh::config::Name;
 use mesh::registry::Registry;
 use service::{Effect, Outcome, Request, RequestId, Response, ServiceError};
-use shell::Report;
 
 use super::arguments::{self, Arguments};
 use super::{MeshService, documents, explain, regions, ticket_of, views};
@@ -173,6 +172,6 @@ impl MeshService {
             }
             (_, None) => return Ok(Response::Json(mesh.registry().to_manifest().to_json().into())),
         };
-        Ok(Response::Report(Report::Record(record)))
+        Ok(record.into())
     }
 }

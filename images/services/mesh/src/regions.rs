@@ -16,29 +16,17 @@ use telemetry::Page;
 use super::documents::absent;
 
 pub(super) fn list(mesh: &ServiceMesh, now: Instant) -> Record {
-    let mut listing = Listing::new(&[
-        "region",
-        "state",
-        "version",
-        "age_ms",
-        "expires_in_ms",
-        "working",
-        "services",
-        "requests",
-    ]);
-    for region in mesh.federation().regions() {
-        listing.push([
-            Value::text(&region.name),
-            region.state(now).name().into(),
-            region.version().into(),
-            region.validity().map(|(from, _)| now.since(from).as_millis()).into(),
-            region.validity().map(|(_, to)| to.since(now).as_millis()).into(),
-            region.working().count().into(),
-            region.services().count().into(),
-            region.requests.into(),
-        ]);
-    }
-    Record::default().with("regions", Value::Listing(listing))
+    let listing = Listing::of(mesh.federation().regions())
+        .column("region", |it| Value::text(&it.name))
+        .column("state", |it| it.state(now).name())
+        .column("version", |it| it.version())
+        .column("age_ms", |it| it.validity().map(|(from, _)| now.since(from).as_millis()))
+        .column("expires_in_ms", |it| it.validity().map(|(_, to)| to.since(now).as_millis()))
+        .column("working", |it| it.working().count())
+        .column("services", |it| it.services().count())
+        .column("requests", |it| it.requests)
+        .build();
+    Record::default().with("regions", listing)
 }
 
 /// A region with its addresses, and the number of available instances of each of its services.
@@ -78,17 +66,9 @@ pub(super) fn write_metrics(mesh: &ServiceMesh, page: &mut Page, now: Instant) {
     if regions.is_empty() {
         return;
     }
-    let label = |name: &Name| format!("region=\"{name}\"");
-    page.metric(REQUESTS, "counter", "Tries that were sent to another region.");
-    for region in regions {
-        page.sample(REQUESTS, &label(&region.name), region.requests);
-    }
-    page.metric(IS_FRESH, "gauge", "1 if its summary is valid and it can be reached.");
-    for region in regions {
-        page.sample(
-            IS_FRESH,
-            &label(&region.name),
-            u64::from(region.state(now) == RegionState::Fresh),
-        );
-    }
+    page.metric(REQUESTS, "counter", "Tries that were sent to another region.")
+        .by("region", regions.iter().map(|it| (&it.name, it.requests)));
+    let fresh = regions.iter().map(|it| (&it.name, u8::from(it.state(now) == RegionState::Fresh)));
+    page.metric(IS_FRESH, "gauge", "1 if its summary is valid and it can be reached.")
+        .by("region", fresh);
 }

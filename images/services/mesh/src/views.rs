@@ -71,7 +71,7 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
         .with("checks_failed", mesh.detector().counters().probes_failed)
         .with("events_not_logged", service.events_not_logged)
         .with("invalid_messages", service.invalid_messages)
-        .with("failures", Value::Listing(failures))
+        .with("failures", failures)
 }
 
 impl MeshService {
@@ -87,32 +87,21 @@ impl MeshService {
 }
 
 pub(super) fn services(mesh: &ServiceMesh, now: Instant) -> Record {
-    let mut listing = Listing::new(&[
-        "name",
-        "protocol",
-        "port",
-        "balancing",
-        "instances",
-        "available",
-        "requests",
-        "failed",
-    ]);
-    for (name, service) in mesh.registry().services() {
-        let (host, policy) = (mesh.host(name.as_str()), &service.policy);
-        listing.push([
-            Value::text(name),
-            word(to_tree(&policy.protocol)),
-            policy.port.into(),
-            word(to_tree(&policy.balancing)),
-            service.instances.len().into(),
-            host.map_or(0, |host| host.balancer.endpoints(now).filter(is_available).count()).into(),
-            host.map_or(0, |host| host.requests).into(),
-            host.map_or(0, |host| host.failures.iter().sum::<u64>()).into(),
-        ]);
-    }
-    Record::default()
-        .with("version", mesh.registry().version())
-        .with("services", Value::Listing(listing))
+    let services =
+        mesh.registry().services().map(|(name, it)| (name, it, mesh.host(name.as_str())));
+    let listing = Listing::of(services)
+        .column("name", |(name, ..)| Value::text(name))
+        .column("protocol", |(_, service, _)| word(to_tree(&service.policy.protocol)))
+        .column("port", |(_, service, _)| service.policy.port)
+        .column("balancing", |(_, service, _)| word(to_tree(&service.policy.balancing)))
+        .column("instances", |(_, service, _)| service.instances.len())
+        .column("available", |(.., host)| {
+            host.map_or(0, |host| host.balancer.endpoints(now).filter(is_available).count())
+        })
+        .column("requests", |(.., host)| host.map_or(0, |host| host.requests))
+        .column("failed", |(.., host)| host.map_or(0, |host| host.failures.iter().sum::<u64>()))
+        .build();
+    Record::default().with("version", mesh.registry().version()).with("services", listing)
 }
 
 /// The instances of one service or of all, those with problems first.
@@ -149,8 +138,8 @@ pub(super) fn health(
         .for_each(|host| panicking.push([Value::text(&host.name)]));
     Ok(Record::default()
         .with("not_listed", rows.saturating_sub(ROWS_MAX))
-        .with("instances", Value::Listing(listing))
-        .with("in_panic", Value::Listing(panicking)))
+        .with("instances", listing)
+        .with("in_panic", panicking))
 }
 
 fn health_row(mesh: &ServiceMesh, host: &Host, endpoint: &EndpointStatus<'_>) -> [Value; 10] {
@@ -179,31 +168,21 @@ pub(super) fn routes(mesh: &ServiceMesh, only: Option<&Name>) -> Result<Record, 
     if let Some(name) = only.filter(|name| mesh.host(name.as_str()).is_none()) {
         return Err(absent("route table or service", name));
     }
-    let mut listing = Listing::new(&[
-        "host", "rule", "trial", "requests", "4xx", "5xx", "limited", "retries", "hedges",
-    ]);
-    let mut rows = 0_usize;
-    for host in route_hosts(mesh).filter(|host| only.is_none_or(|name| host.name == *name)) {
-        for (label, counters) in host.router.rules() {
-            rows += 1;
-            if rows <= ROWS_MAX {
-                listing.push([
-                    Value::text(&host.name),
-                    Value::text(label),
-                    host.router.is_trial().into(),
-                    counters.requests.into(),
-                    counters.by_status_class[3].into(),
-                    counters.by_status_class[4].into(),
-                    counters.rate_limited.into(),
-                    counters.retries.into(),
-                    counters.hedges.into(),
-                ]);
-            }
-        }
-    }
-    Ok(Record::default()
-        .with("not_listed", rows.saturating_sub(ROWS_MAX))
-        .with("rules", Value::Listing(listing)))
+    let mut rules = route_hosts(mesh)
+        .filter(|host| only.is_none_or(|name| host.name == *name))
+        .flat_map(|host| host.router.rules().map(move |rule| (host, rule)));
+    let listing = Listing::of(rules.by_ref().take(ROWS_MAX))
+        .column("host", |(host, _)| Value::text(&host.name))
+        .column("rule", |(_, (label, _))| Value::text(label))
+        .column("trial", |(host, _)| host.router.is_trial())
+        .column("requests", |(_, (_, counters))| counters.requests)
+        .column("4xx", |(_, (_, counters))| counters.by_status_class[3])
+        .column("5xx", |(_, (_, counters))| counters.by_status_class[4])
+        .column("limited", |(_, (_, counters))| counters.rate_limited)
+        .column("retries", |(_, (_, counters))| counters.retries)
+        .column("hedges", |(_, (_, counters))| counters.hedges)
+        .build();
+    Ok(Record::default().with("not_listed", rules.count()).with("rules", listing))
 }
 
 pub(super) fn canaries(

@@ -7,7 +7,7 @@ use base::Duration;
 use base::limits::{TRACE_MESSAGE_MAX_BYTES, TRACE_SEARCH_MAX, TRACE_TRIGGERS_PER_SECOND};
 use bytes::Bytes;
 use net::http;
-use service::{ErrorCode, Request, ServiceError, parse};
+use service::{ErrorCode, Request, RouteArguments, ServiceError, invalid, parse};
 use telemetry::{Sampling, decimal};
 use trace::{Filter, TraceId};
 
@@ -25,7 +25,7 @@ const INVALID_FILTER: ServiceError = ServiceError::new(
 );
 
 /// The last segment of the path, if it is an argument, and the parameters.
-pub(super) fn of_query(request: &http::Request, segment: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_query(request: &http::Request, segment: &str) -> RouteArguments {
     let mut words = Vec::new();
     if !segment.is_empty() {
         words.push(Bytes::copy_from_slice(segment.as_bytes()));
@@ -36,15 +36,13 @@ pub(super) fn of_query(request: &http::Request, segment: &str) -> Result<Vec<Byt
     Ok(words)
 }
 
-pub(super) fn of_body(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
+pub(super) fn of_body(request: &http::Request, _: &str) -> RouteArguments {
     Ok(Vec::from([request.content.clone()]))
 }
 
 pub(super) fn sampling(word: &[u8]) -> Result<Sampling, ServiceError> {
     let sampling = core::str::from_utf8(word.trim_ascii()).ok().and_then(Sampling::parse);
-    sampling.ok_or_else(|| {
-        ServiceError::of(ErrorCode::Invalid, format_args!("expected {}", Sampling::SYNTAX))
-    })
+    sampling.ok_or_else(|| invalid(format_args!("expected {}", Sampling::SYNTAX)))
 }
 
 /// Which recorded requests to keep: those of a trace, or the newest ones.
@@ -53,10 +51,7 @@ pub(super) fn recorded(word: Option<&Bytes>) -> Result<(Option<TraceId>, usize),
     match (trace_id(word), parse(word)) {
         (Ok(id), _) => Ok((Some(id), TRACE_SEARCH_MAX)),
         (_, Some(count @ 1..=TRACE_SEARCH_MAX)) => Ok((None, count)),
-        _ => Err(ServiceError::new(
-            ErrorCode::Invalid,
-            "expected a count from 1 to 100, or a trace ID",
-        )),
+        _ => Err(invalid("expected a count from 1 to 100, or a trace ID")),
     }
 }
 

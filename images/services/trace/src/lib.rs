@@ -25,7 +25,6 @@ use service::{
     Definition, Effect, Event, Outcome, Request, RequestId, Response, Route, Service, ServiceError,
     ShellCommand, Start, Started, Ticket,
 };
-use shell::{Record, Report};
 use telemetry::{CONTEXT_COMMAND, Page, Probe};
 use trace::SpanStore;
 
@@ -114,20 +113,19 @@ impl TraceService {
         request: Request,
         now: Instant,
     ) -> Result<Option<Response>, ServiceError> {
-        let report = |record: Record| Response::Report(Report::Record(record));
         Ok(Some(match (request.command, &request.arguments[..]) {
             // Telemetry has taken the context. An error would fail the client's pipeline.
             (CONTEXT_COMMAND, arguments) => match telemetry::parse_context(arguments) {
                 Some(_) => Response::Done("".into()),
                 None => Response::Data("ignored: invalid traceparent".into()),
             },
-            ("status", _) => report(self.show_status(now)),
-            ("export", _) => report(self.show_export(now)),
+            ("status", _) => Response::from(self.show_status(now)),
+            ("export", _) => Response::from(self.show_export(now)),
             ("sampling", arguments) => {
                 if let [policy] = arguments {
                     self.probe.get().set_sampling(arguments::sampling(policy)?);
                 }
-                report(views::sampling(&self.probe.get(), now))
+                Response::from(views::sampling(&self.probe.get(), now))
             }
             ("keep", arguments) => {
                 let (trace_id, limit) = arguments::recorded(arguments.first())?;

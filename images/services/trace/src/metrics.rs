@@ -25,10 +25,8 @@ pub(super) fn histograms(tracer: &Tracer) -> Vec<(&str, u64, &Histogram)> {
 }
 
 pub(super) fn write(service: &TraceService, page: &mut Page, now: Instant) {
-    page.metric("coterie_trace_problems_total", "counter", "What tracing has lost or ignored.");
-    for (reason, count) in service.problems() {
-        page.sample("coterie_trace_problems_total", &format!("reason=\"{reason}\""), count);
-    }
+    page.metric("coterie_trace_problems_total", "counter", "What tracing has lost or ignored.")
+        .by("reason", service.problems());
     write_export(service, page);
     let telemetry = service.probe.get();
     page.counter(
@@ -41,10 +39,8 @@ pub(super) fn write(service: &TraceService, page: &mut Page, now: Instant) {
     let covered = Seconds(now.since(telemetry.recorded_since()).as_nanos());
     page.gauge("coterie_trace_recorder_seconds", "Time that the flight recorder covers.", covered);
     let operations = histograms(&telemetry.tracer);
-    page.metric("coterie_operation_errors_total", "counter", "Requests that have failed.");
-    for (name, errors, _) in &operations {
-        page.sample("coterie_operation_errors_total", &format!("operation=\"{name}\""), *errors);
-    }
+    page.metric("coterie_operation_errors_total", "counter", "Requests that have failed.")
+        .by("operation", operations.iter().map(|(name, errors, _)| (name, errors)));
     page.metric("coterie_operation_seconds", "histogram", "Latency of requests.");
     for (name, _, histogram) in operations {
         page.histogram_with_exemplars(
@@ -56,11 +52,8 @@ pub(super) fn write(service: &TraceService, page: &mut Page, now: Instant) {
 }
 
 fn write_export(service: &TraceService, page: &mut Page) {
-    page.metric(
-        "coterie_otlp_items_total",
-        "counter",
-        "Spans, data points and log lines, by their outcome.",
-    );
+    let help = "Spans, data points and log lines, by their outcome.";
+    let mut items = page.metric("coterie_otlp_items_total", "counter", help);
     for signal in Signal::ALL {
         let (counts, (_, full)) = (service.export_counts(signal), service.backlog(signal));
         for (outcome, count) in [
@@ -69,11 +62,7 @@ fn write_export(service: &TraceService, page: &mut Page) {
             ("rejected", counts.rejected),
             ("unavailable", counts.unavailable),
         ] {
-            page.sample(
-                "coterie_otlp_items_total",
-                &format!("signal=\"{}\",outcome=\"{outcome}\"", signal.name()),
-                count,
-            );
+            items.sample(&format!("signal=\"{}\",outcome=\"{outcome}\"", signal.name()), count);
         }
     }
     page.gauge(

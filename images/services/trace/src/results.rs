@@ -163,79 +163,49 @@ impl Results {
     }
 
     fn show_list(&self, unix_nanos: u64) -> [Listing; 2] {
-        let mut short = Listing::new(&["trace", "operation", "node", "time", "age", ""]);
-        let mut full = Listing::new(&[
-            "trace_id",
-            "operation",
-            "service",
-            "node",
-            "duration_ns",
-            "age_ms",
-            "error",
-        ]);
-        for Summary { trace_id, start_unix_nanos, duration, name, service, node, has_failed } in
-            &self.summaries
-        {
-            let age = Duration::from_nanos(unix_nanos.saturating_sub(*start_unix_nanos));
-            let (node, flag) = (node.map(NodeId::get), if *has_failed { "!" } else { "" });
-            let (id, short_name) = (Value::text(trace_id), Value::text(printable(name, 18)));
-            short.push([
-                id.clone(),
-                short_name,
-                node.into(),
-                Value::text(duration),
-                Value::text(age),
-                flag.into(),
-            ]);
-            let (nanos, age) = (duration.as_nanos().into(), age.as_millis().into());
-            full.push([
-                id,
-                Value::text(name),
-                Value::text(service),
-                node.into(),
-                nanos,
-                age,
-                (*has_failed).into(),
-            ]);
-        }
-        [short, full]
+        let age =
+            |it: &Summary| Duration::from_nanos(unix_nanos.saturating_sub(it.start_unix_nanos));
+        let short = Listing::of(&self.summaries)
+            .column("trace", |it| Value::text(it.trace_id))
+            .column("operation", |it| Value::text(printable(&it.name, 18)))
+            .column("node", |it| it.node.map(NodeId::get))
+            .column("time", |it| Value::text(it.duration))
+            .column("age", |it| Value::text(age(it)))
+            .column("", |it| if it.has_failed { "!" } else { "" });
+        let full = Listing::of(&self.summaries)
+            .column("trace_id", |it| Value::text(it.trace_id))
+            .column("operation", |it| Value::text(&it.name))
+            .column("service", |it| Value::text(&it.service))
+            .column("node", |it| it.node.map(NodeId::get))
+            .column("duration_ns", |it| it.duration.as_nanos())
+            .column("age_ms", |it| age(it).as_millis())
+            .column("error", |it| it.has_failed);
+        [short.build(), full.build()]
     }
 
     fn show_latency(&self) -> [Listing; 2] {
-        let mut short = Listing::new(&["operation", "n", "errors", "p50", "p90", "p99", "p99.9"]);
-        let mut full = Listing::new(&[
-            "operation",
-            "n",
-            "errors",
-            "p50_ns",
-            "p90_ns",
-            "p99_ns",
-            "p999_ns",
-            "exemplar",
-            "buckets",
-        ]);
-        for (name, errors, histogram) in &self.operations {
-            let quantiles =
-                [500, 900, 990, 999].map(|rank| histogram.quantile(rank).unwrap_or_default());
-            let (count, errors) = (histogram.count(), *errors);
-            let [p50, p90, p99, p999] = quantiles.map(Value::text);
-            short.push([Value::text(name), count.into(), errors.into(), p50, p90, p99, p999]);
-            let [p50, p90, p99, p999] = quantiles.map(|latency| latency.as_nanos().into());
-            let slowest =
-                histogram.exemplars().last().map(|exemplar| Value::text(exemplar.trace_id));
-            full.push([
-                Value::text(name),
-                count.into(),
-                errors.into(),
-                p50,
-                p90,
-                p99,
-                p999,
-                slowest.into(),
-                Value::Listing(buckets(histogram)),
-            ]);
+        let counts = || {
+            Listing::of(&self.operations)
+                .column("operation", |(name, ..)| Value::text(name))
+                .column("n", |(.., histogram)| histogram.count())
+                .column("errors", |(_, errors, _)| *errors)
+        };
+        let (mut short, mut full) = (counts(), counts());
+        for (rank, heading, field) in [
+            (500, "p50", "p50_ns"),
+            (900, "p90", "p90_ns"),
+            (990, "p99", "p99_ns"),
+            (999, "p99.9", "p999_ns"),
+        ] {
+            let quantile = move |it: &Histogram| it.quantile(rank).unwrap_or_default();
+            short = short.column(heading, move |(.., it)| Value::text(quantile(it)));
+            full = full.column(field, move |(.., it)| quantile(it).as_nanos());
         }
-        [short, full]
+        let slowest = |it: &Histogram| it.exemplars().last().map(|it| Value::text(it.trace_id));
+        let full = full
+            .column("exemplar", move |(.., it)| slowest(it))
+            .column("buckets", |(.., it)| buckets(it));
+        [short.build(), full.build()]
     }
 }
 

@@ -68,36 +68,15 @@ impl TraceService {
     }
 
     pub(super) fn show_export(&self, now: Instant) -> Record {
-        let mut signals = Listing::new(&[
-            "signal",
-            "sent",
-            "queued",
-            "queue_full",
-            "rejected",
-            "unavailable",
-            "failed_requests",
-        ]);
-        for signal in Signal::ALL {
-            let (counts, (queued, full)) = (self.export_counts(signal), self.backlog(signal));
-            let [sent, queued, full, rejected, unavailable, failures] = [
-                counts.exported,
-                queued,
-                full,
-                counts.rejected,
-                counts.unavailable,
-                counts.failures,
-            ]
-            .map(Value::Integer);
-            signals.push([
-                signal.name().into(),
-                sent,
-                queued,
-                full,
-                rejected,
-                unavailable,
-                failures,
-            ]);
-        }
+        let signals = Listing::of(Signal::ALL)
+            .column("signal", |&signal| signal.name())
+            .column("sent", |&signal| self.export_counts(signal).exported)
+            .column("queued", |&signal| self.backlog(signal).0)
+            .column("queue_full", |&signal| self.backlog(signal).1)
+            .column("rejected", |&signal| self.export_counts(signal).rejected)
+            .column("unavailable", |&signal| self.export_counts(signal).unavailable)
+            .column("failed_requests", |&signal| self.export_counts(signal).failures)
+            .build();
         let uploader = self.exporter.as_ref().map(|exporter| &exporter.uploader);
         let error = uploader.and_then(|uploader| uploader.last_error.as_ref());
         Record::default()
@@ -105,37 +84,31 @@ impl TraceService {
             .with("encoding", uploader.map(|uploader| uploader.encoding.content_type()))
             .with("last_error", error.map(|(_, text)| Value::text(text)))
             .with("last_error_age_ms", error.map(|(at, _)| now.since(*at).as_millis()))
-            .with("signals", Value::Listing(signals))
+            .with("signals", signals)
     }
 }
 
 pub(super) fn sampling(telemetry: &Telemetry, now: Instant) -> Record {
-    let mut operations = Listing::new(&[
-        "operation",
-        "probability",
-        "requests",
-        "sampled",
-        "estimated",
-        "triggered",
-    ]);
-    for operation in telemetry.tracer.operations() {
-        let requests = operation.histogram.as_ref().map(trace::Histogram::count);
-        let probability =
-            telemetry.sampling().0.map_or(0, |_| operation.threshold(now).probability_millionths());
-        if requests != Some(0) {
-            operations.push([
-                Value::text(&operation.name),
-                Value::Millionths(probability),
-                requests.into(),
-                operation.sampled.into(),
-                (operation.estimated_thousandths / 1_000).into(),
-                operation.triggered.into(),
-            ]);
-        }
-    }
+    let all = telemetry
+        .tracer
+        .operations()
+        .iter()
+        .map(|it| (it, it.histogram.as_ref().map(trace::Histogram::count)));
+    let operations = Listing::of(all.filter(|(_, requests)| *requests != Some(0)))
+        .column("operation", |(it, _)| Value::text(&it.name))
+        .column("probability", |(it, _)| {
+            let millionths =
+                telemetry.sampling().0.map_or(0, |_| it.threshold(now).probability_millionths());
+            Value::Millionths(millionths)
+        })
+        .column("requests", |(_, requests)| *requests)
+        .column("sampled", |(it, _)| it.sampled)
+        .column("estimated", |(it, _)| it.estimated_thousandths / 1_000)
+        .column("triggered", |(it, _)| it.triggered)
+        .build();
     Record::default()
         .with("sampling", Value::text(telemetry.sampling()))
-        .with("operations", Value::Listing(operations))
+        .with("operations", operations)
 }
 
 pub(super) fn kept(traces: &[TraceId]) -> Response {

@@ -94,6 +94,14 @@ pub struct Cluster {
     pub snapshots: u64,
 }
 
+/// A cluster that node 1 leads, with client 1 on each node.
+pub fn led(count: u16) -> Cluster {
+    let mut cluster = Cluster::new(count, 7);
+    cluster.elect(Some(1));
+    (1..=count).for_each(|number| cluster.open(number, 1));
+    cluster
+}
+
 pub fn id(number: u16) -> NodeId {
     NodeId::new(number).unwrap()
 }
@@ -222,10 +230,16 @@ impl Cluster {
         if !self.node(number).connected || self.node(number).applied >= applied {
             return;
         }
-        self.nodes[donor].service.begin_snapshot(&[], &States::new());
-        self.node(number).service.begin_restore();
-        while let SnapshotPart::Bytes(part) = self.nodes[donor].service.snapshot_part(100) {
-            self.node(number).service.restore(&part).expect("a snapshot is well-formed");
+        self.nodes[donor].service.machine_mut().begin_snapshot(&[], &States::new());
+        self.node(number).service.machine_mut().begin_restore();
+        while let SnapshotPart::Bytes(part) =
+            self.nodes[donor].service.machine_mut().snapshot_part(100)
+        {
+            self.node(number)
+                .service
+                .machine_mut()
+                .restore(&part)
+                .expect("a snapshot is well-formed");
         }
         let journal = self.nodes[donor].journal.clone();
         let node = self.node(number);
@@ -334,10 +348,7 @@ impl Cluster {
 
     fn deliver(&mut self) {
         let now = self.now;
-        let (due, later) =
-            std::mem::take(&mut self.messages).into_iter().partition(|message| message.at <= now);
-        self.messages = later;
-        let due: Vec<Message> = due;
+        let due: Vec<_> = self.messages.extract_if(.., |message| message.at <= now).collect();
         for message in due {
             let node = self.node(message.to.get());
             if node.connected {
@@ -345,10 +356,7 @@ impl Cluster {
                 self.drain();
             }
         }
-        let (due, later) =
-            std::mem::take(&mut self.answers).into_iter().partition(|(at, ..)| *at <= now);
-        self.answers = later;
-        let due: Vec<(Instant, NodeId, u64, Option<LogIndex>)> = due;
+        let due: Vec<_> = self.answers.extract_if(.., |(at, ..)| *at <= now).collect();
         for (_, to, context, index) in due {
             let service = &mut self.node(to.get()).service;
             match index {

@@ -2,7 +2,7 @@
 
 use base::{Duration, NodeId};
 use net::links::Links;
-use shell::{Listing, Record, Value};
+use shell::{Listing, Record};
 
 use crate::view::View;
 
@@ -11,43 +11,31 @@ const ACTIVE_WITHIN: Duration = Duration::from_secs(1);
 
 /// `links status`, and `/v1/links`.
 pub(super) fn status(links: &Links, leader: Option<NodeId>, view: &View<'_>) -> Record {
-    let mut peers = Listing::new(&[
-        "id",
-        "state",
-        "is_guest",
-        "heard_ms_ago",
-        "rtt_us",
-        "frames_sent",
-        "bytes_sent",
-        "frames_received",
-        "bytes_received",
-        "resent",
-    ]);
-    for (id, link) in links.status(view.now) {
-        // Followers have nothing to say to each other, so only some silence is a bad sign.
-        let has_heartbeats = leader.is_none_or(|leader| leader == id || leader == view.settings.id);
-        let state = match link.silent {
-            _ if links.is_disconnected() => "disconnected",
-            Some(silent) if silent < ACTIVE_WITHIN => "active",
-            _ if has_heartbeats || link.in_flight > 0 => "silent",
-            _ => "idle",
-        };
-        peers.push([
-            id.get().into(),
-            state.into(),
-            link.is_guest.into(),
-            link.silent.map(Duration::as_millis).into(),
-            link.rtt.map(Duration::as_micros).into(),
-            link.sent.frames.into(),
-            link.sent.bytes.into(),
-            link.received.frames.into(),
-            link.received.bytes.into(),
-            link.resent.into(),
-        ]);
-    }
+    let peers = Listing::of(links.status(view.now))
+        .column("id", |(id, _)| id.get())
+        .column("state", |(id, link)| {
+            // Followers have nothing to say to each other, so only some silence is a bad sign.
+            let has_heartbeats =
+                leader.is_none_or(|leader| leader == *id || leader == view.settings.id);
+            match link.silent {
+                _ if links.is_disconnected() => "disconnected",
+                Some(silent) if silent < ACTIVE_WITHIN => "active",
+                _ if has_heartbeats || link.in_flight > 0 => "silent",
+                _ => "idle",
+            }
+        })
+        .column("is_guest", |(_, link)| link.is_guest)
+        .column("heard_ms_ago", |(_, link)| link.silent.map(Duration::as_millis))
+        .column("rtt_us", |(_, link)| link.rtt.map(Duration::as_micros))
+        .column("frames_sent", |(_, link)| link.sent.frames)
+        .column("bytes_sent", |(_, link)| link.sent.bytes)
+        .column("frames_received", |(_, link)| link.received.frames)
+        .column("bytes_received", |(_, link)| link.received.bytes)
+        .column("resent", |(_, link)| link.resent)
+        .build();
     Record::default()
         .with("id", view.settings.id.get())
         .with("is_disconnected", links.is_disconnected())
         .with("uptime_ms", view.now.as_millis())
-        .with("peers", Value::Listing(peers))
+        .with("peers", peers)
 }

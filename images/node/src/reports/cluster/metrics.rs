@@ -88,17 +88,14 @@ fn counters(page: &mut Page, status: &Status, view: &View<'_>) {
     page.counter("coterie_raft_suspicions_refuted_total", help, counters.suspicions_refuted);
     let help = "Times that the VM was paused or its clock jumped.";
     page.counter("coterie_time_jumps_total", help, counters.time_jumps);
-    page.metric("coterie_raft_reads_total", "counter", "ReadIndex requests answered as leader.");
-    page.sample("coterie_raft_reads_total", "by=\"index\"", counters.index_reads);
-    page.sample("coterie_raft_reads_total", "by=\"lease\"", counters.lease_reads);
-    page.metric("coterie_raft_messages_refused_total", "counter", "Messages rejected, by cause.");
-    for (cause, count) in [
+    page.metric("coterie_raft_reads_total", "counter", "ReadIndex requests answered as leader.")
+        .by("by", [("index", counters.index_reads), ("lease", counters.lease_reads)]);
+    let refused = [
         ("stale", counters.stale),
         ("malformed", counters.malformed + view.messages_refused),
         ("stranger", counters.strangers),
         ("vote_ignored", counters.votes_ignored),
-    ] {
-        let labels = alloc::format!("cause=\"{cause}\"");
-        page.sample("coterie_raft_messages_refused_total", &labels, count);
-    }
+    ];
+    page.metric("coterie_raft_messages_refused_total", "counter", "Messages rejected, by cause.")
+        .by("cause", refused);
 }

@@ -44,7 +44,7 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("damage", damage(&status.damage))
         .with("same_number", same_number(links, now))
         .with("snapshot", snapshots.activity().map(Value::text))
-        .with("peers", Value::Listing(peers))
+        .with("peers", peers)
 }
 
 /// `raft formats`.
@@ -148,40 +148,24 @@ fn membership(id: NodeId, configuration: &Configuration) -> &'static str {
 pub(super) fn nodes(raft: &RaftNode, links: &Links, now: Instant) -> Listing {
     let status = raft.status(now);
     let configuration = &status.configuration;
-    let mut nodes = Listing::new(&[
-        "id",
-        "address",
-        "membership",
-        "role",
-        "is_self",
-        "heard_ms_ago",
-        "match_index",
-    ]);
-    for id in configuration.members() {
-        let is_self = id == status.id;
-        let its_role = match status.leader {
-            _ if is_self => Some(role(status.state)),
+    let silence = |id| links.status(now).find(|(peer, _)| *peer == id)?.1.silent;
+    let mut nodes = Listing::of(configuration.members())
+        .column("id", |&id| id.get())
+        .column("address", |&id| Value::text(cluster_ip(id)))
+        .column("membership", |&id| membership(id, configuration))
+        .column("role", |&id| match status.leader {
+            _ if id == status.id => Some(role(status.state)),
             Some(leader) if leader == id => Some("leader"),
             Some(_) => Some("follower"),
             None => None,
-        };
-        let link = links.status(now).find(|(peer, _)| *peer == id);
-        let silent = link.and_then(|(_, link)| link.silent).map(Duration::as_millis);
-        let known = status.peers.iter().find(|peer| peer.id == id);
-        let matched = match is_self {
+        })
+        .column("is_self", |&id| id == status.id)
+        .column("heard_ms_ago", |&id| silence(id).map(Duration::as_millis))
+        .column("match_index", |&id| match id == status.id {
             true => Some(status.persisted_index.0),
-            false => known.map(|peer| peer.match_index.0),
-        };
-        nodes.push([
-            id.get().into(),
-            Value::text(cluster_ip(id)),
-            membership(id, configuration).into(),
-            its_role.into(),
-            is_self.into(),
-            silent.into(),
-            matched.into(),
-        ]);
-    }
+            false => status.peers.iter().find(|peer| peer.id == id).map(|peer| peer.match_index.0),
+        })
+        .build();
     for id in configuration.retired.iter().filter(|id| !configuration.contains(**id)) {
         let (address, is_self) = (Value::text(cluster_ip(*id)), (*id == status.id).into());
         let unknown = || Value::Null;
@@ -221,25 +205,18 @@ pub(super) fn replication(raft: &RaftNode, now: Instant) -> Listing {
 
 /// `raft elections`, and `/v1/raft/elections`.
 pub(super) fn elections(raft: &RaftNode) -> Listing {
-    let mut elections =
-        Listing::new(&["term", "candidate", "outcome", "started_ms", "duration_ms", "votes"]);
-    for record in raft.elections() {
-        let outcome = match record.outcome {
+    Listing::of(raft.elections())
+        .column("term", |it| it.term.0)
+        .column("candidate", |it| it.candidate.get())
+        .column("outcome", |it| match it.outcome {
             ElectionOutcome::Open => "open",
             ElectionOutcome::Won => "won",
             ElectionOutcome::Lost => "lost",
-        };
-        let duration = record.ended.map(|ended| ended.since(record.started).as_millis());
-        elections.push([
-            record.term.0.into(),
-            record.candidate.get().into(),
-            outcome.into(),
-            record.started.as_millis().into(),
-            duration.into(),
-            record.votes.into(),
-        ]);
-    }
-    elections
+        })
+        .column("started_ms", |it| it.started.as_millis())
+        .column("duration_ms", |it| it.ended.map(|ended| ended.since(it.started).as_millis()))
+        .column("votes", |it| it.votes)
+        .build()
 }
 
 /// `raft snapshots`: the latest snapshot, when the next one is due, and how full the log is.

@@ -3,36 +3,29 @@
 
 use alloc::string::ToString;
 use alloc::vec;
-use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use base::{Duration, LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
 use net::http::{self, Request};
-use service::{ErrorCode, ServiceError, parse};
-
-type Arguments = Result<Vec<Bytes>, ServiceError>;
+use service::{ErrorCode, RouteArguments, ServiceError, invalid, parse};
 
 /// A hundred years.
 const TTL_MAX_SECONDS: u64 = 100 * 365 * 86_400;
 
-fn invalid(text: core::fmt::Arguments<'_>) -> ServiceError {
-    ServiceError::of(ErrorCode::Invalid, text)
-}
-
 /// Prefix, cursor and limit.
-pub(super) fn of_list(request: &Request, _: &str) -> Arguments {
+pub(super) fn of_list(request: &Request, _: &str) -> RouteArguments {
     parameters(request, &["prefix", "cursor", "limit"])
 }
 
 /// Key, version and timeout.
-pub(super) fn of_read(request: &Request, key: &str) -> Arguments {
+pub(super) fn of_read(request: &Request, key: &str) -> RouteArguments {
     with_key(request, key, &["wait", "timeout"])
 }
 
 /// Key, time to live, condition and value.
-pub(super) fn of_put(request: &Request, key: &str) -> Arguments {
+pub(super) fn of_put(request: &Request, key: &str) -> RouteArguments {
     if request.field("content-range").is_some() {
         return Err(invalid(format_args!("Content-Range is not supported; send the whole value")));
     }
@@ -42,13 +35,13 @@ pub(super) fn of_put(request: &Request, key: &str) -> Arguments {
 }
 
 /// Key and condition.
-pub(super) fn of_delete(request: &Request, key: &str) -> Arguments {
+pub(super) fn of_delete(request: &Request, key: &str) -> RouteArguments {
     let mut arguments = with_key(request, key, &[])?;
     arguments.push(expected_version(request)?);
     Ok(arguments)
 }
 
-fn with_key(request: &Request, key: &str, names: &[&str]) -> Arguments {
+fn with_key(request: &Request, key: &str, names: &[&str]) -> RouteArguments {
     let most = limits::KEY_MAX_BYTES;
     if key.is_empty() || key.len() > most {
         return Err(invalid(format_args!(
@@ -61,7 +54,7 @@ fn with_key(request: &Request, key: &str, names: &[&str]) -> Arguments {
 }
 
 /// The values of these parameters. Others are an error: a misspelled `ttl` would keep a lock forever.
-fn parameters(request: &Request, names: &[&str]) -> Arguments {
+fn parameters(request: &Request, names: &[&str]) -> RouteArguments {
     let mut values = vec![Bytes::new(); names.len()];
     for (name, value) in request.parameters() {
         let Some(index) = names.iter().position(|known| *known == name) else {

@@ -4,7 +4,7 @@ use base::limits;
 use bytes::Bytes;
 use kv::KvMachine;
 use service::Response;
-use shell::{Listing, Record, Report, Value};
+use shell::{Listing, Record, Value};
 
 use super::arguments::number;
 
@@ -20,7 +20,7 @@ pub(crate) fn page(arguments: &[Bytes], data: &KvMachine) -> Response {
         _ if data.is_restoring() => Response::RESTORING,
         (Ok(cursor), Ok(limit)) => {
             let limit = limit.unwrap_or(limits::PAGE_KEYS) as usize;
-            Response::Report(Report::Record(list(data, prefix, cursor.unwrap_or(0), limit)))
+            list(data, prefix, cursor.unwrap_or(0), limit).into()
         }
     }
 }
@@ -36,5 +36,5 @@ fn list(data: &KvMachine, prefix: &[u8], cursor: u64, limit: usize) -> Record {
         }
         count >= limit || bytes >= limits::PAGE_KEYS_MAX_BYTES
     });
-    Record::default().with("keys", Value::Listing(keys)).with("cursor", (next != 0).then_some(next))
+    Record::default().with("keys", keys).with("cursor", (next != 0).then_some(next))
 }

@@ -2,11 +2,11 @@
 
 use sched::spec::{Group, Settings, Specification};
 use sched::state::{Command, Effect};
-use service::{Request, RequestId, ServiceError};
+use service::{Request, RequestId, ServiceError, invalid};
 use shell::Record;
 
 use super::Pending;
-use crate::arguments::{self, invalid};
+use crate::arguments;
 use crate::outbox::Awaited;
 use crate::{Containers, instances};
 

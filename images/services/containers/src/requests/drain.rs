@@ -2,9 +2,8 @@
 
 use base::{Duration, Instant};
 use sched::state::Command;
-use service::{ErrorCode, Request, RequestId, ServiceError};
+use service::{ErrorCode, Request, RequestId, Response, ServiceError};
 
-use super::report;
 use crate::outbox::Awaited;
 use crate::{Containers, arguments, views};
 
@@ -38,7 +37,7 @@ impl Containers {
         let opened_by =
             self.draining_since.map_or(now, |since| since + now.since(since + SHORT_REQUEST));
         let response = match command {
-            None => report(
+            None => Response::from(
                 views::placement::drain(
                     state,
                     node,

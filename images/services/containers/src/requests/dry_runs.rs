@@ -9,10 +9,10 @@ use sched::explain::Forecast;
 use sched::spec::ImageReference;
 use sched::state::{Command, State};
 use sched::{Name, Node};
-use service::{Effect, ErrorCode, Request, RequestId, ServiceError};
+use service::{Effect, ErrorCode, Request, RequestId, Response, ServiceError, invalid};
 
-use super::{changes, refused, report};
-use crate::arguments::{self, invalid};
+use super::{changes, refused};
+use crate::arguments;
 use crate::{Containers, views};
 
 const TOO_FEW_NODES: ServiceError = ServiceError::new(
@@ -55,7 +55,7 @@ impl Containers {
                 let run = forecast.finish();
                 let result = run.outcome.clone().map(changes::describe).map_err(refused);
                 result.map(|it| {
-                    report(views::explanations::dry_run(it, state, subject.as_ref(), &run))
+                    Response::from(views::explanations::dry_run(it, state, subject.as_ref(), &run))
                 })
             }
             None if current.is_some() => return,

@@ -6,7 +6,7 @@ use sched::{Epoch, NodeKey, ReplicaId, explain};
 use service::{ErrorCode, Request, RequestId, Response, ServiceError};
 use shell::{Record, Value};
 
-use super::{NO_CONTAINER, NO_REPLICA, Pending, report};
+use super::{NO_CONTAINER, NO_REPLICA, Pending};
 use crate::outbox::Awaited;
 use crate::{Containers, arguments};
 
@@ -90,7 +90,8 @@ impl Containers {
         })?;
         let heading = heading(&replica, found.node, to.node.into());
         if is_dry_run == 1 {
-            self.outbox.respond(id, report(heading.with("result", "moved").with("dry_run", true)));
+            self.outbox
+                .respond(id, Response::from(heading.with("result", "moved").with("dry_run", true)));
         } else {
             self.pending.insert(id, Pending::Migration(Wait::default()));
             self.outbox.propose(Awaited::Request(id), Command::Migrate { replica, to }.encode());
@@ -127,7 +128,7 @@ fn describe(Move { replica, from, to, ending, measurement, .. }: &Move) -> Respo
     let figure = |of: fn(Measurement) -> u64| measurement.map(of);
     let cause = match ending {
         Ending::Moved => {
-            return report(
+            return Response::from(
                 heading(replica, *from, *to)
                     .with("result", ending.as_str())
                     .with("rounds", figure(|it| it.rounds.into()))

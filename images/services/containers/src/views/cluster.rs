@@ -1,6 +1,5 @@
 //! Figures of the whole cluster, for the status and the metrics, from this node's copy of the log.
 
-use alloc::format;
 use alloc::vec::Vec;
 
 use sched::Epoch;
@@ -70,14 +69,8 @@ pub(super) fn status(state: &State) -> Record {
 
 pub(super) fn write_metrics(state: &State, endings: &MigrationCounts, page: &mut Page) {
     let name = "coterie_schedule_migrations_total";
-    page.metric(name, "counter", "Migrations in the cluster that have ended.");
-    for ending in RESULTS {
-        page.sample(
-            name,
-            &format!(r#"result="{}""#, ending.as_str()),
-            endings.counts[ending as usize],
-        );
-    }
+    page.metric(name, "counter", "Migrations in the cluster that have ended.")
+        .by("result", RESULTS.map(|ending| (ending.as_str(), endings.counts[ending as usize])));
     let evictions = endings.counts[Ending::Evicted as usize];
     page.counter(
         "coterie_schedule_evictions_total",
@@ -85,17 +78,17 @@ pub(super) fn write_metrics(state: &State, endings: &MigrationCounts, page: &mut
         evictions,
     );
     let summary = sched::packing::summary(state);
-    for (name, help, value) in [
-        ("coterie_schedule_pending_replicas", "Replicas without a node.", pending_replicas(state)),
-        ("coterie_schedule_nodes_used", "Nodes with replicas.", summary.nodes_used as u64),
-        (
-            "coterie_schedule_nodes_bound",
-            "No packing needs fewer nodes.",
-            summary.nodes_bound as u64,
-        ),
-    ] {
-        page.gauge(name, help, value);
-    }
+    page.gauge(
+        "coterie_schedule_pending_replicas",
+        "Replicas without a node.",
+        pending_replicas(state),
+    );
+    page.gauge("coterie_schedule_nodes_used", "Nodes with replicas.", summary.nodes_used);
+    page.gauge(
+        "coterie_schedule_nodes_bound",
+        "No packing needs fewer nodes.",
+        summary.nodes_bound,
+    );
     let (help, share) =
         ("Capacity that is free, but of no use to the usual requests.", summary.fragmentation);
     page.gauge(

@@ -50,8 +50,8 @@ pub(crate) fn container(Explanation { waiting, replicas, omitted }: &Explanation
             waiting.map(|it| Value::text(format_args!("{} {}", it.replica, it.prospect))),
         )
         .with("omitted", *omitted)
-        .with("nodes", Value::Listing(nodes))
-        .with("replicas", Value::Listing(placed))
+        .with("nodes", nodes)
+        .with("replicas", placed)
 }
 
 fn standing(it: &Standing) -> [Value; 6] {
@@ -113,8 +113,8 @@ pub(crate) fn dry_run(
     result
         .with("dry_run", true)
         .with("complete", run.is_complete)
-        .with("steps", Value::Listing(steps))
-        .with("problems", Value::Listing(problems))
+        .with("steps", steps)
+        .with("problems", problems)
 }
 
 /// What a step does to a replica, and the node that it gets.

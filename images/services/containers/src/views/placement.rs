@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::ToString;
 
-use sched::explain::{self, Departure, Domain, GroupStatus, ScarceImage};
+use sched::explain::{self, Departure, Domain, ScarceImage};
 use sched::state::State;
 use sched::{Name, NodeKey, PlacementGroup};
 use shell::{Listing, Record, Value};
@@ -16,32 +16,24 @@ fn names(names: &[Name]) -> Value {
 }
 
 pub(crate) fn groups(state: &State) -> Record {
-    let mut groups = Listing::new(&[
-        "name", "rule", "domain", "hard", "members", "missing", "skew", "near", "apart", "broken",
-        "domains",
-    ]);
-    for GroupStatus { name, group, members, missing, domains, skew, broken } in
-        explain::groups(state)
-    {
-        let count = |Domain { label, node, members }: &Domain| match label {
-            Some(label) => format!("{label}:{members}"),
-            None => format!("{node}:{members}"),
-        };
-        groups.push([
-            Value::text(name),
-            group.rule.map(PlacementGroup::as_str).into(),
-            group.domain.as_ref().map(Value::text).into(),
-            group.is_hard.into(),
-            members.into(),
-            missing.into(),
-            skew.into(),
-            names(&group.near),
-            names(&group.apart),
-            list(&mut broken.iter().map(|it| constraint(*it).into())),
-            list(&mut domains.iter().filter(|it| it.members > 0).map(count)),
-        ]);
-    }
-    Record::default().with("groups", Value::Listing(groups))
+    let count = |Domain { label, node, members }: &Domain| match label {
+        Some(label) => format!("{label}:{members}"),
+        None => format!("{node}:{members}"),
+    };
+    let groups = Listing::of(explain::groups(state))
+        .column("name", |it| Value::text(&it.name))
+        .column("rule", |it| it.group.rule.map(PlacementGroup::as_str))
+        .column("domain", |it| it.group.domain.as_ref().map(Value::text))
+        .column("hard", |it| it.group.is_hard)
+        .column("members", |it| it.members)
+        .column("missing", |it| it.missing)
+        .column("skew", |it| it.skew)
+        .column("near", |it| names(&it.group.near))
+        .column("apart", |it| names(&it.group.apart))
+        .column("broken", |it| list(&mut it.broken.iter().map(|it| constraint(*it).into())))
+        .column("domains", |it| list(&mut it.domains.iter().filter(|it| it.members > 0).map(count)))
+        .build();
+    Record::default().with("groups", groups)
 }
 
 pub(crate) fn migrations(state: &State) -> Record {
@@ -58,33 +50,18 @@ pub(crate) fn migrations(state: &State) -> Record {
             it.reason.as_str().into(),
         ]);
     }
-    let mut ended = Listing::new(&[
-        "replica",
-        "from",
-        "to",
-        "reason",
-        "result",
-        "rounds",
-        "sent_bytes",
-        "duration_us",
-        "pause_us",
-    ]);
-    for it in state.history().iter().rev() {
-        ended.push([
-            Value::text(&it.replica),
-            it.from.0.into(),
-            it.to.map(|node| node.0).into(),
-            it.reason.as_str().into(),
-            it.ending.as_str().into(),
-            it.measurement.map(|it| it.rounds).into(),
-            it.measurement.map(|it| it.sent_bytes).into(),
-            it.measurement.map(|it| it.duration_us).into(),
-            it.measurement.map(|it| it.pause_us).into(),
-        ]);
-    }
-    Record::default()
-        .with("in_progress", Value::Listing(running))
-        .with("ended", Value::Listing(ended))
+    let ended = Listing::of(state.history().iter().rev())
+        .column("replica", |it| Value::text(&it.replica))
+        .column("from", |it| it.from.0)
+        .column("to", |it| it.to.map(|node| node.0))
+        .column("reason", |it| it.reason.as_str())
+        .column("result", |it| it.ending.as_str())
+        .column("rounds", |it| it.measurement.map(|it| it.rounds))
+        .column("sent_bytes", |it| it.measurement.map(|it| it.sent_bytes))
+        .column("duration_us", |it| it.measurement.map(|it| it.duration_us))
+        .column("pause_us", |it| it.measurement.map(|it| it.pause_us))
+        .build();
+    Record::default().with("in_progress", running).with("ended", ended)
 }
 
 /// `None` if the node has not joined. Only the node itself knows the `connections` that it relays.
@@ -117,5 +94,5 @@ pub(crate) fn drain(state: &State, key: NodeKey, connections: Option<usize>) -> 
         .with("draining", status.is_cordoned)
         .with("done", status.is_done() && connections.unwrap_or(0) == 0)
         .with("connections", connections);
-    Some(record.with("replicas", Value::Listing(replicas)).with("images", Value::Listing(images)))
+    Some(record.with("replicas", replicas).with("images", images))
 }
