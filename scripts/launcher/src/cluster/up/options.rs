@@ -9,9 +9,9 @@ use anyhow::Context;
 use base::limits;
 use serde::Deserialize;
 
-use crate::cluster::export;
 use super::{DISK_MIB_MIN, NODES_MAX};
 use crate::arguments::absolute_path;
+use crate::cluster::export;
 use crate::cluster::process::{self, Role};
 use crate::cluster::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
 use crate::cluster::{
