@@ -9,7 +9,6 @@ use bytes::Bytes;
 use crypto::{KEY_BYTES, Keyring, SigningKey};
 use kv::Reply;
 use node::Identity;
-use pool::Pool;
 
 use crate::plan::node;
 

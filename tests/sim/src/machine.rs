@@ -2,7 +2,6 @@
 
 use base::{ClusterId, Instant, NodeId, Prng};
 use containers_service::Containers;
-use ledger_service::Region;
 use node::{Beginning, Hardware, Node, Reads, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
 

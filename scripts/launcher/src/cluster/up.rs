@@ -4,20 +4,17 @@ mod options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use base::limits;
-use serde::Deserialize;
 
 use super::process::{self, Role};
-use super::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
+use super::state::{Accel, Description, Folder, Machine, Net, Services};
 use super::{
-    accel, boot, config, disks, keys, mesh, moved, paused, ports, removal, state_dir, status,
-    supervisor, token, tracing, upgrade,
+    accel, boot, disks, keys, mesh, moved, paused, ports, removal, state_dir, status, supervisor,
+    token, tracing, upgrade,
 };
-use crate::arguments::absolute_path;
 use crate::{image, interrupt, script};
 pub use options::{AccelOption, Options};
 pub(super) use options::{

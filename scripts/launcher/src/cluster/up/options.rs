@@ -1,24 +1,16 @@
 //! The options of `up`, and their limits.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::Context;
 use base::limits;
 use serde::Deserialize;
 
 use super::{DISK_MIB_MIN, NODES_MAX};
 use crate::arguments::absolute_path;
 use crate::cluster::export;
-use crate::cluster::process::{self, Role};
-use crate::cluster::state::{Accel, Clients, Description, Folder, Machine, Net, Reads, Services};
-use crate::cluster::{
-    accel, boot, config, disks, keys, mesh, moved, paused, ports, removal, state_dir, status,
-    supervisor, token, tracing, upgrade,
-};
-use crate::{image, interrupt, script};
+use crate::cluster::state::{Clients, Machine, Net, Reads, Services};
+use crate::cluster::{config, token, tracing};
 
 /// The options of `up`, from the command line or a file. Those that are not set have defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, clap::Args)]
