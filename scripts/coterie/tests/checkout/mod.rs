@@ -27,7 +27,8 @@ impl Checkout {
         }
         let mut copy = Command::new("cp");
         copy.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
-        copy.args(["-r", "--parents", "scripts", "tests/bench/src"]).arg(&checkout.0);
+        copy.args(["-r", "--parents", "scripts", "tests/bench/src", "images/hermit-kernel.patch"])
+            .arg(&checkout.0);
         assert!(copy.status().unwrap().success());
         checkout
     }
