@@ -13,6 +13,7 @@ use virtio::net::{NetConfig, Outgoing, TransmitOffload};
 
 const BURSTS: usize = 10_000;
 const BURST: usize = 32;
+const RINGS: [u64; 4] = [EVENT_INDEX, 0, EVENT_INDEX | PACKED, PACKED];
 
 thread_local! {
     /// Number of allocations of this thread.
@@ -85,7 +86,7 @@ fn an_allocation_would_be_noticed() {
 
 #[test]
 fn frames_go_in_and_out_without_the_heap() {
-    for rings in [EVENT_INDEX, 0, EVENT_INDEX | PACKED, PACKED] {
+    for rings in RINGS {
         let mut frames: VecDeque<Frame> = VecDeque::with_capacity(BURST);
         count_turns(rings, |nic| {
             let received = nic.receive_burst(BURST, |frame| frames.push_back(frame));
@@ -97,7 +98,7 @@ fn frames_go_in_and_out_without_the_heap() {
 
 #[test]
 fn packets_go_in_and_out_without_the_heap() {
-    for rings in [EVENT_INDEX, 0, EVENT_INDEX | PACKED, PACKED] {
+    for rings in RINGS {
         let mut packets: VecDeque<Outgoing> = VecDeque::with_capacity(BURST);
         count_turns(rings, |nic| {
             let received = nic.receive_packets(BURST, |received| {

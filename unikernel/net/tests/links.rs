@@ -27,26 +27,19 @@ struct Network {
     delay_max: Duration,
 }
 
-fn links(id: NodeId, size: u16, epoch: u32, pool: &Pool) -> Links {
-    machine(id, size, epoch, 10 + epoch, pool)
-}
-
-fn machine(id: NodeId, size: u16, epoch: u32, nonce: u32, pool: &Pool) -> Links {
+/// The links of one start of a machine, and their pool.
+fn machine(id: NodeId, size: u16, epoch: u32, nonce: u32) -> (Links, Pool) {
+    let pool = Pool::on_heap(64, PAGE_BYTES);
     let peers = (1..=size).map(node).collect();
     let (cluster, mtu, memory_bytes) = (ClusterId(9), 1500, MEMORY_BYTES);
-    Links::new(Config { id, cluster, peers, epoch, nonce, mtu, memory_bytes }, pool.clone())
+    (Links::new(Config { id, cluster, peers, epoch, nonce, mtu, memory_bytes }, pool.clone()), pool)
 }
 
 impl Network {
     fn new(size: u16, seed: u64) -> Network {
-        let mut nodes = BTreeMap::new();
-        for id in (1..=size).map(node) {
-            let pool = Pool::on_heap(64, PAGE_BYTES);
-            nodes.insert(id, (links(id, size, 1, &pool), pool));
-        }
         Network {
             now: Instant::ORIGIN,
-            nodes,
+            nodes: (1..=size).map(node).map(|id| (id, machine(id, size, 1, 11))).collect(),
             received: BTreeMap::new(),
             queue: BTreeMap::new(),
             frames: 0,
@@ -127,8 +120,7 @@ impl Network {
 
     fn restart(&mut self, id: NodeId, epoch: u32) {
         let size = self.nodes.len() as u16;
-        let (old, pool) = self.nodes.get_mut(&id).unwrap();
-        *old = links(id, size, epoch, pool);
+        self.nodes.insert(id, machine(id, size, epoch, 10 + epoch));
     }
 }
 
@@ -163,13 +155,9 @@ fn messages_arrive_once_and_in_order_whatever_the_wire_does() {
         assert_eq!(numbers(received), (0..60).collect::<Vec<_>>(), "seed {seed}");
         assert!(received.iter().all(|m| m.trace.trace_id == m.content.len() as u128));
         assert_eq!(network.received[&node(1)].len(), 6);
-        assert!(
-            network
-                .nodes
-                .values()
-                .all(|(links, pool)| links.poll_timeout().is_none() && pool.free() == 64),
-            "seed {seed}: idle links have no deadline and hold no buffer"
-        );
+        for (links, pool) in network.nodes.values() {
+            assert_eq!((links.poll_timeout(), pool.free()), (None, 64), "seed {seed}: idle links");
+        }
     }
 }
 
@@ -359,9 +347,7 @@ fn of_two_machines_with_one_number_and_as_many_starts_the_first_is_believed() {
     let mut network = Network::new(2, 1);
     network.send(1, 2, Lane::Urgent, content(1, 10)).unwrap();
     network.run(Duration::from_secs(1));
-    let pool = Pool::on_heap(64, PAGE_BYTES);
-    let twin = machine(node(1), 2, 1, 99, &pool);
-    let first = network.nodes.insert(node(1), (twin, pool)).unwrap();
+    let first = network.nodes.insert(node(1), machine(node(1), 2, 1, 99)).unwrap();
     for number in 2..5 {
         network.send(1, 2, Lane::Urgent, content(number, 10)).unwrap();
         network.send(2, 1, Lane::Urgent, content(number, 10)).unwrap();
@@ -386,8 +372,7 @@ fn of_two_machines_with_one_number_and_as_many_starts_the_first_is_believed() {
     assert!(back.ends_with(&[4]), "{back:?}");
 
     // If the second one restarts it is accepted, because it may be the first one after a restart.
-    let pool = Pool::on_heap(64, PAGE_BYTES);
-    network.nodes.insert(node(1), (machine(node(1), 2, 2, 99, &pool), pool));
+    network.nodes.insert(node(1), machine(node(1), 2, 2, 99));
     network.send(1, 2, Lane::Urgent, content(8, 10)).unwrap();
     network.run(Duration::from_secs(1));
     assert_eq!(numbers(&network.received[&node(2)]), [1, 7, 8]);

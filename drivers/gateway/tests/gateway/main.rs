@@ -24,6 +24,11 @@ fn assert_reset(stream: io::Result<TcpStream>) {
     assert_eq!(read.unwrap_err().kind(), ErrorKind::ConnectionReset);
 }
 
+/// Closes a connection with a reset.
+fn reset(stream: TcpStream) {
+    SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
+}
+
 fn pattern(bytes: usize) -> Vec<u8> {
     (0..bytes).map(|at| (at % 251) as u8).collect()
 }
@@ -69,8 +74,7 @@ fn resets_pass_through() {
     let rig = Rig::new();
     let (one, other) = (rig.pair(), rig.pair());
     for (first, second) in [one, (other.1, other.0)] {
-        SockRef::from(&first).set_linger(Some(Duration::ZERO)).unwrap();
-        drop(first);
+        reset(first);
         assert_reset(Ok(second));
     }
 }
@@ -82,8 +86,7 @@ fn a_server_is_heard_before_its_reset() {
     for bytes in [1, 500, 40_000] {
         let (client, mut server) = rig.pair();
         server.write_all(&pattern(bytes)).unwrap();
-        SockRef::from(&server).set_linger(Some(Duration::ZERO)).unwrap();
-        drop(server);
+        reset(server);
         expect(&client, &pattern(bytes));
         assert_reset(Ok(client));
     }
@@ -95,8 +98,7 @@ fn a_reset_does_not_wait_for_a_node_that_does_not_read() {
     let (client, mut server) = rig.pair();
     server.set_write_timeout(Some(A_WHILE)).unwrap();
     while server.write(&[0; 1 << 16]).is_ok() {}
-    SockRef::from(&server).set_linger(Some(Duration::ZERO)).unwrap();
-    drop(server);
+    reset(server);
     rig::wait_until(|| client.take_error().unwrap().is_some());
 }
 
@@ -232,8 +234,7 @@ fn connections_beyond_the_limit_are_reset() {
     let mut pairs: Vec<_> = (0..CONNECTIONS_MAX).map(|_| rig.pair()).collect();
     assert_reset(rig.connect());
     let (client, server) = pairs.pop().unwrap();
-    SockRef::from(&client).set_linger(Some(Duration::ZERO)).unwrap();
-    drop(client);
+    reset(client);
     assert_reset(Ok(server));
     rig.pair();
 }

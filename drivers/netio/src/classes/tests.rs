@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::vec::Vec;
 
-use pool::{Frame, PAGE_BYTES, Pool};
+use pool::{PAGE_BYTES, Pool};
 use proptest::prelude::*;
 
 use super::*;
@@ -11,14 +11,16 @@ use super::*;
 const SECOND_NS: u64 = 1_000_000_000;
 const BULK: Class = Class::LAST;
 
-fn frame(pool: &Pool, bytes: usize) -> Frame {
+fn packet(pool: &Pool, class: Class, bytes: usize, now_ns: u64) -> NetworkPacket {
     let mut frame = pool.allocate_frame().expect("the pool suffices");
     frame.append(bytes).fill(0);
-    frame
+    NetworkPacket::new(frame, class, now_ns)
 }
 
-fn packet(pool: &Pool, class: Class, bytes: usize, now_ns: u64) -> NetworkPacket {
-    NetworkPacket::new(frame(pool, bytes), class, now_ns)
+fn enqueue_bulk(classes: &mut Classes, pool: &Pool, count: usize, bytes: usize) {
+    for _ in 0..count {
+        classes.enqueue(packet(pool, BULK, bytes, 0)).expect("there is room");
+    }
 }
 
 fn unshaped() -> [ClassConfig; CLASSES] {
@@ -35,9 +37,7 @@ fn shaped(class: Class, bytes_per_second: u64, burst_bytes: u64) -> [ClassConfig
 fn a_heartbeat_overtakes_a_full_bulk_queue() {
     let pool = Pool::on_heap(64, PAGE_BYTES);
     let mut classes = Classes::new(unshaped(), 0);
-    for _ in 0..CLASS_FRAMES {
-        classes.enqueue(packet(&pool, BULK, 1_500, 0)).expect("there is room");
-    }
+    enqueue_bulk(&mut classes, &pool, CLASS_FRAMES, 1_500);
     let refusal = classes.enqueue(packet(&pool, BULK, 1_500, 0)).expect_err("the queue is full");
     assert_eq!((refusal.cause, refusal.packet.frame.len()), (RejectionCause::QueueFull, 1_500));
 
@@ -116,9 +116,7 @@ fn a_shaped_class_lets_the_next_one_send_and_says_when_it_can() {
 fn a_frame_that_waits_for_its_shape_is_counted_once_however_often_it_is_looked_at() {
     let pool = Pool::on_heap(8, PAGE_BYTES);
     let mut classes = Classes::new(shaped(BULK, 1_000, 1_000), 0);
-    for _ in 0..3 {
-        classes.enqueue(packet(&pool, BULK, 1_000, 0)).expect("there is room");
-    }
+    enqueue_bulk(&mut classes, &pool, 3, 1_000);
     // The first one is sent at once, and each of the others a second after the previous one.
     assert!(classes.dequeue(0).is_some());
     for (second, counted) in [(1, 1), (2, 2)] {
@@ -155,9 +153,7 @@ fn starvation_is_counted_once_a_starvation_while_it_lasts() {
 fn one_that_its_own_shape_keeps_back_is_not_starved() {
     let pool = Pool::on_heap(8, PAGE_BYTES);
     let mut classes = Classes::new(shaped(BULK, 1, 100), 0);
-    for _ in 0..2 {
-        classes.enqueue(packet(&pool, BULK, 100, 0)).expect("there is room");
-    }
+    enqueue_bulk(&mut classes, &pool, 2, 100);
     drop(classes.dequeue(0));
     for now in [0, STARVED_AFTER_NS, 2 * STARVED_AFTER_NS] {
         classes.enqueue(packet(&pool, Class::FIRST, 64, now)).expect("there is room");
@@ -171,9 +167,7 @@ fn one_that_its_own_shape_keeps_back_is_not_starved() {
 fn a_shape_may_change_unless_a_packet_would_wait_for_ever() {
     let pool = Pool::on_heap(8, PAGE_BYTES);
     let mut classes = Classes::new(unshaped(), 0);
-    for _ in 0..2 {
-        classes.enqueue(packet(&pool, BULK, 1_000, 0)).expect("there is room");
-    }
+    enqueue_bulk(&mut classes, &pool, 2, 1_000);
     assert!(!classes.set_shape(BULK, Shape::new(1_000, 999), 0), "no burst is that long");
     assert_eq!(classes.shape(BULK), None);
     assert!(classes.set_shape(BULK, Shape::new(1_000, 1_000), 0));

@@ -14,6 +14,9 @@ use crate::limits::{IP_LENGTH_MAX_BYTES, MERGE_BUFFER_BYTES, MERGE_WITHIN_NS, ME
 use crate::testing::{ACK, CWR, FIN, PSH, RST, SYN, Segment, URG};
 
 const MSS: u16 = 1_000;
+const CHECKSUMS: OffloadSet = OffloadSet { transmit_checksum: true, ..OffloadSet::NONE };
+const SEGMENTATION: OffloadSet =
+    OffloadSet { transmit_tso_ipv4: true, transmit_tso_ipv6: true, ..CHECKSUMS };
 
 /// Buffers of 12 KiB for segments, larger ones for merging and for input.
 struct Bench {
@@ -129,14 +132,8 @@ fn what_is_short_or_no_tcp_is_sent_as_it_is() {
 
 #[test]
 fn a_nic_that_cuts_gets_the_whole_and_a_partial_checksum() {
-    let everything = OffloadSet {
-        transmit_checksum: true,
-        transmit_tso_ipv4: true,
-        transmit_tso_ipv6: true,
-        ..OffloadSet::default()
-    };
     for (is_ipv6, tcp) in [(false, 34), (true, 54)] {
-        let mut bench = Bench::with_nic(everything);
+        let mut bench = Bench::with_nic(SEGMENTATION);
         let large = whole(is_ipv6, 60);
         let frame = bench.frame(&large.frame());
         let mut sent = Vec::new();
@@ -164,9 +161,7 @@ fn a_nic_that_cuts_gets_the_whole_and_a_partial_checksum() {
 
 #[test]
 fn a_nic_is_not_given_what_it_might_cut_wrongly() {
-    let nic =
-        OffloadSet { transmit_checksum: true, transmit_tso_ipv4: true, ..OffloadSet::default() };
-    let mut bench = Bench::with_nic(nic);
+    let mut bench = Bench::with_nic(OffloadSet { transmit_tso_ipv4: true, ..CHECKSUMS });
     let congested = Segment { flags: ACK | CWR, ..whole(false, 2) };
     let second = nth(false, 1);
     let first = Segment { flags: ACK | CWR, ..nth(false, 0) };
@@ -373,6 +368,17 @@ fn stream_segment(port: u16, sequence: u32, bytes: u32, flags: u8) -> Segment {
     Segment { source_port: port, sequence, flags, identification, ..Segment::new(true, &payload) }
 }
 
+/// Segment 1 with a few bytes of its front changed, and perhaps cut short; and whether it was IPv6.
+fn malformed_frame() -> impl Strategy<Value = (bool, Vec<u8>)> {
+    let changes = proptest::collection::vec((0..90_usize, any::<u8>()), 0..4);
+    (any::<bool>(), changes, 0..=1_100_usize).prop_map(|(is_ipv6, changes, length)| {
+        let mut bytes = nth(is_ipv6, 1).frame();
+        changes.into_iter().for_each(|(index, byte)| bytes[index] = byte);
+        bytes.truncate(length);
+        (is_ipv6, bytes)
+    })
+}
+
 proptest! {
     #[test]
     fn what_was_cut_is_merged_into_what_it_was(
@@ -442,26 +448,11 @@ proptest! {
     /// passed on unchanged.
     #[test]
     fn malformed_frames_are_survived(
-        is_ipv6 in any::<bool>(),
-        changes in proptest::collection::vec((0..90_usize, any::<u8>()), 0..4),
-        length in 0..=1_100_usize,
+        (is_ipv6, bytes) in malformed_frame(),
         segment_bytes in any::<u16>(),
         nics in any::<bool>(),
     ) {
-        let nic = OffloadSet {
-            transmit_checksum: nics,
-            transmit_tso_ipv4: nics,
-            transmit_tso_ipv6: nics,
-            ..OffloadSet::default()
-        };
-        let mut bench = Bench::with_nic(nic);
-        let mut bytes = nth(is_ipv6, 1).frame();
-        changes.into_iter().for_each(|(index, byte)| {
-            if let Some(at) = bytes.get_mut(index) {
-                *at = byte;
-            }
-        });
-        bytes.truncate(length);
+        let mut bench = if nics { Bench::with_nic(SEGMENTATION) } else { Bench::new() };
         crate::FlowKey::of_frame(&bytes);
 
         let mut given = bench.receive(&nth(is_ipv6, 0).frame(), 0);

@@ -32,10 +32,21 @@ pub(super) fn segment(length: u32, direction: Direction) -> Segment {
     Segment { address: 0x1000, length, direction }
 }
 
+fn add_chain<T>(queue: &mut Queue<T>, chain: &[Segment], token: T) -> Result<(), T> {
+    // SAFETY: the device of these tests never touches the memory of a segment.
+    unsafe { queue.add(chain, token) }
+}
+
 /// Adds a chain of one segment, whose content is not accessed.
 pub(super) fn add<T>(queue: &mut Queue<T>, length: u32, direction: Direction, token: T) -> bool {
-    // SAFETY: the device of these tests never touches the memory of a segment.
-    unsafe { queue.add(&[segment(length, direction)], token) }.is_ok()
+    add_chain(queue, &[segment(length, direction)], token).is_ok()
+}
+
+/// The device completes the next chain.
+fn serve(ring: &mut DeviceRing, written: u32) {
+    let chain = ring.take().unwrap();
+    ring.complete(chain, written);
+    ring.announce();
 }
 
 /// Ends the device, and recovers all tokens.
@@ -83,10 +94,8 @@ fn chains_keep_their_order_and_their_descriptors() {
             segment(1, Direction::DeviceWrites),
         ];
         for round in 0..100 {
-            // SAFETY: the device of these tests never touches the memory of a segment.
-            assert_eq!(unsafe { queue.add(&chain, round) }, Ok(()));
-            // SAFETY: as above.
-            assert_eq!(unsafe { queue.add(&chain, 1000) }, Err(1000), "one descriptor is left");
+            assert_eq!(add_chain(&mut queue, &chain, round), Ok(()));
+            assert_eq!(add_chain(&mut queue, &chain, 1000), Err(1000), "one descriptor is left");
             let _ = queue.publish();
             let taken = ring.take().unwrap();
             assert_eq!((taken.segments(), taken.writable_bytes()), ((1, 2), 513));
@@ -144,9 +153,7 @@ fn a_disarmed_queue_is_interrupted_at_most_once_per_wrap() {
         for token in 0..65_536 {
             assert!(add(&mut queue, 1, Direction::DeviceReads, token));
             let _ = queue.publish();
-            let chain = ring.take().unwrap();
-            ring.complete(chain, 0);
-            ring.announce();
+            serve(&mut ring, 0);
             interrupts += u32::from(ring.take_interrupt());
             assert!(queue.pop().unwrap().is_some());
         }
@@ -161,8 +168,7 @@ fn a_full_ring_gives_the_token_back() {
         let (mut queue, ring) = pair(2, kind);
         assert!(add(&mut queue, 1, Direction::DeviceReads, 1));
         assert!(add(&mut queue, 1, Direction::DeviceReads, 2));
-        // SAFETY: the device of these tests never touches the memory of a segment.
-        let third = unsafe { queue.add(&[segment(1, Direction::DeviceReads)], 3) };
+        let third = add_chain(&mut queue, &[segment(1, Direction::DeviceReads)], 3);
         assert_eq!(third, Err(3));
         assert_eq!(detach(&mut queue, ring), [1, 2]);
     }
@@ -180,12 +186,12 @@ fn after_violation(kind: Kind, misbehave: impl FnOnce(&mut DeviceRing)) -> Queue
     let error = loop {
         match queue.pop() {
             Ok(Some(_)) => continue,
-            Ok(None) => panic!("the lie was not noticed"),
+            Ok(None) => panic!("the violation was not noticed"),
             Err(error) => break error,
         }
     };
     queue.check_invariants();
-    assert_eq!(queue.pop(), Err(error), "a liar is never believed again");
+    assert_eq!(queue.pop(), Err(error), "a Byzantine device is never believed again");
     assert!(!add(&mut queue, 1, Direction::DeviceReads, 9), "and is given nothing more");
     let outstanding = usize::from(queue.outstanding());
     assert_eq!(detach(&mut queue, ring).len(), outstanding);
@@ -231,8 +237,7 @@ fn the_middle_of_a_chain_is_no_chain() {
     for kind in KINDS {
         let (mut queue, mut ring) = pair(8, kind);
         let chain = [segment(16, Direction::DeviceReads), segment(1, Direction::DeviceWrites)];
-        // SAFETY: the device of these tests never touches the memory of a segment.
-        unsafe { queue.add(&chain, ()) }.unwrap();
+        add_chain(&mut queue, &chain, ()).unwrap();
         let _ = queue.publish();
         ring.raw_complete(1, 1);
         ring.announce();
@@ -247,8 +252,7 @@ fn what_the_device_was_not_shown_it_cannot_complete() {
     assert!(add(&mut queue, 100, Direction::DeviceWrites, 'a'));
     let _ = queue.publish();
     let chain = [segment(100, Direction::DeviceWrites); 2];
-    // SAFETY: the device of these tests never touches the memory of a segment.
-    unsafe { queue.add(&chain, 'b') }.unwrap();
+    add_chain(&mut queue, &chain, 'b').unwrap();
     ring.raw_complete(1, 0);
     ring.announce();
     assert_eq!(queue.pop(), Err(QueueError::NotOutstanding));
@@ -290,8 +294,7 @@ fn chains_of_different_lengths_overtake_each_other_across_the_wrap() {
             let lengths = [1 + round as usize % 3, 1 + round as usize % 2, 1 + round as usize % 3];
             for (token, length) in (0..).zip(lengths) {
                 let chain = vec![segment(1, Direction::DeviceWrites); length];
-                // SAFETY: the device of these tests never touches the memory of a segment.
-                assert_eq!(unsafe { queue.add(&chain, token) }, Ok(()));
+                assert_eq!(add_chain(&mut queue, &chain, token), Ok(()));
                 let _ = queue.publish();
             }
             let mut chains: Vec<_> = core::iter::from_fn(|| ring.take()).collect();
@@ -316,9 +319,7 @@ fn a_length_means_nothing_where_nothing_is_written() {
         let (mut queue, mut ring) = pair(2, kind);
         assert!(add(&mut queue, 60, Direction::DeviceReads, 'a'));
         let _ = queue.publish();
-        let chain = ring.take().unwrap();
-        ring.complete(chain, 60);
-        ring.announce();
+        serve(&mut ring, 60);
         assert_eq!(queue.pop(), Ok(Some(Completion { token: 'a', written: 0 })));
         detach(&mut queue, ring);
     }
@@ -358,9 +359,7 @@ fn a_detached_queue_starts_anew() {
         let mut ring = DeviceRing::new(kind.0, queue.attach(), 2, has_event_index);
         assert!(add(&mut queue, 1, Direction::DeviceReads, 2));
         assert!(queue.publish());
-        let chain = ring.take().unwrap();
-        ring.complete(chain, 0);
-        ring.announce();
+        serve(&mut ring, 0);
         assert_eq!(queue.pop(), Ok(Some(Completion { token: 2, written: 0 })));
         detach(&mut queue, ring);
     }
@@ -418,8 +417,7 @@ proptest! {
             match step {
                 Step::Add(count) => {
                     let chain = vec![segment(100, Direction::DeviceWrites); usize::from(count)];
-                    // SAFETY: the device of these tests never touches the memory of a segment.
-                    given += u32::from(unsafe { queue.add(&chain, given) }.is_ok());
+                    given += u32::from(add_chain(&mut queue, &chain, given).is_ok());
                 }
                 Step::AddBurst(count) => {
                     let segment = segment(100, Direction::DeviceWrites);

@@ -67,6 +67,16 @@ pub fn results(disk: &mut Disk) -> Vec<(u64, Result<(), BlockError>)> {
     poll_all(disk).iter().map(|completion| (completion.tag, completion.result)).collect()
 }
 
+/// Completes the next request without carrying it out, and claims to have written so many bytes.
+fn report_success(fake: &FakeDisk, written: u32) {
+    fake.device().with_ring(REQUEST_QUEUE, |ring| {
+        let chain = ring.take().unwrap();
+        ring.write(&chain, chain.writable_bytes() - 1, &[STATUS_OK]);
+        ring.complete(chain, written);
+        ring.announce();
+    });
+}
+
 #[test]
 fn what_is_written_is_read_back() {
     let (mut disk, mut fake, pool) = usual();
@@ -178,13 +188,7 @@ fn a_status_that_was_not_written_is_an_error() {
 fn a_read_that_filled_nothing_is_an_error() {
     let (mut disk, fake, pool) = usual();
     disk.submit(read(&pool, 1, 0, 2)).unwrap();
-    fake.device().with_ring(REQUEST_QUEUE, |ring| {
-        let chain = ring.take().unwrap();
-        let status_at = chain.writable_bytes() - 1;
-        ring.write(&chain, status_at, &[STATUS_OK]);
-        ring.complete(chain, 1);
-        ring.announce();
-    });
+    report_success(&fake, 1);
     assert_eq!(results(&mut disk), [(1, Err(BlockError::Device))]);
 }
 
@@ -363,12 +367,7 @@ fn used_lengths_beyond_the_buffer_are_harmless() {
         for request in [write(&pool, 1, 0, 2), flush(2), read(&pool, 3, 0, 2)] {
             let written = written.max(if request.tag == 3 { 1026 } else { 0 });
             disk.submit(request).unwrap();
-            fake.device().with_ring(REQUEST_QUEUE, |ring| {
-                let chain = ring.take().unwrap();
-                ring.write(&chain, chain.writable_bytes() - 1, &[STATUS_OK]);
-                ring.complete(chain, written);
-                ring.announce();
-            });
+            report_success(&fake, written);
         }
         assert_eq!(results(&mut disk), [(1, Ok(())), (2, Ok(())), (3, Ok(()))]);
     }

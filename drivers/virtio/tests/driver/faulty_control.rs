@@ -2,8 +2,6 @@
 //! the pairs. No buffer is lost or duplicated, nothing panics, and nobody waits for ever.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 use netio::{MICROSOFT_KEY, Steering};
 use pool::{PAGE_BYTES, Pool};
@@ -15,7 +13,7 @@ use virtio::fake::{
 use virtio::net::{MultiQueueConfig, NetConfig, NicPair, Rss};
 use virtio_drivers::transport::DeviceStatus;
 
-use crate::pairs::Over;
+use crate::pairs::while_serving;
 
 const SEEDS: u64 = 240;
 const STEPS: u64 = 60;
@@ -106,23 +104,14 @@ fn answered<R>(
     is_honest: bool,
     work: impl FnOnce() -> R,
 ) -> R {
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_over.load(Ordering::Acquire) {
-                // A NIC that has corrupted its ring would mistake the garbage for a command.
-                let is_broken = device.status().contains(DeviceStatus::DEVICE_NEEDS_RESET);
-                if !is_broken
-                    && device.with_ring(CONTROL, |ring| ring.available() > 0) == Some(true)
-                {
-                    answer(device, draw, is_honest);
-                }
-                thread::yield_now();
-            }
-        });
-        let _over = Over(&is_over);
-        work()
-    })
+    let serve = || {
+        // A NIC that has corrupted its ring would mistake the garbage for a command.
+        let is_broken = device.status().contains(DeviceStatus::DEVICE_NEEDS_RESET);
+        if !is_broken && device.with_ring(CONTROL, |ring| ring.available() > 0) == Some(true) {
+            answer(device, draw, is_honest);
+        }
+    };
+    while_serving(serve, work)
 }
 
 /// Lets every pair work with a NIC that is sometimes faulty.

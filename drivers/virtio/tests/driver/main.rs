@@ -6,5 +6,4 @@ mod mmio;
 mod offloads;
 mod pairs;
 mod pci;
-mod reminders;
 mod threads;

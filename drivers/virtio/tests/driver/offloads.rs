@@ -17,6 +17,12 @@ const TCP: usize = ETHERNET + 20;
 const PAYLOAD: usize = TCP + 20;
 const CHECKSUM: PartialChecksum = PartialChecksum { start: TCP as u16, offset: 16 };
 
+const PLAIN: Segmentation = Segmentation {
+    kind: SegmentKind::Tcp4,
+    has_ecn: false,
+    header_bytes: PAYLOAD as u16,
+    segment_bytes: 100,
+};
 /// Bits 0, 1, 7 to 9, 11 to 13 and 15 of section 5.1.3: everything about TCP offloads.
 const ALL_BITS: u64 = 0b1011_1011_1000_0011;
 
@@ -164,12 +170,7 @@ fn p19_a_large_segment_is_one_descriptor_and_says_how_it_is_cut() {
 fn the_longest_packet_fits_behind_the_headroom() {
     let Bench { mut nic, network, large, .. } = start(ALL_BITS, OffloadSet::ALL);
     let bytes = segment(65_535 - 40);
-    let segmentation = Segmentation {
-        kind: SegmentKind::Tcp4,
-        has_ecn: true,
-        header_bytes: PAYLOAD as u16,
-        segment_bytes: 1460,
-    };
+    let segmentation = Segmentation { has_ecn: true, segment_bytes: 1460, ..PLAIN };
     let offload = TransmitOffload::Segment(segmentation, CHECKSUM);
     let mut packets = VecDeque::from([Outgoing { frame: in_pool(&large, &bytes), offload }]);
     nic.send_packets(&mut packets);
@@ -179,14 +180,8 @@ fn the_longest_packet_fits_behind_the_headroom() {
 
 #[test]
 fn what_the_nic_was_not_asked_to_do_is_dropped_and_counted() {
-    let plain = Segmentation {
-        kind: SegmentKind::Tcp4,
-        has_ecn: false,
-        header_bytes: PAYLOAD as u16,
-        segment_bytes: 100,
-    };
     let segment_with = |change: fn(&mut Segmentation)| {
-        let mut changed = plain;
+        let mut changed = PLAIN;
         change(&mut changed);
         TransmitOffload::Segment(changed, CHECKSUM)
     };
@@ -196,9 +191,9 @@ fn what_the_nic_was_not_asked_to_do_is_dropped_and_counted() {
         (1, TransmitOffload::Checksum(CHECKSUM), 0),
         (0, TransmitOffload::Checksum(CHECKSUM), 1),
         (1, TransmitOffload::Checksum(beyond), 1),
-        (1, TransmitOffload::Segment(plain, CHECKSUM), 1),
-        (1 | 1 << 11, TransmitOffload::Segment(plain, CHECKSUM), 0),
-        (1 | 1 << 11, TransmitOffload::Segment(plain, beyond), 1),
+        (1, TransmitOffload::Segment(PLAIN, CHECKSUM), 1),
+        (1 | 1 << 11, TransmitOffload::Segment(PLAIN, CHECKSUM), 0),
+        (1 | 1 << 11, TransmitOffload::Segment(PLAIN, beyond), 1),
         (1 | 1 << 11, segment_with(|it| it.kind = SegmentKind::Tcp6), 1),
         (1 | 1 << 11, segment_with(|it| it.has_ecn = true), 1),
         (1 | 1 << 11 | 1 << 13, segment_with(|it| it.has_ecn = true), 0),

@@ -39,12 +39,27 @@ fn frame(pool: &Pool, bytes: &[u8]) -> Frame {
 }
 
 /// Reports the end, also when a test fails, so that nobody waits for it.
-pub struct Over<'a>(pub &'a AtomicBool);
+struct Over<'a>(&'a AtomicBool);
 
 impl Drop for Over<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }
+}
+
+/// Runs `work` while another thread calls `serve` again and again.
+pub fn while_serving<R>(mut serve: impl FnMut() + Send, work: impl FnOnce() -> R) -> R {
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Acquire) {
+                serve();
+                thread::yield_now();
+            }
+        });
+        let _over = Over(&is_over);
+        work()
+    })
 }
 
 /// Runs `work` while the NIC answers every command on its last queue with `answer`. Also returns the
@@ -55,21 +70,9 @@ fn with_commands<R>(
     answer: u8,
     work: impl FnOnce() -> R,
 ) -> (R, Vec<Vec<u8>>) {
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let served = scope.spawn(|| {
-            let mut commands = Vec::new();
-            while !is_over.load(Ordering::Acquire) {
-                commands.extend(network.serve_control(queue, answer));
-                thread::yield_now();
-            }
-            commands
-        });
-        let over = Over(&is_over);
-        let result = work();
-        drop(over);
-        (result, served.join().unwrap())
-    })
+    let mut commands = Vec::new();
+    let result = while_serving(|| commands.extend(network.serve_control(queue, answer)), work);
+    (result, commands)
 }
 
 fn start_with(
@@ -116,14 +119,11 @@ fn p16_commands_go_to_the_queue_behind_all_pairs_that_the_nic_has() {
 #[test]
 fn a_nic_with_one_pair_is_told_nothing() {
     // The NIC has only one pair, or no control queue, or only one pair is requested.
-    let without_commands = || {
-        let mut options = FakeNetwork::options_with_pairs(4);
-        options.features &= !(1 << 17);
-        options
-    };
+    let mut without_commands = FakeNetwork::options_with_pairs(4);
+    without_commands.features &= !(1 << 17);
     let cases = [
         (FakeNetwork::options(), 4),
-        (without_commands(), 4),
+        (without_commands, 4),
         (FakeNetwork::options_with_pairs(4), 1),
     ];
     for (options, wanted) in cases {
@@ -218,30 +218,14 @@ fn a_nic_that_refuses_or_says_nothing_is_not_used() {
 fn each_pair_works_on_a_thread_of_its_own() {
     const FRAMES: u64 = 20_000;
     for rings in [0, PACKED] {
-        let (nic, pairs, network, pools) = start(3, rings);
-        let is_over = AtomicBool::new(false);
-        let pairs: Vec<Pair> = thread::scope(|scope| {
-            let over = Over(&is_over);
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Acquire) {
-                    for number in 0..3 {
-                        network.pair(number).echo();
-                    }
+        let (nic, mut pairs, network, pools) = start(3, rings);
+        let echo = || (0..3).for_each(|number| _ = network.pair(number).echo());
+        while_serving(echo, || {
+            thread::scope(|scope| {
+                for (pair, pool) in pairs.iter_mut().zip(&pools) {
+                    scope.spawn(move || work(pair, pool, FRAMES));
                 }
             });
-            let workers: Vec<_> = pairs
-                .into_iter()
-                .zip(&pools)
-                .map(|(mut pair, pool)| {
-                    scope.spawn(move || {
-                        work(&mut pair, pool, FRAMES);
-                        pair
-                    })
-                })
-                .collect();
-            let pairs = workers.into_iter().map(|worker| worker.join().unwrap()).collect();
-            drop(over);
-            pairs
         });
         for (number, pair) in (0..).zip(&pairs) {
             let statistics = pair.statistics();

@@ -179,11 +179,16 @@ fn open(spaces: &Spaces, memory: &Memory) -> Result<PciDevice, PciDeviceError> {
     unsafe { Pci::new(spaces.clone()).open(NIC, |address, length| memory.map(address, length)) }
 }
 
+/// Opens the only device of a machine.
+fn open_alone(space: Space, memory: &Memory) -> Result<PciDevice, PciDeviceError> {
+    open(&Spaces::default().with(0, 3, space), memory)
+}
+
 /// The error for a modified NIC.
 fn refusal(change: impl FnOnce(&mut Space)) -> PciDeviceError {
     let mut space = nic();
     change(&mut space);
-    open(&Spaces::default().with(0, 3, space), &Memory::new()).unwrap_err()
+    open_alone(space, &Memory::new()).unwrap_err()
 }
 
 const MESSAGE: InterruptMessage = InterruptMessage { address: 0xfee0_1000, data: 0x82 };
@@ -246,7 +251,7 @@ fn a_base_address_above_4_gib_is_mapped_and_stays_where_it_is() {
 fn a_base_address_of_32_bits_will_do() {
     let mut space = nic();
     space.words[4 + 4] = BAR as u32;
-    assert!(open(&Spaces::default().with(0, 3, space), &Memory::new()).is_ok());
+    assert!(open_alone(space, &Memory::new()).is_ok());
 }
 
 /// P21: each queue has an interrupt of its own.
@@ -284,9 +289,7 @@ fn a_nic_starts_with_its_interrupts() {
 #[test]
 fn a_nic_without_messages_has_a_line() {
     let mut space = nic();
-    assert!(
-        !open(&Spaces::default().with(0, 3, space.clone()), &Memory::new()).unwrap().has_line()
-    );
+    assert!(!open_alone(space.clone(), &Memory::new()).unwrap().has_line());
     space.words[0x34 / 4] = CAP_COMMON as u32;
     let (spaces, memory) = (Spaces::default().with(0, 3, space), Memory::new());
     let mut device = open(&spaces, &memory).unwrap();
@@ -303,7 +306,7 @@ fn a_nic_without_messages_has_a_line() {
 #[test]
 fn a_kick_is_one_store_to_the_place_of_the_queue() {
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
+    let mut device = open_alone(nic(), &memory).unwrap();
     memory.set(COMMON + 0x1e, 9_u16);
     device.queue_set(1, 64, 0x1000, 0x2000, 0x3000);
     assert!(device.queue_used(1));
@@ -319,7 +322,7 @@ fn a_kick_is_one_store_to_the_place_of_the_queue() {
 #[test]
 fn a_doorbell_is_the_same_store_and_nothing_else() {
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
+    let mut device = open_alone(nic(), &memory).unwrap();
     memory.set(COMMON + 0x1e, 9_u16);
     device.queue_set(1, 64, 0x1000, 0x2000, 0x3000);
     let mut doorbell = device.doorbell(1);
@@ -338,7 +341,7 @@ fn a_doorbell_is_the_same_store_and_nothing_else() {
 #[should_panic(expected = "set up")]
 fn a_queue_that_is_not_set_up_has_no_doorbell() {
     let memory = Memory::new();
-    open(&Spaces::default().with(0, 3, nic()), &memory).unwrap().doorbell(0);
+    open_alone(nic(), &memory).unwrap().doorbell(0);
 }
 
 #[test]
@@ -347,7 +350,7 @@ fn a_single_queue_is_reset_only_where_there_is_a_register_for_it() {
         let mut space = nic();
         capability(&mut space, CAP_COMMON, CAP_NOTIFY, 1, (COMMON, bytes));
         let memory = Memory::new();
-        let mut device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
+        let mut device = open_alone(space, &memory).unwrap();
         assert_eq!(device.resets_queues(), written == 1);
         device.queue_set(1, 64, 0x1000, 0x2000, 0x3000);
         device.queue_unset(1);
@@ -362,7 +365,7 @@ fn a_single_queue_is_reset_only_where_there_is_a_register_for_it() {
 #[test]
 fn a_queue_without_a_place_to_kick_it_is_refused() {
     let memory = Memory::new();
-    let device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
+    let device = open_alone(nic(), &memory).unwrap();
     memory.set(COMMON + 0x1e, 0x400_u16);
     // The device claims to have enabled it all the same.
     memory.set(COMMON + 0x1c, 1_u16);
@@ -374,7 +377,7 @@ fn a_queue_without_a_place_to_kick_it_is_refused() {
 #[test]
 fn there_are_as_many_interrupts_as_the_table_has_entries() {
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, nic()), &memory).unwrap();
+    let mut device = open_alone(nic(), &memory).unwrap();
     for number in 0..3 {
         let message = InterruptMessage { address: 0, data: number };
         device.set_interrupt(InterruptSource::Queue(number as u16), message).unwrap();
@@ -384,7 +387,7 @@ fn there_are_as_many_interrupts_as_the_table_has_entries() {
 
     let mut space = nic();
     space.words[CAP_MSIX / 4] = space.words[CAP_MSIX / 4] & !0xff | 0x05;
-    let mut device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
+    let mut device = open_alone(space, &memory).unwrap();
     let refused = device.set_interrupt(InterruptSource::Queue(0), MESSAGE);
     assert_eq!(refused, Err(InterruptError::Unsupported));
 }
@@ -414,7 +417,7 @@ fn a_circle_of_capabilities_ends() {
     let mut space = nic();
     space.words[CAP_ISR / 4] = space.words[CAP_ISR / 4] & !0xff00 | (CAP_COMMON as u32) << 8;
     let memory = Memory::new();
-    let device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
+    let device = open_alone(space, &memory).unwrap();
     assert!(device.read_config_space::<u8>(0).is_err(), "the last capability is never reached");
 }
 
@@ -423,7 +426,7 @@ fn the_configuration_space_has_an_end() {
     let mut space = nic();
     space.words[CAP_DEVICE / 4 + 3] = 10;
     let memory = Memory::new();
-    let mut device = open(&Spaces::default().with(0, 3, space), &memory).unwrap();
+    let mut device = open_alone(space, &memory).unwrap();
     assert_eq!(device.read_config_space::<u8>(0), Ok(0x52));
     assert_eq!(device.read_config_space::<u16>(6), Ok(1));
     assert_eq!(device.read_config_space::<u32>(4), Ok(0x0001_0700));

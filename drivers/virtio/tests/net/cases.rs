@@ -30,7 +30,13 @@ pub(crate) fn nic_options() -> FakeOptions {
     options
 }
 
-pub(crate) fn start(options: FakeOptions) -> (Nic, FakeNetwork, Pool) {
+pub(crate) fn start() -> (Nic, FakeNetwork, Pool) {
+    start_with(|_| ())
+}
+
+pub(crate) fn start_with(change: impl FnOnce(&mut FakeOptions)) -> (Nic, FakeNetwork, Pool) {
+    let mut options = nic_options();
+    change(&mut options);
     let pool = Pool::on_heap(BUFFERS, PAGE_BYTES);
     let (transport, network) = FakeNetwork::new(options);
     let nic = VirtioNet::new(transport, CONFIG, pool.clone(), allocate).unwrap();
@@ -53,6 +59,20 @@ pub(crate) fn frame(pool: &Pool, bytes: &[u8]) -> Frame {
     frame
 }
 
+/// Returns how many the NIC has taken.
+pub(crate) fn send_frames(nic: &mut Nic, pool: &Pool, count: usize) -> usize {
+    let mut queue = (0..count).map(|_| frame(pool, &[1; 60])).collect();
+    nic.send_burst(&mut queue)
+}
+
+/// The NIC reports a completion, whether or not it holds that descriptor.
+fn forge_completion(network: &FakeNetwork, queue: u16, descriptor: u32, written: u32) {
+    network.device().with_ring(queue, |ring| {
+        ring.raw_complete(descriptor, written);
+        ring.announce();
+    });
+}
+
 pub(crate) fn receive_all(nic: &mut Nic) -> Vec<Vec<u8>> {
     let mut frames = Vec::new();
     while nic.receive_burst(8, |frame| frames.push(frame.to_vec())) > 0 {}
@@ -65,9 +85,7 @@ pub(crate) fn numbered(count: u8) -> Vec<Vec<u8>> {
 
 #[test]
 fn the_driver_takes_what_it_understands() {
-    let mut options = nic_options();
-    options.features = !(1 << 3);
-    let (nic, network, _pool) = start(options);
+    let (nic, network, _pool) = start_with(|it| it.features = !(1 << 3));
     let expected = VERSION_1 | EVENT_INDEX | PACKED | RING_RESET | 1 << 5 | 1 << 16 | 1 << 33;
     assert_eq!(network.device().accepted_features(), expected);
     assert_eq!(nic.mac(), MacAddress([0x52, 0x54, 0, 0, 0, 1]));
@@ -113,11 +131,11 @@ fn without_memory_there_is_no_nic() {
 
 #[test]
 fn the_nic_may_have_a_smaller_ring_and_a_larger_mtu() {
-    let mut options = nic_options();
-    options.queue_sizes = vec![8, 5];
-    options.features |= 1 << 3;
-    options.configuration[10..12].copy_from_slice(&9000_u16.to_le_bytes());
-    let (nic, network, _pool) = start(options);
+    let (nic, network, _pool) = start_with(|it| {
+        it.queue_sizes = vec![8, 5];
+        it.features |= 1 << 3;
+        it.configuration[10..12].copy_from_slice(&9000_u16.to_le_bytes());
+    });
     assert_eq!(nic.statistics().receive_buffers, 8);
     assert_eq!(network.device().with_ring(TRANSMIT_QUEUE, |ring| ring.size()), Some(4));
     assert_eq!(usize::from(nic.mtu()), PAGE_BYTES - HEADROOM_BYTES - 18, "what a buffer holds");
@@ -126,9 +144,8 @@ fn the_nic_may_have_a_smaller_ring_and_a_larger_mtu() {
 #[test]
 fn bursts_arrive_whole_and_in_order() {
     for features in [EVENT_INDEX, 0] {
-        let mut options = nic_options();
-        options.features = options.features & !EVENT_INDEX | features;
-        let (mut nic, network, pool) = start(options);
+        let (mut nic, network, pool) =
+            start_with(|it| it.features = it.features & !EVENT_INDEX | features);
         let frames = numbered(12);
         assert_eq!(network.deliver(&frames), 12);
         assert_eq!(receive_all(&mut nic), frames);
@@ -141,7 +158,7 @@ fn bursts_arrive_whole_and_in_order() {
 
 #[test]
 fn a_burst_has_an_end() {
-    let (mut nic, network, _pool) = start(nic_options());
+    let (mut nic, network, _pool) = start();
     network.deliver(&numbered(10));
     assert_eq!(nic.receive_burst(4, drop), 4);
     assert_eq!(nic.receive_burst(4, drop), 4);
@@ -152,7 +169,7 @@ fn a_burst_has_an_end() {
 
 #[test]
 fn looks_for_frames_are_counted_and_those_in_vain() {
-    let (mut nic, network, _pool) = start(nic_options());
+    let (mut nic, network, _pool) = start();
     assert_eq!(nic.receive_burst(8, drop), 0);
     network.deliver(&numbered(3));
     assert_eq!(nic.receive_burst(8, drop), 3);
@@ -166,7 +183,7 @@ fn looks_for_frames_are_counted_and_those_in_vain() {
 
 #[test]
 fn a_burst_is_sent_with_one_notification() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     let frames = numbered(20);
     let mut queue: VecDeque<_> = frames.iter().map(|bytes| frame(&pool, bytes)).collect();
     assert_eq!(nic.send_burst(&mut queue), 20);
@@ -179,7 +196,7 @@ fn a_burst_is_sent_with_one_notification() {
 
 #[test]
 fn what_does_not_fit_stays_with_the_caller() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     let mut queue: VecDeque<_> = numbered(40).iter().map(|bytes| frame(&pool, bytes)).collect();
     assert_eq!(nic.send_burst(&mut queue), 32);
     assert_eq!(queue.len(), 8);
@@ -201,7 +218,7 @@ fn what_does_not_fit_stays_with_the_caller() {
 
 #[test]
 fn short_frames_are_padded_with_zeros_only() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     // Every buffer of the pool has contained a secret.
     let mut all: Vec<_> = core::iter::from_fn(|| pool.allocate()).collect();
     all.iter_mut().for_each(|buffer| buffer.fill(0xaa));
@@ -215,7 +232,7 @@ fn short_frames_are_padded_with_zeros_only() {
 
 #[test]
 fn frames_that_cannot_be_sent_are_dropped_and_counted() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     let free = pool.free();
     let mut without_headroom = frame(&pool, &[3; 100]);
     without_headroom.prepend(HEADROOM_BYTES - HEADER_BYTES + 1);
@@ -236,7 +253,7 @@ fn frames_that_cannot_be_sent_are_dropped_and_counted() {
 
 #[test]
 fn an_empty_pool_is_counted_and_survived() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     let held: Vec<_> = core::iter::from_fn(|| pool.allocate()).collect();
     assert_eq!(network.deliver(&numbered(20)), 16);
     let mut kept = Vec::new();
@@ -256,9 +273,8 @@ fn an_empty_pool_is_counted_and_survived() {
 /// P15: transmitted frames do not keep the NIC from getting receive buffers.
 #[test]
 fn buffers_that_were_sent_are_received_into() {
-    let (mut nic, network, pool) = start(nic_options());
-    let mut queue: VecDeque<_> = (0..20).map(|_| frame(&pool, &[1; 60])).collect();
-    nic.send_burst(&mut queue);
+    let (mut nic, network, pool) = start();
+    send_frames(&mut nic, &pool, 20);
     let held: Vec<_> = core::iter::from_fn(|| pool.allocate()).collect();
     assert_eq!(network.take_sent(usize::MAX).len(), 20);
     network.deliver(&numbered(16));
@@ -270,7 +286,7 @@ fn buffers_that_were_sent_are_received_into() {
 
 #[test]
 fn an_armed_nic_interrupts_once_and_a_disarmed_one_not() {
-    let (mut nic, network, _pool) = start(nic_options());
+    let (mut nic, network, _pool) = start();
     let interrupted = || network.device().interrupted().count();
     network.deliver(&numbered(2));
     assert_eq!(interrupted(), 0, "a new NIC is not armed");
@@ -291,7 +307,7 @@ fn an_armed_nic_interrupts_once_and_a_disarmed_one_not() {
 
 #[test]
 fn frames_shorter_than_their_headers_are_dropped_and_counted() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     network.device().with_ring(RECEIVE_QUEUE, |ring| {
         for written in [0, 11, 12, 25, 26] {
             let chain = ring.take().unwrap();
@@ -307,7 +323,7 @@ fn frames_shorter_than_their_headers_are_dropped_and_counted() {
 
 #[test]
 fn frames_longer_than_their_buffers_are_dropped_and_counted() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     network.device().with_ring(RECEIVE_QUEUE, |ring| {
         for excess in [1, 65_536, u32::MAX, 0] {
             let chain = ring.take().unwrap();
@@ -323,20 +339,17 @@ fn frames_longer_than_their_buffers_are_dropped_and_counted() {
 
 #[test]
 fn a_faulty_nic_is_reset_and_gives_everything_back() {
-    let lies: [(u16, u32, u32, QueueError); 4] = [
+    let violations: [(u16, u32, u32, QueueError); 4] = [
         (RECEIVE_QUEUE, 31, 60, QueueError::NotOutstanding),
         (RECEIVE_QUEUE, 32, 60, QueueError::UnknownDescriptor),
         (TRANSMIT_QUEUE, 7, 0, QueueError::NotOutstanding),
         (TRANSMIT_QUEUE, 0xffff, 0, QueueError::UnknownDescriptor),
     ];
-    for (queue, descriptor, written, error) in lies {
-        let (mut nic, network, pool) = start(nic_options());
+    for (queue, descriptor, written, error) in violations {
+        let (mut nic, network, pool) = start();
         let mut outgoing = VecDeque::from([frame(&pool, &[1; 60])]);
         nic.send_burst(&mut outgoing);
-        network.device().with_ring(queue, |ring| {
-            ring.raw_complete(descriptor, written);
-            ring.announce();
-        });
+        forge_completion(&network, queue, descriptor, written);
         assert_eq!(nic.receive_burst(32, drop), 0);
         outgoing.push_back(frame(&pool, &[2; 60]));
         nic.send_burst(&mut outgoing);
@@ -357,12 +370,9 @@ fn a_faulty_nic_is_reset_and_gives_everything_back() {
 
 #[test]
 fn a_violation_behind_good_frames_does_not_take_them_away() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     network.deliver(&numbered(3));
-    network.device().with_ring(RECEIVE_QUEUE, |ring| {
-        ring.raw_complete(u32::MAX, 0);
-        ring.announce();
-    });
+    forge_completion(&network, RECEIVE_QUEUE, u32::MAX, 0);
     assert_eq!(receive_all(&mut nic), numbered(3));
     assert_eq!(nic.fault(), Some(Fault::Queue(QueueError::UnknownDescriptor)));
     assert_eq!(pool.free(), BUFFERS);
@@ -370,12 +380,9 @@ fn a_violation_behind_good_frames_does_not_take_them_away() {
 
 #[test]
 fn a_nic_that_cannot_be_reset_keeps_its_buffers() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     network.device().change(|it| it.ignores_reset = true);
-    network.device().with_ring(RECEIVE_QUEUE, |ring| {
-        ring.raw_complete(31, 0);
-        ring.announce();
-    });
+    forge_completion(&network, RECEIVE_QUEUE, 31, 0);
     assert_eq!(nic.receive_burst(1, drop), 0);
     assert_eq!(nic.fault(), Some(Fault::Queue(QueueError::NotOutstanding)));
     assert!(!nic.has_input(), "what is in its ring is of no interest any more");
@@ -385,7 +392,7 @@ fn a_nic_that_cannot_be_reset_keeps_its_buffers() {
 
 #[test]
 fn a_nic_that_needs_a_reset_is_started_again() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     assert_eq!((nic.check_link(), nic.statistics().link_up), (LinkState::Up, true));
     network.device().change(|it| it.configuration[6] = 0);
     assert_eq!((nic.check_link(), nic.statistics().link_up), (LinkState::Down, false));
@@ -393,8 +400,7 @@ fn a_nic_that_needs_a_reset_is_started_again() {
     assert_eq!(nic.statistics().link_changes, 1);
 
     // Frames in the transmit ring, received frames, and some that were not processed.
-    let mut queue: VecDeque<_> = (0..5).map(|_| frame(&pool, &[1; 60])).collect();
-    nic.send_burst(&mut queue);
+    assert_eq!(send_frames(&mut nic, &pool, 5), 5);
     network.deliver(&numbered(3));
     network.device().demand_reset();
     network.device().change(|it| it.configuration[6] = 1);
@@ -406,8 +412,7 @@ fn a_nic_that_needs_a_reset_is_started_again() {
         assert_eq!(pool.free(), BUFFERS - 16, "every buffer is free, or waits to be filled");
         assert_eq!(receive_all(&mut nic).len(), 0, "what the NIC held is lost");
 
-        queue.push_back(frame(&pool, &[2; 60]));
-        assert_eq!(nic.send_burst(&mut queue), 1);
+        assert_eq!(nic.send_burst(&mut VecDeque::from([frame(&pool, &[2; 60])])), 1);
         assert_eq!(network.echo(), 1);
         assert_eq!(receive_all(&mut nic), [vec![2; 60]]);
         network.device().demand_reset();
@@ -425,7 +430,7 @@ fn a_nic_that_does_not_start_again_is_given_up() {
         |it| it.queue_sizes[1] = 16,
     ];
     for refusal in refusals {
-        let (mut nic, network, pool) = start(nic_options());
+        let (mut nic, network, pool) = start();
         network.device().change(refusal);
         network.device().demand_reset();
         assert_eq!(nic.check_link(), LinkState::Down);
@@ -440,9 +445,8 @@ fn a_nic_that_does_not_start_again_is_given_up() {
 
 #[test]
 fn a_dropped_nic_is_reset_and_gives_everything_back() {
-    let (mut nic, network, pool) = start(nic_options());
-    let mut queue: VecDeque<_> = (0..5).map(|_| frame(&pool, &[1; 60])).collect();
-    nic.send_burst(&mut queue);
+    let (mut nic, network, pool) = start();
+    send_frames(&mut nic, &pool, 5);
     network.deliver(&numbered(5));
     assert_eq!(pool.free(), BUFFERS - 16 - 5);
     drop(nic);
@@ -453,7 +457,7 @@ fn a_dropped_nic_is_reset_and_gives_everything_back() {
 
 #[test]
 fn an_echo_survives_the_wrap_of_every_index() {
-    let (mut nic, network, pool) = start(nic_options());
+    let (mut nic, network, pool) = start();
     let (mut sent, mut received) = (0_u64, 0_u64);
     while received < 70_000 {
         let mut queue = VecDeque::new();

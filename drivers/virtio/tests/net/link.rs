@@ -1,18 +1,18 @@
-//! Tests of the network driver when the link state changes.
+//! Tests of the network driver when the link state is checked, or changes.
 
 use std::collections::VecDeque;
 
 use virtio::Fault;
 use virtio::fake::InterruptKind;
-use virtio::net::LinkState;
+use virtio::net::{LinkState, RECEIVE_QUEUE, TRANSMIT_QUEUE};
 
-use crate::cases::{BUFFERS, RING_RESET, frame, nic_options, numbered, receive_all, start};
+use crate::cases::{
+    BUFFERS, RING_RESET, frame, numbered, receive_all, send_frames, start, start_with,
+};
 
 #[test]
 fn a_nic_with_a_line_says_by_it_that_its_link_has_gone() {
-    let mut options = nic_options();
-    options.interrupts = InterruptKind::Line;
-    let (mut nic, network, _pool) = start(options);
+    let (mut nic, network, _pool) = start_with(|it| it.interrupts = InterruptKind::Line);
     assert!(!nic.arm_interrupts() && !nic.is_changed());
     let interrupts = network.device().interrupted().count();
     network.device().announce_change(|it| it.configuration[6] = 0);
@@ -32,12 +32,11 @@ fn frames_that_cannot_leave_come_back_when_the_link_goes() {
     for (feature, keeps_queues, comes_back) in
         [(RING_RESET, false, true), (0, false, false), (RING_RESET, true, false)]
     {
-        let mut options = nic_options();
-        options.features |= feature;
-        options.keeps_queues = keeps_queues;
-        let (mut nic, network, pool) = start(options);
-        let mut queue: VecDeque<_> = (0..5).map(|_| frame(&pool, &[1; 60])).collect();
-        nic.send_burst(&mut queue);
+        let (mut nic, network, pool) = start_with(|it| {
+            it.features |= feature;
+            it.keeps_queues = keeps_queues;
+        });
+        send_frames(&mut nic, &pool, 5);
         network.device().change(|it| it.configuration[6] = 0);
         assert_eq!(nic.check_link(), LinkState::Down);
         let held = if comes_back { 0 } else { 5 };
@@ -52,11 +51,37 @@ fn frames_that_cannot_leave_come_back_when_the_link_goes() {
         assert_eq!((nic.reclaim(), nic.fault()), (held + 1, None));
     }
     // If a queue cannot be set up again, the NIC is given up.
-    let mut options = nic_options();
-    options.features |= RING_RESET;
-    let (mut nic, network, pool) = start(options);
+    let (mut nic, network, pool) = start_with(|it| it.features |= RING_RESET);
     nic.send_burst(&mut VecDeque::from([frame(&pool, &[1; 60])]));
     network.device().change(|it| (it.configuration[6], it.refuses_queues) = (0, true));
     assert_eq!((nic.check_link(), nic.fault()), (LinkState::Down, Some(Fault::NeedsReset)));
     assert_eq!(pool.free(), BUFFERS);
+}
+
+/// It may have missed a notification. One that works is not notified again.
+#[test]
+fn a_nic_that_has_not_moved_is_notified_again() {
+    let (mut nic, network, pool) = start();
+    let kicks = || [RECEIVE_QUEUE, TRANSMIT_QUEUE].map(|queue| network.device().kicks(queue));
+    let start = kicks();
+    let more = |receive: u64, transmit: u64| [start[0] + receive, start[1] + transmit];
+
+    // Nothing was sent, so there is nothing to take; but buffers to fill may have been overlooked.
+    nic.check_link();
+    assert_eq!(kicks(), more(1, 0));
+
+    assert_eq!(send_frames(&mut nic, &pool, 1), 1);
+    assert_eq!(kicks(), more(1, 1));
+    nic.check_link();
+    assert_eq!(kicks(), more(2, 2), "the frame is still there");
+
+    // The NIC works: what it took came back, and what it brought arrived.
+    assert_eq!(network.take_sent(usize::MAX).len(), 1);
+    assert_eq!(network.deliver(&[vec![2; 60]]), 1);
+    let before = nic.receive_burst(8, drop);
+    let kicked = kicks();
+    nic.check_link();
+    assert_eq!((before, kicks()), (1, kicked));
+    assert_eq!(nic.in_flight(), 0);
+    assert_eq!(nic.fault(), None);
 }

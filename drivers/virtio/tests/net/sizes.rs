@@ -7,7 +7,7 @@ use virtio::VirtioNet;
 use virtio::fake::{FakeNetwork, allocate};
 use virtio::net::NetConfig;
 
-use crate::RINGS;
+use crate::cases::{frame, nic_options};
 
 /// P15: rings from one descriptor to 1024, whatever the NIC supports: each is filled and emptied completely,
 /// in both directions, until its indices have wrapped.
@@ -23,8 +23,7 @@ fn rings_of_every_size_are_filled_and_emptied() {
         (2048, 1024),
         (32_768, 1024),
     ] {
-        let mut options = FakeNetwork::options();
-        options.features |= RINGS;
+        let mut options = nic_options();
         options.queue_sizes = vec![allowed; 2];
         let pool = Pool::on_heap(2 * usize::from(size), PAGE_BYTES);
         let (transport, network) = FakeNetwork::new(options);
@@ -37,11 +36,7 @@ fn rings_of_every_size_are_filled_and_emptied() {
         let mut sequence = 0_u32;
         while sequence <= 0x1_0000 {
             let mut waiting: VecDeque<Frame> = (sequence..sequence + u32::from(size))
-                .map(|number| {
-                    let mut frame = pool.allocate_frame().unwrap();
-                    frame.append_copy(&[&number.to_le_bytes()[..], &[0; 56]].concat());
-                    frame
-                })
+                .map(|number| frame(&pool, &[&number.to_le_bytes()[..], &[0; 56]].concat()))
                 .collect();
             assert_eq!(nic.send_burst(&mut waiting), usize::from(size));
             assert_eq!(nic.in_flight(), size, "the ring is full");

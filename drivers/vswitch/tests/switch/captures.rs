@@ -4,7 +4,7 @@ use etherparse::{NetSlice, SlicedPacket, TransportSlice};
 use vswitch::control::Request;
 
 use crate::guest::{RECEIVE, TRANSMIT};
-use crate::offloads::{ALL, header, plug_in, segment};
+use crate::offloads::{ALL, header, plug_in, segment, with_receiver};
 use crate::{RINGS, Running, frame};
 
 /// The frames of a capture, and how long they were on the wire.
@@ -38,9 +38,7 @@ fn assert_well_formed(bytes: &[u8]) {
 
 #[test]
 fn offloads_are_completed_in_a_capture() {
-    let switch = Running::new(&RINGS[..2]);
-    let mut sender = plug_in(&switch, 1, ALL);
-    let mut receiver = plug_in(&switch, 2, ALL);
+    let (switch, mut sender, mut receiver) = with_receiver(ALL);
     let file = |port: &str| switch.folder.path().join(port).with_extension("pcap");
     for port in ["1", "2"] {
         switch.ask(Request::Capture { port: port.into(), file: file(port) }).unwrap();
@@ -71,7 +69,7 @@ fn offloads_are_completed_in_a_capture() {
 }
 
 /// The sum of RFC 1071, not yet inverted.
-fn checksum(bytes: &[u8]) -> u16 {
+pub fn checksum(bytes: &[u8]) -> u16 {
     let words = bytes.chunks(2).map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1]));
     let sum: u32 = words.sum();
     u16::try_from((sum & 0xffff) + (sum >> 16)).unwrap()

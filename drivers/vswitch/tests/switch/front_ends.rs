@@ -7,10 +7,8 @@ use crate::{RINGS, Running, frame};
 
 /// Checks that frames pass in both directions between the machines on ports 1 and 2.
 fn talk(one: &mut Guest, two: &mut Guest, content: &[u8]) {
-    one.send(&frame(2, 1, content));
-    assert_eq!(two.receive(), Some(frame(2, 1, content)));
-    two.send(&frame(1, 2, content));
-    assert_eq!(one.receive(), Some(frame(1, 2, content)));
+    one.send_to(two, &frame(2, 1, content));
+    two.send_to(one, &frame(1, 2, content));
 }
 
 #[test]
@@ -24,8 +22,7 @@ fn a_machine_without_call_descriptors_finds_its_frames_by_polling() {
 
 #[test]
 fn a_disabled_ring_discards_what_is_sent_and_receives_nothing() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut one, mut two) = (switch.plug_in(1), switch.plug_in(2));
+    let (switch, mut one, mut two) = Running::with_two_guests();
     talk(&mut one, &mut two, b"before");
     one.enable(TRANSMIT, false);
     one.enable(RECEIVE, false);
@@ -43,8 +40,7 @@ fn a_disabled_ring_discards_what_is_sent_and_receives_nothing() {
 
 #[test]
 fn a_stopped_ring_is_left_alone_even_if_it_is_disabled() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut one, mut two) = (switch.plug_in(1), switch.plug_in(2));
+    let (_switch, mut one, mut two) = Running::with_two_guests();
     talk(&mut one, &mut two, b"before");
     one.enable(TRANSMIT, false);
     assert_eq!(one.stop(TRANSMIT), 1);
@@ -60,8 +56,7 @@ fn a_stopped_ring_is_left_alone_even_if_it_is_disabled() {
 
 #[test]
 fn reset_owner_disables_the_rings_and_forgets_nothing() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut one, mut two) = (switch.plug_in(1), switch.plug_in(2));
+    let (_switch, mut one, mut two) = Running::with_two_guests();
     talk(&mut one, &mut two, b"before");
     one.reset_owner();
     two.send(&frame(1, 2, b"not supplied"));

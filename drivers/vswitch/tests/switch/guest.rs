@@ -20,8 +20,8 @@ pub const TRANSMIT: usize = 1;
 const BUFFER_BYTES: u32 = 2048;
 const DESCRIPTOR_BYTES: u64 = 16;
 pub const HEADER_BYTES: usize = 12;
-const NEXT: u16 = 1;
-const WRITE: u16 = 2;
+pub const NEXT: u16 = 1;
+pub const WRITE: u16 = 2;
 
 /// The hypervisor's view of the machine's memory begins here.
 pub const USER_BASE: u64 = 0x7000_0000;
@@ -247,6 +247,13 @@ impl Guest {
         self.send_with(TRANSMIT, [0; HEADER_BYTES], frame);
     }
 
+    /// Sends a frame, which must be the next one that `receiver` gets.
+    #[track_caller]
+    pub fn send_to(&mut self, receiver: &mut Guest, frame: &[u8]) {
+        self.send(frame);
+        assert_eq!(receiver.receive().unwrap(), frame);
+    }
+
     /// As [`Guest::send`], in this ring and with this header: in as many buffers as it takes.
     pub fn send_with(&mut self, ring: usize, header: [u8; HEADER_BYTES], frame: &[u8]) {
         let bytes = [&header[..], frame].concat();
@@ -276,8 +283,7 @@ impl Guest {
 
     /// Whether the switch has taken everything that was offered for transmission.
     pub fn was_taken(&self) -> bool {
-        let index: u16 = self.memory.read_obj(GuestAddress(self.used(TRANSMIT) + 2)).unwrap();
-        index == self.next_available[TRANSMIT]
+        self.used_index(TRANSMIT) == self.next_available[TRANSMIT]
     }
 
     /// Whether the switch takes everything that was offered for transmission.
@@ -286,10 +292,7 @@ impl Guest {
     }
 
     fn is_taken_in(&self, ring: usize) -> bool {
-        eventually(|| {
-            let index: u16 = self.memory.read_obj(GuestAddress(self.used(ring) + 2)).unwrap();
-            index == self.next_available[ring]
-        })
+        eventually(|| self.used_index(ring) == self.next_available[ring])
     }
 
     /// How far the switch has come in this ring.
@@ -322,10 +325,7 @@ impl Guest {
 
     fn take_buffer(&mut self, ring: usize) -> Option<Vec<u8>> {
         let next = self.next_used[ring];
-        let has_come = eventually(|| {
-            self.memory.read_obj::<u16>(GuestAddress(self.used(ring) + 2)).unwrap() != next
-        });
-        if !has_come {
+        if !eventually(|| self.used_index(ring) != next) {
             return None;
         }
         let location = self.used(ring) + 4 + u64::from(next % self.size) * 8;
@@ -341,8 +341,7 @@ impl Guest {
     /// That nothing comes.
     pub fn receives_nothing(&mut self) -> bool {
         std::thread::sleep(Duration::from_millis(50));
-        let index: u16 = self.memory.read_obj(GuestAddress(self.used(RECEIVE) + 2)).unwrap();
-        index == self.next_used[RECEIVE]
+        self.used_index(RECEIVE) == self.next_used[RECEIVE]
     }
 }
 

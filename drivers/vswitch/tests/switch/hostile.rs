@@ -13,13 +13,11 @@ use vm_memory::{Bytes, GuestAddress, GuestMemoryBackend, GuestMemoryRegion};
 use vswitch::frame::PIECES_MAX;
 
 use crate::guest::{
-    Guest, MEMORY_BYTES, RECEIVE, RING, TRANSMIT, USER_BASE, available, memory_file,
+    Guest, MEMORY_BYTES, NEXT, RECEIVE, RING, TRANSMIT, USER_BASE, WRITE, available, memory_file,
 };
+use crate::offloads::MRG_RXBUF;
 use crate::{RINGS, Running, eventually, frame};
 
-const MRG_RXBUF: u64 = 1 << 15;
-const NEXT: u16 = 1;
-const WRITE: u16 = 2;
 const INDIRECT: u16 = 4;
 
 /// Lets a machine at port 1 do something, then sees whether machines 2 and 3 can still talk.
@@ -158,8 +156,7 @@ fn a_hypervisor_that_does_not_speak_the_protocol() {
         let mut socket = UnixStream::connect(switch.port(1)).unwrap();
         socket.write_all(nonsense).unwrap();
         std::thread::sleep(std::time::Duration::from_millis(10));
-        second.send(&frame(3, 2, nonsense));
-        assert_eq!(third.receive().unwrap(), frame(3, 2, nonsense));
+        second.send_to(&mut third, &frame(3, 2, nonsense));
         third.offer_buffers(1);
     }
     assert!(switch.of_port(1, "/statistics/faults").as_u64().unwrap() >= 3);
@@ -167,8 +164,7 @@ fn a_hypervisor_that_does_not_speak_the_protocol() {
     let mut socket = UnixStream::connect(switch.port(1)).unwrap();
     let get_features = [1u32, 1, 0].map(u32::to_ne_bytes).concat();
     while socket.write_all(&get_features.repeat(100)).is_ok() {}
-    second.send(&frame(3, 2, b"read!"));
-    assert_eq!(third.receive().unwrap(), frame(3, 2, b"read!"));
+    second.send_to(&mut third, &frame(3, 2, b"read!"));
     let mut first = switch.plug_in(1);
     assert!(first.is_plugged());
 }
@@ -205,31 +201,25 @@ fn set_ring(frontend: &Frontend, offset: u64) {
     frontend.set_vring_addr(TRANSMIT, &config).unwrap();
 }
 
-/// The others can talk.
-fn is_well(switch: &Running) {
+/// Shares a file of `file_bytes` as the whole memory, with a ring in it. The others can still talk.
+fn survives_layout(file_bytes: usize, memory_offset: u64, ring_offset: u64) {
+    let switch = Running::new(&RINGS);
+    let file = memory_file(file_bytes);
+    let frontend = share(&switch, &file, memory_offset, MEMORY_BYTES as u64);
+    set_ring(&frontend, ring_offset);
+    assert!(frontend.get_features().is_ok(), "the message is refused, and the switch is there");
     let (mut second, mut third) = (switch.plug_in(2), switch.plug_in(3));
-    second.send(&frame(3, 2, b"still there"));
-    assert_eq!(third.receive().unwrap(), frame(3, 2, b"still there"));
+    second.send_to(&mut third, &frame(3, 2, b"still there"));
 }
 
 #[test]
 fn a_ring_that_is_aligned_only_as_its_hypervisor_counts() {
-    let switch = Running::new(&RINGS);
-    let file = memory_file(MEMORY_BYTES);
-    let frontend = share(&switch, &file, 1, MEMORY_BYTES as u64);
-    set_ring(&frontend, 0x1000);
-    assert!(frontend.get_features().is_ok(), "the message is refused, and the switch is there");
-    is_well(&switch);
+    survives_layout(MEMORY_BYTES, 1, 0x1000);
 }
 
 #[test]
 fn memory_that_is_longer_than_its_file() {
-    let switch = Running::new(&RINGS);
-    let file = memory_file(0x1000);
-    let frontend = share(&switch, &file, 0, MEMORY_BYTES as u64);
-    set_ring(&frontend, 0x8000);
-    assert!(frontend.get_features().is_ok(), "the message is refused, and the switch is there");
-    is_well(&switch);
+    survives_layout(0x1000, 0, 0x8000);
 }
 
 #[test]

@@ -65,6 +65,13 @@ impl Running {
         Running { folder, thread: Some(thread) }
     }
 
+    /// With a machine at each of two ports.
+    pub fn with_two_guests() -> (Running, Guest, Guest) {
+        let switch = Running::new(&RINGS[..2]);
+        let (first, second) = (switch.plug_in(1), switch.plug_in(2));
+        (switch, first, second)
+    }
+
     pub fn port(&self, number: usize) -> PathBuf {
         self.folder.path().join(format!("{number}.sock"))
     }
@@ -96,13 +103,14 @@ impl Drop for Running {
 
 const RINGS: [PortKind; 3] = [PortKind::VhostUser; 3];
 
-fn link(from: &str, to: &str) -> Request {
+/// Impairs the link from port 1 to port 2.
+fn impair(loss_per_mille: u16, duplicate_per_mille: u16, delay_ms: u32) -> Request {
     Request::Link {
-        from: from.into(),
-        to: to.into(),
-        loss_per_mille: 0,
-        duplicate_per_mille: 0,
-        delay_ms: 0,
+        from: "1".into(),
+        to: "2".into(),
+        loss_per_mille,
+        duplicate_per_mille,
+        delay_ms,
         jitter_ms: 0,
         one_way: true,
     }
@@ -111,13 +119,11 @@ fn link(from: &str, to: &str) -> Request {
 #[test]
 fn frames_are_flooded_then_learnt() {
     let switch = Running::new(&RINGS);
-    let mut guests = [1, 2, 3].map(|number| switch.plug_in(number));
-    guests[0].send(&frame(2, 1, b"hello"));
-    assert_eq!(guests[1].receive().unwrap(), frame(2, 1, b"hello"));
-    assert_eq!(guests[2].receive().unwrap(), frame(2, 1, b"hello"));
-    guests[1].send(&frame(1, 2, b"answer"));
-    assert_eq!(guests[0].receive().unwrap(), frame(1, 2, b"answer"));
-    assert!(guests[2].receives_nothing() && guests[1].receives_nothing());
+    let [mut first, mut second, mut third] = [1, 2, 3].map(|number| switch.plug_in(number));
+    first.send_to(&mut second, &frame(2, 1, b"hello"));
+    assert_eq!(third.receive().unwrap(), frame(2, 1, b"hello"));
+    second.send_to(&mut first, &frame(1, 2, b"answer"));
+    assert!(third.receives_nothing() && second.receives_nothing());
     let macs = switch.ask(Request::Macs).unwrap();
     assert_eq!(macs["macs"].as_array().unwrap().len(), 2);
     assert_eq!(switch.of_port(1, "/statistics/frames_in"), 1);
@@ -128,11 +134,9 @@ fn frames_are_flooded_then_learnt() {
 
 #[test]
 fn thousands_of_frames_in_order() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut sender, mut receiver) = (switch.plug_in(1), switch.plug_in(2));
+    let (_switch, mut sender, mut receiver) = Running::with_two_guests();
     for number in 0..5_000u32 {
-        sender.send(&frame(2, 1, &number.to_be_bytes()));
-        assert_eq!(receiver.receive().unwrap(), frame(2, 1, &number.to_be_bytes()));
+        sender.send_to(&mut receiver, &frame(2, 1, &number.to_be_bytes()));
         receiver.offer_buffers(1);
     }
 }
@@ -210,10 +214,8 @@ fn a_machine_dies_and_comes_back() {
     let switch = Running::new(&RINGS);
     let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
     let third = switch.plug_in(3);
-    first.send(&frame(2, 1, b"one"));
-    assert_eq!(second.receive().unwrap(), frame(2, 1, b"one"));
-    second.send(&frame(1, 2, b"here"));
-    assert_eq!(first.receive().unwrap(), frame(1, 2, b"here"));
+    first.send_to(&mut second, &frame(2, 1, b"one"));
+    second.send_to(&mut first, &frame(1, 2, b"here"));
     drop(third);
     drop(second);
     assert!(eventually(|| switch.of_port(2, "/plugged") == false));
@@ -221,8 +223,7 @@ fn a_machine_dies_and_comes_back() {
     first.send(&frame(2, 1, b"lost"));
     assert!(bystander.receives_nothing(), "what is for the lost one bothers nobody else");
     let mut second = switch.plug_in(2);
-    first.send(&frame(2, 1, b"two"));
-    assert_eq!(second.receive().unwrap(), frame(2, 1, b"two"));
+    first.send_to(&mut second, &frame(2, 1, b"two"));
     assert_eq!(switch.of_port(2, "/statistics/connections"), 2);
     assert_eq!(switch.of_port(2, "/statistics/faults"), 0);
     assert!(switch.of_port(2, "/statistics/dropped/unplugged").as_u64().unwrap() >= 1);
@@ -231,12 +232,11 @@ fn a_machine_dies_and_comes_back() {
 #[test]
 fn the_others_are_told_when_a_machine_is_gone_unless_they_are_cut_off() {
     let switch = Running::new(&RINGS);
-    let mut guests = [1, 2, 3].map(|number| switch.plug_in(number));
-    guests[0].send(&frame(9, 1, b"here I am"));
-    assert!(guests[1].receive().is_some() && guests[2].receive().is_some());
+    let [mut first, mut second, mut third] = [1, 2, 3].map(|number| switch.plug_in(number));
+    first.send(&frame(9, 1, b"here I am"));
+    assert!(second.receive().is_some() && third.receive().is_some());
     let groups = vec![vec!["1".to_string(), "2".to_string()], vec!["3".to_string()]];
     switch.ask(Request::Partition { groups }).unwrap();
-    let [first, mut second, mut third] = guests;
     drop(first);
     let told = second.receive().expect("a notice");
     assert_eq!(notice::parse(&told), Some([2, 0, 0, 0, 0, 1]));
@@ -245,45 +245,25 @@ fn the_others_are_told_when_a_machine_is_gone_unless_they_are_cut_off() {
 
 #[test]
 fn partitions_delay_and_loss_on_command() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
+    let (switch, mut first, mut second) = Running::with_two_guests();
     let groups = vec![vec!["1".to_string()], vec!["2".to_string()]];
     switch.ask(Request::Partition { groups }).unwrap();
     first.send(&frame(2, 1, b"cut"));
     assert!(second.receives_nothing());
     assert_eq!(switch.of_port(2, "/statistics/dropped/cut"), 1);
     switch.ask(Request::Heal).unwrap();
-    first.send(&frame(2, 1, b"healed"));
-    assert_eq!(second.receive().unwrap(), frame(2, 1, b"healed"));
-    let Request::Link { from, to, .. } = link("1", "2") else { unreachable!() };
-    let delayed = Request::Link {
-        from: from.clone(),
-        to: to.clone(),
-        loss_per_mille: 0,
-        duplicate_per_mille: 1_000,
-        delay_ms: 120,
-        jitter_ms: 0,
-        one_way: true,
-    };
-    switch.ask(delayed).unwrap();
+    first.send_to(&mut second, &frame(2, 1, b"healed"));
+    // Every frame comes twice, and late.
+    switch.ask(impair(0, 1_000, 120)).unwrap();
     first.send(&frame(2, 1, b"late"));
     assert!(second.receives_nothing());
     assert_eq!(second.receive().unwrap(), frame(2, 1, b"late"));
     assert_eq!(second.receive().unwrap(), frame(2, 1, b"late"));
     assert_eq!(switch.of_port(2, "/statistics/copied"), 2 * 60, "two that were late");
     // The other way is as it was.
-    second.send(&frame(1, 2, b"soon"));
-    assert_eq!(first.receive().unwrap(), frame(1, 2, b"soon"));
-    let lossy = Request::Link {
-        from,
-        to,
-        loss_per_mille: 1_000,
-        duplicate_per_mille: 0,
-        delay_ms: 0,
-        jitter_ms: 0,
-        one_way: true,
-    };
-    switch.ask(lossy).unwrap();
+    second.send_to(&mut first, &frame(1, 2, b"soon"));
+    // Every frame is lost.
+    switch.ask(impair(1_000, 0, 0)).unwrap();
     first.send(&frame(2, 1, b"lost"));
     assert!(second.receives_nothing());
     assert_eq!(switch.of_port(2, "/statistics/dropped/lost"), 1);
@@ -291,8 +271,7 @@ fn partitions_delay_and_loss_on_command() {
 
 #[test]
 fn a_capture_is_a_pcap_file() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
+    let (switch, mut first, mut second) = Running::with_two_guests();
     let file = switch.folder.path().join("2.pcap");
     switch.ask(Request::Capture { port: "2".into(), file: file.clone() }).unwrap();
     first.send(&frame(2, 1, b"seen"));
@@ -322,8 +301,7 @@ fn ports_come_and_go() {
     let mut first = switch.plug_in(1);
     let mut late = Guest::plug_in(&path);
     late.offer_buffers(4);
-    first.send(&frame(9, 1, b"hello"));
-    assert_eq!(late.receive().unwrap(), frame(9, 1, b"hello"));
+    first.send_to(&mut late, &frame(9, 1, b"hello"));
     switch.ask(Request::RemovePort { name: "late".into() }).unwrap();
     assert!(!path.exists() && !late.is_plugged());
     assert!(switch.ask(Request::RemovePort { name: "late".into() }).is_err());
@@ -351,8 +329,7 @@ fn a_switch_has_a_thousand_ports() {
 
 #[test]
 fn a_switch_that_sleeps_does_not_look_for_events() {
-    let switch = Running::new(&RINGS[..2]);
-    let (mut first, mut second) = (switch.plug_in(1), switch.plug_in(2));
+    let (switch, mut first, mut second) = Running::with_two_guests();
     first.send(&frame(2, 1, b"once"));
     second.receive().unwrap();
     std::thread::sleep(Duration::from_millis(100));

@@ -1,14 +1,14 @@
 //! Large segments, checksums that are not computed yet, and several pairs of rings.
 
+use crate::captures::checksum;
 use crate::guest::{Guest, HEADER_BYTES, RECEIVE, RING, TRANSMIT};
 use crate::{RINGS, Running, eventually};
-use vswitch::port::PortKind;
 
 const CSUM: u64 = 1;
 const GUEST_CSUM: u64 = 1 << 1;
 const GUEST_TSO4: u64 = 1 << 7;
 const HOST_TSO4: u64 = 1 << 11;
-const MRG_RXBUF: u64 = 1 << 15;
+pub const MRG_RXBUF: u64 = 1 << 15;
 const MQ: u64 = 1 << 22;
 pub const ALL: u64 = CSUM | GUEST_CSUM | GUEST_TSO4 | HOST_TSO4 | MRG_RXBUF;
 
@@ -46,9 +46,7 @@ fn is_right(frame: &[u8]) -> bool {
     covered.extend(u16::try_from(tcp.len()).unwrap().to_be_bytes());
     covered.extend(tcp);
     covered.resize(covered.len().next_multiple_of(2), 0);
-    let words = covered.chunks_exact(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
-    let sum: u32 = words.sum();
-    (sum & 0xffff) + (sum >> 16) == 0xffff
+    checksum(&covered) == 0xffff
 }
 
 pub fn plug_in(switch: &Running, number: usize, features: u64) -> Guest {
@@ -57,11 +55,16 @@ pub fn plug_in(switch: &Running, number: usize, features: u64) -> Guest {
     guest
 }
 
+/// A switch, a sender with all offloads at port 1, and a receiver with these at port 2.
+pub fn with_receiver(features: u64) -> (Running, Guest, Guest) {
+    let switch = Running::new(&RINGS[..2]);
+    let (sender, receiver) = (plug_in(&switch, 1, ALL), plug_in(&switch, 2, features));
+    (switch, sender, receiver)
+}
+
 #[test]
 fn a_receiver_with_offloads_gets_a_large_segment_unchanged() {
-    let switch = Running::new(&RINGS[..2]);
-    let mut sender = plug_in(&switch, 1, ALL);
-    let mut receiver = plug_in(&switch, 2, ALL);
+    let (switch, mut sender, mut receiver) = with_receiver(ALL);
     let sent = segment(2, 1, 20_000);
     sender.send_with(TRANSMIT, header(1), &sent);
     let (got, frame) = receiver.receive_in(RECEIVE).unwrap();
@@ -73,9 +76,7 @@ fn a_receiver_with_offloads_gets_a_large_segment_unchanged() {
 
 #[test]
 fn a_receiver_without_offloads_gets_small_segments() {
-    let switch = Running::new(&RINGS[..2]);
-    let mut sender = plug_in(&switch, 1, ALL);
-    let mut receiver = plug_in(&switch, 2, 0);
+    let (switch, mut sender, mut receiver) = with_receiver(0);
     let sent = segment(2, 1, 20_000);
     sender.send_with(TRANSMIT, header(1), &sent);
     let mut payload = Vec::<u8>::new();
@@ -90,9 +91,7 @@ fn a_receiver_without_offloads_gets_small_segments() {
 
 #[test]
 fn a_receiver_without_offloads_gets_a_complete_checksum() {
-    let switch = Running::new(&[PortKind::VhostUser, PortKind::VhostUser]);
-    let mut sender = plug_in(&switch, 1, ALL);
-    let mut receiver = plug_in(&switch, 2, MRG_RXBUF);
+    let (_switch, mut sender, mut receiver) = with_receiver(MRG_RXBUF);
     let sent = segment(2, 1, 77);
     assert!(!is_right(&sent));
     sender.send_with(TRANSMIT, header(0), &sent);
@@ -115,9 +114,7 @@ fn a_frame_waits_until_there_are_buffers_for_all_of_it() {
 
 #[test]
 fn frames_with_invalid_headers_are_dropped() {
-    let switch = Running::new(&RINGS[..2]);
-    let mut sender = plug_in(&switch, 1, ALL);
-    let mut receiver = plug_in(&switch, 2, 0);
+    let (switch, mut sender, mut receiver) = with_receiver(0);
     let frame = segment(2, 1, 100);
     let mut without_length = header(1);
     without_length[4..6].fill(0);
@@ -129,8 +126,7 @@ fn frames_with_invalid_headers_are_dropped() {
     far_away[6..8].fill(0xff);
     sender.send_with(TRANSMIT, far_away, &frame);
     assert!(eventually(|| switch.of_port(2, "/statistics/dropped/senseless") == 1));
-    sender.send(&frame);
-    assert_eq!(receiver.receive().unwrap(), frame);
+    sender.send_to(&mut receiver, &frame);
 }
 
 /// A machine with two pairs at port 2, all of whose buffers are offered, and another at port 1.

@@ -27,12 +27,10 @@ fn frames_with_a_pinned_address_come_from_its_port_only() {
     thief.send(&frame(3, 2, b"I am the second"));
     thief.send(&frame(3, 9, b"and somebody else"));
     // Before the victim has said a word, what is for it goes to it, and to nobody else.
-    third.send(&frame(2, 3, b"for the second"));
-    assert_eq!(victim.receive().unwrap(), frame(2, 3, b"for the second"));
+    third.send_to(&mut victim, &frame(2, 3, b"for the second"));
     assert!(thief.receives_nothing() && third.receives_nothing());
     assert_eq!(switch.of_port(1, "/statistics/refused/spoofed"), 2);
-    victim.send(&frame(3, 2, b"and I can answer"));
-    assert_eq!(third.receive().unwrap(), frame(3, 2, b"and I can answer"));
+    victim.send_to(&mut third, &frame(3, 2, b"and I can answer"));
     assert_eq!(switch.of_port(2, "/statistics/refused/spoofed"), 0);
 }
 
@@ -45,8 +43,7 @@ fn unpinning_frees_the_port_and_the_address() {
     }
     assert!(switch.ask(Request::Unpin { port: "3".into() }).is_err());
     assert_eq!(switch.of_port(1, "/mac"), serde_json::Value::Null);
-    first.send(&frame(9, 2, b"I am the second"));
-    assert_eq!(second.receive().unwrap(), frame(9, 2, b"I am the second"));
+    first.send_to(&mut second, &frame(9, 2, b"I am the second"));
 }
 
 #[test]
@@ -82,7 +79,6 @@ fn made_up_addresses_keep_nobody_from_being_learnt() {
     for guest in [&mut flooder, &mut third] {
         assert_eq!(guest.receive().unwrap(), frame(9, 2, b"hello"));
     }
-    third.send(&frame(2, 3, b"for the newcomer"));
-    assert_eq!(newcomer.receive().unwrap(), frame(2, 3, b"for the newcomer"));
+    third.send_to(&mut newcomer, &frame(2, 3, b"for the newcomer"));
     assert!(flooder.receives_nothing(), "it is known where the newcomer is");
 }

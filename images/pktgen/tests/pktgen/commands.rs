@@ -6,10 +6,12 @@ use netio::NetStatistics;
 use pktgen::nic::Nic;
 use pktgen::settings::Offloading;
 use pktgen::tcp::Tcp;
-use pktgen::worker::{Role, Seed};
+use pktgen::worker::Role;
 use pktgen::{Worker, commands};
 use pool::{LARGE_BUFFER_BYTES, PAGE_BYTES, Pool};
 use shell::{Line, Source};
+
+use crate::SEED;
 
 const MAC: [u8; 6] = [2, 0x77, 0, 0, 0, 1];
 const NOW: Instant = Instant::from_millis(1);
@@ -24,8 +26,7 @@ fn worker(offloading: Offloading) -> Worker {
         Offloads::new(offered, offloading.wanted(), pool.clone(), large, is_large)
     });
     let device = FrameDevice::new(pool.clone(), 1500, offloads);
-    let seed = Seed { run: 0, hash_key: [1, 2] };
-    Worker::new(MAC, pool, Pool::on_heap(64, PAGE_BYTES), Tcp::new(MAC, device, 1, NOW), seed)
+    Worker::new(MAC, pool, Pool::on_heap(64, PAGE_BYTES), Tcp::new(MAC, device, 1, NOW), SEED)
 }
 
 /// The answer to a program, and its status.

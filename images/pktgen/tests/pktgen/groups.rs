@@ -8,13 +8,13 @@ use netio::{Core, FlowKey, MICROSOFT_KEY, NetStatistics, Steering, SteeringStati
 use pktgen::group::Member;
 use pktgen::nic;
 use pktgen::probe::{Kind, Probe};
-use pktgen::tcp::{Ending, PORT, WINDOW_BYTES};
+use pktgen::tcp::PORT;
 use pktgen::trial::{Outcome, Plan};
 use pktgen::worker::{Finished, Role};
 use pktgen::{BURST, Worker};
 use pool::{Frame, Pool};
 
-use crate::{SEED, parts, plan};
+use crate::{SEED, assert_whole, parts, plan};
 
 const STEP: Duration = Duration::from_micros(10);
 const PAIRS: usize = 2;
@@ -138,6 +138,12 @@ impl World {
         self.nics[1].steering.statistics()
     }
 
+    fn start_tcp(&mut self, duration: Duration) {
+        self.nics[1].workers[0].listen(PORT);
+        let to = self.nics[1].workers[0].tcp().address();
+        self.nics[0].workers[0].start_tcp(to, PORT, duration, self.now);
+    }
+
     /// Every sent frame was received exactly once.
     fn assert_all_were_heard_once(&self, outcome: &Outcome) {
         let mut lanes: BTreeMap<u8, Vec<u64>> = BTreeMap::new();
@@ -207,14 +213,9 @@ fn a_connection_that_begins_at_another_pair_moves_to_the_one_that_serves_it() {
     for round in 1..=8 {
         // The source port, and with it the pair that receives the first frame, depends on the time.
         let mut world = World::new(Instant::from_nanos((1_000 + round) * 1_000));
-        world.nics[1].workers[0].listen(PORT);
-        let to = world.nics[1].workers[0].tcp().address();
-        let (now, duration) = (world.now, Duration::from_millis(100));
-        world.nics[0].workers[0].start_tcp(to, PORT, duration, now);
+        world.start_tcp(Duration::from_millis(100));
         let Finished::Tcp(outcome) = world.run(|_, _| ()) else { panic!("a source was begun") };
-        let Ending::Reported(report) = outcome.ending else { panic!("{outcome:?}") };
-        assert!(report.bytes > 4 * WINDOW_BYTES as u64);
-        assert_eq!((report.bytes, report.misplaced), (outcome.sent, 0));
+        assert_whole(&outcome);
         assert_eq!(outcome.repeats.segments, 0, "nothing is lost on the way");
         (0..100).for_each(|_| world.step());
         let reports = world.nics[1].workers[0].reports();
@@ -257,10 +258,7 @@ fn another_job_ends_that_of_all_workers() {
 #[test]
 fn a_trial_ends_what_is_sent_by_tcp() {
     let mut world = World::new(Instant::from_millis(1));
-    world.nics[1].workers[0].listen(PORT);
-    let to = world.nics[1].workers[0].tcp().address();
-    let (now, duration) = (world.now, Duration::from_secs(100));
-    world.nics[0].workers[0].start_tcp(to, PORT, duration, now);
+    world.start_tcp(Duration::from_secs(100));
     (0..10).for_each(|_| world.step());
     assert!(world.nics[0].workers[0].tcp().is_busy());
     world.trial(100_000, 2, |_, _| ());

@@ -9,7 +9,7 @@ mod workers;
 use base::{Duration, Instant};
 use net::device::FrameDevice;
 use pktgen::Worker;
-use pktgen::tcp::Tcp;
+use pktgen::tcp::{Ending, Outcome, Tcp, WINDOW_BYTES};
 use pktgen::trial::Plan;
 use pktgen::worker::Seed;
 use pool::{PAGE_BYTES, Pool};
@@ -31,4 +31,12 @@ fn worker(mac: [u8; 6], run: u32, now: Instant) -> Worker {
 fn plan(to: [u8; 6], millis: u64, per_second: Option<u64>, flows: u16) -> Plan {
     let duration = Duration::from_millis(millis);
     Plan { to, size: 64, duration, per_second, flows, first_flow: 0, lane: 0 }
+}
+
+/// All data that was sent by TCP has arrived, at its position.
+#[track_caller]
+fn assert_whole(outcome: &Outcome) {
+    let Ending::Reported(report) = outcome.ending else { panic!("{outcome:?}") };
+    assert!(report.bytes > 4 * WINDOW_BYTES as u64 && report.span_ns > 0);
+    assert_eq!((report.bytes, report.misplaced), (outcome.sent, 0));
 }

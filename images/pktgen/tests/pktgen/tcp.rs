@@ -6,8 +6,10 @@ use base::{Duration, Instant, Prng};
 use net::device::{FrameDevice, Offloads};
 use netio::{OffloadSet, Outgoing, TransmitOffload};
 use pktgen::settings::Offloading;
-use pktgen::tcp::{Ending, Outcome, PORT, SILENT_MAX, SINKS_MAX, Tcp, WINDOW_BYTES};
+use pktgen::tcp::{Ending, Outcome, PORT, SILENT_MAX, SINKS_MAX, Tcp};
 use pool::{Frame, FrameChain, LARGE_BUFFER_BYTES, PAGE_BYTES, Pool};
+
+use crate::assert_whole;
 
 const STEP: Duration = Duration::from_micros(50);
 
@@ -86,12 +88,20 @@ impl World {
         end.receive(frame, is_verified);
     }
 
-    /// Lets the first machine send to the second for this time.
-    fn measure(&mut self, duration: Duration) -> Outcome {
+    /// The second machine listens, and the first begins to send to it.
+    fn connect(&mut self, duration: Duration) {
         let to = self.ends[1].tcp.address();
         self.ends[1].tcp.listen(PORT);
         self.ends[0].tcp.connect(to, PORT, duration, self.now);
-        self.outcome()
+    }
+
+    /// Lets the first machine send to the second for this time. All data must arrive, at its position.
+    #[track_caller]
+    fn transfer(&mut self, duration: Duration) -> Outcome {
+        self.connect(duration);
+        let outcome = self.outcome();
+        assert_whole(&outcome);
+        outcome
     }
 
     fn outcome(&mut self) -> Outcome {
@@ -113,18 +123,10 @@ impl World {
     }
 }
 
-/// All sent data has arrived, at its position.
-fn assert_whole(outcome: &Outcome) {
-    let Ending::Reported(report) = outcome.ending else { panic!("{outcome:?}") };
-    assert!(report.bytes > 4 * WINDOW_BYTES as u64 && report.span_ns > 0);
-    assert_eq!((report.bytes, report.misplaced), (outcome.sent, 0));
-}
-
 #[test]
 fn without_a_nic_that_helps_the_stack_does_everything() {
     let mut world = World::new(OffloadSet::NONE, Offloading::None);
-    let outcome = world.measure(Duration::from_millis(100));
-    assert_whole(&outcome);
+    let outcome = world.transfer(Duration::from_millis(100));
     assert_eq!((outcome.repeats.segments, world.largest), (0, 1514));
     assert_eq!(outcome.used.summed_here, 0, "smoltcp does it");
     let sink = world.ends[1].tcp.sink_statistics();
@@ -136,8 +138,7 @@ fn without_a_nic_that_helps_the_stack_does_everything() {
 fn a_nic_that_computes_checksums_gets_all_of_them() {
     let offered = Offloading::Checksums.wanted();
     let mut world = World::new(offered, Offloading::Checksums);
-    let outcome = world.measure(Duration::from_millis(50));
-    assert_whole(&outcome);
+    let outcome = world.transfer(Duration::from_millis(50));
     let used = outcome.used;
     assert!(used.summed_by_card > 100 && used.verified_by_card > 10);
     assert_eq!((used.summed_here, used.verified_here, used.cut_by_card), (0, 0, 0));
@@ -148,8 +149,7 @@ fn a_nic_that_computes_checksums_gets_all_of_them() {
 #[test]
 fn a_nic_that_cuts_gets_segments_of_64_kib() {
     let mut world = World::new(Offloading::All.wanted(), Offloading::All);
-    let outcome = world.measure(Duration::from_millis(50));
-    assert_whole(&outcome);
+    let outcome = world.transfer(Duration::from_millis(50));
     assert!(outcome.used.cut_by_card > 10);
     assert_eq!(outcome.used.cut_here, 0);
     assert!((60_000..=14 + 65_535).contains(&world.largest), "{}", world.largest);
@@ -164,8 +164,7 @@ fn a_nic_that_cuts_gets_segments_of_64_kib() {
 #[test]
 fn where_the_nic_cuts_nothing_the_processor_does() {
     let mut world = World::new(OffloadSet::NONE, Offloading::All);
-    let outcome = world.measure(Duration::from_millis(50));
-    assert_whole(&outcome);
+    let outcome = world.transfer(Duration::from_millis(50));
     let used = outcome.used;
     assert!(used.cut_here > 10 && used.cut_into > 10 * used.cut_here, "{used:?}");
     assert!(used.verified_here > 10 && used.bad_checksum == 0);
@@ -182,8 +181,7 @@ fn what_is_lost_is_sent_again_and_counted() {
     for offloading in [Offloading::None, Offloading::All] {
         let mut world = World::new(Offloading::All.wanted(), offloading);
         world.loss = 20;
-        let outcome = world.measure(Duration::from_secs(2));
-        assert_whole(&outcome);
+        let outcome = world.transfer(Duration::from_secs(2));
         assert!(outcome.repeats.segments > 0 && outcome.repeats.bytes > 0, "{outcome:?}");
         world.loss = 0;
         world.assert_nothing_is_held();
@@ -193,13 +191,9 @@ fn what_is_lost_is_sent_again_and_counted() {
 #[test]
 fn a_wrong_checksum_costs_its_frame() {
     let mut world = World::new(OffloadSet::NONE, Offloading::Checksums);
-    let to = world.ends[1].tcp.address();
-    world.ends[1].tcp.listen(PORT);
-    world.ends[0].tcp.connect(to, PORT, Duration::from_secs(1), world.now);
+    world.connect(Duration::from_secs(1));
     world.ends[0].tcp.poll(world.now);
-    for _ in 0..10 {
-        world.step();
-    }
+    (0..10).for_each(|_| world.step());
     // One bit is flipped in all frames from now on.
     for _ in 0..10 {
         world.now += Duration::from_secs(1);
@@ -240,16 +234,14 @@ fn a_source_that_is_stopped_leaves_a_sink_that_listens() {
         (0..200).for_each(|_| world.step());
     }
     assert_eq!(world.ends[1].tcp.sink_statistics().connections, 0);
-    assert_whole(&world.measure(Duration::from_millis(50)));
+    world.transfer(Duration::from_millis(50));
     world.assert_nothing_is_held();
 }
 
 #[test]
 fn who_is_silent_is_disconnected() {
     let mut world = World::new(OffloadSet::NONE, Offloading::None);
-    let to = world.ends[1].tcp.address();
-    world.ends[1].tcp.listen(PORT);
-    world.ends[0].tcp.connect(to, PORT, Duration::from_secs(3_600), world.now);
+    world.connect(Duration::from_secs(3_600));
     (0..100).for_each(|_| world.step());
     // From now on no frames arrive.
     world.loss = 1000;
@@ -258,15 +250,13 @@ fn who_is_silent_is_disconnected() {
     assert_eq!(world.ends[1].tcp.sink_statistics().connections, 0);
     world.loss = 0;
     assert!(matches!(world.outcome().ending, Ending::Broken));
-    assert_whole(&world.measure(Duration::from_millis(50)));
+    world.transfer(Duration::from_millis(50));
 }
 
 #[test]
 fn frames_of_strangers_are_survived() {
     let mut world = World::new(Offloading::All.wanted(), Offloading::All);
-    let to = world.ends[1].tcp.address();
-    world.ends[1].tcp.listen(PORT);
-    world.ends[0].tcp.connect(to, PORT, Duration::from_millis(300), world.now);
+    world.connect(Duration::from_millis(300));
     for _ in 0..3_000 {
         world.now += STEP;
         for from in 0..2 {
@@ -288,5 +278,5 @@ fn frames_of_strangers_are_survived() {
     // Whatever happened to that connection: the next one is served.
     world.ends[0].tcp.stop(world.now);
     (0..100).for_each(|_| world.step());
-    assert_whole(&world.measure(Duration::from_millis(50)));
+    world.transfer(Duration::from_millis(50));
 }

@@ -12,11 +12,12 @@ fn bytes<const N: usize>(hex: &str) -> [u8; N] {
     hex::decode(hex).unwrap().try_into().unwrap()
 }
 
+fn signature_of(halves: [[u8; 32]; 2]) -> Signature {
+    Signature(halves.as_flattened().try_into().unwrap())
+}
+
 fn signature(r: &str, s: &str) -> Signature {
-    let mut signature = [0; SIGNATURE_BYTES];
-    signature[..32].copy_from_slice(&bytes::<32>(r));
-    signature[32..].copy_from_slice(&bytes::<32>(s));
-    Signature(signature)
+    signature_of([bytes(r), bytes(s)])
 }
 
 /// RFC 8032, section 7.1: secret key, public key, message, and the halves of the signature.
@@ -168,9 +169,7 @@ fn a_signature_whose_r_is_of_small_order_is_refused() {
     let hash = Sha512::new().chain_update(r).chain_update(key.to_bytes()).chain_update(message);
     let secret = ExpandedSecretKey::from(&seed).scalar;
     let s = Scalar::from_bytes_mod_order_wide(&hash.finalize().into()) * secret;
-    let mut signature = Signature([0; SIGNATURE_BYTES]);
-    signature.0[..32].copy_from_slice(&r);
-    signature.0[32..].copy_from_slice(&s.to_bytes());
+    let signature = signature_of([r, s.to_bytes()]);
     assert!(key.0.verify(message, &dalek(&signature)).is_ok(), "the equation holds");
     assert!(key.0.verify_strict(message, &dalek(&signature)).is_err());
     assert_eq!(verify_bytes(&key.0, message, &signature), Err(SignatureError));
@@ -195,7 +194,7 @@ fn tables_are_as_strict_with_the_owner_of_a_key() {
         let hash = Sha512::new().chain_update(r).chain_update(key.to_bytes()).chain_update(message);
         let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into());
         let s = nonce + k * ExpandedSecretKey::from(&seed).scalar;
-        let mut signature = Signature([r, s.to_bytes()].as_flattened().try_into().unwrap());
+        let mut signature = signature_of([r, s.to_bytes()]);
         assert_eq!(verify_bytes(&key.0, message, &signature).is_ok(), number == 0);
         assert_eq!(passes_with_tables(&key, message, &signature), number == 0);
         let mut carry = 1;
@@ -301,9 +300,7 @@ proptest! {
         message in statement(),
         half in any::<[[u8; 32]; 2]>(),
     ) {
-        let mut signature = Signature([0; SIGNATURE_BYTES]);
-        signature.0[..32].copy_from_slice(&half[0]);
-        signature.0[32..].copy_from_slice(&half[1]);
+        let signature = signature_of(half);
         let public = SigningKey::take(&mut { key }).verifying_key();
         prop_assert_eq!(public.verify(&message, &signature), Err(SignatureError));
         if let Ok(admitted) = VerifyingKey::from_bytes(&key) {

@@ -30,7 +30,7 @@ fn crowd(large: usize, clients: u16) -> (World, Vec<SocketHandle>) {
     let connect = |client: u16| {
         let address = if client.is_multiple_of(2) { NODE.into() } else { NODE_IPV6.into() };
         let handle = world.connect_to((address, 6379), 40_000 + client);
-        let socket = world.sockets.get_mut::<Socket>(handle);
+        let socket = world.socket(handle);
         socket.set_ack_delay(None);
         socket.set_nagle_enabled(false);
         world.echo(handle, 10);
@@ -41,7 +41,7 @@ fn crowd(large: usize, clients: u16) -> (World, Vec<SocketHandle>) {
 }
 
 fn pause(world: &mut World, millis: u64) {
-    (0..5).for_each(|_| world.step());
+    world.steps(5);
     world.now += Duration::from_millis(millis);
 }
 
@@ -109,7 +109,7 @@ fn a_peer_that_has_filled_the_small_window_does_not_wait_for_a_delayed_acknowled
         world.is_echoing = false;
         let (start, mut unsent, mut received) = (world.now, length, 0);
         while received < length {
-            let socket = world.sockets.get_mut::<Socket>(handles[0]);
+            let socket = world.socket(handles[0]);
             unsent -= socket.send_slice(&vec![7; unsent]).unwrap();
             world.step();
             world.stack.receive(world.accepted[0], |bytes| {
@@ -139,7 +139,7 @@ fn streams_stay_intact_while_buffers_change_hands_over_a_bad_wire() {
         // Keep-alive probes and the end of the stream are translated, too.
         (0..400).for_each(|_| pause(&mut world, 1_000));
         assert_eq!(world.closed, 0);
-        handles.iter().for_each(|handle| world.sockets.get_mut::<Socket>(*handle).close());
+        handles.iter().for_each(|handle| world.socket(*handle).close());
         (0..5).for_each(|_| pause(&mut world, 1_000));
         assert_eq!(world.stack.usage(), Capacity::default());
     }
@@ -153,7 +153,7 @@ fn a_peer_that_missed_the_smaller_window_loses_nothing() {
     world.silent = 40_000..40_001;
     world.echo(handles[2], 5_000);
     world.silent = 0..0;
-    let socket = world.sockets.get_mut::<Socket>(handles[0]);
+    let socket = world.socket(handles[0]);
     socket.send_slice(&[7; 1_000]).unwrap();
     socket.close();
     (0..50).for_each(|_| pause(&mut world, 100));
@@ -175,7 +175,7 @@ fn a_dismissed_client_gets_its_data_and_cannot_keep_the_connection() {
 #[test]
 fn a_connection_that_both_sides_have_closed_has_no_news() {
     let (mut world, handles) = crowd(0, 1);
-    world.sockets.get_mut::<Socket>(handles[0]).close();
+    world.socket(handles[0]).close();
     world.carry();
     world.stack.poll(world.now);
     assert_eq!(world.stack.with_news().count(), 1);

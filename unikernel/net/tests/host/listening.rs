@@ -29,15 +29,11 @@ fn who_falls_silent_before_he_is_connected_was_no_client() {
     let mut world = World::new(64);
     world.connect(50_000);
     fall_silent(&mut world);
-    for _ in 0..400 {
-        world.now += Duration::from_millis(100);
-        world.step();
-    }
+    world.pass_seconds(40);
     assert_eq!((world.accepted.len(), world.closed, world.stack.counters().accepted), (0, 0, 0));
     assert_eq!(world.stack.poll_timeout(world.now), None, "nobody waits for it any more");
     world.loss = 0;
-    let handle = world.connect(50_001);
-    world.echo(handle, 1_000);
+    world.connect_and_echo(50_001, 1_000);
     assert_eq!(world.stack.counters().accepted, 1);
 }
 
@@ -46,9 +42,9 @@ fn many_clients_may_connect_at_once() {
     let mut world = World::new(512);
     let handles: Vec<_> = (0..100).map(|i| world.connect(40_000 + i)).collect();
     // The client's machine resolves the address first. After that, nobody waits for a retransmission.
-    (0..500).for_each(|_| world.step());
+    world.steps(500);
     assert_eq!(world.accepted.len(), handles.len());
-    (0..500).for_each(|_| world.step());
+    world.steps(500);
     assert!(world.stack.is_at_rest(world.now), "idle connections need no work");
     assert!(world.stack.poll_timeout(world.now).is_some(), "until they are checked");
 }
@@ -57,23 +53,21 @@ fn many_clients_may_connect_at_once() {
 fn silent_clients(world: &mut World, count: u16) {
     world.silent = 30_000..30_000 + count;
     let handles: Vec<_> = world.silent.clone().map(|port| world.connect(port)).collect();
-    (0..20).for_each(|_| world.step());
+    world.steps(20);
     handles.into_iter().for_each(|handle| drop(world.sockets.remove(handle)));
 }
 
 #[test]
 fn clients_that_complete_no_handshake_make_room_for_others() {
     let mut world = World::new(512);
-    let handle = world.connect(50_000);
-    world.echo(handle, 100);
+    world.connect_and_echo(50_000, 100);
     silent_clients(&mut world, 2 * Capacity::INITIAL.connections as u16);
     let refused = world.connect(50_001);
-    (0..20).for_each(|_| world.step());
+    world.steps(20);
     assert_eq!(world.sockets.get::<Socket>(refused).state(), State::Closed);
     world.now += Duration::from_secs(1);
     for client in 0..10 {
-        let handle = world.connect(50_002 + client);
-        world.echo(handle, 100);
+        world.connect_and_echo(50_002 + client, 100);
     }
     assert_eq!(world.accepted.len(), 11);
 }

@@ -87,6 +87,7 @@ struct World {
     unsent: Option<BTreeMap<ConnectionId, Vec<u8>>>,
 }
 
+const NODE_MAC: [u8; 6] = [2, 0x77, 1, 0, 0, 1];
 const NODE: Ipv4Address = Ipv4Address::new(10, 0, 2, 15);
 /// Link-local addresses, which are derived from the MAC addresses.
 const NODE_IPV6: Ipv6Address = Ipv6Address::new(0xfe80, 0, 0, 0, 0x77, 0x1ff, 0xfe00, 1);
@@ -100,7 +101,7 @@ impl World {
     fn new(buffers: usize) -> World {
         let pool = Pool::on_heap(buffers, PAGE_BYTES);
         let config = Config {
-            mac: EthernetAddress([2, 0x77, 1, 0, 0, 1]),
+            mac: EthernetAddress(NODE_MAC),
             address: NODE,
             prefix: 24,
             gateway: None,
@@ -201,7 +202,29 @@ impl World {
         }
     }
 
-    fn echo(&mut self, handle: SocketHandle, length: usize) -> Vec<u8> {
+    fn steps(&mut self, count: usize) {
+        (0..count).for_each(|_| self.step());
+    }
+
+    /// Lets time pass, with ten steps per second.
+    fn pass_seconds(&mut self, seconds: u64) {
+        for _ in 0..10 * seconds {
+            self.now += Duration::from_millis(100);
+            self.step();
+        }
+    }
+
+    fn socket(&mut self, handle: SocketHandle) -> &mut Socket<'static> {
+        self.sockets.get_mut(handle)
+    }
+
+    fn connect_and_echo(&mut self, local: u16, length: usize) -> SocketHandle {
+        let handle = self.connect(local);
+        self.echo(handle, length);
+        handle
+    }
+
+    fn echo(&mut self, handle: SocketHandle, length: usize) {
         let sent: Vec<u8> = (0..length).map(|i| (i * 7 % 251) as u8).collect();
         let mut received = Vec::new();
         let mut at = 0;
@@ -226,7 +249,6 @@ impl World {
             self.step();
         }
         assert_eq!(received, sent);
-        received
     }
 }
 
@@ -235,12 +257,9 @@ fn a_client_is_served_over_a_bad_wire() {
     for loss in [0, 20] {
         let mut world = World::new(64);
         world.loss = loss;
-        let handle = world.connect(50_000);
-        world.echo(handle, 1 << 20);
-        world.sockets.get_mut::<Socket>(handle).close();
-        for _ in 0..100_000 {
-            world.step();
-        }
+        let handle = world.connect_and_echo(50_000, 1 << 20);
+        world.socket(handle).close();
+        world.steps(100_000);
         assert_eq!((world.accepted.len(), world.closed), (1, 1));
         assert_eq!(world.pool.free(), 64, "no buffer is lost");
     }
@@ -249,11 +268,10 @@ fn a_client_is_served_over_a_bad_wire() {
 #[test]
 fn a_flush_takes_nothing_that_would_go_unseen() {
     let mut world = World::new(64);
-    let handle = world.connect(50_000);
-    world.echo(handle, 1000);
-    (0..100).for_each(|_| world.step());
+    let handle = world.connect_and_echo(50_000, 1000);
+    world.steps(100);
     assert!(world.stack.is_at_rest(world.now));
-    world.sockets.get_mut::<Socket>(handle).send_slice(b"news").unwrap();
+    world.socket(handle).send_slice(b"news").unwrap();
     world.carry();
     let (connection, now) = (world.accepted[0], world.now);
     world.stack.flush(now);
@@ -274,9 +292,7 @@ fn connections_are_bounded_and_come_back() {
     let mut world = World::new(512);
     let most = Capacity::INITIAL.connections;
     let handles: Vec<_> = (0..200).map(|i| world.connect(40_000 + i)).collect();
-    for _ in 0..30_000 {
-        world.step();
-    }
+    world.steps(30_000);
     let open = |world: &World, handle: &SocketHandle| {
         world.sockets.get::<Socket>(*handle).state() == State::Established
     };
@@ -284,27 +300,20 @@ fn connections_are_bounded_and_come_back() {
     assert_eq!(served, most);
     assert_eq!(world.stack.connections().count(), served);
     for handle in &handles {
-        world.sockets.get_mut::<Socket>(*handle).abort();
+        world.socket(*handle).abort();
     }
-    for _ in 0..1000 {
-        world.step();
-    }
+    world.steps(1000);
     assert_eq!(world.stack.connections().count(), 0);
-    let again = world.connect(60_000);
-    world.echo(again, 1000);
+    world.connect_and_echo(60_000, 1000);
 }
 
 #[test]
 fn an_empty_pool_is_survived() {
     let mut world = World::new(8);
     let handle = world.connect(50_000);
-    for _ in 0..100 {
-        world.step();
-    }
+    world.steps(100);
     let held: Vec<_> = std::iter::from_fn(|| world.pool.allocate()).collect();
-    for _ in 0..1000 {
-        world.step();
-    }
+    world.steps(1000);
     drop(held);
     world.echo(handle, 100_000);
 }
@@ -336,30 +345,27 @@ fn link_local([a, b, c, d, e, f]: [u8; 6]) -> Ipv6Address {
     Ipv6Address::new(0xfe80, 0, 0, 0, pair(a ^ 2, b), pair(c, 0xff), pair(0xfe, d), pair(e, f))
 }
 
+/// A message to the node from the link-local address of a station.
+fn icmpv6_frame(from: [u8; 6], hop_limit: u8, message: Icmpv6Repr<'_>) -> Vec<u8> {
+    let (src_addr, dst_addr, payload_len) = (link_local(from), NODE_IPV6, message.buffer_len());
+    let ip =
+        Ipv6Repr { src_addr, dst_addr, next_header: IpProtocol::Icmpv6, payload_len, hop_limit };
+    let mut frame = [&NODE_MAC[..], &from, &[0x86, 0xdd]].concat();
+    frame.resize(14 + 40 + payload_len, 0);
+    ip.emit(&mut Ipv6Packet::new_unchecked(&mut frame[14..]));
+    let mut packet = Icmpv6Packet::new_unchecked(&mut frame[54..]);
+    message.emit(&src_addr, &dst_addr, &mut packet, &ChecksumCapabilities::default());
+    frame
+}
+
 /// A ping request from a station with this MAC address.
 fn echo_request(from: [u8; 6], is_ipv6: bool) -> Vec<u8> {
-    let mut frame = vec![0; 14];
-    frame[..6].copy_from_slice(&[2, 0x77, 1, 0, 0, 1]);
-    frame[6..12].copy_from_slice(&from);
-    let checksums = ChecksumCapabilities::default();
     if is_ipv6 {
-        let (source, node) = (link_local(from), NODE_IPV6);
-        frame[12..14].copy_from_slice(&[0x86, 0xdd]);
         let echo = Icmpv6Repr::EchoRequest { ident: 1, seq_no: 2, data: b"here?" };
-        let ip = Ipv6Repr {
-            src_addr: source,
-            dst_addr: node,
-            next_header: IpProtocol::Icmpv6,
-            payload_len: echo.buffer_len(),
-            hop_limit: 64,
-        };
-        frame.resize(14 + 40 + echo.buffer_len(), 0);
-        ip.emit(&mut Ipv6Packet::new_unchecked(&mut frame[14..]));
-        let mut packet = Icmpv6Packet::new_unchecked(&mut frame[54..]);
-        echo.emit(&source, &node, &mut packet, &checksums);
-        return frame;
+        return icmpv6_frame(from, 64, echo);
     }
-    frame[12..14].copy_from_slice(&[0x08, 0x00]);
+    let mut frame = [&NODE_MAC[..], &from, &[0x08, 0x00]].concat();
+    let checksums = ChecksumCapabilities::default();
     let echo = Icmpv4Repr::EchoRequest { ident: 1, seq_no: 2, data: b"here?" };
     let ip = Ipv4Repr {
         src_addr: Ipv4Address::new(10, 0, 2, from[5]),
@@ -450,25 +456,12 @@ fn ping_is_answered_in_both_families_and_ipv6_neighbours_are_discovered() {
     assert_eq!(asked[0][..6], [0x33, 0x33, 0xff, 0, 0, 9]);
 
     // The client answers with its address.
-    let (source, node) = (CLIENT_IPV6, NODE_IPV6);
     let advertisement = Icmpv6Repr::Ndisc(NdiscRepr::NeighborAdvert {
         flags: NdiscNeighborFlags::SOLICITED | NdiscNeighborFlags::OVERRIDE,
-        target_addr: source,
+        target_addr: CLIENT_IPV6,
         lladdr: Some(EthernetAddress(client).into()),
     });
-    let ip = Ipv6Repr {
-        src_addr: source,
-        dst_addr: node,
-        next_header: IpProtocol::Icmpv6,
-        payload_len: advertisement.buffer_len(),
-        hop_limit: 255,
-    };
-    let mut frame = echo_request(client, true)[..14].to_vec();
-    frame.resize(14 + 40 + advertisement.buffer_len(), 0);
-    ip.emit(&mut Ipv6Packet::new_unchecked(&mut frame[14..]));
-    let mut packet = Icmpv6Packet::new_unchecked(&mut frame[54..]);
-    advertisement.emit(&source, &node, &mut packet, &ChecksumCapabilities::default());
-    assert!(world.answers(&[frame]).is_empty());
+    assert!(world.answers(&[icmpv6_frame(client, 255, advertisement)]).is_empty());
 
     world.now += Duration::from_secs(2);
     let answers = world.answers(&[echo_request(client, true)]);

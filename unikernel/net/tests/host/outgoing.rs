@@ -35,9 +35,9 @@ fn the_node_connects_to_servers_over_a_bad_wire() {
         assert_eq!(world.stack.remote(connections[2]), Some(server(8081)));
         connections.into_iter().for_each(|connection| world.stack.close(connection));
         for handle in handles {
-            world.sockets.get_mut::<Socket>(handle).close();
+            world.socket(handle).close();
         }
-        (0..100_000).for_each(|_| world.step());
+        world.steps(100_000);
         assert_eq!(world.closed, 3);
         assert_eq!(world.pool.free(), 64, "no buffer is lost");
     }
@@ -47,16 +47,13 @@ fn the_node_connects_to_servers_over_a_bad_wire() {
 fn a_connection_that_is_refused_or_not_answered_is_closed() {
     let mut world = World::new(64);
     world.stack.connect(server(8080)).unwrap();
-    (0..1_000).for_each(|_| world.step());
+    world.steps(1_000);
     assert_eq!((world.connected, world.closed), (0, 1), "nobody listens there");
 
     world.loss = 1_000;
     world.stack.connect(server(8080)).unwrap();
     let mut silent = |seconds: u64| {
-        for _ in 0..10 * seconds {
-            world.now += Duration::from_millis(100);
-            world.step();
-        }
+        world.pass_seconds(seconds);
         world.closed
     };
     assert_eq!([silent(4), silent(2)], [1, 2]);

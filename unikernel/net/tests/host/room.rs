@@ -2,6 +2,19 @@
 
 use super::*;
 
+/// The number of bytes that the client reads within three seconds.
+fn read_all(world: &mut World, handle: SocketHandle) -> usize {
+    let mut read = 0;
+    for _ in 0..30_000 {
+        world.step();
+        let socket = world.socket(handle);
+        if socket.can_recv() {
+            read += socket.recv(|bytes| (bytes.len(), bytes.len())).unwrap();
+        }
+    }
+    read
+}
+
 /// Regression: a node accepted frames until no buffer was free, before it could process any of them; then
 /// each waited for a buffer for its reply.
 #[test]
@@ -21,8 +34,7 @@ fn frames_that_hold_all_buffers_do_not_wait_for_one() {
 #[test]
 fn what_there_is_no_room_for_stays_in_tcp() {
     let mut world = World::new(64);
-    let handle = world.connect(50_000);
-    world.echo(handle, 100_000);
+    let handle = world.connect_and_echo(50_000, 100_000);
     let connection = world.accepted[0];
     assert_eq!(world.stack.send(connection, &[7; 15_000]), 15_000);
     world.stack.set_room(|_| 0);
@@ -36,14 +48,7 @@ fn what_there_is_no_room_for_stays_in_tcp() {
         world.stack.flush(world.now);
         assert_eq!(std::iter::from_fn(|| world.stack.poll_transmit()).count(), frames);
     }
-    let mut read = 0;
-    for _ in 0..30_000 {
-        world.step();
-        let socket = world.sockets.get_mut::<Socket>(handle);
-        if socket.can_recv() {
-            read += socket.recv(|bytes| (bytes.len(), bytes.len())).unwrap();
-        }
-    }
+    let read = read_all(&mut world, handle);
     // The three frames that were removed here are lost, and retransmitted.
     assert_eq!(read, 15_000);
 }
@@ -51,8 +56,7 @@ fn what_there_is_no_room_for_stays_in_tcp() {
 #[test]
 fn a_port_that_may_not_send_keeps_no_other_from_it_and_no_answer() {
     let mut world = World::new(64);
-    let redis = world.connect(50_000);
-    world.echo(redis, 1_000);
+    let redis = world.connect_and_echo(50_000, 1_000);
     assert_eq!(world.stack.send(world.accepted[0], &[7; 15_000]), 15_000);
     world.shaped = Some(6379);
     let http = world.connect_to((NODE.into(), 80), 50_001);
@@ -67,14 +71,7 @@ fn a_port_that_may_not_send_keeps_no_other_from_it_and_no_answer() {
     assert_eq!(world.answers(&[ping]).len(), 1, "ping is answered");
 
     world.shaped = None;
-    let mut read = 0;
-    for _ in 0..30_000 {
-        world.step();
-        let socket = world.sockets.get_mut::<Socket>(redis);
-        if socket.can_recv() {
-            read += socket.recv(|bytes| (bytes.len(), bytes.len())).unwrap();
-        }
-    }
+    let read = read_all(&mut world, redis);
     assert_eq!(read, 15_000);
 }
 
@@ -104,7 +101,7 @@ fn wrong_checksums_are_counted_and_nothing_else_is() {
     for (node, local) in [(NODE.into(), 50_000), (NODE_IPV6.into(), 50_001)] {
         let handle = world.connect_to((node, 6379), local);
         world.echo(handle, 1_000);
-        world.sockets.get_mut::<Socket>(handle).send_slice(b"wrong").unwrap();
+        world.socket(handle).send_slice(b"wrong").unwrap();
         world.client.poll(smol(world.now), &mut world.wire, &mut world.sockets);
         let mut segment = world.wire.to_node.pop_back().expect("it is sent");
         *segment.last_mut().expect("it is not empty") ^= 1;
@@ -131,11 +128,9 @@ fn segments_in_flight(world: &mut World) -> usize {
 #[test]
 fn a_connection_begins_slowly_and_speeds_up_where_nothing_is_lost() {
     let mut world = World::new(64);
-    let handle = world.connect(50_000);
-    world.echo(handle, 100);
+    world.connect_and_echo(50_000, 100);
     assert!(segments_in_flight(&mut world) <= 3, "nobody knows yet what the way carries");
     let mut world = World::new(64);
-    let handle = world.connect(50_000);
-    world.echo(handle, 100_000);
+    world.connect_and_echo(50_000, 100_000);
     assert!(segments_in_flight(&mut world) >= 10);
 }

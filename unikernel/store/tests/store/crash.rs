@@ -2,27 +2,11 @@
 //! order, or not at all.
 
 use crate::disk::{Disk, Machine, SECTORS, record};
+use crate::model::State;
 use base::{Prng, Term};
 use store::{HardState, Record};
 
-/// The expected log after each write.
-#[derive(Clone, Default)]
-struct Model {
-    log: Vec<Record>,
-    hard_state: HardState,
-}
-
-impl Model {
-    fn apply(&mut self, hard_state: Option<HardState>, records: &[Record]) {
-        self.hard_state = hard_state.unwrap_or(self.hard_state);
-        if let Some(first) = records.first() {
-            self.log.truncate(first.index.0 as usize - 1);
-            self.log.extend_from_slice(records);
-        }
-    }
-}
-
-fn random_persist(model: &Model, prng: &mut Prng) -> (Option<HardState>, Vec<Record>) {
+fn random_persist(model: &State, prng: &mut Prng) -> (Option<HardState>, Vec<Record>) {
     let mut term = model.hard_state.term.0;
     let mut hard_state = None;
     if prng.chance(1, 4) {
@@ -46,14 +30,13 @@ fn random_persist(model: &Model, prng: &mut Prng) -> (Option<HardState>, Vec<Rec
 /// Runs a store until it crashes, then restarts it, several times.
 fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
     let mut prng = Prng::new(seed);
-    let mut model = Model::default();
+    let mut model = State::default();
     let (mut torn, mut repaired) = (0, 0);
     // A disk that is formatted already has been started once.
     let starts = u64::from(!disk.durable.is_empty());
     for life in 1..=6 {
         let mut machine = Machine::recover(disk);
-        let recovered = machine.recovered.clone();
-        let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
+        let recovered = machine.expect_recovered(seed);
         torn += recovered.torn;
         repaired += recovered.repaired as u64;
         assert_eq!(recovered.epoch, starts + life, "seed {seed}");
@@ -74,31 +57,30 @@ fn run(seed: u64, mut disk: Disk) -> (u64, u64) {
             machine.step_at_most(prng.below(6), &mut prng);
         }
         let acknowledged = machine.persisted.last().copied().unwrap_or(0) as usize;
-        disk = machine.disk;
-        disk.crash(&mut prng);
+        disk = machine.crash(&mut prng);
         // The disk must match exactly one of the states after the last acknowledged write.
         let mut probe = Machine::recover(disk.clone());
-        let found =
-            probe.recovered.clone().unwrap_or_else(|| panic!("seed {seed}: {:?}", probe.failed));
+        let found = probe.expect_recovered(seed);
         let log = probe.read_all(found.last_index);
         let is_state = states[acknowledged..].iter().any(|state| state.log == log);
         assert!(is_state, "seed {seed} life {life}: no such state");
         let hard = found.hard_state;
         let is_known = states[acknowledged..].iter().any(|state| state.hard_state == hard);
         assert!(is_known, "seed {seed} life {life}: {hard:?}");
-        model = Model { log, hard_state: hard };
+        model = State { log, hard_state: hard, ..State::default() };
     }
     (torn, repaired)
 }
 
+/// Returns the numbers of torn batches and repaired headers in all runs.
+fn run_seeds(seeds: u64, disk: &Disk) -> (u64, u64) {
+    let runs = (0..seeds).map(|seed| run(seed, disk.clone()));
+    runs.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1))
+}
+
 #[test]
 fn crashes_never_lose_what_was_acknowledged() {
-    let (mut torn, mut repaired) = (0, 0);
-    for seed in 0..1000 {
-        let (t, r) = run(seed, Disk::default());
-        torn += t;
-        repaired += r;
-    }
+    let (torn, repaired) = run_seeds(1000, &Disk::default());
     assert!(torn > 100, "torn batches did happen: {torn}");
     assert!(repaired > 10, "headers were repaired: {repaired}");
 }
@@ -108,8 +90,7 @@ fn crashes_never_lose_what_was_acknowledged() {
 fn nor_do_they_on_a_disk_with_large_sectors() {
     for mut disk in [Disk::default(), Disk::of_format_3(SECTORS)] {
         disk.has_large_sectors = true;
-        let runs = (0..150).map(|seed| run(seed, disk.clone()));
-        let (torn, repaired) = runs.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
+        let (torn, repaired) = run_seeds(150, &disk);
         assert!(torn > 10 && repaired > 0, "torn records: {torn}, repaired headers: {repaired}");
     }
 }
@@ -127,12 +108,10 @@ fn a_crash_during_the_format_costs_nothing() {
             let mut machine = Machine::start(disk);
             machine.step_at_most(prng.below(30), &mut prng);
             assert_eq!(machine.failed, None, "seed {seed}");
-            disk = machine.disk;
-            disk.crash(&mut prng);
+            disk = machine.crash(&mut prng);
         }
         let machine = Machine::recover(disk);
-        let recovered = machine.recovered;
-        let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
+        let recovered = machine.expect_recovered(seed);
         if recovered.is_fresh { fresh += 1 } else { started += 1 }
     }
     assert!(fresh > 100 && started > 100, "crashes before and after the end: {fresh}, {started}");
@@ -143,8 +122,7 @@ fn a_crash_during_the_format_costs_nothing() {
 fn a_disk_that_was_used_is_not_formatted_again() {
     let mut machine = Machine::recover(Disk::default());
     let hard_state = HardState { term: Term(1), vote: None };
-    machine.persist(1, Some(hard_state), Vec::new());
-    machine.finish();
+    machine.write(1, Some(hard_state), Vec::new());
     let mut disk = machine.disk;
     disk.durable.remove(&0);
     disk.durable.remove(&24);

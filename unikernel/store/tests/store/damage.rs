@@ -3,7 +3,7 @@
 use crate::disk::{
     Disk, HARD_STATES, HEADERS_START, Machine, SECTORS, SMALL, config, meta, record,
 };
-use base::{ClusterId, Duration, LogIndex, NodeId, Prng, Term};
+use base::{ClusterId, LogIndex, NodeId, Prng, Term};
 use block::BlockError;
 use store::anatomy::Anatomy;
 use store::{Config, Failure, HardState, PersistError, Record, RepairError, Where};
@@ -14,13 +14,9 @@ pub fn written() -> (Disk, Vec<Record>) {
     let records: Vec<Record> = (1..=40).map(|index| record(index, 1 + index / 20, 700)).collect();
     let hard_state = HardState { term: Term(3), vote: NodeId::new(2) };
     for (ticket, batch) in (1..).zip(records.chunks(8)) {
-        machine.persist(ticket, Some(hard_state), batch.to_vec());
-        machine.finish();
+        machine.write(ticket, Some(hard_state), batch.to_vec());
     }
-    // After being idle for a while, the marker is updated.
-    machine.now += Duration::from_secs(1);
-    machine.store.handle_timeout(machine.now);
-    machine.finish();
+    machine.idle();
     (machine.disk, records)
 }
 
@@ -57,7 +53,7 @@ impl Fates {
         }
         let repaired = machine.repair(records) + machine.repaired.len();
         let mut machine = Machine::recover_with(machine.disk, config.clone());
-        let recovered = machine.recovered.clone().unwrap_or_else(|| panic!("{what}"));
+        let recovered = machine.expect_recovered(what);
         assert_eq!(machine.read_all(recovered.last_index), records, "{what}");
         machine.scrub();
         assert_eq!((machine.damaged.len(), machine.repaired.len()), (0, 0), "{what}");
@@ -98,8 +94,7 @@ fn one_flipped_bit_after_laps_is_survived_or_repaired_and_never_dropped() {
     for first in (1..=4000).step_by(40) {
         let batch: Vec<Record> =
             (first..first + 40).map(|index| record(index, 1, 20 + index as usize % 500)).collect();
-        machine.persist(first, None, batch.clone());
-        machine.finish();
+        machine.write(first, None, batch.clone());
         log.extend(batch);
         let front = (first + 40).saturating_sub(300).max(1);
         machine.compact(front, 1);
@@ -144,9 +139,7 @@ fn a_repair_may_be_interrupted() {
         machine.store.repair(victim.clone()).unwrap();
         machine.drain();
         machine.step_at_most(prng.below(6), &mut prng);
-        let mut disk = std::mem::take(&mut machine.disk);
-        disk.crash(&mut prng);
-        let mut machine = Machine::recover(disk);
+        let mut machine = Machine::recover(machine.crash(&mut prng));
         machine.scrub();
         let damaged: Vec<LogIndex> = machine.damaged.iter().map(|damage| damage.index).collect();
         assert!(damaged.iter().all(|index| *index == victim.index), "{seed}: {damaged:?}");
@@ -203,8 +196,7 @@ fn a_lost_hard_state_is_not_guessed() {
 fn an_older_hard_state_is_not_taken_for_the_newest() {
     let mut machine = Machine::recover(Disk::default());
     for ticket in 1..=4 {
-        machine.persist(ticket, None, vec![record(ticket, 1, 100)]);
-        machine.finish();
+        machine.write(ticket, None, vec![record(ticket, 1, 100)]);
     }
     for location in HARD_STATES {
         assert!(location[0].abs_diff(location[1]) >= 8, "copies are not in one block of 4 KiB");
@@ -220,8 +212,7 @@ fn an_older_hard_state_is_not_taken_for_the_newest() {
     let [even, odd] = HARD_STATES;
     let old = machine.disk.clone();
     for ticket in 5..=6 {
-        machine.persist(ticket, None, vec![record(ticket, 1, 100)]);
-        machine.finish();
+        machine.write(ticket, None, vec![record(ticket, 1, 100)]);
     }
     let mut disk = machine.disk;
     for sector in even.into_iter().chain(odd) {
@@ -235,11 +226,7 @@ fn an_older_hard_state_is_not_taken_for_the_newest() {
 #[test]
 fn the_anatomy_of_a_disk_is_what_the_store_has_made_of_it() {
     let (disk, records) = written();
-    let anatomy = Anatomy::new(SECTORS).unwrap();
-    let look = |disk: &Disk| {
-        anatomy.look(&|sector| disk.durable.get(&sector).copied().unwrap_or([0; 512])).unwrap()
-    };
-    let image = look(&disk);
+    let image = disk.inspect(SECTORS);
     assert_eq!((image.superblocks, image.marks, image.is_chain_broken), (2, 2, false));
     assert_eq!(image.records.len(), records.len());
     for (position, (found, record)) in image.records.iter().zip(&records).enumerate() {
@@ -249,16 +236,16 @@ fn the_anatomy_of_a_disk_is_what_the_store_has_made_of_it() {
         for (location, spoilt) in [(found.slot, 0), (found.copy, 1), (first, 2), (last, 2)] {
             let mut disk = disk.clone();
             disk.flip(location.sector, location.offset * 8);
-            let found = &look(&disk).records[position];
+            let found = &disk.inspect(SECTORS).records[position];
             let intact = [found.is_slot_intact, found.is_copy_intact, found.is_payload_intact];
             assert_eq!(intact, [0, 1, 2].map(|part| part != spoilt), "{location:?}");
         }
         let mut disk = disk.clone();
         disk.flip(found.slot.sector, found.slot.offset * 8);
         disk.flip(found.copy.sector, found.copy.offset * 8);
-        assert!(look(&disk).is_chain_broken);
+        assert!(disk.inspect(SECTORS).is_chain_broken);
     }
-    assert!(anatomy.look(&|_| [0; 512]).is_none());
+    assert!(Anatomy::new(SECTORS).unwrap().look(&|_| [0; 512]).is_none());
 }
 
 #[test]
@@ -308,8 +295,7 @@ fn newest_hard_state(disk: &Disk) -> [u64; 2] {
 fn a_damaged_batch_before_another_is_not_taken_for_a_torn_one() {
     let mut machine = Machine::recover(Disk::default());
     for (ticket, first) in [(1, 1), (2, 11), (3, 21)] {
-        machine.persist(ticket, None, (first..first + 10).map(|i| record(i, 1, 100)).collect());
-        machine.finish();
+        machine.write(ticket, None, (first..first + 10).map(|i| record(i, 1, 100)).collect());
     }
     let mut disk = machine.disk;
     for sector in newest_hard_state(&disk) {
@@ -328,21 +314,13 @@ fn a_crash_while_formatting_is_not_the_end() {
     for seed in 0..200 {
         let mut prng = Prng::new(seed);
         let mut machine = Machine::start(Disk::default());
-        for _ in 0..seed % 20 {
-            if machine.is_busy() {
-                machine.step(&mut prng);
-            }
-        }
+        machine.step_at_most(seed % 20, &mut prng);
         let is_ready = machine.recovered.is_some();
-        let mut disk = machine.disk;
-        disk.crash(&mut prng);
-        let mut machine = Machine::recover(disk);
-        let recovered = machine.recovered.clone();
-        let recovered = recovered.unwrap_or_else(|| panic!("seed {seed}: {:?}", machine.failed));
+        let mut machine = Machine::recover(machine.crash(&mut prng));
+        let recovered = machine.expect_recovered(seed);
         assert!(!is_ready || recovered.epoch == 2, "seed {seed}");
         assert_eq!(recovered.is_fresh, recovered.epoch == 1, "seed {seed}");
-        machine.persist(1, None, vec![record(1, 1, 50)]);
-        machine.finish();
+        machine.write(1, None, vec![record(1, 1, 50)]);
         assert_eq!(read_back(machine.disk).unwrap().0, [record(1, 1, 50)], "seed {seed}");
     }
 }
@@ -381,8 +359,7 @@ fn many_persists_share_a_flush() {
 fn an_error_of_the_disk_is_final() {
     let mut machine = Machine::recover(Disk::default());
     machine.disk.fail_next = Some(BlockError::Device);
-    machine.persist(1, None, vec![record(1, 1, 50)]);
-    machine.finish();
+    machine.write(1, None, vec![record(1, 1, 50)]);
     assert_eq!(machine.failed, Some(Failure::Io(BlockError::Device)));
     assert_eq!(machine.store.persist(2, None, vec![]), Err(PersistError::NotReady));
     assert!(machine.persisted.is_empty());
@@ -406,8 +383,7 @@ fn a_full_disk_refuses_and_keeps_what_it_has_with_room_for_no_ops() {
     let (_, bytes) = machine.store.room();
     assert!(bytes < 4096, "{bytes}");
     let no_op = record(next, 2, 0);
-    machine.persist(next, None, vec![no_op.clone()]);
-    machine.finish();
+    machine.write(next, None, vec![no_op.clone()]);
     let disk = machine.disk;
     let mut machine = Machine::recover_with(disk, config(SMALL));
     assert_eq!(machine.recovered.clone().unwrap().last_index, LogIndex(next));

@@ -2,12 +2,14 @@
 //! survive.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use base::checksum::crc32c;
-use base::{ClusterId, Instant, LogIndex, NodeId, Prng, Term};
+use base::{ClusterId, Duration, Instant, LogIndex, NodeId, Prng, Term};
 use block::{BlockCompletion, BlockError, BlockRequest, LargeSectors, Operation, SECTOR_BYTES};
 use bytes::Bytes;
 use pool::{PAGE_BYTES, Pool};
+use store::anatomy::{Anatomy, DiskImage};
 use store::{Config, Damage, Failure, HardState, Output, Record, Recovered, SnapshotMeta, Store};
 
 type Sector = [u8; SECTOR_BYTES];
@@ -52,10 +54,23 @@ impl Disk {
         Disk { durable, ..Disk::default() }
     }
 
+    fn durable_sector(&self, sector: u64) -> Sector {
+        self.durable.get(&sector).copied().unwrap_or([0; SECTOR_BYTES])
+    }
+
+    /// The sectors that hold the partition table.
+    pub fn front(&self) -> Vec<u8> {
+        (0..store::Table::FRONT_SECTORS).flat_map(|sector| self.durable_sector(sector)).collect()
+    }
+
+    /// Inspects a disk of this size offline.
+    pub fn inspect(&self, sectors: u64) -> DiskImage {
+        Anatomy::new(sectors).unwrap().look(&|sector| self.durable_sector(sector)).unwrap()
+    }
+
     fn read(&self, sector: u64) -> Sector {
         let latest = self.volatile.iter().rev().find(|(_, at, _)| *at == sector);
-        let durable = || self.durable.get(&sector).copied().unwrap_or([0; SECTOR_BYTES]);
-        latest.map_or_else(durable, |(_, _, bytes)| *bytes)
+        latest.map_or_else(|| self.durable_sector(sector), |(_, _, bytes)| *bytes)
     }
 
     /// Reads a sector, or possibly another one.
@@ -98,7 +113,7 @@ impl Disk {
     pub fn crash(&mut self, prng: &mut Prng) {
         self.completed.clear();
         for (_, sector, bytes) in std::mem::take(&mut self.volatile) {
-            let old = self.durable.get(&sector).copied().unwrap_or([0; SECTOR_BYTES]);
+            let old = self.durable_sector(sector);
             let mut new = bytes;
             match prng.below(3) {
                 0 => continue,
@@ -191,6 +206,24 @@ impl Machine {
         let mut machine = Machine::start_with(disk, config);
         machine.finish();
         machine
+    }
+
+    /// Recovers, which must succeed.
+    pub fn open(disk: Disk, config: Config) -> Machine {
+        let machine = Machine::recover_with(disk, config);
+        assert_eq!(machine.failed, None);
+        machine
+    }
+
+    /// What the recovery found. If it failed, the panic names the `case`.
+    pub fn expect_recovered(&self, case: impl Display) -> Recovered {
+        self.recovered.clone().unwrap_or_else(|| panic!("{case}: {:?}", self.failed))
+    }
+
+    /// Cuts the power.
+    pub fn crash(mut self, prng: &mut Prng) -> Disk {
+        self.disk.crash(prng);
+        self.disk
     }
 
     pub fn start_with(disk: Disk, config: Config) -> Machine {
@@ -342,6 +375,19 @@ impl Machine {
         self.drain();
     }
 
+    /// Persists, and completes all requests.
+    pub fn write(&mut self, ticket: u64, hard_state: Option<HardState>, records: Vec<Record>) {
+        self.persist(ticket, hard_state, records);
+        self.finish();
+    }
+
+    /// Lets a second pass, after which the marker is updated.
+    pub fn idle(&mut self) {
+        self.now += Duration::from_secs(1);
+        self.store.handle_timeout(self.now);
+        self.finish();
+    }
+
     /// Compacts the log to `first`; `term` is that of the record before it, which a snapshot covers.
     pub fn compact(&mut self, first: u64, term: u64) {
         if first > self.store.status().snapshot_index.0 + 1 {
@@ -361,6 +407,14 @@ impl Machine {
         self.store.finish_snapshot().unwrap();
         self.finish();
         assert_eq!(self.durable_snapshots.last(), Some(meta));
+    }
+
+    /// Hands a complete snapshot to the store, but completes no request.
+    pub fn submit_snapshot(&mut self, meta: &SnapshotMeta, data: &[u8]) {
+        self.store.begin_snapshot(meta.clone()).unwrap();
+        self.store.append_snapshot(data).unwrap();
+        self.store.finish_snapshot().unwrap();
+        self.drain();
     }
 
     /// Reads the complete snapshot, or returns the position of damage.

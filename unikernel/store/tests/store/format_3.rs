@@ -1,7 +1,7 @@
 //! Disks of format 3 are read and written exactly as by the release that created them.
 
 use base::checksum::Crc32c;
-use base::{Duration, LogIndex, Prng, Term};
+use base::{LogIndex, Prng, Term};
 use store::{HardState, Record};
 
 use crate::disk::{Disk, Machine, config, meta, record, snapshot_data};
@@ -11,12 +11,6 @@ const SECTORS: u64 = 2048;
 /// Digest of the disk that the first release (commit 7b64c7b) leaves after [`work`], starting with an empty
 /// one: this test was run with its store.
 const DIGEST: u32 = 3_171_844_319;
-
-fn restart(machine: Machine) -> Machine {
-    let machine = Machine::recover_with(machine.disk, config(SECTORS));
-    assert_eq!(machine.failed, None);
-    machine
-}
 
 /// Uses all features: several laps, truncation, compaction, snapshots of its own and of others, and restarts.
 fn work(mut machine: Machine) -> Machine {
@@ -29,8 +23,7 @@ fn work(mut machine: Machine) -> Machine {
             .map(|index| record(index, round, prng.below(400) as usize))
             .collect();
         next += 60;
-        machine.persist(round, Some(hard_state), records);
-        machine.finish();
+        machine.write(round, Some(hard_state), records);
         if round % 5 == 0 {
             let length = 1 + prng.below(120_000) as usize;
             machine.write_snapshot(&meta(next - 20, round), &snapshot_data(round, length));
@@ -38,7 +31,7 @@ fn work(mut machine: Machine) -> Machine {
             machine.finish();
         }
         if round % 11 == 0 {
-            machine = restart(machine);
+            machine = Machine::open(machine.disk, config(SECTORS));
         }
         if round % 23 == 0 {
             next += 1_000;
@@ -47,9 +40,7 @@ fn work(mut machine: Machine) -> Machine {
             machine.finish();
         }
     }
-    machine.now += Duration::from_secs(1);
-    machine.store.handle_timeout(machine.now);
-    machine.finish();
+    machine.idle();
     machine
 }
 

@@ -20,9 +20,7 @@ fn config_of(sectors: u64) -> Config {
 }
 
 fn start(disk: Disk, sectors: u64) -> Machine {
-    let machine = Machine::recover_with(disk, config_of(sectors));
-    assert_eq!(machine.failed, None);
-    machine
+    Machine::open(disk, config_of(sectors))
 }
 
 fn records(from: u64, to: u64) -> Vec<Record> {
@@ -33,21 +31,26 @@ fn records(from: u64, to: u64) -> Vec<Record> {
 fn with_everything(disk: Disk) -> Disk {
     let mut machine = start(disk, DISK);
     let hard_state = HardState { term: Term(2), vote: None };
-    machine.persist(1, Some(hard_state), records(1, 150));
-    machine.finish();
+    machine.write(1, Some(hard_state), records(1, 150));
     machine.write_snapshot(&meta(60, 2), &snapshot_data(60, 100_000));
     machine.write_snapshot(&meta(100, 2), &snapshot_data(100, 70_000));
     machine.compact(61, 2);
-    machine.persist(2, None, Vec::new());
-    machine.finish();
+    machine.write(2, None, Vec::new());
     machine.disk.durable.extend((LOG..DISK).map(|sector| (sector, [sector as u8; 512])));
+    machine.disk
+}
+
+/// The same, written in format 3 and then converted.
+fn converted() -> Disk {
+    let mut machine = start(with_everything(Disk::of_format_3(LOG)), DISK);
+    machine.store.convert();
+    machine.finish();
     machine.disk
 }
 
 /// Checks everything that [`with_everything`] has written, and more records up to `last`.
 fn check(machine: &mut Machine, last: u64, what: &str) {
-    let recovered =
-        machine.recovered.clone().unwrap_or_else(|| panic!("{what}: {:?}", machine.failed));
+    let recovered = machine.expect_recovered(what);
     assert_eq!(recovered.hard_state.term, Term(2), "{what}");
     let (first, front_term) = (recovered.first_index, recovered.front_term);
     assert_eq!((first, front_term), (LogIndex(61), Term(2)), "{what}");
@@ -65,9 +68,7 @@ fn check_older(machine: &mut Machine) {
 }
 
 fn table(disk: &Disk) -> Table {
-    let sector = |at| disk.durable.get(&at).copied().unwrap_or([0; 512]);
-    let front: Vec<u8> = (0..Table::FRONT_SECTORS).flat_map(sector).collect();
-    Table::find(&front).unwrap()
+    Table::find(&disk.front()).unwrap()
 }
 
 /// Fails the power after every possible number of requests.
@@ -81,8 +82,7 @@ fn interrupt_everywhere(begin: impl Fn() -> Machine, mut then: impl FnMut(Disk, 
                 }
                 machine.step(&mut prng);
             }
-            let mut disk = machine.disk;
-            disk.crash(&mut prng);
+            let disk = machine.crash(&mut prng);
             then(disk, &format!("after {steps} requests, seed {seed}"));
         }
     }
@@ -120,26 +120,21 @@ fn a_conversion_that_is_interrupted_leaves_one_of_the_two_formats() {
 
 #[test]
 fn a_converted_disk_names_all_partitions_and_is_refused_by_format_3() {
-    let mut machine = start(with_everything(Disk::of_format_3(LOG)), DISK);
-    machine.store.convert();
-    machine.finish();
-    let table = table(&machine.disk);
+    let disk = converted();
+    let table = table(&disk);
     let log = Partition { kind: Kind::LOG, first: 0, sectors: LOG };
     assert_eq!(table.partitions, [&[log], &LEDGER[..]].concat());
     assert_eq!((table.format, table.disk_sectors), (4, DISK));
     // Magic and version are where the first release expects them, in both copies.
     for sector in [0, 24] {
-        assert_eq!(machine.disk.durable[&sector][..12], *b"COTERIE\0\x04\0\0\0");
+        assert_eq!(disk.durable[&sector][..12], *b"COTERIE\0\x04\0\0\0");
     }
 }
 
 #[test]
 fn a_disk_that_has_grown_is_used_whenever_the_move_is_interrupted() {
     let new = with_everything(Disk::default());
-    let mut converted = start(with_everything(Disk::of_format_3(LOG)), DISK);
-    converted.store.convert();
-    converted.finish();
-    for before in [new, converted.disk] {
+    for before in [new, converted()] {
         let old_max = start(before.clone(), DISK).store.status().snapshot_max_bytes;
         let (mut old, mut moved) = (0, 0);
         let begin_with = |disk| Machine::start_with(disk, config_of(GROWN));
@@ -154,14 +149,12 @@ fn a_disk_that_has_grown_is_used_whenever_the_move_is_interrupted() {
             // The next start is interrupted, too.
             let (mut machine, mut prng) = (begin_with(disk), Prng::new(old + moved));
             machine.step_at_most(prng.below(80), &mut prng);
-            let mut disk = machine.disk;
-            disk.crash(&mut prng);
+            let disk = machine.crash(&mut prng);
             let is_moved = table(&disk).disk_sectors == GROWN;
             let mut machine = start(disk, GROWN);
             assert_eq!(machine.recovered.as_ref().unwrap().has_moved, !is_moved, "{what}");
             check(&mut machine, 150, what);
-            machine.persist(9, None, records(151, 160));
-            machine.finish();
+            machine.write(9, None, records(151, 160));
             let mut machine = start(machine.disk, GROWN);
             check(&mut machine, 160, what);
             check_older(&mut machine);
@@ -183,8 +176,7 @@ fn what_lies_behind_the_hard_states_is_left_alone() {
         let mut machine = start(disk, DISK);
         check(&mut machine, 150, "as it was");
         machine.store.convert();
-        machine.persist(9, None, records(151, 160));
-        machine.finish();
+        machine.write(9, None, records(151, 160));
         assert!(reserved().all(|sector| machine.disk.durable[&sector] == [0xaa; 512]));
         check(&mut start(machine.disk, DISK), 160, "after a restart");
     }
@@ -237,9 +229,7 @@ fn a_disk_that_has_grown_by_less_stays_and_one_that_has_shrunk_is_refused() {
 #[test]
 fn a_damaged_disk_does_not_move_before_it_is_repaired() {
     let mut disk = with_everything(Disk::default());
-    let image = store::anatomy::Anatomy::new(DISK).unwrap();
-    let image = image.look(&|at| disk.durable.get(&at).copied().unwrap_or([0; 512])).unwrap();
-    let (location, _) = image.records[70].payload.unwrap();
+    let (location, _) = disk.inspect(DISK).records[70].payload.unwrap();
     disk.flip(location.sector, location.offset * 8);
     let mut machine = start(disk, GROWN);
     assert!(!machine.recovered.as_ref().unwrap().has_moved);

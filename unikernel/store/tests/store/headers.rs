@@ -1,18 +1,12 @@
 //! Lost headers, during recovery and operation, and reads that return the wrong sector.
 
-use base::{Duration, LogIndex, Term};
-use store::anatomy::{Anatomy, DiskImage, FRONT_SECTORS};
+use base::{LogIndex, Term};
 use store::{Config, Failure, SnapshotError, Table, Where};
 
 use crate::damage::{read_back, written};
 use crate::disk::{
     Disk, HEADERS_START, Machine, SECTORS, SMALL, config, meta, record, snapshot_data,
 };
-
-fn look(disk: &Disk) -> DiskImage {
-    let anatomy = Anatomy::new(SECTORS).unwrap();
-    anatomy.look(&|sector| disk.durable.get(&sector).copied().unwrap_or([0; 512])).unwrap()
-}
 
 /// The sector and the bit offset of the header with this index.
 fn slot(index: u64) -> (u64, usize) {
@@ -24,8 +18,13 @@ fn corrupt_slot(disk: &mut Disk, index: u64) {
     disk.flip(sector, bit + 100);
 }
 
+fn are_slots_intact(disk: &Disk) -> bool {
+    disk.inspect(SECTORS).records.iter().all(|record| record.is_slot_intact)
+}
+
 fn lose_header(disk: &mut Disk, index: u64) {
-    let copy = look(disk).records.iter().find(|r| r.index == LogIndex(index)).unwrap().copy;
+    let copy =
+        disk.inspect(SECTORS).records.iter().find(|r| r.index == LogIndex(index)).unwrap().copy;
     disk.flip(copy.sector, copy.offset * 8 + 100);
     corrupt_slot(disk, index);
 }
@@ -41,7 +40,7 @@ fn a_header_that_rots_while_the_store_works_is_read_from_its_copy_and_written_ag
         assert_eq!(machine.read_all(LogIndex(40)), records, "{corrupt:?}");
         machine.scrub();
         assert!(machine.failed.is_none() && machine.damaged.is_empty(), "{corrupt:?}");
-        assert!(look(&machine.disk).records.iter().all(|r| r.is_slot_intact), "{corrupt:?}");
+        assert!(are_slots_intact(&machine.disk), "{corrupt:?}");
         assert!(machine.store.status().repaired > 0);
         assert_eq!(read_back(machine.disk).unwrap().0, records, "{corrupt:?}");
     }
@@ -53,18 +52,15 @@ fn the_last_sector_of_headers_is_left_to_the_next_batch() {
     let (disk, mut records) = written();
     let mut machine = Machine::recover(disk);
     records.extend((41..=43).map(|index| record(index, 3, 50)));
-    machine.persist(1, None, records[40..].to_vec());
-    machine.finish();
+    machine.write(1, None, records[40..].to_vec());
     let mut machine = Machine::recover(machine.disk);
     corrupt_slot(&mut machine.disk, 42);
     assert_eq!(machine.read_all(LogIndex(43)), records);
-    assert!(!look(&machine.disk).records[41].is_slot_intact);
+    assert!(!machine.disk.inspect(SECTORS).records[41].is_slot_intact);
     records.push(record(44, 3, 50));
-    machine.persist(1, None, records[43..].to_vec());
-    machine.finish();
+    machine.write(1, None, records[43..].to_vec());
     assert!(machine.failed.is_none());
-    let image = look(&machine.disk);
-    assert!(image.records.iter().all(|r| r.is_slot_intact));
+    assert!(are_slots_intact(&machine.disk));
     assert_eq!(machine.read_all(LogIndex(44)), records);
 }
 
@@ -80,8 +76,7 @@ fn cutting_and_giving_up_do_without_a_corrupt_slot() {
     records.drain(..20);
     records.truncate(15);
     records.push(record(36, 5, 10));
-    machine.persist(1, None, vec![record(36, 5, 10)]);
-    machine.finish();
+    machine.write(1, None, vec![record(36, 5, 10)]);
     assert_eq!(machine.failed, None);
     assert_eq!(machine.read_all(LogIndex(36)), records);
     assert_eq!(read_back(machine.disk).unwrap().0, records);
@@ -96,21 +91,16 @@ fn a_header_that_was_replaced_is_not_taken_for_the_one_in_its_place() {
     let mut machine = Machine::recover(disk);
     records.truncate(27);
     records.extend((28..=40).map(|index| record(index, 7, 300)));
-    machine.persist(1, None, records[27..].to_vec());
-    machine.finish();
-    // The marker is updated.
-    machine.now += Duration::from_secs(1);
-    machine.store.handle_timeout(machine.now);
-    machine.finish();
+    machine.write(1, None, records[27..].to_vec());
+    machine.idle();
     machine.disk.durable.insert(sector, old);
     assert_eq!(machine.read_all(LogIndex(40)), records);
-    assert!(look(&machine.disk).records.iter().all(|r| r.is_slot_intact), "and is there again");
+    assert!(are_slots_intact(&machine.disk), "and is there again");
 }
 
 #[test]
 fn a_header_that_is_lost_with_its_copy_stops_a_store_that_works() {
-    let (disk, _) = written();
-    let mut machine = Machine::recover(disk);
+    let mut machine = Machine::recover(written().0);
     lose_header(&mut machine.disk, 10);
     machine.scrub();
     let Some(Failure::Damaged(damage)) = &machine.failed else { panic!("{:?}", machine.failed) };
@@ -134,8 +124,7 @@ fn a_log_that_has_lost_a_header_begins_behind_the_snapshot() {
         assert_eq!(recovered.snapshot.unwrap().meta, meta(25, 2));
         assert_eq!(recovered.terms, [(LogIndex(26), Term(2)), (LogIndex(40), Term(3))]);
         assert_eq!(machine.read_all(LogIndex(40)), records[25..], "{index}");
-        machine.persist(1, None, vec![record(41, 3, 10)]);
-        machine.finish();
+        machine.write(1, None, vec![record(41, 3, 10)]);
         assert_eq!(read_back(machine.disk).unwrap().0.len(), 16, "and so it does from then on");
     }
     let mut disk = machine.disk;
@@ -150,24 +139,23 @@ fn a_corrupt_copy_of_the_superblock_is_written_again() {
     for sector in [0, 24] {
         let mut disk = disk.clone();
         disk.flip(sector, 33);
-        assert_eq!(look(&disk).superblocks, 1);
+        assert_eq!(disk.inspect(SECTORS).superblocks, 1);
         let machine = Machine::recover(disk);
-        assert_eq!(look(&machine.disk).superblocks, 2);
+        assert_eq!(machine.disk.inspect(SECTORS).superblocks, 2);
     }
 }
 
 #[test]
 fn a_corrupt_copy_of_a_snapshots_head_is_written_again() {
-    let (disk, _) = written();
-    let mut machine = Machine::recover(disk);
+    let mut machine = Machine::recover(written().0);
     machine.write_snapshot(&meta(25, 2), &snapshot_data(25, 1_000));
     for copy in 0..2 {
         let mut disk = machine.disk.clone();
-        let sector = look(&disk).snapshots[0].heads[copy].start;
+        let sector = disk.inspect(SECTORS).snapshots[0].heads[copy].start;
         disk.flip(sector, 90);
-        assert_eq!(look(&disk).snapshots[0].heads_intact, 1);
+        assert_eq!(disk.inspect(SECTORS).snapshots[0].heads_intact, 1);
         let machine = Machine::recover(disk);
-        assert_eq!(look(&machine.disk).snapshots[0].heads_intact, 2);
+        assert_eq!(machine.disk.inspect(SECTORS).snapshots[0].heads_intact, 2);
     }
 }
 
@@ -180,7 +168,7 @@ fn a_damaged_snapshot_is_replaced_by_its_like() {
     machine.write_snapshot(&meta(25, 2), &data);
     machine.compact(26, 2);
     machine.finish();
-    let location = look(&machine.disk).snapshots[0].data.start;
+    let location = machine.disk.inspect(SECTORS).snapshots[0].data.start;
     machine.disk.flip(location + 3, 17);
     assert_eq!(machine.read_snapshot(), Err(0));
     assert_eq!(machine.store.fall_back(), Err(SnapshotError::NothingBefore));
@@ -200,13 +188,11 @@ fn a_damaged_snapshot_is_replaced_by_its_like() {
 fn one_reading_that_goes_astray_harms_nothing() {
     let mut machine = Machine::recover_with(Disk::default(), config(SMALL));
     let mut records: Vec<_> = (1..=60).map(|index| record(index, 1, 90)).collect();
-    machine.persist(1, None, records.clone());
-    machine.finish();
+    machine.write(1, None, records.clone());
     machine.write_snapshot(&meta(30, 1), &snapshot_data(30, 70_000));
     // The last batch is not settled: only the batch itself proves its existence.
     records.push(record(61, 1, 2_000));
-    machine.persist(2, None, records[60..].to_vec());
-    machine.finish();
+    machine.write(2, None, records[60..].to_vec());
     let mut disk = machine.disk;
     // There is also something to repair.
     disk.flip(HEADERS_START + 2, 700);
@@ -241,17 +227,13 @@ fn one_reading_that_goes_astray_harms_nothing() {
 #[test]
 fn a_disk_tells_whose_it_is() {
     for mut disk in [written().0, Disk::of_format_3(SECTORS)] {
-        let front = |disk: &Disk| -> Vec<u8> {
-            let sector = |at| disk.durable.get(&at).copied().unwrap_or([0; 512]);
-            (0..FRONT_SECTORS).flat_map(sector).collect()
-        };
         let owner = |disk: &Disk| {
-            let table = Table::find(&front(disk))?;
+            let table = Table::find(&disk.front())?;
             Some((table.cluster, table.node, table.disk_sectors))
         };
         let Config { cluster, node, .. } = config(SECTORS);
         let whole = Some((cluster, node, SECTORS));
-        assert_eq!(Table::find(&front(&disk)[..511]), None);
+        assert_eq!(Table::find(&disk.front()[..511]), None);
         assert_eq!(owner(&disk), whole);
         disk.flip(0, 100);
         assert_eq!(owner(&disk), whole, "the copy");

@@ -5,26 +5,20 @@ use base::{LogIndex, Prng, Term};
 use store::{ResetError, SnapshotMeta};
 
 fn restart(disk: Disk) -> Machine {
-    let machine = Machine::recover_with(disk, config(SMALL));
-    assert_eq!(machine.failed, None);
-    machine
+    Machine::open(disk, config(SMALL))
 }
 
 /// A log of 60 records of term 1, compacted to 21.
 fn machine() -> Machine {
     let mut machine = restart(Disk::default());
-    machine.persist(1, None, (1..=60).map(|index| record(index, 1, 100)).collect());
-    machine.finish();
+    machine.write(1, None, (1..=60).map(|index| record(index, 1, 100)).collect());
     machine.compact(21, 1);
     machine.finish();
     machine
 }
 
 fn begin_install(machine: &mut Machine, meta: &SnapshotMeta) {
-    machine.store.begin_snapshot(meta.clone()).unwrap();
-    machine.store.append_snapshot(&snapshot_data(meta.index.0, 70_000)).unwrap();
-    machine.store.finish_snapshot().unwrap();
-    machine.drain();
+    machine.submit_snapshot(meta, &snapshot_data(meta.index.0, 70_000));
 }
 
 /// The state after a restart: snapshot, first and last index.
@@ -48,8 +42,7 @@ fn a_log_that_was_reset_goes_on_behind_the_snapshot() {
     // Earlier writes are completed first.
     machine.persist(2, None, vec![record(61, 1, 10)]);
     machine.store.reset_log(meta.index, meta.term).unwrap();
-    machine.persist(3, None, (1001..=1010).map(|index| record(index, 6, 10)).collect());
-    machine.finish();
+    machine.write(3, None, (1001..=1010).map(|index| record(index, 6, 10)).collect());
     assert_eq!(machine.persisted, [1, 2, 3]);
     assert_eq!(machine.store.status().body_bytes_used, 1024, "ten records, and nothing else");
     for _ in 0..2 {
@@ -84,8 +77,7 @@ fn a_restart_installs_what_does_not_fit_the_log_and_keeps_a_log_that_does() {
             if ends.0 == 21 { 1 } else { term }
         );
         let next = ends.1 + 1;
-        machine.persist(9, None, vec![record(next, 3, 10)]);
-        machine.finish();
+        machine.write(9, None, vec![record(next, 3, 10)]);
         let mut machine = restart(machine.disk);
         assert_eq!(found(&machine), (index, ends.0, next));
         assert_eq!(machine.read_all(LogIndex(next)).last(), Some(&record(next, 3, 10)));
@@ -116,9 +108,7 @@ fn a_crash_at_any_point_leaves_the_log_or_the_snapshot() {
             }
         }
         let persisted = machine.persisted.last().copied().unwrap();
-        let mut disk = machine.disk;
-        disk.crash(&mut prng);
-        let mut machine = restart(disk);
+        let mut machine = restart(machine.crash(&mut prng));
         let index = meta.index.0;
         let (snapshot, first, last) = found(&machine);
         let log = machine.read_all(LogIndex(last));
@@ -154,8 +144,7 @@ fn what_the_log_before_left_is_not_found_again() {
     let mut machine = restart(machine.disk);
     assert_eq!(found(&machine), (50, 51, 50));
     assert_eq!(machine.recovered.clone().unwrap().torn, 0);
-    machine.persist(2, None, vec![record(51, 3, 10)]);
-    machine.finish();
+    machine.write(2, None, vec![record(51, 3, 10)]);
     let mut machine = restart(machine.disk);
     assert_eq!(found(&machine), (50, 51, 51));
     assert_eq!(machine.read_all(LogIndex(51)), [record(51, 3, 10)]);

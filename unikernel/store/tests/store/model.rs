@@ -7,12 +7,12 @@ use store::{HardState, PersistError, Record, SnapshotError, SnapshotMeta};
 
 /// The log after each write, without compaction.
 #[derive(Clone, Debug, Default)]
-struct State {
+pub struct State {
     /// The index and term of the last reset.
-    base: (u64, u64),
+    pub base: (u64, u64),
     /// The records since then.
-    log: Vec<Record>,
-    hard_state: HardState,
+    pub log: Vec<Record>,
+    pub hard_state: HardState,
 }
 
 impl State {
@@ -31,7 +31,7 @@ impl State {
         &self.log[(first - self.base.0 - 1) as usize..]
     }
 
-    fn apply(&mut self, hard_state: Option<HardState>, records: &[Record]) {
+    pub fn apply(&mut self, hard_state: Option<HardState>, records: &[Record]) {
         self.hard_state = hard_state.unwrap_or(self.hard_state);
         if let Some(first) = records.first() {
             self.log.truncate((first.index.0 - self.base.0 - 1) as usize);
@@ -306,8 +306,7 @@ impl Run {
         let mut disk = std::mem::take(&mut self.machine.disk);
         disk.crash(&mut self.prng);
         self.machine = Machine::recover_with(disk, config(SMALL));
-        let recovered = self.machine.recovered.clone();
-        let recovered = recovered.unwrap_or_else(|| panic!("{seed}: {:?}", self.machine.failed));
+        let recovered = self.machine.expect_recovered(seed);
         let (first, last) = (recovered.first_index.0, recovered.last_index.0);
         let log = self.machine.read_all(recovered.last_index);
         assert_eq!(self.machine.failed, None, "seed {seed}");

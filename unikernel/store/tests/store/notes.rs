@@ -48,8 +48,7 @@ fn a_crash_leaves_the_notes_that_were_durable_or_later_ones() {
                     possible.drain(..possible.len() - 1);
                 }
             }
-            disk = machine.disk;
-            disk.crash(&mut prng);
+            disk = machine.crash(&mut prng);
         }
     }
 }

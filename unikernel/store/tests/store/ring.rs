@@ -5,13 +5,16 @@ use base::{LogIndex, Prng, Term};
 use store::{CompactError, Failure, PersistError, ReadError, Record};
 
 fn restart(machine: Machine, sectors: u64) -> Machine {
-    let machine = Machine::recover_with(machine.disk, config(sectors));
-    assert_eq!(machine.failed, None);
-    machine
+    Machine::open(machine.disk, config(sectors))
 }
 
 fn small() -> Machine {
     restart(Machine::start_with(Disk::default(), config(SMALL)), SMALL)
+}
+
+#[track_caller]
+fn assert_full(machine: &mut Machine, ticket: u64, record: Record) {
+    assert_eq!(machine.store.persist(ticket, None, vec![record]), Err(PersistError::Full));
 }
 
 /// Writes records in batches of random length, and keeps the last `keep`.
@@ -75,23 +78,19 @@ fn the_bodies_can_be_exactly_full_and_compaction_makes_room() {
     let (_, room) = machine.store.room();
     let mut next = 1;
     for _ in 0..room / 512 {
-        machine.persist(next, None, vec![sector_record(next)]);
-        machine.finish();
+        machine.write(next, None, vec![sector_record(next)]);
         next += 1;
     }
     assert_eq!(machine.store.room().1, 0);
-    let refused = machine.store.persist(next, None, vec![sector_record(next)]);
-    assert_eq!(refused, Err(PersistError::Full));
+    assert_full(&mut machine, next, sector_record(next));
     // Uses the reserve completely.
     for _ in 0..512 {
-        machine.persist(next, None, vec![record(next, 1, 0)]);
-        machine.finish();
+        machine.write(next, None, vec![record(next, 1, 0)]);
         next += 1;
     }
     let status = machine.store.status();
     assert_eq!(status.body_bytes_used, status.body_bytes);
-    let refused = machine.store.persist(next, None, vec![record(next, 1, 0)]);
-    assert_eq!(refused, Err(PersistError::Full));
+    assert_full(&mut machine, next, record(next, 1, 0));
 
     let mut machine = restart(machine, SMALL);
     assert_eq!(machine.store.status().body_bytes_used, status.body_bytes, "full, not empty");
@@ -100,12 +99,10 @@ fn the_bodies_can_be_exactly_full_and_compaction_makes_room() {
     machine.finish();
     assert_eq!(machine.store.status().body_bytes_used, status.body_bytes - 99 * 512);
     for _ in 0..99 {
-        machine.persist(next, None, vec![record(next, 2, 0)]);
-        machine.finish();
+        machine.write(next, None, vec![record(next, 2, 0)]);
         next += 1;
     }
-    let refused = machine.store.persist(next, None, vec![record(next, 1, 0)]);
-    assert_eq!(refused, Err(PersistError::Full));
+    assert_full(&mut machine, next, record(next, 1, 0));
     let mut machine = restart(machine, SMALL);
     let log = machine.read_all(LogIndex(next - 1));
     assert_eq!((log[0].clone(), log.len() as u64), (sector_record(100), next - 100));
@@ -117,26 +114,21 @@ fn the_slots_can_be_exactly_full_and_compaction_makes_room() {
     let slots = machine.store.status().slots;
     assert_eq!(machine.store.room().0, slots - 512);
     let batch = |from: u64, to: u64, length| (from..=to).map(|i| record(i, 1, length)).collect();
-    machine.persist(1, None, batch(1, slots - 512, 1));
-    machine.finish();
+    machine.write(1, None, batch(1, slots - 512, 1));
     let more = slots - 511;
-    let refused = machine.store.persist(2, None, vec![record(more, 1, 1)]);
-    assert_eq!(refused, Err(PersistError::Full));
-    machine.persist(2, None, batch(more, slots, 0));
-    machine.finish();
+    assert_full(&mut machine, 2, record(more, 1, 1));
+    machine.write(2, None, batch(more, slots, 0));
     assert_eq!(machine.store.status().slots_used, slots);
     for first in [2, 8] {
         machine.compact(first, 1);
         machine.finish();
         // The sector of the first header is not overwritten: only whole sectors are free.
-        let refused = machine.store.persist(3, None, vec![record(slots + 1, 1, 0)]);
-        assert_eq!(refused, Err(PersistError::Full));
+        assert_full(&mut machine, 3, record(slots + 1, 1, 0));
     }
     machine.compact(9, 1);
     machine.finish();
     machine.persist(3, None, batch(slots + 1, slots + 8, 0));
-    let refused = machine.store.persist(4, None, vec![record(slots + 9, 1, 0)]);
-    assert_eq!(refused, Err(PersistError::Full));
+    assert_full(&mut machine, 4, record(slots + 9, 1, 0));
     machine.finish();
     let mut machine = restart(machine, SMALL);
     assert_eq!(machine.read_all(LogIndex(slots + 8)).len() as u64, slots);
@@ -146,12 +138,10 @@ fn the_slots_can_be_exactly_full_and_compaction_makes_room() {
 fn a_cut_right_after_a_compaction() {
     for (front, cut) in [(50, 50), (50, 51), (50, 55), (50, 56), (57, 57), (57, 58), (101, 101)] {
         let mut machine = small();
-        machine.persist(1, None, (1..=100).map(|index| record(index, 1, 40)).collect());
-        machine.finish();
+        machine.write(1, None, (1..=100).map(|index| record(index, 1, 40)).collect());
         machine.compact(front, 1);
         let new: Vec<Record> = (cut..cut + 30).map(|index| record(index, 2, 50)).collect();
-        machine.persist(2, None, new.clone());
-        machine.finish();
+        machine.write(2, None, new.clone());
         let mut log: Vec<Record> = (front..cut).map(|index| record(index, 1, 40)).collect();
         log.extend(new);
         let last = log.last().unwrap().index;
@@ -184,8 +174,7 @@ fn what_is_given_up_cannot_be_read_and_what_is_not_settled_is_not_given_up() {
 #[test]
 fn compaction_waits_for_a_reader_and_the_next_reader_for_compaction() {
     let mut machine = small();
-    machine.persist(1, None, (1..=20).map(|index| record(index, 1, 40)).collect());
-    machine.finish();
+    machine.write(1, None, (1..=20).map(|index| record(index, 1, 40)).collect());
     machine.write_snapshot(&meta(10, 1), b"ten");
     machine.store.read(1, LogIndex(1), LogIndex(20), 100_000).unwrap();
     machine.compact(11, 1);
@@ -202,8 +191,7 @@ fn a_restart_after_a_million_records_reads_little() {
     const SECTORS: u64 = 131_072;
     let mut machine = Machine::recover_with(Disk::default(), config(SECTORS));
     for first in (1..=1_000_000).step_by(1000) {
-        machine.persist(first, None, (first..first + 1000).map(|i| record(i, 3, 16)).collect());
-        machine.finish();
+        machine.write(first, None, (first..first + 1000).map(|i| record(i, 3, 16)).collect());
         machine.compact(first.saturating_sub(4000).max(1), 3);
     }
     machine.finish();
@@ -221,18 +209,15 @@ fn records_of_wanted_kinds_are_listed() {
     let of_kind = |index: u64, kind| Record { kind, ..record(index, 1, 10) };
     let mut machine = small();
     let kinds = |index: u64| if index.is_multiple_of(10) { 9 } else { 1 };
-    machine.persist(1, None, (1..=100).map(|index| of_kind(index, kinds(index))).collect());
-    machine.finish();
+    machine.write(1, None, (1..=100).map(|index| of_kind(index, kinds(index))).collect());
     machine.compact(30, 1);
     // Truncation drops some of them, and adds another one.
-    machine.persist(2, None, vec![of_kind(65, 9), of_kind(66, 1)]);
-    machine.finish();
+    machine.write(2, None, vec![of_kind(65, 9), of_kind(66, 1)]);
     let mut machine = restart(machine, SMALL);
     let wanted = [30, 40, 50, 60, 65].map(LogIndex);
     assert_eq!(machine.recovered.clone().unwrap().wanted, wanted);
     // More than the limit: the last ones are reported.
-    machine.persist(3, None, (67..=1300).map(|index| of_kind(index, 9)).collect());
-    machine.finish();
+    machine.write(3, None, (67..=1300).map(|index| of_kind(index, 9)).collect());
     let machine = restart(machine, SMALL);
     let wanted = machine.recovered.unwrap().wanted;
     assert_eq!((wanted.len(), wanted[0]), (1024, LogIndex(277)));
@@ -268,8 +253,7 @@ fn a_log_without_snapshots_is_given_up_at_will() {
         let next = log.last().map_or(1, |last| last.index.0 + 1);
         let records: Vec<Record> =
             (next..next + 40).map(|index| record(index, 1, prng.below(800) as usize)).collect();
-        machine.persist(lap, None, records.clone());
-        machine.finish();
+        machine.write(lap, None, records.clone());
         log.extend(records);
         let first = log[log.len().saturating_sub(120)].index;
         machine.store.compact(first).unwrap();

@@ -13,10 +13,18 @@ fn restart(disk: Disk) -> Machine {
 /// A log of 60 records of term 1 and a snapshot of the first 40.
 fn with_snapshot(length: usize) -> Machine {
     let mut machine = restart(Disk::default());
-    machine.persist(1, None, (1..=60).map(|index| record(index, 1, 100)).collect());
-    machine.finish();
+    machine.write(1, None, (1..=60).map(|index| record(index, 1, 100)).collect());
     machine.write_snapshot(&meta(40, 1), &snapshot_data(40, length));
     machine
+}
+
+/// The same with a second snapshot, of 50 records, and a log that is compacted to `first`.
+fn with_two_snapshots(first: u64) -> Disk {
+    let mut machine = with_snapshot(3000);
+    machine.write_snapshot(&meta(50, 1), &snapshot_data(50, 3000));
+    machine.compact(first, 1);
+    machine.finish();
+    machine.disk
 }
 
 #[test]
@@ -146,11 +154,7 @@ fn one_that_is_abandoned_leaves_no_trace_in_the_next() {
             machine.store.finish_snapshot().unwrap();
         }
         machine.drain();
-        for _ in 0..steps {
-            if machine.is_busy() {
-                machine.step(&mut prng);
-            }
-        }
+        machine.step_at_most(steps, &mut prng);
         let next = match machine.store.abandon_snapshot() {
             Ok(()) => {
                 // Once more, before any write has started.
@@ -178,10 +182,7 @@ fn one_that_is_abandoned_leaves_no_trace_in_the_next() {
 fn what_is_abandoned_is_waited_for() {
     for times in [1, 2, 3] {
         let mut machine = with_snapshot(5000);
-        machine.store.begin_snapshot(meta(50, 1)).unwrap();
-        machine.store.append_snapshot(&[1; 5000]).unwrap();
-        machine.store.finish_snapshot().unwrap();
-        machine.drain();
+        machine.submit_snapshot(&meta(50, 1), &[1; 5000]);
         // The head is erased and flushed, and the block is in flight.
         for _ in 0..2 {
             machine.step_newest();
@@ -191,10 +192,7 @@ fn what_is_abandoned_is_waited_for() {
             machine.store.begin_snapshot(meta(50, 1)).unwrap();
             machine.store.abandon_snapshot().unwrap();
         }
-        machine.store.begin_snapshot(meta(50, 1)).unwrap();
-        machine.store.append_snapshot(&[2; 5000]).unwrap();
-        machine.store.finish_snapshot().unwrap();
-        machine.drain();
+        machine.submit_snapshot(&meta(50, 1), &[2; 5000]);
         while machine.is_busy() {
             machine.step_newest();
         }
@@ -226,9 +224,7 @@ fn a_part_that_is_being_read_is_not_written_over() {
     machine.store.read_snapshot_of(3, LogIndex(40), 0, usize::MAX).unwrap();
     machine.drain();
     assert!(machine.is_busy());
-    machine.store.begin_snapshot(meta(42, 1)).unwrap();
-    machine.store.append_snapshot(&[9; 20_000]).unwrap();
-    machine.store.finish_snapshot().unwrap();
+    machine.submit_snapshot(&meta(42, 1), &[9; 20_000]);
     machine.finish();
     let part = machine.parts.pop().unwrap();
     assert_eq!(
@@ -347,11 +343,7 @@ fn damage_is_reported_with_its_block() {
 fn a_lost_head_is_made_up_for_by_the_snapshot_before_and_the_log_or_reported() {
     for bit in (0..(52 + 20 + 4 + 4) * 8).step_by(7) {
         for (first, is_enough) in [(1, true), (41, true), (42, false), (51, false)] {
-            let mut machine = with_snapshot(3000);
-            machine.write_snapshot(&meta(50, 1), &snapshot_data(50, 3000));
-            machine.compact(first, 1);
-            machine.finish();
-            let mut disk = machine.disk;
+            let mut disk = with_two_snapshots(first);
             for copy in [0, 8] {
                 disk.flip(SMALL_SNAPSHOTS[1] + copy, bit);
             }
@@ -378,19 +370,10 @@ fn a_crash_leaves_the_one_before_or_the_new_one_whole() {
         let mut prng = Prng::new(seed);
         let mut machine = with_snapshot(70_000);
         machine.write_snapshot(&meta(45, 1), &snapshot_data(45, 80_000));
-        machine.store.begin_snapshot(meta(50, 1)).unwrap();
-        machine.store.append_snapshot(&snapshot_data(50, 100_000)).unwrap();
-        machine.store.finish_snapshot().unwrap();
-        machine.drain();
-        for _ in 0..seed % 40 {
-            if machine.is_busy() {
-                machine.step(&mut prng);
-            }
-        }
+        machine.submit_snapshot(&meta(50, 1), &snapshot_data(50, 100_000));
+        machine.step_at_most(seed % 40, &mut prng);
         let is_durable = machine.durable_snapshots.last() == Some(&meta(50, 1));
-        let mut disk = machine.disk;
-        disk.crash(&mut prng);
-        let mut machine = restart(disk);
+        let mut machine = restart(machine.crash(&mut prng));
         let index = machine.recovered.clone().unwrap().snapshot.unwrap().meta.index.0;
         let data = machine.read_snapshot().unwrap();
         match index {
@@ -413,11 +396,7 @@ fn a_crash_leaves_the_one_before_or_the_new_one_whole() {
 #[test]
 fn a_damaged_snapshot_is_made_up_for_by_the_one_before_and_the_log_or_not() {
     for (first, is_enough) in [(1, true), (41, true), (42, false)] {
-        let mut machine = with_snapshot(3000);
-        machine.write_snapshot(&meta(50, 1), &snapshot_data(50, 3000));
-        machine.compact(first, 1);
-        machine.finish();
-        let mut disk = machine.disk;
+        let mut disk = with_two_snapshots(first);
         disk.flip(SMALL_SNAPSHOTS[1] + 16, 99);
         let mut machine = restart(disk);
         assert_eq!(machine.read_snapshot(), Err(0));

@@ -2,16 +2,6 @@
 
 use super::*;
 
-const CHECKSUMS: OffloadSet = OffloadSet {
-    transmit_checksum: true,
-    receive_checksum: false,
-    transmit_tso_ipv4: false,
-    transmit_tso_ipv6: false,
-    receive_tso_ipv4: false,
-    receive_tso_ipv6: false,
-    mergeable_buffers: false,
-};
-
 /// A segment as such a stack emits it: the checksum field is zero.
 fn unsummed(segment: &Segment) -> Vec<u8> {
     let mut frame = segment.frame();
@@ -148,16 +138,11 @@ proptest! {
     /// For any malformed frame: it is sent once or segmented, and no buffer is lost.
     #[test]
     fn malformed_frames_are_survived(
-        is_ipv6 in any::<bool>(),
-        changes in proptest::collection::vec((0..90_usize, any::<u8>()), 0..4),
-        length in 0..=1_100_usize,
+        (_, bytes) in malformed_frame(),
         segment_bytes in any::<u16>(),
         nic in any::<bool>(),
     ) {
         let mut bench = if nic { Bench::with_nic(CHECKSUMS) } else { Bench::new() };
-        let mut bytes = nth(is_ipv6, 1).frame();
-        changes.into_iter().for_each(|(index, byte)| bytes[index] = byte);
-        bytes.truncate(length);
         bench.engine.accepts(&bytes, nic);
         let frame = bench.frame(&bytes);
         let mut sent = 0;
