@@ -38,20 +38,14 @@ impl Disk {
         };
         let bytes = &mut buffer.expect("a buffer comes along")[..sectors as usize * SECTOR_BYTES];
         let end = sector.checked_add(sectors.into()).filter(|end| *end <= self.capacity);
-        let ranges = sector..end.ok_or(BlockError::OutOfRange)?;
-        for (range, bytes) in ranges.zip(bytes.chunks_exact_mut(SECTOR_BYTES)) {
-            match operation {
-                Operation::Read { .. } => bytes.copy_from_slice(&self.read(range)),
-                Operation::Write { .. } | Operation::Flush => {
-                    let sector = Sector::try_from(&*bytes).expect("a chunk is a sector");
-                    self.sectors.insert(range, sector);
-                }
+        let range = sector..end.ok_or(BlockError::OutOfRange)?;
+        for (at, bytes) in range.zip(bytes.as_chunks_mut().0) {
+            if let Operation::Read { .. } = operation {
+                *bytes = self.sectors.get(&at).copied().unwrap_or([0; SECTOR_BYTES]);
+            } else {
+                self.sectors.insert(at, *bytes);
             }
         }
         Ok(())
-    }
-
-    fn read(&self, sector: u64) -> Sector {
-        self.sectors.get(&sector).copied().unwrap_or([0; SECTOR_BYTES])
     }
 }

@@ -4,15 +4,22 @@
 #[derive(Debug)]
 pub(crate) struct Input<'a> {
     bytes: &'a [u8],
+    steps: usize,
 }
 
 impl<'a> Input<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Input<'a> {
-        Input { bytes }
+        Input { bytes, steps: 0 }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
+    }
+
+    /// Counts a step. Returns false if the input has ended, or has already had `steps_max` steps.
+    pub(crate) fn next_step(&mut self, steps_max: usize) -> bool {
+        self.steps += 1;
+        self.steps <= steps_max && !self.is_empty()
     }
 
     /// At most so many bytes.

@@ -13,13 +13,13 @@ mod ip;
 mod mesh_node;
 mod targets;
 
+use base::NodeId;
+
 /// Something that is given bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
     /// Its name, and that of the folder with its seeds.
     pub name: &'static str,
-    /// What is given the bytes, and what must hold.
-    pub summary: &'static str,
     /// How many inputs a test gives it: fewer where one takes long.
     pub rounds: u32,
     /// Runs it. It panics if something does not hold.
@@ -32,4 +32,8 @@ pub const TARGETS: &[Target] = targets::ALL;
 /// The target of that name.
 pub fn find(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
+}
+
+fn node(number: u16) -> NodeId {
+    NodeId::new(number).expect("nodes are counted from 1")
 }

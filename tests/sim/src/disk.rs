@@ -267,9 +267,7 @@ impl SimDisk {
             if draw < self.model.lost_per_mille + self.model.torn_per_mille {
                 has_torn = true;
                 let cut = self.prng.below(SECTOR_BYTES as u64) as usize;
-                let old = self.durable.get(&entry.sector);
-                let old: &[u8; SECTOR_BYTES] = old.map_or(&NEVER_WRITTEN, |bytes| bytes);
-                bytes[cut..].copy_from_slice(&old[cut..]);
+                bytes[cut..].copy_from_slice(&self.stored(entry.sector)[cut..]);
             }
             self.durable.insert(entry.sector, bytes);
         }
@@ -286,11 +284,6 @@ impl SimDisk {
     pub fn roll_back(&mut self, copy: DiskCopy) {
         self.durable = copy.0;
         self.previous.clear();
-    }
-
-    /// Changes the behavior.
-    pub fn set_model(&mut self, model: DiskModel) {
-        self.model = model;
     }
 
     /// The durable content of a sector.
@@ -343,17 +336,7 @@ mod tests {
     use super::*;
 
     fn model(lost_per_mille: u64) -> DiskModel {
-        DiskModel {
-            access_min: Duration::from_micros(20),
-            access_max: Duration::from_micros(100),
-            flush_min: Duration::from_micros(100),
-            flush_max: Duration::from_micros(900),
-            slow_per_mille: 0,
-            slow_max: Duration::ZERO,
-            lost_per_mille,
-            torn_per_mille: 0,
-            misread_per_mille: 0,
-        }
+        DiskModel { lost_per_mille, ..DiskModel::calm() }
     }
 
     fn write(disk: &mut SimDisk, pool: &Pool, sector: u64, byte: u8) -> u64 {

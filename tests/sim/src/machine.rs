@@ -2,6 +2,7 @@
 
 use base::{ClusterId, Instant, NodeId, Prng};
 use containers_service::Containers;
+use containers_service::slicing::Slicer;
 use node::{Beginning, Hardware, Node, Reads, Sampling, Settings, Tracing};
 use pool::{PAGE_BYTES, Pool, PoolStatistics};
 
@@ -150,9 +151,29 @@ impl Machine {
         self.node.is_some()
     }
 
+    /// The node's Raft, once it has read its disk.
+    pub fn raft(&self) -> Option<&raft::RaftNode> {
+        self.node.as_ref()?.raft()
+    }
+
+    /// The node's key-value service, once that runs.
+    pub fn kv(&self) -> Option<&kv::KvService> {
+        self.node.as_ref()?.kv()
+    }
+
+    /// The node's scheduler of containers.
+    pub fn scheduler(&self) -> Option<&sched::Scheduler> {
+        Some(self.node.as_ref()?.service::<Containers>()?.scheduler())
+    }
+
+    /// Whether the node can take a request now.
+    pub fn is_ready(&self) -> bool {
+        self.kv().is_some() && self.paused_until.is_none()
+    }
+
     /// Whether the node considers itself the leader.
     pub fn is_leader(&self) -> bool {
-        self.node.as_ref().and_then(Node::raft).is_some_and(raft::RaftNode::is_leader)
+        self.raft().is_some_and(raft::RaftNode::is_leader)
     }
 
     /// The time on the machine's clock.
@@ -213,20 +234,13 @@ impl Machine {
         let mut node =
             Node::new(settings, raft, hardware, seed, now).expect("the settings are good");
         if let Some(restores_every) = self.restores_every {
-            node.service_mut::<Containers>()
-                .expect("it always runs")
-                .slicer()
-                .enable(!seed, restores_every);
+            slicer(&mut node).enable(!seed, restores_every);
         }
         assert!(self.bug.is_none() || cfg!(feature = "mutants"), "bugs need the feature `mutants`");
         #[cfg(feature = "mutants")]
         match self.bug {
             Some(Bug::Kv(mutant)) => node.put_in(Some(mutant)),
-            Some(Bug::Containers(mutant)) => node
-                .service_mut::<Containers>()
-                .expect("it always runs")
-                .slicer()
-                .put_in(Some(mutant)),
+            Some(Bug::Containers(mutant)) => slicer(&mut node).put_in(Some(mutant)),
             Some(Bug::Raft(_)) | None => {}
         }
         self.node = Some(node);
@@ -287,4 +301,9 @@ impl Machine {
         counts += self.disk.counts();
         counts
     }
+}
+
+/// What gives the programs of a node their slices.
+pub(crate) fn slicer(node: &mut Node) -> &mut Slicer {
+    node.service_mut::<Containers>().expect("it always runs").slicer()
 }

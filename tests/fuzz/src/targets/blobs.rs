@@ -1,21 +1,23 @@
 //! Blobs on a disk with any content, with peers that send anything.
 
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant};
 use blobs::{BLOCK_BYTES, Blobs, Output, Store};
-use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
+use block::SECTOR_BYTES;
 use crypto::Digest;
 use pool::Pool;
 
+use crate::disk::Disk;
 use crate::input::Input;
+use crate::node;
 
 /// Four entries and 31 blocks.
 const SECTORS: u64 = 1_024;
-const ENTRY_BYTES: usize = 4_096;
+const ENTRY_SECTORS: u64 = 4_096 / SECTOR_BYTES as u64;
 const WANTED: &[u8] = b"x";
 
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
-    let mut disk = vec![0; SECTORS as usize * SECTOR_BYTES];
+    let mut disk = Disk::new(SECTORS);
     for offset in 0..4 {
         // With a valid frame, so that the fields are reached.
         let mut entry = [&b"COTBLOB1"[..], &[offset, 0], &[input.u8() % 4; 32]].concat();
@@ -23,11 +25,11 @@ pub(super) fn run(bytes: &[u8]) {
         entry.extend(size.to_le_bytes());
         (0..(size as usize).div_ceil(BLOCK_BYTES)).for_each(|_| entry.extend([input.u8() % 40, 0]));
         entry.extend(base::checksum::crc32c(&entry).to_le_bytes());
-        disk[usize::from(offset) * ENTRY_BYTES..][..entry.len()].copy_from_slice(&entry);
+        let sector = disk.sectors.entry(u64::from(offset) * ENTRY_SECTORS);
+        sector.or_insert([0; SECTOR_BYTES])[..entry.len()].copy_from_slice(&entry);
     }
     let mut blobs = Blobs::new(Store::new(0, SECTORS, Pool::on_heap(1, BLOCK_BYTES), 1));
-    let (peer, digest, mut now) =
-        (NodeId::new(2).expect("it is a number"), Digest::of(WANTED), Instant::ORIGIN);
+    let (peer, digest, mut now) = (node(2), Digest::of(WANTED), Instant::ORIGIN);
     while !input.is_empty() {
         drain(&mut blobs, &mut disk, now);
         let (choice, length) = (input.u8(), usize::from(input.u8() % 48));
@@ -51,24 +53,12 @@ pub(super) fn run(bytes: &[u8]) {
     assert!(blobs.store.size_bytes(&digest).is_none_or(|size| size as usize == WANTED.len()));
 }
 
-fn drain(blobs: &mut Blobs, disk: &mut [u8], now: Instant) {
+fn drain(blobs: &mut Blobs, disk: &mut Disk, now: Instant) {
     while let Some(output) = blobs.poll_output(now) {
-        let Output::Disk(BlockRequest { tag, operation, mut buffer }) = output else { continue };
-        if let (
-            Operation::Read { sector, sectors } | Operation::Write { sector, sectors },
-            Some(buffer),
-        ) = (operation, &mut buffer)
-        {
-            let length = sectors as usize * SECTOR_BYTES;
-            let (stored, buffer) =
-                (&mut disk[sector as usize * SECTOR_BYTES..][..length], &mut buffer[..length]);
-            if matches!(operation, Operation::Read { .. }) {
-                buffer.copy_from_slice(stored)
-            } else {
-                stored.copy_from_slice(buffer)
-            }
-        }
-        blobs.store.handle_completion(BlockCompletion { tag, operation, buffer, result: Ok(()) });
+        let Output::Disk(request) = output else { continue };
+        let completion = disk.serve(request);
+        assert_eq!(completion.result, Ok(()), "it stays on the disk");
+        blobs.store.handle_completion(completion);
     }
     blobs.store.check_invariants();
 }

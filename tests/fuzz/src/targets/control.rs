@@ -1,5 +1,7 @@
 //! The commands of the switch.
 
+use std::path::Path;
+
 use serde_json::Value;
 use vswitch::control::{Request, execute};
 use vswitch::port::PortKind;
@@ -8,15 +10,7 @@ use vswitch::switch::{Config, PortConfig, Switch};
 pub(super) fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let port = |name: &str| PortConfig {
-        name: name.into(),
-        kind: PortKind::Stream,
-        path: folder.path().join(name),
-        station: None,
-    };
-    let ports = ["1", "2", "3"].map(port).into();
-    let config = Config { control: folder.path().join("control"), ports, seed: 1, stop: None };
-    let mut switch = Switch::new(&config).expect("the folder is ours");
+    let mut switch = switch_in(folder.path(), PortKind::Stream);
     for line in text.lines() {
         let request = serde_json::from_str::<Request>(line);
         if let Ok(request) = &request {
@@ -46,4 +40,13 @@ pub(super) fn run(bytes: &[u8]) {
 
 fn names(switch: &mut Switch) -> Vec<String> {
     switch.ports().map(|port| port.name.clone()).collect()
+}
+
+/// A switch with the ports `1`, `2` and `3`, whose sockets are in this folder.
+pub(super) fn switch_in(folder: &Path, kind: PortKind) -> Switch {
+    let port =
+        |name: &str| PortConfig { name: name.into(), kind, path: folder.join(name), station: None };
+    let ports = ["1", "2", "3"].map(port).into();
+    let config = Config { control: folder.join("control"), ports, seed: 1, stop: None };
+    Switch::new(&config).expect("the folder is ours")
 }

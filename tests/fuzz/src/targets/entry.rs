@@ -21,10 +21,7 @@ pub(super) fn run(bytes: &[u8]) {
     for machine in [&mut one, &mut other] {
         machine.apply_settings(index, Settings { version, store_bytes: STORE_BYTES });
     }
-    for _ in 0..ENTRIES_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(ENTRIES_MAX) {
         let length = usize::from(input.u16());
         let payload = Bytes::copy_from_slice(input.take(length));
         check_write(&payload);

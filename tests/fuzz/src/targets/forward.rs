@@ -1,17 +1,14 @@
 //! The key-value service of a node, and another state machine beside it, with peers that send it anything.
 
-use base::{Duration, Instant, LogIndex, NodeId, Term, limits};
+use base::{Duration, Instant, LogIndex, Term, limits};
 use bytes::Bytes;
 use kv::machine::{Draft, PREFIX_BYTES, Settings};
-use kv::service::ClientId;
-use kv::service::Config;
-use kv::service::KvService;
-use kv::service::Output;
-use kv::service::ProposalError;
+use kv::service::{ClientId, Config, KvService, Output, ProposalError};
 use kv::{Command, Reply};
 use sessions::Ticket;
 
 use crate::input::Input;
+use crate::node;
 
 const CLIENT: ClientId = ClientId(1);
 const STEPS_MAX: usize = 200;
@@ -24,10 +21,6 @@ struct World {
     index: LogIndex,
     /// What happens to proposals.
     is_full: bool,
-}
-
-fn node(number: u16) -> NodeId {
-    NodeId::new(number).expect("small numbers but 0 are numbers of nodes")
 }
 
 pub(super) fn run(bytes: &[u8]) {

@@ -1,22 +1,18 @@
 //! The links of a node: frames from peers, guests and nobody, in any order, peers that come and go, and time.
 
-use base::{ClusterId, Duration, Instant, NodeId, limits};
+use base::{ClusterId, Duration, Instant, limits};
 use net::links::{Config, Disposition, Links};
 use pool::{Frame, PAGE_BYTES, Pool};
 use wire::{HEADER_BYTES, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
 
 use crate::input::Input;
-use crate::ip;
+use crate::{ip, node};
 
 const CLUSTER: ClusterId = ClusterId(9);
 const BUFFERS: usize = 16;
 const STEPS_MAX: usize = 200;
 /// The port of links.
 const PORT: u16 = 7077;
-
-fn node(number: u8) -> NodeId {
-    NodeId::new(number.into()).expect("small numbers but 0 are numbers of nodes")
-}
 
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
@@ -27,10 +23,7 @@ pub(super) fn run(bytes: &[u8]) {
         Config { id: node(1), cluster, peers, epoch: 2, nonce: 7, mtu: 1500, memory_bytes };
     let mut links = Links::new(config, pool.clone());
     let mut now = Instant::ORIGIN;
-    for _ in 0..STEPS_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(STEPS_MAX) {
         match input.below(9) {
             8 => {
                 let bits = input.u8();
@@ -47,7 +40,7 @@ pub(super) fn run(bytes: &[u8]) {
             }
             2 => {
                 let content = vec![7; usize::from(input.u16())];
-                let (to, lane) = (node(2 + input.below(3)), lane(&mut input));
+                let (to, lane) = (node(2 + u16::from(input.below(3))), lane(&mut input));
                 let trace = TraceContext::default();
                 // Too long, too much or nobody: all refused without harm.
                 let _ = links.send(to, ServiceId::KV, lane, trace, content.into(), now);
@@ -124,7 +117,7 @@ fn frame(input: &mut Input<'_>) -> Vec<u8> {
     let content = if is_bare { Vec::new() } else { content };
     let repr = Repr {
         cluster: CLUSTER,
-        source: node(2 + (choice >> 7) + 2 * (first >> 3 & 1)),
+        source: node(u16::from(2 + (choice >> 7) + 2 * (first >> 3 & 1))),
         destination: node(1),
         epoch: 1 + u32::from(choice >> 6 & 1),
         stream: 1 + u32::from(choice >> 5 & 1),

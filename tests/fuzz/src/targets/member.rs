@@ -1,10 +1,11 @@
 //! A member of a group of three whose peers send it anything that can be read.
 
-use base::{Duration, Instant, LogIndex, NodeId};
+use base::{Duration, Instant, LogIndex};
 use bytes::Bytes;
-use raft::{Config, LogEntry, Message, Output, RaftNode, Restored, StateMachineId, TermRuns};
+use raft::{Config, LogEntry, Message, Output, RaftNode, Restored, StateMachineId};
 
 use crate::input::Input;
+use crate::node;
 
 const STEPS_MAX: usize = 200;
 /// More than a member puts out for anything.
@@ -18,27 +19,13 @@ struct World {
     applied: LogIndex,
 }
 
-fn node(number: u16) -> NodeId {
-    NodeId::new(number).expect("small numbers but 0 are numbers of nodes")
-}
-
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let config = Config::new(node(1), vec![node(1), node(2), node(3)]);
-    let restored = Restored {
-        hard_state: raft::HardState::default(),
-        terms: TermRuns::default(),
-        last_index: LogIndex(0),
-        recent: Vec::new(),
-        ..Restored::default()
-    };
     let now = Instant::from_millis(1);
-    let raft = RaftNode::new(config, 1, restored, now).expect("the configuration works");
+    let raft = RaftNode::new(config, 1, Restored::default(), now).expect("the configuration works");
     let mut world = World { raft, now, entries: Vec::new(), applied: LogIndex(0) };
-    for _ in 0..STEPS_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(STEPS_MAX) {
         world.step(&mut input);
         world.drain();
     }

@@ -24,10 +24,7 @@ pub(super) fn run(bytes: &[u8]) {
     let (mut input, mut node, mut now) = (Input::new(bytes), MeshNode::new(0), Instant::ORIGIN);
     node.mesh.handle_leader(Some(node_id(0)), now);
     let mut last_command = Vec::new();
-    for _ in 0..STEPS_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(STEPS_MAX) {
         let (action, length) = (input.below(ACTIONS), input.u16());
         let (bytes, before) = (input.take(length.into()), node.mesh.registry().save());
         let is_accepted = match action {

@@ -10,7 +10,6 @@ use crate::input::Input;
 use crate::ip::{self, ACK, FIN, SYN};
 
 const PACKETS: usize = 64;
-const BLOCKS: usize = 4;
 const SECTORS: u64 = 2048;
 const MEMORY_BYTES: usize = 48 << 20;
 const STEPS_MAX: usize = 100;
@@ -38,10 +37,7 @@ struct World {
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let mut world = World::start();
-    for _ in 0..STEPS_MAX {
-        if input.is_empty() || world.is_stopped {
-            break;
-        }
+    while input.next_step(STEPS_MAX) && !world.is_stopped {
         world.step(&mut input);
     }
     let World { node, packets, clients: [_, http], .. } = world;
@@ -59,9 +55,7 @@ impl World {
         let settings = Settings::parse(line).expect("the settings are good");
         let raft = settings.consensus();
         let packets = Pool::on_heap(PACKETS, PAGE_BYTES);
-        let blocks = Pool::on_heap(BLOCKS, 4 * PAGE_BYTES);
-        let hardware =
-            Hardware { blocks, ..Hardware::simulated(packets.clone(), SECTORS, MEMORY_BYTES) };
+        let hardware = Hardware::simulated(packets.clone(), SECTORS, MEMORY_BYTES);
         let now = Instant::from_millis(1);
         let node = Node::new(settings, raft, hardware, 1, now).expect("the settings work");
         let client = |port| Client { port, sequence: 1, acknowledged: 0, received: Vec::new() };

@@ -23,34 +23,16 @@ const NIC: Found = Found {
 };
 
 /// The words of a NIC as QEMU shows it: an identity, a base address of 64 bits, and five capabilities.
-const GOOD: [(usize, u32); 27] = [
-    (0, 0x1041_1af4),
-    (1, 1 << 20),
-    (8, BAR as u32 | 0b1100),
-    (13, 0x40),
-    (16, 0x0002_5011),
-    (17, 0x804),
-    (20, 0x0110_6009),
-    (21, 4),
-    (22, 0),
-    (23, 0x38),
-    (24, 0x0214_7809),
-    (25, 4),
-    (26, 0x3000),
-    (27, 0x1000),
-    (28, 4),
-    (30, 0x0310_8809),
-    (31, 4),
-    (32, 0x1000),
-    (33, 0x1000),
-    (34, 0x0410_0009),
-    (35, 4),
-    (36, 0x2000),
-    (37, 0x1000),
-    (38, 0),
-    (39, 0),
-    (40, 0),
-    (41, 0),
+/// Each row begins with the index of its first word.
+const GOOD: [(usize, &[u32]); 8] = [
+    (0, &[0x1041_1af4, 1 << 20]),
+    (8, &[BAR as u32 | 0b1100]),
+    (13, &[0x40]),
+    (16, &[0x0002_5011, 0x804]),
+    (20, &[0x0110_6009, 4, 0, 0x38]),
+    (24, &[0x0214_7809, 4, 0x3000, 0x1000, 4]),
+    (30, &[0x0310_8809, 4, 0x1000, 0x1000]),
+    (34, &[0x0410_0009, 4, 0x2000, 0x1000]),
 ];
 
 /// The configuration space of the one function that there is.
@@ -96,8 +78,8 @@ impl Memory {
 pub(super) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let mut words = [0; 64];
-    for (word, value) in GOOD {
-        words[word] = value;
+    for (first, values) in GOOD {
+        words[first..][..values.len()].copy_from_slice(values);
     }
     let memory = Memory((0..BAR_BYTES / 8).map(|_| Cell::new(0)).collect());
     // A device that offers everything, and has three queues of 64.

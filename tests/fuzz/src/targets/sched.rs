@@ -68,10 +68,7 @@ struct Node {
 
 pub(super) fn run(bytes: &[u8]) {
     let (mut input, mut node) = (Input::new(bytes), Node::new());
-    for _ in 0..STEPS_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(STEPS_MAX) {
         let (action, length) = (input.below(ACTIONS), input.u8());
         node.step(action, input.take(length.into()));
         // Plans follow each other with a gap.

@@ -35,10 +35,7 @@ pub(super) fn run(bytes: &[u8]) {
     let mut disk = written.clone();
     let mut flips = 0;
     let is_flips_only = input.u8() & 1 == 0;
-    for _ in 0..CHANGES_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(CHANGES_MAX) {
         flips += 1;
         change(&mut disk, &mut input, is_flips_only);
     }

@@ -11,8 +11,8 @@ use vhost::{VhostBackend, VhostUserMemoryRegionInfo, VringConfigData};
 use vm_memory::{Bytes, FileOffset, GuestAddress, GuestMemoryMmap};
 use vmm_sys_util::eventfd::{EFD_NONBLOCK, EventFd};
 use vswitch::port::PortKind;
-use vswitch::switch::{Config, PortConfig, Switch};
 
+use super::control::switch_in;
 use crate::input::Input;
 use crate::ip;
 
@@ -52,10 +52,7 @@ pub(super) fn run(bytes: &[u8]) {
     guest.offer_buffers(RECEIVE, RING);
     guest.offer_buffers(RECEIVE + 2, RING);
     let mut input = Input::new(bytes);
-    for _ in 0..STEPS_MAX {
-        if input.is_empty() {
-            break;
-        }
+    while input.next_step(STEPS_MAX) {
         guest.step(&mut input);
     }
     world.check();
@@ -64,15 +61,7 @@ pub(super) fn run(bytes: &[u8]) {
 impl World {
     fn start() -> World {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let port = |name: &str| PortConfig {
-            name: name.into(),
-            kind: PortKind::VhostUser,
-            path: folder.path().join(name),
-            station: None,
-        };
-        let ports = ["1", "2", "3"].map(port).into();
-        let config = Config { control: folder.path().join("control"), ports, seed: 1, stop: None };
-        let mut switch = Switch::new(&config).expect("the folder is ours");
+        let mut switch = switch_in(folder.path(), PortKind::VhostUser);
         std::thread::spawn(move || switch.run().expect("the switch never ends"));
         let sender = Guest::plug_in(&folder.path().join("2"), 0, 1);
         let mut receiver = Guest::plug_in(&folder.path().join("3"), RECEIVES, 1);
@@ -291,15 +280,7 @@ impl Guest {
                     let offset = u64::from(input.u32());
                     if offset & 1 == 0 { USER_BASE + offset % MEMORY_BYTES } else { offset << 9 }
                 };
-                let config = VringConfigData {
-                    queue_max_size: RING,
-                    queue_size: RING,
-                    flags: 0,
-                    desc_table_addr: address(input),
-                    used_ring_addr: address(input),
-                    avail_ring_addr: address(input),
-                    log_addr: None,
-                };
+                let config = ring_config([address(input), address(input), address(input)]);
                 self.frontend.set_vring_addr(index.min(3), &config)
             }
         };
@@ -309,15 +290,8 @@ impl Guest {
 fn start_ring(frontend: &mut Frontend, ring: usize, is_enabled: bool) -> EventFd {
     let bell = || EventFd::new(EFD_NONBLOCK).expect("a descriptor is free");
     let (kick, call) = (bell(), bell());
-    let config = VringConfigData {
-        queue_max_size: RING,
-        queue_size: RING,
-        flags: 0,
-        desc_table_addr: USER_BASE + descriptors(ring),
-        used_ring_addr: USER_BASE + used(ring),
-        avail_ring_addr: USER_BASE + available(ring),
-        log_addr: None,
-    };
+    let config =
+        ring_config([descriptors(ring), used(ring), available(ring)].map(|at| USER_BASE + at));
     frontend.set_vring_num(ring, RING).expect("it is heard");
     frontend.set_vring_base(ring, 0).expect("it is heard");
     frontend.set_vring_addr(ring, &config).expect("it is heard");
@@ -325,4 +299,16 @@ fn start_ring(frontend: &mut Frontend, ring: usize, is_enabled: bool) -> EventFd
     frontend.set_vring_kick(ring, &kick).expect("it is heard");
     frontend.set_vring_enable(ring, is_enabled).expect("it is heard");
     kick
+}
+
+fn ring_config([desc_table_addr, used_ring_addr, avail_ring_addr]: [u64; 3]) -> VringConfigData {
+    VringConfigData {
+        queue_max_size: RING,
+        queue_size: RING,
+        flags: 0,
+        desc_table_addr,
+        used_ring_addr,
+        avail_ring_addr,
+        log_addr: None,
+    }
 }

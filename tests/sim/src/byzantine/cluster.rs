@@ -10,6 +10,7 @@ use simkit::Queue;
 
 use super::checkers::Checkers;
 use super::counts::{Counts, Kind};
+use super::machine;
 use super::network::Network;
 use super::replica::Replica;
 
@@ -102,12 +103,11 @@ impl Cluster {
     }
 
     fn add_copy(&mut self, slot: usize) {
-        let mut copy = Replica::new(slot);
         let (seed, now) = (self.prng.next_u64(), self.now);
         let config = self.config_of(slot);
         let node = BftNode::new(config, signing_key(slot), seed, now);
-        copy.node = Some(node.expect("the configuration is good"));
-        self.copies.push(copy);
+        let node = Some(node.expect("the configuration is good"));
+        self.copies.push(Replica { slot, node, ..Replica::default() });
     }
 
     /// Adds a second copy of this replica, with the same key.
@@ -140,15 +140,28 @@ impl Cluster {
             Some(Adversary::new(behaviour, slot, signing_key(slot), keyring));
     }
 
-    /// Sends a new request to this replica. Returns the number of the request.
-    pub fn submit(&mut self, index: usize) -> u64 {
+    /// Sends a new request to this replica.
+    pub fn submit(&mut self, index: usize) {
         let request = self.checkers.request();
-        self.submit_again(index, request);
-        self.checkers.submitted - 1
+        self.propose(index, request);
     }
 
-    /// Sends an earlier request again.
-    pub fn submit_again(&mut self, index: usize, request: Bytes) {
+    /// Sends `count` new requests to these replicas in turn, and runs for `pause_ms` after each.
+    pub fn submit_many(&mut self, count: usize, indexes: &[usize], pause_ms: u64) {
+        for index in indexes.iter().cycle().take(count) {
+            self.submit(*index);
+            self.run(Duration::from_millis(pause_ms));
+        }
+    }
+
+    /// Sends all earlier requests again, to these replicas in turn.
+    pub fn submit_all_again(&mut self, indexes: &[usize]) {
+        for (number, index) in (0..self.checkers.submitted).zip(indexes.iter().cycle()) {
+            self.propose(*index, machine::request(number));
+        }
+    }
+
+    fn propose(&mut self, index: usize, request: Bytes) {
         let now = self.now;
         if let Some(node) = &mut self.copies[index].node {
             let _ = node.propose(request, now);
@@ -181,9 +194,19 @@ impl Cluster {
         let config = self.config_of(self.copies[index].slot);
         let copy = &mut self.copies[index];
         let restored = copy.restored(record);
-        copy.start(config, restored, seed, now);
+        let node = BftNode::restore(config, signing_key(copy.slot), restored, seed, now);
+        copy.node = Some(node.expect("the configuration is good"));
         self.counts.increment(Kind::Restarts);
         self.settle(index);
+    }
+
+    /// Starts all replicas that are off. A signing record that was damaged stays damaged.
+    pub fn start_all(&mut self) {
+        for index in 0..self.copies.len() {
+            if self.copies[index].node.is_none() {
+                self.restart(index, None);
+            }
+        }
     }
 
     /// Partitions the network into these groups until it is stable. Without groups, all replicas are
@@ -229,6 +252,15 @@ impl Cluster {
         true
     }
 
+    /// Runs until a condition holds.
+    ///
+    /// # Panics
+    /// If that takes `timeout_ms`.
+    #[track_caller]
+    pub fn wait_until(&mut self, timeout_ms: u64, holds: impl Fn(&Cluster) -> bool) {
+        assert!(self.run_until(self.now + Duration::from_millis(timeout_ms), holds));
+    }
+
     fn handle(&mut self, event: SimEvent) {
         let now = self.now;
         match event {
@@ -258,6 +290,16 @@ impl Cluster {
     /// The running honest replicas.
     pub fn honest(&self) -> impl Iterator<Item = &Replica> {
         self.copies.iter().filter(|copy| copy.is_honest() && copy.node.is_some())
+    }
+
+    /// The status of each of them.
+    pub fn statuses(&self) -> impl Iterator<Item = bft::Status> {
+        self.honest().flat_map(|copy| &copy.node).map(BftNode::status)
+    }
+
+    /// The number of signatures that they have verified.
+    pub fn verified(&self) -> u64 {
+        self.statuses().map(|status| status.counters.verified).sum()
     }
 
     /// Whether all running honest replicas have executed all requests, and have the same state.

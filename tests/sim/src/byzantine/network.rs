@@ -29,6 +29,11 @@ impl Network {
         Network { conditions: STABLE, groups: Vec::new(), stable_from: Instant::ORIGIN }
     }
 
+    /// Like a calm network, but partitions and changed conditions apply until this time.
+    pub fn stable_from_ms(millis: u64) -> Network {
+        Network { stable_from: Instant::from_millis(millis), ..Network::calm() }
+    }
+
     /// A network that loses this number of messages per thousand until it is stable.
     pub fn lossy(lost: u64, stable_from: Instant) -> Network {
         let delay_max = Duration::from_millis(80);

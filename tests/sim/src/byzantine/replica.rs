@@ -6,12 +6,11 @@ use base::Instant;
 use bft::{Adversary, BftNode, Event, Record, Restored, Sequence, SigningRecord, ViewNumber};
 use bytes::Bytes;
 
-use super::cluster::signing_key;
 use super::counts::{Counts, Kind};
 use super::machine::Machine;
 
 /// A running copy of a replica, with its state machine and disk. Twins are two copies of the same replica.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Replica {
     /// The slot of the replica.
     pub slot: usize,
@@ -41,25 +40,6 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A copy of the replica with this slot. It is off and has an empty disk.
-    pub(super) fn new(slot: usize) -> Replica {
-        Replica {
-            slot,
-            node: None,
-            machine: Machine::default(),
-            disk: Vec::new(),
-            snapshots: BTreeMap::new(),
-            adversary: None,
-            is_twin: false,
-            is_damaged: false,
-            events: Vec::new(),
-            incoming: Vec::new(),
-            boot: 0,
-            writing: 0,
-            last_write: Instant::ORIGIN,
-        }
-    }
-
     /// Whether it has neither an adversary nor a twin.
     pub fn is_honest(&self) -> bool {
         self.adversary.is_none() && !self.is_twin
@@ -98,17 +78,6 @@ impl Replica {
         });
         self.is_damaged |= matches!(record, SigningRecord::Damaged { .. });
         Restored { applied: self.machine.applied, record }
-    }
-
-    pub(super) fn start(
-        &mut self,
-        config: bft::Config,
-        restored: Restored,
-        seed: u64,
-        now: Instant,
-    ) {
-        let node = BftNode::restore(config, signing_key(self.slot), restored, seed, now);
-        self.node = Some(node.expect("the configuration is good"));
     }
 
     /// Adds the counters of its replica, which are lost when that ends.

@@ -5,7 +5,6 @@ use bft::{Mutant, SigningRecord};
 
 use super::cluster::Cluster;
 use super::counts::{Counts, Kind};
-use super::machine;
 use super::network::Network;
 use super::plan::{Attack, Plan};
 
@@ -40,15 +39,11 @@ pub fn run(seed: u64, bug: Option<Mutant>) -> Counts {
         }
     }
     inject_faults(&mut cluster, plan, &mut prng);
-    for index in 0..cluster.copies.len() {
-        start(&mut cluster, index);
-    }
+    cluster.start_all();
     // Some requests were only sent to Byzantine replicas, or were lost in a crash. Clients send them again to
     // another replica.
     let asked = (0..plan.replicas).find(|at| is_sound(plan, *at)).expect("most are honest");
-    for number in 0..cluster.checkers.submitted {
-        cluster.submit_again(asked, machine::request(number));
-    }
+    cluster.submit_all_again(&[asked]);
     cluster.expect_everything(RECOVERS_WITHIN);
     cluster.take_counts()
 }
@@ -72,7 +67,7 @@ fn inject_faults(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
         if prng.chance(plan.crashing, 1_000) {
             let index = prng.below(copies) as usize;
             if cluster.copies[index].node.is_none() {
-                start(cluster, index);
+                cluster.restart(index, None);
             } else {
                 cluster.crash(index);
             }
@@ -80,7 +75,7 @@ fn inject_faults(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
         if prng.chance(plan.crashing, 8_000) {
             cluster.counts.increment(Kind::PowerCuts);
             (0..cluster.copies.len()).for_each(|index| cluster.crash(index));
-            (0..cluster.copies.len()).for_each(|index| start(cluster, index));
+            cluster.start_all();
         }
         if prng.chance(1, 10)
             && let Some(index) = damaged.take()
@@ -92,12 +87,5 @@ fn inject_faults(cluster: &mut Cluster, plan: &Plan, prng: &mut Prng) {
         }
         let round = prng.duration_between(Duration::from_millis(1), plan.round_max);
         cluster.run(round);
-    }
-}
-
-/// Starts a replica if it is off. A signing record that was damaged stays damaged.
-fn start(cluster: &mut Cluster, index: usize) {
-    if cluster.copies[index].node.is_none() {
-        cluster.restart(index, None);
     }
 }

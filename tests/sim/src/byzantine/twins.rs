@@ -6,7 +6,6 @@ use base::{Duration, Instant};
 use bft::Config;
 
 use super::cluster::Cluster;
-use super::machine;
 use super::network::Network;
 
 /// The number of ways to divide five copies into at most two groups: one bit for each copy but the first.
@@ -37,8 +36,6 @@ pub fn run(twin: usize, first: u32, second: u32, change: impl Fn(&mut Config)) {
     }
     // Requests that were only sent to the twins may be lost. Clients send them again to another replica.
     let honest = if twin == 0 { 1 } else { 0 };
-    for number in 0..cluster.checkers.submitted {
-        cluster.submit_again(honest, machine::request(number));
-    }
+    cluster.submit_all_again(&[honest]);
     cluster.expect_everything(Duration::from_secs(30));
 }

@@ -45,7 +45,7 @@ struct Lock {
 }
 
 /// The locks that have not expired yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Locks {
     drift_ppm: u64,
     locks: BTreeMap<String, Lock>,

@@ -62,48 +62,18 @@ pub struct Observation<'a> {
 /// The state of a node when it was last examined.
 #[derive(Clone, Debug)]
 struct Seen {
-    boot: u64,
-    term: Term,
-    vote: Option<NodeId>,
-    is_leader: bool,
-    base: LogIndex,
+    /// Everything but the terms.
+    look: Observation<'static>,
     terms: Vec<(LogIndex, Term)>,
-    last: LogIndex,
-    durable: LogIndex,
-    commit: LogIndex,
-    applied: LogIndex,
 }
 
 impl Seen {
     fn new(look: &Observation<'_>, terms: Vec<(LogIndex, Term)>) -> Seen {
-        Seen {
-            boot: look.boot,
-            term: look.term,
-            vote: look.vote,
-            is_leader: look.is_leader,
-            base: look.base,
-            terms,
-            last: look.last,
-            durable: look.durable,
-            commit: look.commit,
-            applied: look.applied,
-        }
+        Seen { look: Observation { terms: &[], ..*look }, terms }
     }
 
-    fn as_look(&self, id: NodeId) -> Observation<'_> {
-        Observation {
-            id,
-            boot: self.boot,
-            term: self.term,
-            vote: self.vote,
-            is_leader: self.is_leader,
-            base: self.base,
-            terms: &self.terms,
-            last: self.last,
-            durable: self.durable,
-            commit: self.commit,
-            applied: self.applied,
-        }
+    fn as_look(&self) -> Observation<'_> {
+        Observation { terms: &self.terms, ..self.look }
     }
 }
 
@@ -190,11 +160,11 @@ impl Checkers {
         state: impl FnOnce() -> u64,
         has_quorum: impl FnOnce(&BTreeSet<NodeId>) -> bool,
     ) -> Transitions {
-        if self.nodes.get(&look.id).is_some_and(|seen| seen.as_look(look.id) == *look) {
+        if self.nodes.get(&look.id).is_some_and(|seen| seen.as_look() == *look) {
             return Transitions::default();
         }
         let seen = self.nodes.remove(&look.id);
-        let before = seen.as_ref().map(|seen| seen.as_look(look.id));
+        let before = seen.as_ref().map(Seen::as_look);
         let same_boot = before.filter(|before| before.boot == look.boot);
         if let (Some(before), None) = (&before, &same_boot) {
             check_restart(before, look);
@@ -211,7 +181,7 @@ impl Checkers {
         }
         self.logs.check(look, changed_from, content);
         let committed = same_boot.map_or(LogIndex(0), |before| before.commit);
-        let leaders = self.nodes.iter().map(|(id, seen)| seen.as_look(*id));
+        let leaders = self.nodes.values().map(Seen::as_look);
         self.commits.check(look, committed, leaders.filter(|look| look.is_leader));
         let has_committed = look.is_leader && look.commit > committed;
         if has_committed {
@@ -249,7 +219,7 @@ impl Checkers {
         let has_it = |other: &Observation<'_>| {
             other.durable >= look.commit && other.term_at(look.commit) == wanted
         };
-        let others = self.nodes.iter().filter(|(id, seen)| has_it(&seen.as_look(**id)));
+        let others = self.nodes.iter().filter(|(_, seen)| has_it(&seen.as_look()));
         let own = has_it(look).then_some(look.id);
         let holders: BTreeSet<NodeId> = others.map(|(id, _)| *id).chain(own).collect();
         let (id, commit) = (look.id, look.commit);

@@ -4,6 +4,7 @@ use super::*;
 use crate::plan::node;
 
 /// The state of a node whose log has entries of these terms.
+#[derive(Default)]
 struct Sample {
     id: u16,
     boot: u64,
@@ -19,18 +20,7 @@ struct Sample {
 
 fn follower(id: u16, term: u64, terms: &[u64]) -> Sample {
     let (terms, durable) = (terms.to_vec(), terms.len() as u64);
-    Sample {
-        id,
-        boot: 1,
-        term,
-        is_leader: false,
-        terms,
-        durable,
-        commit: 0,
-        applied: 0,
-        state: 0,
-        contents: 0,
-    }
+    Sample { id, boot: 1, term, terms, durable, ..Sample::default() }
 }
 
 fn leader(id: u16, term: u64, terms: &[u64]) -> Sample {
@@ -63,13 +53,9 @@ fn show(checkers: &mut Checkers, sample: &Sample) -> Transitions {
 
 /// The violation that the checkers find in these states, if any.
 fn verdict(samples: &[Sample]) -> Option<String> {
-    let looked = simkit::seeds::caught(|| {
-        let mut checkers = Checkers::default();
-        samples.iter().for_each(|sample| {
-            show(&mut checkers, sample);
-        });
-    });
-    looked.err()
+    let mut checkers = Checkers::default();
+    simkit::seeds::caught(|| samples.iter().for_each(|sample| _ = show(&mut checkers, sample)))
+        .err()
 }
 
 fn assert_found(samples: &[Sample], property: &str) {

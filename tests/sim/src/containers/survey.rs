@@ -29,7 +29,7 @@ fn text<'a>(row: &'a Value, column: &str) -> &'a str {
     row[column].as_str().expect("the column has text")
 }
 
-fn require(is_met: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
+pub(crate) fn require(is_met: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
     if is_met { Ok(()) } else { Err(problem()) }
 }
 

@@ -2,6 +2,7 @@
 
 use base::{Duration, Prng};
 
+use super::profile::reaction;
 use super::{Action, Fault, Moment, Plan, Reaction, Target, Topology};
 
 /// One run in this many has the profile. Each takes as long as several others.
@@ -37,13 +38,9 @@ fn draw_reactions(chance_per_mille: u64, prng: &mut Prng) -> Vec<Reaction> {
         [(Moment::Migrating, 30), (Moment::Frozen, 10), (Moment::Moved, 5)]
     {
         for act in [Action::Crash, Action::CrashLeader, Action::CutOff, Action::Pause] {
-            let delay_max = Duration::from_millis(delay_max_ms);
-            reactions.extend(prng.chance(1, 2).then_some(Reaction {
-                moment,
-                chance_per_mille,
-                delay_max,
-                act,
-            }));
+            if prng.chance(1, 2) {
+                reactions.push(reaction(moment, chance_per_mille, delay_max_ms * 1_000, act));
+            }
         }
     }
     reactions

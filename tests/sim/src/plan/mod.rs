@@ -226,15 +226,11 @@ fn moderate_network(prng: &mut Prng) -> Conditions {
 fn moderate_disk(prng: &mut Prng) -> DiskModel {
     let lost_per_mille = prng.below(700);
     DiskModel {
-        access_min: Duration::from_micros(20),
         access_max: Duration::from_micros(prng.between(50, 1_000)),
-        flush_min: Duration::from_micros(50),
         flush_max: Duration::from_micros(prng.between(100, 10_000)),
-        slow_per_mille: 0,
-        slow_max: Duration::ZERO,
         lost_per_mille,
         torn_per_mille: prng.below(1_000 - lost_per_mille),
-        misread_per_mille: 0,
+        ..DiskModel::calm()
     }
 }
 

@@ -2,7 +2,8 @@
 
 use base::{Duration, Prng};
 
-use super::{Action, Fault, Moment, Plan, Reaction, Target};
+use super::profile::reaction;
+use super::{Action, Fault, Moment, Plan, Target};
 
 /// One run in this many has the profile.
 const OPERATORS_EVERY: u64 = 25;
@@ -41,12 +42,6 @@ pub(super) fn shape(plan: &mut Plan, prng: &mut Prng) {
     plan.faults.iter_mut().for_each(|(weight, _)| *weight *= 2);
     plan.add_clock_faults();
     if prng.chance(1, 2) {
-        let delay_max = Duration::from_millis(1);
-        plan.reactions.push(Reaction {
-            moment: Moment::Voted,
-            chance_per_mille: 100,
-            delay_max,
-            act: Action::Crash,
-        });
+        plan.reactions.push(reaction(Moment::Voted, 100, 1_000, Action::Crash));
     }
 }

@@ -139,7 +139,12 @@ impl Profile {
     }
 }
 
-fn reaction(moment: Moment, chance_per_mille: u64, delay_max_us: u64, act: Action) -> Reaction {
+pub(super) fn reaction(
+    moment: Moment,
+    chance_per_mille: u64,
+    delay_max_us: u64,
+    act: Action,
+) -> Reaction {
     Reaction { moment, chance_per_mille, delay_max: Duration::from_micros(delay_max_us), act }
 }
 

@@ -68,11 +68,8 @@ impl World {
     fn ask_for_backup(&mut self) {
         let (id, now) = (self.anyone(), self.now);
         let machine = self.machine_mut(id);
-        let (local, boot, is_paused) =
-            (machine.local(now), machine.boot, machine.paused_until.is_some());
-        let Some(node) = machine.node.as_mut().filter(|it| it.kv().is_some() && !is_paused) else {
-            return;
-        };
+        let (local, boot, is_ready) = (machine.local(now), machine.boot, machine.is_ready());
+        let Some(node) = machine.node.as_mut().filter(|_| is_ready) else { return };
         let request = node.execute(["EXISTS", "backup"].map(Bytes::from).to_vec(), local);
         let (entries, stage) = (self.clients.entries().cloned(), Stage::Asked((id, boot), request));
         self.backup = Some(Job { began: now, copied: now, entries, stage });
@@ -86,7 +83,7 @@ impl World {
             && let Stage::Asked(asked, awaited) = *stage
             && (asked, awaited) == ((id, machine.boot), request)
             && let Reply::Integer(_) = reply
-            && let Some(raft) = machine.node.as_ref().and_then(node::Node::raft)
+            && let Some(raft) = machine.raft()
         {
             *stage = Stage::Answered(asked, raft.commit_index());
         }
@@ -127,8 +124,7 @@ impl World {
 
     fn has_on_disk(&self, (id, boot): (NodeId, u64), commit: LogIndex) -> bool {
         let machine = self.machine(id);
-        let raft = machine.node.as_ref().and_then(node::Node::raft);
-        machine.boot == boot && raft.is_some_and(|raft| raft.persisted_index() >= commit)
+        machine.boot == boot && machine.raft().is_some_and(|raft| raft.persisted_index() >= commit)
     }
 
     /// `None` if the disk is damaged, as the plan allows.

@@ -1,7 +1,6 @@
 //! Checks containers while they run, and after the faults have ended.
 
 use base::NodeId;
-use containers_service::Containers;
 
 use super::World;
 use crate::containers::programs::{self, App};
@@ -9,6 +8,7 @@ use crate::containers::survey::Survey;
 use crate::containers::{Users, mover, owners, visit};
 use crate::counts::Kind;
 use crate::http::Response;
+use crate::machine::slicer;
 use crate::plan::Moment;
 
 impl World {
@@ -18,11 +18,8 @@ impl World {
 
     /// Checks the programs that have run or ended on a node, and its scheduler's state.
     pub(super) fn inspect_programs(&mut self, id: NodeId) {
-        let Some(report) = self.node_mut(id).map(|node| {
-            node.service_mut::<Containers>().expect("it always runs").slicer().take_report()
-        }) else {
-            return;
-        };
+        let Some(node) = self.node_mut(id) else { return };
+        let report = slicer(node).take_report();
         report.endings.iter().for_each(programs::check_ending);
         self.counts.add(Kind::Slices, report.slices);
         self.counts.add(Kind::Restores, report.restores);
@@ -33,19 +30,10 @@ impl World {
         if report.has_frozen {
             self.react(Moment::Frozen, id);
         }
-        let Some(node) = &self.machines[usize::from(id.get()) - 1].node else { return };
-        let failures = node
-            .service::<Containers>()
-            .expect("it always runs")
-            .scheduler()
-            .status(self.now)
-            .counters
-            .failures;
+        let scheduler = self.machines[usize::from(id.get()) - 1].scheduler().expect("it is on");
+        let failures = scheduler.status(self.now).counters.failures;
         assert!(failures == 0, "complete state: a program has failed on node {id}");
-        if let Some(moments) = self.placements.follow(
-            node.service::<Containers>().expect("it always runs").scheduler().state(),
-            &mut self.counts,
-        ) {
+        if let Some(moments) = self.placements.follow(scheduler.state(), &mut self.counts) {
             self.note_epochs();
             moments.into_iter().for_each(|(moment, id)| self.react(moment, id));
         }

@@ -4,6 +4,7 @@ use base::{LogIndex, NodeId};
 use store::anatomy::{DiskImage, DiskOffset, RecordImage};
 
 use super::World;
+use crate::disk::Sector;
 
 impl World {
     /// Damages the payload of a committed entry on the disks of all nodes. Returns the index of the entry.
@@ -23,16 +24,9 @@ impl World {
         let found = (1..=last.0).map(LogIndex).find_map(|index| Some((index, payloads(index)?)));
         let (index, positions) = found.expect("an entry is on all disks");
         for (id, position) in positions {
-            let mut bytes = self.machine(id).disk.stored(position.sector);
-            bytes[position.offset] ^= 1;
-            self.inflict(id, &[(position.sector, bytes)]);
+            self.flip_bit(id, position.sector, position.offset);
         }
         index
-    }
-
-    /// A node's status of damage in its log. `None` if the node has not read its disk.
-    pub fn damage_of(&self, id: NodeId) -> Option<raft::DamageStatus> {
-        Some(self.machine(id).node.as_ref()?.raft()?.damage_status())
     }
 
     /// Refuses a node's memory reservation after this number of further ones.
@@ -58,9 +52,7 @@ impl World {
         let before = self.inspect_disks();
         let last = before.get(&id).and_then(|image| image.records.last());
         let Some((position, _)) = last.and_then(|record| record.payload) else { return false };
-        let mut bytes = self.machine(id).disk.stored(position.sector);
-        bytes[position.offset] ^= 1;
-        let undo = self.inflict(id, &[(position.sector, bytes)]);
+        let undo = self.flip_bit(id, position.sector, position.offset);
         let is_survivable = self.is_survivable(&before);
         if !is_survivable {
             self.inflict(id, &undo);
@@ -76,9 +68,14 @@ impl World {
         let image = self.inspect_disks().remove(&id).expect("it holds a store");
         assert!(image.first > LogIndex(1) && !image.snapshots.is_empty());
         for snapshot in image.snapshots {
-            let mut bytes = self.machine(id).disk.stored(snapshot.data.start);
-            bytes[0] ^= 1;
-            self.inflict(id, &[(snapshot.data.start, bytes)]);
+            self.flip_bit(id, snapshot.data.start, 0);
         }
+    }
+
+    /// Flips the lowest bit of a byte on a disk. Returns what undoes that.
+    fn flip_bit(&mut self, id: NodeId, sector: u64, offset: usize) -> Vec<(u64, Sector)> {
+        let mut bytes = self.machine(id).disk.stored(sector);
+        bytes[offset] ^= 1;
+        self.inflict(id, &[(sector, bytes)])
     }
 }

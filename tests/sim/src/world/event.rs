@@ -3,11 +3,13 @@
 use base::{Instant, NodeId};
 use node::Nic;
 
+use crate::plan::Action;
+
 /// A future event.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A frame arrives.
-    Arrival { to: NodeId, card: Nic, bytes: Vec<u8> },
+    Arrival { to: NodeId, nic: Nic, bytes: Vec<u8> },
     /// A disk operation completes.
     DiskDone { id: NodeId, boot: u64, operation: u64 },
     /// A node's timeout expires, unless the node has set another one since.
@@ -27,7 +29,7 @@ pub(super) enum Event {
     /// A backup takes its next step.
     Backup,
     /// A reaction to a critical moment is carried out.
-    Action(super::faults::PendingAction),
+    Action { act: Action, id: NodeId },
     /// A pause ends, unless it has been extended since.
     Resume { id: NodeId, until: Instant },
     /// A disk hang ends, unless it has been extended since.

@@ -23,13 +23,6 @@ const LATE_MAX_MS: u64 = 100;
 /// … and the maximum in rare cases.
 const VERY_LATE_MAX_MS: u64 = 1_000;
 
-/// A reaction that will be carried out, and the node that it concerns.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct PendingAction {
-    act: Action,
-    id: NodeId,
-}
-
 impl World {
     /// Injects the next fault of the plan, and schedules another.
     pub(super) fn inject_next_fault(&mut self) {
@@ -46,10 +39,7 @@ impl World {
     fn inject(&mut self, fault: Fault) {
         match fault {
             Fault::Power(target) => self.switch(target),
-            Fault::Blackout => {
-                self.ids().for_each(|id| self.crash(id));
-                self.ids().for_each(|id| self.start(id));
-            }
+            Fault::Blackout => self.blackout(),
             Fault::Split => {
                 let (left, right) = self.halves();
                 self.counts.increment(Kind::Partitions);
@@ -85,10 +75,7 @@ impl World {
             Fault::LongPauseWithWrites => {
                 let id = self.anyone();
                 self.cut_off(&[id]);
-                self.queue.push(
-                    self.now + ELECTION,
-                    Event::Action(PendingAction { act: Action::LongPause, id }),
-                );
+                self.queue.push(self.now + ELECTION, Event::Action { act: Action::LongPause, id });
             }
             Fault::PauseAfterHeartbeat => self.about_to_pause = Some(self.choose(Target::Leader)),
             Fault::HangDisk(target) => {
@@ -207,7 +194,7 @@ impl World {
             let span = self.prng.duration_between(ELECTION, PAUSE_MAX);
             self.pause_for(id, span);
             let answered = self.now + self.plan.network.delay_max.times(2);
-            self.queue.push(answered, Event::Action(PendingAction { act: Action::CutOff, id }));
+            self.queue.push(answered, Event::Action { act: Action::CutOff, id });
         }
     }
 
@@ -235,7 +222,7 @@ impl World {
     }
 
     /// Partitions these nodes from the others, and restores all other links.
-    pub(super) fn cut_off(&mut self, group: &[NodeId]) {
+    pub fn cut_off(&mut self, group: &[NodeId]) {
         let others: Vec<NodeId> = self.ids().filter(|id| !group.contains(id)).collect();
         self.counts.increment(Kind::CutOffs);
         self.trace.log(self.now, || format!("nodes {group:?} are cut off"));
@@ -266,12 +253,12 @@ impl World {
                 continue;
             }
             let delay = Duration::from_nanos(self.prng.between(0, reaction.delay_max.as_nanos()));
-            let action = Event::Action(PendingAction { act: reaction.act, id });
+            let action = Event::Action { act: reaction.act, id };
             self.queue.push(self.now + delay, action);
         }
     }
 
-    pub(super) fn act(&mut self, PendingAction { act, id }: PendingAction) {
+    pub(super) fn act(&mut self, act: Action, id: NodeId) {
         if self.awaits_rejection() {
             return;
         }
@@ -301,9 +288,7 @@ impl World {
                 }
             }
             Action::CrashOthers => {
-                self.ids()
-                    .filter(|other| *other != id)
-                    .for_each(|other| self.interrupt(other, OFF_MAX));
+                self.others(id).for_each(|other| self.interrupt(other, OFF_MAX));
                 self.cut_off(&[id]);
             }
             Action::LeaveOne => {
@@ -315,7 +300,7 @@ impl World {
 
     /// The candidate that a node has voted for.
     fn candidate_of(&self, voter: NodeId) -> Option<NodeId> {
-        self.machine(voter).node.as_ref()?.raft()?.vote()
+        self.machine(voter).raft()?.vote()
     }
 
     /// Blocks all messages from this node, and restores all other links.
@@ -323,7 +308,7 @@ impl World {
         self.counts.increment(Kind::OneWayBlocks);
         self.trace.log(self.now, || format!("node {id} is not heard any more"));
         self.network.heal();
-        self.ids().filter(|other| *other != id).for_each(|other| self.network.block(id, other));
+        self.others(id).for_each(|other| self.network.block(id, other));
     }
 
     /// Cuts the power of a machine for a short time.

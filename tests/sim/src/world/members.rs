@@ -68,7 +68,7 @@ impl World {
 
     /// A removal that was reported as refused must never reach a log.
     fn check_refusals(&self) {
-        let rafts = || self.present().filter_map(|machine| machine.node.as_ref()?.raft());
+        let rafts = || self.present().filter_map(Machine::raft);
         for (id, _) in self.removals_open.iter().filter(|(_, open)| **open == 0) {
             let is_proposed = rafts().any(|raft| raft.configuration().retired.contains(id));
             assert!(!is_proposed, "members: node {id} is removed, although that was refused");
@@ -92,14 +92,13 @@ impl World {
     /// Whether the removal of a node is committed.
     pub(super) fn is_retired(&self, id: NodeId) -> bool {
         let knows = |raft: &RaftNode| raft.final_configuration().retired.contains(&id);
-        self.present().any(|machine| machine.node.as_ref().and_then(Node::raft).is_some_and(knows))
+        self.present().any(|machine| machine.raft().is_some_and(knows))
     }
 
     /// Whether no membership change is in progress, and every remaining node is a voter or was removed.
     pub(super) fn are_members_settled(&self) -> bool {
         let Some(leader) = self.leaders().max_by_key(|id| self.term(*id)) else { return false };
-        let raft = self.machine(leader).node.as_ref().and_then(Node::raft);
-        raft.is_some_and(|raft| {
+        self.machine(leader).raft().is_some_and(|raft| {
             let members = raft.final_configuration();
             members == raft.configuration()
                 && !members.is_joint()
@@ -112,7 +111,7 @@ impl World {
     /// The members according to each node.
     pub(super) fn describe_members(&self) -> String {
         let one = |machine: &Machine| {
-            let raft = machine.node.as_ref().and_then(Node::raft)?;
+            let raft = machine.raft()?;
             let (id, term, leads) = (machine.id, raft.term(), raft.is_leader());
             let (is_final, c) =
                 (raft.final_configuration() == raft.configuration(), raft.configuration());
@@ -169,37 +168,22 @@ impl World {
         self.ids().for_each(|id| self.start(id));
     }
 
-    /// Starts a machine.
-    pub fn power_on(&mut self, id: NodeId) {
-        self.start(id);
-    }
-
-    /// Partitions these nodes from the others.
-    pub fn part(&mut self, group: &[NodeId]) {
-        self.cut_off(group);
-    }
-
     /// Restores all links.
     pub fn mend(&mut self) {
         self.network.heal();
     }
 
-    /// The committed membership, as far as a node knows.
+    /// The Raft of a node.
     ///
     /// # Panics
     /// If the node has not read its disk.
-    pub fn configuration(&self, id: NodeId) -> Configuration {
-        let raft = self.machine(id).node.as_ref().and_then(node::Node::raft);
-        raft.expect("the node has read its disk").final_configuration().clone()
+    pub fn raft(&self, id: NodeId) -> &RaftNode {
+        self.machine(id).raft().expect("the node has read its disk")
     }
 
-    /// Number of snapshot chunks that a node has sent since it started.
-    ///
-    /// # Panics
-    /// If the node has not read its disk.
-    pub fn snapshot_parts_sent(&self, id: NodeId) -> u64 {
-        let raft = self.machine(id).node.as_ref().and_then(node::Node::raft);
-        raft.expect("the node has read its disk").counters().snapshot_parts_sent
+    /// The committed membership, as far as a node knows.
+    pub fn configuration(&self, id: NodeId) -> Configuration {
+        self.raft(id).final_configuration().clone()
     }
 
     /// Requests several membership changes at once from a leader, which the shell does not support.

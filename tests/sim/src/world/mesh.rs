@@ -3,6 +3,7 @@
 use base::NodeId;
 
 use super::World;
+use crate::containers::survey::require;
 use crate::mesh::registry::{Item, Operation};
 use crate::mesh::{SERVICES, Workload};
 
@@ -13,9 +14,7 @@ impl World {
 
     /// Checks that all nodes have the acknowledged registry, accept changes, and serve every service.
     pub(super) fn check_mesh(&mut self) {
-        self.eventually(|world| {
-            world.mesh().is_idle().then_some(()).ok_or("a request hangs".into())
-        });
+        self.eventually(|world| require(world.mesh().is_idle(), || "a request hangs".into()));
         while let Some(operation) = self.mesh().registry.next_setup() {
             let id = self.anyone();
             self.eventually(|world| world.operate(id, operation));
@@ -41,24 +40,22 @@ impl World {
         let request = self.mesh().registry.begin(operation);
         let response = self.fetch(id, &request);
         let is_done = self.mesh().registry.finish(operation, &response);
-        is_done
-            .then_some(())
-            .ok_or_else(|| format!("node {id} answers {operation:?} with {}", response.status))
+        require(is_done, || format!("node {id} answers {operation:?} with {}", response.status))
     }
 
     fn compare_registries(&mut self) -> Result<(), String> {
         let all: Vec<_> =
             self.ids().map(|id| self.get(id, "/v1/mesh/config")).collect::<Result<_, _>>()?;
         let are_equal = all.iter().all(|registry| *registry == all[0]);
-        are_equal.then_some(()).ok_or_else(|| format!("the registries differ: {all:?}"))
+        require(are_equal, || format!("the registries differ: {all:?}"))
     }
 
     fn probe(&mut self, id: NodeId, service: usize, is_routed: bool) -> Result<(), String> {
         let (number, request) = self.mesh().requests.begin("POST", service, is_routed);
         let response = self.fetch(id, &request);
         let is_served = self.mesh().requests.finish(number, &response);
-        is_served
-            .then_some(())
-            .ok_or_else(|| format!("node {id} answers {} with {}", request.line, response.status))
+        require(is_served, || {
+            format!("node {id} answers {} with {}", request.line, response.status)
+        })
     }
 }

@@ -264,6 +264,11 @@ impl World {
         (1..=self.plan.nodes).map(node).filter(move |id| !gone.contains(id))
     }
 
+    /// All of them but this one.
+    pub fn others(&self, than: NodeId) -> impl Iterator<Item = NodeId> + use<> {
+        self.ids().filter(move |id| *id != than)
+    }
+
     /// The nodes that consider themselves leaders.
     pub fn leaders(&self) -> impl Iterator<Item = NodeId> {
         self.machines.iter().filter(|machine| machine.is_leader()).map(|machine| machine.id)
@@ -275,6 +280,14 @@ impl World {
     /// If there is none.
     pub fn leader(&self) -> NodeId {
         self.leaders().next().expect("there is a leader")
+    }
+
+    /// The first node that is not that leader.
+    ///
+    /// # Panics
+    /// If there is none.
+    pub fn follower(&self) -> NodeId {
+        self.others(self.leader()).next().expect("there are several nodes")
     }
 
     fn machine(&self, id: NodeId) -> &Machine {
@@ -305,7 +318,7 @@ impl World {
         counts.add(Kind::Elections, leaders.len() as u64);
         counts.add(Kind::LeaderChanges, changes as u64);
         // All nodes have applied the whole log, so this counter is the same on each.
-        let kv = self.machines.iter().find_map(|machine| machine.node.as_ref()?.kv());
+        let kv = self.machines.iter().find_map(Machine::kv);
         counts.add(Kind::WritesRepeated, kv.map_or(0, |kv| kv.machine().counters().repeated));
         Summary {
             simulated: self.now.since(Instant::ORIGIN),

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId, Term};
+use node::Beginning;
 use node::admission::{PeerProgress, Record};
-use node::{Beginning, Node};
 use store::anatomy::Anatomy;
 
 use super::World;
@@ -68,7 +68,7 @@ impl World {
     pub(super) fn copy_disk(&mut self, target: Target) {
         let id = self.choose(target);
         let machine = self.machine(id);
-        let Some(raft) = machine.node.as_ref().and_then(Node::raft) else { return };
+        let Some(raft) = machine.raft() else { return };
         let Some((age, _)) = self.notes_of(id) else { return };
         // Only a configuration that is on the copy is sure to be known to it.
         if self.operators.lost == Some(id) || raft.persisted_index() < raft.commit_index() {

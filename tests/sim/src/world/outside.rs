@@ -25,9 +25,7 @@ impl World {
     /// Lets the users work, and sends their frames.
     pub(super) fn serve_users(&mut self) {
         let (id, now, are_busy) = (self.anyone(), self.now, self.are_clients_busy);
-        let machine = self.machine(id);
-        let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
-        let id = (is_ready && machine.paused_until.is_none()).then_some(id);
+        let id = self.machine(id).is_ready().then_some(id);
         if let Some(mesh) = &mut self.mesh {
             mesh.advance(id.filter(|_| are_busy), now);
         } else {
@@ -38,7 +36,7 @@ impl World {
             let is_for = |id: &NodeId| frame[0] == 0xff || frame.starts_with(&outside_mac(*id).0);
             for to in self.ids().filter(is_for) {
                 let bytes = frame.to_vec();
-                self.queue.push(now, Event::Arrival { to, card: Nic::Outside, bytes });
+                self.queue.push(now, Event::Arrival { to, nic: Nic::Outside, bytes });
             }
         }
         self.queue.push(now + TICK, Event::Users);

@@ -2,12 +2,10 @@
 
 use base::{Duration, NodeId, Term};
 use bytes::Bytes;
-use node::Node;
 use simkit::Conditions;
 
 use super::World;
 use super::event::Event;
-use super::steps::is_up;
 use crate::disk::DiskModel;
 use crate::ledger::Entries;
 use crate::machine::Machine;
@@ -51,7 +49,7 @@ impl World {
     fn check_spans(&mut self) {
         // Nodes tell each other about traces only when the cluster has agreed on its version.
         let has_agreed = |kv: &kv::KvService| kv.machine().settings().version > 0;
-        if self.present().filter_map(|machine| machine.node.as_ref()?.kv()).all(has_agreed)
+        if self.present().filter_map(Machine::kv).all(has_agreed)
             && let Some(id) = self.ids().last()
         {
             self.ask(id);
@@ -130,7 +128,7 @@ impl World {
 
     /// The largest number of committed entries that a node has not applied.
     fn lag_max(&self) -> u64 {
-        let applied = |machine: &Machine| Some(machine.node.as_ref()?.kv()?.applied().0);
+        let applied = |machine: &Machine| Some(machine.kv()?.applied().0);
         let least = self.present().map(|machine| applied(machine).unwrap_or(0)).min();
         self.checkers.committed().0.saturating_sub(least.unwrap_or(0))
     }
@@ -153,7 +151,7 @@ impl World {
     fn end_faults(&mut self) {
         (self.injects_faults, self.are_clients_busy) = (false, false);
         self.network.set_conditions(Conditions::calm());
-        self.machines.iter_mut().for_each(|machine| machine.disk.set_model(DiskModel::calm()));
+        self.machines.iter_mut().for_each(|machine| machine.disk.model = DiskModel::calm());
         self.end_stops();
         self.restore();
     }
@@ -171,7 +169,7 @@ impl World {
     }
 
     fn are_all_up(&self) -> bool {
-        self.present().all(|machine| machine.node.as_ref().is_some_and(is_up))
+        self.present().all(|machine| machine.raft().is_some())
     }
 
     /// Writes through a node.
@@ -220,16 +218,15 @@ impl World {
 
     /// What each node has applied, and a digest of the resulting state.
     fn states(&self) -> Vec<(base::LogIndex, u64)> {
-        let kv = self.present().filter_map(|machine| machine.node.as_ref()?.kv());
+        let kv = self.present().filter_map(Machine::kv);
         kv.map(|kv| (kv.applied(), kv.machine().digest())).collect()
     }
 
     /// Whether all nodes have applied all committed entries, with the same result.
     fn is_agreed(&self) -> bool {
         let committed = self.checkers.committed();
-        let is_there = |node: &Node| node.kv().is_some_and(|kv| kv.applied() == committed);
-        let are_there = self.present().all(|machine| machine.node.as_ref().is_some_and(is_there));
-        are_there && self.states().windows(2).all(|pair| pair[0] == pair[1])
+        let is_there = |machine: &Machine| machine.kv().is_some_and(|kv| kv.applied() == committed);
+        self.present().all(is_there) && self.states().windows(2).all(|pair| pair[0] == pair[1])
     }
 }
 
@@ -238,6 +235,26 @@ impl World {
     /// Runs for a while.
     pub fn run_for(&mut self, span: Duration) {
         self.run_until(self.now + span);
+    }
+
+    /// Runs until `find` returns something. It is called every `every_ms`.
+    ///
+    /// # Panics
+    /// If that takes `timeout_ms`.
+    #[track_caller]
+    pub fn wait_for<T>(
+        &mut self,
+        every_ms: u64,
+        timeout_ms: u64,
+        find: impl Fn(&World) -> Option<T>,
+    ) -> T {
+        for _ in 0..timeout_ms / every_ms {
+            if let Some(found) = find(self) {
+                return found;
+            }
+            self.run_for(Duration::from_millis(every_ms));
+        }
+        panic!("liveness: still waiting after {timeout_ms} ms");
     }
 
     /// Starts the clients.
@@ -255,8 +272,7 @@ impl World {
 
     /// The term of a node, or 0 if it is off.
     pub fn term(&self, id: NodeId) -> Term {
-        let raft = self.machine(id).node.as_ref().and_then(Node::raft);
-        raft.map_or(Term(0), raft::RaftNode::term)
+        self.machine(id).raft().map_or(Term(0), raft::RaftNode::term)
     }
 
     /// Ends all faults, and checks that the cluster recovers.
@@ -269,12 +285,12 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::{Plan, Profile, Tuning, node};
+    use crate::plan::{Plan, Tuning, node};
 
     /// Runs three nodes for half a second without faults, and then `spoil`. Returns the violation that the
     /// liveness check finds. Entries are sent one by one.
     fn verdict(spoil: impl FnOnce(&mut World)) -> Option<String> {
-        let plan = Plan::with_profile(1, Some(Profile::Calm));
+        let plan = Plan::quiet(1, 3);
         let tuning = Tuning {
             append_entries_max: 1,
             append_in_flight_max: 1,
@@ -283,12 +299,10 @@ mod tests {
             ..plan.tuning
         };
         let plan = Plan {
-            nodes: 3,
             clients: 16,
             think_max: Duration::from_millis(1),
             network: Conditions::calm(),
             disk_model: DiskModel::calm(),
-            faults: Vec::new(),
             tuning,
             ..plan
         };
@@ -299,13 +313,9 @@ mod tests {
         simkit::seeds::caught(|| world.check_liveness()).err()
     }
 
-    fn follower(world: &World) -> NodeId {
-        world.ids().find(|id| !world.machine(*id).is_leader()).expect("one of three leads")
-    }
-
     /// Stops a follower while clients write, and starts it again.
     fn leave_behind(world: &mut World) -> NodeId {
-        let behind = follower(world);
+        let behind = world.follower();
         world.crash(behind);
         world.are_clients_busy = true;
         world.start_clients();
@@ -334,19 +344,13 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_answer_is_not_alive() {
-        let text = verdict(|world| {
-            let follower = follower(world);
-            world.cut_off(&[follower]);
-        });
+        let text = verdict(|world| world.cut_off(&[world.follower()]));
         assert!(text.is_some_and(|text| text.contains("does not answer")));
     }
 
     #[test]
     fn a_node_that_is_far_behind_gets_time_to_catch_up() {
-        let text = verdict(|world| {
-            leave_behind(world);
-        });
-        assert_eq!(text, None);
+        assert_eq!(verdict(|world| _ = leave_behind(world)), None);
     }
 
     #[test]

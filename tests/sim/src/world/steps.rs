@@ -67,8 +67,8 @@ impl World {
     pub(super) fn carry_out(&mut self, event: Event) {
         match event {
             Event::Turn { id } => self.take_turn(id),
-            Event::Arrival { to, card, bytes } => {
-                self.arrive(to, card, &bytes);
+            Event::Arrival { to, nic, bytes } => {
+                self.arrive(to, nic, &bytes);
                 self.network.take_back(bytes);
             }
             Event::DiskDone { id, boot, operation } => self.finish(id, boot, operation),
@@ -79,8 +79,8 @@ impl World {
             Event::Locks => self.tend_locks(),
             Event::Operators => self.continue_replacing(),
             Event::Fault if self.injects_faults => self.inject_next_fault(),
-            Event::Action(action) if self.injects_faults => self.act(action),
-            Event::Fault | Event::Action(_) => {}
+            Event::Action { act, id } if self.injects_faults => self.act(act, id),
+            Event::Fault | Event::Action { .. } => {}
             Event::Resume { id, until } => {
                 if self.machine(id).paused_until == Some(until) {
                     self.resume(id);
@@ -100,14 +100,14 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, to: NodeId, card: Nic, bytes: &[u8]) {
+    fn arrive(&mut self, to: NodeId, nic: Nic, bytes: &[u8]) {
         let now = self.now;
         let machine = self.machine_mut(to);
         let local = machine.local(now);
         let frame = machine.packets.allocate_frame();
         let (Some(node), Some(mut frame)) = (&mut machine.node, frame) else { return };
         frame.append_copy(bytes);
-        node.handle_frame(card, frame, local);
+        node.handle_frame(nic, frame, local);
         self.trace.mix(now, ARRIVAL, to, bytes);
         self.trace.log(now, || format!("node {to} hears {}", trace::describe(bytes)));
         self.drain(to);
@@ -159,8 +159,7 @@ impl World {
         let id = own_node.unwrap_or_else(|| self.anyone());
         let now = self.now;
         let machine = self.machine(id);
-        let is_ready = machine.node.as_ref().is_some_and(|node| node.kv().is_some());
-        if !is_ready || machine.paused_until.is_some() {
+        if !machine.is_ready() {
             return self.wake_client(client);
         }
         let local = machine.local(now);
@@ -184,7 +183,7 @@ impl World {
     }
 
     /// Starts a machine.
-    pub(super) fn start(&mut self, id: NodeId) {
+    pub fn start(&mut self, id: NodeId) {
         if self.gone.contains(&id) {
             return;
         }
@@ -301,7 +300,7 @@ impl World {
         for other in self.ids().filter(|id| to.is_none_or(|to| to == *id) && *id != from) {
             let queue = &mut self.queue;
             let arrive =
-                |at, bytes| queue.push(at, Event::Arrival { to: other, card: Nic::Cluster, bytes });
+                |at, bytes| queue.push(at, Event::Arrival { to: other, nic: Nic::Cluster, bytes });
             self.network.send((from, other), bytes, self.now, arrive);
         }
     }
@@ -421,9 +420,4 @@ fn observe<'a>(
         commit: raft.commit_index(),
         applied: kv.applied(),
     }
-}
-
-/// Whether a node has read its disk and takes part in consensus.
-pub(super) fn is_up(node: &Node) -> bool {
-    node.raft().is_some()
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Instant, LogIndex, NodeId};
-use containers_service::Containers;
 use sched::Epoch;
 use sched::state::Replica;
 
@@ -168,12 +167,7 @@ impl World {
 
     fn incidents(&self, id: NodeId) -> Incidents {
         let machine = self.machine(id);
-        let status = machine
-            .node
-            .as_ref()?
-            .service::<Containers>()?
-            .scheduler()
-            .status(machine.local(self.now));
+        let status = machine.scheduler()?.status(machine.local(self.now));
         Some([machine.boot, machine.clock_jumps, status.counters.lapses])
     }
 

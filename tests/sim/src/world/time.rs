@@ -28,7 +28,7 @@ const TTL_MAX_MS: u64 = 3_000;
 const EXPIRY: Duration = Duration::from_millis(TTL_MAX_MS + 1_000);
 
 /// What the simulator knows about time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Time {
     pub(super) locks: Locks,
     /// The number of locks so far.
@@ -45,15 +45,7 @@ pub(super) struct Time {
 
 impl Time {
     pub(super) fn new(plan: &Plan) -> Time {
-        Time {
-            locks: Locks::new(plan.tuning.clock_error_max_ppm),
-            count: 0,
-            slept: Duration::ZERO,
-            small_jumps: Duration::ZERO,
-            worked: Duration::ZERO,
-            committed: LogIndex(0),
-            misdated: BTreeSet::new(),
-        }
+        Time { locks: Locks::new(plan.tuning.clock_error_max_ppm), ..Time::default() }
     }
 }
 
@@ -105,7 +97,7 @@ impl World {
     /// Makes a node's clock jump forward, which may expire its timeouts.
     pub fn jump_clock_by(&mut self, id: NodeId, span: Duration) {
         let now = self.now;
-        self.trace.log(now, || format!("node {id}'s clock clock_jumps by {} ms", span.as_millis()));
+        self.trace.log(now, || format!("node {id}'s clock jumps by {} ms", span.as_millis()));
         if span <= SMALL_JUMP_MAX {
             self.time.small_jumps = self.time.small_jumps + span;
         }
@@ -190,7 +182,7 @@ impl World {
     /// Checks which locks a node has.
     pub(super) fn inspect_locks(&mut self, id: NodeId) {
         let (at, machine) = (self.reading(), &self.machines[usize::from(id.get()) - 1]);
-        let kv = machine.node.as_ref().and_then(Node::kv);
+        let kv = machine.kv();
         if let Some(kv) = kv.filter(|kv| !kv.machine().is_restoring()) {
             let has = |key: &str| kv.machine().value_length(key.as_bytes()).is_some();
             let expired = self.time.locks.look(kv.applied(), has, at);

@@ -3,7 +3,7 @@
 use base::{Duration, NodeId};
 use kv::Reply;
 use sim::disk::DiskModel;
-use sim::plan::{Plan, Profile};
+use sim::plan::Plan;
 use sim::world::World;
 use simkit::Conditions;
 
@@ -12,17 +12,12 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A cluster with a leader and exact clocks. Only the test injects faults.
 fn cluster(nodes: u16) -> World {
-    let plan = Plan::with_profile(1, Some(Profile::Calm));
     let (network, disk_model) = (Conditions::calm(), DiskModel::calm());
-    let mut plan = Plan { nodes, clients: 0, faults: Vec::new(), network, disk_model, ..plan };
+    let mut plan = Plan { clients: 0, network, disk_model, ..Plan::quiet(1, nodes) };
     (plan.tuning.clock_error_max_ppm, plan.tuning.lease_reads) = (0, false);
     let mut world = World::new(plan, 1);
     world.run_for(SECOND.times(2));
     world
-}
-
-fn follower(world: &World) -> NodeId {
-    world.ids().find(|id| *id != world.leader()).expect("there are several")
 }
 
 fn transfer(world: &mut World, to: NodeId) {
@@ -72,11 +67,11 @@ fn a_leader_whose_wall_clock_is_400_days_off_changes_nothing_and_is_reported() {
     for (ahead_ms, text) in [(DAYS_400_MS, "400 days ahead"), (-DAYS_400_MS, "400 days behind")] {
         let mut world = cluster(3);
         set(&mut world, "lock held PX 60000");
-        let (odd, since) = (follower(&world), world.now());
+        let (odd, since) = (world.follower(), world.now());
         let date = number(&mut world, odd, "PEXPIRETIME lock");
         world.crash(odd);
         world.set_wall_clock(odd, ahead_ms);
-        world.power_on(odd);
+        world.start(odd);
         world.run_for(SECOND);
         transfer(&mut world, odd);
         set_until(&mut world, "dated", 10_000);
@@ -105,7 +100,7 @@ fn a_leader_whose_wall_clock_is_400_days_off_changes_nothing_and_is_reported() {
 fn one_wrong_wall_clock_does_not_overrule_one_right_one() {
     for ahead_ms in [DAYS_400_MS, -DAYS_400_MS] {
         let mut world = cluster(3);
-        let (odd, first) = (follower(&world), world.leader());
+        let (odd, first) = (world.follower(), world.leader());
         world.set_wall_clock(odd, ahead_ms);
         transfer(&mut world, odd);
         world.crash(first);
@@ -125,9 +120,9 @@ fn a_lock_after_a_suspension_outlasts_a_restart() {
         world.suspend(SECOND.times(25), clocks_go_on);
         world.run_for(SECOND);
         set(&mut world, "after held PX 20000");
-        let restarted = follower(&world);
+        let restarted = world.follower();
         world.crash(restarted);
-        world.power_on(restarted);
+        world.start(restarted);
         world.run_for(SECOND);
         let since = world.now();
         transfer(&mut world, restarted);
@@ -151,7 +146,7 @@ fn a_night_without_power_does_not_count_and_the_first_date_after_it_is_right() {
         world.ids().for_each(|id| world.crash(id));
         world.ids().for_each(|id| world.set_wall_clock(id, 0));
         world.suspend(SECOND.times(30_000), false);
-        world.ids().for_each(|id| world.power_on(id));
+        world.ids().for_each(|id| world.start(id));
         // Until the leader has replayed its log, it does not know that all members support dates.
         let since = loop {
             world.run_for(Duration::from_micros(20));
@@ -173,9 +168,9 @@ fn time_without_a_majority_does_not_count() {
     let mut world = cluster(3);
     set(&mut world, "lock held PX 5000");
     let first = world.leader();
-    world.ids().filter(|id| *id != first).for_each(|id| world.crash(id));
+    world.others(first).for_each(|id| world.crash(id));
     world.run_for(SECOND.times(10));
-    world.ids().filter(|id| *id != first).for_each(|id| world.power_on(id));
+    world.others(first).for_each(|id| world.start(id));
     world.run_for(SECOND);
     expect_ttl(&mut world, "lock", 3_700, 1_300);
 }
@@ -213,13 +208,13 @@ fn a_date_is_returned_exactly_until_the_offset_changes() {
     set(&mut world, &format!("dated held PXAT {date}"));
     for _ in 0..3 {
         world.run_for(SECOND.times(2));
-        let next = follower(&world);
+        let next = world.follower();
         transfer(&mut world, next);
         assert_eq!(number(&mut world, next, "PEXPIRETIME dated"), date);
     }
     world.suspend(SECOND.times(25), false);
     world.run_for(SECOND);
-    let id = follower(&world);
+    let id = world.follower();
     let moved_ms = number(&mut world, id, "PEXPIRETIME dated") - date;
     assert!((23_500..=25_100).contains(&moved_ms), "{moved_ms}");
 }

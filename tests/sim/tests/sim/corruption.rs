@@ -1,27 +1,24 @@
 //! Rare disk damage: some that the nodes can only repair together, and some that a cluster cannot survive.
 
-use crate::scenarios;
-
 use base::Duration;
 use sim::counts::Kind;
 
-use scenarios::{lost_state, quiet_cluster, tails_of_two_leaders};
+use crate::scenarios::{lost_state, quiet_cluster, tails_of_two_leaders};
 
 /// The cluster stops and every node reports why, instead of continuing without the entry.
 #[test]
 fn an_entry_that_no_disk_holds_is_not_forgotten() {
     for seed in 0..10 {
         let mut world = quiet_cluster(seed, 100_000);
-        let ids: Vec<_> = world.ids().collect();
-        ids.iter().cycle().take(12).for_each(|id| world.ask(*id));
+        (0..4).for_each(|_| world.ids().for_each(|id| world.ask(id)));
         world.run_for(Duration::from_secs(1));
-        ids.iter().for_each(|id| world.crash(*id));
+        world.ids().for_each(|id| world.crash(id));
         let lost = world.destroy_an_entry();
         assert!(world.committed() > lost);
-        ids.iter().for_each(|id| world.power_on(*id));
+        world.ids().for_each(|id| world.start(id));
         world.run_for(Duration::from_secs(8));
-        for id in &ids {
-            let damage = world.damage_of(*id).expect("it has read its disk");
+        for id in world.ids() {
+            let damage = world.raft(id).damage_status();
             assert_eq!(damage.nowhere, Some(lost), "seed {seed}: node {id} says why");
         }
         assert_eq!(world.leaders().count(), 0, "seed {seed}: nobody leads without entry {lost}");
@@ -37,8 +34,7 @@ fn nodes_that_wait_for_each_other_let_go_of_what_was_never_committed() {
     let mut void = 0;
     for seed in 0..10 {
         let (mut world, damaged) = tails_of_two_leaders(seed);
-        let ids: Vec<_> = world.ids().collect();
-        ids.iter().for_each(|id| world.power_on(*id));
+        world.ids().for_each(|id| world.start(id));
         let summary = world.check_recovery();
         assert!(damaged > 0, "seed {seed}");
         void += summary.counts.get(Kind::EntriesVoid);
@@ -50,9 +46,9 @@ fn nodes_that_wait_for_each_other_let_go_of_what_was_never_committed() {
 fn a_node_without_a_state_has_it_from_another() {
     for seed in 0..10 {
         let (mut world, victim) = lost_state(seed);
-        world.power_on(victim);
+        world.start(victim);
         world.run_for(Duration::from_secs(1));
-        assert_eq!(world.damage_of(victim).expect("it has read its disk").state, None);
+        assert_eq!(world.raft(victim).damage_status().state, None);
         let summary = world.check_recovery();
         assert_eq!(summary.counts.get(Kind::StatesRecalled), 1, "seed {seed}");
     }
@@ -63,16 +59,15 @@ fn a_node_without_a_state_has_it_from_another() {
 fn a_state_that_no_disk_holds_is_not_made_up() {
     for seed in 0..5 {
         let (mut world, victim) = lost_state(seed);
-        let ids: Vec<_> = world.ids().collect();
-        for id in ids.iter().filter(|id| **id != victim) {
-            world.crash(*id);
-            world.damage_snapshots(*id);
+        for id in world.others(victim) {
+            world.crash(id);
+            world.damage_snapshots(id);
         }
-        ids.iter().for_each(|id| world.power_on(*id));
+        world.ids().for_each(|id| world.start(id));
         world.run_for(Duration::from_secs(8));
         assert_eq!(world.leaders().count(), 0, "seed {seed}");
-        for id in ids {
-            let damage = world.damage_of(id).expect("it has read its disk");
+        for id in world.ids() {
+            let damage = world.raft(id).damage_status();
             assert!(damage.state.is_some(), "seed {seed}: node {id} says why");
         }
     }

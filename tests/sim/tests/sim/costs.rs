@@ -1,17 +1,15 @@
 //! Costs that can be counted without a clock. If one grows, every cluster becomes slower.
 
 use base::Duration;
-use sim::plan::{Plan, Profile};
+use sim::plan::Plan;
 use sim::world::{Costs, World};
 use simkit::Conditions;
 
 /// A cluster with all services that has finished starting. Frames that are sent together arrive together.
 fn settled(nodes: u16) -> World {
-    let plan = Plan::with_profile(1, Some(Profile::Calm));
     let delay = Duration::from_micros(100);
     let network = Conditions { delay_min: delay, delay_max: delay, ..Conditions::calm() };
-    let mut plan =
-        Plan { nodes, network, clients: 0, faults: Vec::new(), has_ledger: true, ..plan };
+    let mut plan = Plan { network, clients: 0, has_ledger: true, ..Plan::quiet(1, nodes) };
     (plan.tuning.clock_error_max_ppm, plan.tuning.snapshot_entries) = (0, 100_000);
     (plan.tuning.append_entries_max, plan.tuning.append_in_flight_max) = (512, 16);
     (plan.tuning.entry_cache_max_bytes, plan.tuning.lease_reads) = (1 << 23, false);

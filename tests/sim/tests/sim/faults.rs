@@ -22,7 +22,7 @@ fn quiet_cluster_from(seed: u64, nodes: u16) -> World {
 /// All nodes in a line, with the leader at this position.
 fn line(world: &World, position: usize) -> Vec<NodeId> {
     let leader = world.leader();
-    let mut line: Vec<NodeId> = world.ids().filter(|id| *id != leader).collect();
+    let mut line: Vec<NodeId> = world.others(leader).collect();
     line.insert(position, leader);
     line
 }
@@ -65,7 +65,7 @@ fn a_leader_whose_disk_finishes_nothing_makes_way_for_another() {
     let before = world.leader();
     world.lose_disk_of(before);
     // A write that cannot become durable on the leader reveals that its disk hangs.
-    let others: Vec<NodeId> = world.ids().filter(|id| *id != before).collect();
+    let others: Vec<NodeId> = world.others(before).collect();
     world.ask(others[0]);
     world.run_for(Duration::from_millis(limits::PERSIST_STALL_MAX_MS + 500));
     let after = world.leader();
@@ -78,7 +78,7 @@ fn a_leader_whose_disk_finishes_nothing_makes_way_for_another() {
 #[test]
 fn a_follower_whose_disk_finishes_nothing_holds_nobody_up() {
     let mut world = quiet_cluster(3);
-    let lost = world.ids().find(|id| *id != world.leader()).expect("two follow");
+    let lost = world.follower();
     world.lose_disk_of(lost);
     for _ in 0..20 {
         world.run_for(Duration::from_millis(50));
@@ -111,7 +111,7 @@ fn an_order_to_hand_over_or_to_stop_is_obeyed_at_once() {
 #[test]
 fn a_node_whose_disk_hangs_at_boot_joins_eventually() {
     let mut world = quiet_cluster(5);
-    let late = world.ids().find(|id| *id != world.leader()).expect("four follow");
+    let late = world.follower();
     world.crash(late);
     world.start_with_hung_disk(late, Duration::from_secs(10));
     world.run_for(Duration::from_secs(11));
@@ -128,7 +128,7 @@ fn a_node_that_is_elected_while_it_stops_hands_over() {
         let mut world = quiet_cluster_from(seed, 5);
         let gone = world.leader();
         let position = seed as usize % 4;
-        let stopping = world.ids().filter(|id| *id != gone).nth(position).expect("four follow");
+        let stopping = world.others(gone).nth(position).expect("four follow");
         world.crash(gone);
         world.begin_write(stopping);
         world.order(stopping, "poweroff");

@@ -23,7 +23,7 @@ fn a_large_cluster_outlives_the_loss_of_a_minority() {
     world.ids().for_each(|id| world.ask(id));
 
     // Stops the leader, and as many other nodes as a majority can spare.
-    let others = world.ids().filter(|id| *id != leaders[0]);
+    let others = world.others(leaders[0]);
     let lost: Vec<NodeId> = leaders.iter().copied().chain(others).take((NODES - 1) / 2).collect();
     lost.iter().for_each(|id| world.crash(*id));
     world.run_for(Duration::from_secs(1));

@@ -18,13 +18,7 @@ fn cluster(nodes: u16, seed: u64) -> World {
 }
 
 fn leader(world: &mut World) -> NodeId {
-    for _ in 0..500 {
-        if let Some(leader) = world.leaders().max_by_key(|id| world.term(*id)) {
-            return leader;
-        }
-        world.run_for(Duration::from_millis(10));
-    }
-    panic!("nobody leads");
+    world.wait_for(10, 5_000, |world| world.leaders().max_by_key(|id| world.term(*id)))
 }
 
 /// Runs until a node is a voter in the committed configuration, as far as the leader knows.
@@ -40,7 +34,7 @@ fn wait_for_vote(world: &mut World, id: NodeId, seed: u64) {
 }
 
 fn others(world: &World, than: NodeId) -> Vec<NodeId> {
-    world.ids().filter(|id| *id != than).collect()
+    world.others(than).collect()
 }
 
 #[test]
@@ -55,7 +49,7 @@ fn a_node_joins_while_writes_go_on_and_counts_from_then_on() {
         world.crash(leader);
         world.run_for(SECOND);
         world.ask(new);
-        world.power_on(leader);
+        world.start(leader);
         let summary = world.check_recovery();
         assert!(summary.entries > 50, "seed {seed}: {} entries", summary.entries);
         assert_eq!(world.configuration(new).voters, [1, 2, 3, 4].map(node));
@@ -84,7 +78,7 @@ fn a_new_node_waits_for_the_snapshot_that_is_being_taken() {
     }
     let new = world.add(leader);
     wait_for_vote(&mut world, new, 1);
-    let parts = world.snapshot_parts_sent(leader);
+    let parts = world.raft(leader).counters().snapshot_parts_sent;
     let needed = (KEYS * VALUE_BYTES / base::limits::SNAPSHOT_PART_MAX_BYTES) as u64;
     assert!(parts <= needed + 2, "{parts} parts were sent, {needed} are the whole state");
 }
@@ -98,12 +92,12 @@ fn a_node_that_is_interrupted_on_its_way_in_goes_on() {
             world.run_for(Duration::from_millis(millis));
             world.crash(new);
             world.run_for(Duration::from_millis(20));
-            world.power_on(new);
+            world.start(new);
         }
         // The node's contact is off for a while, and may be the leader.
         world.crash(node(1));
         world.run_for(Duration::from_millis(500));
-        world.power_on(node(1));
+        world.start(node(1));
         wait_for_vote(&mut world, new, seed);
         world.check_recovery();
     }
@@ -126,7 +120,7 @@ fn the_leader_is_removed_by_any_node_and_is_quiet() {
         // After a restart, the removed node must not disturb the others.
         let term = world.term(new);
         world.crash(old);
-        world.power_on(old);
+        world.start(old);
         world.run_for(SECOND.times(2));
         assert_eq!((world.term(new), leader(&mut world)), (term, new), "seed {seed}");
         world.retire(old);
@@ -144,7 +138,7 @@ fn a_node_that_was_removed_while_it_was_off_is_told() {
     let (text, status) = world.order(leader, &format!("raft remove {away}"));
     assert_eq!(status, 0, "{text}");
     world.run_for(SECOND);
-    world.power_on(away);
+    world.start(away);
     world.run_for(SECOND.times(2));
     let (text, _) = world.order(away, "raft status");
     assert!(text.contains("removed"), "{text}");
@@ -164,7 +158,7 @@ fn a_removal_just_after_the_majority_has_failed_never_takes_effect() {
         lost.iter().for_each(|id| world.crash(*id));
         let (text, status) = world.order(leader, &format!("raft remove {}", lost[1]));
         assert!(status == 1 && text.contains("is not removed"), "seed {seed}: {text}");
-        lost.iter().for_each(|id| world.power_on(*id));
+        lost.iter().for_each(|id| world.start(*id));
         world.check_recovery();
         assert_eq!(world.configuration(leader).voters, [1, 2, 3].map(node), "seed {seed}");
     }
@@ -188,7 +182,7 @@ fn a_member_that_was_away_meets_a_group_of_others() {
         world.run_for(SECOND);
         world.retire(gone);
     }
-    world.power_on(away);
+    world.start(away);
     world.run_for(SECOND.times(2));
     world.ask(away);
     world.check_recovery();
@@ -253,7 +247,7 @@ fn what_cannot_be_is_refused_with_a_reason() {
     refused(&mut world, "raft remove", "usage");
     refused(&mut world, "raft remove 0", "usage");
     let mut world = cluster(3, 4);
-    world.part(&[node(1)]);
+    world.cut_off(&[node(1)]);
     world.run_for(SECOND);
     refused(&mut world, "raft remove 2", "no leader is known");
     world.mend();

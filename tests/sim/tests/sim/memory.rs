@@ -1,8 +1,8 @@
 //! Refused memory reservations. Whichever reservation fails, nothing is lost and the cluster recovers.
 
-use crate::scenarios;
+use crate::scenarios::{self, leader};
 
-use base::{Duration, NodeId, limits};
+use base::{Duration, limits};
 use sim::world::World;
 
 /// The number of entries between two snapshots.
@@ -12,13 +12,6 @@ const RESERVATIONS_MAX: u64 = 2_000;
 
 /// A scenario. It calls the given function at the point from which reservations are counted and may fail.
 type Scene = fn(&mut World, &dyn Fn(&mut World));
-
-fn leader(world: &mut World) -> NodeId {
-    while world.leaders().next().is_none() {
-        world.run_for(Duration::from_millis(1));
-    }
-    world.leader()
-}
 
 fn write(world: &mut World, fail: &dyn Fn(&mut World)) {
     fail(world);
@@ -34,10 +27,10 @@ fn snapshot(world: &mut World, fail: &dyn Fn(&mut World)) {
 
 fn catch_up(world: &mut World, fail: &dyn Fn(&mut World)) {
     let leader = leader(world);
-    let away = world.ids().find(|id| *id != leader).expect("there are others");
+    let away = world.follower();
     world.crash(away);
     (0..4 * SNAPSHOT_ENTRIES).for_each(|_| world.ask(leader));
-    world.power_on(away);
+    world.start(away);
     fail(world);
     world.run_for(Duration::from_secs(1));
 }
@@ -90,8 +83,8 @@ fn any_reservation_may_fail_during_an_election() {
 #[test]
 fn a_write_that_its_link_has_no_room_for_is_retried_soon() {
     let mut world = scenarios::quiet_cluster(1, 1_000);
-    let leader = leader(&mut world);
-    let follower = world.ids().find(|id| *id != leader).expect("there are others");
+    leader(&mut world);
+    let follower = world.follower();
     world.run_for(Duration::from_secs(1));
     world.fail_reservation(follower, 0);
     let began = world.now();

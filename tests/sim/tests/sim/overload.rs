@@ -34,16 +34,6 @@ fn it_does_if_timeouts_are_fixed() {
     }
 }
 
-fn wait_for_leader(world: &mut World, other_than: &[base::NodeId], seconds: u64) -> base::NodeId {
-    for _ in 0..100 * seconds {
-        if let Some(leader) = world.leaders().find(|id| !other_than.contains(id)) {
-            return leader;
-        }
-        world.run_for(Duration::from_millis(10));
-    }
-    panic!("nobody leads after {seconds} s");
-}
-
 /// Each request takes half a second: on all disks, or on one whose vote is needed.
 #[test]
 fn slow_disks_do_not_prevent_an_election() {
@@ -51,12 +41,12 @@ fn slow_disks_do_not_prevent_an_election() {
         let plan = Plan { network: Conditions::calm(), ..Plan::quiet(seed, 3) };
         let mut world = World::new(plan, seed);
         world.run_for(Duration::from_secs(2));
-        let old = wait_for_leader(&mut world, &[], 1);
-        let others: Vec<_> = world.ids().filter(|id| *id != old).collect();
+        let old = world.wait_for(10, 1_000, |world| world.leaders().next());
+        let others: Vec<_> = world.others(old).collect();
         let slow = if is_only_one { &others[seed as usize / 2 % 2..][..1] } else { &others };
         slow.iter().for_each(|id| world.slow_disk_down(*id, Duration::from_millis(500)));
         world.crash(old);
-        let new = wait_for_leader(&mut world, &[old], 10);
+        let new = world.wait_for(10, 10_000, |world| world.leaders().find(|id| *id != old));
         world.run_for(Duration::from_secs(20));
         assert_eq!(
             (world.leaders().next(), world.terms_with_leaders()),

@@ -16,36 +16,29 @@ pub fn quiet_cluster(seed: u64, snapshot_entries: u64) -> World {
 }
 
 /// Waits until one of the running nodes is the leader.
-fn leader(world: &mut World) -> NodeId {
-    for _ in 0..3_000 {
-        if let Some(leader) = world.leaders().next() {
-            return leader;
-        }
-        world.run_for(Duration::from_millis(1));
-    }
-    panic!("nobody leads");
+pub fn leader(world: &mut World) -> NodeId {
+    world.wait_for(1, 3_000, |world| world.leaders().next())
+}
+
+/// The next leader writes an entry that no other node gets. Then all nodes are off.
+fn write_alone(world: &mut World) -> NodeId {
+    let leader = leader(world);
+    world.others(leader).for_each(|id| world.crash(id));
+    world.begin_write(leader);
+    // Before the marker on the disk covers the entry, damage looks like a torn write.
+    world.run_for(Duration::from_millis(400));
+    world.crash(leader);
+    leader
 }
 
 /// Two successive leaders each have an entry that no other node has, and both entries are damaged. All nodes
 /// are off. Returns the number of damaged entries.
 pub fn tails_of_two_leaders(seed: u64) -> (World, usize) {
     let mut world = quiet_cluster(seed, 100_000);
-    let ids: Vec<NodeId> = world.ids().collect();
-    let first = leader(&mut world);
-    let others: Vec<NodeId> = ids.iter().copied().filter(|id| *id != first).collect();
-    others.iter().for_each(|id| world.crash(*id));
-    world.begin_write(first);
-    // Before the marker on the disk covers the entry, damage looks like a torn write.
-    world.run_for(Duration::from_millis(400));
-    world.crash(first);
-    others.iter().for_each(|id| world.power_on(*id));
+    let first = write_alone(&mut world);
+    world.others(first).for_each(|id| world.start(id));
     world.run_for(Duration::from_millis(100));
-    let second = leader(&mut world);
-    others.iter().filter(|id| **id != second).for_each(|id| world.crash(*id));
-    world.begin_write(second);
-    // Before the marker on the disk covers the entry, damage looks like a torn write.
-    world.run_for(Duration::from_millis(400));
-    world.crash(second);
+    let second = write_alone(&mut world);
     let damaged = [first, second].map(|id| world.damage_tail(id));
     (world, damaged.into_iter().filter(|is_damaged| *is_damaged).count())
 }

@@ -24,7 +24,7 @@ impl Scene {
             .ids()
             .for_each(|id| assert_eq!(world.order(id, &format!("trace sampling {sampling}")).1, 0));
         let leader = world.leader();
-        let here = world.ids().filter(|id| *id != leader).last().unwrap();
+        let here = world.others(leader).last().unwrap();
         Scene { world, leader, here }
     }
 
@@ -105,7 +105,7 @@ fn a_failover_keeps_the_requests_that_it_delays_and_marks_the_dead_node() {
 fn a_write_without_a_quorum_shows_how_far_it_came() {
     let mut scene = Scene::start(3, "0%");
     scene.here = scene.leader;
-    scene.world.part(&[scene.leader]);
+    scene.world.cut_off(&[scene.leader]);
     scene.world.begin_write(scene.leader);
     scene.world.run_for(Duration::from_secs(7));
     let write = scene.latest("SET");
@@ -135,7 +135,7 @@ fn snapshots_and_view_changes_have_spans_and_latencies_are_merged() {
     scene.world.crash(primary);
     scene.ask("ledger append a");
     (0..100).for_each(|_| scene.world.ids().skip(1).for_each(|id| scene.world.ask(id)));
-    scene.world.power_on(primary);
+    scene.world.start(primary);
     for name in ["bft.view_change", "snapshot.write", "snapshot.install"] {
         let span = &scene.latest(name)["spans"][0];
         assert!(span["duration_ns"].as_u64() > Some(0) && span["error"].is_null(), "{span}");

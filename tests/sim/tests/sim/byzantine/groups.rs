@@ -18,10 +18,7 @@ fn one_byzantine_replica_of_four() {
             let mut cluster = Cluster::new(4, seed, network);
             cluster.make_byzantine(index, behaviour);
             let honest: Vec<usize> = (0..4).filter(|at| *at != index).collect();
-            for at in 0..30 {
-                cluster.submit(honest[at % 3]);
-                cluster.run(Duration::from_millis(40));
-            }
+            cluster.submit_many(30, &honest, 40);
             cluster.expect_everything(Duration::from_secs(30));
             assert!(cluster.checkers.certificates > 0, "{behaviour:?}");
         }
@@ -40,10 +37,7 @@ fn two_byzantine_replicas_of_eight() {
             cluster.make_byzantine(1 + (seed as usize % 7), other);
             let honest: Vec<usize> =
                 (0..8).filter(|at| cluster.copies[*at].adversary.is_none()).collect();
-            for at in 0..8 {
-                cluster.submit(honest[at % honest.len()]);
-                cluster.run(Duration::from_millis(60));
-            }
+            cluster.submit_many(8, &honest, 60);
             cluster.expect_everything(Duration::from_secs(30));
         }
     }
@@ -53,23 +47,19 @@ fn two_byzantine_replicas_of_eight() {
 /// without it.
 #[test]
 fn a_flood_does_not_slow_the_others() {
-    let time_for =
-        |behaviour: Option<Behaviour>| {
-            let mut cluster = Cluster::new(4, 20, Network::calm());
-            if let Some(behaviour) = behaviour {
-                cluster.make_byzantine(3, behaviour);
-            }
-            for at in 0..50 {
-                cluster.submit(at % 3);
-                assert!(cluster.run_until(
-                    cluster.now + Duration::from_secs(1),
-                    Cluster::has_executed_everything
-                ));
-            }
-            let checks: Vec<u64> =
-                (0..3).map(|index| cluster.node(index).status().counters.verified).collect();
-            (cluster.now.as_millis(), checks)
-        };
+    let time_for = |behaviour: Option<Behaviour>| {
+        let mut cluster = Cluster::new(4, 20, Network::calm());
+        if let Some(behaviour) = behaviour {
+            cluster.make_byzantine(3, behaviour);
+        }
+        for at in 0..50 {
+            cluster.submit(at % 3);
+            cluster.wait_until(1_000, Cluster::has_executed_everything);
+        }
+        let checks: Vec<u64> =
+            (0..3).map(|index| cluster.node(index).status().counters.verified).collect();
+        (cluster.now.as_millis(), checks)
+    };
     let (alone, checks_alone) = time_for(None);
     for behaviour in [Behaviour::Flood, Behaviour::Forge, Behaviour::Garbage] {
         let (flooded, checks) = time_for(Some(behaviour));
@@ -89,8 +79,7 @@ fn a_decision_costs_a_replica_at_most_one_check_for_each_signer() {
             cluster.submit(1);
             cluster.expect_everything(Duration::from_secs(1));
         }
-        let checks: u64 =
-            (0..replicas).map(|index| cluster.node(index).status().counters.verified).sum();
+        let checks = cluster.verified();
         assert!(
             checks <= DECISIONS * checks_max,
             "{replicas} replicas have verified {checks} signatures"

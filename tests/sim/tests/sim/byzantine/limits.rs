@@ -33,12 +33,8 @@ fn vote_for_anything(phase: PhaseState, sequence: Sequence, number: u64) -> Mess
 fn proposed() -> Cluster {
     let mut cluster = Cluster::new(4, 3, Network::calm());
     cluster.submit(0);
-    let end = cluster.now + Duration::from_millis(100);
-    let is_proposed = |cluster: &Cluster| {
-        let phase = cluster.node(0).log().phase(Sequence(1), ViewNumber(0));
-        phase == Some(PhaseState::Prepare)
-    };
-    assert!(cluster.run_until(end, is_proposed));
+    let phase = |cluster: &Cluster| cluster.node(0).log().phase(Sequence(1), ViewNumber(0));
+    cluster.wait_until(100, |cluster| phase(cluster) == Some(PhaseState::Prepare));
     cluster
 }
 
@@ -168,8 +164,7 @@ fn sent(node: &mut BftNode) -> Vec<Message> {
 #[test]
 fn old_messages_to_a_replica_that_has_left_its_view() {
     for often in OFTEN {
-        let plain = Network { stable_from: Instant::from_millis(60_000), ..Network::calm() };
-        let mut cluster = Cluster::new(4, 3, plain);
+        let mut cluster = Cluster::new(4, 3, Network::stable_from_ms(60_000));
         cluster.partition(vec![0, 0, 0, 1]);
         cluster.submit(3);
         cluster.run(Duration::from_secs(3));

@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use base::{Duration, Instant, Prng};
-use bft::{Config, Mutant};
+use bft::{Behaviour, Config, Mutant};
 use simkit::seeds::failures;
 
-use bft::Behaviour;
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
 use sim::byzantine::twins;
@@ -26,10 +25,7 @@ fn with(mutant: Mutant) -> impl Fn(&mut Config) {
 fn with_byzantine(behaviour: Behaviour, seed: u64, change: impl Fn(&mut Config)) {
     let mut cluster = Cluster::with(4, seed, Network::calm(), change);
     cluster.make_byzantine(0, behaviour);
-    for at in 0..20 {
-        cluster.submit(1 + at % 3);
-        cluster.run(Duration::from_millis(50));
-    }
+    cluster.submit_many(20, &[1, 2, 3], 50);
     cluster.expect_everything(Duration::from_secs(20));
 }
 
@@ -50,8 +46,7 @@ fn partitioned(seed: u64, change: impl Fn(&mut Config)) {
 /// and one of them lies about what it has seen. Then the primary returns.
 fn decided_and_left(seed: u64, change: impl Fn(&mut Config)) {
     let mut prng = Prng::new(seed);
-    let network = Network { stable_from: Instant::from_millis(8_000), ..Network::calm() };
-    let mut cluster = Cluster::with(4, seed, network, change);
+    let mut cluster = Cluster::with(4, seed, Network::stable_from_ms(8_000), change);
     cluster.make_byzantine(1 + prng.below(3) as usize, Behaviour::Forge);
     cluster.submit(0);
     let is_decided = |cluster: &Cluster| !cluster.copies[0].machine.executed.is_empty();
@@ -70,16 +65,14 @@ fn decided_and_left(seed: u64, change: impl Fn(&mut Config)) {
 /// knows the decision, and is then partitioned together with one of the twins. The other three copies
 /// continue.
 fn equivocated_and_left(seed: u64, change: impl Fn(&mut Config)) {
-    let network = Network { stable_from: Instant::from_millis(8_000), ..Network::calm() };
-    let mut cluster = Cluster::with(4, seed, network, change);
+    let mut cluster = Cluster::with(4, seed, Network::stable_from_ms(8_000), change);
     cluster.add_twin(0);
     cluster.partition(vec![0, 0, 0, 1, 1]);
     // Either of the two requests may be the one that is decided.
     let (first, second) = if seed.is_multiple_of(2) { (1, 3) } else { (3, 1) };
     cluster.submit(first);
     cluster.submit(second);
-    let is_decided = |cluster: &Cluster| !cluster.copies[1].machine.executed.is_empty();
-    assert!(cluster.run_until(Instant::from_millis(200), is_decided));
+    cluster.wait_until(200, |cluster| !cluster.copies[1].machine.executed.is_empty());
     cluster.partition(vec![1, 1, 0, 0, 0]);
     cluster.submit(2);
     cluster.run(Duration::from_secs(6));

@@ -4,7 +4,6 @@ use base::{Duration, Instant, Prng, limits};
 use bft::{Behaviour, Event, Sequence, SigningRecord};
 
 use sim::byzantine::cluster::Cluster;
-use sim::byzantine::machine;
 use sim::byzantine::network::Network;
 
 const SECOND: Duration = Duration::from_millis(1_000);
@@ -31,15 +30,9 @@ fn crashes_at_any_time() {
                 (0..4).for_each(|index| cluster.restart(index, None));
             }
         }
-        for index in 0..4 {
-            if cluster.copies[index].node.is_none() {
-                cluster.restart(index, None);
-            }
-        }
+        cluster.start_all();
         // Requests that a replica had not forwarded are lost in its crash. Clients send them again.
-        for number in 0..cluster.checkers.submitted {
-            cluster.submit_again(number as usize % 4, machine::request(number));
-        }
+        cluster.submit_all_again(&[0, 1, 2, 3]);
         cluster.expect_everything(Duration::from_secs(30));
         assert!(cluster.checkers.votes > 100);
     }
@@ -53,8 +46,7 @@ fn a_restarted_primary_continues() {
         let mut cluster = Cluster::new(4, seed, Network::calm());
         cluster.crash(3);
         cluster.submit(1);
-        let end = Instant::from_millis(100);
-        assert!(cluster.run_until(end, |cluster| !cluster.copies[0].disk.is_empty()));
+        cluster.wait_until(100, |cluster| !cluster.copies[0].disk.is_empty());
         cluster.run(Duration::from_millis(seed));
         cluster.crash(0);
         cluster.run(Duration::from_millis(20));
@@ -70,10 +62,7 @@ fn a_replica_left_behind_fetches_the_state() {
     for seed in 0..5 {
         let mut cluster = Cluster::new(4, seed, Network::calm());
         cluster.crash(3);
-        for at in 0..60 {
-            cluster.submit(at % 3);
-            cluster.run(Duration::from_millis(15));
-        }
+        cluster.submit_many(60, &[0, 1, 2], 15);
         cluster.restart(3, None);
         cluster.expect_everything(Duration::from_secs(5));
         let status = cluster.node(3).status();
@@ -88,10 +77,7 @@ fn a_replica_left_behind_fetches_the_state() {
 fn a_replica_that_missed_little_fetches_decisions() {
     let mut cluster = Cluster::new(4, 5, Network::calm());
     cluster.crash(3);
-    (0..5).for_each(|_| {
-        cluster.submit(1);
-        cluster.run(Duration::from_millis(20));
-    });
+    cluster.submit_many(5, &[1], 20);
     cluster.restart(3, None);
     cluster.expect_everything(Duration::from_secs(3));
     assert_eq!(cluster.node(3).status().counters.states_installed, 0);
@@ -102,13 +88,10 @@ fn a_replica_that_missed_little_fetches_decisions() {
 #[test]
 fn a_replica_that_is_overtaken_by_a_checkpoint_fetches_decisions() {
     for seed in 0..10 {
-        let mut network = Network { stable_from: Instant::from_millis(60_000), ..Network::calm() };
+        let mut network = Network::stable_from_ms(60_000);
         network.conditions.delay_max = Duration::from_millis(15);
         let mut cluster = Cluster::new(4, seed, network);
-        for at in 0..200 {
-            cluster.submit(1 + at % 2);
-            cluster.run(Duration::from_millis(30));
-        }
+        cluster.submit_many(200, &[1, 2], 30);
         cluster.expect_everything(SECOND);
         let states = [0, 1, 2, 3].map(|at| cluster.node(at).status().counters.states_installed);
         assert_eq!(states, [0; 4], "seed {seed}");
@@ -120,9 +103,7 @@ fn a_replica_that_is_overtaken_by_a_checkpoint_fetches_decisions() {
 #[test]
 fn a_replica_that_waits_alone_for_another_view_follows() {
     for seed in 0..5 {
-        let late = Instant::from_millis(60_000);
-        let plain = Network { stable_from: late, ..Network::calm() };
-        let mut cluster = Cluster::new(4, seed, plain);
+        let mut cluster = Cluster::new(4, seed, Network::stable_from_ms(60_000));
         for primary in 0..2 {
             cluster.crash(primary);
             cluster.submit(3);
@@ -139,12 +120,8 @@ fn a_replica_that_waits_alone_for_another_view_follows() {
         assert!(status.view.0 == 3 && !status.is_active, "{status:?}");
 
         cluster.partition(Vec::new());
-        for at in 0..40 {
-            cluster.submit(at % 2);
-            cluster.run(Duration::from_millis(50));
-        }
-        let is_done = |cluster: &Cluster| cluster.has_executed_everything();
-        assert!(cluster.run_until(cluster.now + SECOND.times(3), is_done));
+        cluster.submit_many(40, &[0, 1], 50);
+        cluster.wait_until(3_000, Cluster::has_executed_everything);
         let status = cluster.node(3).status();
         assert!(!status.is_active && status.low >= Sequence(32), "{status:?}");
     }
@@ -158,10 +135,7 @@ fn a_state_that_is_not_ours_is_refused() {
     for good in 0..3 {
         let mut cluster = Cluster::new(4, 6, Network::calm());
         cluster.crash(3);
-        for at in 0..60 {
-            cluster.submit(at % 3);
-            cluster.run(Duration::from_millis(15));
-        }
+        cluster.submit_many(60, &[0, 1, 2], 15);
         for copy in cluster.copies.iter_mut().filter(|copy| copy.slot != good) {
             for snapshot in copy.snapshots.values_mut() {
                 let mut bytes = snapshot.to_vec();
@@ -184,10 +158,7 @@ fn a_state_that_is_not_ours_is_refused() {
 fn without_its_signing_record_a_replica_abstains() {
     for seed in 0..5 {
         let mut cluster = Cluster::new(4, seed, Network::calm());
-        for at in 0..20 {
-            cluster.submit(at % 4);
-            cluster.run(Duration::from_millis(10));
-        }
+        cluster.submit_many(20, &[0, 1, 2, 3], 10);
         cluster.crash(3);
         let view = Some(cluster.node(0).status().view);
         cluster.restart(3, Some(SigningRecord::Damaged { view }));
@@ -220,10 +191,7 @@ fn without_any_record_a_replica_waits_for_another_view() {
     cluster.run(Duration::from_millis(50));
     cluster.crash(3);
     cluster.restart(3, Some(SigningRecord::Damaged { view: None }));
-    for at in 0..60 {
-        cluster.submit(at % 4);
-        cluster.run(Duration::from_millis(20));
-    }
+    cluster.submit_many(60, &[0, 1, 2, 3], 20);
     cluster.expect_everything(Duration::from_secs(5));
     let status = cluster.node(3).status();
     assert!(status.is_abstaining && status.counters.signed == 0, "{status:?}");
@@ -237,9 +205,8 @@ fn an_idle_group_says_little_and_wakes_with_the_first_request() {
     cluster.expect_everything(SECOND);
     cluster.run(SECOND.times(2)); // All replicas exchange their status.
 
-    let received = |cluster: &Cluster| -> u64 {
-        (0..4).map(|index| cluster.node(index).status().counters.received).sum()
-    };
+    let received =
+        |cluster: &Cluster| cluster.statuses().map(|it| it.counters.received).sum::<u64>();
     let before = received(&cluster);
     cluster.run(SECOND.times(10));
     let calm_ms = limits::BFT_STATUS_EVERY_MS * limits::BFT_STATUS_CALM_FACTOR;
@@ -272,11 +239,9 @@ fn a_decision_that_only_the_lost_primary_knew_is_executed() {
 /// A backup that is cut off after its vote cannot tell that from a failed primary, and must stay in the view.
 #[test]
 fn a_backup_that_is_cut_off_after_its_vote_stays() {
-    let network = Network { stable_from: Instant::from_millis(20_000), ..Network::calm() };
-    let mut cluster = Cluster::new(4, 1, network);
+    let mut cluster = Cluster::new(4, 1, Network::stable_from_ms(20_000));
     cluster.submit(0);
-    let has_voted = |cluster: &Cluster| !cluster.copies[3].disk.is_empty();
-    assert!(cluster.run_until(Instant::from_millis(100), has_voted));
+    cluster.wait_until(100, |cluster| !cluster.copies[3].disk.is_empty());
     cluster.partition(vec![0, 0, 0, 1]);
     cluster.run(SECOND.times(10));
     assert_eq!(cluster.node(3).executed(), Sequence(0));

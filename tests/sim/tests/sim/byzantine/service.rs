@@ -5,7 +5,6 @@ use bft::{PhaseState, Sequence, ViewNumber};
 
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
-use sim::byzantine::replica::Replica;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -23,14 +22,8 @@ fn a_request_is_decided_by_everybody() {
     }
 }
 
-fn verified(cluster: &Cluster) -> u64 {
-    let verified = |copy: &Replica| copy.node.as_ref().unwrap().status().counters.verified;
-    cluster.honest().map(verified).sum()
-}
-
 fn decided_fast(cluster: &Cluster) -> u64 {
-    let fast = |copy: &Replica| copy.node.as_ref().unwrap().status().counters.decided_fast;
-    cluster.honest().map(fast).sum()
+    cluster.statuses().map(|status| status.counters.decided_fast).sum()
 }
 
 /// The message pattern: a request, two messages between the primary and each of the 31 others, and the
@@ -46,7 +39,7 @@ fn messages_are_few() {
     // 31 replicas verify the proposal. The primary verifies 29 votes and 8 vouchers, and these verify all
     // signatures of the decision except for the proposal's and their own. The rest verify nine. Two votes
     // arrive too late to be part of the decision.
-    let signatures = verified(&cluster);
+    let signatures = cluster.verified();
     assert!(signatures <= 31 + 29 + 8 + 8 * 28 + 23 * 9 + 2, "{signatures}");
     assert_eq!(decided_fast(&cluster), 32);
 }
@@ -60,7 +53,7 @@ fn messages_are_few_when_some_are_silent() {
     cluster.submit(5);
     cluster.expect_everything(SECOND);
     cluster.run(Duration::from_millis(300));
-    let (messages, signatures) = (cluster.messages, verified(&cluster));
+    let (messages, signatures) = (cluster.messages, cluster.verified());
     cluster.submit(5);
     cluster.expect_everything(Duration::from_millis(180));
     let messages = cluster.messages - messages;
@@ -68,7 +61,7 @@ fn messages_are_few_when_some_are_silent() {
     // 20 replicas verify the proposal, and all signatures of the first certificate except for the proposal's
     // and their own. The primary verifies 20 votes, twice. Replicas that signed the decision verify all its
     // signatures but their own.
-    let signatures = verified(&cluster) - signatures;
+    let signatures = cluster.verified() - signatures;
     assert!(signatures <= 20 * (1 + 19) + 2 * 20 + 20 * 20 + 8 * 21, "{signatures}");
     assert_eq!(decided_fast(&cluster), 0);
 }
@@ -79,10 +72,8 @@ fn two_of_32_are_not_waited_for() {
     let mut cluster = Cluster::new(32, 1, Network::calm());
     (6..8).for_each(|index| cluster.crash(index));
     for number in 1..4 {
-        let began = cluster.now;
         cluster.submit(5);
-        let is_answered = |cluster: &Cluster| cluster.copies[5].machine.applied == Sequence(number);
-        assert!(cluster.run_until(began + Duration::from_millis(20), is_answered));
+        cluster.wait_until(20, |cluster| cluster.copies[5].machine.applied == Sequence(number));
         cluster.expect_everything(SECOND);
     }
     assert_eq!(decided_fast(&cluster), 3 * 30);
@@ -95,13 +86,9 @@ fn an_answer_waits_for_few_signatures() {
     for asked in [0, 5] {
         let mut cluster = Cluster::new(32, 1, Network::calm());
         cluster.submit(asked);
-        let end = cluster.now + Duration::from_millis(100);
-        assert!(
-            cluster
-                .run_until(end, |cluster| { cluster.copies[asked].machine.applied == Sequence(1) })
-        );
+        cluster.wait_until(100, |cluster| cluster.copies[asked].machine.applied == Sequence(1));
         // 31 proposals, and the votes on the primary and on the replica that asked.
-        let all = verified(&cluster);
+        let all = cluster.verified();
         assert!(all <= 31 + 29 + 29, "{all}");
     }
 }
@@ -156,17 +143,14 @@ fn replicas_that_fall_silent_by_turns_delay_and_do_not_stop() {
 fn many_requests_are_ordered_in_batches_and_the_window_moves() {
     let mut cluster = Cluster::new(4, 2, Network::calm());
     for round in 0..60 {
-        (0..10).for_each(|at| {
-            cluster.submit((round + at) % 4);
-        });
+        (0..10).for_each(|at| cluster.submit((round + at) % 4));
         cluster.run(Duration::from_millis(5));
     }
     cluster.expect_everything(SECOND);
     let applied = cluster.copies[0].machine.applied;
     assert!(applied.0 < 300, "batches: {applied}");
     assert!(applied.0 > 40, "several windows: {applied}");
-    for copy in cluster.honest() {
-        let status = copy.node.as_ref().unwrap().status();
+    for status in cluster.statuses() {
         assert!(status.low.0 + 8 >= applied.0 - 8, "{status:?}");
         assert_eq!(status.view, ViewNumber(0), "nobody was suspected");
     }
@@ -177,10 +161,7 @@ fn a_lossy_network_delays_and_does_not_stop() {
     for seed in 0..12 {
         let stable_from = Instant::from_millis(6_000);
         let mut cluster = Cluster::new(4, seed, Network::lossy(200, stable_from));
-        for at in 0..40 {
-            cluster.submit(at % 4);
-            cluster.run(Duration::from_millis(100));
-        }
+        cluster.submit_many(40, &[0, 1, 2, 3], 100);
         cluster.expect_everything(Duration::from_secs(20));
     }
 }
@@ -190,16 +171,12 @@ fn a_lossy_network_delays_and_does_not_stop() {
 fn a_primary_that_is_killed_is_replaced() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(4, seed, Network::calm());
-        (0..6).for_each(|at| {
-            cluster.submit(1 + at % 3);
-        });
+        (0..6).for_each(|at| cluster.submit(1 + at % 3));
         cluster.run(Duration::from_millis(seed));
         cluster.crash(0);
-        (0..6).for_each(|at| {
-            cluster.submit(1 + at % 3);
-        });
+        (0..6).for_each(|at| cluster.submit(1 + at % 3));
         cluster.expect_everything(Duration::from_secs(5));
-        assert!(cluster.honest().all(|copy| copy.node.as_ref().unwrap().status().view.0 >= 1));
+        assert!(cluster.statuses().all(|status| status.view.0 >= 1));
         cluster.restart(0, None);
         cluster.submit(0);
         cluster.expect_everything(Duration::from_secs(5));

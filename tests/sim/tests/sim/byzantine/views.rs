@@ -1,13 +1,16 @@
 //! View changes: how long they take, and how many signatures are verified.
 
-use base::{Duration, Instant, limits};
+use base::{Duration, limits};
 use bft::{Behaviour, ViewNumber};
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
 
-/// The number of signatures that all running replicas have verified.
-fn verified(cluster: &Cluster) -> u64 {
-    cluster.honest().map(|copy| copy.node.as_ref().unwrap().status().counters.verified).sum()
+/// Sends a request to this replica, which must execute it in time.
+#[track_caller]
+fn ask(cluster: &mut Cluster, index: usize, timeout_ms: u64) {
+    cluster.submit(index);
+    let all = cluster.checkers.submitted as usize;
+    cluster.wait_until(timeout_ms, |cluster| cluster.copies[index].machine.executed.len() == all);
 }
 
 /// The number of signatures that this replica has verified.
@@ -16,10 +19,7 @@ fn of(cluster: &Cluster, index: usize) -> u64 {
 }
 
 fn is_everywhere(cluster: &Cluster, view: u64) -> bool {
-    cluster.honest().all(|copy| {
-        let status = copy.node.as_ref().unwrap().status();
-        status.view == ViewNumber(view) && status.is_active
-    })
+    cluster.statuses().all(|status| status.view == ViewNumber(view) && status.is_active)
 }
 
 /// 32 replicas that have made some decisions, all of which are known to all.
@@ -41,23 +41,20 @@ fn large() -> Cluster {
 #[test]
 fn a_primary_that_is_said_to_be_gone_is_replaced_at_once() {
     let mut cluster = large();
-    let (began, before) = (cluster.now, verified(&cluster));
+    let (began, before) = (cluster.now, cluster.verified());
     cluster.crash(0);
     cluster.report_unreachable(0);
-    cluster.submit(31);
-    let all = cluster.checkers.submitted;
-    let is_answered = |cluster: &Cluster| cluster.copies[31].machine.executed.len() as u64 == all;
+    ask(&mut cluster, 31, 200);
     let wait = cluster.config.gone_after;
-    assert!(cluster.run_until(began + Duration::from_millis(200), is_answered));
     assert!(cluster.now.since(began) < wait + Duration::from_millis(40), "{}", cluster.now);
     // The new primary verifies 20 view changes. 20 others verify those of 21 replicas and the new view. A
     // decision needs 460 verifications.
-    let cost = verified(&cluster) - before;
+    let cost = cluster.verified() - before;
     assert!(cost <= 20 + 20 * 22 + 460, "{cost}");
     // Replicas that are told later follow.
     cluster.run(Duration::from_secs(1));
     assert!(is_everywhere(&cluster, 1));
-    let cost = verified(&cluster) - before;
+    let cost = cluster.verified() - before;
     assert!(cost <= 20 + 30 * 22 + 20 * 20 + 40 + 30 * 21, "{cost}");
 }
 
@@ -66,7 +63,7 @@ fn a_primary_that_is_said_to_be_gone_is_replaced_at_once() {
 fn primaries_that_are_killed_in_turn_are_replaced_at_once() {
     let mut cluster = large();
     for primary in 0..5 {
-        let (began, before) = (cluster.now, verified(&cluster) - of(&cluster, primary));
+        let (began, before) = (cluster.now, cluster.verified() - of(&cluster, primary));
         cluster.crash(primary);
         cluster.report_unreachable(primary);
         cluster.submit(31);
@@ -75,7 +72,7 @@ fn primaries_that_are_killed_in_turn_are_replaced_at_once() {
         cluster.run(Duration::from_millis(500));
         assert!(is_everywhere(&cluster, 1 + primary as u64), "after {primary}");
         // Each replica verifies the new view and a decision. Messages about earlier views no longer matter.
-        let (cost, alive) = (verified(&cluster) - before, 31 - primary as u64);
+        let (cost, alive) = (cluster.verified() - before, 31 - primary as u64);
         assert!(cost <= alive * (22 + 1 + 19 + 20), "{cost}");
     }
 }
@@ -87,18 +84,13 @@ fn primaries_that_are_killed_in_turn_are_replaced_at_once() {
 fn a_primary_that_is_killed_when_it_has_answered_is_replaced_as_soon() {
     let mut cluster = large();
     for primary in 0..2 {
-        let before = verified(&cluster) - of(&cluster, primary);
-        let began = cluster.now;
+        let before = cluster.verified() - of(&cluster, primary);
         cluster.crash(primary);
         cluster.report_unreachable(primary);
-        cluster.submit(31);
-        let all = cluster.checkers.submitted;
-        let is_answered =
-            |cluster: &Cluster| cluster.copies[31].machine.executed.len() as u64 == all;
-        assert!(cluster.run_until(began + Duration::from_millis(200), is_answered));
+        ask(&mut cluster, 31, 200);
         // View changes, the new view on all replicas, a decision of one phase, and on some replicas the
         // earlier decision.
-        let cost = verified(&cluster) - before;
+        let cost = cluster.verified() - before;
         assert!(cost <= 20 + 30 * 22 + 30 + 2 * 29 + 2 * 30, "{cost}");
     }
     cluster.expect_everything(Duration::from_secs(2));
@@ -170,8 +162,7 @@ fn a_primary_that_is_silent_costs_one_timeout() {
 /// further replicas, because this would slow down everything.
 #[test]
 fn replicas_that_answer_one_after_the_other_are_waited_for() {
-    let late = Instant::ORIGIN + Duration::from_secs(60);
-    let mut slow = Network { stable_from: late, ..Network::calm() };
+    let mut slow = Network::stable_from_ms(60_000);
     slow.conditions.delay_max = Duration::from_millis(300);
     for seed in 0..8 {
         let mut cluster = Cluster::with(32, seed, slow.clone(), |_| {});
@@ -181,7 +172,7 @@ fn replicas_that_answer_one_after_the_other_are_waited_for() {
         assert!(is_everywhere(&cluster, 0));
         // A proposal for each of 20 replicas, two quorums for 21, and the decision for all others.
         let least = 20 + 21 * 2 * 20 + 11 * 21;
-        assert!(verified(&cluster) <= least + 21, "{}", verified(&cluster));
+        assert!(cluster.verified() <= least + 21, "{}", cluster.verified());
     }
 }
 
@@ -191,8 +182,7 @@ fn what_is_decided_goes_on_without_votes() {
     for (seed, knows) in [(0, 1), (1, 2), (2, 3)] {
         let mut cluster = Cluster::new(4, seed, Network::calm());
         cluster.submit(knows);
-        let is_known = |cluster: &Cluster| !cluster.copies[knows].machine.executed.is_empty();
-        assert!(cluster.run_until(cluster.now + Duration::from_secs(1), is_known));
+        cluster.wait_until(1_000, |cluster| !cluster.copies[knows].machine.executed.is_empty());
         // The primary has only sent the decision to the replica that waits for it.
         cluster.crash(0);
         let signed = cluster.node(knows).status().counters.signed;
@@ -213,12 +203,7 @@ fn spans_with_delays(replicas: usize, entries: usize) -> (Cluster, Vec<u64>) {
     let mut spans = Vec::new();
     for at in 0..entries {
         let began = cluster.now;
-        let asked = 1 + at % (replicas - 1);
-        cluster.submit(asked);
-        let all = cluster.checkers.submitted;
-        let is_answered =
-            |cluster: &Cluster| cluster.copies[asked].machine.executed.len() as u64 == all;
-        assert!(cluster.run_until(began + Duration::from_secs(10), is_answered));
+        ask(&mut cluster, 1 + at % (replicas - 1), 10_000);
         spans.push(cluster.now.since(began).as_millis());
         cluster.run(Duration::from_millis(100));
     }
@@ -240,8 +225,7 @@ fn a_primary_that_delays_is_deposed() {
         assert!(slow <= 1 + lasted / limits::BFT_DOUBT_MS, "{replicas}: {spans:?}");
         let wait = cluster.config.relay_after + timeout;
         assert!(spans[deposed] < wait.as_millis() + 300, "{replicas}: {spans:?}");
-        let mut views = cluster.honest().map(|copy| copy.node.as_ref().unwrap().status().view);
-        assert!(views.all(|view| view == ViewNumber(1)), "it stays deposed");
+        assert!(cluster.statuses().all(|status| status.view == ViewNumber(1)), "it stays deposed");
     }
 }
 

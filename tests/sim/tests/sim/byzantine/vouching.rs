@@ -2,31 +2,24 @@
 
 use std::sync::Arc;
 
-use base::{Duration, NodeId};
+use base::Duration;
 use bft::{Behaviour, BftNode, Message, Output, QuorumCertificate, Sequence, ViewNumber, VoterSet};
 use crypto::{Digest, Signature};
 use sim::byzantine::cluster::Cluster;
 use sim::byzantine::network::Network;
 
-fn id(slot: usize) -> NodeId {
-    NodeId::new(u16::try_from(slot).unwrap() + 1).unwrap()
+fn large(checkpoint_every: u64, vouches: bool) -> Cluster {
+    Cluster::with(32, 1, Network::calm(), |config| {
+        (config.checkpoint_every, config.window, config.vouches) = (checkpoint_every, 64, vouches);
+    })
 }
 
-fn checks(cluster: &Cluster) -> u64 {
-    cluster.honest().map(|copy| copy.node.as_ref().unwrap().status().counters.verified).sum()
-}
-
-/// One client at the second replica, which sends each request when it has the answer to the last.
-fn decide(cluster: &mut Cluster, count: u64) {
-    decide_at(cluster, 1, count);
-}
-
+/// One client at this replica, which sends each request when it has the answer to the last.
 fn decide_at(cluster: &mut Cluster, index: usize, count: u64) {
     for _ in 0..count {
         let next = cluster.node(index).executed().next();
         cluster.submit(index);
-        let end = cluster.now + Duration::from_secs(1);
-        assert!(cluster.run_until(end, |cluster| cluster.node(index).executed() == next));
+        cluster.wait_until(1_000, |cluster| cluster.node(index).executed() == next);
         cluster.run(Duration::from_millis(100));
     }
 }
@@ -35,12 +28,10 @@ fn decide_at(cluster: &mut Cluster, index: usize, count: u64) {
 fn a_decision_of_32_replicas_costs_400_checks_instead_of_950() {
     const DECISIONS: u64 = 32;
     let cost = |vouches| {
-        let mut cluster = Cluster::with(32, 1, Network::calm(), |config| {
-            (config.checkpoint_every, config.window, config.vouches) = (32, 64, vouches);
-        });
-        decide(&mut cluster, DECISIONS);
+        let mut cluster = large(32, vouches);
+        decide_at(&mut cluster, 1, DECISIONS);
         cluster.expect_everything(Duration::from_secs(1));
-        checks(&cluster) / DECISIONS
+        cluster.verified() / DECISIONS
     };
     let (with, without) = (cost(true), cost(false));
     assert!(with <= 400 && without >= 928, "{with} and {without} checks");
@@ -48,16 +39,14 @@ fn a_decision_of_32_replicas_costs_400_checks_instead_of_950() {
 
 #[test]
 fn a_primary_whose_timers_are_late_waits_for_full_bundles() {
-    let mut cluster = Cluster::with(32, 1, Network::calm(), |config| {
-        (config.checkpoint_every, config.window, config.vouches) = (32, 64, true);
-    });
+    let mut cluster = large(32, true);
     decide_at(&mut cluster, 0, 4);
     cluster.now += Duration::from_secs(1);
-    let before = checks(&cluster);
+    let before = cluster.verified();
     cluster.copies[0].node.as_mut().unwrap().handle_timeout(cluster.now);
     decide_at(&mut cluster, 0, 8);
     cluster.expect_everything(Duration::from_secs(1));
-    let (calm, late) = (before / 4, (checks(&cluster) - before) / 8);
+    let (calm, late) = (before / 4, (cluster.verified() - before) / 8);
     assert!(calm >= 480 && late <= 400, "{calm} and {late} checks");
 }
 
@@ -65,14 +54,12 @@ fn a_primary_whose_timers_are_late_waits_for_full_bundles() {
 #[test]
 fn a_checkpoint_of_32_replicas_is_vouched_for() {
     let cost = |checkpoint_every| {
-        let mut cluster = Cluster::with(32, 1, Network::calm(), |config| {
-            (config.checkpoint_every, config.window, config.vouches) = (checkpoint_every, 64, true);
-        });
-        decide(&mut cluster, 12);
+        let mut cluster = large(checkpoint_every, true);
+        decide_at(&mut cluster, 1, 12);
         cluster.expect_everything(Duration::from_secs(1));
         let stable = Sequence(12 / checkpoint_every * checkpoint_every);
         assert!((0..32).all(|at| cluster.node(at).log().low() == stable));
-        checks(&cluster)
+        cluster.verified()
     };
     let (with, without) = (cost(8), cost(32));
     assert!(with <= without + 250, "{with} and {without} checks");
@@ -84,7 +71,7 @@ fn lying_vouchers_delay_no_client_and_keep_nobody_behind() {
     for behaviour in Behaviour::ALL {
         let mut cluster = Cluster::new(12, 2, Network::calm());
         (2..5).for_each(|index| cluster.make_byzantine(index, behaviour));
-        decide(&mut cluster, 10);
+        decide_at(&mut cluster, 1, 10);
         cluster.expect_everything(Duration::from_secs(2));
         assert_eq!(cluster.node(1).status().view, ViewNumber(0), "{behaviour:?}");
     }
@@ -94,20 +81,18 @@ fn lying_vouchers_delay_no_client_and_keep_nobody_behind() {
 fn decisions_that_are_held_back_survive_their_primary() {
     let mut cluster = Cluster::new(12, 3, Network::calm());
     cluster.submit(1);
-    let end = cluster.now + Duration::from_secs(1);
-    assert!(cluster.run_until(end, |cluster| cluster.node(1).executed() == Sequence(1)));
+    cluster.wait_until(1_000, |cluster| cluster.node(1).executed() == Sequence(1));
     assert_eq!(cluster.node(11).executed(), Sequence(0));
     cluster.crash(0);
-    let end = cluster.now + Duration::from_secs(10);
     let has_it = |cluster: &Cluster| (1..12).all(|at| cluster.node(at).executed() >= Sequence(1));
-    assert!(cluster.run_until(end, has_it));
+    cluster.wait_until(10_000, has_it);
 }
 
 /// Passes a message of the primary, and returns the answers.
 fn tell(cluster: &mut Cluster, slot: usize, message: Message) -> Vec<Message> {
     let now = cluster.now;
     let node: &mut BftNode = cluster.copies[slot].node.as_mut().unwrap();
-    node.handle_message(id(0), message, now);
+    node.handle_message(sim::plan::node(1), message, now);
     while node.is_busy() {
         node.handle_timeout(now);
     }
@@ -128,8 +113,7 @@ fn vouch(cluster: &mut Cluster, slot: usize, identity: Digest) -> Option<Signatu
 fn vouched() -> (Cluster, Arc<QuorumCertificate>, Vec<Signature>) {
     let mut cluster = Cluster::new(12, 4, Network::calm());
     cluster.submit(0);
-    let end = cluster.now + Duration::from_secs(1);
-    assert!(cluster.run_until(end, |cluster| cluster.node(0).executed() == Sequence(1)));
+    cluster.wait_until(1_000, |cluster| cluster.node(0).executed() == Sequence(1));
     let proof = cluster.node(0).log().certificate(Sequence(1)).unwrap().clone();
     let sign = |slot| {
         tell(&mut cluster, slot, Message::Certificate(proof.clone()));

@@ -7,9 +7,10 @@ mod specification;
 
 use sim::plan::{Plan, Profile};
 use sim::runner::{self, Options};
+use simkit::Counts;
 
 use event::Event;
-use specification::{Specification, Totals};
+use specification::Specification;
 
 fn transitions(seed: u64, profile: Option<Profile>) -> Vec<String> {
     let options = Options { keeps_transitions: true, profile, ..Options::default() };
@@ -19,7 +20,7 @@ fn transitions(seed: u64, profile: Option<Profile>) -> Vec<String> {
 }
 
 /// Checks the trace of a run. Returns what was checked.
-fn check(seed: u64, lines: &[String]) -> Totals {
+fn check(seed: u64, lines: &[String]) -> Counts<&'static str> {
     let mut specification = Specification::default();
     for (number, line) in lines.iter().enumerate() {
         let event = Event::parse(line).unwrap_or_else(|| panic!("seed {seed}: not a line: {line}"));
@@ -27,19 +28,20 @@ fn check(seed: u64, lines: &[String]) -> Totals {
             panic!("seed {seed}, line {}: {violated}\n{line}", number + 1);
         }
     }
-    specification.totals()
+    specification.totals
 }
 
 #[test]
 fn every_step_of_many_runs_is_one_that_the_specification_allows() {
-    let mut totals = Totals::default();
+    let mut totals = Counts::default();
     for seed in 0..60 {
         // The specification knows no old copies of disks, no restored clusters and no learners.
         let profile = (Plan::new(seed).profile == Profile::Operators).then_some(Profile::PowerCuts);
-        totals += check(seed, &transitions(seed, profile));
+        totals += &check(seed, &transitions(seed, profile));
     }
     // Traces without events would conform, too.
-    let Totals { boots, leaders, commits, votes, appends, snapshots } = totals;
+    let [boots, leaders, commits, votes, appends, snapshots] =
+        ["boots", "leaders", "commits", "votes", "appends", "snapshots"].map(|it| totals.get(it));
     assert!(boots > 200 && leaders > 60 && votes > 150, "{totals:?}");
     assert!(commits > 3_000 && appends > 6_000 && snapshots > 10, "{totals:?}");
 }

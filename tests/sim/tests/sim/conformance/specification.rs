@@ -1,31 +1,10 @@
 //! The rules of Raft, expressed only in terms of the trace.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::AddAssign;
+
+use simkit::Counts;
 
 use super::event::{Event, Message, Node, Role};
-
-/// The number of events that were checked.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Totals {
-    pub boots: u64,
-    pub leaders: u64,
-    pub commits: u64,
-    pub votes: u64,
-    pub appends: u64,
-    pub snapshots: u64,
-}
-
-impl AddAssign for Totals {
-    fn add_assign(&mut self, more: Totals) {
-        self.boots += more.boots;
-        self.leaders += more.leaders;
-        self.commits += more.commits;
-        self.votes += more.votes;
-        self.appends += more.appends;
-        self.snapshots += more.snapshots;
-    }
-}
 
 /// What the trace has revealed about a node. After a restart, only what other nodes were told is still valid.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +43,8 @@ pub struct Specification {
     nodes: BTreeMap<Node, Known>,
     leaders: BTreeMap<u64, Node>,
     sent: BTreeSet<Message>,
-    totals: Totals,
+    /// The number of events of each kind that were checked.
+    pub totals: Counts<&'static str>,
 }
 
 type Verdict = Result<(), &'static str>;
@@ -74,10 +54,6 @@ fn require(condition: bool, otherwise: &'static str) -> Verdict {
 }
 
 impl Specification {
-    pub fn totals(&self) -> Totals {
-        self.totals
-    }
-
     /// Checks the next line.
     pub fn take(&mut self, event: &Event) -> Verdict {
         let mut known = self.nodes.remove(&event.node).unwrap_or_default();
@@ -119,12 +95,12 @@ impl Specification {
                 )
             }
             "Commit" => {
-                self.totals.commits += 1;
+                self.totals.increment("commits");
                 commit(event, &last, known)
             }
             "ApplyConfChange" => require(event.voters != last.voters, "the configuration changes"),
             "InstallSnapshot" => {
-                self.totals.snapshots += 1;
+                self.totals.increment("snapshots");
                 require(event.role == Role::Follower, "only a follower takes a snapshot")?;
                 require(event.log > last.log, "a snapshot is ahead of the log")
             }
@@ -136,7 +112,7 @@ impl Specification {
 
     /// A node starts or restarts. It must still know what it has told others.
     fn begin(&mut self, event: &Event, known: &mut Known) -> Verdict {
-        self.totals.boots += 1;
+        self.totals.increment("boots");
         require(event.role == Role::Follower, "a node starts as a follower")?;
         require(event.term >= known.revealed, "a node has forgotten its term")?;
         let vote = known.votes.get(&event.term);
@@ -146,7 +122,7 @@ impl Specification {
     }
 
     fn leader(&mut self, event: &Event, last: &Event, known: &mut Known) -> Verdict {
-        self.totals.leaders += 1;
+        self.totals.increment("leaders");
         let was_candidate = last.role == Role::Candidate && last.term == event.term;
         require(was_candidate && event.role == Role::Leader, "a candidate becomes leader")?;
         let votes = |node: &Node| *node == event.node || known.granted.contains(node);
@@ -178,7 +154,7 @@ impl Specification {
         }
         match message.kind.as_str() {
             "MsgApp" | "MsgHeartbeat" | "MsgCommit" | "MsgSnap" => {
-                self.totals.appends += 1;
+                self.totals.increment("appends");
                 let leader = self.leaders.get(&message.term);
                 require(leader == Some(&event.node), "the leader of that term says so")?;
                 require(
@@ -191,7 +167,7 @@ impl Specification {
                 require(message.term < event.term || is_own, "a candidate has voted for itself")?;
             }
             "MsgVoteResp" if !message.reject => {
-                self.totals.votes += 1;
+                self.totals.increment("votes");
                 require(vote(known, message.term, message.to.clone()), "two votes in a term")?;
                 let is_vote = event.vote.as_ref() == Some(&message.to);
                 require(message.term < event.term || is_vote, "the vote is on record")?;

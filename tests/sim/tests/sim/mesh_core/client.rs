@@ -141,18 +141,18 @@ impl Client {
         let (Some(request), Some(socket)) = (self.request.take(), &self.socket) else { return };
         let Request { number, method, host, response, .. } = &request;
         let failure = response.as_ref().and_then(|head| head.field("coterie-failure"));
-        let story = format_args!(
+        let summary = format_args!(
             "request {number} ({method} {host} at port {} of node {}): {outcome:?} {failure:?}",
             self.port,
             socket.node + 1
         );
-        context.log(story);
+        context.log(summary);
         context.count(outcome);
         let is_served =
             matches!(outcome, Count::Served | Count::ServedOverHttp2 | Count::ServedOverTcp);
         assert!(
             is_served || request.may_fail(outcome, self.port, context),
-            "{story} could have been saved"
+            "{summary} could have been saved"
         );
         let is_last = response.as_ref().is_some_and(|it| it.field("connection") == Some("close"));
         if matches!(outcome, Count::Cut | Count::ClientCancel) || !socket.output.is_empty() {

@@ -65,44 +65,22 @@ fn a_seed_always_has_the_same_run() {
     assert_eq!(run(Scenario::Chaos, None, 1), run(Scenario::Chaos, None, 1));
 }
 
-#[track_caller]
-fn assert_found(scenario: Scenario, bug: Bug, message: &str) {
-    let mut failures = seeds::failures(0..100, |seed| run(scenario, Some(bug), seed));
-    let is_found = failures.any(|(_, text)| text.contains(message));
-    assert!(is_found, "no checker has said '{message}' about {bug:?}");
-}
+/// Each bug with a scenario that reveals it, and what a checker says about it.
+const BUGS: [(Scenario, Bug, &str); 7] = [
+    (Scenario::RollingRestarts, Bug::StopWithoutWaiting, "told that it may stop"),
+    (Scenario::Chaos, Bug::ServeBeforeCatchingUp, "told that it may stop"),
+    (Scenario::Chaos, Bug::RepeatEverything, "is not repeatable"),
+    (Scenario::Crashes, Bug::RepeatNothing, "could have been saved"),
+    (Scenario::Chaos, Bug::ForgetCancelledAttempts, "attempts in progress"),
+    (Scenario::Chaos, Bug::BlameCancelledAttempts, "breaker"),
+    (Scenario::RollingRestarts, Bug::AnswerPreviousRequest, "another request"),
+];
 
 #[test]
-fn stopping_without_waiting_is_found() {
-    assert_found(Scenario::RollingRestarts, Bug::StopWithoutWaiting, "told that it may stop");
-}
-
-#[test]
-fn serving_from_an_old_snapshot_is_found() {
-    assert_found(Scenario::Chaos, Bug::ServeBeforeCatchingUp, "told that it may stop");
-}
-
-#[test]
-fn repeating_a_post_is_found() {
-    assert_found(Scenario::Chaos, Bug::RepeatEverything, "is not repeatable");
-}
-
-#[test]
-fn never_retrying_is_found() {
-    assert_found(Scenario::Crashes, Bug::RepeatNothing, "could have been saved");
-}
-
-#[test]
-fn a_leaked_attempt_is_found() {
-    assert_found(Scenario::Chaos, Bug::ForgetCancelledAttempts, "attempts in progress");
-}
-
-#[test]
-fn a_breaker_that_counts_cancellations_is_found() {
-    assert_found(Scenario::Chaos, Bug::BlameCancelledAttempts, "breaker");
-}
-
-#[test]
-fn the_response_to_another_request_is_found() {
-    assert_found(Scenario::RollingRestarts, Bug::AnswerPreviousRequest, "another request");
+fn planted_bugs_are_found() {
+    for (scenario, bug, message) in BUGS {
+        let mut failures = seeds::failures(0..100, |seed| run(scenario, Some(bug), seed));
+        let is_found = failures.any(|(_, text)| text.contains(message));
+        assert!(is_found, "no checker has said '{message}' about {bug:?}");
+    }
 }

@@ -52,15 +52,20 @@ fn register_nodes(region: usize, service: &str, cluster: &mut Cluster, context: 
     }
 }
 
+/// Draws a policy for each service, and routes for those that speak HTTP.
+fn configure_services(cluster: &mut Cluster, context: &mut Context) {
+    for service in SERVICES {
+        cluster.commit(&settings::policy(service, context), context);
+    }
+    for service in [ORDERS, SHADOW, RELAY] {
+        cluster.commit(&settings::route(service, context), context);
+    }
+}
+
 impl Region {
     pub fn new(index: usize, context: &mut Context) -> Region {
         let mut cluster = Cluster::new(context);
-        for service in SERVICES {
-            cluster.commit(&settings::policy(service, context), context);
-        }
-        for service in [ORDERS, SHADOW, RELAY] {
-            cluster.commit(&settings::route(service, context), context);
-        }
+        configure_services(&mut cluster, context);
         register_nodes(index, RELAY, &mut cluster, context);
         register_nodes(index, TUNNEL, &mut cluster, context);
         let services = &[ORDERS, SHADOW, ORDERS, ORDERS, SHADOW, ORDERS][..3 + context.index(4)];
@@ -230,12 +235,7 @@ impl Region {
     /// Chooses settings with which all instances get traffic from all nodes.
     pub fn end_faults(&mut self, context: &mut Context) {
         self.cluster.commit(&Command::DeleteCanary { name: name(ORDERS) }, context);
-        for service in SERVICES {
-            self.cluster.commit(&settings::policy(service, context), context);
-        }
-        for service in [ORDERS, SHADOW, RELAY] {
-            self.cluster.commit(&settings::route(service, context), context);
-        }
+        configure_services(&mut self.cluster, context);
         self.operators.iter_mut().for_each(|operator| operator.level(&mut self.cluster, context));
     }
 
