@@ -4,7 +4,6 @@ mod admission;
 mod backup;
 mod bft;
 mod blobs;
-mod card;
 mod clock;
 mod connection;
 mod console;
@@ -22,6 +21,7 @@ mod members;
 mod mesh_config;
 mod mesh_messages;
 mod mesh_registry;
+mod nic;
 mod node;
 mod notice;
 mod offload;
@@ -47,7 +47,7 @@ use crate::Target;
 
 pub(crate) const ALL: &[Target] = &[
     // drivers
-    target("card", 10_000, card::run),
+    target("nic", 10_000, nic::run),
     target("header", 100_000, header::run),
     target("volume", 10_000, volume::run),
     target("pci", 15_000, pci::run),
