@@ -8,9 +8,7 @@ use crate::command::Read;
 const LONG: usize = limits::VALUE_MAX_BYTES;
 
 fn bench(store_bytes: u64) -> Bench {
-    let mut bench = Bench::new();
-    bench.machine.apply_settings(LogIndex(1), Settings { version: 1, store_bytes });
-    bench
+    Bench::upgraded(KvMachine::new(), store_bytes)
 }
 
 #[test]

@@ -10,9 +10,7 @@ const MIB: usize = 1 << 20;
 const MEMORY_BYTES: usize = 6 * MIB;
 
 fn bench() -> Bench {
-    let mut machine = KvMachine::with_memory(MEMORY_BYTES).unwrap();
-    machine.apply_settings(LogIndex(1), Settings { version: 1, store_bytes: 3 * MIB as u64 });
-    Bench { machine, sequence: 0 }
+    Bench::upgraded(KvMachine::with_memory(MEMORY_BYTES).unwrap(), 3 * MIB as u64)
 }
 
 fn settle(machine: &mut KvMachine) {

@@ -34,9 +34,8 @@ fn memory_at_and_above_its_limit() {
 /// After the cluster has agreed on a limit, every node applies it, whatever memory the node has.
 #[test]
 fn the_data_has_as_many_cells_as_agreed() {
-    let mut bench = Bench::new();
     let store_bytes = 1_000 * CELL_BYTES as u64;
-    bench.machine.apply_settings(LogIndex(1), Settings { version: 1, store_bytes });
+    let mut bench = Bench::upgraded(KvMachine::new(), store_bytes);
     let mut count = 0;
     // A value of 100 bytes with a key of 7 takes three cells.
     while bench.at(0, &format!("SET k{count:06} {}", "v".repeat(100))) == Reply::Ok {
@@ -62,9 +61,8 @@ fn the_data_has_as_many_cells_as_agreed() {
 /// Memory that was used for values of one size can be reused for values of any size.
 #[test]
 fn filling_and_emptying_with_changing_sizes_changes_nothing() {
-    let mut bench = Bench { machine: KvMachine::with_memory(4 << 20).unwrap(), sequence: 0 };
     let store_bytes = (4 << 20) - RESERVE_BYTES as u64;
-    bench.machine.apply_settings(LogIndex(1), Settings { version: 1, store_bytes });
+    let mut bench = Bench::upgraded(KvMachine::with_memory(4 << 20).unwrap(), store_bytes);
     let mut first = None;
     for round in 0..6 {
         for length in [1_000, 100, 30_000, 250_000, 5_000] {
@@ -105,8 +103,7 @@ fn a_value_that_a_reply_refers_to_outlives_its_key() {
 
 #[test]
 fn a_machine_knows_when_the_data_has_outgrown_it() {
-    let mut bench = Bench { machine: KvMachine::with_memory(4 << 20).unwrap(), sequence: 0 };
-    bench.machine.apply_settings(LogIndex(1), Settings { version: 1, store_bytes: 64 << 20 });
+    let mut bench = Bench::upgraded(KvMachine::with_memory(4 << 20).unwrap(), 64 << 20);
     let value = "v".repeat(100_000);
     let mut number = 0;
     while bench.machine.can_apply() {

@@ -48,6 +48,19 @@ fn others(bench: &Bench) -> States {
     others_of(bench.machine.settings().version)
 }
 
+/// A whole snapshot, read in parts of at most `part_bytes`.
+fn snapshot(bench: &mut Bench, part_bytes: usize) -> Vec<u8> {
+    bench.machine.begin_snapshot(MEMBERS, &others(bench));
+    rest_of(&mut bench.machine, part_bytes)
+}
+
+fn reclaim_all(machine: &mut KvMachine) {
+    while machine.can_reclaim() {
+        machine.reclaim();
+        machine.check_invariants();
+    }
+}
+
 /// A state machine with the formats of this version. Version 0 is that of the first release.
 fn bench(version: u32) -> Bench {
     let mut bench = Bench::new();
@@ -112,8 +125,7 @@ proptest! {
         prop_assert_eq!(restored.machine.applied(), applied);
 
         // Equal states produce equal snapshots.
-        restored.machine.begin_snapshot(MEMBERS, &others(&restored));
-        prop_assert_eq!(&rest_of(&mut restored.machine, 1 << 20), &bytes);
+        prop_assert_eq!(&snapshot(&mut restored, 1 << 20), &bytes);
 
         let mut original = Bench { machine: restore(&bytes, 77).expect("whole"), sequence: 1 << 32 };
         for line in &after {
@@ -136,8 +148,7 @@ proptest! {
         let mut bench = bench(version);
         lines.iter().for_each(|line| drop(bench.write_at(1, &write(line))));
         let digest = bench.machine.digest();
-        bench.machine.begin_snapshot(MEMBERS, &others(&bench));
-        let bytes = rest_of(&mut bench.machine, 1000);
+        let bytes = snapshot(&mut bench, 1000);
         let mut changed = bytes.clone();
         changed[index.index(bytes.len())] ^= 1 << bit;
         // The fingerprint does not cover replies and the index, and later formats have no fingerprint,
@@ -154,8 +165,7 @@ proptest! {
 fn a_session_goes_with_the_snapshot() {
     let mut bench = Bench::new();
     assert_eq!(bench.at(1, "INCR n"), Reply::Integer(1));
-    bench.machine.begin_snapshot(MEMBERS, &others(&bench));
-    let bytes = rest_of(&mut bench.machine, 64);
+    let bytes = snapshot(&mut bench, 64);
     let mut restored = restore(&bytes, 5).unwrap();
     let again = tests::payload(1, 0, 1, 2, &write("INCR n"));
     let applied = restored.apply(restored.applied().next(), &again);
@@ -168,8 +178,7 @@ fn a_snapshot_has_the_states_of_other_state_machines() {
     for version in 0..=VERSION {
         let mut bench = bench(version);
         bench.at(1, "SET k v");
-        bench.machine.begin_snapshot(MEMBERS, &others(&bench));
-        let bytes = rest_of(&mut bench.machine, 1000);
+        let bytes = snapshot(&mut bench, 1000);
         let mut machine = KvMachine::new();
         machine.begin_restore();
         bytes.chunks(999).for_each(|part| machine.restore(part).expect("it is whole"));
@@ -228,10 +237,7 @@ fn a_snapshot_that_is_given_up_leaves_nothing_behind() {
     assert!(bench.machine.memory_used_bytes() > bench.machine.memory_bytes(), "it was needed");
     bench.machine.abandon_snapshot();
     assert_eq!(bench.machine.snapshot_part(100), SnapshotPart::Lost);
-    while bench.machine.can_reclaim() {
-        bench.machine.reclaim();
-        bench.machine.check_invariants();
-    }
+    reclaim_all(&mut bench.machine);
     assert_eq!(bench.machine.memory_used_bytes(), bench.machine.memory_bytes());
 }
 
@@ -240,8 +246,7 @@ fn a_snapshot_that_is_given_up_leaves_nothing_behind() {
 fn a_restore_that_ends_within_a_value_leaves_nothing_behind() {
     let mut bench = bench(VERSION);
     bench.at(1, &format!("SET key {}", "v".repeat(1 << 20)));
-    bench.machine.begin_snapshot(MEMBERS, &others(&bench));
-    let bytes = rest_of(&mut bench.machine, 1 << 20);
+    let bytes = snapshot(&mut bench, 1 << 20);
     let mut machine = KvMachine::with_memory(4 << 20).unwrap();
     for _ in 0..20 {
         machine.begin_restore();
@@ -250,10 +255,7 @@ fn a_restore_that_ends_within_a_value_leaves_nothing_behind() {
         machine.check_invariants();
     }
     machine.abandon_restore();
-    while machine.can_reclaim() {
-        machine.reclaim();
-        machine.check_invariants();
-    }
+    reclaim_all(&mut machine);
     assert_eq!(machine.memory_used_bytes(), 0);
 }
 
@@ -263,8 +265,7 @@ fn more_data_than_there_is_memory_for_is_refused() {
     for key in 0..8 {
         bench.at(1, &format!("SET k{key} {}", "v".repeat(1 << 20)));
     }
-    bench.machine.begin_snapshot(MEMBERS, &others(&bench));
-    let bytes = rest_of(&mut bench.machine, 1 << 20);
+    let bytes = snapshot(&mut bench, 1 << 20);
     let mut small = KvMachine::with_memory(4 << 20).unwrap();
     small.begin_restore();
     let error = bytes.chunks(65_536).find_map(|part| small.restore(part).err());

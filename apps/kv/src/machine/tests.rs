@@ -64,6 +64,12 @@ impl Bench {
         Bench { machine: KvMachine::new(), sequence: 0 }
     }
 
+    /// A machine of a cluster that has agreed on version 1, and on this limit for the data.
+    pub(super) fn upgraded(mut machine: KvMachine, store_bytes: u64) -> Bench {
+        machine.apply_settings(LogIndex(1), Settings { version: 1, store_bytes });
+        Bench { machine, sequence: 0 }
+    }
+
     fn apply(&mut self, payload: &Bytes) -> Outcome {
         let index = self.machine.applied().next();
         let outcome = self.machine.apply(index, payload).outcome;
@@ -146,23 +152,6 @@ fn numbers() {
 }
 
 const NOT_INTEGER: Reply = Reply::error("ERR value is not an integer or out of range");
-
-#[test]
-fn several_keys_at_once() {
-    let mut bench = Bench::new();
-    bench.check(1, "MSET a 1 b 2 a 3", Reply::Ok);
-    bench.check(1, "MGET a x b", Reply::Array(vec![bulk("3"), Reply::Nil, bulk("2")]));
-    bench.check(1, "EXISTS a a x b", Reply::Integer(3));
-    bench.check(1, "DBSIZE", Reply::Integer(2));
-    bench.check(1, "DEL a x a b", Reply::Integer(2));
-    bench.check(1, "APPEND s ab", Reply::Integer(2));
-    bench.check(1, "APPEND s c", Reply::Integer(3));
-    bench.check(1, "STRLEN s", Reply::Integer(3));
-    bench.check(1, "TYPE s", Reply::Simple("string"));
-    bench.check(1, "FLUSHALL", Reply::Ok);
-    bench.check(1, "TYPE s", Reply::Simple("none"));
-    assert_eq!((bench.machine.len(), bench.machine.deadlines()), (0, 0));
-}
 
 #[test]
 fn a_key_is_there_until_the_log_reaches_its_deadline() {

@@ -8,18 +8,18 @@
 
 use std::collections::VecDeque;
 
-use crate::harness::history::{Fate, Transport, check_history};
+use crate::harness::history::{Fate, Transport, acknowledged, check_history};
 use crate::harness::journal::JournalClient;
 use crate::harness::{Cluster, Faults, text};
 use base::{Prng, limits};
 use kv::Reply;
 
 /// A client, its pending commands, and what it knows about its writes.
+#[derive(Default)]
 struct Writer {
     node: u16,
     client: u64,
     key: String,
-    next: usize,
     waiting: VecDeque<Step>,
     fates: Vec<Fate>,
     /// The client's node has restarted, so no replies will arrive.
@@ -31,6 +31,7 @@ struct Writer {
     reading: VecDeque<Vec<usize>>,
 }
 
+#[derive(Debug)]
 enum Step {
     Append(usize),
     /// A read, and the tokens that were acknowledged when it was sent.
@@ -39,22 +40,8 @@ enum Step {
 
 impl Writer {
     fn new(node: u16, client: u64, transport: Transport) -> Writer {
-        Writer {
-            node,
-            client,
-            key: format!("key-{client}"),
-            next: 0,
-            waiting: VecDeque::new(),
-            fates: Vec::new(),
-            is_gone: false,
-            transport,
-            reader: (node % 3 + 1, client + 100),
-            reading: VecDeque::new(),
-        }
-    }
-
-    fn acknowledged(&self) -> Vec<usize> {
-        (0..self.next).filter(|&token| self.fates[token] == Fate::Acknowledged).collect()
+        let (key, reader) = (format!("key-{client}"), (node % 3 + 1, client + 100));
+        Writer { node, client, key, transport, reader, ..Writer::default() }
     }
 
     /// Reads the key on another node. If that node has restarted, no replies arrive.
@@ -68,29 +55,32 @@ impl Writer {
             && prng.chance(1, 6)
             && cluster.submit(node, client, &format!("GET {}", self.key))
         {
-            self.reading.push_back(self.acknowledged());
+            self.reading.push_back(acknowledged(&self.fates));
         }
     }
 
-    fn act(&mut self, cluster: &mut Cluster, prng: &mut Prng) {
+    fn take_replies(&mut self, cluster: &mut Cluster) {
         while let Some(reply) = cluster.reply(self.node, self.client) {
             let step = self.waiting.pop_front().expect("there is one reply for each command");
             self.hear(&step, &reply);
         }
+    }
+
+    fn act(&mut self, cluster: &mut Cluster, prng: &mut Prng) {
+        self.take_replies(cluster);
         if self.is_gone || self.waiting.len() >= 6 || !prng.chance(1, 3) {
             return;
         }
         if prng.chance(1, 4) {
-            let known = self.acknowledged();
+            let known = acknowledged(&self.fates);
             if cluster.submit(self.node, self.client, &format!("GET {}", self.key)) {
                 self.waiting.push_back(Step::Get(known));
             }
         } else {
-            let line = format!("APPEND {} {},", self.key, self.next);
+            let line = format!("APPEND {} {},", self.key, self.fates.len());
             if cluster.submit(self.node, self.client, &line) {
-                self.waiting.push_back(Step::Append(self.next));
+                self.waiting.push_back(Step::Append(self.fates.len()));
                 self.fates.push(Fate::Unknown);
-                self.next += 1;
             }
         }
     }
@@ -109,26 +99,18 @@ impl Writer {
                 }
             }
             (Step::Get(known), Reply::Bulk(_) | Reply::Nil) => {
-                let seen = if *reply == Reply::Nil { vec![] } else { tokens(&text(reply)) };
+                let seen = tokens(reply);
                 let missing = known.iter().find(|token| !seen.contains(token));
                 assert_eq!(missing, None, "a read of {} sees what was acknowledged", self.key);
             }
             (Step::Get(_), Reply::Error(_)) => {}
-            (step, reply) => {
-                let token = if let Step::Append(token) = step { Some(token) } else { None };
-                panic!("{reply:?} is no answer to {token:?}");
-            }
+            (step, reply) => panic!("{reply:?} is no answer to {step:?}"),
         }
-    }
-
-    /// Checks that the final value of the key matches the replies that the client got.
-    fn check(&self, value: &Reply) {
-        let history = if *value == Reply::Nil { vec![] } else { tokens(&text(value)) };
-        check_history(&self.key, &self.fates, &history);
     }
 }
 
-fn tokens(value: &str) -> Vec<usize> {
+fn tokens(reply: &Reply) -> Vec<usize> {
+    let value = if *reply == Reply::Nil { String::new() } else { text(reply) };
     value.split(',').filter(|token| !token.is_empty()).map(|token| token.parse().unwrap()).collect()
 }
 
@@ -194,10 +176,7 @@ fn run(seed: u64, transport: Transport, journals: u64) -> [u64; 5] {
     cluster.elect(Some(2));
     cluster.run(limits::KV_ANSWER_WITHIN_MS + 100);
     for writer in &mut writers {
-        while let Some(reply) = cluster.reply(writer.node, writer.client) {
-            let step = writer.waiting.pop_front().expect("there is one reply for each command");
-            writer.hear(&step, &reply);
-        }
+        writer.take_replies(&mut cluster);
         assert!(writer.is_gone || writer.waiting.is_empty(), "every command is answered");
     }
     for client in &mut journals {
@@ -207,7 +186,7 @@ fn run(seed: u64, transport: Transport, journals: u64) -> [u64; 5] {
     cluster.open(2, 1_000);
     for writer in &writers {
         let value = cluster.ask(2, 1_000, &format!("GET {}", writer.key));
-        writer.check(&value);
+        check_history(&writer.key, &writer.fates, &tokens(&value));
     }
     let repeated = cluster.node(2).service.status().machine.repeated;
     let Cluster { entries_lost, messages_lost, reads_failed, snapshots, .. } = cluster;

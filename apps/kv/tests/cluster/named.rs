@@ -2,7 +2,7 @@
 //! majority.
 
 use crate::harness::journal::{JOURNAL, append};
-use crate::harness::{Cluster, id};
+use crate::harness::{Cluster, id, led, upgraded};
 use base::{Instant, NodeId, Term, limits};
 use bytes::Bytes;
 use kv::Reply;
@@ -10,23 +10,13 @@ use kv::machine::Draft;
 use kv::service::{Config, KvService, Output, WriteError};
 use sessions::{Busy, Completion, Ticket};
 
-fn led(count: u16) -> Cluster {
-    let mut cluster = Cluster::new(count, 7);
-    cluster.elect(Some(1));
-    cluster
-}
-
 fn ticket(number: u64) -> Ticket<u64> {
     Ticket { stream: 5, number }
 }
 
 impl Cluster {
     fn append(&mut self, node: u16, number: u64) -> Result<(), Busy> {
-        let (now, command) = (self.now, append(5, usize::try_from(number).unwrap()));
-        let result = self
-            .node(node)
-            .service
-            .propose(now, |log| log.submit_command(JOURNAL, ticket(number), command, now));
+        let result = self.write_journal(node, ticket(number), append(5, number as usize));
         self.drain();
         result
     }
@@ -38,19 +28,13 @@ fn done(number: u64, result: Result<Reply, WriteError>) -> (Ticket<u64>, Complet
 
 #[test]
 fn every_node_takes_commands_and_reads() {
-    let mut cluster = led(3);
-    cluster.enable_formats();
-    cluster.run(1);
+    let mut cluster = upgraded();
     for node in 1..=3 {
         let number = u64::from(node);
         assert_eq!(cluster.append(node, number), Ok(()));
         cluster.run(10);
         assert_eq!(cluster.completions(node, 5), [done(number, Ok(Reply::Integer(number as i64)))]);
-        let now = cluster.now;
-        assert_eq!(
-            cluster.node(node).service.propose(now, |log| log.submit_read(ticket(9), now)),
-            Ok(())
-        );
+        assert_eq!(cluster.read_journal(node, ticket(9)), Ok(()));
         cluster.drain();
         assert_eq!(cluster.completions(node, 5), [], "a majority is asked first");
         cluster.run(10);
@@ -58,7 +42,6 @@ fn every_node_takes_commands_and_reads() {
     }
     assert!((1..=3).all(|node| cluster.node(node).journal.list(5) == [1, 2, 3]));
     // Its commands are counted like all others, and the store still works.
-    cluster.open(2, 1);
     assert_eq!(cluster.ask(2, 1, "INCR n"), Reply::Integer(1));
     assert_eq!(cluster.node(3).service.status().machine.executed, 4);
 }
@@ -84,16 +67,13 @@ fn commands_wait_until_their_formats_are_enabled() {
 
 #[test]
 fn without_a_majority_the_caller_hears_so_in_time() {
-    let mut cluster = led(3);
-    cluster.enable_formats();
-    cluster.run(1);
+    let mut cluster = upgraded();
     cluster.faults.commit_lag = 100;
     assert_eq!(cluster.append(2, 1), Ok(()));
     cluster.run(1);
     cluster.connect(2, false);
     assert_eq!(cluster.append(2, 2), Ok(()));
-    let now = cluster.now;
-    assert_eq!(cluster.node(2).service.propose(now, |log| log.submit_read(ticket(3), now)), Ok(()));
+    assert_eq!(cluster.read_journal(2, ticket(3)), Ok(()));
     cluster.run(limits::KV_ANSWER_WITHIN_MS);
     let mut completions = cluster.completions(2, 5);
     completions.sort_by_key(|(ticket, _)| ticket.number);
@@ -117,13 +97,8 @@ fn commands_wait_for_room_and_are_refused_when_too_many_do() {
     assert_eq!(cluster.completions(1, 5).len(), taken);
     assert!(cluster.node(1).journal.list(5).is_sorted(), "in the order of their submission");
 
-    let (now, command) = (cluster.now, vec![0; limits::KV_COMMAND_MAX_BYTES + 1]);
-    let command = Draft::from(&command[..]);
-    let service = &mut cluster.node(1).service;
-    assert_eq!(
-        service.propose(now, |log| log.submit_command(JOURNAL, ticket(0), command, now)),
-        Ok(())
-    );
+    let command = Draft::from(&vec![0; limits::KV_COMMAND_MAX_BYTES + 1][..]);
+    assert_eq!(cluster.write_journal(1, ticket(0), command), Ok(()));
     cluster.drain();
     assert_eq!(cluster.completions(1, 5), [done(0, Err(WriteError::TooLarge))]);
 }
@@ -132,30 +107,27 @@ fn commands_wait_for_room_and_are_refused_when_too_many_do() {
 /// prefix.
 #[test]
 fn a_request_for_an_unknown_state_machine_is_not_proposed() {
+    let now = Instant::ORIGIN;
     let boot = |number: u16, prefix| {
         let config = Config { id: id(number), epoch: 1 };
-        let mut service = KvService::new(config, 0, Instant::ORIGIN);
+        let mut service = KvService::new(config, 0, now);
         service.proposals().add_machine(prefix);
         let settings = kv::machine::Settings { version: 1, store_bytes: 16 << 20 };
-        service.handle_settings(base::LogIndex(1), settings, Instant::ORIGIN);
-        service.handle_leader(NodeId::new(1), Term(1), Instant::ORIGIN);
+        service.handle_settings(base::LogIndex(1), settings, now);
+        service.handle_leader(NodeId::new(1), Term(1), now);
         service
     };
     let mut origin = boot(2, *b"othr");
     let command = Draft::from(&b"command"[..]);
-    origin
-        .propose(Instant::ORIGIN, |log| {
-            log.submit_command(*b"othr", ticket(1), command, Instant::ORIGIN)
-        })
-        .unwrap();
+    origin.propose(now, |log| log.submit_command(*b"othr", ticket(1), command, now)).unwrap();
     let Some(Output::Forward { bytes, .. }) = origin.poll_output() else { panic!("it is sent") };
     let bytes = Bytes::from(bytes);
 
     let mut leader = boot(1, JOURNAL);
-    leader.handle_forward(id(2), &bytes, Instant::ORIGIN);
+    leader.handle_forward(id(2), &bytes, now);
     assert_eq!((leader.poll_output(), leader.status().counters.malformed_messages), (None, 1));
     let mut leader = boot(1, *b"othr");
-    leader.handle_forward(id(2), &bytes, Instant::ORIGIN);
+    leader.handle_forward(id(2), &bytes, now);
     let Some(Output::Propose { payload, is_first_release: false, .. }) = leader.poll_output()
     else {
         panic!("it is proposed");

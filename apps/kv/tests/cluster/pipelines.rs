@@ -8,24 +8,18 @@ fn settled() -> Cluster {
     cluster
 }
 
-fn replies(cluster: &mut Cluster, number: u16) -> Vec<String> {
-    std::iter::from_fn(|| cluster.reply(number, 1)).map(|reply| text(&reply)).collect()
-}
-
 /// All commands are accepted before the first write is committed.
 #[test]
 fn each_read_sees_the_writes_before_it_and_none_behind_it() {
     for number in [1, 2] {
         let (mut cluster, mut expected) = (settled(), Vec::new());
         for value in 0..40 {
-            for line in ["GET k", &format!("SET k v{value}"), "GET k"] {
-                assert!(cluster.submit(number, 1, line));
-            }
+            cluster.pipeline(number, 1, &["GET k", &format!("SET k v{value}"), "GET k"]);
             let before = if value == 0 { "Nil".into() } else { format!("v{}", value - 1) };
             expected.extend([before, "Ok".into(), format!("v{value}")]);
         }
         cluster.run(20);
-        assert_eq!(replies(&mut cluster, number), expected);
+        assert_eq!(cluster.reply_texts(number), expected);
     }
 }
 
@@ -40,21 +34,19 @@ fn a_read_sees_what_another_client_has_written_meanwhile() {
     assert!(cluster.submit(2, 1, "GET k") && cluster.submit(2, 1, "SET k later"));
     cluster.node(2).applied = applied;
     cluster.run(10);
-    assert_eq!(replies(&mut cluster, 2), ["Ok", "other", "Ok"]);
+    assert_eq!(cluster.reply_texts(2), ["Ok", "other", "Ok"]);
 }
 
 #[test]
 fn a_read_fails_if_a_snapshot_contains_the_write_behind_it() {
     let mut cluster = settled();
-    for line in ["SET k 1", "GET k", "SET k 2", "GET k"] {
-        assert!(cluster.submit(2, 1, line));
-    }
+    cluster.pipeline(2, 1, &["SET k 1", "GET k", "SET k 2", "GET k"]);
     let applied = std::mem::replace(&mut cluster.node(2).applied, usize::MAX);
     cluster.run(10);
     cluster.node(2).applied = applied;
     cluster.catch_up(2);
     cluster.run(10);
-    let replies = replies(&mut cluster, 2);
+    let replies = cluster.reply_texts(2);
     assert!(replies[1].contains("nothing was read"), "{replies:?}");
     assert_eq!([&replies[0], &replies[2], &replies[3]], ["Ok", "Ok", "2"]);
 }
@@ -67,7 +59,7 @@ fn large_writes_wait_in_the_connection() {
         let accepted = (0..30).take_while(|_| cluster.submit(2, 1, &set)).count();
         assert_eq!(accepted, at_once, "{kib} KiB");
         cluster.run(20);
-        assert_eq!(replies(&mut cluster, 2), vec!["Ok"; at_once]);
+        assert_eq!(cluster.reply_texts(2), vec!["Ok"; at_once]);
         assert!(cluster.submit(2, 1, &set));
     }
 }

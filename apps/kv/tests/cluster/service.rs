@@ -22,17 +22,13 @@ fn every_node_takes_every_command() {
 #[test]
 fn replies_leave_in_the_order_of_the_commands() {
     let mut cluster = led(3);
-    for line in ["SET k 1", "PING", "INCR k", "ECHO a"] {
-        assert!(cluster.submit(2, 1, line));
-    }
+    cluster.pipeline(2, 1, &["SET k 1", "PING", "INCR k", "ECHO a"]);
     assert_eq!(cluster.reply(2, 1), None, "PING waits for SET");
     // A read of several keys waits for the writes before it, and no command is accepted after it.
-    assert!(cluster.submit(2, 1, "GET k"));
-    assert!(cluster.submit(2, 1, "EXISTS k other"));
+    cluster.pipeline(2, 1, &["GET k", "EXISTS k other"]);
     assert!(!cluster.submit(2, 1, "PING"));
     cluster.run(10);
-    let replies: Vec<String> =
-        std::iter::from_fn(|| cluster.reply(2, 1)).map(|reply| text(&reply)).collect();
+    let replies = cluster.reply_texts(2);
     assert_eq!(replies, ["Ok", "Simple(\"PONG\")", "Integer(2)", "a", "2", "Integer(1)"]);
 }
 
@@ -62,9 +58,8 @@ fn many_writes_of_one_client_are_under_way_together() {
     }
     assert_eq!(taken, limits::KV_PIPELINE_MAX);
     cluster.run(5);
-    let replies: Vec<Reply> = std::iter::from_fn(|| cluster.reply(3, 1)).collect();
     let expected: Vec<Reply> = (1..=taken).map(Reply::count).collect();
-    assert_eq!(replies, expected);
+    assert_eq!(cluster.replies(3), expected);
 }
 
 #[test]
@@ -281,9 +276,7 @@ fn the_bytes_of_writes_under_way_at_their_limit() {
 fn a_client_that_goes_away_leaves_nothing_behind() {
     let mut cluster = led(3);
     cluster.open(2, 5);
-    for line in ["SET k v", "SET k w", "GET k"] {
-        assert!(cluster.submit(2, 5, line));
-    }
+    cluster.pipeline(2, 5, &["SET k v", "SET k w", "GET k"]);
     let now = cluster.now;
     cluster.node(2).service.close(ClientId(5), now);
     let refused = cluster.node(2).service.submit(ClientId(5), command("PING"), now);
@@ -298,14 +291,11 @@ fn a_client_that_goes_away_leaves_nothing_behind() {
 #[test]
 fn quit_answers_what_came_before_and_closes() {
     let mut cluster = led(1);
-    for line in ["SET k v", "QUIT"] {
-        assert!(cluster.submit(1, 1, line));
-    }
+    cluster.pipeline(1, 1, &["SET k v", "QUIT"]);
     assert!(!cluster.submit(1, 1, "SET k w"));
     assert!(cluster.node(1).closed.is_empty());
     cluster.run(2);
-    assert_eq!(cluster.reply(1, 1), Some(Reply::Ok));
-    assert_eq!(cluster.reply(1, 1), Some(Reply::Ok));
+    assert_eq!(cluster.replies(1), [Reply::Ok, Reply::Ok]);
     assert_eq!(cluster.node(1).closed, [ClientId(1)]);
 }
 
@@ -330,11 +320,8 @@ fn hostile_messages_of_peers_are_counted_and_do_no_harm() {
     assert_eq!(leader.status().counters.malformed_messages, 1 + bytes.len() as u64);
     assert_eq!(leader.poll_output(), None);
     // A rejected proposal that is not pending.
-    service.handle_propose_failed(
-        Proposal::Request(kv::machine::RequestId { origin: id(2), epoch: 1, sequence: 99 }),
-        ProposalError::Busy,
-        Instant::ORIGIN,
-    );
+    let request = kv::machine::RequestId { origin: id(2), epoch: 1, sequence: 99 };
+    service.handle_propose_failed(Proposal::Request(request), ProposalError::Busy, Instant::ORIGIN);
     service.check_invariants();
 }
 
@@ -395,21 +382,16 @@ fn a_published_message_reaches_the_subscribers_of_all_nodes() {
 #[test]
 fn commands_of_other_services_are_passed_on() {
     let mut cluster = led(1);
-    for line in ["OTHER.ADD entry", "other.get 7", "PING", "SET k v"] {
-        assert!(cluster.submit(1, 1, line));
-    }
+    cluster.pipeline(1, 1, &["OTHER.ADD entry", "other.get 7", "PING", "SET k v"]);
     cluster.run(10);
     let asked = std::mem::take(&mut cluster.node(1).asked);
     let commands: Vec<_> =
         asked.iter().map(|(_, command)| (command.spec.name, &command.arguments[0][..])).collect();
     assert_eq!(commands, [("other.add", &b"entry"[..]), ("other.get", b"7")]);
-    let now = cluster.now;
-    cluster.node(1).service.handle_call_reply(asked[1].0, Reply::Nil, now);
-    cluster.drain();
+    cluster.call(1, |service, now| service.handle_call_reply(asked[1].0, Reply::Nil, now));
     assert_eq!(cluster.reply(1, 1), None, "the reply to the first comes first");
-    cluster.node(1).service.handle_call_reply(asked[0].0, Reply::Integer(6), now);
-    cluster.drain();
-    let replies: Vec<_> = std::iter::from_fn(|| cluster.reply(1, 1)).collect();
+    cluster.call(1, |service, now| service.handle_call_reply(asked[0].0, Reply::Integer(6), now));
+    let replies = cluster.replies(1);
     assert_eq!(replies, [Reply::Integer(6), Reply::Nil, Reply::Simple("PONG"), Reply::Ok]);
     // Without a reply, the client gets an error that says whether the command may have been executed.
     assert!(cluster.submit(1, 1, "OTHER.ADD more") && cluster.submit(1, 1, "OTHER.GET 1"));
@@ -417,8 +399,6 @@ fn commands_of_other_services_are_passed_on() {
     assert!(text(&cluster.reply(1, 1).unwrap()).contains("may or may not"));
     assert!(text(&cluster.reply(1, 1).unwrap()).contains("nothing was read"));
     let late = cluster.node(1).asked[0].0;
-    let now = cluster.now;
-    cluster.node(1).service.handle_call_reply(late, Reply::Ok, now);
-    cluster.drain();
+    cluster.call(1, |service, now| service.handle_call_reply(late, Reply::Ok, now));
     assert_eq!(cluster.reply(1, 1), None);
 }

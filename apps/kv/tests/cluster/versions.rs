@@ -1,6 +1,6 @@
 //! Tests of versions: conditional writes, and clients that wait for changes.
 
-use crate::harness::{Cluster, led, text};
+use crate::harness::{Cluster, led, text, upgraded};
 use base::{LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
@@ -8,13 +8,6 @@ use kv::service::{ClientId, versions};
 use kv::{Command, Reply};
 
 const KEY: Bytes = Bytes::from_static(b"k");
-
-fn upgraded() -> Cluster {
-    let mut cluster = led(3);
-    cluster.enable_formats();
-    cluster.run(1);
-    cluster
-}
 
 /// Sends a command to node 2. Returns its reply, unless it waits.
 fn ask(cluster: &mut Cluster, command: Command) -> Option<Reply> {

@@ -46,8 +46,7 @@ fn a_command_that_is_too_long_aborts_its_transaction() {
 
 #[test]
 fn members_of_the_first_release_get_nothing_new() {
-    let mut server = Server::new();
-    server.open(1);
+    let mut server = Server::new(1);
     assert_eq!(server.ask(1, &format!("DEL{}", numbered(1_023, " #"))), ":0");
     let (del, mset) =
         (format!("DEL{}", numbered(1_024, " #")), format!("MSET{}", numbered(1_024, " #")));

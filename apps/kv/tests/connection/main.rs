@@ -17,7 +17,6 @@ use kv::service::{ClientId, Config, KvService, Output};
 struct Server {
     service: KvService,
     connections: BTreeMap<ClientId, Connection>,
-    aborted: Vec<ClientId>,
     log_length: u64,
     /// Whether proposals are committed.
     commits: bool,
@@ -26,8 +25,11 @@ struct Server {
 }
 
 impl Server {
-    fn new() -> Server {
-        Server::start(1, Term(1), 0)
+    /// A server with the formats of the first release, and the clients from 1 to `count`.
+    fn new(count: u64) -> Server {
+        let mut server = Server::start(1, Term(1), 0);
+        (1..=count).for_each(|client| server.open(client));
+        server
     }
 
     fn start(epoch: u64, term: Term, wall_ms: u64) -> Server {
@@ -38,7 +40,6 @@ impl Server {
         Server {
             service,
             connections: BTreeMap::new(),
-            aborted: Vec::new(),
             log_length: 0,
             commits: true,
             proposals: Vec::new(),
@@ -48,9 +49,8 @@ impl Server {
 
     /// A server whose cluster has agreed on the new formats, with the clients from 1 to `count`.
     fn upgraded(count: u64) -> Server {
-        let mut server = Server::new();
+        let mut server = Server::new(count);
         server.agree_on(1);
-        (1..=count).for_each(|client| server.open(client));
         server
     }
 
@@ -73,6 +73,15 @@ impl Server {
         let client = ClientId(client);
         let connection = Connection::open(client, address, &mut self.service, self.now);
         self.connections.insert(client, connection);
+    }
+
+    fn close(&mut self, client: u64) {
+        self.connections.remove(&ClientId(client)).unwrap().close(&mut self.service, self.now);
+    }
+
+    fn wait(&mut self, millis: u64) {
+        self.now += Duration::from_millis(millis);
+        self.drain();
     }
 
     fn drain(&mut self) {
@@ -104,10 +113,7 @@ impl Server {
             Output::Reply { .. } => panic!("every client has a connection"),
             Output::Ready { client } => assert!(self.connections.contains_key(&client)),
             Output::Close { client } => self.connections.get_mut(&client).unwrap().handle_close(),
-            Output::Abort { client } => {
-                self.connections.remove(&client);
-                self.aborted.push(client);
-            }
+            Output::Abort { client } => _ = self.connections.remove(&client),
             Output::Broadcast { .. } => {}
             Output::Forward { .. } | Output::Call { .. } => {
                 panic!("a cluster of one forwards nothing")
@@ -177,8 +183,7 @@ fn request(words: &[&[u8]]) -> Vec<u8> {
 /// Most client libraries send a whole pipeline before they read the first reply.
 #[test]
 fn a_client_may_send_everything_before_it_reads() {
-    let mut server = Server::new();
-    server.open(1);
+    let mut server = Server::new(1);
     let value = vec![b'v'; 1_000];
     let set = request(&[b"SET", b"k", &value]);
     assert_eq!(server.send(1, &set), set.len());
@@ -196,8 +201,7 @@ fn a_client_may_send_everything_before_it_reads() {
 
 #[test]
 fn replies_have_the_values_of_their_time() {
-    let mut server = Server::new();
-    server.open(1);
+    let mut server = Server::new(1);
     let (mut commands, mut expected) = (Vec::new(), Vec::new());
     for step in 0..1_500 {
         let value = format!("{step}").repeat(1_200).into_bytes();
@@ -221,17 +225,14 @@ fn replies_have_the_values_of_their_time() {
 /// never reads them is disconnected with an error.
 #[test]
 fn who_never_reads_is_disconnected_in_the_end() {
-    let mut server = Server::new();
-    server.open(1);
-    server.open(2);
+    let mut server = Server::new(2);
     let pings = b"PING\r\n".repeat(400_000);
     let sent = server.send(1, &pings);
     assert!(sent < pings.len() && sent > 6 * 100_000, "{sent} bytes were taken");
     server.send(2, b"PING\r\n");
     assert_eq!(server.read(2, 100), b"+PONG\r\n", "others are served");
     for _ in 0..20 {
-        server.now += Duration::from_millis(limits::KV_CLIENT_IDLE_MS / 10);
-        server.drain();
+        server.wait(limits::KV_CLIENT_IDLE_MS / 10);
     }
     let received = server.read(1, usize::MAX);
     let text = String::from_utf8(received).unwrap();
@@ -242,9 +243,7 @@ fn who_never_reads_is_disconnected_in_the_end() {
 
 #[test]
 fn commands_behind_a_waiting_write_are_bounded_too() {
-    let mut server = Server::new();
-    server.open(1);
-    server.commits = false;
+    let mut server = Server { commits: false, ..Server::new(1) };
     server.send(1, b"SET k v\r\n");
     let echo = request(&[b"ECHO", &vec![b'e'; limits::VALUE_MAX_BYTES]]);
     let echoes = echo.repeat(20);
@@ -268,8 +267,7 @@ fn any_cut_of_the_stream_gives_the_same_replies() {
     stream.extend(b"*1\r\n$x\r\nPING\r\n");
     let replies = |seed: u64| {
         let mut prng = Prng::new(seed);
-        let mut server = Server::new();
-        server.open(1);
+        let mut server = Server::new(1);
         let (mut received, mut sent) = (Vec::new(), 0);
         loop {
             let length = usize::try_from(prng.between(1, 3_000)).unwrap().min(stream.len() - sent);
@@ -292,7 +290,7 @@ fn any_cut_of_the_stream_gives_the_same_replies() {
 /// Clients that never send the rest are disconnected.
 #[test]
 fn long_commands_come_in_one_after_the_other_when_memory_is_short() {
-    let mut server = Server::new();
+    let mut server = Server::new(0);
     let set = request(&[b"SET", b"k", &vec![b'v'; limits::VALUE_MAX_BYTES]]);
     let clients = 0..128;
     let mut sent = Vec::new();
@@ -314,17 +312,14 @@ fn long_commands_come_in_one_after_the_other_when_memory_is_short() {
             *done += server.send(client, &set[*done..]);
             served += server.read(client, 100).iter().filter(|byte| **byte == b'+').count();
         }
-        server.now += Duration::from_millis(100);
-        server.drain();
+        server.wait(100);
     }
     assert_eq!(served, 64, "everybody who goes on is served");
 }
 
 #[test]
 fn the_end_of_input_comes_after_the_last_reply() {
-    let mut server = Server::new();
-    server.open(1);
-    server.commits = false;
+    let mut server = Server { commits: false, ..Server::new(1) };
     server.send(1, b"SET k v\r\nSTRLEN k\r\n");
     let connection = server.connections.get_mut(&ClientId(1)).unwrap();
     connection.receive_end(&mut server.service, server.now);
@@ -335,15 +330,13 @@ fn the_end_of_input_comes_after_the_last_reply() {
     server.drain();
     assert_eq!(server.read(1, 100), b"+OK\r\n:1\r\n");
     assert!(server.connections[&ClientId(1)].is_finished(&server.service));
-    let connection = server.connections.remove(&ClientId(1)).unwrap();
-    connection.close(&mut server.service, server.now);
+    server.close(1);
     assert_eq!(server.service.status().clients, 0);
 }
 
 #[test]
 fn a_burst_of_costly_reads_is_spread_over_several_calls() {
-    let mut server = Server::new();
-    server.open(1);
+    let mut server = Server::new(1);
     for number in 0..100 {
         server.send(1, format!("SET key-{number} v\r\n").as_bytes());
     }
@@ -355,7 +348,7 @@ fn a_burst_of_costly_reads_is_spread_over_several_calls() {
 #[test]
 fn garbage_never_harms_anybody_else() {
     let mut prng = Prng::new(3);
-    let mut server = Server::new();
+    let mut server = Server::new(0);
     server.open(0);
     for client in 1..300 {
         server.open(client);
@@ -367,11 +360,7 @@ fn garbage_never_harms_anybody_else() {
         server.send(client, &bytes);
         server.send(0, b"PING\r\n");
         assert_eq!(server.read(0, 100), b"+PONG\r\n");
-        server
-            .connections
-            .remove(&ClientId(client))
-            .unwrap()
-            .close(&mut server.service, server.now);
+        server.close(client);
     }
     assert_eq!(server.service.status().clients, 1);
 }

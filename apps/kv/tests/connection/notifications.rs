@@ -1,6 +1,6 @@
 //! Messages that come from the log. The comparison with Redis covers the events of all commands.
 
-use base::{Duration, LogIndex};
+use base::LogIndex;
 
 use crate::Server;
 
@@ -12,8 +12,7 @@ fn expiry_is_published_without_any_command() {
         server.ask(1, "CONFIG SET notify-keyspace-events Ex\nCONFIG GET notify*\nSET k v PX 50");
     assert_eq!(replies, "+OK *2 $22 notify-keyspace-events $2 xE +OK");
     assert_eq!(server.ask(2, ""), "");
-    server.now += Duration::from_millis(100);
-    server.drain();
+    server.wait(100);
     assert_eq!(server.ask(2, ""), "*3 $7 message $22 __keyevent@0__:expired $1 k");
 }
 
@@ -46,8 +45,7 @@ fn commands_do_not_overtake_a_subscription() {
 
 #[test]
 fn a_node_that_replays_its_log_does_not_ask_for_an_upgrade() {
-    let mut server = Server::new();
-    server.open(1);
+    let mut server = Server::new(1);
     server.service = server.service.with_replayed(LogIndex(1));
     assert!(server.ask(1, "SETNX k v").starts_with("-CLUSTERDOWN"));
     assert!(server.ask(1, "SET k v\nGET k").starts_with("+OK"));

@@ -12,7 +12,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use base::{Duration, Term};
+use base::Term;
 use kv::service::{ClientId, InfoFacts};
 
 use crate::Server;
@@ -88,8 +88,7 @@ fn replay(transcript: &str) -> String {
                 server.send(CLIENT, &unescape(bytes));
             } else if let Some(millis) = line.strip_prefix("wait ") {
                 for _ in 0..millis.parse::<u64>().unwrap() {
-                    server.now += Duration::from_millis(1);
-                    server.drain();
+                    server.wait(1);
                 }
             } else if let Some(version) = line.strip_prefix("version ") {
                 server.agree_on(version.parse().unwrap());

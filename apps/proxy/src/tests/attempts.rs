@@ -2,7 +2,7 @@
 
 use base::Duration;
 
-use super::{Bench, COMPLETED, GET, OK, POST, instance};
+use super::{Bench, COMPLETED, GET, OK, POST, forwarding, instance};
 use crate::AttemptKind::{First, Hedge, Retry, Unsent};
 use crate::AttemptOutcome::{Cancelled, Failed};
 use crate::testing::{Listener, PeerState};
@@ -47,8 +47,7 @@ fn the_client_gets_the_last_failure_if_no_attempt_follows() {
 
 #[test]
 fn a_reset_is_retried_only_if_the_plan_allows_it() {
-    let mut bench = Bench::new();
-    let (client, server, _) = bench.forward(POST);
+    let (mut bench, client, server) = forwarding(POST);
     bench.reset(server);
     bench.expect_failure(client, 502, Failure::InstanceReset);
 
@@ -221,15 +220,13 @@ fn a_mirror_gets_a_copy_and_delays_nothing() {
 fn local_requests_need_no_client() {
     let mut bench = Bench::new();
     let head = RequestHead { method: "GET".into(), target: "/up".into(), ..RequestHead::default() };
-    bench.proxy.start_local(bench.script.ticket(), Some(head), bench.script.plan);
-    bench.run();
+    bench.start_local(Some(head));
     let server = bench.accept();
     assert_eq!(bench.read(server), "GET /up HTTP/1.1\r\nhost: \r\n\r\n");
     bench.write(server, OK);
     bench.expect_outcome(Some(200), None);
 
-    bench.proxy.start_local(bench.script.ticket(), None, bench.script.plan);
-    bench.run();
+    bench.start_local(None);
     let probed = bench.accept();
     bench.expect_state(probed, PeerState::Finished);
     bench.expect_outcome(None, None);

@@ -3,7 +3,7 @@
 use base::Prng;
 
 use super::relay::client_hello;
-use super::{Bench, GET, OK, POST};
+use super::{Bench, GET, OK, POST, forwarding};
 use crate::Failure;
 use crate::testing::PeerState;
 
@@ -72,8 +72,7 @@ fn invalid_chunks_end_the_request() {
         "1\r\nxy",
         "0\r\nA : 1\r\n\r\n",
     ] {
-        let mut bench = Bench::new();
-        let (client, server, _) = bench.forward(CHUNKED);
+        let (mut bench, client, server) = forwarding(CHUNKED);
         bench.write(client, body);
         bench.expect_failure(client, 400, Failure::BadRequest);
         bench.expect_state(client, PeerState::Finished);
@@ -92,8 +91,7 @@ fn invalid_responses_become_502() {
         "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nx",
     ] {
-        let mut bench = Bench::new();
-        let (client, server, _) = bench.forward(GET);
+        let (mut bench, client, server) = forwarding(GET);
         bench.write(server, response);
         bench.expect_failure(client, 502, Failure::BadResponse);
     }
@@ -101,8 +99,7 @@ fn invalid_responses_become_502() {
 
 #[test]
 fn bytes_after_a_response_never_reach_the_next_request() {
-    let mut bench = Bench::new();
-    let (client, server, _) = bench.forward(GET);
+    let (mut bench, client, server) = forwarding(GET);
     assert_eq!(bench.answer(server, &OK.repeat(2), client), OK);
     assert_eq!(bench.answer(client, GET, client), "");
     bench.accept();

@@ -1,6 +1,6 @@
 //! Requests and responses in HTTP/1.1 and HTTP/1.0.
 
-use super::{Bench, COMPLETED, GET, HOP, MESH_PORT, OK, POST};
+use super::{Bench, COMPLETED, GET, HOP, MESH_PORT, OK, POST, forwarding, get_with};
 use crate::testing::PeerState;
 use crate::{AttemptKind, AttemptOutcome, Failure};
 
@@ -33,8 +33,7 @@ fn an_absolute_target_overrides_the_host() {
 #[test]
 fn earlier_hops_are_kept() {
     let fields = "X-Forwarded-For: 1.1.1.1\r\nVia: 1.0 x\r\nX-Forwarded-For: 2.2.2.2\r\n";
-    let (_, _, request) =
-        Bench::new().forward(&format!("GET / HTTP/1.1\r\nHost: a\r\n{fields}\r\n"));
+    let (_, _, request) = Bench::new().forward(&get_with(fields));
     assert!(
         request.contains("via: 1.0 x\r\nx-forwarded-for: 1.1.1.1, 2.2.2.2, 10.0.0.9\r\n"),
         "{request}"
@@ -70,8 +69,7 @@ fn chunks_and_trailers_pass_in_both_directions_byte_by_byte() {
 
 #[test]
 fn a_response_that_ends_by_closing_is_chunked() {
-    let mut bench = Bench::new();
-    let (client, server, _) = bench.forward(GET);
+    let (mut bench, client, server) = forwarding(GET);
     let start = bench.answer(server, "HTTP/1.0 200 OK\r\n\r\nok", client);
     assert_eq!(start, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n");
     bench.finish(server);
@@ -105,8 +103,8 @@ fn responses_without_a_body_keep_their_length() {
     for (method, status) in
         [("HEAD", "200 OK"), ("GET", "204 No Content"), ("GET", "304 Not Modified")]
     {
-        let mut bench = Bench::new();
-        let (client, server, _) = bench.forward(&format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n"));
+        let (mut bench, client, server) =
+            forwarding(&format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n"));
         let response = format!("HTTP/1.1 {status}\r\ncontent-length: 7\r\n\r\n");
         assert_eq!(bench.answer(server, &response, client), response);
         assert_eq!(bench.proxy.status().idle_connections, 1);
@@ -140,8 +138,7 @@ fn an_early_response_arrives_while_the_rest_of_the_request_is_discarded() {
 
 #[test]
 fn a_client_that_closes_its_side_gets_its_response() {
-    let mut bench = Bench::new();
-    let (client, server, _) = bench.forward(POST);
+    let (mut bench, client, server) = forwarding(POST);
     bench.finish(client);
     assert_eq!(bench.answer(server, OK, client), OK);
     bench.expect_state(client, PeerState::Finished);
@@ -171,8 +168,7 @@ fn beyond_a_few_half_closed_clients_those_that_have_left_are_found() {
 #[test]
 fn a_client_that_leaves_cancels_its_attempt() {
     for leave in [Bench::reset, Bench::finish] {
-        let mut bench = Bench::new();
-        let (client, server, _) = bench.forward(POST.trim_end_matches('y'));
+        let (mut bench, client, server) = forwarding(POST.trim_end_matches('y'));
         leave(&mut bench, client);
         bench.expect_state(server, PeerState::Reset);
         bench.expect_attempts(&[(AttemptKind::First, AttemptOutcome::Cancelled)]);
@@ -182,8 +178,7 @@ fn a_client_that_leaves_cancels_its_attempt() {
 
 #[test]
 fn a_truncated_response_resets_the_client() {
-    let mut bench = Bench::new();
-    let (client, server, _) = bench.forward(GET);
+    let (mut bench, client, server) = forwarding(GET);
     bench.answer(server, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n", client);
     bench.finish(server);
     bench.expect_state(client, PeerState::Reset);

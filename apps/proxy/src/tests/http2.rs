@@ -44,6 +44,11 @@ fn grpc_call(body: &[u8]) -> Message {
     call
 }
 
+/// The same as [`OK`].
+fn ok() -> Message {
+    Message { length: Some(2), ..Message::response(200, b"ok") }
+}
+
 #[test]
 fn grpc_calls_share_a_connection_and_keep_their_trailers() {
     let mut bench = Bench::with_http2_instances();
@@ -82,10 +87,7 @@ fn each_stream_is_a_request_of_its_own_to_an_old_instance() {
     );
     bench.write(second, OK);
     bench.talk(&mut [&mut client]);
-    assert_eq!(
-        client.inbox,
-        [(stream, Message { length: Some(2), ..Message::response(200, b"ok") })]
-    );
+    assert_eq!(client.inbox, [(stream, ok())]);
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn a_refused_stream_is_sent_elsewhere_whatever_its_method() {
     let mut server = bench.http2_server();
     let (stream, request) = server.inbox.pop_front().unwrap();
     assert_eq!(request.body, b"body");
-    server.respond(stream, Message { length: Some(2), ..Message::response(200, b"ok") });
+    server.respond(stream, ok());
     bench.talk(&mut [&mut server]);
     assert_eq!(bench.read(client), OK);
     bench.expect_attempts(&[(First, Failed(Failure::ConnectFailed)), (Unsent, COMPLETED)]);
@@ -182,7 +184,7 @@ fn clients_that_do_not_read_leave_others_on_their_connection_going() {
             server.respond(stream, Message::response(200, &[7; 100_000]));
         }
         bench.talk(&mut [&mut server]);
-        server.respond(last, Message { length: Some(2), ..Message::response(200, b"ok") });
+        server.respond(last, ok());
         for _ in 0..stalled / 4 {
             bench.talk(&mut [&mut server]);
             bench.pass(base::limits::PROXY_SLOW_CLIENT_MS);

@@ -8,18 +8,13 @@ use base::limits::{
 };
 
 use super::director::PADDING_BYTES;
-use super::{Bench, GET, MESH_PORT, OK, POST, instance};
+use super::{Bench, GET, MESH_PORT, OK, POST, forwarding, get_with, instance};
 use crate::Failure;
 use crate::testing::PeerState;
 
-fn get_with(fields: &str) -> String {
-    format!("GET / HTTP/1.1\r\nHost: a\r\n{fields}\r\n")
-}
-
 /// Checks that a request is forwarded at a limit, and refused above it.
 fn check_limit(limit: usize, request: impl Fn(usize) -> String, status: u16, failure: Failure) {
-    let mut bench = Bench::new();
-    let (client, server, _) = bench.forward(&request(limit));
+    let (mut bench, client, server) = forwarding(&request(limit));
     assert_eq!(bench.answer(server, OK, client), OK);
     for size in [limit + 1, 10 * limit] {
         let client = bench.request(request(size));
@@ -31,12 +26,8 @@ fn check_limit(limit: usize, request: impl Fn(usize) -> String, status: u16, fai
 fn heads_and_chunk_extensions_are_limited() {
     let padded = |bytes: usize| get_with(&format!("A: {}\r\n", "x".repeat(bytes - GET.len() - 5)));
     check_limit(PROXY_HEAD_MAX_BYTES, padded, 431, Failure::BadRequest);
-    check_limit(
-        PROXY_FIELDS_MAX,
-        |count| get_with(&"A: 1\r\n".repeat(count - 1)),
-        431,
-        Failure::BadRequest,
-    );
+    let fields = |count| get_with(&"A: 1\r\n".repeat(count - 1));
+    check_limit(PROXY_FIELDS_MAX, fields, 431, Failure::BadRequest);
     let options = |count| get_with(&format!("Connection: {}\r\n", "a,".repeat(count)));
     check_limit(PROXY_CONNECTION_OPTIONS_MAX, options, 431, Failure::BadRequest);
     let hops = |count| get_with(&"Via: 1.1 other, 2 coterie-7\r\n".repeat(count));
@@ -51,8 +42,7 @@ fn heads_and_chunk_extensions_are_limited() {
 fn interim_responses_are_limited() {
     let limit = PROXY_INTERIM_RESPONSES_MAX;
     for (count, status) in [(limit, 200), (limit + 1, 502), (10 * limit, 502)] {
-        let mut bench = Bench::new();
-        let (_, server, _) = bench.forward(GET);
+        let (mut bench, _, server) = forwarding(GET);
         bench.write(server, "HTTP/1.1 102 Processing\r\n\r\n".repeat(count) + OK);
         assert_eq!(bench.script.outcomes[0].status, Some(status));
     }

@@ -17,7 +17,7 @@ use core::net::SocketAddr;
 use base::{Duration, Instant};
 
 use crate::testing::{Listener, MemoryNetwork, PeerState};
-use crate::{AttemptKind, AttemptOutcome, Config, Failure, Outcome, Proxy, StreamId};
+use crate::{AttemptKind, AttemptOutcome, Config, Failure, Outcome, Proxy, RequestHead, StreamId};
 use director::Script;
 
 const MESH_PORT: u16 = 80;
@@ -32,6 +32,17 @@ const COMPLETED: AttemptOutcome = AttemptOutcome::Completed { grpc_status: None 
 
 fn instance(number: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 1, number], 3_000))
+}
+
+fn get_with(fields: &str) -> String {
+    format!("GET / HTTP/1.1\r\nHost: a\r\n{fields}\r\n")
+}
+
+/// A proxy that has forwarded a request, the client, and the instance.
+fn forwarding(request: &str) -> (Bench, StreamId, StreamId) {
+    let mut bench = Bench::new();
+    let (client, server, _) = bench.forward(request);
+    (bench, client, server)
 }
 
 /// A proxy whose attempts go to three instances in turn.
@@ -137,6 +148,11 @@ impl Bench {
         let client = self.dial(MESH_PORT);
         self.write(client, request);
         client
+    }
+
+    fn start_local(&mut self, head: Option<RequestHead>) {
+        self.proxy.start_local(self.script.ticket(), head, self.script.plan);
+        self.run();
     }
 
     /// Sends a request, and returns the client, the instance, and what the instance has got.

@@ -148,13 +148,8 @@ pub(super) struct Http1Peer {
 
 impl Http1Peer {
     pub(super) fn new(id: StreamId) -> Http1Peer {
-        Http1Peer {
-            id,
-            inbox: VecDeque::new(),
-            input: Vec::new(),
-            output: Vec::new(),
-            arriving: None,
-        }
+        let (inbox, input, output) = Default::default();
+        Http1Peer { id, inbox, input, output, arriving: None }
     }
 
     pub(super) fn send(&mut self, message: &Message) {

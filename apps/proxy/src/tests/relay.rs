@@ -1,6 +1,6 @@
 //! TCP, TLS, tunnels and upgrades.
 
-use super::{Bench, COMPLETED, HOP, OK, TCP_PORT, instance};
+use super::{Bench, COMPLETED, HOP, OK, TCP_PORT, get_with, instance};
 use crate::testing::{Listener, PeerState};
 use crate::{AttemptKind, AttemptOutcome, Failure, StreamId};
 
@@ -125,8 +125,7 @@ fn an_upgrade_turns_into_a_relay() {
 fn an_upgrade_to_http2_is_ignored() {
     let mut bench = Bench::new();
     let fields = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AA\r\n";
-    let (client, server, request) =
-        bench.forward(&format!("GET / HTTP/1.1\r\nHost: a\r\n{fields}\r\n"));
+    let (client, server, request) = bench.forward(&get_with(fields));
     assert_eq!(request, format!("GET / HTTP/1.1\r\nhost: a\r\n{HOP}\r\n"));
     assert_eq!(bench.answer(server, OK, client), OK);
 }

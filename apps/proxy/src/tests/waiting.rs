@@ -113,14 +113,10 @@ fn a_health_check_never_waits_and_finds_a_spare_connection() {
     for client in 1..=40 {
         bench.write(StreamId(client), GET);
     }
-    let probe = |bench: &mut Bench| {
-        bench.proxy.start_local(bench.script.ticket(), None, bench.script.plan);
-        bench.run();
-    };
-    probe(&mut bench);
+    bench.start_local(None);
     bench.expect_outcome(None, Some(Failure::Overloaded));
     answer_all(&mut bench, &mut Vec::new());
-    probe(&mut bench);
+    bench.start_local(None);
     assert_eq!(bench.script.established, 1);
 }
 

@@ -1,7 +1,7 @@
 //! Scenarios of normal operation and failures.
 
 use crate::cluster::{Cluster, node};
-use crate::steps::{SECOND, settled, settled_with};
+use crate::steps::{SECOND, group_of_three, settled, settled_with};
 use base::{Duration, limits};
 use raft::{ProposeError, ReadError};
 
@@ -53,9 +53,8 @@ fn commands_reach_every_member_once_and_in_order() {
 /// Pitfall 6: PreVote and CheckQuorum together.
 #[test]
 fn a_member_that_was_cut_off_comes_back_without_an_election() {
-    let (mut cluster, leader) = settled(3, 4);
+    let (mut cluster, leader, away) = group_of_three(4);
     let term = cluster.raft(leader).term();
-    let away = cluster.others(leader)[0];
     cluster.isolate(away);
     cluster.run(Duration::from_secs(5));
     assert_eq!(cluster.raft(away).term(), term, "it asks, and does not stand");
@@ -77,8 +76,7 @@ fn a_leader_that_is_cut_off_steps_down_and_its_entries_are_replaced() {
     cluster.heal();
     cluster.run(SECOND);
     assert_eq!(cluster.commands(), 1);
-    let applied = cluster.members.values().map(|member| member.applied.len());
-    assert!(applied.collect::<Vec<_>>().windows(2).all(|pair| pair[0] == pair[1]));
+    assert!(cluster.have_all_caught_up());
 }
 
 #[test]
@@ -147,8 +145,7 @@ fn a_leader_without_a_majority_answers_no_read() {
 
 #[test]
 fn proposals_have_limits() {
-    let (mut cluster, leader) = settled(3, 10);
-    let follower = cluster.others(leader)[0];
+    let (mut cluster, leader, follower) = group_of_three(10);
     let refused = cluster.raft(follower).propose(b"x".to_vec().into());
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(leader) }));
     let longest = base::limits::ENTRY_PAYLOAD_MAX_BYTES;
@@ -166,8 +163,7 @@ fn proposals_have_limits() {
 
 #[test]
 fn a_follower_whose_disk_is_full_acknowledges_nothing_until_there_is_room() {
-    let (mut cluster, leader) = settled(3, 11);
-    let full = cluster.others(leader)[0];
+    let (mut cluster, leader, full) = group_of_three(11);
     cluster.raft(full).set_log_full(true);
     assert!(cluster.propose(leader, b"x"));
     cluster.run(SECOND);

@@ -4,7 +4,7 @@ use base::NodeId;
 use raft::{Message, Output, RaftNode};
 
 use crate::cluster::Cluster;
-use crate::steps::{ms, settled};
+use crate::steps::{group_of_three, ms, settled};
 
 #[test]
 fn a_leader_steps_down_300_ms_after_it_last_heard_a_majority_in_every_phase() {
@@ -94,11 +94,9 @@ fn slow_disks_of_all_followers_do_not_depose_a_leader_but_stalled_ones_do() {
 
 #[test]
 fn a_probe_shows_how_far_a_follower_is_behind_and_whether_it_is_heard() {
-    let (mut cluster, leader) = settled(3, 2);
-    let follower = cluster.others(leader)[0];
+    let (mut cluster, leader, follower) = group_of_three(2);
     let probe = |cluster: &mut Cluster| {
-        cluster.raft(follower).probe_leader();
-        cluster.drain(follower);
+        cluster.call(follower, |raft, _| raft.probe_leader());
         cluster.run(ms(10));
         let now = cluster.now;
         cluster.raft(follower).pace(now).probes

@@ -86,10 +86,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(size: u16, seed: u64) -> Cluster {
-        Cluster::with(size, seed, |_| {})
-    }
-
     pub fn with(size: u16, seed: u64, adjust: fn(&mut Config)) -> Cluster {
         let mut cluster = Cluster {
             now: Instant::ORIGIN,
@@ -141,15 +137,19 @@ impl Cluster {
     }
 
     pub fn crash(&mut self, id: NodeId) {
-        let member = self.members.get_mut(&id).unwrap();
+        let member = self.member(id);
         member.raft = None;
         member.writes.clear();
         member.disk.crash();
         member.life += 1;
     }
 
+    pub fn member(&mut self, id: NodeId) -> &mut Member {
+        self.members.get_mut(&id).unwrap()
+    }
+
     pub fn raft(&mut self, id: NodeId) -> &mut RaftNode {
-        self.members.get_mut(&id).unwrap().raft.as_mut().expect("it runs")
+        self.member(id).raft.as_mut().expect("it runs")
     }
 
     pub fn status(&self, id: NodeId) -> raft::Status {
@@ -179,8 +179,7 @@ impl Cluster {
                     self.raft(id).handle_snapshot_part(fetch, &meta, offset, total, bytes);
                 }
                 Output::RestoreState { meta } => {
-                    let state = self.truth[..meta.index.0 as usize].to_vec();
-                    self.members.get_mut(&id).unwrap().applied = state;
+                    self.member(id).applied = self.truth[..meta.index.0 as usize].to_vec();
                 }
                 Output::Apply(entries) => self.apply(id, entries),
                 Output::Repair(entry) => self.write(id, Write::Repair(entry)),
@@ -200,11 +199,9 @@ impl Cluster {
                         index.0 >= self.asked[&context],
                         "node {id} answers read {context} stale"
                     );
-                    self.members.get_mut(&id).unwrap().reads.push((context, Some(index)));
+                    self.member(id).reads.push((context, Some(index)));
                 }
-                Output::ReadFailed { context } => {
-                    self.members.get_mut(&id).unwrap().reads.push((context, None));
-                }
+                Output::ReadFailed { context } => self.member(id).reads.push((context, None)),
                 Output::Event(event) => self.events.push((id, event)),
             }
         }
@@ -357,11 +354,9 @@ impl Cluster {
         match event {
             Event::Deliver { to, from, message } => {
                 let is_on = self.members.get(&to).is_some_and(|member| member.raft.is_some());
-                if self.blocked.contains(&(from, to)) || !is_on {
-                    return;
+                if is_on && !self.blocked.contains(&(from, to)) {
+                    self.call(to, |raft, now| raft.handle_message(from, message, now));
                 }
-                self.raft(to).handle_message(from, message, now);
-                self.drain(to);
             }
             Event::Written { node, life } => {
                 if self.members[&node].life != life {
@@ -376,12 +371,9 @@ impl Cluster {
                 self.drain(node);
             }
             Event::Wake { node } => {
-                if self.members[&node].raft.is_none() {
-                    return;
-                }
-                if self.raft(node).poll_timeout().is_some_and(|at| at <= now) {
-                    self.raft(node).handle_timeout(now);
-                    self.drain(node);
+                let due = self.members[&node].raft.as_ref().and_then(RaftNode::poll_timeout);
+                if due.is_some_and(|at| at <= now) {
+                    self.call(node, RaftNode::handle_timeout);
                 }
             }
         }
@@ -393,33 +385,34 @@ impl Cluster {
         leaders.max().map(|(_, id)| id)
     }
 
-    pub fn propose(&mut self, id: NodeId, command: &[u8]) -> bool {
-        let accepted = self.raft(id).propose(command.to_vec().into()).is_ok();
+    /// Calls a member at the current time, and carries out its outputs.
+    pub fn call<T>(&mut self, id: NodeId, call: impl FnOnce(&mut RaftNode, Instant) -> T) -> T {
+        let now = self.now;
+        let answer = call(self.raft(id), now);
         self.drain(id);
-        accepted
+        answer
+    }
+
+    pub fn propose(&mut self, id: NodeId, command: &[u8]) -> bool {
+        self.call(id, |raft, _| raft.propose(command.to_vec().into()).is_ok())
     }
 
     pub fn change(&mut self, changes: &[Change]) -> Result<LogIndex, ChangeError> {
         let leader = self.leader().expect("somebody leads");
-        let answer = self.raft(leader).change_membership(changes);
-        self.drain(leader);
-        answer
+        self.call(leader, |raft, _| raft.change_membership(changes))
     }
 
     pub fn read(&mut self, id: NodeId, context: u64) -> Result<(), raft::ReadError> {
-        let now = self.now;
         self.asked.insert(context, self.truth.len() as u64);
-        let answer = self.raft(id).read_index(context, now);
-        self.drain(id);
-        answer
+        self.call(id, |raft, now| raft.read_index(context, now))
+    }
+
+    pub fn disconnect(&mut self, one: NodeId, other: NodeId) {
+        self.blocked.extend([(one, other), (other, one)]);
     }
 
     pub fn isolate(&mut self, id: NodeId) {
-        let others: Vec<NodeId> = self.members.keys().copied().collect();
-        for other in others {
-            self.blocked.insert((id, other));
-            self.blocked.insert((other, id));
-        }
+        self.others(id).into_iter().for_each(|other| self.disconnect(id, other));
     }
 
     /// All members except one.

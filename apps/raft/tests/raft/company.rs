@@ -4,6 +4,7 @@ use base::{Duration, NodeId, limits};
 use raft::Change;
 
 use crate::cluster::{Cluster, node};
+use crate::members::demote_and_promote;
 use crate::steps::{SECOND, settled};
 
 /// A learner can be promoted when it has caught up, has the entry that made it a member, and is reachable;
@@ -25,17 +26,9 @@ fn a_learner_is_promotable_when_it_has_caught_up_and_is_there() {
     cluster.isolate(node(4));
     cluster.run(SECOND);
     assert_eq!(promotable(&mut cluster, leader), None, "it is not heard of");
-    for number in 0..=limits::PROMOTION_LAG_MAX_ENTRIES {
-        assert!(cluster.propose(leader, &number.to_le_bytes()));
-        cluster.run(Duration::from_millis(1));
-    }
+    cluster.propose_each_ms(leader, limits::PROMOTION_LAG_MAX_ENTRIES as u32 + 1);
     cluster.heal();
-    while cluster
-        .status(leader)
-        .peers
-        .iter()
-        .any(|peer| peer.id == node(4) && peer.silent > Some(SECOND))
-    {
+    while cluster.peer(leader, node(4)).silent > Some(SECOND) {
         assert_eq!(promotable(&mut cluster, leader), None, "it lacks too much");
         cluster.run(Duration::from_millis(1));
     }
@@ -58,25 +51,15 @@ fn a_learner_is_promotable_when_it_has_caught_up_and_is_there() {
 fn a_member_with_a_full_configuration_history_catches_up() {
     let (mut cluster, leader) = settled(4, 16);
     let (other, late) = (cluster.others(leader)[0], cluster.others(leader)[1]);
-    let change = |cluster: &mut Cluster, round: usize| {
-        let change =
-            if round.is_multiple_of(2) { Change::Demote(other) } else { Change::Promote(other) };
-        cluster.change(&[change]).unwrap();
-        cluster.run(Duration::from_millis(30));
-    };
-    let rounds = 2 * limits::CONFIGURATIONS_REMEMBERED;
-    (0..rounds).for_each(|round| change(&mut cluster, round));
+    demote_and_promote(&mut cluster, other, limits::CONFIGURATIONS_REMEMBERED);
     cluster.crash(late);
-    (rounds..rounds + 2).for_each(|round| change(&mut cluster, round));
+    demote_and_promote(&mut cluster, other, 1);
     // A new leader does not know the member's log.
     let next = cluster.others(leader)[2];
-    cluster.transfer(leader, Some(next)).unwrap();
-    cluster.run(SECOND);
-    assert_eq!(cluster.leader(), Some(next));
-    let leader = next;
+    cluster.hand_over(leader, next);
     cluster.start(late);
     cluster.run(SECOND);
-    let status = cluster.status(leader);
+    let status = cluster.status(next);
     assert_eq!(cluster.status(late).commit_index, status.commit_index);
     assert_eq!(cluster.status(late).configuration, status.configuration);
 }
@@ -87,34 +70,28 @@ fn a_member_with_a_full_configuration_history_catches_up() {
 fn contacts_are_all_members_and_those_who_must_still_be_told() {
     let (mut cluster, leader) = settled(3, 15);
     let others = cluster.others(leader);
-    let contacts = |cluster: &Cluster, id: NodeId| -> Vec<NodeId> {
-        let raft = cluster.members[&id].raft.as_ref().expect("it is on");
-        raft.contacts().into_iter().collect()
-    };
-    let version = |cluster: &Cluster, id: NodeId| {
-        cluster.members[&id].raft.as_ref().map(raft::RaftNode::contacts_version)
-    };
-    assert_eq!(contacts(&cluster, leader), others);
-    let before = version(&cluster, leader);
+    let contacts = |cluster: &mut Cluster, id| Vec::from_iter(cluster.raft(id).contacts());
+    assert_eq!(contacts(&mut cluster, leader), others);
+    let before = cluster.raft(leader).contacts_version();
     cluster.isolate(leader);
     cluster.change(&[Change::AddLearner(node(4))]).unwrap();
-    assert_eq!(contacts(&cluster, leader), [others.clone(), vec![node(4)]].concat());
-    assert_ne!(version(&cluster, leader), before);
-    let before = version(&cluster, leader);
+    assert_eq!(contacts(&mut cluster, leader), [others.clone(), vec![node(4)]].concat());
+    assert_ne!(cluster.raft(leader).contacts_version(), before);
+    let before = cluster.raft(leader).contacts_version();
     cluster.run(SECOND);
     let new = cluster.leader().expect("the others have elected another");
     cluster.propose(new, b"x");
     cluster.heal();
     cluster.run(SECOND);
-    assert_eq!(contacts(&cluster, leader), others, "the change is undone");
-    assert_ne!(version(&cluster, leader), before);
+    assert_eq!(contacts(&mut cluster, leader), others, "the change is undone");
+    assert_ne!(cluster.raft(leader).contacts_version(), before);
     let gone = cluster.others(new)[0];
     cluster.change(&[Change::Remove(gone)]).unwrap();
     let stays = cluster.others(new)[1];
-    assert_eq!(contacts(&cluster, new), cluster.others(new), "it is not told yet");
+    assert_eq!(contacts(&mut cluster, new), cluster.others(new), "it is not told yet");
     cluster.run(SECOND);
-    assert_eq!(contacts(&cluster, new), [stays]);
-    assert_eq!(contacts(&cluster, stays), [new]);
-    assert_eq!(contacts(&cluster, gone), cluster.others(gone), "it may ask them");
+    assert_eq!(contacts(&mut cluster, new), [stays]);
+    assert_eq!(contacts(&mut cluster, stays), [new]);
+    assert_eq!(contacts(&mut cluster, gone), cluster.others(gone), "it may ask them");
     assert!(cluster.raft(stays).is_stranger(gone));
 }

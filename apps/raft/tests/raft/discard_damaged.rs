@@ -1,6 +1,6 @@
 //! Damaged entries that were never committed.
 
-use base::{Duration, LogIndex, NodeId, Prng};
+use base::{Duration, LogIndex, Prng};
 use bytes::Bytes;
 use raft::{Event, HardState, LogEntry, Payload};
 
@@ -29,16 +29,13 @@ fn cluster_of(logs: &[(&[u64], &[u64])], seed: u64) -> Cluster {
 }
 
 /// Starts members, which find their damage immediately.
-fn start(cluster: &mut Cluster, ids: &[NodeId]) {
-    for id in ids {
-        cluster.start(*id);
-        let damaged = cluster.members[id].disk.damaged.clone();
-        let now = cluster.now;
-        for index in damaged {
-            let term = cluster.raft(*id).term_at(index).unwrap();
-            cluster.raft(*id).handle_damaged(index, term, now);
+fn start(cluster: &mut Cluster, numbers: impl IntoIterator<Item = u16>) {
+    for id in numbers.into_iter().map(node) {
+        cluster.start(id);
+        for index in cluster.disk(id).damaged.clone() {
+            cluster.report_damaged(id, index);
         }
-        cluster.drain(*id);
+        cluster.drain(id);
     }
 }
 
@@ -46,20 +43,16 @@ fn discarded(cluster: &Cluster) -> usize {
     count(cluster, |event| matches!(event, Event::Discarded { .. }))
 }
 
-fn ids(count: u16) -> Vec<NodeId> {
-    (1..=count).map(node).collect()
-}
-
 /// Two former leaders have each left an entry on their own disk only, where it is damaged.
 #[test]
 fn members_that_wait_for_each_other_discard_their_entries() {
     let mut cluster = cluster_of(&[(&[1, 1, 2], &[3]), (&[1, 1, 3], &[3]), (&[1, 1], &[])], 1);
-    start(&mut cluster, &ids(3));
+    start(&mut cluster, 1..=3);
     cluster.run(Duration::from_secs(5));
     let leader = cluster.leader().expect("nothing that was acknowledged is lost");
     assert!(cluster.propose(leader, b"more"));
     cluster.run(Duration::from_secs(1));
-    assert!(cluster.members.values().all(|m| m.applied.len() == cluster.truth.len()));
+    assert!(cluster.have_all_caught_up());
     assert!(cluster.members.values().all(|member| member.disk.damaged.is_empty()));
     assert!(cluster.commands() == 3 && discarded(&cluster) >= 1, "{}", cluster.commands());
 }
@@ -70,20 +63,20 @@ fn a_member_that_is_off_need_not_be_asked() {
     let logs: [(&[u64], &[u64]); 5] =
         [(&[1, 2], &[2]), (&[1, 3], &[2]), (&[1], &[]), (&[1], &[]), (&[1, 3], &[])];
     let mut cluster = cluster_of(&logs, 2);
-    start(&mut cluster, &ids(4));
+    start(&mut cluster, 1..=4);
     cluster.run(Duration::from_secs(6));
     assert!(cluster.leader().is_some() && discarded(&cluster) >= 1);
     // The member that was down has an intact copy, which nobody needs any more.
-    start(&mut cluster, &[node(5)]);
+    start(&mut cluster, [5]);
     cluster.run(Duration::from_secs(3));
-    assert!(cluster.members.values().all(|m| m.applied.len() == cluster.truth.len()));
+    assert!(cluster.have_all_caught_up());
 }
 
 /// Two of three had the entry: it may have been committed.
 #[test]
 fn a_possibly_committed_entry_is_not_discarded() {
     let mut cluster = cluster_of(&[(&[1, 3], &[2]), (&[1, 3], &[2]), (&[1], &[])], 3);
-    start(&mut cluster, &ids(3));
+    start(&mut cluster, 1..=3);
     cluster.run(Duration::from_secs(20));
     assert_eq!((cluster.leader(), discarded(&cluster)), (None, 0));
     for number in 1..=2 {
@@ -95,10 +88,10 @@ fn a_possibly_committed_entry_is_not_discarded() {
 #[test]
 fn silence_is_no_denial() {
     let mut cluster = cluster_of(&[(&[1, 2], &[2]), (&[1, 3], &[2]), (&[1, 3], &[])], 4);
-    start(&mut cluster, &ids(2));
+    start(&mut cluster, 1..=2);
     cluster.run(Duration::from_secs(20));
     assert_eq!((cluster.leader(), discarded(&cluster)), (None, 0), "it may be committed");
-    start(&mut cluster, &[node(3)]);
+    start(&mut cluster, [3]);
     cluster.run(Duration::from_secs(5));
     assert_eq!(cluster.truth[1].term, base::Term(3), "and the third had it");
     assert!(cluster.members.values().all(|member| member.disk.damaged.is_empty()));
@@ -129,7 +122,7 @@ fn random_damage_discards_no_committed_entry() {
         let borrowed: Vec<(&[u64], &[u64])> =
             logs.iter().map(|(log, damaged)| (&log[..], &damaged[..])).collect();
         let mut cluster = cluster_of(&borrowed, seed);
-        start(&mut cluster, &ids(size as u16));
+        start(&mut cluster, 1..=size as u16);
         cluster.run(Duration::from_secs(8));
         let holders = |index: u64, term: u64| {
             let has = |log: &&(Vec<u64>, Vec<u64>)| log.0.get(index as usize - 1) == Some(&term);

@@ -6,13 +6,6 @@ use raft::{Encoder, Message, Output, ProgressState};
 use crate::cluster::Cluster;
 use crate::steps::{SECOND, settled, settled_with};
 
-/// A group of 32, its leader, and two followers of it.
-fn large_group(seed: u64) -> (Cluster, NodeId, [NodeId; 2]) {
-    let (cluster, leader) = settled(32, seed);
-    let others = cluster.others(leader);
-    (cluster, leader, [others[3], others[20]])
-}
-
 /// The longest time between a proposal and its commitment.
 fn slowest_commit(cluster: &mut Cluster, leader: NodeId) -> Duration {
     let step = Duration::from_micros(100);
@@ -31,7 +24,8 @@ fn slowest_commit(cluster: &mut Cluster, leader: NodeId) -> Duration {
 
 #[test]
 fn a_dead_and_a_slow_node_of_32_slow_nobody_down() {
-    let (mut cluster, leader, [dead, slow]) = large_group(1);
+    let (mut cluster, leader) = settled(32, 1);
+    let (dead, slow) = (cluster.others(leader)[3], cluster.others(leader)[20]);
     let healthy = slowest_commit(&mut cluster, leader);
     cluster.crash(dead);
     cluster.slow.insert(slow, Duration::from_millis(250));
@@ -45,15 +39,12 @@ fn a_dead_and_a_slow_node_of_32_slow_nobody_down() {
     let (messages, bytes) = cluster.traffic[&dead];
     assert!(messages <= took / 50 + 2, "heartbeats and nothing else: {messages} in {took} ms");
     assert!(bytes < 100 * messages);
-    let peers = cluster.status(leader).peers;
-    let peer = |id: NodeId| *peers.iter().find(|peer| peer.id == id).unwrap();
-    assert_eq!(peer(dead).state, ProgressState::Probe);
-    assert!(peer(slow).in_flight <= limits::APPEND_IN_FLIGHT_MAX);
+    assert_eq!(cluster.peer(leader, dead).state, ProgressState::Probe);
+    assert!(cluster.peer(leader, slow).in_flight <= limits::APPEND_IN_FLIGHT_MAX);
     cluster.slow.clear();
     cluster.start(dead);
     cluster.run(Duration::from_secs(3));
-    let truth = cluster.truth.len();
-    assert!(cluster.members.values().all(|member| member.applied.len() == truth), "all catch up");
+    assert!(cluster.have_all_caught_up());
 }
 
 #[test]
@@ -64,8 +55,7 @@ fn what_is_on_its_way_to_a_follower_is_bounded_in_bytes() {
     cluster.slow.insert(slow, Duration::from_millis(40));
     for _ in 0..50 {
         assert!(cluster.propose(leader, &[1; 60_000]));
-        let peers = cluster.status(leader).peers;
-        let peer = peers.iter().find(|peer| peer.id == slow).unwrap();
+        let peer = cluster.peer(leader, slow);
         // The last message that fits may exceed the limit by its own size.
         assert!(peer.in_flight_bytes <= 300_000 + limits::APPEND_BATCH_MAX_BYTES, "{peer:?}");
         cluster.run(Duration::from_millis(1));
@@ -76,7 +66,7 @@ fn what_is_on_its_way_to_a_follower_is_bounded_in_bytes() {
 
 #[test]
 fn what_31_followers_are_sent_is_encoded_once() {
-    let (mut cluster, leader, _) = large_group(3);
+    let (mut cluster, leader) = settled(32, 3);
     let raft = cluster.raft(leader);
     raft.propose(vec![7; 50_000].into()).unwrap();
     raft.propose(vec![8; 50_000].into()).unwrap();

@@ -1,7 +1,7 @@
 //! Leadership transfer, stepping down, and early detection of a failed leader.
 
 use crate::cluster::{Cluster, node};
-use crate::steps::{SECOND, settled};
+use crate::steps::{SECOND, group_of_three, settled};
 use base::{Duration, NodeId};
 use raft::{Event, ProposeError, StepDown, TransferError};
 
@@ -31,8 +31,7 @@ fn leadership_passes_to_the_node_that_is_named_within_milliseconds() {
 
 #[test]
 fn a_follower_that_is_behind_is_brought_up_to_date_first() {
-    let (mut cluster, old) = settled(3, 2);
-    let to = cluster.others(old)[0];
+    let (mut cluster, old, to) = group_of_three(2);
     cluster.isolate(to);
     cluster.propose_at_once(old, 100);
     cluster.run(Duration::from_millis(100));
@@ -58,8 +57,7 @@ fn without_a_name_the_most_advanced_follower_is_chosen() {
 
 #[test]
 fn a_transfer_that_comes_to_nothing_ends_after_an_election_timeout() {
-    let (mut cluster, leader) = settled(3, 4);
-    let to = cluster.others(leader)[0];
+    let (mut cluster, leader, to) = group_of_three(4);
     cluster.crash(to);
     let term = cluster.raft(leader).term();
     assert_eq!(transfer(&mut cluster, Some(to)), Ok(to));
@@ -95,10 +93,7 @@ fn a_leader_whose_disk_hangs_makes_way() {
         assert!(cluster.raft(old).is_leader(), "it may be slow for a while");
         cluster.run(Duration::from_millis(300));
         let term = cluster.raft(old).term();
-        let stepped = |(id, event): &(NodeId, Event)| {
-            *id == old && matches!(event, Event::SteppedDown { reason: StepDown::DiskStalled, .. })
-        };
-        assert!(cluster.events.iter().any(stepped));
+        assert!(cluster.has_stepped_down(old, &[StepDown::DiskStalled]));
         let new = cluster.leader().expect("the successor was told at once");
         assert_ne!(new, old);
         assert!(cluster.propose(new, b"y"));
@@ -113,8 +108,7 @@ fn a_leader_whose_disk_hangs_makes_way() {
 
 #[test]
 fn a_follower_whose_disk_hangs_does_not_campaign() {
-    let (mut cluster, leader) = settled(3, 7);
-    let hung = cluster.others(leader)[0];
+    let (mut cluster, leader, hung) = group_of_three(7);
     cluster.hung.insert(hung);
     assert!(cluster.propose(leader, b"x"));
     cluster.run(Duration::from_millis(2_500));
@@ -177,10 +171,7 @@ fn a_majority_must_know() {
         let others = cluster.others(leader);
         // The leader reaches the members that were not told, which therefore do not vote.
         for id in &others[..knowing] {
-            cluster.blocked.insert((leader, *id));
-            cluster.blocked.insert((*id, leader));
-        }
-        for id in &others[..knowing] {
+            cluster.disconnect(leader, *id);
             cluster.report_unreachable(*id, leader);
         }
         cluster.run(Duration::from_millis(100));

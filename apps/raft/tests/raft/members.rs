@@ -1,10 +1,10 @@
 //! Membership changes during operation.
 
 use base::{Duration, NodeId, limits};
-use raft::{Change, ChangeError, Event, StepDown};
+use raft::{Change, ChangeError, StepDown};
 
 use crate::cluster::{Cluster, node};
-use crate::steps::{SECOND, settled};
+use crate::steps::{SECOND, group_of_three, settled};
 
 /// The voters according to the leader.
 fn voters(cluster: &Cluster) -> Vec<NodeId> {
@@ -17,8 +17,15 @@ fn voters(cluster: &Cluster) -> Vec<NodeId> {
 /// Adds a node as a learner, and lets it catch up.
 fn learn(cluster: &mut Cluster, id: NodeId) {
     cluster.join(id);
-    cluster.change(&[Change::AddLearner(id)]).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&[Change::AddLearner(id)]);
+}
+
+/// Takes the vote of a member away and gives it back, so many times.
+pub fn demote_and_promote(cluster: &mut Cluster, id: NodeId, times: usize) {
+    for change in [Change::Demote(id), Change::Promote(id)].repeat(times) {
+        cluster.change(&[change]).unwrap();
+        cluster.run(Duration::from_millis(30));
+    }
 }
 
 #[test]
@@ -28,12 +35,9 @@ fn a_node_joins_learns_votes_and_leads() {
     learn(&mut cluster, node(4));
     assert_eq!(cluster.members[&node(4)].applied.len(), cluster.truth.len());
     assert!(!cluster.raft(node(4)).is_leader());
-    cluster.change(&[Change::Promote(node(4))]).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&[Change::Promote(node(4))]);
     assert_eq!(voters(&cluster), [1, 2, 3, 4].map(node));
-    cluster.transfer(leader, Some(node(4))).unwrap();
-    cluster.run(SECOND);
-    assert_eq!(cluster.leader(), Some(node(4)));
+    cluster.hand_over(leader, node(4));
 }
 
 #[test]
@@ -150,8 +154,7 @@ fn a_leader_that_is_removed_leads_until_that_is_final_and_hands_over() {
 /// Because it does not count itself, two of the two others are needed.
 #[test]
 fn a_leader_that_is_being_removed_does_not_count_itself() {
-    let (mut cluster, old) = settled(3, 5);
-    let away = cluster.others(old)[0];
+    let (mut cluster, old, away) = group_of_three(5);
     cluster.isolate(away);
     let at = cluster.change(&[Change::Remove(old)]).unwrap();
     cluster.run(Duration::from_millis(200));
@@ -166,8 +169,7 @@ fn a_leader_that_is_being_removed_does_not_count_itself() {
 fn the_last_two_leave_one() {
     let (mut cluster, leader) = settled(2, 6);
     let other = cluster.others(leader)[0];
-    cluster.change(&[Change::Remove(leader)]).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&[Change::Remove(leader)]);
     assert_eq!(cluster.leader(), Some(other));
     assert_eq!(cluster.change(&[Change::Remove(other)]), Err(ChangeError::LastVoter));
     assert!(cluster.propose(other, b"alone"));
@@ -180,8 +182,7 @@ fn the_last_two_leave_one() {
 
 #[test]
 fn a_change_is_refused_for_a_reason() {
-    let (mut cluster, leader) = settled(3, 7);
-    let other = cluster.others(leader)[0];
+    let (mut cluster, leader, other) = group_of_three(7);
     let learn = [Change::AddLearner(node(4))];
     let refused = cluster.raft(other).change_membership(&learn);
     assert_eq!(refused, Err(ChangeError::NotLeader { leader: Some(leader) }));
@@ -191,8 +192,7 @@ fn a_change_is_refused_for_a_reason() {
     cluster.run(SECOND);
     let promote = [Change::Promote(node(4))];
     assert_eq!(cluster.change(&promote), Err(ChangeError::NotCaughtUp(node(4))), "it is off");
-    cluster.change(&[Change::Remove(node(4))]).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&[Change::Remove(node(4))]);
     assert_eq!(cluster.change(&learn), Err(ChangeError::UsedBefore(node(4))), "pitfall 30");
     let now = cluster.now;
     cluster.raft(leader).transfer_leadership(Some(other), now).unwrap();
@@ -203,8 +203,7 @@ fn a_change_is_refused_for_a_reason() {
 /// Pitfall 29: not before it has committed an entry in its own term.
 #[test]
 fn a_new_leader_changes_nothing_before_it_has_committed() {
-    let (mut cluster, old) = settled(3, 8);
-    let next = cluster.others(old)[0];
+    let (mut cluster, old, next) = group_of_three(8);
     // No write that would commit its first entry completes.
     cluster.hung.extend(cluster.others(next));
     cluster.transfer(old, Some(next)).unwrap();
@@ -255,8 +254,7 @@ fn a_node_that_is_being_removed_may_be_needed_once_more() {
         cluster.run(Duration::from_micros(50));
     }
     for id in [staying, node(4), node(5)] {
-        cluster.blocked.insert((leader, id));
-        cluster.blocked.insert((id, leader));
+        cluster.disconnect(leader, id);
     }
     cluster.run(Duration::from_millis(20));
     let end = |cluster: &Cluster, id: NodeId| cluster.status(id).last_index;
@@ -267,36 +265,21 @@ fn a_node_that_is_being_removed_may_be_needed_once_more() {
     let new = cluster.leader().expect("somebody is elected in the end");
     assert!([node(4), node(5)].contains(&new), "and those that were removed are gone");
     assert_eq!(voters(&cluster), [4, 5].map(node));
-    let stepped = |(id, event): &(NodeId, Event)| {
-        *id == longest
-            && matches!(
-                event,
-                Event::SteppedDown { reason: StepDown::Removed | StepDown::LaterTerm, .. }
-            )
-    };
-    assert!(cluster.events.iter().any(stepped));
+    assert!(cluster.has_stepped_down(longest, &[StepDown::Removed, StepDown::LaterTerm]));
 }
 
 /// The log contains more configurations than a member tracks.
 #[test]
 fn members_that_changed_very_often_start_again() {
-    let (mut cluster, leader) = settled(3, 12);
-    let other = cluster.others(leader)[0];
-    for round in 0..2 * limits::CONFIGURATIONS_REMEMBERED {
-        let change = if round % 2 == 0 { Change::Demote(other) } else { Change::Promote(other) };
-        cluster.change(&[change]).unwrap();
-        cluster.run(Duration::from_millis(30));
-    }
+    let (mut cluster, _, other) = group_of_three(12);
+    demote_and_promote(&mut cluster, other, limits::CONFIGURATIONS_REMEMBERED);
     assert_eq!(voters(&cluster), [1, 2, 3].map(node));
-    let all: Vec<NodeId> = cluster.members.keys().copied().collect();
-    all.iter().for_each(|id| cluster.crash(*id));
-    all.iter().for_each(|id| cluster.start(*id));
+    cluster.restart_all();
     cluster.run(SECOND);
     assert!(cluster.leader().is_some_and(|leader| cluster.propose(leader, b"x")));
     cluster.run(SECOND);
     assert_eq!(voters(&cluster), [1, 2, 3].map(node));
-    let applied = cluster.members.values().map(|member| member.applied.len());
-    assert!(applied.collect::<Vec<_>>().iter().all(|count| *count == cluster.truth.len()));
+    assert!(cluster.have_all_caught_up());
 }
 
 #[test]
@@ -304,8 +287,7 @@ fn a_group_grows_to_the_largest_size_and_no_further() {
     let (mut cluster, _) = settled(3, 11);
     let most = limits::CLUSTER_NODES_MAX as u16;
     let newcomers: Vec<Change> = (4..=most).map(node).map(Change::AddLearner).collect();
-    cluster.change(&newcomers).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&newcomers);
     let refused = cluster.change(&[Change::AddLearner(node(most + 1))]);
     assert_eq!(refused, Err(ChangeError::TooMany));
 }

@@ -13,9 +13,7 @@ fn propose(
     leader: NodeId,
     command: &[u8],
 ) -> Result<LogIndex, ProposeError> {
-    let proposed = cluster.raft(leader).propose_for(MACHINE, command);
-    cluster.drain(leader);
-    proposed.map(|(index, _)| index)
+    cluster.call(leader, |raft, _| raft.propose_for(MACHINE, command)).map(|(index, _)| index)
 }
 
 /// The commands that the state machine of a member receives: their sizes, and the entries that complete them.

@@ -4,12 +4,12 @@ use base::{Duration, Instant, LogIndex, NodeId, limits};
 use raft::{Config, Message, Output, RaftNode, ReadError, Restored};
 
 use crate::cluster::{Cluster, node};
-use crate::steps::{SECOND, messages, settled};
+use crate::steps::{SECOND, group_of_three, messages, settled};
 
 const MILLI: Duration = Duration::from_millis(1);
 
 fn with_leases(seed: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::with(3, seed, |config| config.lease_reads = true);
+    let mut cluster = Cluster::with(3, seed, on);
     cluster.run(Duration::from_secs(2));
     let leader = cluster.leader().expect("a leader within two seconds");
     (cluster, leader)
@@ -54,9 +54,7 @@ fn a_lease_ends_before_the_promise_of_those_who_gave_it() {
 #[test]
 fn a_jump_of_the_clock_and_a_long_silence_of_the_caller_end_the_lease() {
     let (mut cluster, leader) = with_leases(3);
-    let now = cluster.now;
-    cluster.raft(leader).handle_time_jump(now);
-    cluster.drain(leader);
+    cluster.call(leader, RaftNode::handle_time_jump);
     assert!(!is_answered_at_once(&mut cluster, leader, 1));
     cluster.run(Duration::from_millis(100));
     assert!(is_answered_at_once(&mut cluster, leader, 2), "heartbeats sent since then count");
@@ -296,8 +294,7 @@ fn inject_fault(cluster: &mut Cluster) {
 
 #[test]
 fn reads_of_a_follower_that_wait_together_are_asked_together() {
-    let (mut cluster, leader) = settled(3, 5);
-    let follower = cluster.others(leader)[0];
+    let (mut cluster, leader, follower) = group_of_three(5);
     cluster.traffic.clear();
     for context in 0..100 {
         cluster.read(follower, context).unwrap();
@@ -311,8 +308,7 @@ fn reads_of_a_follower_that_wait_together_are_asked_together() {
 
 #[test]
 fn a_question_that_is_lost_holds_up_the_next_for_a_moment_and_fails_in_the_end() {
-    let (mut cluster, leader) = settled(3, 6);
-    let follower = cluster.others(leader)[0];
+    let (mut cluster, leader, follower) = group_of_three(6);
     cluster.blocked.insert((follower, leader));
     cluster.read(follower, 1).unwrap();
     cluster.run(Duration::from_millis(10));

@@ -45,8 +45,7 @@ fn any_damage_that_leaves_one_copy_is_repaired() {
             }
         }
         let damaged: usize = cluster.members.values().map(|m| m.disk.damaged.len()).sum();
-        (1..=size).for_each(|number| cluster.crash(node(number)));
-        (1..=size).for_each(|number| cluster.start(node(number)));
+        cluster.restart_all();
         cluster.run(Duration::from_secs(20));
         for (id, member) in &cluster.members {
             assert!(member.applied.len() as u64 > last, "seed {seed}: node {id} has all of it");
@@ -65,9 +64,8 @@ fn an_entry_without_an_intact_copy_stops_the_cluster() {
     let commands = cluster.commands();
     for number in 1..=3 {
         cluster.disk(node(number)).damaged.insert(LogIndex(10));
-        cluster.crash(node(number));
     }
-    (1..=3).for_each(|number| cluster.start(node(number)));
+    cluster.restart_all();
     cluster.run(Duration::from_secs(30));
     assert_eq!(cluster.commands(), commands);
     let knows = |id: &NodeId| cluster.status(*id).damage.nowhere == Some(LogIndex(10));
@@ -94,9 +92,7 @@ fn a_damaged_entry_is_not_taken_for_absent() {
     let disk = cluster.disk(damaged);
     disk.damaged.extend((1..=last.0).map(LogIndex));
     cluster.restart(damaged);
-    let now = cluster.now;
-    let term = cluster.raft(damaged).term_at(last).unwrap();
-    cluster.raft(damaged).handle_damaged(last, term, now);
+    cluster.report_damaged(damaged, last);
     cluster.heal();
     cluster.run(Duration::from_secs(10));
     assert_eq!(cluster.leader(), None, "one is not whole, the other is not up to date");
@@ -127,10 +123,8 @@ fn a_compacted_entry_is_repaired_by_snapshot() {
 #[test]
 fn a_leader_is_healed_by_its_followers() {
     let (mut cluster, leader) = cluster_with(3, 30, 5);
-    let now = cluster.now;
-    let term = cluster.raft(leader).term_at(LogIndex(9)).unwrap();
     cluster.disk(leader).damaged.insert(LogIndex(9));
-    cluster.raft(leader).handle_damaged(LogIndex(9), term, now);
+    cluster.report_damaged(leader, LogIndex(9));
     cluster.drain(leader);
     assert!(cluster.propose(leader, b"more"));
     cluster.run(Duration::from_millis(500));

@@ -13,12 +13,8 @@ const SUSPICIOUS: Duration = Duration::from_millis(
 );
 
 /// Time until a new leader is elected when the leader fails at a random moment.
-fn replaced_after(size: u16, seed: u64, suspects_silence: bool) -> Duration {
-    let adjust = |config: &mut Config| config.suspects_silence = false;
-    let mut cluster = match suspects_silence {
-        true => Cluster::new(size, seed),
-        false => Cluster::with(size, seed, adjust),
-    };
+fn replaced_after(size: u16, seed: u64, adjust: fn(&mut Config)) -> Duration {
+    let mut cluster = Cluster::with(size, seed, adjust);
     cluster.run(SECOND + Duration::from_millis(7 * seed));
     let old = cluster.leader().expect("a leader within a second");
     cluster.isolate(old);
@@ -33,12 +29,14 @@ fn replaced_after(size: u16, seed: u64, suspects_silence: bool) -> Duration {
 fn a_leader_that_falls_silent_is_replaced_before_the_election_timeout() {
     let shortest = Duration::from_millis(limits::ELECTION_TIMEOUT_MIN_MS);
     for size in [3, 5, 32] {
-        let mut spans = [true, false].map(|suspects| {
-            let spans = (0..20).map(|seed| replaced_after(size, seed, suspects));
-            spans.collect::<Vec<Duration>>()
-        });
-        spans.iter_mut().for_each(|spans| spans.sort_unstable());
-        let [with, without] = spans;
+        let sorted_spans = |adjust: fn(&mut Config)| {
+            let mut spans: Vec<_> =
+                (0..20).map(|seed| replaced_after(size, seed, adjust)).collect();
+            spans.sort_unstable();
+            spans
+        };
+        let with = sorted_spans(|_| {});
+        let without = sorted_spans(|config| config.suspects_silence = false);
         assert!(with[19] < shortest, "size {size}: {with:?}");
         let gained = Duration::from_millis(25);
         assert!(with[10] + gained < without[10], "size {size}: {with:?}, else {without:?}");

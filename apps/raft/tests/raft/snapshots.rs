@@ -9,14 +9,13 @@ use raft::{
 
 use crate::cluster::{Cluster, node};
 use crate::disk::{Disk, SNAPSHOT_BYTES};
-use crate::steps::{SECOND, settled};
+use crate::steps::{SECOND, group_of_three, settled};
 
 const PARTS: u64 = SNAPSHOT_BYTES.div_ceil(limits::SNAPSHOT_PART_MAX_BYTES) as u64;
 
 /// Three members, one of which is down and lacks 200 entries that the others have compacted.
 fn one_behind_compaction(seed: u64) -> (Cluster, NodeId, NodeId) {
-    let (mut cluster, leader) = settled(3, seed);
-    let away = cluster.others(leader)[0];
+    let (mut cluster, leader, away) = group_of_three(seed);
     cluster.crash(away);
     cluster.propose_at_once(leader, 200);
     cluster.run(SECOND);
@@ -40,9 +39,7 @@ fn a_follower_behind_the_compacted_log_catches_up_by_snapshot() {
         // Its current data is sufficient to restart, and to lead.
         cluster.restart(away);
         cluster.run(SECOND);
-        cluster.transfer(leader, Some(away)).unwrap();
-        cluster.run(SECOND);
-        assert_eq!(cluster.leader(), Some(away));
+        cluster.hand_over(leader, away);
         assert!(cluster.propose(away, b"x"));
         cluster.run(SECOND);
         assert_eq!(cluster.commands(), 202);
@@ -108,8 +105,7 @@ fn without_a_snapshot_the_leader_asks_again_after_each_heartbeat() {
 
 #[test]
 fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
-    let (mut cluster, leader) = settled(3, 10);
-    let slow = cluster.others(leader)[0];
+    let (mut cluster, leader, slow) = group_of_three(10);
     cluster.slow.insert(slow, Duration::from_millis(60));
     for number in 0..50u32 {
         cluster.propose(leader, &number.to_le_bytes());
@@ -117,9 +113,7 @@ fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
     }
     cluster.run(Duration::from_millis(20));
     cluster.snapshot(leader, false);
-    let status = cluster.status(leader);
-    let matched = status.peers.iter().find(|peer| peer.id == slow).unwrap().match_index;
-    assert_eq!(status.first_index, matched.next());
+    assert_eq!(cluster.status(leader).first_index, cluster.peer(leader, slow).match_index.next());
     cluster.crash(slow);
     cluster.run(SECOND);
     cluster.snapshot(leader, false);
@@ -129,15 +123,13 @@ fn a_log_is_kept_for_followers_in_reach_and_not_for_others() {
 #[test]
 fn a_node_joins_by_a_snapshot_and_knows_the_members_from_it() {
     let (mut cluster, leader) = settled(3, 11);
-    cluster.change(&[Change::AddLearner(node(4))]).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&[Change::AddLearner(node(4))]);
     cluster.snapshot(leader, true);
     cluster.join(node(4));
     cluster.run(SECOND);
     assert_eq!(cluster.status(node(4)).counters.snapshots_installed, 1);
     assert_eq!(cluster.status(node(4)).configuration.learners, [node(4)]);
-    cluster.change(&[Change::Promote(node(4))]).unwrap();
-    cluster.run(SECOND);
+    cluster.complete_change(&[Change::Promote(node(4))]);
     cluster.restart(node(4));
     assert_eq!(cluster.status(node(4)).configuration.voters.len(), 4);
 }
@@ -151,9 +143,7 @@ fn follower(terms: &[u64], commit: u64) -> RaftNode {
     let restored = Restored { recent: disk.entries.clone(), ..disk.restored() };
     let now = Instant::ORIGIN;
     let mut raft = RaftNode::new(Config::new(node(1), voters), 1, restored, now).unwrap();
-    let heartbeat = Message::Heartbeat { term: Term(9), commit: LogIndex(commit), round: 1 };
-    raft.handle_message(node(2), heartbeat, now);
-    outputs(&mut raft);
+    receive(&mut raft, heartbeat(commit, 1));
     raft
 }
 
@@ -165,6 +155,17 @@ fn meta(index: u64, term: u64) -> SnapshotMeta {
 fn part(meta: &SnapshotMeta, total_bytes: u64, offset: u64, bytes: &'static [u8]) -> Message {
     let (term, meta, bytes) = (Term(9), meta.clone(), Bytes::from_static(bytes));
     Message::Snapshot { term, meta: Box::new(meta), total_bytes, offset, bytes }
+}
+
+fn heartbeat(commit: u64, round: u64) -> Message {
+    Message::Heartbeat { term: Term(9), commit: LogIndex(commit), round }
+}
+
+/// Entries from a leader that has committed entry 5.
+fn append(prev_index: u64, prev_term: u64, entries: &[LogEntry]) -> Message {
+    let (prev_index, prev_term) = (LogIndex(prev_index), Term(prev_term));
+    let entries = entries.to_vec().into();
+    Message::Append { term: Term(9), prev_index, prev_term, commit: LogIndex(5), entries }
 }
 
 fn accepted(meta: &SnapshotMeta, next_offset: u64) -> Output {
@@ -207,13 +208,13 @@ fn a_snapshot_that_is_of_no_use_is_accepted_without_being_stored() {
 /// snapshot.
 #[test]
 fn entries_after_a_snapshot_are_kept_only_if_the_log_matches() {
-    for (term, last, applied) in [(2, 5, vec![]), (3, 4, vec![])] {
+    for (term, last) in [(2, 5), (3, 4)] {
         let mut raft = follower(&[1, 1, 2, 2, 2], 2);
         let meta = meta(4, term);
         let stored = receive(&mut raft, part(&meta, 3, 0, b"abc"));
         assert!(matches!(stored[..], [Output::StoreSnapshot { offset: 0, .. }]));
         raft.handle_snapshot_stored(&meta, 3);
-        assert_eq!(outputs(&mut raft), applied, "it says so when it is installed");
+        assert_eq!(outputs(&mut raft), [], "it says so when it is installed");
         raft.handle_snapshot_installed(&meta);
         let done = outputs(&mut raft);
         assert_eq!(
@@ -225,14 +226,7 @@ fn entries_after_a_snapshot_are_kept_only_if_the_log_matches() {
         assert_eq!((raft.commit_index(), raft.last_applied()), (LogIndex(4), LogIndex(4)));
         // Later entries are applied after it.
         let entries = vec![LogEntry { index: LogIndex(5), term: Term(9), payload: Payload::Noop }];
-        let append = Message::Append {
-            term: Term(9),
-            prev_index: LogIndex(4),
-            prev_term: Term(term),
-            commit: LogIndex(5),
-            entries: entries.clone().into(),
-        };
-        assert!(receive(&mut raft, append).contains(&Output::Apply(entries)));
+        assert!(receive(&mut raft, append(4, term, &entries)).contains(&Output::Apply(entries)));
     }
 }
 
@@ -265,20 +259,12 @@ fn nothing_is_committed_past_a_snapshot_that_is_being_installed() {
     let mut raft = follower(&[1, 1, 2, 2, 2], 2);
     let meta = meta(4, 2);
     receive(&mut raft, part(&meta, 3, 0, b"abc"));
-    let heartbeat = Message::Heartbeat { term: Term(9), commit: LogIndex(5), round: 2 };
-    receive(&mut raft, heartbeat.clone());
+    receive(&mut raft, heartbeat(5, 2));
     assert_eq!(raft.commit_index(), LogIndex(3));
-    let append = Message::Append {
-        term: Term(9),
-        prev_index: LogIndex(5),
-        prev_term: Term(2),
-        commit: LogIndex(5),
-        entries: Vec::new().into(),
-    };
-    assert_eq!(receive(&mut raft, append), [], "the leader will ask again");
+    assert_eq!(receive(&mut raft, append(5, 2, &[])), [], "the leader will ask again");
     raft.handle_snapshot_installed(&meta);
     outputs(&mut raft);
-    receive(&mut raft, heartbeat);
+    receive(&mut raft, heartbeat(5, 2));
     assert_eq!(raft.commit_index(), LogIndex(5));
 }
 
@@ -289,8 +275,7 @@ fn nothing_is_applied_while_a_snapshot_is_being_installed() {
         let mut raft = follower(&[1, 1, 2, 2, 2], 1);
         let meta = meta(5, 3);
         receive(&mut raft, part(&meta, 3, 0, b"abc"));
-        let heartbeat = Message::Heartbeat { term: Term(9), commit: LogIndex(3), round: 2 };
-        let before = receive(&mut raft, heartbeat);
+        let before = receive(&mut raft, heartbeat(3, 2));
         let is_apply = |output: &Output| matches!(output, Output::Apply(_) | Output::Fetch(_));
         assert!(!before.iter().any(is_apply), "{before:?}");
         assert_eq!((raft.commit_index(), raft.last_applied()), (LogIndex(3), LogIndex(1)));
@@ -309,14 +294,12 @@ fn nothing_is_applied_while_a_snapshot_is_being_installed() {
 /// Possible states after a crash: a snapshot, and a log that starts before, at, or after its end.
 #[test]
 fn a_member_starts_from_its_snapshot() {
-    let configuration = Configuration::of_voters((1..=3).map(node).collect());
-    let snapshot = SnapshotMeta { index: LogIndex(5), term: Term(3), configuration };
     for (first, last) in [(1, 9), (6, 9), (6, 5), (1, 3)] {
         let terms = TermRuns::new(vec![(LogIndex(first), Term(3))]).unwrap();
         let terms = if last < first { TermRuns::default() } else { terms };
         let restored = Restored {
             hard_state: HardState { term: Term(4), vote: None },
-            snapshot: Some(snapshot.clone()),
+            snapshot: Some(meta(5, 3)),
             terms,
             last_index: LogIndex(last),
             ..Restored::default()

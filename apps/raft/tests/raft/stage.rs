@@ -22,7 +22,7 @@
 //! | `change 1 learn 4 promote 4 demote 2 remove 3` | tells 1 to change the members, in one step |
 //! | `snapshot 1` | 1 takes a snapshot of what it has applied, and compacts its log |
 //! | `store 3`, `install 3`, `refuse 3` | the disk of 3 stores a chunk; installs the snapshot; rejects it |
-//! | `corruption 2 3` | damages entry 3 on the disk of 2, which notices when it reads it |
+//! | `rot 2 3` | damages entry 3 on the disk of 2, which notices when it reads it |
 //! | `unreachable 2 1` | reports to 2 that 1 is unreachable |
 //! | `status`, `logs` | prints the status of the members, or their logs |
 
@@ -115,9 +115,7 @@ impl Stage {
                 self.actor(id(who)).disk.damaged.insert(LogIndex(index.parse().unwrap()));
             }
             ["unreachable", who, peer] => {
-                let now = self.now;
-                self.raft(id(who)).handle_peer_unreachable(id(peer), now);
-                self.drain(id(who));
+                self.call(id(who), |raft, now| raft.handle_peer_unreachable(id(peer), now));
             }
             ["join", who] => {
                 self.actors.insert(id(who), Actor::default());
@@ -140,6 +138,13 @@ impl Stage {
 
     fn raft(&mut self, id: NodeId) -> &mut RaftNode {
         self.actor(id).raft.as_mut().expect("it runs")
+    }
+
+    /// Calls a member at the current time, and carries out its outputs.
+    fn call(&mut self, id: NodeId, call: impl FnOnce(&mut RaftNode, Instant)) {
+        let now = self.now;
+        call(self.raft(id), now);
+        self.drain(id);
     }
 
     fn start(&mut self, count: u16, logs: &[&str]) {
@@ -188,9 +193,7 @@ impl Stage {
 
     fn timeout(&mut self, id: NodeId) {
         self.now = self.now.max(self.raft(id).poll_timeout().expect("it waits for something"));
-        let now = self.now;
-        self.raft(id).handle_timeout(now);
-        self.drain(id);
+        self.call(id, RaftNode::handle_timeout);
     }
 
     fn settle(&mut self) {
@@ -216,9 +219,7 @@ impl Stage {
         if !self.is_quiet {
             self.print(&format!("{from}>{to} {}", show(&message)));
         }
-        let now = self.now;
-        self.raft(to).handle_message(from, message, now);
-        self.drain(to);
+        self.call(to, |raft, now| raft.handle_message(from, message, now));
     }
 
     fn isolate(&mut self, id: NodeId) {
@@ -281,22 +282,19 @@ impl Stage {
             actor.disk.store_part(offset, &bytes, false);
             actor.stored = Some(meta.clone());
             let end = offset + bytes.len() as u64;
-            self.raft(id).handle_snapshot_stored(&meta, end);
-            self.drain(id);
+            self.call(id, |raft, _| raft.handle_snapshot_stored(&meta, end));
         }
     }
 
     fn install(&mut self, id: NodeId) {
         let meta = self.actor(id).stored.take().expect("something was stored");
         assert!(self.actor(id).disk.install(&meta), "it is whole");
-        self.raft(id).handle_snapshot_installed(&meta);
-        self.drain(id);
+        self.call(id, |raft, _| raft.handle_snapshot_installed(&meta));
     }
 
     fn refuse(&mut self, id: NodeId) {
         let meta = self.actor(id).stored.take().expect("something was stored");
-        self.raft(id).handle_snapshot_refused(&meta);
-        self.drain(id);
+        self.call(id, |raft, _| raft.handle_snapshot_refused(&meta));
     }
 
     fn transfer(&mut self, id: NodeId, to: Option<NodeId>) {
@@ -369,10 +367,9 @@ impl Stage {
     }
 
     fn status(&mut self) {
-        let mut lines = Vec::new();
         for (id, actor) in &self.actors {
             let Some(raft) = &actor.raft else {
-                lines.push(format!("{id} is down"));
+                writeln!(self.output, "{id} is down").unwrap();
                 continue;
             };
             let status = raft.status(self.now);
@@ -389,20 +386,17 @@ impl Stage {
                 let (id, state, matched) = (peer.id, peer.state, peer.match_index);
                 write!(line, "; {id} {state:?} {matched}").unwrap();
             }
-            lines.push(line);
+            writeln!(self.output, "{line}").unwrap();
         }
-        lines.iter().for_each(|line| self.print(line));
     }
 
     fn logs(&mut self) {
-        let mut lines = Vec::new();
         for (id, actor) in &self.actors {
             let Some(raft) = &actor.raft else { continue };
             let terms = (1..=raft.last_index().0).map(|index| raft.term_at(LogIndex(index)));
             let terms: Vec<String> =
                 terms.map(|term| term.map_or("-".into(), |term| term.to_string())).collect();
-            lines.push(format!("{id}: {}", terms.join(" ")));
+            writeln!(self.output, "{id}: {}", terms.join(" ")).unwrap();
         }
-        lines.iter().for_each(|line| self.print(line));
     }
 }

@@ -5,17 +5,13 @@ use base::limits::{
     SCHED_OVERSUBSCRIPTION_MAX_PERCENT,
 };
 
-use super::cluster::{in_group, wanting};
+use super::cluster::{gang, in_group, place_all, reserving, wanting};
 use super::{Bench, PLENTY, digest, name, place, replica, spot};
 use crate::spec::{Group, Settings};
 use crate::state::{
     Capacities, Command, Effect, Ending, Measurement, Phase, Reason, Spot, State, Step,
 };
 use crate::{Epoch, GpuSet, NodeKey, PlacementGroup, Profile, ResourceRequirement};
-
-fn gang(members_min: u16) -> Group {
-    Group { rule: None, members_min, ..Group::of(PlacementGroup::Cluster) }
-}
 
 fn evict(container: &str, number: u16) -> Step {
     Step::Evict { replica: replica(container, number), reason: Reason::Preemption }
@@ -50,23 +46,18 @@ fn a_group_exists_for_as_long_as_something_refers_to_it() {
     let mut bench = Bench::usual();
     let (member, shy) =
         (in_group("g", wanting(1, 1, 0)), Group { apart: vec![name("g")], ..gang(0) });
-    assert!(
-        bench.refused(|bench| bench.put("web", member.clone())).ends_with("there is no group g")
-    );
-    assert!(
-        bench.refused(|bench| bench.put_group("h", shy.clone())).ends_with("there is no group g")
-    );
-    assert!(
-        bench
-            .refused(|bench| bench.put_group("g", shy.clone()))
-            .ends_with("must name other groups")
-    );
+    let reason = bench.refused(|bench| bench.put("web", member.clone()));
+    assert!(reason.ends_with("there is no group g"), "{reason}");
+    let reason = bench.refused(|bench| bench.put_group("h", shy.clone()));
+    assert!(reason.ends_with("there is no group g"), "{reason}");
+    let reason = bench.refused(|bench| bench.put_group("g", shy.clone()));
+    assert!(reason.ends_with("must name other groups"), "{reason}");
     bench.put_group("g", gang(0)).unwrap();
     bench.put_group("h", shy).unwrap();
     bench.put("web", member).unwrap();
     let delete = |bench: &mut Bench| bench.apply(&Command::DeleteGroup { name: name("g") });
     assert_eq!(bench.refused(delete), "container web still refers to this group");
-    bench.apply(&Command::DeleteContainer { name: name("web") }).unwrap();
+    bench.delete("web").unwrap();
     assert_eq!(bench.refused(delete), "group h still refers to this group");
     bench.apply(&Command::DeleteGroup { name: name("h") }).unwrap();
     assert_eq!(
@@ -80,9 +71,7 @@ fn a_group_exists_for_as_long_as_something_refers_to_it() {
 fn oversubscription_has_a_hard_limit_and_cannot_be_taken_back_while_it_is_used() {
     let (mut bench, max) = (Bench::of(&[100]), SCHED_OVERSUBSCRIPTION_MAX_PERCENT);
     let configure = |bench: &mut Bench, cpu_percent| {
-        bench.apply(&Command::Configure {
-            settings: Settings { cpu_percent, ..Settings::default() },
-        })
+        bench.configure(Settings { cpu_percent, ..Settings::default() })
     };
     let is_accepted =
         [99, max, max + 1, u16::MAX].map(|percent| configure(&mut bench, percent).is_ok());
@@ -122,9 +111,7 @@ fn an_image_takes_disk_space_once_on_each_node_that_needs_it() {
     let (mut bench, mut wanted) = (Bench::with(Capacities::NODE, profiles), wanting(9, 1, 0));
     wanted.template.resources.storage_bytes = 100;
     bench.put("web", wanted).unwrap();
-    bench.plan(
-        (1..).zip([4, 4, 4, 5, 5, 6]).map(|(number, node)| place("web", number, node)).collect(),
-    );
+    bench.plan(place_all("web", &[4, 4, 4, 5, 5, 6]));
     assert_eq!(bench.nodes_of("web"), [4, 4, 5]);
     let copy = |node| vec![Step::Copy { digest: digest(1), node: NodeKey(node) }];
     assert_eq!([4, 6].map(|node| bench.plan(copy(node))), [0, 1]);
@@ -136,9 +123,7 @@ fn an_atomic_plan_happens_in_full_or_not_at_all_and_a_gang_needs_one() {
     let mut bench = Bench::of(&[100, 100, 100]);
     bench.put_group("g", gang(3)).unwrap();
     bench.put("web", in_group("g", wanting(3, 100, 0))).unwrap();
-    let on = |nodes: &[u16]| {
-        (1..).zip(nodes).map(|(number, node)| place("web", number, *node)).collect()
-    };
+    let on = |nodes: &[u16]| place_all("web", nodes);
     assert_eq!(bench.plan(on(&[1, 2, 3])), 3);
     assert_eq!([bench.plan_all(on(&[1, 2])), bench.plan_all(on(&[1, 2, 2]))], [2, 3]);
     assert!(bench.nodes_of("web").is_empty() && bench.state.last_epoch() == Epoch(0));
@@ -167,13 +152,10 @@ fn a_migration_takes_room_on_both_nodes_and_changes_the_owner_in_one_step() {
     let before = *bench.state.replica(&id).unwrap();
     bench.put("other", wanting(1, 1, 0)).unwrap();
     assert_eq!(bench.plan(vec![place("other", 1, 1), place("other", 1, 2)]), 2);
-    assert!(
-        bench.state.is_owner(NodeKey(1), before.epoch) && !bench.state.is_owner(NodeKey(2), epoch)
-    );
+    let owns = |bench: &Bench, node, epoch| bench.state.is_owner(NodeKey(node), epoch);
+    assert!(owns(&bench, 1, before.epoch) && !owns(&bench, 2, epoch));
     bench.conclude(2, epoch, Ending::Moved);
-    assert!(
-        !bench.state.is_owner(NodeKey(1), before.epoch) && bench.state.is_owner(NodeKey(2), epoch)
-    );
+    assert!(!owns(&bench, 1, before.epoch) && owns(&bench, 2, epoch));
     let after = bench.state.replica(&id).unwrap();
     assert_eq!((after.origin, after.phase), (before.origin, Phase::Healthy));
     assert_eq!(bench.plan(vec![place("other", 1, 1)]), 0);
@@ -208,11 +190,7 @@ fn a_migration_ends_with_a_session_or_with_its_program() {
             Ending::ProgramEnded,
             &[1],
         ),
-        (
-            |bench| _ = bench.apply(&Command::DeleteContainer { name: name("web") }),
-            Ending::ProgramEnded,
-            &[1],
-        ),
+        (|bench| _ = bench.delete("web"), Ending::ProgramEnded, &[1]),
     ];
     for (event, ending, nodes) in cases {
         let (mut bench, epoch) = migrating();
@@ -291,13 +269,11 @@ fn a_snapshot_has_all_of_it_and_a_damaged_one_is_refused_or_sound() {
     bench.migrate("web", 1, 2).unwrap();
     bench.join(4, ResourceRequirement { gpus: 2, ..PLENTY }).unwrap();
     bench.put_group("g", gang(2)).unwrap();
-    bench
-        .put_group("h", Group { apart: vec![name("g")], ..Group::of(PlacementGroup::Cluster) })
-        .unwrap();
+    let shy = Group { apart: vec![name("g")], ..Group::of(PlacementGroup::Cluster) };
+    bench.put_group("h", shy).unwrap();
     let mut wanted = in_group("g", wanting(2, 1, 0));
     (wanted.template.resources.gpus, wanted.template.resources.gpu_millis) = (1, 400);
-    wanted.policy.reserved = 1;
-    bench.put("shared", wanted).unwrap();
+    bench.put("shared", reserving(wanted, 1)).unwrap();
     bench.put("next", wanting(1, 100, 0)).unwrap();
     bench.plan(vec![nominate("next", 1)]);
     bench.cordon(3, true);

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use base::Prng;
 
-use super::cluster::wanting;
+use super::cluster::{gang, wanting};
 use super::reference::{Reference, When};
 use super::{Bench, name, replica};
 use crate::spec::{Group, Settings, Specification};
@@ -52,7 +52,7 @@ impl Dice {
             defragments: false,
             ..Settings::default()
         };
-        bench.apply(&Command::Configure { settings }).unwrap();
+        bench.configure(settings).unwrap();
         bench
     }
 
@@ -139,7 +139,7 @@ fn a_replica_is_placed_if_it_fits_and_each_node_says_its_first_failing_constrain
                 bench.apply(&Command::Expire { term, sessions }).unwrap();
             }
             2 => _ = bench.migrate("a", 1, 2),
-            3 => _ = bench.apply(&Command::DeleteContainer { name: name("b") }),
+            3 => _ = bench.delete("b"),
             _ => {}
         }
         bench.put("new", dice.container(1, &GROUPS)).unwrap();
@@ -259,8 +259,7 @@ fn preemption_does_the_least_harm() {
     for seed in seeds(400) {
         let dice = &mut Dice(Prng::new(seed));
         let mut bench = dice.cluster();
-        let group = Group { rule: None, ..Group::of(PlacementGroup::Cluster) };
-        bench.put_group("g", group.clone()).unwrap();
+        bench.put_group("g", gang(0)).unwrap();
         for container in ["a", "b", "c", "d", "e"] {
             let mut wanted = dice.container(2, &["g"]);
             let policy = &mut wanted.policy;
@@ -269,7 +268,7 @@ fn preemption_does_the_least_harm() {
             policy.disruptions_max = dice.pick(&[None, None, Some(0), Some(1)]);
             dice.fill(&mut bench, container, wanted);
         }
-        bench.put_group("g", Group { members_min: dice.pick(&[0, 0, 3]), ..group }).unwrap();
+        bench.put_group("g", gang(dice.pick(&[0, 0, 3]))).unwrap();
         let mut wanted = dice.container(1, &[]);
         (wanted.policy.priority, wanted.template.resources.cpu_millis) =
             (3, dice.pick(&[60, 90, 120]));

@@ -5,9 +5,12 @@ use base::{Instant, Prng};
 use super::{Bench, PLENTY, digest, name, replica, specification, spot};
 use crate::controller::Controller;
 use crate::output::Outbox;
-use crate::spec::{Group, Specification};
+use crate::spec::{Group, Settings, Specification};
 use crate::state::{Capacities, Command, Effect, Ending, Outcome, Step};
-use crate::{Epoch, NodeKey, Output, Profile, ResourceRequirement, SchedulingStrategy, explain};
+use crate::{
+    Epoch, NodeKey, Output, PlacementGroup, Profile, ResourceRequirement, SchedulingStrategy,
+    explain,
+};
 
 /// So many replicas with so much CPU each, which take the first node that fits.
 pub(super) fn wanting(replicas: u16, cpu_millis: u64, priority: u16) -> Specification {
@@ -22,12 +25,43 @@ pub(super) fn in_group(group: &str, mut specification: Specification) -> Specifi
     specification
 }
 
+pub(super) fn pinned(mut wanted: Specification, disruptions_max: Option<u16>) -> Specification {
+    wanted.policy.is_movable = false;
+    wanted.policy.disruptions_max = disruptions_max;
+    wanted
+}
+
+pub(super) fn reserving(mut specification: Specification, reserved: u16) -> Specification {
+    specification.policy.reserved = reserved;
+    specification
+}
+
+pub(super) fn over_zones(rule: PlacementGroup) -> Group {
+    Group { domain: Some(name("zone")), ..Group::of(rule) }
+}
+
+pub(super) fn gang(members_min: u16) -> Group {
+    Group { rule: None, members_min, ..Group::of(PlacementGroup::Cluster) }
+}
+
 pub(super) fn with_cpu(cpu_millis: u64) -> Profile {
     Profile::of(ResourceRequirement { cpu_millis, ..PLENTY })
 }
 
-pub(super) fn in_zone(zone: &str, cpu_millis: u64) -> Profile {
-    Profile { labels: vec![(name("zone"), name(zone))], ..with_cpu(cpu_millis) }
+/// Nodes with these zones and amounts of CPU.
+pub(super) fn zoned(nodes: &[(&str, u64)]) -> Bench {
+    let in_zone = |zone, cpu| Profile { labels: vec![(name("zone"), name(zone))], ..with_cpu(cpu) };
+    Bench::with(Capacities::NODE, nodes.iter().map(|&(zone, cpu)| in_zone(zone, cpu)))
+}
+
+/// Capacities far beyond those of a node.
+pub(super) fn large(nodes: usize, containers: usize, replicas: usize) -> Capacities {
+    Capacities { nodes, containers, replicas, settings_bytes: 1 << 22, ..Capacities::NODE }
+}
+
+/// Places the replicas from 1 on, each on its node.
+pub(super) fn place_all(container: &str, nodes: &[u16]) -> Vec<Step> {
+    (1..).zip(nodes).map(|(number, node)| super::place(container, number, *node)).collect()
 }
 
 impl Bench {
@@ -38,10 +72,7 @@ impl Bench {
     ) -> Bench {
         let mut bench = Bench::new(capacities, PLENTY);
         for (node, profile) in (1..).zip(profiles) {
-            let (previous, profile) = (bench.session(node), profile.into());
-            bench
-                .apply(&Command::Join { node: NodeKey(node), boot: 1, previous, profile })
-                .unwrap();
+            bench.join_with(node, profile).unwrap();
             if node <= 3 {
                 bench.report(node, vec![], vec![(digest(1), true)]).unwrap();
             }
@@ -57,6 +88,14 @@ impl Bench {
         self.apply(&Command::PutGroup { name: name(group), group: rules })
     }
 
+    pub(super) fn delete(&mut self, container: &str) -> Outcome {
+        self.apply(&Command::DeleteContainer { name: name(container) })
+    }
+
+    pub(super) fn configure(&mut self, settings: Settings) -> Outcome {
+        self.apply(&Command::Configure { settings })
+    }
+
     pub(super) fn cordon(&mut self, node: u16, is_cordoned: bool) {
         self.apply(&Command::Cordon { node: NodeKey(node), is_cordoned }).unwrap();
     }
@@ -65,18 +104,13 @@ impl Bench {
     pub(super) fn run_on(&mut self, container: &str, mut wanted: Specification, nodes: &[u16]) {
         wanted.policy.replicas = nodes.len() as u16;
         self.put(container, wanted).unwrap();
-        let steps = (1..).zip(nodes).map(|(number, node)| super::place(container, number, *node));
-        assert_eq!(self.plan_all(steps.collect()), 0);
+        assert_eq!(self.plan_all(place_all(container, nodes)), 0);
         self.state.suppose_progress(Epoch(0));
     }
 
     /// Returns how many steps of an atomic plan were skipped.
     pub(super) fn plan_all(&mut self, steps: Vec<Step>) -> u16 {
-        let (term, view) = (self.state.term().unwrap().since, self.state.index());
-        match self.apply(&Command::Plan { term, view, steps, is_atomic: true }) {
-            Ok(Effect::Planned { skipped }) => skipped,
-            other => panic!("{other:?}"),
-        }
+        self.apply_plan(self.state.index(), steps, true)
     }
 
     pub(super) fn migrate(&mut self, container: &str, number: u16, node: u16) -> Outcome {
@@ -92,6 +126,25 @@ impl Bench {
     pub(super) fn fail_migration(&mut self, container: &str) {
         let record = *self.state.replica(&replica(container, 1)).unwrap();
         self.conclude(record.node.0, record.migration.unwrap().epoch, Ending::TimedOut);
+    }
+
+    /// Runs a controller for four seconds, and passes each of its proposals to `handle`.
+    pub(super) fn control(&mut self, handle: fn(&mut Bench, &mut Outbox, &Command)) -> Outbox {
+        let mut controller = Controller::new(NodeKey(1), 1, Prng::new(1));
+        controller.handle_leader(Some(NodeKey(1)));
+        let (mut outbox, mut now) = (Outbox::default(), Instant::ORIGIN);
+        while now.as_millis() < 4_000 {
+            outbox.wake = None;
+            controller.advance(&self.state, &mut outbox, now);
+            match outbox.outputs.pop_front() {
+                Some(Output::Propose { ticket, command }) => {
+                    handle(self, &mut outbox, &Command::decode(&command).unwrap());
+                    controller.handle_outcome(ticket, true, now);
+                }
+                _ => now = outbox.wake.unwrap(),
+            }
+        }
+        outbox
     }
 
     /// Runs a controller until it has nothing to do for 100 ms. The state must accept all that it proposes.

@@ -73,7 +73,7 @@ fn an_old_replica_is_not_drained_if_the_new_one_has_failed_since_the_plan() {
     bench.observe(1, &replica("web", 2), Some(Phase::Healthy));
     let view = bench.state.index();
     bench.observe(1, &replica("web", 2), Some(Phase::BackingOff));
-    assert_eq!(bench.plan_from(view, vec![Step::Drain { replica: replica("web", 1) }]), 1);
+    assert_eq!(bench.apply_plan(view, vec![Step::Drain { replica: replica("web", 1) }], false), 1);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_replica_is_not_given_up_if_it_has_become_healthy_since_the_plan() {
     let mut bench = updating();
     let view = bench.state.index();
     bench.observe(1, &replica("web", 2), Some(Phase::Healthy));
-    assert_eq!(bench.plan_from(view, vec![Step::Drain { replica: replica("web", 2) }]), 1);
+    assert_eq!(bench.apply_plan(view, vec![Step::Drain { replica: replica("web", 2) }], false), 1);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn only_the_owner_ends_an_epoch_and_only_when_told_to() {
     let epoch = bench.state.replica(&id).unwrap().epoch;
     bench.join(2, PLENTY).unwrap();
     bench.observe(1, &id, None);
-    bench.apply(&Command::DeleteContainer { name: name("web") }).unwrap();
+    bench.delete("web").unwrap();
     bench.observe(2, &id, None);
     bench.observe(1, &id, Some(Phase::Healthy));
     assert!(bench.state.is_current(&id, epoch));

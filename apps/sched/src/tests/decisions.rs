@@ -1,43 +1,17 @@
 //! What the planner decides in particular situations, and how it explains that.
 
 use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX, SCHED_SLICE_WORK_MAX};
-use base::{Instant, Prng};
 
-use super::cluster::{in_group, in_zone, wanting, with_cpu, words};
+use super::cluster::{
+    gang, in_group, large, over_zones, reserving, wanting, with_cpu, words, zoned,
+};
 use super::{Bench, PLENTY, name, replica};
-use crate::controller::{Controller, pass::Pass, slice::Slice};
-use crate::output::Outbox;
-use crate::spec::{Group, Settings, Specification};
-use crate::state::{Capacities, Command, Step};
-use crate::{NodeKey, Output, PlacementGroup, explain, status};
+use crate::controller::{pass::Pass, slice::Slice};
+use crate::spec::{Group, Settings};
+use crate::state::{Command, Step};
+use crate::{NodeKey, PlacementGroup, explain, status};
 
 const SPREAD: PlacementGroup = PlacementGroup::Spread { max_skew: 1, per_domain_max: None };
-
-fn over_zones(rule: PlacementGroup) -> Group {
-    Group { domain: Some(name("zone")), ..Group::of(rule) }
-}
-
-fn gang(members_min: u16) -> Group {
-    Group { rule: None, members_min, ..Group::of(SPREAD) }
-}
-
-fn zoned(nodes: &[(&str, u64)]) -> Bench {
-    Bench::with(Capacities::NODE, nodes.iter().map(|(zone, cpu)| in_zone(zone, *cpu)))
-}
-
-pub(super) fn pinned(
-    mut specification: Specification,
-    disruptions_max: Option<u16>,
-) -> Specification {
-    (specification.policy.is_movable, specification.policy.disruptions_max) =
-        (false, disruptions_max);
-    specification
-}
-
-fn reserving(mut specification: Specification, reserved: u16) -> Specification {
-    specification.policy.reserved = reserved;
-    specification
-}
 
 #[test]
 fn higher_priorities_go_first_and_one_that_fits_nowhere_holds_up_nobody() {
@@ -88,20 +62,7 @@ fn a_gang_does_not_stop_its_own_members_to_reach_its_minimum() {
 fn plans_that_the_state_keeps_skipping_do_not_flood_the_log() {
     let mut bench = Bench::of(&[100]);
     bench.put("web", wanting(1, 1, 0)).unwrap();
-    let mut controller = Controller::new(NodeKey(1), 1, Prng::new(1));
-    controller.handle_leader(Some(NodeKey(1)));
-    let (mut outbox, mut now) = (Outbox::default(), Instant::ORIGIN);
-    while now.as_millis() < 4_000 {
-        outbox.wake = None;
-        controller.advance(&bench.state, &mut outbox, now);
-        match outbox.outputs.pop_front() {
-            Some(Output::Propose { ticket, .. }) => {
-                outbox.counters.skipped_steps += 1;
-                controller.handle_outcome(ticket, true, now);
-            }
-            _ => now = outbox.wake.unwrap(),
-        }
-    }
+    let outbox = bench.control(|_, outbox, _| outbox.counters.skipped_steps += 1);
     // Ten gaps double up to a second.
     assert!((10..=15).contains(&outbox.counters.proposals), "{:?}", outbox.counters);
 }
@@ -156,7 +117,7 @@ fn a_reservation_keeps_room_on_another_node_and_is_used_in_one_plan() {
     bench.put("web", reserving(wanting(2, 100, 0), 1)).unwrap();
     assert_eq!(bench.prospect("web"), "starts on node 2, in reserved room");
     assert_eq!(bench.decide(), "drain web/65535, place web/2 on 2");
-    bench.apply(&Command::DeleteContainer { name: name("filler") }).unwrap();
+    bench.delete("filler").unwrap();
     bench.proceed();
     assert_eq!(bench.decide(), "reserve web/65535 on 1");
     bench.put("web", wanting(2, 100, 0)).unwrap();
@@ -201,7 +162,7 @@ fn room_that_is_being_vacated_is_used_first_unless_other_room_is_free_sooner() {
     let mut bench = Bench::of(&[100, 100]);
     bench.run_on("low", wanting(1, 100, 0), &[1]);
     bench.run_on("old", wanting(1, 100, 9), &[2]);
-    bench.apply(&Command::DeleteContainer { name: name("old") }).unwrap();
+    bench.delete("old").unwrap();
     bench.put("high", wanting(1, 100, 1)).unwrap();
     assert_eq!(bench.decide(), "nominate high/1 on 2");
     bench.join(3, PLENTY).unwrap();
@@ -244,11 +205,7 @@ fn a_broken_rule_is_mended_by_few_moves_when_the_replicas_have_settled() {
         bench.put_group("g", gang(0)).unwrap();
         bench.run_on("web", in_group("g", wanting(0, 1, 0)), &[1, 1, 2, 2]);
         bench.put_group("g", Group { is_hard, ..over_zones(SPREAD) }).unwrap();
-        bench
-            .apply(&Command::Configure {
-                settings: Settings { defragments, ..Settings::default() },
-            })
-            .unwrap();
+        bench.configure(Settings { defragments, ..Settings::default() }).unwrap();
         let before = explain::group(&bench.state, "g").unwrap();
         assert_eq!((before.members, before.skew, before.broken.len()), (4, 4, 1));
         let standing = &explain::container(&bench.state, "web").unwrap().replicas[0];
@@ -332,13 +289,7 @@ fn answers_about_the_largest_container_are_cut_short() {
 #[test]
 fn a_full_cluster_of_1_523_nodes_and_11_000_containers_is_planned_in_bounded_slices() {
     let (nodes, count) = (1_523, 11_000);
-    let capacities = Capacities {
-        nodes,
-        containers: count + 1,
-        replicas: count + 8,
-        settings_bytes: 1 << 22,
-        ..Capacities::NODE
-    };
+    let capacities = large(nodes, count + 1, count + 8);
     let mut bench = Bench::with(capacities, vec![with_cpu(800); nodes]);
     let names: Vec<String> = (0..count).map(|n| format!("c{n:05}")).collect();
     for (n, container) in names.iter().enumerate() {

@@ -1,10 +1,8 @@
 //! How nodes are drained.
 
-use super::cluster::{in_group, in_zone, wanting, words};
-use super::decisions::pinned;
-use super::{Bench, PLENTY, digest, name};
-use crate::spec::Group;
-use crate::state::{Capacities, Command, Step};
+use super::cluster::{in_group, over_zones, pinned, reserving, wanting, words, zoned};
+use super::{Bench, PLENTY, digest};
+use crate::state::{Command, Step};
 use crate::{NodeKey, PlacementGroup, explain};
 
 impl Bench {
@@ -87,15 +85,10 @@ fn a_replica_without_room_displaces_lower_priorities_which_do_not_take_that_room
 
 #[test]
 fn a_cluster_group_leaves_for_a_domain_that_takes_all_of_it_and_reservations_are_made_anew() {
-    let nodes = [("a", 100), ("b", 50), ("c", 50), ("c", 50)];
-    let mut bench = Bench::with(Capacities::NODE, nodes.map(|(zone, cpu)| in_zone(zone, cpu)));
-    bench
-        .put_group("g", Group { domain: Some(name("zone")), ..Group::of(PlacementGroup::Cluster) })
-        .unwrap();
+    let mut bench = zoned(&[("a", 100), ("b", 50), ("c", 50), ("c", 50)]);
+    bench.put_group("g", over_zones(PlacementGroup::Cluster)).unwrap();
     bench.run_on("web", in_group("g", wanting(0, 40, 0)), &[1, 1]);
-    let mut spare = wanting(0, 20, 0);
-    spare.policy.reserved = 1;
-    bench.put("spare", spare).unwrap();
+    bench.put("spare", reserving(wanting(0, 20, 0), 1)).unwrap();
     assert_eq!(bench.decide(), "reserve spare/65535 on 1");
     bench.cordon(1, true);
     assert_eq!(

@@ -6,7 +6,7 @@ use base::limits::{
     SERVICE_STATE_MAX_BYTES, WASM_MODULE_MAX_BYTES,
 };
 
-use super::{Bench, PLENTY, digest, name, place, replica, specification, spot};
+use super::{Bench, PLENTY, digest, name, place, put_image, replica, specification, spot};
 use crate::encoding::encoded_bytes;
 use crate::state::capacities::{
     CONTAINER_BYTES, HEADER_BYTES, HOLDING_BYTES, IMAGE_BYTES, IMAGE_NAME_BYTES, MIGRATION_BYTES,
@@ -157,12 +157,7 @@ fn wanted_replicas_are_limited_over_all_containers() {
 #[test]
 fn sizes_of_images_are_limited() {
     let max = WASM_MODULE_MAX_BYTES as u32;
-    let put = |size_bytes| Command::PutImage {
-        name: name("two"),
-        digest: digest(2),
-        size_bytes,
-        members: 1,
-    };
+    let put = |size_bytes| put_image("two", 2, size_bytes);
     let is_accepted =
         [0, max, max + 1, u32::MAX].map(|size| Bench::usual().apply(&put(size)).is_ok());
     assert_eq!(is_accepted, [false, true, false, false]);

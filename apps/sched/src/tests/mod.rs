@@ -33,6 +33,10 @@ fn spot(node: u16) -> Spot {
     Spot { node: NodeKey(node), gpus: GpuSet(0) }
 }
 
+fn put_image(image: &str, number: u16, size_bytes: u32) -> Command {
+    Command::PutImage { name: name(image), digest: digest(number), size_bytes, members: 1 }
+}
+
 /// A state, with the test in the place of all proposers.
 struct Bench {
     state: State,
@@ -72,21 +76,16 @@ impl Bench {
     }
 
     fn join(&mut self, node: u16, capacity: ResourceRequirement) -> Outcome {
-        self.apply(&Command::Join {
-            node: NodeKey(node),
-            boot: 1,
-            previous: self.session(node),
-            profile: Profile::of(with_disk(capacity)).into(),
-        })
+        self.join_with(node, Profile::of(with_disk(capacity)))
+    }
+
+    fn join_with(&mut self, node: u16, profile: Profile) -> Outcome {
+        let (previous, profile) = (self.session(node), profile.into());
+        self.apply(&Command::Join { node: NodeKey(node), boot: 1, previous, profile })
     }
 
     fn put_image(&mut self, image: &str, number: u16) -> Outcome {
-        self.apply(&Command::PutImage {
-            name: name(image),
-            digest: digest(number),
-            size_bytes: 9,
-            members: 1,
-        })
+        self.apply(&put_image(image, number, 9))
     }
 
     fn put(&mut self, container: &str, specification: Specification) -> Outcome {
@@ -110,15 +109,15 @@ impl Bench {
     }
 
     /// Returns how many steps were skipped.
-    fn plan_from(&mut self, view: LogIndex, steps: Vec<Step>) -> u16 {
+    fn apply_plan(&mut self, view: LogIndex, steps: Vec<Step>, is_atomic: bool) -> u16 {
         let term = self.state.term().unwrap().since;
-        match self.apply(&Command::Plan { term, view, steps, is_atomic: false }) {
+        match self.apply(&Command::Plan { term, view, steps, is_atomic }) {
             Ok(Effect::Planned { skipped }) => skipped,
             other => panic!("{other:?}"),
         }
     }
 
     fn plan(&mut self, steps: Vec<Step>) -> u16 {
-        self.plan_from(self.state.index(), steps)
+        self.apply_plan(self.state.index(), steps, false)
     }
 }

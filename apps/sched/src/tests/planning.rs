@@ -1,32 +1,17 @@
 //! The controller by itself, on large states.
 
 use base::limits::SCHED_BATCH_MAX;
-use base::{Instant, Prng};
 
+use super::cluster::large;
 use super::{Bench, specification};
-use crate::controller::Controller;
-use crate::output::Outbox;
-use crate::state::{Capacities, Command, Effect};
-use crate::{NodeKey, Output, ResourceRequirement, status};
+use crate::state::{Capacities, Effect};
+use crate::{ResourceRequirement, status};
 
 /// Runs a controller until it only waits for leases. Returns the number of its slices.
 fn settle(bench: &mut Bench) -> u64 {
-    let (mut controller, mut outbox) =
-        (Controller::new(NodeKey(1), 1, Prng::new(1)), Outbox::default());
-    controller.handle_leader(Some(NodeKey(1)));
-    let mut now = Instant::ORIGIN;
-    while now.as_millis() < 4_000 {
-        outbox.wake = None;
-        controller.advance(&bench.state, &mut outbox, now);
-        match outbox.outputs.pop_front() {
-            Some(Output::Propose { ticket, command }) => {
-                let outcome = bench.apply(&Command::decode(&command).unwrap());
-                assert_eq!(outcome, Ok(Effect::Planned { skipped: 0 }));
-                controller.handle_outcome(ticket, true, now);
-            }
-            _ => now = outbox.wake.unwrap(),
-        }
-    }
+    let outbox = bench.control(|bench, _, command| {
+        assert_eq!(bench.apply(command), Ok(Effect::Planned { skipped: 0 }));
+    });
     outbox.counters.slices
 }
 
@@ -61,13 +46,7 @@ fn one_container_can_have_all_replicas() {
 #[test]
 fn the_same_code_places_11_000_containers_on_1_523_nodes() {
     let (nodes, containers) = (1_523, 11_000);
-    let capacities = Capacities {
-        nodes,
-        containers,
-        replicas: containers,
-        settings_bytes: 1 << 22,
-        ..Capacities::NODE
-    };
+    let capacities = large(nodes, containers, containers);
     let capacity = ResourceRequirement::new(2_500, 1 << 30, 1 << 30);
     let mut bench = Bench::new(capacities, capacity);
     (2..=nodes as u16).for_each(|node| _ = bench.join(node, capacity).unwrap());

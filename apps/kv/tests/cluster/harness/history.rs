@@ -1,9 +1,10 @@
 //! Checks the history of a client's writes against the replies that it got.
 
 /// Whether messages between services can be duplicated. They can always be lost or delayed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Transport {
     /// Each message arrives at most once, as the service requires.
+    #[default]
     AtMostOnce,
     /// Messages may arrive twice. The error "not executed" may then be wrong, but everything else still
     /// holds.
@@ -31,4 +32,9 @@ pub fn check_history(name: &str, fates: &[Fate], history: &[usize]) {
     let certain = |number: &&usize| fates[**number] == Fate::Acknowledged;
     let order: Vec<&usize> = history.iter().filter(certain).collect();
     assert!(order.is_sorted(), "{name}: out of order: {order:?}");
+}
+
+/// The numbers of the writes that were acknowledged.
+pub fn acknowledged(fates: &[Fate]) -> Vec<usize> {
+    (0..fates.len()).filter(|&number| fates[number] == Fate::Acknowledged).collect()
 }

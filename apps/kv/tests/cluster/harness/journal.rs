@@ -10,10 +10,10 @@ use bytes::Bytes;
 use kv::Reply;
 use kv::machine::{Draft, PREFIX_BYTES};
 use kv::service::WriteError;
-use sessions::{Completion, Ticket};
+use sessions::{Busy, Completion, Ticket};
 
 use super::Cluster;
-use super::history::{Fate, Transport, check_history};
+use super::history::{Fate, Transport, acknowledged, check_history};
 
 /// The prefix of the journal's entries.
 pub const JOURNAL: [u8; PREFIX_BYTES] = *b"jour";
@@ -58,7 +58,22 @@ pub fn append(stream: u64, number: usize) -> Draft {
     Draft::from(&[stream.to_le_bytes(), (number as u64).to_le_bytes()].concat()[..])
 }
 
+type Submitted = Result<(), Busy>;
+
+impl Cluster {
+    pub fn write_journal(&mut self, node: u16, ticket: Ticket<u64>, draft: Draft) -> Submitted {
+        let now = self.now;
+        self.node(node).service.propose(now, |log| log.submit_command(JOURNAL, ticket, draft, now))
+    }
+
+    pub fn read_journal(&mut self, node: u16, ticket: Ticket<u64>) -> Submitted {
+        let now = self.now;
+        self.node(node).service.propose(now, |log| log.submit_read(ticket, now))
+    }
+}
+
 /// A client that appends numbers, several at a time, and reads them on another node.
+#[derive(Default)]
 pub struct JournalClient {
     pub node: u16,
     stream: u64,
@@ -74,17 +89,7 @@ pub struct JournalClient {
 
 impl JournalClient {
     pub fn new(node: u16, stream: u64, transport: Transport) -> JournalClient {
-        let (fates, reads) = (Vec::new(), BTreeMap::new());
-        JournalClient {
-            node,
-            stream,
-            transport,
-            fates,
-            waiting: 0,
-            is_gone: false,
-            reads,
-            next_read: 0,
-        }
+        JournalClient { node, stream, transport, ..JournalClient::default() }
     }
 
     fn reader(&self) -> (u16, u64) {
@@ -93,29 +98,19 @@ impl JournalClient {
 
     pub fn act(&mut self, cluster: &mut Cluster, prng: &mut Prng) {
         self.hear(cluster);
-        let now = cluster.now;
         if !self.is_gone && self.waiting < 6 && prng.chance(1, 3) {
             let number = self.fates.len();
             let ticket = Ticket { stream: self.stream, number: number as u64 };
-            let service = &mut cluster.node(self.node).service;
             let command = append(self.stream, number);
-            service
-                .propose(now, |log| log.submit_command(JOURNAL, ticket, command, now))
-                .expect("few commands wait");
+            cluster.write_journal(self.node, ticket, command).expect("few commands wait");
             self.fates.push(Fate::Unknown);
             self.waiting += 1;
         }
         if prng.chance(1, 6) {
             let (node, stream) = self.reader();
             let ticket = Ticket { stream, number: self.next_read };
-            cluster
-                .node(node)
-                .service
-                .propose(now, |log| log.submit_read(ticket, now))
-                .expect("few reads wait");
-            let is_acknowledged = |number: &usize| self.fates[*number] == Fate::Acknowledged;
-            let known = (0..self.fates.len()).filter(is_acknowledged).collect();
-            self.reads.insert(self.next_read, known);
+            cluster.read_journal(node, ticket).expect("few reads wait");
+            self.reads.insert(self.next_read, acknowledged(&self.fates));
             self.next_read += 1;
         }
         cluster.drain();

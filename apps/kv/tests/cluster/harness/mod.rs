@@ -1,7 +1,6 @@
 //! A cluster of services on a simulated log that gives the guarantees of consensus, and no others. A proposed
 //! entry may be committed late, or never if the leader changes. Messages between services may be lost,
 //! delayed, reordered or duplicated. Read-index rounds may fail.
-#![allow(dead_code, reason = "each test binary uses a part of the harness")]
 
 pub mod history;
 pub mod journal;
@@ -60,7 +59,6 @@ pub struct Node {
     /// Commands that were passed to another service, which does not exist here.
     pub asked: Vec<(Question, ServiceCommand)>,
     pub closed: Vec<ClientId>,
-    pub aborted: Vec<ClientId>,
 }
 
 struct Message {
@@ -99,6 +97,14 @@ pub fn led(count: u16) -> Cluster {
     let mut cluster = Cluster::new(count, 7);
     cluster.elect(Some(1));
     (1..=count).for_each(|number| cluster.open(number, 1));
+    cluster
+}
+
+/// Three such nodes that have agreed on the new formats.
+pub fn upgraded() -> Cluster {
+    let mut cluster = led(3);
+    cluster.enable_formats();
+    cluster.run(1);
     cluster
 }
 
@@ -191,7 +197,6 @@ impl Cluster {
             replies: BTreeMap::new(),
             asked: Vec::new(),
             closed: Vec::new(),
-            aborted: Vec::new(),
         }
     }
 
@@ -212,6 +217,14 @@ impl Cluster {
         &mut self.nodes[usize::from(number) - 1]
     }
 
+    /// Calls a service at the current time, and executes all outputs.
+    pub fn call<T>(&mut self, number: u16, call: impl FnOnce(&mut KvService, Instant) -> T) -> T {
+        let now = self.now;
+        let result = call(&mut self.node(number).service, now);
+        self.drain();
+        result
+    }
+
     /// Restarts a node. It loses everything in memory, and applies the log from the start.
     pub fn restart(&mut self, number: u16) {
         let epoch = self.node(number).epoch + 1;
@@ -230,20 +243,14 @@ impl Cluster {
         if !self.node(number).connected || self.node(number).applied >= applied {
             return;
         }
-        self.nodes[donor].service.machine_mut().begin_snapshot(&[], &States::new());
-        self.node(number).service.machine_mut().begin_restore();
-        while let SnapshotPart::Bytes(part) =
-            self.nodes[donor].service.machine_mut().snapshot_part(100)
-        {
-            self.node(number)
-                .service
-                .machine_mut()
-                .restore(&part)
-                .expect("a snapshot is well-formed");
+        let [donor, node] = self.nodes.get_disjoint_mut([donor, usize::from(number) - 1]).unwrap();
+        let (source, target) = (donor.service.machine_mut(), node.service.machine_mut());
+        source.begin_snapshot(&[], &States::new());
+        target.begin_restore();
+        while let SnapshotPart::Bytes(part) = source.snapshot_part(100) {
+            target.restore(&part).expect("a snapshot is well-formed");
         }
-        let journal = self.nodes[donor].journal.clone();
-        let node = self.node(number);
-        (node.applied, node.journal) = (applied, journal);
+        (node.applied, node.journal) = (applied, donor.journal.clone());
         node.service.finish_restore(now).expect("a snapshot is whole");
         self.snapshots += 1;
         self.drain();
@@ -269,11 +276,9 @@ impl Cluster {
 
     /// Disconnects a node from the leader, the log and other nodes, or reconnects it.
     pub fn connect(&mut self, number: u16, connected: bool) {
-        let (leader, term, now) = (self.leader, self.term, self.now);
-        let node = self.node(number);
-        node.connected = connected;
-        node.service.handle_leader(leader.filter(|_| connected), term, now);
-        self.drain();
+        let (leader, term) = (self.leader.filter(|_| connected), self.term);
+        self.node(number).connected = connected;
+        self.call(number, |service, now| service.handle_leader(leader, term, now));
     }
 
     pub fn open(&mut self, number: u16, client: u64) {
@@ -283,14 +288,26 @@ impl Cluster {
 
     /// Submits a command. Returns whether it was accepted.
     pub fn submit(&mut self, number: u16, client: u64, line: &str) -> bool {
-        let now = self.now;
-        let taken = self.node(number).service.submit(ClientId(client), command(line), now);
-        self.drain();
-        taken.is_ok()
+        self.call(number, |service, now| service.submit(ClientId(client), command(line), now))
+            .is_ok()
     }
 
     pub fn reply(&mut self, number: u16, client: u64) -> Option<Reply> {
         self.node(number).replies.get_mut(&ClientId(client))?.pop_front()
+    }
+
+    /// Submits commands, all of which must be accepted.
+    pub fn pipeline(&mut self, number: u16, client: u64, lines: &[&str]) {
+        lines.iter().for_each(|line| assert!(self.submit(number, client, line), "{line}"));
+    }
+
+    /// Takes all replies to client 1 of a node.
+    pub fn replies(&mut self, number: u16) -> Vec<Reply> {
+        std::iter::from_fn(|| self.reply(number, 1)).collect()
+    }
+
+    pub fn reply_texts(&mut self, number: u16) -> Vec<String> {
+        self.replies(number).iter().map(text).collect()
     }
 
     /// Submits a command, and advances the time until there is a reply.
@@ -349,21 +366,17 @@ impl Cluster {
     fn deliver(&mut self) {
         let now = self.now;
         let due: Vec<_> = self.messages.extract_if(.., |message| message.at <= now).collect();
-        for message in due {
-            let node = self.node(message.to.get());
-            if node.connected {
-                node.service.handle_forward(message.from, &message.bytes, now);
-                self.drain();
+        for Message { from, to, bytes, .. } in due {
+            if self.node(to.get()).connected {
+                self.call(to.get(), |service, now| service.handle_forward(from, &bytes, now));
             }
         }
         let due: Vec<_> = self.answers.extract_if(.., |(at, ..)| *at <= now).collect();
         for (_, to, context, index) in due {
-            let service = &mut self.node(to.get()).service;
-            match index {
+            self.call(to.get(), |service, now| match index {
                 Some(index) => service.handle_read_ready(context, index, now),
                 None => service.handle_read_failed(context, now),
-            }
-            self.drain();
+            });
         }
     }
 
@@ -401,7 +414,7 @@ impl Cluster {
             // Only subscribers have connections, and their tests fetch the messages.
             Output::Ready { .. } => {}
             Output::Close { client } => self.nodes[at].closed.push(client),
-            Output::Abort { client } => self.nodes[at].aborted.push(client),
+            Output::Abort { .. } => {}
         }
     }
 

@@ -3,6 +3,7 @@
 use super::Bench;
 use crate::balancer::Answer::{LocalError, RemoteError, Success, Throttled};
 use crate::balancer::BreakerState::{Closed, HalfOpen, Open};
+use crate::balancer::Reason::{TrialCancelled, TrialFailed, TrialStarted, TrialSucceeded};
 use crate::balancer::{Answer, Reason};
 use crate::config::LoadBalancingPolicy::RoundRobin;
 use crate::config::{Breaker, HealthStatus};
@@ -131,15 +132,7 @@ fn there_is_exactly_one_trial() {
     bench.cancel(trial);
     run_trial(&mut bench, Success);
     assert_eq!(bench.counts(10), [5, 5]);
-    assert_eq!(
-        bench.reasons(),
-        [
-            Reason::TrialStarted,
-            Reason::TrialCancelled,
-            Reason::TrialStarted,
-            Reason::TrialSucceeded
-        ]
-    );
+    assert_eq!(bench.reasons(), [TrialStarted, TrialCancelled, TrialStarted, TrialSucceeded]);
 }
 
 #[test]
@@ -147,10 +140,7 @@ fn a_trial_that_fails_after_its_head_opens_it_again() {
     let mut bench = tripped(RemoteError);
     bench.wait(1_000);
     fail_after_head(&mut bench);
-    assert_eq!(
-        bench.reasons(),
-        [Reason::TrialStarted, Reason::TrialSucceeded, Reason::TrialFailed]
-    );
+    assert_eq!(bench.reasons(), [TrialStarted, TrialSucceeded, TrialFailed]);
 }
 
 #[test]
@@ -226,10 +216,7 @@ fn a_lone_instance_keeps_its_traffic_and_returns_as_soon_as_it_answers() {
     bench.answer(0, LocalError, 50);
     assert!(bench.balancer.is_in_panic());
     bench.answer(0, Success, 2);
-    assert_eq!(
-        bench.reasons(),
-        [Reason::LocalErrors, Reason::TrialStarted, Reason::TrialSucceeded]
-    );
+    assert_eq!(bench.reasons(), [Reason::LocalErrors, TrialStarted, TrialSucceeded]);
     assert!(!bench.balancer.is_in_panic());
 }
 
@@ -244,7 +231,7 @@ fn without_rules_it_closes_and_never_opens() {
     });
     bench.finish(trial, LocalError);
     bench.answer(0, LocalError, 300);
-    assert_eq!(bench.reasons(), [Reason::TrialStarted, Reason::Disabled]);
+    assert_eq!(bench.reasons(), [TrialStarted, Reason::Disabled]);
 }
 
 #[test]

@@ -101,8 +101,7 @@ fn a_hot_key_overflows_at_the_load_bound() {
         for (percent, load_max) in [(0, 100), (50, 10), (100, 10), (150, 15), (u16::MAX, 100)] {
             let mut bench =
                 hashed(table, 10).with(|bench| bench.policy.hash_load_percent = percent);
-            let _leases: Vec<_> =
-                (0..100).map(|_| bench.balancer.pick(&Choice::ANY, bench.now)).collect();
+            let _leases: Vec<_> = (0..100).map(|_| bench.try_pick(&Choice::ANY)).collect();
             let loads = bench.balancer.endpoints(bench.now).map(|status| status.in_progress);
             assert_eq!(loads.max(), Some(load_max));
         }

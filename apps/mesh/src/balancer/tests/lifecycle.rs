@@ -7,8 +7,9 @@ use base::limits::MESH_BALANCER_EVENTS_MAX;
 
 use super::{Bench, POLICIES, instance, version};
 use crate::balancer::{Answer, BreakerState, Choice, Event, Lease, PickError, Reason, Standing};
+use crate::config::HealthStatus::{Degraded, Healthy, Unhealthy};
 use crate::config::LoadBalancingPolicy::Weighted;
-use crate::config::{HashTable, HealthStatus, InstanceKey, Labels, Registered};
+use crate::config::{HashTable, InstanceKey, Labels, Registered};
 
 #[test]
 fn a_removed_instance_is_remembered_until_its_attempts_have_ended() {
@@ -32,12 +33,12 @@ fn state_follows_the_key() {
     let mut bench = Bench::new(Weighted, 3);
     bench.answer(0, Answer::LocalError, 3);
     bench.answer(1, Answer::LocalError, 3);
-    bench.set_health(2, HealthStatus::Degraded);
+    bench.set_health(2, Degraded);
     bench.change(|bench| bench.instances[1].key = InstanceKey(9));
     assert_eq!((bench.state(0), bench.state(9)), (BreakerState::Open, BreakerState::Closed));
-    assert_eq!(bench.status(2).health, HealthStatus::Degraded);
+    assert_eq!(bench.status(2).health, Degraded);
     bench.change(|bench| bench.policy.check.enabled = false);
-    assert_eq!(bench.status(2).health, HealthStatus::Healthy);
+    assert_eq!(bench.status(2).health, Healthy);
 }
 
 #[test]
@@ -45,13 +46,10 @@ fn requests_in_progress_are_limited() {
     let mut bench = Bench::new(Weighted, 2).with(|bench| bench.policy.requests_max = 3);
     let mut leases: Vec<_> = (0..3).map(|_| bench.pick()).collect();
     for _ in 0..100 {
-        assert_eq!(
-            bench.balancer.pick(&Choice::ANY, bench.now).unwrap_err(),
-            PickError::Overloaded
-        );
+        assert_eq!(bench.try_pick(&Choice::ANY).unwrap_err(), PickError::Overloaded);
     }
     bench.cancel(leases.remove(0));
-    assert!(bench.balancer.pick(&Choice::ANY, bench.now).is_ok());
+    assert!(bench.try_pick(&Choice::ANY).is_ok());
 }
 
 #[test]
@@ -68,7 +66,7 @@ fn only_the_newest_events_are_kept() {
         [MESH_BALANCER_EVENTS_MAX, MESH_BALANCER_EVENTS_MAX + 1, 4 * MESH_BALANCER_EVENTS_MAX]
     {
         let mut bench = Bench::new(Weighted, 1);
-        for &health in [HealthStatus::Unhealthy, HealthStatus::Healthy].iter().cycle().take(count) {
+        for &health in [Unhealthy, Healthy].iter().cycle().take(count) {
             bench.set_health(0, health);
         }
         let events = bench.events();
@@ -118,7 +116,7 @@ fn pick_as_previewed(bench: &mut Bench, prng: &mut Prng) -> Option<Lease> {
         (0..one_of(prng, &[0, 0, 1, 4])).map(|_| InstanceKey(prng.below(8) as u32)).collect();
     let choice = Choice { include, exclude, hash: prng.next_u64(), tried: &tried };
     let preview = bench.balancer.preview(&choice, bench.now);
-    let result = bench.balancer.pick(&choice, bench.now);
+    let result = bench.try_pick(&choice);
     assert_eq!(result.as_ref().err(), preview.outcome.as_ref().err());
     let lease = result.ok()?;
     if let Ok(Some(key)) = preview.outcome {
@@ -130,7 +128,7 @@ fn pick_as_previewed(bench: &mut Bench, prng: &mut Prng) -> Option<Lease> {
     Some(lease)
 }
 
-/// Checks that the events are valid transitions, and that they tell the whole story.
+/// Checks that the events are valid transitions, and that they are the complete history.
 fn follow_events(bench: &mut Bench, states: &mut BTreeMap<InstanceKey, BreakerState>) {
     for event in bench.events() {
         let Event::Breaker { key, reason } = event else { continue };
@@ -155,12 +153,7 @@ fn follow_events(bench: &mut Bench, states: &mut BTreeMap<InstanceKey, BreakerSt
 #[test]
 fn counters_return_to_zero_whatever_happens() {
     let answers = [Answer::Success, Answer::Throttled, Answer::RemoteError, Answer::LocalError];
-    let healths = [
-        HealthStatus::Healthy,
-        HealthStatus::Healthy,
-        HealthStatus::Degraded,
-        HealthStatus::Unhealthy,
-    ];
+    let healths = [Healthy, Healthy, Degraded, Unhealthy];
     for seed in 0..30 {
         let (mut bench, mut prng) = (Bench::new(Weighted, 8), Prng::new(seed));
         let (mut leases, mut states) = (Vec::new(), BTreeMap::new());

@@ -10,7 +10,8 @@ mod tiers;
 use base::{Duration, Instant, NodeId};
 
 use super::{
-    Answer, Balancer, BreakerState, Choice, EndpointStatus, Event, Lease, Locality, Reason,
+    Answer, Balancer, BreakerState, Choice, EndpointStatus, Event, Lease, Locality, PickError,
+    Reason,
 };
 use crate::config::{
     HealthStatus, InstanceKey, Labels, LoadBalancingPolicy, Registered, ServiceInstance,
@@ -96,9 +97,13 @@ impl Bench {
         self.balancer.set_health(InstanceKey(number), health, self.now);
     }
 
+    fn try_pick(&mut self, choice: &Choice) -> Result<Lease, PickError> {
+        self.balancer.pick(choice, self.now)
+    }
+
     fn pick(&mut self) -> Lease {
         self.next_hash += 1;
-        self.balancer.pick(&Choice { hash: self.next_hash, ..Choice::ANY }, self.now).unwrap()
+        self.try_pick(&Choice { hash: self.next_hash, ..Choice::ANY }).unwrap()
     }
 
     /// Cancels attempts until one goes to this instance.
@@ -133,7 +138,7 @@ impl Bench {
 
     /// The instance for a request, which is cancelled at once.
     fn choose(&mut self, choice: &Choice) -> u32 {
-        let lease = self.balancer.pick(choice, self.now).unwrap();
+        let lease = self.try_pick(choice).unwrap();
         self.cancel(lease)
     }
 

@@ -72,10 +72,7 @@ fn weight_zero_gets_nothing_even_as_the_last_instance() {
         assert_eq!(bench.choose(&Choice { tried: &[InstanceKey(1)], ..Choice::ANY }), 1);
         assert_eq!(bench.counts(20), [0, 20]);
         bench = bench.with_weights(&[0, 0]);
-        assert_eq!(
-            bench.balancer.pick(&Choice::ANY, bench.now).unwrap_err(),
-            PickError::NoInstance
-        );
+        assert_eq!(bench.try_pick(&Choice::ANY).unwrap_err(), PickError::NoInstance);
     }
 }
 

@@ -89,7 +89,7 @@ fn is_served(bench: &mut Bench, down: u32) -> bool {
     bench.next_hash += 1;
     while tried.len() < 3 {
         let choice = Choice { hash: bench.next_hash, tried: &tried, ..Choice::ANY };
-        let lease = bench.balancer.pick(&choice, bench.now).unwrap();
+        let lease = bench.try_pick(&choice).unwrap();
         tried.push(lease.key());
         let answer = if lease.key().0 == down { Answer::LocalError } else { Answer::Success };
         if bench.finish(lease, answer) != down {

@@ -152,7 +152,7 @@ fn metadata_includes_and_excludes() {
             assert_eq!(bench.choose(&Choice { include: &new, hash, ..Choice::ANY }), 1);
             assert_eq!(bench.choose(&Choice { exclude: &new, hash, ..Choice::ANY }), 0);
         }
-        let missing = bench.balancer.pick(&Choice { include: &unknown, ..Choice::ANY }, bench.now);
+        let missing = bench.try_pick(&Choice { include: &unknown, ..Choice::ANY });
         assert_eq!(missing.unwrap_err(), PickError::NoInstance);
 
         bench.set_health(1, Unhealthy);

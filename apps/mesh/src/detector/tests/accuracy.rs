@@ -18,25 +18,17 @@ fn scenario(nodes: usize, loss_percent: u64, faults: &[NodeFault]) -> Scenario {
     }
 }
 
-fn assert_targets(scenario: &Scenario) {
-    let accuracy = run(scenario, scenario.nodes as u64);
-    assert!(accuracy.detection_times.len() >= 20, "{accuracy:?}");
-    assert!(accuracy.false_positive_ppm() <= 1_000, "{scenario:?} {accuracy:?}");
-    assert_eq!(accuracy.misses, 0, "{scenario:?} {accuracy:?}");
-    assert!(accuracy.detection_times.last() <= Some(&DEADLINE));
-}
-
 #[test]
-fn clusters_of_any_size_meet_the_targets_with_packet_loss() {
-    for nodes in [1, 2, 5] {
-        assert_targets(&scenario(nodes, 5, &[]));
-    }
-}
-
-#[test]
-fn the_targets_are_met_with_loss_starvation_and_crashes_at_once() {
-    for nodes in [5, 8, 32] {
-        assert_targets(&scenario(nodes, 5, &[Starvation, Crash]));
+fn the_targets_are_met_with_packet_loss_and_faulty_nodes() {
+    let only_loss = [1, 2, 5].map(|nodes| scenario(nodes, 5, &[]));
+    let one_fault = [Crash, Starvation, Blindness].map(|fault| scenario(3, 5, &[fault]));
+    let two_faults = [5, 8, 32].map(|nodes| scenario(nodes, 5, &[Starvation, Crash]));
+    for scenario in [only_loss, one_fault, two_faults].as_flattened() {
+        let accuracy = run(scenario, scenario.nodes as u64);
+        assert!(accuracy.detection_times.len() >= 20, "{accuracy:?}");
+        assert!(accuracy.false_positive_ppm() <= 1_000, "{scenario:?} {accuracy:?}");
+        assert_eq!(accuracy.misses, 0, "{scenario:?} {accuracy:?}");
+        assert!(accuracy.detection_times.last() <= Some(&DEADLINE), "{scenario:?}");
     }
 }
 
@@ -51,13 +43,6 @@ fn the_last_fit_node_is_enough_to_meet_the_targets() {
         assert_eq!(total(|it| it.misses), 0, "{nodes} nodes");
         let mean_ppm = total(Accuracy::false_positive_ppm) / runs.len() as u64;
         assert!(mean_ppm <= 1_000, "{nodes} nodes: {mean_ppm} ppm");
-    }
-}
-
-#[test]
-fn three_nodes_meet_the_targets_with_loss_and_one_faulty_node() {
-    for fault in [Crash, Starvation, Blindness] {
-        assert_targets(&scenario(3, 5, &[fault]));
     }
 }
 

@@ -31,7 +31,7 @@ fn checker(cluster: &Cluster, key: u32) -> usize {
     usize::from(health.checker.get() - 1)
 }
 
-fn changes(cluster: &Cluster) -> u64 {
+pub(super) fn changes(cluster: &Cluster) -> u64 {
     detectors(cluster).map(|detector| detector.counters().changes).sum()
 }
 

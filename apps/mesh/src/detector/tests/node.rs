@@ -273,7 +273,7 @@ fn messages_survive_encoding_and_garbage_is_refused() {
 }
 
 #[test]
-fn a_lying_node_changes_no_status() {
+fn a_byzantine_node_changes_no_status() {
     let mut cluster = Cluster::new(1, 3, 10, &HealthCheck::default());
     for _ in 0..3_000 {
         let bytes = random_message(&mut cluster.prng).encode();
@@ -284,9 +284,7 @@ fn a_lying_node_changes_no_status() {
         }
         cluster.run_for(Duration::from_millis(3));
     }
-    assert!(
-        cluster.nodes.iter().flat_map(|node| &node.detector).all(|it| it.counters().changes == 0)
-    );
+    assert_eq!(super::cluster::changes(&cluster), 0);
 }
 
 #[test]

@@ -52,6 +52,13 @@ fn orders(ports: &[u16]) -> Value {
     })
 }
 
+/// The service `orders`, whose rule lets no request through.
+fn guarded() -> Value {
+    let mut manifest = orders(&[11]);
+    manifest["routes"] = json!({ "orders": { "rules": [{ "redirect": { "path": "/moved" } }] } });
+    manifest
+}
+
 impl World {
     /// Nodes with these manifests, and nothing between them.
     fn new(manifests: &[Value]) -> World {
@@ -84,6 +91,10 @@ impl World {
             node,
             &Command::ApplyManifest { manifest, prune: Prune::No, expected_version: None },
         );
+    }
+
+    fn add_region(&mut self, node: usize, name: &str, nodes: &[u16]) {
+        self.apply(node, &json!({ "regions": { name: region(nodes) } }));
     }
 
     fn execute(&mut self, node: usize, command: &Command) {
@@ -152,28 +163,17 @@ impl World {
             let response = self.deliver(target.address.port(), &head);
             let mesh = &mut self.nodes[node];
             let Some(mut response) = response else {
-                mesh.end_attempt(
-                    &mut request,
-                    attempt,
-                    AttemptOutcome::Failed(Failure::ConnectFailed),
-                    now,
-                );
+                let outcome = AttemptOutcome::Failed(Failure::ConnectFailed);
+                mesh.end_attempt(&mut request, attempt, outcome, now);
                 kind = AttemptKind::Unsent;
                 continue;
             };
             let wants_retry = mesh.handle_response(&mut request, &mut attempt, &mut response, now);
-            mesh.end_attempt(
-                &mut request,
-                attempt,
-                AttemptOutcome::Completed { grpc_status: None },
-                now,
-            );
+            let outcome = AttemptOutcome::Completed { grpc_status: None };
+            mesh.end_attempt(&mut request, attempt, outcome, now);
             if !wants_retry {
-                mesh.end_request(
-                    request,
-                    Outcome { status: Some(response.status), failure: None },
-                    now,
-                );
+                let outcome = Outcome { status: Some(response.status), failure: None };
+                mesh.end_request(request, outcome, now);
                 return response;
             }
             kind = AttemptKind::Retry;

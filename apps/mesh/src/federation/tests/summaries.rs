@@ -22,6 +22,10 @@ fn poll_with(pages: &[ResponseHead]) -> Poll {
     poll
 }
 
+fn is_refused(pages: &[ResponseHead]) -> bool {
+    poll_with(pages).progress == Progress::Unanswered
+}
+
 #[test]
 fn regions_are_limited_compared_exported_and_pruned() {
     let parse = |nodes: &[u16]| Region::parse(region(nodes).to_string().as_bytes());
@@ -66,7 +70,7 @@ fn an_isolated_region_keeps_stale_entries_and_recovers() {
 #[test]
 fn an_older_version_counts_only_after_the_expiry() {
     let mut world = World::new(&[json!({}), orders(&[11]), json!({})]);
-    world.apply(0, &json!({ "regions": { "west": region(&[1, 2]) } }));
+    world.add_region(0, "west", &[1, 2]);
     world.run(10_000);
     assert_eq!(world.answers("orders", 20), [11; 20]);
     world.closed.push(MESH_PORTS + 1);
@@ -112,7 +116,7 @@ fn pages_are_bounded() {
     let older = page("0", "5000", b"");
     for pages in [&[of(0..65)][..], &[of(0..10_000)], &[of(0..64), of(0..64)], &[of(0..64), older]]
     {
-        assert_eq!(poll_with(pages).progress, Progress::Unanswered);
+        assert!(is_refused(pages));
     }
 }
 
@@ -131,12 +135,9 @@ fn garbage_is_refused() {
         "a http 1 1,a http 1 1",
         ",",
     ] {
-        assert_eq!(
-            poll_with(&[page("1", "1", services.as_bytes())]).progress,
-            Progress::Unanswered
-        );
+        assert!(is_refused(&[page("1", "1", services.as_bytes())]));
     }
-    assert_eq!(poll_with(&[page("-1", "1", b"")]).progress, Progress::Unanswered);
+    assert!(is_refused(&[page("-1", "1", b"")]));
     let mut prng = Prng::new(1);
     for _ in 0..5_000 {
         let mut bytes = b"a http 1 100,b http2 256 16776960,c tcp 0 0".to_vec();

@@ -6,13 +6,6 @@ use crate::registry::Registry;
 
 const FIELD: &str = "coterie-spilled";
 
-/// The service `orders`, whose rule lets no request through.
-fn guarded() -> Value {
-    let mut manifest = orders(&[11]);
-    manifest["routes"] = json!({ "orders": { "rules": [{ "redirect": { "path": "/moved" } }] } });
-    manifest
-}
-
 fn marked(value: &str) -> RequestHead {
     let mut head = get("orders");
     head.fields.add(FIELD, value.as_bytes());
@@ -21,6 +14,11 @@ fn marked(value: &str) -> RequestHead {
 
 fn token_of(world: &World, node: usize) -> String {
     format!("{:032x}", world.nodes[node].registry().token().unwrap().reveal())
+}
+
+#[test]
+fn the_marker_means_nothing_without_regions() {
+    assert_eq!(World::new(&[guarded()]).send(0, marked("orders")).status, 302);
 }
 
 #[test]
@@ -54,11 +52,11 @@ fn a_forged_marker_neither_changes_the_host_nor_reaches_the_instance() {
 #[test]
 fn a_region_that_does_not_know_the_sender_keeps_its_token_and_its_request() {
     let mut world = World::new(&[json!({}), orders(&[11]), orders(&[21])]);
-    world.apply(0, &json!({ "regions": { "near": region(&[1]) } }));
+    world.add_region(0, "near", &[1]);
     world.run(1_500);
     assert_eq!(world.answers("orders", 1), [11]);
     assert_eq!(world.attempts[1].1, get("orders"));
-    world.apply(1, &json!({ "regions": { "far": region(&[2]) } }));
+    world.add_region(1, "far", &[2]);
     world.closed.push(11);
     assert!(world.send(0, get("orders")).status >= 500);
     assert!(world.attempts.iter().all(|(target, _)| target.address.port() != MESH_PORTS + 2));
@@ -77,10 +75,8 @@ fn a_token_still_counts_when_the_summary_has_expired() {
 fn a_node_that_lacks_the_token_does_not_revoke_it() {
     let mut world = World::new(&[json!({}), guarded(), json!({})]);
     world.nodes[2].handle_leader(None, world.now);
-    [0, 2]
-        .into_iter()
-        .for_each(|node| world.apply(node, &json!({ "regions": { "west": region(&[1]) } })));
-    world.apply(1, &json!({ "regions": { "east": region(&[0, 2]) } }));
+    [0, 2].into_iter().for_each(|node| world.add_region(node, "west", &[1]));
+    world.add_region(1, "east", &[0, 2]);
     assert!(world.nodes[2].registry().token().is_none());
     for _ in 0..10 {
         world.run(500);
@@ -108,7 +104,7 @@ fn the_token_is_saved_but_not_shown_and_goes_with_the_last_region() {
     world.execute(0, &Command::DeleteRegion { name: "r1".parse().unwrap() });
     world.execute(0, &other);
     assert_eq!(world.nodes[0].registry().token(), None);
-    world.apply(0, &json!({ "regions": { "r1": region(&[1]) } }));
+    world.add_region(0, "r1", &[1]);
     world.run(1_500);
     assert_eq!(world.answers("orders", 1), [11]);
     assert_eq!(world.send(1, marked(&format!("{token} orders"))).status, 302);

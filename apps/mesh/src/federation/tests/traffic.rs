@@ -95,24 +95,13 @@ fn rules_apply_once_and_metadata_stays_local() {
         "shop": rule(json!({ "service": "orders" })),
         "beta": rule(json!({ "service": "orders", "metadata": { "version": "2" } })),
     }});
-    let mut remote = orders(&[11]);
-    remote["routes"] = json!({ "orders": { "rules": [{ "redirect": { "path": "/moved" } }] } });
-    let mut world = World::federated(&[local, remote]);
+    let mut world = World::federated(&[local, guarded()]);
     assert_eq!(world.answers("shop", 1), [11]);
     assert_eq!(
         (&*world.attempts[0].1.authority, &world.attempts[1].1),
         ("orders", &get("a.example"))
     );
     assert_eq!(world.send(0, get("beta")).status, 503);
-}
-
-#[test]
-fn the_marker_means_nothing_without_regions() {
-    let mut manifest = orders(&[1]);
-    manifest["routes"] = json!({ "orders": { "rules": [{ "redirect": { "path": "/moved" } }] } });
-    let mut head = get("orders");
-    head.fields.add("coterie-spilled", b"orders");
-    assert_eq!(World::new(&[manifest]).send(0, head).status, 302);
 }
 
 #[test]
@@ -127,8 +116,8 @@ fn a_request_crosses_only_one_border() {
 #[test]
 fn what_a_region_has_learned_is_not_passed_on() {
     let mut world = World::new(&[json!({}), json!({}), orders(&[21])]);
-    world.apply(1, &json!({ "regions": { "far": region(&[2]) } }));
-    world.apply(0, &json!({ "regions": { "near": region(&[1]) } }));
+    world.add_region(1, "far", &[2]);
+    world.add_region(0, "near", &[1]);
     world.run(3_000);
     assert_eq!([0, 1].map(|node| world.send(node, get("orders")).status), [404, 200]);
 }
@@ -148,7 +137,7 @@ fn a_local_retry_after_a_remote_attempt_has_the_original_head() {
 #[test]
 fn a_failed_address_is_avoided_until_it_answers_a_poll() {
     let mut world = World::new(&[json!({}), orders(&[11]), orders(&[12])]);
-    world.apply(0, &json!({ "regions": { "west": region(&[1, 2]) } }));
+    world.add_region(0, "west", &[1, 2]);
     world.closed.push(MESH_PORTS + 1);
     assert_eq!(world.answers("orders", 20), [12; 20]);
     world.run(10_000);

@@ -2,7 +2,10 @@
 
 use serde_json::json;
 
-use super::{changed, instance, name, put_instance, put_route, put_service, run, start_canary};
+use super::{
+    advance_canary, changed, instance, name, put_instance, put_route, put_service, run,
+    start_canary,
+};
 use crate::config::{Phase, ServiceInstance, TrafficPolicy};
 use crate::registry::{Command, Effect, RefusalKind, Registry};
 
@@ -55,8 +58,7 @@ fn a_canary_advances_only_forwards_and_from_the_expected_phase() {
     let registry = &mut Registry::new();
     let start = start_canary("a", &json!({"service": "b"}));
     let advance = |registry: &mut Registry, started, from, to| {
-        let command =
-            Command::AdvanceCanary { name: name("a"), started, from, to, reason: "é".repeat(300) };
+        let command = advance_canary("a", started, from, to, &"é".repeat(300));
         run(registry, &command).map(|applied| applied.effect).map_err(|refusal| refusal.kind)
     };
     run(registry, &start).unwrap();

@@ -3,12 +3,22 @@
 use base::limits::MESH_REGISTRY_MAX_BYTES;
 use serde_json::{Value, json};
 
-use super::{apply_manifest, name, put_instance, put_route, put_service, run, start_canary};
+use super::{
+    advance_canary, apply_manifest, name, put_instance, put_route, put_service, run, start_canary,
+};
 use crate::config::{Manifest, Phase};
 use crate::registry::{Command, Prune, RefusalKind, Registry};
 
 fn named(prefix: &str, count: usize, value: &Value) -> Value {
     (0..count).map(|number| (format!("{prefix}-{number:03}"), value.clone())).collect()
+}
+
+fn any_canary(host: &str) -> Command {
+    start_canary(host, &json!({"service": "b"}))
+}
+
+fn any_instance(service: &str, id: &str) -> Command {
+    put_instance(service, id, &json!({"address": "host:1"}))
 }
 
 fn full() -> Registry {
@@ -55,26 +65,19 @@ fn the_promised_contents_fit() {
     assert!(first.changes.len() < 1_024 && first.changes.len() + first.more == all);
     assert_full(registry, &put_service("more", &json!({})), "256 services");
     assert_full(registry, &put_route("more", &json!({})), "256 route tables");
-    assert_full(
-        registry,
-        &put_instance("service-000", "more", &json!({"address": "host:1"})),
-        "4096 instances",
-    );
+    assert_full(registry, &any_instance("service-000", "more"), "4096 instances");
 }
 
 #[test]
 fn a_registry_without_room_still_rolls_back_and_deletes() {
     let registry = &mut full();
-    fill(registry, "bytes of names", |host| start_canary(host, &json!({"service": "b"})));
-    for (name, release) in
-        registry.releases().map(|(n, r)| (n.clone(), r.clone())).collect::<Vec<_>>()
-    {
-        let (started, from, reason) = (release.started, release.phase, "x".repeat(200));
-        run(
-            registry,
-            &Command::AdvanceCanary { name, started, from, to: Phase::RolledBack, reason },
-        )
-        .unwrap();
+    fill(registry, "bytes of names", any_canary);
+    let reason = "x".repeat(200);
+    let rollbacks = registry.releases().map(|(host, release)| {
+        advance_canary(host.as_str(), release.started, release.phase, Phase::RolledBack, &reason)
+    });
+    for command in rollbacks.collect::<Vec<_>>() {
+        run(registry, &command).unwrap();
     }
     assert!(
         (MESH_REGISTRY_MAX_BYTES - 300..=MESH_REGISTRY_MAX_BYTES).contains(&registry.save().len())
@@ -86,14 +89,8 @@ fn a_registry_without_room_still_rolls_back_and_deletes() {
 #[test]
 fn instances_canaries_and_parsed_tables_have_limits() {
     let registry = &mut Registry::new();
-    assert_eq!(
-        fill(registry, "256 instances", |id| put_instance("a", id, &json!({"address": "host:1"}))),
-        256
-    );
-    assert_eq!(
-        fill(registry, "256 canaries", |host| start_canary(host, &json!({"service": "b"}))),
-        256
-    );
+    assert_eq!(fill(registry, "256 instances", |id| any_instance("a", id)), 256);
+    assert_eq!(fill(registry, "256 canaries", any_canary), 256);
     let table = json!({"rules": vec![json!({}); 32]});
     assert_eq!(fill(registry, "parsed route tables", |host| put_route(host, &table)), 31);
 }

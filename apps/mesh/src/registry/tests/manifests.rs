@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{apply_manifest, manifest, name, put_instance, run};
+use super::{advance_canary, apply_manifest, manifest, put_instance, run};
 use crate::config::Phase;
 use crate::registry::{Command, Effect, Prune, RefusalKind, Registry};
 
@@ -77,17 +77,7 @@ fn only_pruning_deletes_and_it_spares_leases() {
 fn an_unchanged_canary_keeps_its_phase() {
     let registry = &mut shop();
     let (from, to) = (Phase::Step(0), Phase::RolledBack);
-    run(
-        registry,
-        &Command::AdvanceCanary {
-            name: name("orders"),
-            started: 1,
-            from,
-            to,
-            reason: "slow".into(),
-        },
-    )
-    .unwrap();
+    run(registry, &advance_canary("orders", 1, from, to, "slow")).unwrap();
     let manifest = registry.to_manifest();
     let command = Command::ApplyManifest { manifest, prune: Prune::Yes, expected_version: Some(3) };
     assert_eq!(run(registry, &command).unwrap().effect, Effect::Unchanged);

@@ -11,7 +11,7 @@ use base::NodeId;
 use serde_json::{Value, json};
 
 use super::{Applied, Command, Prune, Refusal, Registry, decode_result, encode_result};
-use crate::config::{Canary, Manifest, Name, RouteTable, ServiceInstance, TrafficPolicy};
+use crate::config::{Canary, Manifest, Name, Phase, RouteTable, ServiceInstance, TrafficPolicy};
 
 fn name(text: &str) -> Name {
     text.parse().unwrap()
@@ -55,6 +55,10 @@ fn put_route(host: &str, json: &Value) -> Command {
 fn start_canary(host: &str, to: &Value) -> Command {
     let canary = Canary::parse(json!({"to": to}).to_string().as_bytes()).unwrap();
     Command::StartCanary { name: name(host), canary }
+}
+
+fn advance_canary(host: &str, started: u64, from: Phase, to: Phase, reason: &str) -> Command {
+    Command::AdvanceCanary { name: name(host), started, from, to, reason: reason.into() }
 }
 
 fn apply_manifest(json: &Value, prune: Prune) -> Command {

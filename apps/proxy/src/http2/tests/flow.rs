@@ -28,8 +28,7 @@ fn the_default_window_holds_until_the_settings_are_acknowledged() {
 
 #[test]
 fn credit_is_batched_and_includes_padding() {
-    let mut script = Script::server();
-    script.headers(1, 0, &POST);
+    let mut script = Script::serving();
     script.frame(kind::DATA, flag::PADDED, 1, &[2, b'a', 0, 0]);
     assert_eq!(script.connection.data(FIRST), b"a");
     script.data(1, WINDOW - 4);
@@ -59,8 +58,7 @@ fn only_eight_stalled_streams_block_the_connection() {
 
 #[test]
 fn data_of_a_reset_stream_returns_its_credit() {
-    let mut script = Script::server();
-    script.headers(1, 0, &POST);
+    let mut script = Script::serving();
     script.data(1, WINDOW);
     script.connection.reset(FIRST, ErrorCode::CANCEL);
     script.data(1, 15 * WINDOW);

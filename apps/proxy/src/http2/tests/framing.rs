@@ -12,9 +12,7 @@ const CALM: ErrorCode = ErrorCode::ENHANCE_YOUR_CALM;
 /// Checks that each frame ends a connection on which the first stream is open.
 fn assert_fatal(code: ErrorCode, frames: &[(u8, u8, u32, &[u8])]) {
     for (kind, flags, stream, payload) in frames.iter().copied() {
-        let mut server = Script::server();
-        server.headers(1, 0, &POST);
-        for mut script in [server, Script::client("GET", Body::None)] {
+        for mut script in [Script::serving(), Script::client("GET", Body::None)] {
             script.frame(kind, flags, stream, payload);
             assert_eq!(script.failure(), Some(code), "type {kind}, flags {flags}, stream {stream}");
             script.frame(kind::PING, 0, 0, &[0; 8]);
@@ -122,8 +120,7 @@ fn frames_after_the_end_reset_the_stream() {
 
 #[test]
 fn a_block_for_a_stream_that_is_gone_changes_the_table() {
-    let mut script = Script::server();
-    script.headers(1, 0, &POST);
+    let mut script = Script::serving();
     script.connection.reset(FIRST, ErrorCode::CANCEL);
     script.frame(kind::HEADERS, flag::END_HEADERS, 1, b"\x40\x01x\x01y");
     script.frame(kind::HEADERS, flag::END_HEADERS, 3, &[encode_block(&POST), vec![0xbe]].concat());
@@ -151,8 +148,7 @@ fn floods_end_the_connection() {
         },
     ];
     for flood in floods {
-        let mut script = Script::server();
-        script.headers(1, 0, &POST);
+        let mut script = Script::serving();
         script.now += Duration::from_secs(3_600);
         for round in 0..=BURST_MAX as u32 {
             assert_eq!(script.failure(), None);
@@ -164,8 +160,7 @@ fn floods_end_the_connection() {
 
 #[test]
 fn pings_for_data_and_steady_cancellations_are_no_flood() {
-    let mut script = Script::server();
-    script.headers(1, 0, &POST);
+    let mut script = Script::serving();
     script.connection.send_response(FIRST, &response(200), None, Body::Follows);
     for round in 0..3 * BURST_MAX as u32 {
         script.now += Duration::from_millis(5);
@@ -188,8 +183,7 @@ fn a_request_that_is_reset_at_once_is_not_reported() {
 
 #[test]
 fn going_away_refuses_only_later_streams() {
-    let mut server = Script::server();
-    server.headers(1, 0, &POST);
+    let mut server = Script::serving();
     server.connection.go_away();
     assert_eq!(server.sent_numbers(kind::GOAWAY), [(0, 1)]);
     server.headers(3, 0, &POST);

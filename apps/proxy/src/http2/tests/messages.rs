@@ -134,8 +134,7 @@ fn the_body_must_have_the_announced_length() {
 fn invalid_trailers_reset_the_stream() {
     let names = [":path", "content-length", "host", "transfer-encoding"];
     for (flags, name) in names.map(|name| (flag::END_STREAM, name)).into_iter().chain([(0, "x")]) {
-        let mut script = Script::server();
-        script.headers(1, 0, &POST);
+        let mut script = Script::serving();
         script.headers(1, flags, &[(name, "0")]);
         script.assert_reset(1, ErrorCode::PROTOCOL_ERROR);
     }

@@ -71,6 +71,13 @@ impl Script {
         script
     }
 
+    /// A server that has got the head of a `POST` on the first stream.
+    fn serving() -> Script {
+        let mut script = Script::server();
+        script.headers(1, 0, &POST);
+        script
+    }
+
     /// A client that has sent the head of a request on the first stream.
     fn client(method: &str, body: Body) -> Script {
         let mut script = Script::new(Connection::client());

@@ -7,7 +7,7 @@ mod strategies;
 use base::Duration;
 
 use super::Rig;
-use crate::spec::Specification;
+use crate::spec::{Group, Specification};
 use crate::state::{Command, Spot};
 use crate::testing::{name, with_disk};
 use crate::{NodeKey, Profile, ReplicaId, ResourceRequirement, SchedulingStrategy};
@@ -29,9 +29,23 @@ fn cluster(nodes: usize) -> Rig {
     Rig::new(vec![node(); nodes], 512)
 }
 
+/// Nodes in these zones, and the group `g` with a soft rule that spreads it over them.
+fn softly_spread(zones: [&str; 4]) -> Rig {
+    let mut rig = Rig::new(zones.map(in_zone).into(), 512);
+    let spread = crate::PlacementGroup::Spread { max_skew: 1, per_domain_max: None };
+    let group = Group { is_hard: false, domain: Some(name("zone")), ..Group::of(spread) };
+    rig.apply(&Command::PutGroup { name: name("g"), group }).unwrap();
+    rig
+}
+
 fn with(strategy: SchedulingStrategy, needs: ResourceRequirement) -> Specification {
     let mut specification = Rig::specification(needs);
     specification.policy.strategy = strategy;
+    specification
+}
+
+fn times(replicas: u16, mut specification: Specification) -> Specification {
+    specification.policy.replicas = replicas;
     specification
 }
 

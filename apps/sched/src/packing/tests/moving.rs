@@ -2,11 +2,10 @@
 
 use base::Prng;
 
-use super::{cluster, in_zone, needs, nodes_of, put, put_on, run, with};
-use crate::PlacementGroup;
+use super::{cluster, needs, nodes_of, put, put_on, run, softly_spread, with};
 use crate::SchedulingStrategy::{BestFit, BinPack, FirstFit};
 use crate::packing::{Rig, summary};
-use crate::spec::{Group, Settings, Specification};
+use crate::spec::{Settings, Specification};
 use crate::state::{Command, Reason};
 use crate::testing::name;
 
@@ -67,37 +66,27 @@ fn a_lightly_loaded_cluster_is_left_alone() {
 }
 
 #[test]
-fn nothing_moves_if_no_node_can_be_freed() {
-    let mut rig = cluster(5);
-    // They add up to two nodes, but no subset adds up to one.
-    let sizes = [(1, 50), (1, 30), (2, 60), (2, 25), (3, 35)];
-    for (number, (node, size)) in sizes.into_iter().enumerate() {
-        put_on(&mut rig, node, &format!("c{number}"), with(BinPack, needs(size, 1)));
+fn replicas_move_only_if_a_node_can_be_freed() {
+    for (nodes, sizes, moves, nodes_used) in [
+        // They add up to two nodes, but no subset adds up to one.
+        (5, [(1, 50), (1, 30), (2, 60), (2, 25), (3, 35)], 0, 3),
+        // Two replicas have to change places.
+        (3, [(1, 50), (1, 40), (2, 60), (2, 30), (3, 20)], 4, 2),
+    ] {
+        let mut rig = cluster(nodes);
+        for (number, (node, size)) in sizes.into_iter().enumerate() {
+            put_on(&mut rig, node, &format!("c{number}"), with(BinPack, needs(size, 1)));
+        }
+        run(&mut rig, 300);
+        assert_eq!((rig.moves, summary(rig.state()).nodes_used), (moves, nodes_used));
+        assert_at_rest(&mut rig);
     }
-    run(&mut rig, 300);
-    assert_eq!((rig.moves, summary(rig.state()).nodes_used), (0, 3));
-    assert_at_rest(&mut rig);
-}
-
-#[test]
-fn a_node_is_freed_even_if_two_replicas_have_to_change_places() {
-    let mut rig = cluster(3);
-    let sizes = [(1, 50), (1, 40), (2, 60), (2, 30), (3, 20)];
-    for (number, (node, size)) in sizes.into_iter().enumerate() {
-        put_on(&mut rig, node, &format!("c{number}"), with(BinPack, needs(size, 1)));
-    }
-    run(&mut rig, 300);
-    assert_eq!((rig.moves, summary(rig.state()).nodes_used), (4, 2));
-    assert_at_rest(&mut rig);
 }
 
 #[test]
 fn only_bin_pack_frees_nodes_and_never_against_a_soft_rule() {
     for (strategy, nodes) in [(BestFit, 4), (BinPack, 2)] {
-        let mut rig = Rig::new(["a", "a", "b", "b"].map(in_zone).into(), 512);
-        let spread = PlacementGroup::Spread { max_skew: 1, per_domain_max: None };
-        let group = Group { is_hard: false, domain: Some(name("zone")), ..Group::of(spread) };
-        rig.apply(&Command::PutGroup { name: name("g"), group }).unwrap();
+        let mut rig = softly_spread(["a", "a", "b", "b"]);
         for node in [1, 3, 2, 4] {
             let mut specification = with(strategy, needs(10, 10));
             specification.template.constraints.groups = vec![name("g")];

@@ -2,7 +2,7 @@
 
 use base::Prng;
 
-use super::{needs, node, put, run, with};
+use super::{needs, node, put, run, times, with};
 use crate::packing::{Allowed, Plan, Problem, Rig, Search, Vector, summary};
 use crate::resources::Load;
 use crate::room::{Allocation, Capacity};
@@ -131,8 +131,7 @@ fn the_bound_is_never_above_the_optimum() {
             if prng.chance(1, 3) {
                 (needs.gpus, needs.gpu_millis) = (1, prng.between(3, 10) as u16 * 100);
             }
-            let mut specification = with(SchedulingStrategy::BinPack, needs);
-            specification.policy.replicas = replicas;
+            let mut specification = times(replicas, with(SchedulingStrategy::BinPack, needs));
             specification.template.constraints.groups.extend(prng.chance(1, 2).then(|| name("g")));
             put(&mut rig, container, specification);
         }

@@ -2,13 +2,13 @@
 
 use base::Duration;
 
-use super::{cluster, in_zone, needs, node, nodes_of, put, put_on, run, with};
+use super::{
+    cluster, in_zone, needs, node, nodes_of, put, put_on, run, softly_spread, times, with,
+};
 use crate::SchedulingStrategy::{BestFit, BinPack, FirstFit};
 use crate::packing::{Rig, Summary, summary};
-use crate::spec::Group;
-use crate::state::Command;
 use crate::testing::name;
-use crate::{GpuSet, PlacementGroup, ResourceRequirement};
+use crate::{GpuSet, ResourceRequirement};
 
 #[test]
 fn best_fit_does_not_strand_a_resource() {
@@ -29,9 +29,7 @@ fn best_fit_chooses_the_gpu_whose_rest_stays_usable() {
         |gpu_millis| with(BestFit, ResourceRequirement { gpus: 1, gpu_millis, ..needs(1, 1) });
     let mut rig = Rig::new(vec![profile], 512);
     assert_eq!(rig.offer(&name("a"), share(600)).unwrap().gpus, GpuSet(1));
-    let mut usual = share(400);
-    usual.policy.replicas = 9;
-    put(&mut rig, "usual", usual);
+    put(&mut rig, "usual", times(9, share(400)));
     // The tightest device would be left with 200, but the other has room for two usual replicas beside it.
     assert_eq!(rig.offer(&name("b"), share(200)).unwrap().gpus, GpuSet(2));
 }
@@ -39,9 +37,8 @@ fn best_fit_chooses_the_gpu_whose_rest_stays_usable() {
 #[test]
 fn best_fit_parts_the_replicas_of_a_container_and_bin_pack_does_not() {
     for (strategy, expected) in [(BestFit, [1, 2, 3, 1, 2, 3]), (BinPack, [1; 6])] {
-        let (mut rig, mut web) = (cluster(3), with(strategy, needs(5, 1)));
-        web.policy.replicas = 6;
-        put(&mut rig, "web", web);
+        let mut rig = cluster(3);
+        put(&mut rig, "web", times(6, with(strategy, needs(5, 1))));
         run(&mut rig, 1);
         assert_eq!(nodes_of(&rig, "web"), expected);
     }
@@ -50,10 +47,7 @@ fn best_fit_parts_the_replicas_of_a_container_and_bin_pack_does_not() {
 #[test]
 fn a_soft_rule_comes_before_every_strategy() {
     for strategy in [FirstFit, BestFit, BinPack] {
-        let mut rig = Rig::new(["a", "a", "a", "b"].map(in_zone).into(), 512);
-        let spread = PlacementGroup::Spread { max_skew: 1, per_domain_max: None };
-        let group = Group { is_hard: false, domain: Some(name("zone")), ..Group::of(spread) };
-        rig.apply(&Command::PutGroup { name: name("g"), group }).unwrap();
+        let mut rig = softly_spread(["a", "a", "a", "b"]);
         let mut web = with(strategy, needs(5, 5));
         (web.policy.replicas, web.template.constraints.groups) = (4, vec![name("g")]);
         put(&mut rig, "web", web);
@@ -113,9 +107,7 @@ fn the_largest_and_smallest_amounts_overflow_nothing() {
         let nodes = [u64::MAX, 1 << 49, 1 << 20, 1].map(|it| crate::Profile::of(amounts(it)));
         let mut rig = Rig::new(nodes.into(), 512);
         for (number, amount) in [1 << 48, 1, (1 << 48) - 1].into_iter().enumerate() {
-            let mut specification = with(strategy, amounts(amount));
-            specification.policy.replicas = 4;
-            put(&mut rig, &format!("c{number}"), specification);
+            put(&mut rig, &format!("c{number}"), times(4, with(strategy, amounts(amount))));
         }
         run(&mut rig, 100);
         assert_eq!((rig.state().origins().len(), summary(rig.state()).nodes_bound), (12, 1));
