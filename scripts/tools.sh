@@ -58,6 +58,12 @@ describe_log() { # describe_log FILE: prints how far the build that writes this 
          END { printf "%s%s", crates ? crates " crates, " : "", last ? substr(last, 1, 40) : "working" }' "$1"
 }
 
+# The compiler is up to a sixth faster with huge pages. Debian's build uses glibc's allocator, and rustup's jemalloc.
+with_huge_pages() { # with_huge_pages COMMAND...
+    GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000 \
+        MALLOC_CONF=thp:always,metadata_thp:always "$@"
+}
+
 # Cargo is silent for as long as one crate takes, which can be a minute.
 with_progress() { # with_progress WHAT COMMAND...: runs a build, and reports on standard error how far it is
     if [ -n "${COTERIE_HAS_PROGRESS:-}" ]; then "${@:2}"; return; fi
@@ -74,7 +80,7 @@ with_progress() { # with_progress WHAT COMMAND...: runs a build, and reports on 
         done
     ) >/dev/null &
     reporter=$!
-    COTERIE_HAS_PROGRESS=1 "${@:2}" >"$log" 2>&1 || status=$?
+    COTERIE_HAS_PROGRESS=1 with_huge_pages "${@:2}" >"$log" 2>&1 || status=$?
     [ ! -t 2 ] || printf '\033[K' >&2
     grep -vE '^ *(Compiling|Checking|Download(ing|ed)|Finished|Updating|Blocking|Locking|Adding) ' "$log" >&2 || true
     kill "$reporter" 2>/dev/null || true

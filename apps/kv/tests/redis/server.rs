@@ -1,12 +1,9 @@
 //! Redis itself, on a Unix socket in a temporary folder.
 
-use std::fs;
 use std::io::{BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio, id};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +19,7 @@ const START_TRIES: u32 = 500;
 /// A process with a folder of its own. It stops when it is dropped.
 struct Process {
     child: Child,
-    folder: PathBuf,
+    _folder: tempfile::TempDir,
 }
 
 /// A running Redis server, and two connections to it.
@@ -45,18 +42,15 @@ fn is_redis_7_0(program: &&str) -> bool {
 impl Server {
     /// Starts an empty server.
     pub fn start() -> Server {
-        static STARTED: AtomicU32 = AtomicU32::new(0);
         let program = PROGRAMS.iter().find(|program| is_redis_7_0(program));
         let program = program.expect("scripts/setup has installed Redis 7.0");
-        let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let folder = std::env::temp_dir().join(format!("coterie-redis-{}-{number}", id()));
-        fs::create_dir_all(&folder).expect("there is a temporary folder");
-        let socket = folder.join("socket");
+        let folder = tempfile::tempdir().expect("there is a temporary folder");
+        let socket = folder.path().join("socket");
         let mut command = redis(program);
         command.args(["--port", "0", "--save", "", "--appendonly", "no"]);
-        command.arg("--unixsocket").arg(&socket).arg("--dir").arg(&folder);
+        command.arg("--unixsocket").arg(&socket).arg("--dir").arg(folder.path());
         let child = command.stdout(Stdio::null()).spawn().expect("Redis starts");
-        let process = Process { child, folder };
+        let process = Process { child, _folder: folder };
         for _ in 0..START_TRIES {
             if let Ok(stream) = UnixStream::connect(&socket) {
                 let second = UnixStream::connect(&socket).expect("Redis listens");
@@ -83,7 +77,6 @@ impl Drop for Process {
         // Errors are ignored, because this may happen during a panic.
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let _ = fs::remove_dir_all(&self.folder);
     }
 }
 
