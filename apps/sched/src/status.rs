@@ -134,6 +134,6 @@ fn describe(state: &State, name: &Name, container: &Container, room: &Draft) -> 
         unplaced,
         pending: (unplaced > 0).then(pending).flatten(),
         failure: container.failure,
-        replicas: container.replicas.iter().map(|(number, it)| (id(*number), *it)).collect(),
+        replicas: container.replicas.iter().map(|(number, it)| (id(*number), **it)).collect(),
     }
 }

@@ -56,7 +56,7 @@ impl<'a> Rollout<'a> {
             }
         }
         keys.sort_unstable();
-        let replicas = keys.iter().map(|key| (*key as u16, &container.replicas[&(*key as u16)]));
+        let replicas = keys.iter().map(|key| (*key as u16, &*container.replicas[&(*key as u16)]));
         let (new, old) = replicas.partition(|(_, replica)| replica.revision == target);
         Rollout { name, container, wanted, new, old, is_draining }
     }

@@ -37,7 +37,7 @@ impl State {
     /// Stores a new or changed replica of an existing container.
     pub(super) fn change(&mut self, id: &ReplicaId, replica: Replica) {
         let Some(container) = self.containers.get_mut(&id.container) else { return };
-        if let Some(before) = container.replicas.insert(id.number, replica) {
+        if let Some(before) = container.replicas.insert(id.number, replica.into()) {
             self.deallocate(id, &before);
         }
         self.allocate(id, &replica);

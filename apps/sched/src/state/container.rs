@@ -1,5 +1,6 @@
 //! A container with its revisions and replicas.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -27,8 +28,9 @@ pub struct Container {
     pub failure: Option<Failure>,
     /// Whether it only waits for its replicas to drain.
     pub is_deleted: bool,
-    /// The replicas that have been placed, by number. Pending ones are not stored.
-    pub replicas: BTreeMap<u16, Replica>,
+    /// The replicas that have been placed, by number. Pending ones are not stored. They are boxed because a
+    /// tree reserves space for eleven values, and most containers have one or two.
+    pub replicas: BTreeMap<u16, Box<Replica>>,
     /// The stable one, that of the update, and those that still have replicas, in ascending order.
     pub revisions: Vec<Rc<Revision>>,
     pub(super) last_revision: u32,
@@ -255,7 +257,7 @@ impl Container {
     /// The replicas of the target revision that are meant to stay.
     pub(crate) fn current(&self) -> impl Iterator<Item = &Replica> {
         let target = self.target_number();
-        let replicas = self.replicas.values();
+        let replicas = self.replicas.values().map(Box::as_ref);
         replicas.filter(move |replica| {
             replica.revision == target
                 && !matches!(replica.phase, Phase::Draining | Phase::Reserved)
@@ -267,6 +269,7 @@ impl Container {
         let target = self.target_number();
         self.replicas
             .values()
+            .map(Box::as_ref)
             .filter(move |it| it.revision == target && it.phase == Phase::Reserved)
     }
 

@@ -131,7 +131,7 @@ impl State {
 
     /// The replica with this name.
     pub fn replica(&self, id: &ReplicaId) -> Option<&Replica> {
-        self.containers.get(&id.container)?.replicas.get(&id.number)
+        Some(self.containers.get(&id.container)?.replicas.get(&id.number)?)
     }
 
     /// All replicas, by their first epochs.

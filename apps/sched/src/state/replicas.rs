@@ -95,7 +95,7 @@ impl State {
     pub(super) fn observe(&mut self, node: NodeKey, seen: &Observation) -> Option<()> {
         let id = self.nodes.get(&node)?.replicas.get(&seen.epoch)?.clone();
         let container = self.containers.get_mut(&id.container)?;
-        let before = *container.replicas.get(&id.number)?;
+        let before = **container.replicas.get(&id.number)?;
         if before.phase == Phase::Draining {
             seen.phase.is_none_or(Phase::is_final).then_some(())?;
             if let Some(update) = &mut container.update {
@@ -147,5 +147,5 @@ fn is_to_replace_a_server(container: &Container, replica: &Replica) -> bool {
     let serves = |old: &Replica| old.revision != replica.revision && old.phase == Phase::Healthy;
     container.update.is_some_and(|update| update.revision == replica.revision)
         && !container.target().template.ports.is_empty()
-        && container.replicas.values().any(serves)
+        && container.replicas.values().any(|it| serves(it))
 }

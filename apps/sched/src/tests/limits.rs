@@ -105,7 +105,7 @@ fn the_room_that_is_set_aside_is_that_of_the_largest_records() {
     bench.plan(vec![place("web", 1, 1)]);
     let state = &bench.state;
     let mut container = state.containers()["web"].clone();
-    let replica = Replica { last_exit: Some(Exit::Code { code: 1 }), ..container.replicas[&1] };
+    let replica = Replica { last_exit: Some(Exit::Code { code: 1 }), ..*container.replicas[&1] };
     let cause = Cause::Unplaced { pending: Pending::NoRoom { counts: Default::default() } };
     container.policy.disruptions_max = Some(1);
     container.failure = Some(Failure { revision: 1, cause });

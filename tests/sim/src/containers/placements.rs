@@ -35,12 +35,12 @@ impl Placements {
     /// All replicas.
     pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
         let containers = self.state.iter().flat_map(|state| state.containers().values());
-        containers.flat_map(|container| container.replicas.values())
+        containers.flat_map(|container| container.replicas.values().map(Box::as_ref))
     }
 
     /// The first replica of an app.
     pub fn replica_of(&self, app: App) -> Option<&Replica> {
-        self.state.as_ref()?.containers().get(app.name())?.replicas.values().next()
+        self.state.as_ref()?.containers().get(app.name())?.replicas.values().next().map(Box::as_ref)
     }
 
     /// A node that is being drained.
