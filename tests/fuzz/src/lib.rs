@@ -20,6 +20,8 @@ use base::NodeId;
 pub struct Target {
     /// Its name, and that of the folder with its seeds.
     pub name: &'static str,
+    /// What it runs, and what must hold.
+    pub summary: &'static str,
     /// How many inputs a test gives it: fewer where one takes long.
     pub rounds: u32,
     /// Runs it. It panics if something does not hold.

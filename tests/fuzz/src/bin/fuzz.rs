@@ -12,7 +12,7 @@ fn choose() -> &'static Target {
     let name = std::env::var("COTERIE_FUZZ").unwrap_or_default();
     find(&name).unwrap_or_else(|| {
         for target in TARGETS {
-            println!("{}", target.name);
+            println!("{:<13} {}", target.name, target.summary);
         }
         std::process::exit(if name.is_empty() { 0 } else { 2 });
     })

@@ -1,9 +1,10 @@
-//! The targets, by the layer of what they run. Each module says what must hold.
+//! The targets, by the layer of what they run.
 
 mod admission;
 mod backup;
 mod bft;
 mod blobs;
+mod card;
 mod clock;
 mod connection;
 mod console;
@@ -21,7 +22,6 @@ mod members;
 mod mesh_config;
 mod mesh_messages;
 mod mesh_registry;
-mod nic;
 mod node;
 mod notice;
 mod offload;
@@ -47,54 +47,154 @@ use crate::Target;
 
 pub(crate) const ALL: &[Target] = &[
     // drivers
-    target("nic", 10_000, nic::run),
-    target("header", 100_000, header::run),
-    target("volume", 10_000, volume::run),
-    target("pci", 15_000, pci::run),
-    target("control", 1_500, control::run),
-    target("stream", 5_000, stream::run),
-    target("vhost", 150, vhost::run),
-    target("flow", 100_000, flow::run),
-    target("offload", 3_000, offload::run),
-    target("notice", 100_000, notice::run),
+    target("card", "a faulty NIC: no buffer is lost", 10_000, card::run),
+    target(
+        "header",
+        "headers of a NIC's packets: what is read is written back",
+        100_000,
+        header::run,
+    ),
+    target("volume", "a faulty disk: each request ends once", 10_000, volume::run),
+    target("pci", "what a device says of itself: refused, or usable", 15_000, pci::run),
+    target(
+        "control",
+        "commands for the switch: answered, and those that fail change nothing",
+        1_500,
+        control::run,
+    ),
+    target(
+        "stream",
+        "frames in a stream: cut anywhere they are the same, memory is bounded",
+        5_000,
+        stream::run,
+    ),
+    target("vhost", "a machine at the switch: it harms nobody else", 150, vhost::run),
+    target("flow", "which flow a frame is of: its beginning says so", 100_000, flow::run),
+    target(
+        "offload",
+        "segments, cut and merged: the same bytes, and no buffer is lost",
+        3_000,
+        offload::run,
+    ),
+    target("notice", "words of the switch: what is read is written back", 100_000, notice::run),
     // unikernel
-    target("envelope", 100_000, envelope::run),
-    target("links", 5_000, links::run),
-    target("http", 100_000, http::run),
-    target("store", 1_500, store::run),
-    target("console", 15_000, console::run),
-    target("wasm_module", 5_000, wasm_module::run),
-    target("wasm_snapshot", 5_000, wasm_snapshot::run),
-    target("wasi_calls", 300, wasi_calls::run),
-    target("wasi_snapshot", 1_000, wasi_snapshot::run),
+    target(
+        "envelope",
+        "frames between nodes: what is read is written back",
+        100_000,
+        envelope::run,
+    ),
+    target("links", "frames in any order: no buffer is lost, memory is bounded", 5_000, links::run),
+    target("http", "requests: cut anywhere they are the same", 100_000, http::run),
+    target("store", "a disk image: read back or reported, never anything else", 1_500, store::run),
+    target("console", "keys and requests: the screen stays in order", 15_000, console::run),
+    target(
+        "wasm_module",
+        "WebAssembly binaries: refused, or they run the same in slices and from snapshots",
+        5_000,
+        wasm_module::run,
+    ),
+    target(
+        "wasm_snapshot",
+        "forged snapshots: refused, or they run within their limits",
+        5_000,
+        wasm_snapshot::run,
+    ),
+    target(
+        "wasi_calls",
+        "any system call: slices and snapshots cannot be observed",
+        300,
+        wasi_calls::run,
+    ),
+    target(
+        "wasi_snapshot",
+        "forged snapshots of a process: refused, or it stays sound",
+        1_000,
+        wasi_snapshot::run,
+    ),
     // apps
-    target("resp", 50_000, resp::run),
-    target("connection", 2_500, connection::run),
-    target("entry", 25_000, entry::run),
-    target("bft", 50_000, bft::run),
-    target("raft", 100_000, raft::run),
-    target("forward", 10_000, forward::run),
-    target("clock", 20_000, clock::run),
-    target("members", 100_000, members::run),
-    target("admission", 50_000, admission::run),
-    target("member", 10_000, member::run),
-    target("traceparent", 50_000, traceparent::run),
-    target("histogram", 10_000, histogram::run),
-    target("otlp", 20_000, otlp::run),
-    target("proxy", 2_500, proxy::run),
-    target("mesh_config", 20_000, mesh_config::run),
-    target("mesh_registry", 5_000, mesh_registry::run),
-    target("mesh_messages", 500, mesh_messages::run),
-    target("blobs", 1_000, blobs::run),
-    target("tunnel", 5_000, tunnel::run),
-    target("sched", 500, sched::run),
+    target("resp", "commands of clients: cut anywhere they are the same", 50_000, resp::run),
+    target(
+        "connection",
+        "a client: every command has one well-formed answer, in order",
+        2_500,
+        connection::run,
+    ),
+    target(
+        "entry",
+        "entries of the log: read and written back, and applied alike",
+        25_000,
+        entry::run,
+    ),
+    target("bft", "messages of Byzantine replicas: what is read is written back", 50_000, bft::run),
+    target("raft", "messages of peers: what is read is written back", 100_000, raft::run),
+    target(
+        "forward",
+        "the service, with peers that send anything: it goes on",
+        10_000,
+        forward::run,
+    ),
+    target("clock", "polls of clocks: what is read is written back", 20_000, clock::run),
+    target(
+        "members",
+        "questions about members: what is read is written back",
+        100_000,
+        members::run,
+    ),
+    target(
+        "admission",
+        "greetings and notes: what is read is written back",
+        50_000,
+        admission::run,
+    ),
+    target("member", "a member whose peers say anything: it stays sound", 10_000, member::run),
+    target("traceparent", "tracing headers: what is passed on is valid", 50_000, traceparent::run),
+    target("histogram", "another node's latencies: they can be merged", 10_000, histogram::run),
+    target("otlp", "imported spans, and responses of a collector", 20_000, otlp::run),
+    target(
+        "proxy",
+        "clients and instances that send anything: nothing is left behind",
+        2_500,
+        proxy::run,
+    ),
+    target(
+        "mesh_config",
+        "settings of the mesh: what is accepted survives its compact form",
+        20_000,
+        mesh_config::run,
+    ),
+    target(
+        "mesh_registry",
+        "commands and snapshots: refused without a change, or saved and restored",
+        5_000,
+        mesh_registry::run,
+    ),
+    target(
+        "mesh_messages",
+        "meshes whose messages are forged: they stay sound",
+        500,
+        mesh_messages::run,
+    ),
+    target("blobs", "images with forged entries and messages: no space is lost", 1_000, blobs::run),
+    target("tunnel", "forged segments and states: an end stays bounded", 5_000, tunnel::run),
+    target(
+        "sched",
+        "a scheduler with forged commands, snapshots, messages and JSON: it stays sound",
+        500,
+        sched::run,
+    ),
     // images
-    target("settings", 50_000, settings::run),
-    target("node", 300, node::run),
+    target(
+        "settings",
+        "the kernel's command line: refused by name, or written back",
+        50_000,
+        settings::run,
+    ),
+    target("node", "a whole node: frames, keys and pages", 300, node::run),
     // scripts
-    target("backup", 1_000, backup::run),
+    target("backup", "the file of a backup: refused, or restored", 1_000, backup::run),
 ];
 
-const fn target(name: &'static str, rounds: u32, run: fn(&[u8])) -> Target {
-    Target { name, rounds, run }
+const fn target(name: &'static str, summary: &'static str, rounds: u32, run: fn(&[u8])) -> Target {
+    Target { name, summary, rounds, run }
 }
