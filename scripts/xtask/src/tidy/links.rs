@@ -6,8 +6,8 @@ use super::tree::{File, Tree};
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
     for file in tree.files.iter().filter(|file| file.path.ends_with(".md")) {
         for (number, target) in links(file) {
-            if let Some(trouble) = trouble(tree, file, target) {
-                let advice = format!("the link '{target}' is broken: {trouble}");
+            if let Some(problem) = problem(tree, file, target) {
+                let advice = format!("the link '{target}' is broken: {problem}");
                 findings.push(Finding::new(&file.path, number, advice));
             }
         }
@@ -41,7 +41,7 @@ fn links(file: &File) -> Vec<(usize, &str)> {
 }
 
 /// What is wrong with a link, if anything is.
-fn trouble(tree: &Tree, file: &File, target: &str) -> Option<String> {
+fn problem(tree: &Tree, file: &File, target: &str) -> Option<String> {
     let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
     let path = if path.is_empty() { file.path.clone() } else { resolve(&file.path, path) };
     let Some(there) = tree.file(&path) else {

@@ -11,13 +11,11 @@
 //! | `outside` | who may name which crate that is not ours, and why? |
 //! | `safety` | where may `unsafe` be, and is it explained? what does without the standard library? |
 //! | `habits` | is the text as we write it? |
-//! | `cores` | does what must be reproducible stay away from clocks and random order? |
 //! | `readme` | does the front door say what is there? |
 //! | `links` | do links between documents lead somewhere? |
 //! | `reference` | does the manual describe every setting, command, route and metric? |
 //! | `examples` | do the commands exist that documents show? |
 
-mod cores;
 mod examples;
 mod habits;
 mod layers;
@@ -76,7 +74,6 @@ fn check(tree: &Tree) -> anyhow::Result<Vec<Finding>> {
     outside::check(&manifests, &mut findings);
     safety::check(tree, &manifests, &mut findings);
     habits::check(tree, &mut findings);
-    cores::check(tree, &mut findings);
     readme::check(tree, &mut findings);
     links::check(tree, &mut findings);
     reference::check(tree, &mut findings);

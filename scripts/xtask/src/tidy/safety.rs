@@ -43,7 +43,7 @@ pub(super) fn check(tree: &Tree, manifests: &Manifests, findings: &mut Vec<Findi
 }
 
 /// Whether a source belongs to what runs in the image, where there is no standard library.
-pub(super) fn is_without_std(path: &str) -> bool {
+fn is_without_std(path: &str) -> bool {
     let is_hosted = HOSTED.iter().any(|place| path.starts_with(place));
     // Tests, examples and build scripts run on the host.
     !is_hosted && path.contains("/src/")
