@@ -107,7 +107,10 @@ impl Node {
             services::of_messages(call.callee()).expect("services only call those in the list");
         let id =
             self.waiting.add(callee, Requester::Service(caller, ticket), SpanHandle::NONE, now);
-        self.services.notify(callee.messages, Event::Call(id, call), now);
+        match self.services.get_mut(callee) {
+            Some(running) => running.handle_event(Event::Call(id, call), now),
+            None => self.respond(id, Response::error(ErrorCode::Absent, callee.absence), now),
+        }
     }
 
     fn defer(&mut self, id: RequestId) {

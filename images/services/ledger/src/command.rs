@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 
 use bytes::Bytes;
 use crypto::Signature;
+use hex::FromHex;
 use ledger::SignedEntry;
 use service::{ErrorCode, Request, ServiceError};
 
@@ -85,16 +86,10 @@ fn signed_entry(
     signature: &[u8],
 ) -> Option<SignedEntry> {
     let sequence: u64 = core::str::from_utf8(sequence).ok()?.parse().ok()?;
-    let signature = Signature(from_hex(signature)?);
-    let signed =
-        SignedEntry { entry: entry.clone(), client: from_hex(client)?, sequence, signature };
+    let client = FromHex::from_hex(client).ok()?;
+    let signature = Signature(FromHex::from_hex(signature).ok()?);
+    let signed = SignedEntry { entry: entry.clone(), client, sequence, signature };
     (sequence > 0).then_some(signed)
-}
-
-/// Decodes N bytes from hexadecimal.
-fn from_hex<const N: usize>(word: &[u8]) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    hex::decode_to_slice(word, &mut bytes).ok().map(|()| bytes)
 }
 
 #[cfg(test)]

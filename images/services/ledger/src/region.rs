@@ -10,9 +10,7 @@ use store::{Kind, Partition, Table};
 
 /// The ledger gets one quarter of the disk, and the signature log one quarter of that.
 const SHARE: u64 = 4;
-/// Set in the tags of all disk requests of the ledger, …
-const MARK: u64 = 1 << 63;
-/// … and this one, too, in those of the entry log.
+/// Set in the tags of the disk requests of the entry log.
 const ENTRIES_MARK: u64 = 1 << 62;
 
 /// The ledger's partitions.
@@ -74,7 +72,7 @@ impl Region {
     /// The partitions of the signature log and the entry log.
     pub fn parts(self) -> [Part; 2] {
         let part = |of: Partition, mark| Part { first: of.first, sectors: of.sectors, mark };
-        [part(self.signed, MARK), part(self.entries, MARK | ENTRIES_MARK)]
+        [part(self.signed, 0), part(self.entries, ENTRIES_MARK)]
     }
 }
 
@@ -101,7 +99,7 @@ impl Part {
         self,
         mut ended: BlockCompletion,
     ) -> Result<BlockCompletion, BlockCompletion> {
-        if ended.tag & (MARK | ENTRIES_MARK) != self.mark {
+        if ended.tag & ENTRIES_MARK != self.mark {
             return Err(ended);
         }
         ended.tag &= !self.mark;
@@ -214,7 +212,6 @@ mod tests {
                 let back = other.inward(ended(out.tag, out.operation)).expect_err("another's");
                 let back = part.inward(back).expect("it is its own");
                 assert_eq!((back.tag, back.operation), (5, operation));
-                assert!(part.inward(ended(5, operation)).is_err(), "it is the log's");
             }
         }
     }
