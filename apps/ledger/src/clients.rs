@@ -28,7 +28,7 @@ pub struct SignedEntry {
 /// Identifies a request: its author and sequence number.
 type Name = (Author, u64);
 
-/// Pending client requests; see the module documentation. `T` identifies whoever waits for the response.
+/// Pending client requests. `T` identifies whoever waits for the response.
 #[derive(Debug)]
 pub(crate) struct Clients<T> {
     waiting: VecDeque<(Name, Bytes)>,

@@ -73,7 +73,7 @@ const OWN: &[Command<CommandId>] = &[
         "netio stats",
         CommandId::Netio(NetioView::Stats),
         "",
-        "network card counters, and drops by cause",
+        "NIC counters, and drops by cause",
     ),
     Command::new(
         "netio shape",

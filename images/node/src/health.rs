@@ -106,12 +106,12 @@ impl Health {
         Health::waiting(State::Isolated, reason)
     }
 
-    /// Trouble that passes, or whose cause is elsewhere.
+    /// A problem that passes, or whose cause is elsewhere.
     fn waiting(state: State, reason: impl Into<String>) -> Health {
         Health { state, reason: Some(reason.into()), is_live: true }
     }
 
-    /// Trouble of this node itself that does not pass.
+    /// A problem of this node itself that does not pass.
     fn broken(state: State, reason: impl Into<String>) -> Health {
         Health { state, reason: Some(reason.into()), is_live: false }
     }

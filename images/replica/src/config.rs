@@ -16,7 +16,7 @@ pub struct Config {
     pub raft: raft::Config,
     /// Whether the node founds the cluster or joins it.
     pub beginning: Beginning,
-    /// The nodes that keep the ledger, if this one does.
+    /// The nodes that have an identity, if this one does.
     pub founders: Founders,
     /// The cluster.
     pub cluster: ClusterId,
@@ -28,7 +28,7 @@ pub struct Config {
     pub admission_timeout: base::Duration,
     /// Whether it starts by holding back new formats.
     pub holds_formats: bool,
-    /// What the ledger has found on the disk.
+    /// What the service that signs has found on the disk.
     pub signed: Signed,
     /// Number of entries between snapshots. If space is short, they are taken earlier.
     pub snapshot_entries: u64,

@@ -55,7 +55,7 @@ pub enum Delivery {
     Prompt,
     /// It keeps its order among such messages, whatever their sizes, and never delays a vote.
     Ordered,
-    /// It ignores flow control, and is not retransmitted.
+    /// It ignores flow control, and is not retransmitted. Only Byzantine nodes in tests send such messages.
     Unthrottled,
 }
 

@@ -1,4 +1,4 @@
-//! The spans of the ledger's three phases.
+//! The spans of the three phases of Byzantine consensus.
 
 use alloc::collections::VecDeque;
 
@@ -15,13 +15,13 @@ const OVERLAP_MAX: u64 = 16;
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
     list: VecDeque<(Origin, u64)>,
-    /// `None` until this node takes part in the ledger.
+    /// `None` until this node has executed one.
     executed: Option<u64>,
 }
 
 impl Telemetry {
-    /// A sequence number of the ledger has passed a step. Repetitions are harmless.
-    pub fn ledger_step(&mut self, step: Step, sequence: u64) {
+    /// A sequence number has passed a step. Repetitions are harmless.
+    pub fn bft_step(&mut self, step: Step, sequence: u64) {
         if !self.is_on()
             || self.marks.get(0).is_some_and(|last| (last.step, last.first) == (step, sequence))
         {
@@ -63,7 +63,7 @@ impl Telemetry {
         let Some(executed) = times[3] else { return self.counts.incomplete += 1 };
         // A replica that was not asked to vote only has the last phase.
         for (phase, stage) in
-            [Stage::PrePrepare, Stage::Prepare, Stage::LedgerCommit].into_iter().enumerate()
+            [Stage::PrePrepare, Stage::Prepare, Stage::BftCommit].into_iter().enumerate()
         {
             let Some(start) = times[phase].filter(|start| *start <= executed) else { continue };
             let end = times[phase + 1..].iter().flatten().fold(executed, |end, at| end.min(*at));

@@ -28,7 +28,7 @@ pub(super) enum Work {
     Write { key: u32, entry: Entry },
     /// A round of reads, and the leader that has confirmed it.
     Read { round: u64, leader: u32 },
-    /// A sequence number of the ledger.
+    /// A sequence number of Byzantine consensus.
     Decision(u64),
 }
 

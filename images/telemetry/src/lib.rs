@@ -6,7 +6,7 @@
 //! spans.
 //!
 //! `requests` follows the requests of this node's clients, `keep` tells the other nodes about them, `entries`
-//! and `decisions` make the spans of the replicated log and of the ledger, and `activities` those of
+//! and `decisions` make the spans of Raft and of Byzantine consensus, and `activities` those of
 //! elections and snapshots. The service `trace` shows and exports the result.
 //!
 //! The node's other signals are here too: its [`LogBuffer`], and the [`Page`] on which parts write metrics.

@@ -36,7 +36,7 @@ const WRITE: u8 = 1;
 const READ: u8 = 2;
 const DECISION: u8 = 3;
 
-/// The subject of a request that the ledger has executed with this sequence number.
+/// The subject of a request that a BFT replica has executed with this sequence number.
 pub fn decision(sequence: u64) -> Subject {
     Subject { kind: DECISION, key: 0, position: sequence }
 }

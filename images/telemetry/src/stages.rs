@@ -22,7 +22,7 @@ pub(super) enum Stage {
     Vote,
     PrePrepare,
     Prepare,
-    LedgerCommit,
+    BftCommit,
 }
 
 impl Stage {
@@ -43,7 +43,7 @@ impl Stage {
             Stage::Vote => ("raft.vote", &"disk"),
             Stage::PrePrepare => ("bft.pre_prepare", &"disk"),
             Stage::Prepare => ("bft.prepare", &"quorum"),
-            Stage::LedgerCommit => ("bft.commit", &"quorum"),
+            Stage::BftCommit => ("bft.commit", &"quorum"),
         }
     }
 }

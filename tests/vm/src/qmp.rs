@@ -4,7 +4,7 @@ use harness::Cluster;
 pub use launcher::cluster::qmp::Monitor;
 use serde_json::json;
 
-/// Sets the link of a node's cluster card up or down.
+/// Sets the link of a node's cluster NIC up or down.
 ///
 /// # Errors
 /// If QEMU refuses the command or does not respond.

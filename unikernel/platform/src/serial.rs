@@ -87,11 +87,11 @@ impl Serial {
     /// Writes all bytes, and waits if necessary; for messages before the main loop has started and after it
     /// has ended.
     pub fn write_all(&mut self, mut bytes: &[u8]) {
-        let mut patience = Serial::ATTEMPTS_MAX;
-        while !bytes.is_empty() && patience > 0 {
+        let mut attempts = Serial::ATTEMPTS_MAX;
+        while !bytes.is_empty() && attempts > 0 {
             let count = self.write(bytes);
             bytes = &bytes[count..];
-            patience -= usize::from(count == 0);
+            attempts -= usize::from(count == 0);
         }
     }
 

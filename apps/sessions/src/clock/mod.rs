@@ -166,17 +166,17 @@ impl Clock {
 
     /// When a leader should propose a tick so that the log reaches `time_ms`. This is at that time, but at
     /// least `pause` after the last timestamp. If that timestamp has reached the time, its entry is in
-    /// flight, and the next tick is due at least `patience` after it. `None` if the clock stops before.
+    /// flight, and the next tick is due at least `retry_after` after it. `None` if the clock stops before.
     pub(crate) fn tick_at(
         &self,
         time_ms: u64,
         pause: Duration,
-        patience: Duration,
+        retry_after: Duration,
     ) -> Option<Instant> {
         let due = Some(self.mark.instant(time_ms)).filter(|due| *due <= self.until)?;
         Some(match self.stamped {
             None => due,
-            Some(mark) if mark.time_ms >= time_ms => due.max(mark.at + patience),
+            Some(mark) if mark.time_ms >= time_ms => due.max(mark.at + retry_after),
             Some(mark) => due.max(mark.at + pause),
         })
     }

@@ -1,4 +1,4 @@
-//! Tests of the parts of timekeeping. `tests/sim/tests/clocks.rs` has those of whole clusters.
+//! Tests of the parts of timekeeping. The simulator has those of whole clusters.
 
 use base::{LogIndex, NodeId, Term};
 

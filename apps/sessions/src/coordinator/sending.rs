@@ -194,14 +194,14 @@ impl<S: Copy + Ord> Coordinator<S> {
         let left_ms = deadline_ms.saturating_sub(sessions.clock_ms());
         // If the clock has passed the deadline, more has expired than one entry removes. Further entries
         // remove the rest.
-        let patience = if left_ms == 0 { pause } else { RETRY_AFTER };
+        let retry_after = if left_ms == 0 { pause } else { RETRY_AFTER };
         // Deadlines are shown as dates, so a new offset is logged at once.
         let is_logged =
             self.is_first_release || sessions.clock_offset_ms() == self.clock.offset_ms();
         let checkpoint_ms =
             (left_ms / CHECKPOINT_PARTS).clamp(CHECKPOINT_MIN_MS, CHECKPOINT_MAX_MS);
         let after_ms = if is_logged { checkpoint_ms.min(left_ms) } else { 0 };
-        self.clock.tick_at(sessions.clock_ms() + after_ms, pause, patience)
+        self.clock.tick_at(sessions.clock_ms() + after_ms, pause, retry_after)
     }
 
     /// Proposes a clock tick.

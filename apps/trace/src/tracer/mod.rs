@@ -73,7 +73,7 @@ pub struct Losses {
     pub triggers_suppressed: u64,
 }
 
-/// The spans of one node; see the module documentation.
+/// The spans of one node.
 ///
 /// The time is passed as a function where it may not be needed, because reading a clock costs more than
 /// everything else.

@@ -14,7 +14,7 @@ use virtio::net::NetConfig;
 use virtio::transport::{DeviceType, MmioTransport, PciDevice, Transport};
 use virtio::{InitError, VirtioBlk, VirtioNet};
 
-/// Cards are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends with the node ID.
+/// NICs are identified by their MAC address, 02:77:KIND:00:HIGH:LOW, which ends with the node ID.
 const MAC_PREFIX: [u8; 2] = [0x02, 0x77];
 const MAC_CLUSTER: u8 = 0;
 const MAC_OUTSIDE: u8 = 1;
@@ -62,7 +62,7 @@ impl fmt::Display for DeviceError {
                 write!(f, "the {device} cannot be used: {error}")
             }
             DeviceError::Stranger(mac) => {
-                write!(f, "the card {mac} is neither 02:77:00:… (cluster) nor 02:77:01:… (clients)")
+                write!(f, "the NIC {mac} is neither 02:77:00:… (cluster) nor 02:77:01:… (clients)")
             }
         }
     }
@@ -131,9 +131,9 @@ impl<'a, T: Transport> Finder<'a, T> {
         let (name, index, queue_size_max, receive_buffers) = match kind {
             Some(MAC_CLUSTER) => {
                 let size = self.settings.ring_size;
-                ("card of the cluster", &mut self.cluster, size, cluster_receive_buffers(size))
+                ("NIC of the cluster", &mut self.cluster, size, cluster_receive_buffers(size))
             }
-            _ => ("card of the clients", &mut self.outside, RING_SIZE, OUTSIDE_RECEIVE_BUFFERS),
+            _ => ("NIC of the clients", &mut self.outside, RING_SIZE, OUTSIDE_RECEIVE_BUFFERS),
         };
         let config = NetConfig { queue_size_max, receive_buffers, ..NetConfig::default() };
         let arena = &mut *self.arena;
@@ -172,9 +172,7 @@ impl<'a, T: Transport> Finder<'a, T> {
 
     fn complete(self) -> Result<Devices<T>, DeviceError> {
         Ok(Devices {
-            cluster: self
-                .cluster
-                .ok_or(DeviceError::Missing("card of the cluster (02:77:00:…)"))?,
+            cluster: self.cluster.ok_or(DeviceError::Missing("NIC of the cluster (02:77:00:…)"))?,
             outside: self.outside,
             disk: self.disk.ok_or(DeviceError::Missing("disk"))?,
         })

@@ -304,7 +304,7 @@ fn check<T: Transport>(devices: &mut Devices<T>) -> Option<Stop> {
     devices.disk.check_device();
     let outside = devices.outside.as_ref().and_then(VirtioNet::fault);
     let nic = devices.cluster.fault().or(outside);
-    let nic = nic.map(|fault| Stop::Device(alloc::format!("a network card failed: {fault}")));
+    let nic = nic.map(|fault| Stop::Device(alloc::format!("a NIC failed: {fault}")));
     let disk = devices.disk.fault();
     disk.map(|fault| Stop::Device(alloc::format!("the disk failed: {fault}"))).or(nic)
 }

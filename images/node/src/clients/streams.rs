@@ -96,7 +96,7 @@ impl Clients {
             return Stream::new(id, Carrier::Local(&mut self.local));
         }
         let stack = stack_mut(&mut self.stacks, id.0);
-        Stream::new(id, Carrier::Tcp(stack.expect("the card of a connection exists")))
+        Stream::new(id, Carrier::Tcp(stack.expect("the NIC of a connection exists")))
     }
 
     /// Lets services handle the news of their connections.
@@ -143,7 +143,7 @@ struct Lent<'a> {
 
 impl Lent<'_> {
     fn stack(&self, StreamId(nic, _): StreamId) -> &HostStack {
-        self.clients.stack(nic).expect("the card of a connection exists")
+        self.clients.stack(nic).expect("the NIC of a connection exists")
     }
 }
 

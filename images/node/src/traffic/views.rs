@@ -250,7 +250,7 @@ pub(crate) fn offloads(traffic: &Traffic) -> Listing {
         let Some(nic) = &gate.nic else { continue };
         let used = used(&nic.offloads.used);
         for (offload, has) in OFFLOADS {
-            // Cards do not count segmentation offloads separately for IPv4 and IPv6.
+            // NICs do not count segmentation offloads separately for IPv4 and IPv6.
             let count = used.iter().find(|(name, _)| *name == offload).map(|(_, count)| *count);
             let [offered, negotiated] =
                 [&nic.offloads.offered, &nic.offloads.negotiated].map(|set| has(set).into());

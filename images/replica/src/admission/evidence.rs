@@ -19,7 +19,7 @@ pub struct Record {
     pub life: Life,
     /// Its term, its vote and its acknowledgements in the replicated log.
     pub raft: Promise,
-    /// Number of records of what it has signed for the ledger.
+    /// Number of records of what it has signed with its identity.
     pub signed: u64,
 }
 
@@ -27,10 +27,10 @@ record!(Record { life as LifeFormat, raft as PromiseFormat, signed });
 record!(Life as LifeFormat { epoch, nonce });
 record!(Promise as PromiseFormat { term, index, has_voted });
 
-/// A start of a node, and what it found on its disk. `signed` is [`UNREADABLE`] if it did not run the ledger.
+/// A start of a node, and what it found on its disk. `signed` is [`UNREADABLE`] if it could not sign.
 pub(super) type Start = Record;
 
-/// Stands for the ledger of a start that could not read it, and so has signed nothing.
+/// Stands for the signature log of a start that could not read it, and so has signed nothing.
 pub(super) const UNREADABLE: u64 = u64::MAX;
 
 impl Record {

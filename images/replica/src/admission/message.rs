@@ -8,12 +8,12 @@ use net::links::Life;
 
 use super::evidence::{History, LifeFormat, Record};
 
-/// A message. Greetings and rejections are datagrams, which reach any start of a node.
+/// A message. Hellos and rejections are datagrams, which reach any start of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// Introduces the sender's present start.
     Hello(Hello),
-    /// The answer to a greeting of a start that lacks something.
+    /// The answer to a hello of a start that lacks something.
     Rejection {
         /// That start.
         to: Life,
@@ -33,7 +33,7 @@ pub enum Message {
 pub struct Hello {
     /// The starts of the sender's disk; at least one.
     pub history: History,
-    /// The start of the receiver whose greeting is accepted hereby. Without one, this asks for an answer.
+    /// The start of the receiver whose hello is accepted hereby. Without one, this asks for an answer.
     pub answers: Option<Life>,
     /// The record for which the sender is rejected, if it is.
     pub lacks: Option<Record>,
@@ -51,7 +51,7 @@ pub struct Fingerprint {
 }
 
 choice!(Message {
-    1 => Hello(greeting),
+    1 => Hello(hello),
     2 => Rejection { to as LifeFormat, record },
     3 => Progress(record),
     4 => Assumed(entry),

@@ -2,13 +2,13 @@
 //!
 //! Every member keeps a [`Record`] of each peer on its disk: the peer's latest start, and what it has voted
 //! for, acknowledged and signed (`recording`). Every disk keeps a [`History`] of its own starts, and of what
-//! each of them has found. A node that starts is muted, and shows its history to all members (`greeting`).
+//! each of them has found. A node that starts is muted, and shows its history to all members (`hello`).
 //! One whose record is not contained in it rejects the node, which notes that on its disk and stays muted for
 //! ever. Otherwise it takes part when all members have answered, or when it has waited long enough for those
 //! that do not. Each member ignores a start that it has not checked itself, so these still get their say.
 
 mod evidence;
-mod greeting;
+mod hello;
 mod message;
 mod notes;
 mod recording;
@@ -25,7 +25,7 @@ use raft::{Configuration, Promise};
 
 use evidence::UNREADABLE;
 pub use evidence::{History, Record, STARTS_MAX};
-use greeting::GREET_EVERY;
+use hello::HELLO_INTERVAL;
 pub use message::{Fingerprint, Hello, Message};
 pub use notes::{PeerProgress, Verdict};
 
@@ -63,7 +63,7 @@ pub(crate) enum Output {
 /// How far this start has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// It waits for the ledger's part of what it has found.
+    /// It waits for the length of the signature log.
     Reading,
     /// It is being added to the history on the disk. Nobody may have a record of it before.
     Writing,
@@ -94,13 +94,13 @@ pub struct Admission {
     stage: Stage,
     permit: AdmissionState,
     contacts: BTreeMap<NodeId, Contact>,
-    /// Rounds of greetings without news after which silent members count as unreachable. They are counted
+    /// Rounds of hellos without news after which silent members count as unreachable. They are counted
     /// rather than timed, so that a pause of the machine does not use them up.
     admission_timeout: u64,
     /// How many of them are left. They only count once another node was heard.
     rounds_left: Option<u64>,
-    greet_at: Option<Instant>,
-    greet_every: Duration,
+    hello_at: Option<Instant>,
+    hello_interval: Duration,
     /// When to tell the next peer of this node's progress, and to write changed records.
     record_at: Option<Instant>,
     last_told: Option<NodeId>,
@@ -128,10 +128,10 @@ impl Admission {
             stage: Stage::Reading,
             permit,
             contacts: BTreeMap::new(),
-            admission_timeout: admission_timeout.as_millis().div_ceil(GREET_EVERY.as_millis()),
+            admission_timeout: admission_timeout.as_millis().div_ceil(HELLO_INTERVAL.as_millis()),
             rounds_left: None,
-            greet_at: None,
-            greet_every: GREET_EVERY,
+            hello_at: None,
+            hello_interval: HELLO_INTERVAL,
             record_at: None,
             last_told: None,
             are_records_changed: false,
@@ -146,7 +146,7 @@ impl Admission {
         admission
     }
 
-    /// The ledger has this many durable records of what it has signed; `None` if it does not run here. The
+    /// The node has this many durable records of what it has signed; `None` if it cannot sign. The
     /// first call tells what this start has found.
     pub(crate) fn handle_signed(&mut self, signed: Option<u64>, now: Instant) {
         if self.stage == Stage::Reading {
@@ -172,7 +172,7 @@ impl Admission {
             self.outputs.push_back(Output::Stop(verdict));
         } else if self.stage == Stage::Writing {
             self.stage = Stage::Known;
-            self.greet(false, now);
+            self.send_hellos(false, now);
         }
     }
 
@@ -188,7 +188,7 @@ impl Admission {
             self.contacts.entry(*id).or_default().is_member = members.contains(*id);
         }
         self.forget_removed(members);
-        self.greet_soon(now);
+        self.schedule_hellos(now);
     }
 
     /// The cluster has left the first release behind for good.
@@ -204,7 +204,7 @@ impl Admission {
     pub(crate) fn handle_message(&mut self, from: NodeId, message: Message, now: Instant) {
         match message {
             _ if self.stage != Stage::Known => {}
-            Message::Hello(greeting) => self.take_greeting(from, &greeting, now),
+            Message::Hello(hello) => self.take_hello(from, &hello, now),
             Message::Rejection { to, record } if to == self.own.life => {
                 self.take_rejection(from, record, now);
             }
@@ -225,15 +225,15 @@ impl Admission {
             self.outputs.push_back(Output::Error(alloc::format!("{verdict}")));
             // All members get the evidence, so that they reject another copy of the same disk as well.
             self.contacts.values_mut().for_each(|contact| contact.has_answered = false);
-            self.greet(false, now);
+            self.send_hellos(false, now);
         }
     }
 
     /// Handles deadlines. `promise` is what Raft has made durable; `has_heard` is whether any frame of
     /// another node has arrived in this start.
     pub(crate) fn handle_timeout(&mut self, promise: Promise, has_heard: bool, now: Instant) {
-        if self.greet_at.is_some_and(|at| at <= now) {
-            self.greet(has_heard, now);
+        if self.hello_at.is_some_and(|at| at <= now) {
+            self.send_hellos(has_heard, now);
         }
         if self.record_at.is_some_and(|at| at <= now) {
             self.own.raft = self.own.raft.join(promise);
@@ -243,7 +243,7 @@ impl Admission {
 
     /// When to call [`Admission::handle_timeout`].
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        Instant::earliest([self.greet_at, self.record_at])
+        Instant::earliest([self.hello_at, self.record_at])
     }
 
     /// The next output.

@@ -34,7 +34,7 @@ impl Admission {
         match self.notes.records.get(&from) {
             Some(known) if known.life == news.life => self.set_record(from, known.join(news), now),
             Some(_) => {}
-            // A new member's greeting may have come before it was one. It does not repeat its progress.
+            // A new member's hello may have come before it was one. It does not repeat its progress.
             None => self.set_record(from, news, now),
         }
     }

@@ -58,9 +58,9 @@ fn the_largest_notes_fit_and_are_read_back() {
     assert!(PeerProgress::decode(&notes.encode()).is_err() && PeerProgress::decode(&[2]).is_err());
 }
 
-/// It has greeted before it was a member, and its progress overtakes its answer to this node's greeting.
+/// It has greeted before it was a member, and its progress overtakes its answer to this node's hello.
 #[test]
-fn the_progress_of_a_new_member_is_recorded_before_its_greeting() {
+fn the_progress_of_a_new_member_is_recorded_before_its_hello() {
     let (now, peer) = (Instant::from_millis(1), NodeId::new(6).unwrap());
     let (start, progress) = (record(3, 7, 0, 0), record(3, 7, 42, 0));
     let own = record(1, 1, 0, 0);
@@ -68,10 +68,10 @@ fn the_progress_of_a_new_member_is_recorded_before_its_greeting() {
         Admission::new(PeerProgress::default(), own.life, own.raft, ADMISSION_TIMEOUT);
     admission.handle_signed(None, now);
     admission.handle_durable(now);
-    let greeting = Hello { history: history([start]), answers: None, lacks: None };
-    admission.handle_message(peer, Message::Hello(greeting.clone()), now);
+    let hello = Hello { history: history([start]), answers: None, lacks: None };
+    admission.handle_message(peer, Message::Hello(hello.clone()), now);
     admission.set_contacts(&[peer].into(), &Configuration::default(), now);
     admission.handle_message(peer, Message::Progress(progress), now);
-    admission.handle_message(peer, Message::Hello(greeting), now);
+    admission.handle_message(peer, Message::Hello(hello), now);
     assert_eq!(admission.notes.records.get(&peer), Some(&progress));
 }

@@ -7,12 +7,12 @@ use wire::{Lane, ServiceId, TraceContext};
 use super::{LogOutput, Member, ReplicatedLog};
 use crate::admission::{AdmissionState, Message, Output};
 
-/// What the ledger of this node has signed, as far as it has reported that.
+/// What this node has signed, as far as the service that signs has reported that.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Signed {
     /// It is reading its disk.
     Unknown,
-    /// The number of durable records; `None` if the ledger does not run here.
+    /// The number of durable records; `None` if that service does not run here.
     Known(Option<u64>),
 }
 
@@ -69,7 +69,7 @@ impl Member {
     pub(super) fn send_about_admission(&mut self, to: NodeId, message: &Message, now: Instant) {
         let (service, trace) = (ServiceId::ADMISSION, TraceContext::default());
         let content = message.encode().into();
-        // Greetings are repeated, and the next progress includes this one.
+        // Hellos are repeated, and the next progress includes this one.
         let _ = match message.is_datagram() {
             true => self.links.send_datagram(to, service, trace, content),
             false => self.links.send(to, service, Lane::Urgent, trace, content, now),

@@ -11,7 +11,7 @@ pub(super) struct Observation(pub(super) Option<Probe>);
 impl Observation {
     pub(super) fn step(&self, step: Step, sequence: Sequence) {
         if let Some(probe) = &self.0 {
-            probe.get().ledger_step(step, sequence.0);
+            probe.get().bft_step(step, sequence.0);
         }
     }
 

@@ -367,14 +367,14 @@ fn a_client_signs_for_itself() {
 fn a_node_that_lies_is_outvoted_and_named() {
     use bft::Behaviour;
     for behaviour in Behaviour::ALL {
-        for liar in [1, 3] {
+        for adversary in [1, 3] {
             let mut world = World::new(6);
             let now = world.now;
-            world.nodes[usize::from(liar) - 1]
+            world.nodes[usize::from(adversary) - 1]
                 .as_mut()
                 .unwrap()
                 .set_behaviour(Some(behaviour), now);
-            let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
+            let honest: Vec<u16> = (1..=4).filter(|node| *node != adversary).collect();
             for at in 0..18 {
                 // A node that makes no progress is avoided for a while. Then it gets another chance to
                 // misbehave.
@@ -383,19 +383,25 @@ fn a_node_that_lies_is_outvoted_and_named() {
                 world.answer(honest[at % 3], Command::Append(entry));
             }
             let now = world.now;
-            world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(None, now);
+            world.nodes[usize::from(adversary) - 1].as_mut().unwrap().set_behaviour(None, now);
             world.run(2_000);
             let head = |node: &u16| world.of(*node).ledger().map(|one| (one.length(), one.head()));
             let heads: Vec<_> = honest.iter().map(head).collect();
-            assert!(heads.windows(2).all(|two| two[0] == two[1]), "{behaviour} {liar}: {heads:?}");
+            assert!(
+                heads.windows(2).all(|two| two[0] == two[1]),
+                "{behaviour} {adversary}: {heads:?}"
+            );
             let named: Vec<u32> = honest
                 .iter()
                 .map(|node| world.of(*node).bft().unwrap().evidence().proven.0)
                 .collect();
-            let others = !(1 << (liar - 1));
-            assert!(named.iter().all(|named| named & others == 0), "{behaviour} {liar}: {named:?}");
-            if behaviour == Behaviour::Equivocate && liar == 1 {
-                assert!(named.iter().any(|named| *named != 0), "{behaviour} {liar}");
+            let others = !(1 << (adversary - 1));
+            assert!(
+                named.iter().all(|named| named & others == 0),
+                "{behaviour} {adversary}: {named:?}"
+            );
+            if behaviour == Behaviour::Equivocate && adversary == 1 {
+                assert!(named.iter().any(|named| *named != 0), "{behaviour} {adversary}");
             }
         }
     }

@@ -81,9 +81,9 @@ impl Queries {
         let Some(active) = &self.active else {
             return self.waiting.front().map(|_| Instant::ORIGIN);
         };
-        let patience =
+        let timeout =
             |node| if self.silent.contains(node) { SHORT_TIMEOUT } else { ANSWER_TIMEOUT };
-        Some(active.started + active.results.missing.iter().map(patience).max().unwrap_or_default())
+        Some(active.started + active.results.missing.iter().map(timeout).max().unwrap_or_default())
     }
 
     pub(super) fn bytes(&self) -> usize {

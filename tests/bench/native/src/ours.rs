@@ -16,7 +16,7 @@ struct Member {
     applied: LogIndex,
 }
 
-/// See the module.
+/// Three members that run our Raft.
 pub struct Ours {
     members: Vec<Member>,
     messages: VecDeque<(NodeId, NodeId, Message)>,

@@ -16,7 +16,7 @@ struct Member {
     commands: usize,
 }
 
-/// See the module.
+/// Three members that run the crate `raft`.
 pub struct Theirs {
     members: Vec<Member>,
     messages: Vec<Message>,

@@ -73,7 +73,7 @@ fn packets(cluster: &Cluster) -> Result<()> {
         let rows = rows(classes, "name", name);
         let is_sent =
             rows.iter().any(|it| it["card"] == "cluster" && it["sent"].as_u64() > Some(0));
-        ensure!(is_sent, "{name} on the cluster's card: {packets}");
+        ensure!(is_sent, "{name} on the cluster's NIC: {packets}");
     }
     let redis = row(classes, "name", "redis")?;
     ensure!(redis["card"] == "outside" && redis["class"] == REDIS, "Redis: {packets}");

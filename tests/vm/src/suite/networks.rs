@@ -141,7 +141,7 @@ pub fn packed(world: &mut World) -> Result<()> {
 fn are_packed(cluster: &Cluster, nodes: &[u16]) -> Result<()> {
     for node in nodes {
         let printed = cluster.serial_log(*node)?;
-        for nic in ["card of the cluster", "card of the clients"] {
+        for nic in ["NIC of the cluster", "NIC of the clients"] {
             let line = printed.lines().rev().find(|line| line.contains(nic));
             let is_packed = line.is_some_and(|line| line.contains("packed rings"));
             ensure!(is_packed, "the {nic} of node {node}: {line:?}");

@@ -3,10 +3,10 @@
 /// Number of packet buffers in a node's pool with rings of the default size; see [`packet_buffers`].
 pub const PACKET_BUFFERS: usize = 512;
 
-/// Default number of descriptors per ring of a network card; `scripts/bench net` also measures longer rings.
+/// Default number of descriptors per ring of a NIC; `scripts/bench net` also measures longer rings.
 pub const RING_SIZE: u16 = 256;
 
-/// Maximum number of descriptors per ring, which is what QEMU's card supports. The standard allows 32,768.
+/// Maximum number of descriptors per ring, which is what QEMU's NIC supports. The standard allows 32,768.
 pub const RING_SIZE_MAX: u16 = 1024;
 
 /// Whether `size` is a valid number of descriptors for a ring.
@@ -21,22 +21,22 @@ pub const fn packet_buffers(ring_size: u16) -> usize {
     PACKET_BUFFERS + ring_size.saturating_sub(RING_SIZE) as usize
 }
 
-/// Number of receive buffers of the cluster card, for rings of this size.
+/// Number of receive buffers of the cluster NIC, for rings of this size.
 pub const fn cluster_receive_buffers(ring_size: u16) -> u16 {
     CLUSTER_RECEIVE_BUFFERS + ring_size.saturating_sub(RING_SIZE)
 }
 
-/// Number of receive buffers of the cluster card, with rings of the default size.
+/// Number of receive buffers of the cluster NIC, with rings of the default size.
 pub const CLUSTER_RECEIVE_BUFFERS: u16 = 160;
 
-/// Number of receive buffers of the card for clients.
+/// Number of receive buffers of the NIC for clients.
 pub const OUTSIDE_RECEIVE_BUFFERS: u16 = 48;
 
-/// Maximum number of frames in the transmit ring of the cluster card. A more urgent frame waits for at most
+/// Maximum number of frames in the transmit ring of the cluster NIC. A more urgent frame waits for at most
 /// that many, which takes 8 ms at 100 Mbit/s.
 pub const CLUSTER_TRANSMIT_FRAMES_MAX: usize = 64;
 
-/// Maximum number of frames in the transmit ring of the card for clients.
+/// Maximum number of frames in the transmit ring of the NIC for clients.
 pub const OUTSIDE_TRANSMIT_FRAMES_MAX: usize = 32;
 
 /// Maximum number of queued frames between nodes, without bulk traffic; further ones stay in their links.
@@ -61,11 +61,11 @@ pub const OTHER_FRAMES_MAX: usize = 12;
 pub const CLIENT_FRAMES_MAX: usize =
     NEIGHBOUR_FRAMES_MAX + REDIS_FRAMES_MAX + HTTP_FRAMES_MAX + OTHER_FRAMES_MAX;
 
-/// Maximum number of frames in the TCP/IP stack of a card: received ones that are not processed yet, and
+/// Maximum number of frames in the TCP/IP stack of a NIC: received ones that are not processed yet, and
 /// outgoing ones that were not fetched yet.
 pub const STACK_FRAMES_MAX: usize = 16;
 
-// Even when all queues are full, both cards can receive and send.
+// Even when all queues are full, both NICs can receive and send.
 const _: () = assert!(
     CLUSTER_RECEIVE_BUFFERS as usize
         + OUTSIDE_RECEIVE_BUFFERS as usize
@@ -82,7 +82,7 @@ const _: () = assert!(URGENT_FRAMES_MAX > 32);
 /// Maximum rate of a shaped class, in megabits per second.
 pub const SHAPE_MAX_MBIT_PER_SECOND: u64 = 100_000;
 
-/// Minimum burst size of a shaped class: a few of the longest frames that a card accepts.
+/// Minimum burst size of a shaped class: a few of the longest frames that a NIC accepts.
 pub const SHAPE_BURST_MIN_BYTES: u64 = 128 * 1024;
 
 /// Default number of flows that `netio flows` lists.

@@ -108,7 +108,7 @@ fn a_heartbeat_leaves_before_everything_that_waits() {
     traffic.set_room(Nic::Cluster, 4);
     let sent = core::iter::from_fn(|| traffic.poll_transmit(NOW));
     let lengths: Vec<usize> = sent.map(|(_, frame)| frame.len()).collect();
-    assert_eq!(lengths, [150, 200, 1_000, 1_514], "and no more than the card takes");
+    assert_eq!(lengths, [150, 200, 1_000, 1_514], "and no more than the NIC takes");
     assert!(traffic.is_congested(Nic::Cluster));
     traffic.set_room(Nic::Cluster, usize::MAX);
     assert_eq!(core::iter::from_fn(|| traffic.poll_transmit(NOW)).count(), 9);
@@ -292,7 +292,7 @@ fn what_nics_tell_is_shown_with_its_rates() {
         let row = rows.iter().find(|row| row["figure"] == figure).expect("it is there");
         (row["cluster"].as_u64(), row["outside"].as_u64())
     };
-    assert_eq!(of("received_frames"), (Some(500_001), None), "there is no other card");
+    assert_eq!(of("received_frames"), (Some(500_001), None), "there is no other NIC");
     assert_eq!([of("polls_empty").0, of("dropped_bad_checksum").0], [Some(7), Some(3)]);
     assert_eq!(of("dropped_stack_full"), (Some(5), None));
     assert!(FIGURES.iter().all(|(name, _)| of(name).0.is_some()));

@@ -133,11 +133,11 @@ impl Departure {
         if is_idle || (1..=self.window.len()).contains(&count) {
             self.window.drain(..count);
             (self.confirmed, self.repeat_at) = (taken, now + REPEAT_AFTER);
-            self.give_up_at = now + self.patience();
+            self.give_up_at = now + self.timeout();
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         let is_paused = self.paused_at.is_some();
         Duration::from_millis(if is_paused {
             MIGRATION_PAUSED_SILENCE_MAX_MS
@@ -244,7 +244,7 @@ impl Departure {
             (is_stubborn && run.rest >= THROTTLE[1]) || self.rounds >= MIGRATION_ROUNDS_MAX;
         if is_small || is_hopeless {
             (self.paused_at, run.paused_at) = (Some(now), Some(now));
-            self.give_up_at = now + self.patience();
+            self.give_up_at = now + self.timeout();
         } else if is_stubborn {
             run.rest = run.rest.times(2).max(THROTTLE[0]);
         }

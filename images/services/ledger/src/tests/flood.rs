@@ -19,21 +19,21 @@ struct Cost {
     view: u64,
 }
 
-/// Appends entries through all honest nodes while `liar` misbehaves. Returns the highest cost of any honest
+/// Appends entries through all honest nodes while `adversary` misbehaves. Returns the highest cost of any honest
 /// node.
-fn appending(liar: u16, behaviour: Option<Behaviour>) -> Cost {
+fn appending(adversary: u16, behaviour: Option<Behaviour>) -> Cost {
     let mut world = World::new(3);
     let now = world.now;
-    let honest: Vec<u16> = (1..=4).filter(|node| *node != liar).collect();
-    world.nodes[usize::from(liar) - 1].as_mut().unwrap().set_behaviour(behaviour, now);
-    let begun: Vec<Cost> = honest.iter().map(|node| cost(&world, *node, liar)).collect();
+    let honest: Vec<u16> = (1..=4).filter(|node| *node != adversary).collect();
+    world.nodes[usize::from(adversary) - 1].as_mut().unwrap().set_behaviour(behaviour, now);
+    let begun: Vec<Cost> = honest.iter().map(|node| cost(&world, *node, adversary)).collect();
     for at in 0..ENTRIES {
         let node = honest[at as usize % honest.len()];
         let reply = world.answer(node, Command::Append(Bytes::from(format!("entry {at}"))));
         assert_eq!(position(&reply), at as i64 + 1);
         world.run(20);
     }
-    let ended: Vec<Cost> = honest.iter().map(|node| cost(&world, *node, liar)).collect();
+    let ended: Vec<Cost> = honest.iter().map(|node| cost(&world, *node, adversary)).collect();
     let most = |of: fn(&Cost) -> u64| {
         ended.iter().zip(&begun).map(|(end, begin)| of(end) - of(begin)).max()
     };
@@ -45,9 +45,9 @@ fn appending(liar: u16, behaviour: Option<Behaviour>) -> Cost {
     }
 }
 
-fn cost(world: &World, node: u16, liar: u16) -> Cost {
+fn cost(world: &World, node: u16, adversary: u16) -> Cost {
     let status = world.of(node).bft().unwrap().status();
-    let to_adversary = world.sent.get(&(node, liar)).copied().unwrap_or_default();
+    let to_adversary = world.sent.get(&(node, adversary)).copied().unwrap_or_default();
     Cost { verified: status.counters.verified, to_adversary, millis: 0, view: status.view.0 }
 }
 

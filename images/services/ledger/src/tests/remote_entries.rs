@@ -65,9 +65,9 @@ fn one_that_lies_is_not_believed() {
     let question = world.ask(4, get(7));
     world.step(3);
     let text = Some(Bytes::from_static(b"nobody appended this"));
-    for liar in [1, 1, 4, 9] {
+    for adversary in [1, 1, 4, 9] {
         let word = EntryMessage::Reply { number: 1, text: text.clone() };
-        world.nodes[3].as_mut().unwrap().handle_entry_message(id(liar), word, world.now);
+        world.nodes[3].as_mut().unwrap().handle_entry_message(id(adversary), word, world.now);
     }
     world.run(2_000);
     assert_eq!(world.replies.remove(&question), Some(Reply::Bulk("entry 5".into())));

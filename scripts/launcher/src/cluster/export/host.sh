@@ -290,7 +290,7 @@ unplug() {
     ip link delete "${bridge}c$1" 2>/dev/null || true
 }
 
-plug() { # plug NODE: creates the TAP devices of its cards
+plug() { # plug NODE: creates the TAP devices of its NICs
     ip tuntap add dev "${bridge}n$1" mode tap user $user
     ip link set "${bridge}n$1" up
     vsctl add-port "$bridge" "${bridge}n$1"

@@ -33,7 +33,7 @@ pub fn moves(world: &mut World) -> Result<()> {
         units.push(Unit::start(&export, host, node)?);
     }
     b.expect(3, &["get", "local"], "data")?;
-    ensure!(a.redis("198.51.100.11", &["ping"])? == "PONG", "node 1 lacks its card for clients");
+    ensure!(a.redis("198.51.100.11", &["ping"])? == "PONG", "node 1 lacks its NIC for clients");
     let page =
         |path: &str| a.run(&format!("curl -s --noproxy '*' -m 10 http://198.51.100.11{path}"));
     ensure!(page("/v1/raft/status")?.contains("needs the cluster's token"), "--http token is lost");

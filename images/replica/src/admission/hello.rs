@@ -1,26 +1,26 @@
-//! Greetings: this start asks the others for admission, and checks theirs.
+//! Hellos: this start asks the others for admission, and checks theirs.
 
 use base::{Duration, Instant, NodeId};
 use net::links::Life;
 
 use super::{Admission, AdmissionState, Hello, Message, Output, Record, Stage, Verdict};
 
-/// Interval of greetings to nodes that have not answered. Once the permit is decided it doubles each time, …
-pub(super) const GREET_EVERY: Duration = Duration::from_millis(100);
+/// Interval of hellos to nodes that have not answered. Once admission is decided it doubles each time, …
+pub(super) const HELLO_INTERVAL: Duration = Duration::from_millis(100);
 /// … up to this.
-const GREET_EVERY_MAX: Duration = Duration::from_secs(2);
+const HELLO_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 impl Admission {
-    /// A round of greetings to all that have not answered.
-    pub(super) fn greet(&mut self, has_heard: bool, now: Instant) {
-        let (greeting, pace) = (self.greeting(None), self.pace());
-        self.greet_at = None;
+    /// A round of hellos to all that have not answered.
+    pub(super) fn send_hellos(&mut self, has_heard: bool, now: Instant) {
+        let (hello, pace) = (self.hello(None), self.pace());
+        self.hello_at = None;
         for (id, _) in self.contacts.iter().filter(|(_, contact)| !contact.has_answered) {
-            self.outputs.push_back(Output::Send(*id, greeting.clone()));
-            self.greet_at = Some(now + self.greet_every.times(pace));
+            self.outputs.push_back(Output::Send(*id, hello.clone()));
+            self.hello_at = Some(now + self.hello_interval.times(pace));
         }
         if self.permit != AdmissionState::Pending {
-            self.greet_every = self.greet_every.times(2).min(GREET_EVERY_MAX);
+            self.hello_interval = self.hello_interval.times(2).min(HELLO_INTERVAL_MAX);
         }
         // A node that is alone cannot achieve anything, and would not give the others a chance when they
         // come.
@@ -30,10 +30,10 @@ impl Admission {
     }
 
     /// Makes sure that the next round is soon.
-    pub(super) fn greet_soon(&mut self, now: Instant) {
+    pub(super) fn schedule_hellos(&mut self, now: Instant) {
         if self.stage == Stage::Known {
-            self.greet_every = GREET_EVERY;
-            self.greet_at = Instant::earliest([self.greet_at, Some(now + GREET_EVERY)]);
+            self.hello_interval = HELLO_INTERVAL;
+            self.hello_at = Instant::earliest([self.hello_at, Some(now + HELLO_INTERVAL)]);
         }
     }
 
@@ -41,11 +41,11 @@ impl Admission {
     pub(crate) fn handle_unexpected(&mut self, peer: NodeId, now: Instant) {
         if let Some(contact) = self.contacts.get_mut(&peer) {
             contact.has_answered = false;
-            self.greet_soon(now);
+            self.schedule_hellos(now);
         }
     }
 
-    fn greeting(&self, answers: Option<Life>) -> Message {
+    fn hello(&self, answers: Option<Life>) -> Message {
         let lacks = match self.notes.verdict {
             Some(Verdict::Lost(_, record)) => Some(record),
             Some(Verdict::Diverged(_)) | None => None,
@@ -63,12 +63,12 @@ impl Admission {
         }
     }
 
-    pub(super) fn take_greeting(&mut self, from: NodeId, greeting: &Hello, now: Instant) {
-        let Some(start) = greeting.history.latest() else { return };
-        let refutes = |record: &Record| !greeting.history.contains(*record);
+    pub(super) fn take_hello(&mut self, from: NodeId, hello: &Hello, now: Instant) {
+        let Some(start) = hello.history.latest() else { return };
+        let refutes = |record: &Record| !hello.history.contains(*record);
         let known = self.notes.records.get(&from).copied();
         let objection = known.filter(refutes);
-        match (objection, greeting.lacks.filter(refutes)) {
+        match (objection, hello.lacks.filter(refutes)) {
             (Some(record), None) => self
                 .outputs
                 .push_back(Output::Send(from, Message::Rejection { to: start.life, record })),
@@ -82,8 +82,8 @@ impl Admission {
                 self.set_record(from, known.map_or(record, |known| record.join(known)), now);
             }
         }
-        let is_settled = objection.is_none() || greeting.lacks.is_some();
-        match greeting.answers {
+        let is_settled = objection.is_none() || hello.lacks.is_some();
+        match hello.answers {
             Some(life) if life == self.own.life => self.note_answer(from, now),
             None if is_settled => self.answer(from, start),
             Some(_) | None => {}
@@ -91,13 +91,13 @@ impl Admission {
     }
 
     fn answer(&mut self, to: NodeId, start: Record) {
-        self.outputs.push_back(Output::Send(to, self.greeting(Some(start.life))));
+        self.outputs.push_back(Output::Send(to, self.hello(Some(start.life))));
         // It has evidently just come, so there is no need to wait for the next round. This is done once
         // for each start, or two nodes would take turns without a pause.
         if let Some(contact) = self.contacts.get_mut(&to).filter(|contact| !contact.has_answered)
             && contact.greeted_back.replace(start.life) != Some(start.life)
         {
-            self.outputs.push_back(Output::Send(to, self.greeting(None)));
+            self.outputs.push_back(Output::Send(to, self.hello(None)));
         }
     }
 
@@ -110,7 +110,7 @@ impl Admission {
         }
     }
 
-    /// A peer confirms that it is rejected. An objection alone proves nothing: the greeting may have been a
+    /// A peer confirms that it is rejected. An objection alone proves nothing: the hello may have been a
     /// late one of an earlier start.
     fn note_rejected(&mut self, peer: NodeId, start: Record) {
         let Some(contact) = self.contacts.get_mut(&peer) else { return };
