@@ -39,7 +39,7 @@ pub enum QuorumError {
 
 /// The quorum sizes of a group.
 ///
-/// Invariant: 2 x quorum - replicas > faulty, and quorum <= replicas - faulty. It follows that the fast quorum
+/// Invariant: 2 x quorum - replicas > faulty, and quorum <= replicas - faulty. So the fast quorum
 /// is not larger than the group, and that its witnesses include an honest replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quorums {

@@ -19,7 +19,7 @@ struct Cost {
     view: u64,
 }
 
-/// Appends entries through all honest nodes while `adversary` misbehaves. Returns the highest cost of any honest
+/// Appends through all honest nodes while `adversary` misbehaves. Returns the highest cost of any honest
 /// node.
 fn appending(adversary: u16, behaviour: Option<Behaviour>) -> Cost {
     let mut world = World::new(3);
