@@ -58,7 +58,7 @@ describe_log() { # describe_log FILE: prints how far the build that writes this 
          END { printf "%s%s", crates ? crates " crates, " : "", last ? substr(last, 1, 40) : "working" }' "$1"
 }
 
-# The compiler is up to a sixth faster with huge pages. Debian's build uses glibc's allocator, and rustup's jemalloc.
+# The compiler is some percent faster with huge pages. Debian's build uses glibc's allocator, and rustup's jemalloc.
 with_huge_pages() { # with_huge_pages COMMAND...
     GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000 \
         MALLOC_CONF=thp:always,metadata_thp:always "$@"

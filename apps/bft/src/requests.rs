@@ -39,7 +39,7 @@ pub(crate) enum Rejection {
 #[derive(Clone, Debug)]
 pub(crate) struct Requests {
     queue: BTreeMap<u64, Pending>,
-    places: BTreeMap<Digest, u64>,
+    positions: BTreeMap<Digest, u64>,
     counts: Vec<usize>,
     /// Delay before requests are relayed to all: for those of this replica's clients, and for those of
     /// others, whose replica may have forgotten them.
@@ -54,7 +54,7 @@ impl Requests {
         Requests {
             relay_after,
             queue: BTreeMap::new(),
-            places: BTreeMap::new(),
+            positions: BTreeMap::new(),
             counts: vec![0; replicas],
             next_position: 0,
             executed: BTreeMap::new(),
@@ -71,7 +71,7 @@ impl Requests {
     }
 
     fn is_known(&self, digest: &Digest) -> bool {
-        self.places.contains_key(digest) || self.executed.contains_key(digest)
+        self.positions.contains_key(digest) || self.executed.contains_key(digest)
     }
 
     /// Whether another request of this replica is accepted.
@@ -98,7 +98,7 @@ impl Requests {
         let position = self.next_position;
         self.next_position += 1;
         self.counts[from] += 1;
-        self.places.insert(digest, position);
+        self.positions.insert(digest, position);
         let relay_at = now + self.relay_after[usize::from(from != own)];
         let pending = Pending { request, from, since: now, relay_at, relayed: 0, proposed: None };
         self.queue.insert(position, pending);
@@ -108,7 +108,7 @@ impl Requests {
     /// The replicas whose pending requests are in this batch.
     pub(crate) fn askers(&self, batch: &Batch) -> VoterSet {
         let mut askers = VoterSet::default();
-        for position in batch.digests().iter().filter_map(|digest| self.places.get(digest)) {
+        for position in batch.digests().iter().filter_map(|digest| self.positions.get(digest)) {
             askers.insert(self.queue[position].from);
         }
         askers
@@ -118,7 +118,7 @@ impl Requests {
     pub(crate) fn note_executed(&mut self, batch: &Batch, sequence: Sequence) {
         for digest in batch.digests() {
             self.executed.insert(*digest, sequence);
-            if let Some(position) = self.places.remove(digest) {
+            if let Some(position) = self.positions.remove(digest) {
                 let pending =
                     self.queue.remove(&position).expect("every index refers to a queued request");
                 self.counts[pending.from] -= 1;
@@ -135,7 +135,7 @@ impl Requests {
     /// twice.
     pub(crate) fn note_proposed(&mut self, batch: &Batch, view: ViewNumber) {
         for digest in batch.digests() {
-            if let Some(position) = self.places.get(digest) {
+            if let Some(position) = self.positions.get(digest) {
                 self.queue.get_mut(position).expect("it is there").proposed = Some(view);
             }
         }
@@ -220,7 +220,7 @@ impl Requests {
     }
 
     pub(crate) fn check_invariants(&self) {
-        assert_eq!(self.queue.len(), self.places.len());
+        assert_eq!(self.queue.len(), self.positions.len());
         assert_eq!(self.queue.len(), self.counts.iter().sum());
         assert!(self.queue.len() <= limits::BFT_PENDING_MAX);
     }

@@ -15,6 +15,7 @@ extern crate alloc;
 extern crate std;
 
 mod agent;
+pub mod capacity;
 mod controller;
 mod encoding;
 pub mod explain;
@@ -24,7 +25,6 @@ mod output;
 pub mod packing;
 mod planted;
 pub mod resources;
-pub mod room;
 mod scheduler;
 pub mod spec;
 pub mod state;

@@ -54,7 +54,7 @@ impl Side {
             }
             while let Some(segment) = self.end.poll_segment(now) {
                 sent.push(encode(&segment));
-                assert!(sent.len() < 100, "an end comes to rest");
+                assert!(sent.len() < 100, "an end becomes idle");
             }
             assert!(self.end.fate().is_some() || self.end.poll_timeout() > now);
         }

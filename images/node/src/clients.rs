@@ -39,7 +39,7 @@ pub(crate) struct Clients {
     /// How many of them this node has opened.
     outgoing: usize,
     /// Those of Redis and HTTP clients.
-    places: BTreeMap<ClientId, ConnectionKey>,
+    keys: BTreeMap<ClientId, ConnectionKey>,
     /// Connections with new output.
     touched: BTreeSet<ConnectionKey>,
     /// News for services about their connections.
@@ -107,7 +107,7 @@ impl Clients {
             connections: BTreeMap::new(),
             outgoing: 0,
             local: LocalStreams::default(),
-            places: BTreeMap::new(),
+            keys: BTreeMap::new(),
             touched: BTreeSet::new(),
             stream_news: Vec::new(),
             pages: Pages::new(memory.services, Gate::new(settings.id, settings.access.clone())),
@@ -133,7 +133,7 @@ impl Clients {
 
     /// Whether this client of the store belongs to a connection.
     pub(crate) fn contains(&self, client: ClientId) -> bool {
-        self.places.contains_key(&client)
+        self.keys.contains_key(&client)
     }
 
     pub(crate) fn handle_frame(&mut self, nic: Nic, frame: Frame, now: Instant) {
@@ -249,7 +249,7 @@ impl Clients {
     /// gets no reply was not executed, and its client can repeat it elsewhere.
     pub(crate) fn drain(&mut self) {
         self.is_draining = true;
-        self.touched.extend(self.places.values());
+        self.touched.extend(self.keys.values());
     }
 
     /// Whether a Redis or HTTP client has not acknowledged all that was sent to it.
@@ -257,12 +257,12 @@ impl Clients {
         let is_in_flight = |(nic, id): &ConnectionKey| {
             self.stack(*nic).is_some_and(|it| it.unacknowledged(*id) > 0)
         };
-        self.places.values().any(is_in_flight)
+        self.keys.values().any(is_in_flight)
     }
 
     /// There are new replies for a client.
     pub(crate) fn ready(&mut self, client: ClientId) {
-        self.touched.extend(self.places.get(&client));
+        self.touched.extend(self.keys.get(&client));
     }
 
     /// Closes the connection of a client after its last reply.
@@ -274,7 +274,7 @@ impl Clients {
 
     /// Resets the connection of a client.
     pub(crate) fn abort(&mut self, client: ClientId) {
-        if let Some((nic, id)) = self.places.get(&client)
+        if let Some((nic, id)) = self.keys.get(&client)
             && let Some(stack) = stack_mut(&mut self.stacks, *nic)
         {
             stack.abort(*id);
@@ -287,7 +287,7 @@ impl Clients {
 
     /// Finds a client, and marks it to be served.
     fn client_mut(&mut self, client: ClientId) -> Option<&mut Client> {
-        let socket = self.places.get(&client)?;
+        let socket = self.keys.get(&client)?;
         self.touched.insert(*socket);
         self.connections.get_mut(socket)
     }

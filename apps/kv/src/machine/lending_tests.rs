@@ -18,7 +18,7 @@ fn settle(machine: &mut KvMachine) {
         machine.reclaim();
         machine.can_reclaim()
     });
-    assert!(steps.count() < 100_000, "it comes to rest");
+    assert!(steps.count() < 100_000, "it becomes idle");
 }
 
 /// The memory that it has not returned to the heap.

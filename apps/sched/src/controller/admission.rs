@@ -7,7 +7,7 @@ use super::placement::siblings;
 use super::preemption::Claimant;
 use super::rollout::Rollout;
 use super::slice::{Allowed, Progress, Slice};
-use crate::room::{Capacity, Host};
+use crate::capacity::{Capacity, Host};
 use crate::state::{Container, Pending, Phase, State, Step};
 use crate::{Name, PlacementGroup, ReplicaId};
 

@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use super::defragmentation::{Eligibility, cost, relocate};
 use super::placement::Draft;
 use super::repacking::{SLICE_WORK, allowed, is_pinned, needs, problem};
+use crate::capacity::{Allocation, Capacity};
 use crate::packing::{Allowed, Mix, Plan, Search, Vector};
-use crate::room::{Allocation, Capacity};
 use crate::state::State;
 use crate::{NodeKey, ReplicaId, SchedulingStrategy};
 

@@ -11,9 +11,9 @@ use super::consolidation::{Consolidation, Moves};
 use super::moves::FAILURES_MAX;
 use super::placement::{Draft, siblings};
 use super::repacking::{SLICE_WORK, allowed};
+use crate::capacity::{Allocation, Capacity, Host, Role};
 use crate::packing::{Mix, nodes_bound};
 use crate::resources::MEMORY;
-use crate::room::{Allocation, Capacity, Host, Role};
 use crate::state::{Reason, Spot, State, Step};
 use crate::{NodeKey, ReplicaId, SchedulingStrategy};
 

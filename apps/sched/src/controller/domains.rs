@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::slice::Slice;
-use crate::room::{Capacity, Host};
+use crate::capacity::{Capacity, Host};
 use crate::spec::Group;
 use crate::{ResourceRequirement, SchedulingStrategy};
 

@@ -9,7 +9,7 @@ use super::admission::{Numbers, displace, use_reservation};
 use super::domains::{Demand, Domains};
 use super::rollout::Rollout;
 use super::slice::{Allowed, Slice};
-use crate::room::Host;
+use crate::capacity::Host;
 use crate::state::{Container, Phase, State};
 use crate::{Name, NodeKey, PlacementGroup, ReplicaId};
 

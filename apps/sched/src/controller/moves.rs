@@ -5,8 +5,8 @@ use core::fmt;
 use super::domains::{Demand, Domains};
 use super::preemption::Claimant;
 use super::slice::{Allowed, Progress, Slice};
+use crate::capacity::{Host, Role};
 use crate::resources::Load;
-use crate::room::{Host, Role};
 use crate::state::{Container, Ending, Pending, Phase, Reason, Replica, Revision, Spot, State};
 use crate::{Name, NodeKey, PlacementGroup, ReplicaId};
 

@@ -4,10 +4,10 @@ use alloc::rc::Rc;
 use core::cell::OnceCell;
 
 use super::repacking::{self, Advice};
+use crate::capacity::{Allocation, Capacity, Host, Obstacle, Request, Role};
 use crate::packing::{Demand, Mix};
 use crate::planted::Bug;
 use crate::resources::{GPU_MILLIS, Load};
-use crate::room::{Allocation, Capacity, Host, Obstacle, Request, Role};
 use crate::state::{Pending, Revision, Spot, State};
 use crate::{GpuSet, Name, NodeKey, ReplicaId, ResourceRequirement, SchedulingStrategy};
 

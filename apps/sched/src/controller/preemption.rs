@@ -9,8 +9,8 @@ use base::limits::SCHED_SLICE_WORK_MAX;
 
 use super::moves::{self, Mobility};
 use super::slice::{Allowed, Slice, WORK_PER_NODE};
+use crate::capacity::{Allocation, Capacity, Host, Request};
 use crate::resources::{Load, MEMORY, STORAGE};
-use crate::room::{Allocation, Capacity, Host, Request};
 use crate::state::{Container, Reason, Replica, Revision, Spot, State};
 use crate::{Name, NodeKey, ReplicaId};
 

@@ -11,9 +11,9 @@ use base::{Duration, Instant};
 
 use super::placement::Draft;
 use super::rollout::Rollout;
+use crate::capacity::{Capacity, Role};
 use crate::packing::{Allowed, Problem, Search, Vector, vector};
 use crate::resources::{GpuSet, Load};
-use crate::room::{Capacity, Role};
 use crate::state::{Revision, State};
 use crate::{NodeKey, ReplicaId, SchedulingStrategy};
 

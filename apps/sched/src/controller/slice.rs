@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use base::limits::{SCHED_BATCH_MAX, SCHED_MIGRATIONS_MAX, SCHED_SLICE_WORK_MAX};
 
 use super::placement::Draft;
+use crate::capacity::{Allocation, Host, Role};
 use crate::resources::Load;
-use crate::room::{Allocation, Host, Role};
 use crate::state::{Container, Pending, Phase, Reason, Replica, Revision, Spot, State, Step};
 use crate::{NodeKey, ReplicaId};
 

@@ -3,7 +3,7 @@
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use crate::room::{Allocation, Capacity, GroupMembers, Obstacle};
+use crate::capacity::{Allocation, Capacity, GroupMembers, Obstacle};
 use crate::spec::Group;
 use crate::state::State;
 use crate::{Name, NodeKey, PlacementGroup};

@@ -16,12 +16,12 @@ pub use forecast::{DryRun, Forecast, dry_run};
 pub use groups::{Domain, GroupStatus, group, groups};
 pub use nodes::{DrainStatus, ScarceImage, drain};
 
+use crate::capacity::Obstacle;
 use crate::controller::admission::{self, Numbers};
 pub use crate::controller::moves::Departure;
 use crate::controller::preemption::Claimant;
 use crate::controller::rollout::Rollout;
 use crate::controller::{moves, slice::Slice};
-use crate::room::Obstacle;
 use crate::state::{Container, Move, Pending, Replica, Spot, State, Step};
 use crate::{Name, NodeKey, ReplicaId};
 
@@ -199,7 +199,7 @@ fn waiting(state: &State, name: &Name, container: &Container) -> Option<Waiting>
     let unplaced = container.unplaced();
     let replica = Numbers::new(room, name, container, &[]).next().filter(|_| unplaced > 0)?;
     let request = room.request(&replica, target);
-    let check = |(index, host): (usize, &alloc::rc::Rc<crate::room::Host>)| {
+    let check = |(index, host): (usize, &alloc::rc::Rc<crate::capacity::Host>)| {
         (host.key, request.check(index, &room.free(host)).err())
     };
     let nodes = room.hosts().iter().enumerate().map(check).collect();

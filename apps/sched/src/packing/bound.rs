@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
+use crate::capacity::{Allocation, Capacity, GroupMembers, Role};
 use crate::resources::{GPU_MILLIS, Load};
-use crate::room::{Allocation, Capacity, GroupMembers, Role};
 use crate::spec::PlacementGroup;
 
 /// The search for replicas that exclude each other compares at most so many pairs.

@@ -9,8 +9,8 @@ use base::limits::SCHED_GPUS_MAX;
 
 use super::Demand;
 use super::demand::Class;
+use crate::capacity::Capacity;
 use crate::resources::{Amounts, GPU_MILLIS, GpuSet, Load, ResourceRequirement};
-use crate::room::Capacity;
 
 /// Only so many of the most frequent classes count, which bounds the work for a node.
 const SHAPES_MAX: usize = 16;

@@ -7,11 +7,11 @@ use base::limits::SCHED_IMAGE_COPIES;
 use base::{Duration, Instant, LogIndex, Prng};
 use crypto::Digest;
 
+use crate::capacity::Role;
 use crate::controller::Controller;
 use crate::controller::placement::Draft;
 use crate::controller::repacking::Packing;
 use crate::output::Outbox;
-use crate::room::Role;
 use crate::spec::{Group, ImageReference, Specification};
 use crate::state::{
     Capacities, Command, Effect, Ending, Observation, Outcome, Phase, Spot, State, Step,

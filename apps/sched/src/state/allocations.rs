@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::{Phase, Replica, Spot, State};
+use crate::capacity::{Allocation, Obstacle, Role};
 use crate::planted::Bug;
-use crate::room::{Allocation, Obstacle, Role};
 use crate::{Epoch, NodeKey, ReplicaId};
 
 impl State {

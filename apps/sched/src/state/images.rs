@@ -10,9 +10,9 @@ use crypto::Digest;
 
 use super::capacities::check_room;
 use super::{Effect, Outcome, Refusal, RefusalKind, State};
+use crate::capacity::Capacity;
 use crate::planted::Bug;
 use crate::resources::STORAGE;
-use crate::room::Capacity;
 use crate::spec::ImageReference;
 use crate::{Name, NodeKey};
 

@@ -8,8 +8,8 @@ use base::codec::{choice, record};
 use base::limits::{SCHED_HISTORY_MAX, SCHED_MIGRATIONS_MAX};
 
 use super::{Effect, Outcome, Phase, Refusal, RefusalKind, Replica, Spot, State};
+use crate::capacity::Role;
 use crate::planted::Bug;
-use crate::room::Role;
 use crate::{Epoch, NodeKey, ReplicaId};
 
 /// A migration in progress.

@@ -36,9 +36,9 @@ pub use nodes::{ControllerTerm, Node};
 pub use outcome::{Effect, Outcome, Refusal, RefusalKind, decode_outcome, encode_outcome};
 pub use reasons::{Cause, Exit, Failure, Pending};
 
+use crate::capacity::Capacity;
 use crate::packing::Demand;
 use crate::resources::MEMORY;
-use crate::room::Capacity;
 use crate::spec::Settings;
 use crate::{Epoch, Name, NodeKey, ReplicaId};
 

@@ -4,7 +4,7 @@ use core::fmt;
 
 use base::codec::{choice, record};
 
-use crate::room::Obstacle;
+use crate::capacity::Obstacle;
 
 /// How a program has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@
 //! the state, however old that is.
 
 use super::{Container, Ending, Observation, Phase, Reason, Replica, Spot, State};
-use crate::room::Role;
+use crate::capacity::Role;
 use crate::{Name, NodeKey, ReplicaId};
 
 impl State {

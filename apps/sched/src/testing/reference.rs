@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use base::limits::SCHED_IMAGE_BLOCK_BYTES;
 use crypto::Digest;
 
-use crate::room::Obstacle;
+use crate::capacity::Obstacle;
 use crate::spec::{Group, Policy, Settings};
 use crate::state::{Phase, Revision, Spot, State};
 use crate::{GpuSet, Name, Node, NodeKey, PlacementGroup, ReplicaId, ResourceRequirement};

@@ -163,7 +163,7 @@ fn a_replica_is_placed_if_it_fits_and_each_node_says_its_first_failing_constrain
         );
         bench.finish();
     }
-    assert_eq!(seen.len(), 1 + crate::room::Obstacle::ALL.len(), "{seen:?}");
+    assert_eq!(seen.len(), 1 + crate::capacity::Obstacle::ALL.len(), "{seen:?}");
 }
 
 /// Whether `count` of these can be placed, in any order.

@@ -195,7 +195,7 @@ impl Bench {
                 return steps;
             }
         }
-        panic!("the cluster does not come to rest");
+        panic!("the cluster does not become idle");
     }
 
     pub(super) fn nodes_of(&self, container: &str) -> Vec<u16> {

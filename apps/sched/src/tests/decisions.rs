@@ -221,7 +221,7 @@ fn a_broken_rule_is_mended_by_few_moves_when_the_replicas_have_settled() {
 
 #[test]
 fn a_group_says_which_of_its_rules_do_not_hold() {
-    use crate::room::Obstacle::{Apart, Cluster, Near, Partition};
+    use crate::capacity::Obstacle::{Apart, Cluster, Near, Partition};
     let mut bench = zoned(&[("a", 100), ("a", 100), ("b", 100)]);
     for (group, nodes) in [("g", [1, 2]), ("h", [1, 1])] {
         bench.put_group(group, gang(0)).unwrap();

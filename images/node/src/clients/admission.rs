@@ -86,7 +86,7 @@ impl Clients {
             Client::Service { service, opening: None, is_outgoing: false }
         } else {
             let id = self.next_id();
-            self.places.insert(id, socket);
+            self.keys.insert(id, socket);
             match port {
                 HTTP_PORT => Client::Http(Box::new(HttpClient::open(id, kv, now))),
                 _ => Client::Resp(id, Box::new(Connection::open(id, address, kv, now))),
@@ -114,11 +114,11 @@ impl Clients {
     pub(super) fn forget(&mut self, socket: ConnectionKey, kv: &mut KvService, now: Instant) {
         match self.connections.remove(&socket) {
             Some(Client::Resp(client, connection)) => {
-                self.places.remove(&client);
+                self.keys.remove(&client);
                 connection.close(kv, now);
             }
             Some(Client::Http(client)) => {
-                self.places.remove(&client.account());
+                self.keys.remove(&client.account());
                 kv.close(client.account(), now);
                 self.pages.forget(socket, &client);
             }

@@ -1,4 +1,4 @@
-//! A proxy whose clients and instances send anything, in HTTP/1.1, HTTP/2, TLS or plain TCP: it comes to rest
+//! A proxy whose clients and instances send anything, in HTTP/1.1, HTTP/2, TLS or plain TCP: it becomes idle
 //! after each step, and nothing is left when its peers are gone.
 //!
 //! A step is an action, a peer, a number, and for [`SEND`] so many bytes. The first peers are clients, and

@@ -1,5 +1,5 @@
 //! A scheduler that leads a cluster of its own, with forged commands, snapshots, messages and JSON: what is
-//! refused changes nothing, the state stays sound and can be explained, and the scheduler comes to rest. The
+//! refused changes nothing, the state stays sound and can be explained, and the scheduler becomes idle. The
 //! input also plays a second node, to and from which replicas migrate.
 //!
 //! A step is an action, a length of 8 bits, and so many bytes.
@@ -271,6 +271,6 @@ impl Node {
                 _ => {}
             }
         }
-        panic!("the scheduler does not come to rest");
+        panic!("the scheduler does not become idle");
     }
 }

@@ -1,4 +1,4 @@
-//! An end of a tunnel with forged segments and saved states: it stays bounded, and comes to rest.
+//! An end of a tunnel with forged segments and saved states: it stays bounded, and becomes idle.
 
 use base::codec::{Reader, Writer};
 use base::limits::TUNNEL_WINDOW_BYTES;
@@ -26,7 +26,7 @@ pub(super) fn run(bytes: &[u8]) {
             _ => receive(&mut end, &mut input, now),
         }
         end.handle_timeout(now);
-        assert!((0..3).any(|_| end.poll_segment(now).is_none()), "it comes to rest");
+        assert!((0..3).any(|_| end.poll_segment(now).is_none()), "it becomes idle");
         assert!(end.fate().is_some() || end.poll_timeout() > now, "it waits for a later time");
         assert!(end.buffered_bytes() <= TUNNEL_WINDOW_BYTES);
         end.traffic();

@@ -3,9 +3,9 @@
 use base::Prng;
 
 use super::{needs, node, put, run, times, with};
+use crate::capacity::{Allocation, Capacity};
 use crate::packing::{Allowed, Plan, Problem, Rig, Search, Vector, summary};
 use crate::resources::Load;
-use crate::room::{Allocation, Capacity};
 use crate::spec::Group;
 use crate::state::Command;
 use crate::testing::name;

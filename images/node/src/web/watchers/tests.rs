@@ -21,7 +21,7 @@ fn run(watchers: &mut Watchers<usize>, ms: u64, body: &str) -> (Vec<String>, Vec
             Task::Write(_) => {}
         }
     }
-    assert!(watchers.poll_timeout().is_none_or(|due| due > now), "it comes to rest");
+    assert!(watchers.poll_timeout().is_none_or(|due| due > now), "it becomes idle");
     assert!(watchers.bytes() <= watchers.bytes_max);
     (rendered, dropped)
 }

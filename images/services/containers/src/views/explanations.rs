@@ -1,7 +1,7 @@
 //! Reports that say why replicas wait or are where they are, and what a change would lead to.
 
+use sched::capacity::Obstacle;
 use sched::explain::{DryRun, Explanation, Prospect, Standing};
-use sched::room::Obstacle;
 use sched::state::{Ending, State, Step};
 use sched::{Name, ReplicaId};
 use shell::{Listing, Record, Value};

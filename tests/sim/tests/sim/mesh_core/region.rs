@@ -252,7 +252,7 @@ impl Region {
             return Some(format!("{} has not settled in {:?}", operator.id, operator.stage));
         }
         if !self.cluster.is_caught_up() {
-            return Some("the log does not come to rest".into());
+            return Some("the log does not become idle".into());
         }
         self.cluster.nodes.iter().find_map(|node| {
             let endpoints = node.observer.endpoints(now).map(|(_, it)| it);

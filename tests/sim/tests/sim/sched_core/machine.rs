@@ -152,7 +152,7 @@ impl World {
         let Some(deadline) = machine.scheduler.as_ref().unwrap().poll_timeout() else { return };
         if deadline <= now {
             let is_about_to_fire = machine.timer.is_some_and(|timer| timer <= self.now);
-            return assert!(is_about_to_fire, "a scheduler comes to rest");
+            return assert!(is_about_to_fire, "a scheduler becomes idle");
         }
         let at = machine.booted_at + deadline.as_nanos().div_ceil(machine.rate);
         if machine.timer.is_none_or(|timer| at < timer) {
