@@ -17,6 +17,9 @@ pub struct Idle {
 
 impl Idle {
     /// Takes over the timer of the first processor, which must be the current one.
+    ///
+    /// # Panics
+    /// If interrupts are enabled.
     pub fn new(clock: Clock) -> Idle {
         Idle::on(0, clock)
     }
@@ -24,6 +27,11 @@ impl Idle {
     /// Takes over the timer of the processor with this number, which must be the current one; the value must
     /// stay there.
     pub(crate) fn on(processor: usize, clock: Clock) -> Idle {
+        // An interrupt that is handled between the last poll and the halt would not end that.
+        assert!(
+            !instructions::interrupts::are_enabled(),
+            "interrupts are disabled except in halts"
+        );
         Idle { clock, processor, timer: Timer::new(processor) }
     }
 

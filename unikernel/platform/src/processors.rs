@@ -53,6 +53,8 @@ impl Processors {
                 hermit::syscalls::sys_spawn2(serve, processor, PRIORITY, STACK_BYTES, selector);
             }
         }
+        // System calls enable interrupts.
+        instructions::interrupts::disable();
         if all > 1 {
             // The kernel only interrupts a processor that it has seen halt, and none at all if processors
             // wait with MWAIT: one that was about to wait would miss its task.
