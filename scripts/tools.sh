@@ -60,8 +60,8 @@ describe_log() { # describe_log FILE: prints how far the build that writes this 
 
 # The compiler is some percent faster with huge pages. Debian's build uses glibc's allocator, and rustup's jemalloc.
 with_huge_pages() { # with_huge_pages COMMAND...
-    GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000 \
-        MALLOC_CONF=thp:always,metadata_thp:always "$@"
+    local tunables=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.tcache_count=1000
+    GLIBC_TUNABLES=${GLIBC_TUNABLES-$tunables} MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always} "$@"
 }
 
 # Cargo is silent for as long as one crate takes, which can be a minute.

@@ -30,7 +30,7 @@ impl Idle {
         // An interrupt that is handled between the last poll and the halt would not end that.
         assert!(
             !instructions::interrupts::are_enabled(),
-            "interrupts are disabled except in halts"
+            "a system call left interrupts enabled"
         );
         Idle { clock, processor, timer: Timer::new(processor) }
     }

@@ -278,6 +278,40 @@ fn check_size(machine: StateMachineId, state: Bytes) -> Result<Bytes, StateTooLa
 mod tests {
     use super::*;
 
+    /// Records the tags of its disk completions.
+    struct Recorder(Vec<u64>);
+
+    impl Service for Recorder {
+        fn handle_request(&mut self, _: service::RequestId, _: service::Request, _: Instant) {}
+
+        fn handle_event(&mut self, event: Event<'_>, _: Instant) {
+            if let Event::Disk(completion) = event {
+                self.0.push(completion.tag);
+            }
+        }
+
+        fn poll_effect(&mut self, _: Instant) -> Option<Effect> {
+            None
+        }
+    }
+
+    #[test]
+    fn a_disk_completion_returns_to_its_owner_with_the_original_tag() {
+        let flush = || BlockRequest { tag: 7, operation: block::Operation::Flush, buffer: None };
+        for owner in SERVICES.iter().filter(|it| it.messages.code() != 0) {
+            let recorder = || Box::new(Recorder(vec![])) as _;
+            let mut services =
+                Services::start(false, |it| Ok((it == *owner).then(recorder))).unwrap();
+            let mut complete = |BlockRequest { tag, operation, buffer }| {
+                let completion = BlockCompletion { tag, operation, buffer, result: Ok(()) };
+                services.handle_completion(completion, Instant::ORIGIN).map_err(|it| it.tag)
+            };
+            assert_eq!(complete(flush()), Err(7), "it belongs to the log");
+            assert_eq!(complete(Services::mark(owner, flush())), Ok(()));
+            assert_eq!(services.downcast::<Recorder>().unwrap().0, [7], "{}", owner.name);
+        }
+    }
+
     #[test]
     fn a_state_that_could_not_be_restored_is_not_saved() {
         const MOST: usize = limits::SERVICE_STATE_MAX_BYTES;

@@ -142,7 +142,7 @@ mod tests {
     use super::KINDS;
 
     const SOURCE: &str = "a(\"coterie.id\");\nb(\"coterie_keys_{kind}_total\");\nc(\"/v1/x\");\n\
-                          Command::new(\n    \"kv get\");\n#[cfg(test)]\nd(\"coterie.no\");\n";
+                          Command::new(\n    \"kv get\");\n#[cfg(test)]\nmod t {\nd(\"coterie.no\");\n";
     const TABLE: &str = "row(Name::Get, \"get\", 2),\n";
 
     fn check(configuration: &str, http: &str, shell: &str, redis: &str) -> Vec<String> {

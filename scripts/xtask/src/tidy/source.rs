@@ -112,7 +112,7 @@ pub(super) fn tests_start(text: &str) -> usize {
     let mut pairs = text.lines().zip(text.lines().skip(1));
     // A declaration such as `mod tests;` may be at the top.
     let start = pairs.position(|(line, next)| {
-        line == "#[cfg(test)]" && !(next.contains("mod ") && next.ends_with(';'))
+        line == "#[cfg(test)]" && next.contains("mod ") && !next.ends_with(';')
     });
     start.unwrap_or(text.lines().count()) + 1
 }
