@@ -13,8 +13,9 @@
 //! view change. Until then it counts as one of the f faulty replicas. A Byzantine replica that reports a late
 //! view prolongs the wait, but cannot make it sign too early.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+
+use base::LiteMap;
 
 use crate::certificate::QuorumCertificate;
 use crate::message::Message;
@@ -28,7 +29,7 @@ pub(crate) struct Abstention {
     /// The latest view that it moved to, if the record of that is intact.
     pub(crate) view: Option<ViewNumber>,
     /// The positions reported by the others: their view, and the latest sequence number that they proved.
-    pub(crate) heard: BTreeMap<usize, (ViewNumber, Sequence)>,
+    pub(crate) heard: LiteMap<usize, (ViewNumber, Sequence)>,
 }
 
 impl Abstention {

@@ -3,9 +3,10 @@
 //! Claims are stored without verification, including those that arrive before this replica has left its own
 //! view. They are verified when there may be a quorum, and no more of them than the new view needs.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use base::LiteMap;
 
 use crate::certificate::QuorumCertificate;
 use crate::change::ViewChange;
@@ -24,7 +25,7 @@ pub(crate) struct Claims {
 /// The claims of all replicas for one view.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Collected {
-    of: BTreeMap<usize, Claims>,
+    of: LiteMap<usize, Claims>,
 }
 
 impl Collected {

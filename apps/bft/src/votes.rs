@@ -1,8 +1,8 @@
 //! Collects votes, and verifies them when there may be a quorum.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use base::LiteMap;
 use crypto::{Digest, Keyring, Signature, Statement};
 
 use crate::certificate::{QuorumCertificate, vote};
@@ -20,7 +20,7 @@ pub(crate) struct Votes {
     phase: PhaseState,
     view: ViewNumber,
     sequence: Sequence,
-    held: BTreeMap<usize, Held>,
+    held: LiteMap<usize, Held>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Verified {
 
 impl Votes {
     pub(crate) fn new(phase: PhaseState, view: ViewNumber, sequence: Sequence) -> Votes {
-        Votes { phase, view, sequence, held: BTreeMap::new() }
+        Votes { phase, view, sequence, held: LiteMap::new() }
     }
 
     pub(crate) fn is_of(&self, view: ViewNumber) -> bool {

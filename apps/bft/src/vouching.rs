@@ -10,11 +10,11 @@
 //! The replicas accept the same certificates as without this, and store nothing else. If a voucher does not
 //! answer, the certificates are sent without the list, and everybody verifies them.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, limits};
+use base::{Duration, Instant, LiteMap, limits};
 use crypto::{Digest, Hasher, Signature, Signed, Statement};
 
 use crate::certificate::{PROTOCOL, QuorumCertificate};
@@ -42,7 +42,7 @@ struct Bundle {
 struct Asked {
     at: Instant,
     identities: Vec<Digest>,
-    signatures: BTreeMap<usize, Signature>,
+    signatures: LiteMap<usize, Signature>,
 }
 
 /// The bundles of a primary, and the requests for them at a voucher.
@@ -168,7 +168,7 @@ impl BftNode {
         let bundle = &mut self.vouching.bundles[position];
         let identities: Vec<_> = bundle.held.iter().map(|(proof, _)| proof.identity()).collect();
         let message = Message::AskVouch { identities: identities.clone() };
-        bundle.asked = Some(Asked { at: self.now, identities, signatures: BTreeMap::new() });
+        bundle.asked = Some(Asked { at: self.now, identities, signatures: LiteMap::new() });
         vouchers.iter().for_each(|slot| self.send(slot, message.clone()));
     }
 

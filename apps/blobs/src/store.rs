@@ -4,10 +4,11 @@
 //! disk one at a time and in order. So space can be reused as soon as it is given up, and the replicated log
 //! never waits behind more than one block.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::fmt;
 
+use base::LiteMap;
 use base::limits::BLOB_MAX_BYTES;
 use block::{BlockCompletion, BlockRequest, Operation, SECTOR_BYTES};
 use bytes::Bytes;
@@ -99,8 +100,8 @@ pub struct Store {
     /// The tag of all requests.
     tag: u64,
     is_open: bool,
-    blobs: BTreeMap<Digest, Entry>,
-    drafts: BTreeMap<Id, Draft>,
+    blobs: LiteMap<Digest, Entry>,
+    drafts: LiteMap<Id, Draft>,
     slots: Usage,
     blocks: Usage,
     jobs: VecDeque<Job>,
@@ -119,8 +120,8 @@ impl Store {
             pool,
             tag,
             is_open: false,
-            blobs: BTreeMap::new(),
-            drafts: BTreeMap::new(),
+            blobs: LiteMap::new(),
+            drafts: LiteMap::new(),
             slots: Usage::new(layout.entries),
             blocks: Usage::new(layout.blocks),
             jobs: VecDeque::new(),

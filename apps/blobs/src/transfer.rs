@@ -3,12 +3,12 @@
 //! The receiver asks for one block at a time, so the sender keeps no state, and a fetch takes little memory
 //! and little of the link. Nothing is stored unless it has the wanted digest.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
 use base::limits::BLOB_SERVED_MAX;
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant, LiteMap, NodeId};
 use block::BlockRequest;
 use bytes::{Buf, Bytes};
 use crypto::Digest;
@@ -59,9 +59,9 @@ struct Fetch {
 pub struct Blobs {
     /// The blobs of this node.
     pub store: Store,
-    fetches: BTreeMap<Digest, Fetch>,
+    fetches: LiteMap<Digest, Fetch>,
     /// Reads for other nodes, with their requests.
-    served: BTreeMap<Id, (NodeId, Message)>,
+    served: LiteMap<Id, (NodeId, Message)>,
     scrubber: Scrubber,
     outputs: VecDeque<Output>,
 }
@@ -71,8 +71,8 @@ impl Blobs {
     pub fn new(store: Store) -> Blobs {
         Blobs {
             store,
-            fetches: BTreeMap::new(),
-            served: BTreeMap::new(),
+            fetches: LiteMap::new(),
+            served: LiteMap::new(),
             scrubber: Scrubber::default(),
             outputs: VecDeque::new(),
         }

@@ -1,9 +1,9 @@
 //! Pending requests that clients have signed themselves.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::limits;
+use base::{LiteMap, limits};
 use bft::Batch;
 use bytes::Bytes;
 use crypto::{KEY_BYTES, Keyring, Signature, VerifyingKey};
@@ -34,12 +34,12 @@ pub(crate) struct Clients<T> {
     waiting: VecDeque<(Name, Bytes)>,
     in_flight: usize,
     /// Who waits for the response, for queued requests and those in flight.
-    askers: BTreeMap<Name, T>,
+    askers: LiteMap<Name, T>,
 }
 
 impl<T> Clients<T> {
     pub(crate) fn new() -> Clients<T> {
-        Clients { waiting: VecDeque::new(), in_flight: 0, askers: BTreeMap::new() }
+        Clients { waiting: VecDeque::new(), in_flight: 0, askers: LiteMap::new() }
     }
 
     pub(crate) fn submit(
@@ -105,7 +105,7 @@ impl<T> Clients<T> {
 
     pub(crate) fn forget(&mut self) -> impl Iterator<Item = T> + use<T> {
         let forgotten = core::mem::replace(self, Clients::new());
-        forgotten.askers.into_values()
+        forgotten.askers.into_iter().map(|(_, asker)| asker)
     }
 
     pub(crate) fn forget_waiting(&mut self) -> impl Iterator<Item = T> {

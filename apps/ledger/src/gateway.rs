@@ -1,9 +1,9 @@
 //! The gateway: batches the entries of a node's clients into requests, and returns their receipts.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::{NodeId, limits};
+use base::{LiteMap, NodeId, limits};
 use bft::Batch;
 use bytes::Bytes;
 use crypto::{Digest, KeyError, Keyring, SigningKey};
@@ -59,7 +59,7 @@ pub struct Gateway<T> {
     id: NodeId,
     next_serial: u64,
     waiting: VecDeque<(T, Bytes)>,
-    in_flight: BTreeMap<u64, Vec<T>>,
+    in_flight: LiteMap<u64, Vec<T>>,
     /// Requests that clients have signed themselves.
     clients: Clients<T>,
 }
@@ -69,7 +69,7 @@ impl<T> Gateway<T> {
     /// below 2^32.
     pub fn new(id: NodeId, epoch: u64) -> Gateway<T> {
         let next_serial = (epoch << 32) + 1;
-        let (waiting, in_flight) = (VecDeque::new(), BTreeMap::new());
+        let (waiting, in_flight) = (VecDeque::new(), LiteMap::new());
         Gateway { id, next_serial, waiting, in_flight, clients: Clients::new() }
     }
 
@@ -161,7 +161,7 @@ impl<T> Gateway<T> {
     /// The state of another replica has replaced this one's, so the outcome of all requests in flight is
     /// unknown. Returns their clients, which will get no receipts.
     pub fn forget_in_flight(&mut self) -> impl Iterator<Item = T> {
-        let in_flight = core::mem::take(&mut self.in_flight).into_values().flatten();
+        let in_flight = core::mem::take(&mut self.in_flight).into_iter().flat_map(|(_, all)| all);
         in_flight.chain(self.clients.forget())
     }
 
@@ -174,7 +174,7 @@ impl<T> Gateway<T> {
     /// Drops all entries, queued or in flight, and returns their clients.
     pub fn forget_all(&mut self) -> impl Iterator<Item = T> {
         let waiting = core::mem::take(&mut self.waiting).into_iter().map(|(client, _)| client);
-        let in_flight = core::mem::take(&mut self.in_flight).into_values().flatten();
+        let in_flight = core::mem::take(&mut self.in_flight).into_iter().flat_map(|(_, all)| all);
         waiting.chain(in_flight).chain(self.clients.forget())
     }
 

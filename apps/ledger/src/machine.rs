@@ -1,10 +1,9 @@
 //! The ledger's state machine, which executes decided batches.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer, ensure};
-use base::{NodeId, limits};
+use base::{LiteMap, NodeId, limits};
 use bft::{Batch, Sequence};
 use bytes::Bytes;
 use crypto::{Digest, Hasher, KEY_BYTES, Keyring};
@@ -23,8 +22,8 @@ pub struct Ledger {
     applied: Sequence,
     length: u64,
     head: Digest,
-    gateways: BTreeMap<NodeId, Serials>,
-    clients: BTreeMap<[u8; KEY_BYTES], Serials>,
+    gateways: LiteMap<NodeId, Serials>,
+    clients: LiteMap<[u8; KEY_BYTES], Serials>,
 }
 
 /// The head at a position, computed from the previous head and the entry.
@@ -70,7 +69,7 @@ impl Ledger {
     /// The empty ledger of a group.
     pub fn new(keyring: Keyring) -> Ledger {
         let (applied, head) = (Sequence(0), Digest::default());
-        let (gateways, clients) = (BTreeMap::new(), BTreeMap::new());
+        let (gateways, clients) = (LiteMap::new(), LiteMap::new());
         Ledger { keyring, applied, length: 0, head, gateways, clients }
     }
 
@@ -204,13 +203,13 @@ fn serials<A: Ord>(
     reader: &mut Reader<'_>,
     count_max: usize,
     author: impl Fn(&mut Reader<'_>) -> Result<A, DecodeError>,
-) -> Result<BTreeMap<A, Serials>, DecodeError> {
+) -> Result<LiteMap<A, Serials>, DecodeError> {
     let count = usize::from(reader.u16()?);
-    let mut all = BTreeMap::new();
+    let mut all = LiteMap::new();
     for _ in 0..count {
         let author = author(reader)?;
         let (highest, executed) = (reader.u64()?, reader.u64()?);
-        ensure(all.last_key_value().is_none_or(|(last, _)| *last < author))?;
+        ensure(all.last().is_none_or(|(last, _)| *last < author))?;
         all.insert(author, Serials { highest, executed });
     }
     if count > count_max { Err(DecodeError) } else { Ok(all) }

@@ -1,10 +1,11 @@
 //! Connections between two services of this node. They behave like TCP, but are only two buffers.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
+use base::LiteMap;
 use base::limits::{LOCAL_STREAMS_MAX_BYTES, TUNNEL_WINDOW_BYTES};
 use net::host::ConnectionId;
 
@@ -41,7 +42,7 @@ struct Pair {
 /// All of them.
 #[derive(Debug, Default)]
 pub struct LocalStreams {
-    pairs: BTreeMap<u64, Box<Pair>>,
+    pairs: LiteMap<u64, Box<Pair>>,
     last_number: u64,
     buffered_bytes: usize,
     news: Vec<(StreamId, &'static Definition, StreamNews)>,

@@ -23,6 +23,9 @@ pub use backoff::Backoff;
 pub use budget::{Budget, BudgetStatus, Faults, OutOfBudget, Reservation};
 pub use id::{ClusterId, LogIndex, NodeId, Term};
 pub use id_map::IdMap;
+/// For maps that stay small: a sorted vector, which never shrinks. Each type of `BTreeMap` adds 5 to 11 KB to
+/// the image and half a second to its build, so that is for large maps and range queries.
+pub use litemap::LiteMap;
 pub use name::{Name, TextVisitor};
 pub use prng::Prng;
 pub use time::{Duration, Instant};

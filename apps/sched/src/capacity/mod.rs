@@ -6,12 +6,13 @@
 mod host;
 mod request;
 
-use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 pub use host::{Allocation, Host, Role};
 pub use request::{Obstacle, Request, Verdict};
+
+use base::LiteMap;
 
 use crate::resources::{Load, MEMORY, STORAGE};
 use crate::spec::{Group, Settings};
@@ -31,7 +32,7 @@ pub struct GroupMembers {
 pub struct Capacity {
     /// In the order of their keys.
     hosts: Vec<Rc<Host>>,
-    groups: BTreeMap<Name, Rc<GroupMembers>>,
+    groups: LiteMap<Name, Rc<GroupMembers>>,
     /// The memory that the store takes on every node.
     pub(crate) store_bytes: u64,
 }
@@ -53,7 +54,7 @@ impl Capacity {
     }
 
     /// All groups.
-    pub fn groups(&self) -> &BTreeMap<Name, Rc<GroupMembers>> {
+    pub fn groups(&self) -> &LiteMap<Name, Rc<GroupMembers>> {
         &self.groups
     }
 

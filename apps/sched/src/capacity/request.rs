@@ -1,7 +1,8 @@
 //! Whether a node may take a replica, and if not, the first reason.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+
+use base::LiteMap;
 
 use super::{Allocation, Capacity, GroupMembers, Host, Role};
 use crate::resources::{BANDWIDTH, CPU, GpuSet, Load, MEMORY, STORAGE};
@@ -129,7 +130,7 @@ impl Capacity {
 
     /// The domain of each node for a group, as the index of the first node in that domain.
     pub fn domains(&self, group: &Group) -> Vec<usize> {
-        let mut first = BTreeMap::<&Name, usize>::new();
+        let mut first = LiteMap::<&Name, usize>::new();
         let labels = self.hosts.iter().map(|host| host.profile.label(group.domain.as_ref()?));
         let domain = |(index, label): (usize, Option<_>)| {
             label.map_or(index, |label| *first.entry(label).or_insert(index))

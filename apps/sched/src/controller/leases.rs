@@ -3,11 +3,11 @@
 //! A renewal is granted after a read that began after it arrived, if the state then still shows this term.
 //! So any later term begins after the renewal was sent, and may let a lease expire a full lease after that.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::limits::{SCHED_BATCH_MAX, SCHED_LEASE_MS, SCHED_RENEWALS_PER_NODE_MAX};
-use base::{Duration, Instant, LogIndex};
+use base::{Duration, Instant, LiteMap, LogIndex};
 
 use crate::message::Message;
 use crate::output::{Outbox, Proposer};
@@ -29,7 +29,7 @@ struct Lease {
 #[derive(Debug)]
 pub(super) struct Leases {
     term: LogIndex,
-    leases: BTreeMap<NodeKey, Lease>,
+    leases: LiteMap<NodeKey, Lease>,
     needs_read: bool,
     /// The reads without an outcome, and the latest one that has succeeded.
     reads: VecDeque<Ticket>,
@@ -75,7 +75,7 @@ impl Leases {
 
     /// Extends the leases that had not run out before a pause.
     pub(super) fn handle_pause(&mut self, since: Instant, now: Instant) {
-        for lease in self.leases.values_mut() {
+        for (_, lease) in self.leases.iter_mut() {
             if lease.deadline > since {
                 lease.deadline += now.since(since);
             }

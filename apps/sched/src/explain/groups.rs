@@ -45,7 +45,8 @@ pub fn groups(state: &State) -> impl Iterator<Item = GroupStatus> {
 
 /// The group with this name.
 pub fn group(state: &State, name: &str) -> Option<GroupStatus> {
-    let (name, membership) = state.room().groups().get_key_value(name)?;
+    let (name, membership) =
+        state.room().groups().iter().find(|(group, _)| group.as_str() == name)?;
     Some(describe(state, name, membership))
 }
 

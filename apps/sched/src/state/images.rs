@@ -1,11 +1,10 @@
 //! The catalogue of images: their names, and which nodes hold them.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 
-use base::LogIndex;
 use base::codec::{choice, record};
 use base::limits::{SCHED_IMAGE_COPIES, SCHED_UPLOAD_TIMEOUT_MS, WASM_MODULE_MAX_BYTES};
+use base::{LiteMap, LogIndex};
 use crypto::Digest;
 
 use super::capacities::check_room;
@@ -24,7 +23,7 @@ pub struct Image {
     /// Whether enough nodes have held it. Only then can containers use it.
     pub is_accepted: bool,
     /// The nodes that have a copy, or are to fetch one.
-    pub holders: BTreeMap<NodeKey, Holding>,
+    pub holders: LiteMap<NodeKey, Holding>,
     /// The number of revisions that use it.
     pub users: usize,
     /// The index at which it entered the catalogue.
@@ -155,7 +154,7 @@ impl State {
         if before == Some(accepted) {
             return Ok(Effect::Unchanged);
         }
-        let (since, holders) = (self.index, BTreeMap::new());
+        let (since, holders) = (self.index, LiteMap::new());
         let image = Image { size_bytes, is_accepted: false, holders, users: 0, since, members };
         self.images.entry(digest).or_insert(image).members = members;
         let current = before.and_then(|entry| entry.current);
@@ -172,7 +171,7 @@ impl State {
 
     pub(super) fn accept_uploads(&mut self) {
         let mut names = core::mem::take(&mut self.image_names);
-        for entry in names.values_mut() {
+        for (_, entry) in names.iter_mut() {
             if let Some((digest, _)) = entry.upload
                 && self.has_enough_copies(&digest)
                 && let Some(image) = self.images.get_mut(&digest)
@@ -224,7 +223,7 @@ impl State {
     pub(super) fn collect(&mut self, digest: &Digest) -> Option<()> {
         self.is_garbage(digest).then_some(())?;
         let mut image = self.images.remove(digest)?;
-        while let Some((&node, _)) = image.holders.last_key_value() {
+        while let Some((&node, _)) = image.holders.last() {
             image.set_holding(digest, node, None, &mut self.room);
         }
         Some(())

@@ -23,7 +23,7 @@ use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
-use base::LogIndex;
+use base::{LiteMap, LogIndex};
 use crypto::Digest;
 
 pub use capacities::Capacities;
@@ -50,9 +50,9 @@ pub struct State {
     clock_ms: u64,
     last_epoch: Epoch,
     term: Option<ControllerTerm>,
-    nodes: BTreeMap<NodeKey, Node>,
-    images: BTreeMap<Digest, Image>,
-    image_names: BTreeMap<Name, ImageName>,
+    nodes: LiteMap<NodeKey, Node>,
+    images: LiteMap<Digest, Image>,
+    image_names: LiteMap<Name, ImageName>,
     containers: BTreeMap<Name, Container>,
     settings: Settings,
     history: Vec<Move>,
@@ -61,7 +61,7 @@ pub struct State {
     /// All replicas, by their first epochs.
     origins: BTreeMap<Epoch, ReplicaId>,
     /// The number of members of each group that has any.
-    members: BTreeMap<Name, usize>,
+    members: LiteMap<Name, usize>,
     usage: Usage,
     demand: Rc<Demand>,
 }
@@ -75,15 +75,15 @@ impl State {
             clock_ms: 0,
             last_epoch: Epoch(0),
             term: None,
-            nodes: BTreeMap::new(),
-            images: BTreeMap::new(),
-            image_names: BTreeMap::new(),
+            nodes: LiteMap::new(),
+            images: LiteMap::new(),
+            image_names: LiteMap::new(),
             containers: BTreeMap::new(),
             settings: Settings::default(),
             history: Vec::new(),
             room: Capacity::default(),
             origins: BTreeMap::new(),
-            members: BTreeMap::new(),
+            members: LiteMap::new(),
             usage: Usage::default(),
             demand: Rc::default(),
         }
@@ -110,17 +110,17 @@ impl State {
     }
 
     /// The nodes that have joined, including those whose lease has expired.
-    pub fn nodes(&self) -> &BTreeMap<NodeKey, Node> {
+    pub fn nodes(&self) -> &LiteMap<NodeKey, Node> {
         &self.nodes
     }
 
     /// The images, including those that are being uploaded or are about to be collected.
-    pub fn images(&self) -> &BTreeMap<Digest, Image> {
+    pub fn images(&self) -> &LiteMap<Digest, Image> {
         &self.images
     }
 
     /// The names of images.
-    pub fn image_names(&self) -> &BTreeMap<Name, ImageName> {
+    pub fn image_names(&self) -> &LiteMap<Name, ImageName> {
         &self.image_names
     }
 

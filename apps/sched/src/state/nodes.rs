@@ -109,7 +109,7 @@ impl State {
         self.nodes.get(&key).filter(|node| !node.is_live)?;
         self.nodes.remove(&key);
         self.room.remove_node(key);
-        self.images.values_mut().for_each(|image| _ = image.holders.remove(&key));
+        self.images.iter_mut().for_each(|(_, image)| _ = image.holders.remove(&key));
         self.accept_uploads();
         Some(())
     }
@@ -117,7 +117,7 @@ impl State {
     /// Removes everything that names a node, for a new cluster that continues from this state. Epochs go on
     /// from where they are.
     pub fn forget_nodes(&mut self) {
-        while let Some((&key, _)) = self.nodes.last_key_value() {
+        while let Some((&key, _)) = self.nodes.last() {
             self.end_session(key);
             self.forget(key);
         }

@@ -43,7 +43,7 @@ impl Codec for State {
             ..State::new(Capacities::NODE)
         };
         for (name, group) in Vec::<(Name, Rc<Group>)>::read(reader)? {
-            ensure(state.room.groups().last_key_value().is_none_or(|(last, _)| *last < name))?;
+            ensure(state.room.groups().last().is_none_or(|(last, _)| *last < name))?;
             state.usage.settings_bytes += group_bytes(&name, &group);
             state.room.put_group(name, group);
         }

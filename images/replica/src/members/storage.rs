@@ -8,9 +8,7 @@
 //! During an upgrade a member holds new formats back: it reports the agreed version instead of its own, until
 //! the operator has seen that the new image works. Until then the old image can read all disks.
 
-use alloc::collections::BTreeMap;
-
-use base::{Duration, Instant, NodeId, Term};
+use base::{Duration, Instant, LiteMap, NodeId, Term};
 use raft::RaftNode;
 use sessions::Settings;
 
@@ -35,7 +33,7 @@ pub(super) struct Storage {
     is_holding: bool,
     leader: Option<(NodeId, Term)>,
     /// Reports of other members, since this node became leader.
-    told: BTreeMap<NodeId, Settings>,
+    told: LiteMap<NodeId, Settings>,
     /// Number of reports to the current leader.
     times_told: u8,
     due: Instant,
@@ -63,7 +61,7 @@ pub(super) enum Step {
 
 impl Storage {
     pub(super) fn new(id: NodeId, own: Settings, now: Instant) -> Storage {
-        let (agreed, told) = (Settings::default(), BTreeMap::new());
+        let (agreed, told) = (Settings::default(), LiteMap::new());
         Storage { id, own, agreed, is_holding: false, leader: None, told, times_told: 0, due: now }
     }
 

@@ -6,11 +6,11 @@
 //! - The client ends of [tunnels](super::tunnels) drop what an old epoch sends.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{Instant, limits};
+use base::{Instant, LiteMap, limits};
 use bytes::Bytes;
 use kv::command::{Command, Write};
 use sched::{Epoch, Name, NodeKey};
@@ -42,7 +42,7 @@ pub(super) struct Fences {
     /// The number of writes in progress, and their size.
     writing: (usize, usize),
     /// Streams that wait for a read, and their services.
-    opening: BTreeMap<(RunId, wasi::StreamId), Name>,
+    opening: LiteMap<(RunId, wasi::StreamId), Name>,
 }
 
 impl Fences {

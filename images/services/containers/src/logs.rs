@@ -5,10 +5,11 @@
 //! 1, the same with the offset of its first byte, and the bytes.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
+use base::LiteMap;
 use base::codec::{DecodeError, Reader, Writer};
 use base::limits::CONTAINER_LOG_BYTES;
 use net::http;
@@ -24,7 +25,7 @@ pub(super) struct Log {
 
 pub(super) struct Logs {
     /// By the first epochs of their replicas.
-    logs: BTreeMap<Epoch, Log>,
+    logs: LiteMap<Epoch, Log>,
     /// Replicas that have ended reserve no memory, so their oldest logs are dropped beyond this number.
     count_max: usize,
 }
@@ -47,7 +48,7 @@ impl Log {
 
 impl Logs {
     pub(super) fn new(budget_bytes: usize) -> Logs {
-        Logs { logs: BTreeMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
+        Logs { logs: LiteMap::new(), count_max: budget_bytes / CONTAINER_LOG_BYTES }
     }
 
     pub(super) fn is_empty(&self) -> bool {

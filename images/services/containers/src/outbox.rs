@@ -1,10 +1,10 @@
 //! The effects of all parts of the service, and what waits for their outcomes.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::NodeId;
+use base::{LiteMap, NodeId};
 use service::{Delivery, Effect, Loan, RequestId, Resource, Response, Ticket};
 
 use super::fencing::Access;
@@ -52,7 +52,7 @@ impl Topic {
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) effects: VecDeque<Effect>,
-    awaited: BTreeMap<Ticket, Awaited>,
+    awaited: LiteMap<Ticket, Awaited>,
     issued: u64,
     loan: Option<Ticket>,
 }

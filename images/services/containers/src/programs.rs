@@ -1,10 +1,10 @@
 //! The translated images of a node, which all replicas share. They are read from the disk one at a time.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
 use alloc::string::{String, ToString};
 
+use base::LiteMap;
 use blobs::Store;
 use bytes::{Buf, Bytes};
 use crypto::{Digest, Hasher};
@@ -33,13 +33,13 @@ struct Load {
 
 pub(super) struct Programs {
     budget_bytes: usize,
-    loaded: BTreeMap<Digest, Rc<Program>>,
+    loaded: LiteMap<Digest, Rc<Program>>,
     load: Option<Load>,
 }
 
 impl Programs {
     pub(super) fn new(budget_bytes: usize) -> Programs {
-        Programs { budget_bytes, loaded: BTreeMap::new(), load: None }
+        Programs { budget_bytes, loaded: LiteMap::new(), load: None }
     }
 
     pub(super) fn get(&self, digest: &Digest) -> Option<Rc<Program>> {

@@ -10,7 +10,7 @@ use base::limits::{
     CONTAINER_FUEL_PER_CPU_MILLI, CONTAINER_LOG_BYTES, CONTAINER_STREAM_BUFFER_BYTES,
     WASI_FILES_MAX_BYTES, WASI_STREAMS_DEFAULT,
 };
-use base::{Duration, Instant, NodeId};
+use base::{Duration, Instant, LiteMap, NodeId};
 use sched::state::Revision;
 use sched::{Epoch, Event, ReplicaId, ResourceRequirement};
 use wasi::{Process, Program, Rate, Status};
@@ -126,7 +126,7 @@ impl RunningReplica {
 #[derive(Default)]
 pub(super) struct RunningReplicas {
     runs: BTreeMap<RunId, RunningReplica>,
-    by_epoch: BTreeMap<Epoch, RunId>,
+    by_epoch: LiteMap<Epoch, RunId>,
     /// Invariant: the memory that all runs may use.
     reserved_bytes: u64,
     last_id: RunId,

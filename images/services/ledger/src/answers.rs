@@ -1,10 +1,9 @@
 //! Client requests: appending and reading entries.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
-use base::{Instant, NodeId};
+use base::{Instant, LiteMap, NodeId};
 use ledger::{AppendError, Archived, Decision, Gateway, Ledger, Request, Unfit, chain};
 use service::{Effect, ErrorCode, RequestId, Response, ServiceError};
 use store::Record;
@@ -37,7 +36,7 @@ const NO_ENTRY: Response = Response::Nothing("there is no entry at this position
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     next: u64,
-    waiting: BTreeMap<u64, (Requester, Wanted)>,
+    waiting: LiteMap<u64, (Requester, Wanted)>,
 }
 
 /// Who requested an entry.

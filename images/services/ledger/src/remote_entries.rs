@@ -8,11 +8,10 @@
 //! ```
 //! Numbers are little-endian. The first byte of consensus messages is always smaller.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::codec::{DecodeError, Reader, Writer};
-use base::{Duration, Instant, NodeId, limits};
+use base::{Duration, Instant, LiteMap, NodeId, limits};
 use bft::{Quorums, VoterSet};
 use bytes::Bytes;
 use service::{Delivery, Effect, RequestId, Response};
@@ -74,7 +73,7 @@ impl EntryMessage {
 #[derive(Debug, Default)]
 pub(super) struct RemoteEntries {
     next: u64,
-    sought: BTreeMap<u64, Sought>,
+    sought: LiteMap<u64, Sought>,
 }
 
 #[derive(Debug)]

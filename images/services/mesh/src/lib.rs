@@ -19,12 +19,12 @@ mod regions;
 mod spans;
 mod views;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;
 
 use base::codec::DecodeError;
-use base::{Duration, Instant};
+use base::{Duration, Instant, LiteMap};
 use bytes::Bytes;
 use log::Level;
 use mesh::balancer::Locality;
@@ -69,7 +69,7 @@ struct MeshService {
     /// The version of the data plane, and since when it has that.
     synchronized: (u64, Instant),
     /// The requests that change the registry.
-    changes: BTreeMap<RequestId, Change>,
+    changes: LiteMap<RequestId, Change>,
     /// Those of them that are calls of other services.
     calls: BTreeSet<RequestId>,
     queries: Queries,
@@ -106,7 +106,7 @@ impl MeshService {
             proxy_budget_bytes,
             freshness: Freshness::Unknown,
             synchronized: (0, Instant::ORIGIN),
-            changes: BTreeMap::new(),
+            changes: LiteMap::new(),
             calls: BTreeSet::new(),
             queries: Queries::default(),
             ports: Vec::new(),

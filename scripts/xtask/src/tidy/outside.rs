@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("heapless", "pool vswitch"),
     ("libm", "wasm"),
     ("miniz_oxide", "net"),
+    ("litemap", "base"),
     ("rand_core", "base vswitch"), // The switch lies below `base`, and is a host program.
     ("rand_xoshiro", "base vswitch"),
     ("raw-cpuid", "platform"),

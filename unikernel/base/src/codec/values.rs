@@ -196,3 +196,23 @@ impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
         Ok(map)
     }
 }
+
+impl<K: Codec + Ord, V: Codec> Codec for crate::LiteMap<K, V> {
+    fn write(&self, writer: &mut Writer<'_>) {
+        write_count(writer, self.len());
+        for (key, value) in self {
+            key.write(writer);
+            value.write(writer);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
+        let mut map = Self::new();
+        for _ in 0..reader.u32()? {
+            let key = K::read(reader)?;
+            ensure(map.last().is_none_or(|(last, _)| *last < key))?;
+            map.insert(key, V::read(reader)?);
+        }
+        Ok(map)
+    }
+}

@@ -1,8 +1,6 @@
 //! Guests: nodes that are not peers, but have a link for a limited time.
 
-use alloc::collections::BTreeMap;
-
-use base::{Duration, Instant, NodeId, limits};
+use base::{Duration, Instant, LiteMap, NodeId, limits};
 
 /// A guest that is silent for this long is removed.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(limits::LINK_GUEST_SILENT_MS);
@@ -11,7 +9,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(limits::LINK_GUEST_SILEN
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guests {
     /// When each guest will have been silent for too long. Invariant: at most `LINK_GUESTS_MAX`.
-    until: BTreeMap<NodeId, Instant>,
+    until: LiteMap<NodeId, Instant>,
 }
 
 impl Guests {

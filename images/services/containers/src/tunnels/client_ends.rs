@@ -1,11 +1,10 @@
 //! The ends of tunnels that never move. Each joins a connection of this node's proxy to a replica's owner.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use base::limits::SCHED_MIGRATIONS_MAX;
-use base::{Instant, LogIndex, NodeId};
+use base::{Instant, LiteMap, LogIndex, NodeId};
 use sched::Epoch;
 use sched::state::State;
 use service::{StreamId, Streams};
@@ -32,11 +31,11 @@ struct ClientEnd {
 
 pub(super) struct ClientEnds {
     /// By the numbers of their connections.
-    client_ends: BTreeMap<u64, Box<ClientEnd>>,
+    client_ends: LiteMap<u64, Box<ClientEnd>>,
     /// The number of a tunnel is this plus that of its connection.
     first_number: u64,
     /// Owners that have announced themselves before the log here has named them.
-    announced: BTreeMap<Epoch, Route>,
+    announced: LiteMap<Epoch, Route>,
     ready: Vec<u64>,
     refused: Vec<StreamId>,
     buffered: Buffered,
