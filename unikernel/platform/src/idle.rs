@@ -28,10 +28,7 @@ impl Idle {
     /// stay there.
     pub(crate) fn on(processor: usize, clock: Clock) -> Idle {
         // An interrupt that is handled between the last poll and the halt would not end that.
-        assert!(
-            !instructions::interrupts::are_enabled(),
-            "a system call left interrupts enabled"
-        );
+        assert!(!instructions::interrupts::are_enabled(), "a system call left interrupts enabled");
         Idle { clock, processor, timer: Timer::new(processor) }
     }
 
