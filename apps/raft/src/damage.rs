@@ -7,7 +7,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use base::limits::{DAMAGED_ENTRIES_MAX, REPAIR_ANSWER_WITHIN_MS, REPAIR_ROUND_MS};
-use base::{Duration, Instant, LiteMap, LogIndex, NodeId, Term};
+use base::{Duration, Instant, LogIndex, NodeId, Term};
 
 /// Why a peer did not supply an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +31,7 @@ struct Wanted {
     /// Peers that have denied the entry in a later term.
     denied_by: BTreeSet<NodeId>,
     /// Answers in the current round.
-    answers: LiteMap<NodeId, Lack>,
+    answers: BTreeMap<NodeId, Lack>,
     /// When the next request may be sent.
     due: Instant,
     /// A peer has the entry in a snapshot, so it is committed.

@@ -1,10 +1,10 @@
 //! A member of the group: dispatches its inputs.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use base::{Backoff, Duration, Faults, Instant, LiteMap, LogIndex, NodeId, Prng, Term, limits};
+use base::{Backoff, Duration, Faults, Instant, LogIndex, NodeId, Prng, Term, limits};
 
 use crate::commit::Applying;
 use crate::config::Config;
@@ -69,7 +69,7 @@ pub struct RaftNode {
     /// Set while the state that the log continues from is lost.
     pub(crate) recall: Option<Recall>,
     /// Snapshot reads for peers that have lost their state.
-    pub(crate) recalled: LiteMap<FetchId, Recalled>,
+    pub(crate) recalled: BTreeMap<FetchId, Recalled>,
     /// Peers need a snapshot of this entry, or of a later one.
     pub(crate) snapshot_wanted: LogIndex,
     pub(crate) reads: PendingReads,
@@ -111,7 +111,7 @@ pub struct RaftNode {
     /// Scratch space of `prepare_appends`, empty between calls: the followers in the order in which they are
     /// served.
     pub(crate) send_order: Vec<(LogIndex, NodeId)>,
-    pub(crate) fetches: LiteMap<FetchId, FetchPurpose>,
+    pub(crate) fetches: BTreeMap<FetchId, FetchPurpose>,
     pub(crate) next_fetch: u64,
     pub(crate) is_log_full: bool,
     /// Makes memory reservations for entries fail, in tests.

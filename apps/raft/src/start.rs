@@ -1,9 +1,9 @@
 //! Restores a member from its disk.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use base::{Backoff, Instant, LiteMap, LogIndex, Prng, Term, limits};
+use base::{Backoff, Instant, LogIndex, Prng, Term, limits};
 
 use crate::commit::Applying;
 use crate::config::{Config, ConfigError};
@@ -81,7 +81,7 @@ impl RaftNode {
             receiving: None,
             decide_after: now,
             recall,
-            recalled: LiteMap::new(),
+            recalled: BTreeMap::new(),
             snapshot_wanted: LogIndex(0),
             reads: PendingReads::default(),
             probes: crate::Probes::default(),
@@ -104,7 +104,7 @@ impl RaftNode {
             now,
             outputs: VecDeque::new(),
             send_order: Vec::new(),
-            fetches: LiteMap::new(),
+            fetches: BTreeMap::new(),
             next_fetch: 0,
             is_log_full: false,
             faults: base::Faults::default(),

@@ -15,11 +15,11 @@ mod recording;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::{Duration, Instant, LiteMap, NodeId};
+use base::{Duration, Instant, NodeId};
 use net::links::Life;
 use raft::{Configuration, Promise};
 
@@ -93,7 +93,7 @@ pub struct Admission {
     own: Record,
     stage: Stage,
     permit: AdmissionState,
-    contacts: LiteMap<NodeId, Contact>,
+    contacts: BTreeMap<NodeId, Contact>,
     /// Rounds of hellos without news after which silent members count as unreachable. They are counted
     /// rather than timed, so that a pause of the machine does not use them up.
     admission_timeout: u64,
@@ -127,7 +127,7 @@ impl Admission {
             own: Record { life, raft: found, signed: 0 },
             stage: Stage::Reading,
             permit,
-            contacts: LiteMap::new(),
+            contacts: BTreeMap::new(),
             admission_timeout: admission_timeout.as_millis().div_ceil(HELLO_INTERVAL.as_millis()),
             rounds_left: None,
             hello_at: None,
@@ -224,7 +224,7 @@ impl Admission {
         if let Verdict::Lost(..) = verdict {
             self.outputs.push_back(Output::Error(alloc::format!("{verdict}")));
             // All members get the evidence, so that they reject another copy of the same disk as well.
-            self.contacts.iter_mut().for_each(|(_, contact)| contact.has_answered = false);
+            self.contacts.values_mut().for_each(|contact| contact.has_answered = false);
             self.send_hellos(false, now);
         }
     }

@@ -7,11 +7,12 @@
 //! record     starts:4  nonce:4  term:8  index:8  has voted:1  signed:8
 //! ```
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
 
 use base::codec::{Codec, Custom, DecodeError, Writer, choice, record};
-use base::{LiteMap, LogIndex, NodeId, limits};
+use base::{LogIndex, NodeId, limits};
 
 use super::evidence::{History, RECORD_BYTES, Record, STARTS_MAX};
 
@@ -64,7 +65,7 @@ pub struct PeerProgress {
     /// Set if this disk is rejected.
     pub verdict: Option<Verdict>,
     /// How far the peers have come.
-    pub records: LiteMap<NodeId, Record>,
+    pub records: BTreeMap<NodeId, Record>,
 }
 
 record!(PeerProgress {
@@ -77,7 +78,7 @@ choice!(Option<Verdict> as VerdictFormat {
     2 => Some[index] in (Verdict::Diverged(index)),
 });
 
-const RECORDS: Custom<LiteMap<NodeId, Record>> = Custom {
+const RECORDS: Custom<BTreeMap<NodeId, Record>> = Custom {
     write: |writer, records| {
         writer.u8(records.len() as u8);
         records.iter().for_each(|(id, record)| record.write(writer.node_id(*id)));

@@ -8,7 +8,9 @@
 //! During an upgrade a member holds new formats back: it reports the agreed version instead of its own, until
 //! the operator has seen that the new image works. Until then the old image can read all disks.
 
-use base::{Duration, Instant, LiteMap, NodeId, Term};
+use alloc::collections::BTreeMap;
+
+use base::{Duration, Instant, NodeId, Term};
 use raft::RaftNode;
 use sessions::Settings;
 
@@ -33,7 +35,7 @@ pub(super) struct Storage {
     is_holding: bool,
     leader: Option<(NodeId, Term)>,
     /// Reports of other members, since this node became leader.
-    told: LiteMap<NodeId, Settings>,
+    told: BTreeMap<NodeId, Settings>,
     /// Number of reports to the current leader.
     times_told: u8,
     due: Instant,
@@ -61,7 +63,7 @@ pub(super) enum Step {
 
 impl Storage {
     pub(super) fn new(id: NodeId, own: Settings, now: Instant) -> Storage {
-        let (agreed, told) = (Settings::default(), LiteMap::new());
+        let (agreed, told) = (Settings::default(), BTreeMap::new());
         Storage { id, own, agreed, is_holding: false, leader: None, told, times_told: 0, due: now }
     }
 

@@ -5,8 +5,10 @@
 //! content of the last entry that it has taken on trust. That happens about once for each new leader, beside
 //! the replication. The follower stops if the entries differ.
 
+use alloc::collections::BTreeMap;
+
 use base::checksum::Crc32c;
-use base::{Instant, LiteMap, LogIndex, NodeId};
+use base::{Instant, LogIndex, NodeId};
 use store::Record;
 
 use super::ReplicatedLog;
@@ -23,7 +25,7 @@ pub(super) struct Comparing {
     chosen: LogIndex,
     is_reading: bool,
     /// What followers have sent, while this node's entries are being read.
-    asked: LiteMap<NodeId, Fingerprint>,
+    asked: BTreeMap<NodeId, Fingerprint>,
 }
 
 fn fingerprint(record: &Record) -> Fingerprint {

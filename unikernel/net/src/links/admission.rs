@@ -3,7 +3,9 @@
 //! Whether a start is admitted is for the caller to find out, with datagrams of [`ServiceId::ADMISSION`].
 //! These pass when nothing else does: on muted links, and between starts that refuse each other's frames.
 
-use base::{LiteMap, NodeId};
+use alloc::collections::BTreeMap;
+
+use base::NodeId;
 use bytes::Bytes;
 use wire::{Repr, ServiceId, TraceContext};
 
@@ -14,7 +16,7 @@ use super::{Links, Message};
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     is_muted: bool,
-    expected: LiteMap<NodeId, Life>,
+    expected: BTreeMap<NodeId, Life>,
     unexpected: Option<NodeId>,
 }
 
@@ -33,7 +35,7 @@ impl Links {
     pub fn set_muted(&mut self, is_muted: bool) {
         self.wake_all();
         self.admission.is_muted = is_muted;
-        self.peers.iter_mut().for_each(|(_, peer)| peer.set_muted(is_muted));
+        self.peers.values_mut().for_each(|peer| peer.set_muted(is_muted));
     }
 
     /// Accepts frames from this start of a node only, also if a later one was heard before. With `None`, the

@@ -1,6 +1,8 @@
 //! Guests: nodes that are not peers, but have a link for a limited time.
 
-use base::{Duration, Instant, LiteMap, NodeId, limits};
+use alloc::collections::BTreeMap;
+
+use base::{Duration, Instant, NodeId, limits};
 
 /// A guest that is silent for this long is removed.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(limits::LINK_GUEST_SILENT_MS);
@@ -9,7 +11,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(limits::LINK_GUEST_SILEN
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guests {
     /// When each guest will have been silent for too long. Invariant: at most `LINK_GUESTS_MAX`.
-    until: LiteMap<NodeId, Instant>,
+    until: BTreeMap<NodeId, Instant>,
 }
 
 impl Guests {

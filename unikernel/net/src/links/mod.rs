@@ -25,10 +25,10 @@ mod peer;
 mod round_robin;
 mod rtt;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use base::{BudgetStatus, ClusterId, Faults, Instant, LiteMap, NodeId, limits};
+use base::{BudgetStatus, ClusterId, Faults, Instant, NodeId, limits};
 use bytes::Bytes;
 use pool::{Frame, Pool};
 use wire::{FrameError, Kind, Lane, Packet, Repr, ServiceId, TraceContext};
@@ -141,7 +141,7 @@ pub struct Links {
     pool: Pool,
     memory: Memory,
     /// Peers and guests.
-    peers: LiteMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, Peer>,
     /// The nodes in `peers` that are guests.
     guests: Guests,
     admission: Admission,
@@ -334,7 +334,7 @@ impl Links {
             self.messages.push_back(Message { from: source, life, service, trace, content });
         }
         if self.memory.receiving.status().refused > refused {
-            self.peers.iter_mut().for_each(|(_, peer)| peer.forget_begun(now));
+            self.peers.values_mut().for_each(|peer| peer.forget_begun(now));
             self.wake_all();
         }
         Ok(())
