@@ -11,7 +11,6 @@ mod connections;
 mod director;
 mod engine;
 mod forwarded;
-pub mod http2;
 mod local;
 mod memory;
 mod message;

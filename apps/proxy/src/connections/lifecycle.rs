@@ -12,9 +12,9 @@ use http1::Invalid;
 use super::multiplexed::Multiplexed;
 use super::serial::{Opening, PREFACE_HEAD};
 use super::{Arrival, Connection, Connections, Demand, Io, Link, Peer, Phase};
+use crate::PortUse;
 use crate::schedule::{NEVER, Task};
 use crate::tls::{self, Hello};
-use crate::{PortUse, http2};
 
 const HEAD_TIMEOUT: Invalid = Invalid {
     status: 408,

@@ -10,9 +10,9 @@ use http1::Response;
 
 use super::{Connection, Connections, Io, Peer, Phase};
 use crate::Fields;
-use crate::http2::ErrorCode;
 use crate::message::{Broken, Head, Piece};
 use crate::schedule::Task;
+use http2::ErrorCode;
 
 /// A connection, or a stream of one, that an exchange uses until [`Connections::release`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -26,7 +26,7 @@ use http1::{Invalid, Request};
 use crate::memory::{Account, MODEST_BYTES, Memory};
 use crate::schedule::{Schedule, Task};
 use crate::slab::Slab;
-use crate::{Network, StreamId, Target, http2};
+use crate::{Network, StreamId, Target};
 use multiplexed::Multiplexed;
 use serial::Serial;
 use socket::Socket;

@@ -9,10 +9,10 @@ use http1::{Framing, Request, Response, Version, status_allows_body};
 
 use super::Io;
 use super::socket::Socket;
-use crate::http2::{self, Body, ErrorCode, Event};
 use crate::message::{Broken, Head, Piece};
 use crate::schedule::{NEVER, Task};
 use crate::{Fields, RequestHead};
+use http2::{Body, ErrorCode, Event};
 
 /// The use of the connection by one exchange.
 struct Stream {

@@ -11,7 +11,7 @@ use super::multiplexed::Multiplexed;
 use super::socket::Socket;
 use super::{Connections, Io, Link, Peer, Phase};
 use crate::schedule::{NEVER, Schedule, Task};
-use crate::{Target, Wire, http2};
+use crate::{Target, Wire};
 
 /// How many idle connections are given up for one new connection.
 const EVICTIONS_MAX: usize = 4;

@@ -9,7 +9,7 @@ use super::Io;
 use super::socket::Socket;
 use crate::message::{Broken, Head, Piece};
 use crate::tls::{self, Hello};
-use crate::{Fields, Network, http2};
+use crate::{Fields, Network};
 
 /// The part of the preface of HTTP/2 that looks like a head.
 pub(super) const PREFACE_HEAD: &[u8] = http2::PREFACE.split_at(18).0;

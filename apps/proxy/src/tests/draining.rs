@@ -91,7 +91,7 @@ fn http2_clients_are_sent_away_and_lose_no_request() {
         assert!(peer.codec.is_draining());
     }
     while let Some((id, _)) = bench.network.accept() {
-        servers.push(super::peers::Http2Peer::new(id, crate::http2::Connection::server()));
+        servers.push(super::peers::Http2Peer::new(id, http2::Connection::server()));
     }
     bench.pass(2 * SILENCE_MS);
     for server in &mut servers {

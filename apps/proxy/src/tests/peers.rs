@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use base::Instant;
 use http1::{Decoder, Encoder, Framing, LineEnd, Request, Response, Role, Version};
 
-use crate::http2::{self, Body, ErrorCode, Event};
 use crate::testing::MemoryNetwork;
 use crate::{Fields, RequestHead, ResponseHead, StreamId};
+use http2::{Body, ErrorCode, Event};
 
 /// A request, or a response if it has a status.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -6,9 +6,9 @@ use base::{Duration, Prng};
 
 use super::peers::{Http1Peer, Http2Peer, Message};
 use super::{Bench, MESH_PORT, instance};
-use crate::http2::{self, Connection, ErrorCode};
 use crate::testing::{Listener, PeerState};
 use crate::{StreamId, Wire};
+use http2::{Connection, ErrorCode};
 
 /// The body of the request with this number, and of its response.
 fn body(number: u64) -> Vec<u8> {

@@ -2,7 +2,7 @@
 
 use super::buffer::Buffer;
 use super::{ErrorCode, StreamId};
-use crate::Fields;
+use http1::Fields;
 
 /// How much a peer may send on a stream ahead of what has been consumed, in bytes.
 pub const STREAM_WINDOW: i32 = 16 * 1_024;

@@ -8,7 +8,7 @@ use super::frame::{Header, flag};
 use super::message::{Defect, Message, Section};
 use super::stream::{Phase, Stream};
 use super::{Body, Error, ErrorCode, Event, STREAMS_MAX, StreamId};
-use crate::{Fields, ResponseHead};
+use http1::{Fields, ResponseHead};
 
 /// Maximum size of an encoded block. It exceeds the limit of a head, so that a head that is somewhat too
 /// large ends only its stream.

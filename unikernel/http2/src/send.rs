@@ -8,7 +8,7 @@ use super::frame::{self, CONNECTION, PAYLOAD_MAX_BYTES, flag, kind};
 use super::message::is_connection_specific;
 use super::stream::{Phase, STREAM_WINDOW, Stream};
 use super::{Body, ErrorCode, StreamId, hpack};
-use crate::{Fields, RequestHead, ResponseHead};
+use http1::{Fields, RequestHead, ResponseHead};
 
 /// Data fills the output up to this size, so it always fits into one frame.
 const OUTPUT_DATA_BYTES: usize = PAYLOAD_MAX_BYTES;

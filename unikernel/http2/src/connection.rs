@@ -13,7 +13,7 @@ use super::hpack::Decoder;
 use super::receive::Input;
 use super::stream::{Phase, STREAM_WINDOW, Stream};
 use super::{Error, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId};
-use crate::Fields;
+use http1::Fields;
 
 /// How much a peer may send on all streams ahead of what has been consumed, in bytes. It takes eight stalled
 /// streams to block the others.

@@ -7,7 +7,7 @@ use super::frame::{DEFAULT_WINDOW, HEADER_BYTES, Header, WRONG_PADDING, flag, ki
 use super::send::OUTPUT_PAUSE_BYTES;
 use super::stream::STREAM_WINDOW;
 use super::{Error, ErrorCode, Event};
-use crate::Fields;
+use http1::Fields;
 
 /// Nothing is received while this many events wait. It is small because each may hold a head.
 pub const EVENTS_PAUSE: usize = 8;

@@ -4,9 +4,9 @@ use super::peers::{Http2Peer, Message};
 use super::{Bench, COMPLETED, GET, MESH_PORT, OK, POST, instance};
 use crate::AttemptKind::{First, Unsent};
 use crate::AttemptOutcome::{Cancelled, Completed, Failed};
-use crate::http2::{Connection, ErrorCode};
 use crate::testing::PeerState;
 use crate::{Failure, Wire};
+use http2::{Connection, ErrorCode};
 
 impl Bench {
     pub(super) fn with_http2_instances() -> Bench {
@@ -282,7 +282,7 @@ fn a_stalled_stream_holds_back_only_its_own_response() {
 #[test]
 fn more_requests_than_streams_open_another_connection() {
     let mut bench = Bench::with_http2_instances();
-    for _ in 0..=crate::http2::STREAMS_MAX {
+    for _ in 0..=http2::STREAMS_MAX {
         bench.request(GET);
     }
     assert_eq!(bench.proxy.status().opened_total, 2);

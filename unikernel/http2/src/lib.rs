@@ -31,6 +31,10 @@
 //! A malformed message resets its stream, and the owner never sees the malformed part. A server answers a
 //! head that is too large with 431, and `CONNECT` with 501, without an event. Violations of the framing, and
 //! floods, end the connection with [`Event::Failed`].
+#![cfg_attr(not(test), no_std)]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
 
 mod allowance;
 mod buffer;
@@ -48,7 +52,7 @@ mod tests;
 
 use core::fmt;
 
-use crate::{RequestHead, ResponseHead};
+use http1::{RequestHead, ResponseHead};
 
 pub use connection::{Connection, WIDENING_BYTES};
 

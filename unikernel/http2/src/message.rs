@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use base::limits::{PROXY_FIELDS_MAX, PROXY_HEAD_MAX_BYTES};
 
-use crate::{Fields, RequestHead, ResponseHead};
+use http1::{Fields, RequestHead, ResponseHead};
 
 /// What a field block is expected to be.
 #[derive(Clone, Copy, PartialEq, Eq)]
