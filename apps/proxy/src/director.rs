@@ -119,13 +119,47 @@ pub struct Plan {
     /// The same for one attempt.
     pub attempt_timeout: Option<Duration>,
     /// The longest time to open a connection, and before that to wait until the node has room for one.
-    pub connect_timeout: Duration,
+    pub connect_timeout: Option<Duration>,
     /// The longest time without any bytes in either direction.
-    pub idle_timeout: Duration,
+    pub idle_timeout: Option<Duration>,
+    /// The longest time from now until the end of the response, as with `grpc-timeout`.
+    pub call_timeout: Option<Duration>,
     /// Whether an attempt may be repeated after an instance may have seen it.
     pub is_repeatable: bool,
     /// If there is no response after this time, a second attempt races the first. It must be repeatable.
     pub hedge_after: Option<Duration>,
+    /// Whose share of the node it uses.
+    pub tenant: Tenant,
+    /// Maximum number of the tenant's requests on one HTTP/2 connection of a client; 0 is no limit.
+    pub streams_max: u32,
+    /// Maximum size of the head of the request and of the response.
+    pub head_max_bytes: u32,
+}
+
+impl Plan {
+    /// A request of the node itself, without timeouts or retries.
+    pub const UNLIMITED: Plan = Plan {
+        timeout: None,
+        attempt_timeout: None,
+        connect_timeout: None,
+        idle_timeout: None,
+        call_timeout: None,
+        is_repeatable: false,
+        hedge_after: None,
+        tenant: Tenant::NODE,
+        streams_max: 0,
+        head_max_bytes: base::limits::PROXY_HEAD_MAX_BYTES as u32,
+    };
+}
+
+/// Identifies requests that have one share of the node's memory and connections: those of a service. The
+/// number is an index, so it must be small.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Tenant(pub u16);
+
+impl Tenant {
+    /// The node's own requests, such as health checks.
+    pub const NODE: Tenant = Tenant(0);
 }
 
 /// A response of the proxy itself.

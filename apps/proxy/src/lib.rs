@@ -25,7 +25,7 @@ mod tls;
 
 pub use director::{
     AttemptKind, AttemptOutcome, Director, Failure, LocalResponse, Outcome, Plan, PortUse, Routing,
-    Target, Wire,
+    Target, Tenant, Wire,
 };
 pub use engine::{Config, Proxy, Status};
 pub use http1::{Fields, RequestHead, ResponseHead};

@@ -136,10 +136,11 @@ impl Poll {
     pub(crate) const PLAN: Plan = Plan {
         timeout: Some(PAGE_TIMEOUT),
         attempt_timeout: None,
-        connect_timeout: PAGE_TIMEOUT,
-        idle_timeout: PAGE_TIMEOUT,
+        connect_timeout: Some(PAGE_TIMEOUT),
+        idle_timeout: Some(PAGE_TIMEOUT),
         is_repeatable: true,
         hedge_after: None,
+        ..Plan::UNLIMITED
     };
 
     pub(super) fn new(region: Name, address: Address, now: Instant) -> Poll {

@@ -87,10 +87,11 @@ impl Routed {
         Plan {
             timeout: limit(rule.timeout_ms),
             attempt_timeout: limit(rule.try_timeout_ms),
-            connect_timeout,
-            idle_timeout: Duration::from_millis(rule.idle_timeout_ms.into()),
+            connect_timeout: Some(connect_timeout),
+            idle_timeout: Some(Duration::from_millis(rule.idle_timeout_ms.into())),
             is_repeatable,
             hedge_after: limit(rule.hedge_after_ms).filter(|_| is_repeatable),
+            ..Plan::UNLIMITED
         }
     }
 
@@ -108,10 +109,10 @@ impl Routed {
         Plan {
             timeout: Some(plan.timeout.unwrap_or(MIRROR_TIMEOUT).min(MIRROR_TIMEOUT)),
             attempt_timeout: None,
-            idle_timeout: plan.idle_timeout.min(MIRROR_TIMEOUT),
+            idle_timeout: Some(plan.idle_timeout.unwrap_or(MIRROR_TIMEOUT).min(MIRROR_TIMEOUT)),
             is_repeatable: false,
             hedge_after: None,
-            connect_timeout,
+            ..plan
         }
     }
 

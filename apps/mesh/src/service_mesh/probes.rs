@@ -82,10 +82,11 @@ impl ServiceMesh {
         let plan = Plan {
             timeout: Some(timeout),
             attempt_timeout: None,
-            connect_timeout: timeout,
-            idle_timeout: timeout.times(2),
+            connect_timeout: Some(timeout),
+            idle_timeout: Some(timeout.times(2)),
             is_repeatable: true,
             hedge_after: None,
+            ..Plan::UNLIMITED
         };
         let probe = Probe {
             ticket: Some(ticket),

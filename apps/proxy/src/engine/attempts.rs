@@ -72,7 +72,11 @@ impl<D: Director> Engine<'_, D> {
                 if attempt.access == Access::Queued(ticket) {
                     attempt.access = Access::Linked(link);
                     attempt.began_at = attempt.began_at.min(now);
-                    attempt.connect_by = now + exchange.plan.connect_timeout;
+                    attempt.connect_by = now
+                        + exchange
+                            .plan
+                            .connect_timeout
+                            .unwrap_or(Duration::from_secs(u32::MAX.into()));
                 }
             }
         }
@@ -343,6 +347,6 @@ impl<D: Director> Engine<'_, D> {
 fn connect_timeout(priority: Priority, plan: &Plan, access: Access) -> Duration {
     match (priority, access) {
         (Priority::Urgent, Access::Queued(_)) => Duration::from_millis(PROXY_QUEUE_RETRY_MS),
-        _ => plan.connect_timeout,
+        _ => plan.connect_timeout.unwrap_or(Duration::from_secs(u32::MAX.into())),
     }
 }

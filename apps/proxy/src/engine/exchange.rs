@@ -197,7 +197,7 @@ impl<D: Director> Exchange<D> {
     }
 
     pub(super) fn idle_deadline(&self) -> Instant {
-        self.active_at + self.plan.idle_timeout
+        after(self.active_at, self.plan.idle_timeout)
     }
 
     /// When it must be woken although nothing has happened.

@@ -47,10 +47,11 @@ impl Script {
             plan: Plan {
                 timeout: Some(Duration::from_secs(60)),
                 attempt_timeout: None,
-                connect_timeout: Duration::from_secs(2),
-                idle_timeout: Duration::from_secs(300),
+                connect_timeout: Some(Duration::from_secs(2)),
+                idle_timeout: Some(Duration::from_secs(300)),
                 is_repeatable: false,
                 hedge_after: None,
+                ..Plan::UNLIMITED
             },
             wires: [Wire::Http1; 3],
             spread: None,

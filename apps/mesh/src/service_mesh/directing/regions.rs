@@ -111,10 +111,11 @@ impl ServiceMesh {
         let plan = Plan {
             timeout: None,
             attempt_timeout: None,
-            connect_timeout: self.connect_timeout(&delivery),
-            idle_timeout: Duration::from_millis(Rule::default().idle_timeout_ms.into()),
+            connect_timeout: Some(self.connect_timeout(&delivery)),
+            idle_timeout: Some(Duration::from_millis(Rule::default().idle_timeout_ms.into())),
             is_repeatable: false,
             hedge_after: None,
+            ..Plan::UNLIMITED
         };
         (
             Request(Purpose::Spilled(selection, delivery)),
