@@ -45,8 +45,8 @@ pub fn groups(state: &State) -> impl Iterator<Item = GroupStatus> {
 
 /// The group with this name.
 pub fn group(state: &State, name: &str) -> Option<GroupStatus> {
-    let (name, membership) =
-        state.room().groups().iter().find(|(group, _)| group.as_str() == name)?;
+    let groups = state.room().groups();
+    let (name, membership) = groups.get_indexed(groups.find_index(name).ok()?)?;
     Some(describe(state, name, membership))
 }
 

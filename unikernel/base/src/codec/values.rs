@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{DecodeError, Decoded, Reader, Writer, ensure};
-use crate::{Duration, Instant, LogIndex, Name, NodeId, Term};
+use crate::{Duration, Instant, LiteMap, LogIndex, Name, NodeId, Term};
 
 /// A type with a standard binary form.
 pub trait Codec: Sized {
@@ -177,42 +177,29 @@ impl<T: Codec> Codec for Vec<T> {
     }
 }
 
-impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
-    fn write(&self, writer: &mut Writer<'_>) {
-        write_count(writer, self.len());
-        for (key, value) in self {
-            key.write(writer);
-            value.write(writer);
-        }
-    }
+/// Sorted maps, each with its method for the last entry.
+macro_rules! maps {
+    ($($map:ident: $last:ident),*) => {$(
+        impl<K: Codec + Ord, V: Codec> Codec for $map<K, V> {
+            fn write(&self, writer: &mut Writer<'_>) {
+                write_count(writer, self.len());
+                for (key, value) in self {
+                    key.write(writer);
+                    value.write(writer);
+                }
+            }
 
-    fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
-        let mut map = BTreeMap::new();
-        for _ in 0..reader.u32()? {
-            let key = K::read(reader)?;
-            ensure(map.last_key_value().is_none_or(|(last, _)| *last < key))?;
-            map.insert(key, V::read(reader)?);
+            fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
+                let mut map = Self::new();
+                for _ in 0..reader.u32()? {
+                    let key = K::read(reader)?;
+                    ensure(map.$last().is_none_or(|(last, _)| *last < key))?;
+                    map.insert(key, V::read(reader)?);
+                }
+                Ok(map)
+            }
         }
-        Ok(map)
-    }
+    )*};
 }
 
-impl<K: Codec + Ord, V: Codec> Codec for crate::LiteMap<K, V> {
-    fn write(&self, writer: &mut Writer<'_>) {
-        write_count(writer, self.len());
-        for (key, value) in self {
-            key.write(writer);
-            value.write(writer);
-        }
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Decoded<Self> {
-        let mut map = Self::new();
-        for _ in 0..reader.u32()? {
-            let key = K::read(reader)?;
-            ensure(map.last().is_none_or(|(last, _)| *last < key))?;
-            map.insert(key, V::read(reader)?);
-        }
-        Ok(map)
-    }
-}
+maps!(BTreeMap: last_key_value, LiteMap: last);
