@@ -25,8 +25,15 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 
 /// The CRC-32 of `bytes`, as used by gzip.
 pub fn crc32(bytes: &[u8]) -> u32 {
+    crc32_after(0, bytes)
+}
+
+/// The CRC-32 of some bytes whose CRC-32 is `before`, followed by `bytes`.
+pub fn crc32_after(before: u32, bytes: &[u8]) -> u32 {
     static ENGINE: Crc<u32> = Crc::<u32>::new(&CRC_32_ISO_HDLC);
-    ENGINE.checksum(bytes)
+    let mut digest = ENGINE.digest_with_initial((!before).reverse_bits());
+    digest.update(bytes);
+    digest.finalize()
 }
 
 /// Slicing-by-8 (M. Kounavis and F. Berry, 2005). Unlike the loop of the crate `crc`, it loads words instead
@@ -79,6 +86,11 @@ mod tests {
     use super::*;
 
     /// RFC 3720, appendix B.4.
+    #[test]
+    fn a_crc32_can_be_continued() {
+        assert_eq!(crc32_after(crc32(b"1234"), b"56789"), 0xcbf4_3926);
+    }
+
     #[test]
     fn published_vectors() {
         assert_eq!(crc32c(b"123456789"), 0xe306_9283);
