@@ -3,6 +3,8 @@
 //! The path of a field is recovered from the position of the error. That adds no code for each type, whereas
 //! `serde_path_to_error` would make this crate a quarter larger, and its build 40 % longer.
 
+mod lenient;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -11,9 +13,11 @@ use core::fmt;
 use core::marker::PhantomData;
 
 use base::limits::{MESH_ITEM_MAX_BYTES, MESH_MANIFEST_MAX_BYTES, MESH_SERVICES_MAX};
+use base::notation::without_byte_order_mark;
 use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use self::lenient::Lenient;
 use crate::error::{at_most, require};
 use crate::{
     Canary, ConfigError, Manifest, Name, Region, RouteTable, ServiceInstance, TrafficPolicy,
@@ -46,13 +50,19 @@ impl_parse!(
 
 fn deserialize<T: DeserializeOwned>(json: &[u8], max_bytes: usize) -> Result<T, ConfigError> {
     let json = object(json, max_bytes)?;
-    serde_json::from_slice(json).map_err(|error| explain(json, &error))
+    let mut parser = serde_json::Deserializer::from_slice(json);
+    let parsed = T::deserialize(Lenient::new(&mut parser));
+    parsed.and_then(|parsed| parser.end().map(|()| parsed)).map_err(|error| explain(json, &error))
 }
 
 fn object(json: &[u8], max_bytes: usize) -> Result<&[u8], ConfigError> {
     at_most("", json.len(), max_bytes, "bytes of JSON")?;
-    let Some(&first) = json.trim_ascii_start().first() else { return Ok(b"{}") };
-    require(first == b'{', "", "expected a JSON object")?;
+    if json.trim_ascii_start().is_empty() {
+        return Ok(b"{}");
+    }
+    // The mark alone is an error, or it would get past the check that an empty body does not prune.
+    let json = without_byte_order_mark(json);
+    require(json.trim_ascii_start().starts_with(b"{"), "", "expected a JSON object")?;
     Ok(json)
 }
 

@@ -16,6 +16,7 @@ mod id;
 mod id_map;
 pub mod limits;
 mod name;
+pub mod notation;
 mod prng;
 mod time;
 

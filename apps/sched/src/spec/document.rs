@@ -2,9 +2,11 @@
 
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::fmt;
 
 use base::limits::SCHED_JSON_MAX_BYTES;
+use base::notation::{Unit, known_name, without_byte_order_mark};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Error, Expected, IntoDeserializer, Unexpected, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
@@ -15,7 +17,7 @@ use super::SpecError;
 pub(super) type Parsed<T> = Result<T, SpecError>;
 
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Parsed<T> {
-    serde_path_to_error::deserialize(Strict(&tree(json)?)).map_err(|error| {
+    serde_path_to_error::deserialize(Strict(&tree(json)?, None)).map_err(|error| {
         let is_nested = error.path().iter().next().is_some();
         let path = if is_nested { error.path().to_string() } else { String::new() };
         SpecError::new(&path, &error.inner().problem)
@@ -27,6 +29,7 @@ fn tree(json: &[u8]) -> Parsed<Value> {
         let problem = format!("must have at most {SCHED_JSON_MAX_BYTES} bytes of JSON");
         return Err(SpecError::new("", &problem));
     }
+    let json = without_byte_order_mark(json);
     let tree = serde_json::from_slice(json)
         .map_err(|error| SpecError::new("", &format!("malformed JSON: {error}")))?;
     super::repeats::first(json).map_or(Ok(tree), |path| Err(SpecError::new(&path, "appears twice")))
@@ -72,8 +75,8 @@ impl Error for SpecError {
 }
 
 /// Unlike the deserializer of `serde_json`, it takes a null field as left out, only an object as a struct,
-/// and only a string as an enum.
-struct Strict<'a>(&'a Value);
+/// and only a string as an enum. It follows [`base::notation`], for which it has the unit of its field.
+struct Strict<'a>(&'a Value, Option<Unit>);
 
 impl<'de> Deserializer<'de> for Strict<'de> {
     type Error = SpecError;
@@ -81,8 +84,11 @@ impl<'de> Deserializer<'de> for Strict<'de> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Parsed<V::Value> {
         match self.0 {
             Value::Bool(flag) => visitor.visit_bool(*flag),
+            Value::String(text) if let Some(unit) = self.1 => {
+                visitor.visit_u64(unit.parse(text).map_err(SpecError::custom)?)
+            }
             Value::String(text) => visitor.visit_str(text),
-            Value::Array(list) => visitor.visit_seq(SeqDeserializer::new(list.iter().map(Strict))),
+            Value::Array(list) => visitor.visit_seq(SeqDeserializer::new(list.iter().map(element))),
             Value::Object(map) => visitor.visit_map(MapDeserializer::new(map.iter().map(entry))),
             other => match other.as_u64() {
                 Some(number) => visitor.visit_u64(number),
@@ -99,7 +105,7 @@ impl<'de> Deserializer<'de> for Strict<'de> {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &str,
-        known: &[&str],
+        known: &'static [&'static str],
         visitor: V,
     ) -> Parsed<V::Value> {
         visitor.visit_map(MapDeserializer::new(fields(self.0, known)?))
@@ -108,10 +114,11 @@ impl<'de> Deserializer<'de> for Strict<'de> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,
-        _: &[&str],
+        known: &[&str],
         visitor: V,
     ) -> Parsed<V::Value> {
-        visitor.visit_enum(self.0.as_str().unwrap_or_default().into_deserializer())
+        let choice = self.0.as_str().and_then(|choice| known_name(choice, known));
+        visitor.visit_enum(choice.unwrap_or_default().into_deserializer())
     }
 
     forward_to_deserialize_any! {
@@ -130,12 +137,25 @@ impl<'de> IntoDeserializer<'de, SpecError> for Strict<'de> {
 
 type Entry<'a> = (&'a str, Strict<'a>);
 
-fn entry<'a>((name, value): (&'a String, &'a Value)) -> Entry<'a> {
-    (name, Strict(value))
+fn element(value: &Value) -> Strict<'_> {
+    Strict(value, None)
 }
 
-/// The fields of an object, without the known ones that are null.
-fn fields<'a>(value: &'a Value, known: &[&str]) -> Parsed<impl Iterator<Item = Entry<'a>>> {
+fn entry<'a>((name, value): (&'a String, &'a Value)) -> Entry<'a> {
+    (name, element(value))
+}
+
+/// The fields of an object in their standard spelling, without the known ones that are null.
+fn fields<'a>(value: &'a Value, known: &[&'a str]) -> Parsed<impl Iterator<Item = Entry<'a>>> {
     let map = value.as_object().ok_or_else(|| SpecError::new("", "expected an object"))?;
-    Ok(map.iter().map(entry).filter(|(name, value)| !value.0.is_null() || !known.contains(name)))
+    let mut fields: Vec<Entry<'a>> = Vec::new();
+    for (written, value) in map {
+        let name = known_name(written, known);
+        if name.is_some_and(|name| fields.iter().any(|(other, _)| *other == name)) {
+            return Err(SpecError::custom(format!("{written} appears twice, with - and with _")));
+        }
+        fields.push((name.unwrap_or(written), Strict(value, name.and_then(Unit::of_field))));
+    }
+    fields.retain(|(name, value)| !value.0.is_null() || !known.contains(name));
+    Ok(fields.into_iter())
 }

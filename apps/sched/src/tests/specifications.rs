@@ -262,3 +262,27 @@ fn errors_in_groups_and_settings_name_the_field() {
     assert_eq!(wrong(json!({"cpu_percent": 99})).unwrap(), "cpu_percent");
     assert_eq!(wrong(json!({"memory_percent": 200})).unwrap(), "memory_percent");
 }
+
+#[test]
+fn units_and_hyphens_are_taken_in_fields_but_not_in_data() {
+    let parse = |fields: &str| {
+        Specification::parse(format!("\u{feff}{{\"image\":\"a\",{fields}}}").as_bytes())
+    };
+    let written = r#""resources":{"memory-bytes":"2Mi","bandwidth_bytes-per-second":"1MB/s"},
+        "update":{"drain-ms":"1.5s","deadline-ms":null},"restart":"on-failure""#;
+    let standard = r#""resources":{"memory_bytes":2097152,"bandwidth_bytes_per_second":1000000},
+        "update":{"drain_ms":1500},"restart":"on_failure""#;
+    assert_eq!(parse(written).unwrap(), parse(standard).unwrap());
+    let data = r#"{"wait-ms":"1s","wait_ms":"5s"}"#;
+    let specification = parse(&format!(r#""environment":{data}"#)).unwrap();
+    assert_eq!(specification.to_json()["environment"].to_string(), data);
+    for (fields, start) in [
+        (r#""resources":{"memory_bytes":"128m"}"#, "resources.memory_bytes: expected a size"),
+        (r#""resources":{"cpu_millis":"1s"}"#, "resources.cpu_millis: expected a whole number"),
+        (r#""update":{"drain_ms":"50d"}"#, "update.drain_ms: expected a whole number from 0 to"),
+        (r#""update":{"drain_ms":1,"drain-ms":null}"#, "update: drain_ms appears twice"),
+    ] {
+        let error = parse(fields).unwrap_err().to_string();
+        assert!(error.starts_with(start), "{error}");
+    }
+}

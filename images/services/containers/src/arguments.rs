@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::NodeId;
+use base::notation::Unit;
 use bytes::Bytes;
 use crypto::Digest;
 use net::http;
@@ -99,7 +100,9 @@ fn with_parameters(request: &http::Request, segments: &str, known: &[&str]) -> R
         let number =
             index.zip(value).and_then(|(index, value)| match known[index].ends_with("true") {
                 true => value.parse::<bool>().ok().map(u64::from),
-                false => value.parse().ok().filter(|number| *number > 0),
+                false => Unit::of_field(key)
+                    .map_or(value.parse().ok(), |unit| unit.parse(&value).ok())
+                    .filter(|number| *number > 0),
             });
         if index.zip(number).is_none_or(|(index, number)| found[index].replace(number).is_some()) {
             return Err(invalid(format_args!(
