@@ -21,6 +21,26 @@ impl Name {
         &self.0
     }
 
+    /// Parses the name of a route table, which may also be a full host name or a wildcard: `*.example.com`.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn of_host(text: &str) -> Result<Name, &'static str> {
+        let domain = text.strip_prefix("*.").unwrap_or(text);
+        if domain.contains(['*', ':']) || text.len() > 253 {
+            return Err(
+                "a host name has at most 253 characters, no port, and * only as in *.example.com",
+            );
+        }
+        domain.split('.').try_for_each(|label| label.parse::<Name>().map(drop))?;
+        Ok(Name(text.into()))
+    }
+
+    /// Whether it is a single label. Only those from [`Name::of_host`] may have more.
+    pub fn is_label(&self) -> bool {
+        !self.0.contains('.')
+    }
+
     /// Its storage, for interning. It may only be replaced by an equal string.
     pub fn storage(&mut self) -> &mut Rc<str> {
         &mut self.0
