@@ -38,6 +38,7 @@ pub(crate) struct Clients {
     connections: BTreeMap<ConnectionKey, Client>,
     /// How many of them this node has opened.
     outgoing: usize,
+    shares: admission::Shares,
     /// Those of Redis and HTTP clients.
     keys: BTreeMap<ClientId, ConnectionKey>,
     /// Connections with new output.
@@ -106,6 +107,7 @@ impl Clients {
             listeners: Vec::new(),
             connections: BTreeMap::new(),
             outgoing: 0,
+            shares: admission::Shares::default(),
             local: LocalStreams::default(),
             keys: BTreeMap::new(),
             touched: BTreeSet::new(),

@@ -96,6 +96,8 @@ impl Hardware {
                 zone: settings.zone.as_ref(),
                 offer: &settings.offer,
                 tracing: &settings.tracing,
+                outside: settings.outside.map(|it| it.address.into()),
+                resolvers: &settings.resolvers,
                 wall_ms: settings.wall_ms,
                 identity: identity.take_if(|_| service.signs),
                 volumes: &self.volumes,

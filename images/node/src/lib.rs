@@ -16,7 +16,7 @@
 //! | `clients` | TCP connections |
 //! | `web`, `commands` | HTTP routes and shell commands |
 //! | `metrics`, `reports`, `view` | what they show |
-//! | `traffic`, `state`, `health` | queues of the NICs; what the log is applied to; its progress |
+//! | `traffic`, `state`, `health`, `shortages` | queues of the NICs; what the log is applied to; problems |
 //! | `hardware`, `memory`, `settings` | what the node has, and how it divides that |
 //! | `services` | the list of services |
 #![cfg_attr(not(test), no_std)]
@@ -37,6 +37,7 @@ mod output;
 mod reports;
 mod services;
 mod settings;
+mod shortages;
 mod state;
 mod statistics;
 #[cfg(test)]
@@ -51,8 +52,8 @@ pub use output::{Output, RequestId};
 pub use replica::{Beginning, SnapshotCounts, admission, members};
 pub use service::{Identity, Nic, Stop};
 pub use settings::{
-    Access, HTTP_PORT, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls, image_has_setting,
-    settings_marker,
+    Access, DNS_PORT, HTTP_PORT, Outside, RESP_PORT, Reads, Settings, SettingsError, Urls,
+    image_has_setting, settings_marker,
 };
 pub use statistics::MachineReport;
 pub use telemetry::{Collector, Instruments, Sampling, Tracing};

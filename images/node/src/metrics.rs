@@ -44,6 +44,7 @@ fn node(page: &mut Page, view: &View<'_>) {
     let help = "1 for the state of this node's health, 0 for the others.";
     page.metric("coterie_health", "gauge", help)
         .by("state", State::ALL.map(|state| (state.name(), u8::from(state == health.state))));
+    view.shortages.write_metrics(page, view.now);
     let uptime = view.now.as_millis();
     let seconds = alloc::format!("{}.{:03}", uptime / 1_000, uptime % 1_000);
     page.gauge("coterie_uptime_seconds", "Time since the image was started.", seconds);
@@ -184,7 +185,8 @@ fn clients(page: &mut Page, view: &View<'_>) {
     page.gauge("coterie_connections_max", help, view.memory.connections.clients);
     let help = "Connections closed because there were too many.";
     page.counter("coterie_connections_rejected_total", help, counts.rejected);
-    let help = "Connections that the node has opened. Their limit is half of that of clients.";
+    let help =
+        "Connections that the node has opened. Their limit is half of that of clients, plus 256.";
     page.gauge("coterie_connections_outgoing", help, counts.outgoing);
     page.gauge("coterie_http_streams", "Open streams of server-sent events.", counts.http_streams);
     page.counter("coterie_http_requests_total", "HTTP requests answered.", counts.http_answered);

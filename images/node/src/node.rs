@@ -25,6 +25,7 @@ use crate::memory::MemoryPlan;
 use crate::output::Output;
 use crate::services::{Services, VERSION};
 use crate::settings::Settings;
+use crate::shortages::Shortages;
 use crate::state::{CommandObserver, State, Validator};
 use crate::statistics::MachineReport;
 use crate::traffic::Traffic;
@@ -90,6 +91,7 @@ pub struct Node {
     probe: Probe,
     log: LogBuffer,
     monitor: Monitor,
+    shortages: Shortages,
     outputs: VecDeque<Output>,
     console: Console,
     /// Commands that the node executes in the store, by their client.
@@ -212,6 +214,7 @@ impl Node {
             probe,
             log,
             monitor: Monitor::default(),
+            shortages: Shortages::default(),
             outputs: VecDeque::new(),
             executing: BTreeMap::new(),
             has_moved: false,

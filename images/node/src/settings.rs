@@ -10,6 +10,7 @@ mod parser;
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddrV4;
 
 use base::limits::CLUSTER_NODES_MAX;
 use base::{ClusterId, Name, NodeId, limits};
@@ -25,6 +26,8 @@ pub use names::{image_has_setting, settings_marker};
 pub const RESP_PORT: u16 = 6379;
 /// The TCP port for HTTP clients.
 pub const HTTP_PORT: u16 = 80;
+/// The UDP and TCP port of DNS.
+pub const DNS_PORT: u16 = 53;
 
 /// The settings of one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +42,8 @@ pub struct Settings {
     pub may_format: bool,
     /// The address for clients, if the node has a NIC for their network.
     pub outside: Option<Outside>,
+    /// The DNS servers that resolve names for it.
+    pub resolvers: Vec<SocketAddrV4>,
     /// Whether to accept a disk that cannot flush, and so may lose acknowledged writes.
     pub without_flush: bool,
     /// How reads are confirmed. All nodes of a cluster should have the same setting.

@@ -18,6 +18,7 @@ use crate::health::Health;
 use crate::memory::MemoryPlan;
 use crate::services::Services;
 use crate::settings::Settings;
+use crate::shortages::Shortages;
 use crate::statistics::{ClientCounts, MachineReport};
 use crate::traffic::Traffic;
 
@@ -51,6 +52,7 @@ pub(crate) struct View<'a> {
     /// Whether the node is shutting down.
     pub(crate) is_leaving: bool,
     pub(crate) health: &'a dyn HealthSource,
+    pub(crate) shortages: &'a Shortages,
 }
 
 /// Works out the node's health, which few reports need.

@@ -221,10 +221,14 @@ fn index(_: &Request, view: &View<'_>) -> Response {
 /// Whether the node is healthy.
 fn health_page(_: &Request, view: &View<'_>) -> Response {
     let health = view.health();
-    match health.state {
+    let mut response = match health.state {
         State::Healthy => Response { content: b"ok\n".into(), ..verdict(true, &health) },
         _ => verdict(false, &health),
+    };
+    for (_, text) in view.shortages.warnings(view.now) {
+        response.content.extend_from_slice(alloc::format!("warning: {text}\n").as_bytes());
     }
+    response
 }
 
 /// Whether to leave the node running.

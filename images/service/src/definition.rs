@@ -1,6 +1,7 @@
 //! What a service declares, so that the node need not know it by name.
 
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use kv::command::Spec;
 use store::{Kind, Partition};
@@ -27,6 +28,8 @@ pub struct Definition {
     pub routes: &'static [Route],
     /// The TCP ports on which it listens, on both NICs.
     pub ports: &'static [u16],
+    /// The UDP ports whose datagrams it gets.
+    pub udp_ports: &'static [RangeInclusive<u16>],
     /// Connections of other services to IPv4 addresses with this first byte stay in the node, and lead to
     /// this service. It has to [accept](crate::Stream::accept) or refuse each within five seconds.
     pub network: Option<u8>,
@@ -63,6 +66,7 @@ impl Definition {
             shell: &[],
             routes: &[],
             ports: &[],
+            udp_ports: &[],
             network: None,
             machine: None,
             account: Account::Shared,

@@ -1,5 +1,6 @@
 //! What services ask their node to do.
 
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,7 +15,7 @@ use kv::Reply;
 use kv::command::Command;
 use wire::ServiceId;
 
-use crate::{RequestId, Response, ServiceError, StreamId};
+use crate::{Datagram, RequestId, Response, ServiceError, StreamId};
 
 /// An action requested by a service. One with a [`Ticket`] has an [`Outcome`].
 #[derive(Debug)]
@@ -39,6 +40,12 @@ pub enum Effect {
     Disk(BlockRequest),
     /// Work with TCP connections.
     Stream(StreamAction),
+    /// Send a UDP datagram. It may be lost.
+    Datagram(Datagram),
+    /// The service has run out of the resource with this name, which becomes a label of a metric. The text says
+    /// what happens, and what to do. It is logged now and then, and is a warning in the node's health for a
+    /// minute.
+    Exhausted(&'static str, Cow<'static, str>),
     /// Reserve this, in place of what the service has of the same kind.
     Reserve(Resource),
     /// The service has this many durable records of what it has signed with the node's identity; `None` if it

@@ -8,7 +8,7 @@ use base::{Instant, NodeId};
 use block::BlockCompletion;
 use bytes::Bytes;
 
-use crate::{RequestId, Stream, StreamId, Streams};
+use crate::{Datagram, RequestId, Stream, StreamId, Streams};
 
 /// Something that has happened, other than a request or the outcome of an effect.
 pub enum Event<'a> {
@@ -37,6 +37,8 @@ pub enum Event<'a> {
     /// The date has changed by more than a second, in either direction: [`Instant::ORIGIN`] is now this many
     /// nanoseconds after the beginning of 1970.
     Date(u64),
+    /// A UDP datagram has arrived at a port of the service. Its sender may be forged.
+    Datagram(Datagram),
     /// A client has connected to a port of the service. [`Event::Ready`] follows.
     Accepted(Stream<'a>),
     /// A connection is established, has received data, or has room for more output. Data that is not received

@@ -35,12 +35,13 @@ pub use effect::{
 pub use event::Event;
 pub use identity::{Identity, IdentityError};
 pub use local::LocalStreams;
+pub use net::host::Datagram;
 pub use offer::{Labels, Offer};
 pub use request::{NEXT_PART, Request, RequestId, Route, RouteArguments, ShellCommand, parse};
 pub use response::{ErrorCode, Response, ServiceError, invalid};
 pub use start::{MemorySizes, Start, Started, Stop, Volume};
 pub use state_machine::{MachineDefinition, Position, StateMachine};
-pub use stream::{Carrier, Nic, Stream, StreamId, StreamNews, Streams};
+pub use stream::{Carrier, Nic, Room, Stream, StreamId, StreamNews, Streams};
 
 /// Only tests check invariants. Without this, the image would contain the checks, as they are in a vtable.
 pub const CHECKS_INVARIANTS: bool = cfg!(not(target_os = "none"));

@@ -134,6 +134,10 @@ impl LocalStreams {
         self.sides(id).is_some_and(|[own, _]| own.has_input_ended && own.input.is_empty())
     }
 
+    pub(crate) fn has_peer_closed(&self, id: StreamId) -> bool {
+        self.sides(id).is_none_or(|[own, _]| own.has_input_ended)
+    }
+
     /// How many bytes [`LocalStreams::send`] would take. If that is little, there is news when it grows.
     pub fn room(&self, id: StreamId) -> usize {
         let is_plenty = self.buffered_bytes < LOCAL_STREAMS_MAX_BYTES;

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use base::Name;
 use base::limits::{SCHED_AMOUNT_MAX, SCHED_GPUS_MAX};
+use base::notation::Unit;
 
 /// Keys and values, in the order of the keys.
 pub type Labels = Vec<(Name, Name)>;
@@ -62,7 +63,11 @@ impl Offer {
             let number = |min, max| value.parse().ok().filter(|it| (min..=max).contains(it));
             match key {
                 "cpu" => offer.cpu_millis = number(1, SCHED_AMOUNT_MAX)?,
-                "bandwidth" => offer.bandwidth_bytes_per_second = number(1, SCHED_AMOUNT_MAX)?,
+                "bandwidth" => {
+                    let rate = Unit::BYTES_PER_SECOND.parse(value).ok();
+                    offer.bandwidth_bytes_per_second =
+                        rate.filter(|it| (1..=SCHED_AMOUNT_MAX).contains(it))?;
+                }
                 "gpu" => offer.gpus = number(0, SCHED_GPUS_MAX as u64)? as u16,
                 "gpu-model" => offer.gpu_model = Some(value.parse().ok()?),
                 _ => return None,

@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use core::net::{Ipv4Addr, SocketAddrV4};
 
 use base::{ClusterId, Name, NodeId};
 use pool::Pool;
@@ -25,6 +26,10 @@ pub struct Start<'a> {
     pub offer: &'a Offer,
     /// Its settings for sampling and export.
     pub tracing: &'a Tracing,
+    /// Its address on the clients' network, if it has one.
+    pub outside: Option<Ipv4Addr>,
+    /// The DNS servers that resolve names for it.
+    pub resolvers: &'a [SocketAddrV4],
     /// The time at launch in milliseconds since 1970; 0 if unknown.
     pub wall_ms: u64,
     /// Its keys, if it has any and the service [signs](crate::Definition::signs).

@@ -55,6 +55,19 @@ impl StreamNews {
     }
 }
 
+/// How many more connections a service can have. Other services and listeners draw on the same room.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Room {
+    /// Those that it can open now, by TCP or within the node …
+    pub outgoing: usize,
+    /// … and on an idle node.
+    pub outgoing_max: usize,
+    /// The clients that the node accepts now, apart from a small reserve …
+    pub incoming: usize,
+    /// … and when it is idle.
+    pub incoming_max: usize,
+}
+
 /// All connections of a service, lent to it.
 pub trait Streams {
     /// One of them. If it is closed, its methods do nothing.
@@ -66,6 +79,9 @@ pub trait Streams {
 
     /// How many bytes to offer to [`Stream::send`].
     fn portion(&self, id: StreamId) -> usize;
+
+    /// How many more there can be.
+    fn room(&self) -> Room;
 
     /// Opens a connection, unless there is no room or no route. The ticket of its outcome is the number of
     /// its ID.
@@ -171,7 +187,17 @@ impl<'a> Stream<'a> {
         }
     }
 
-    /// Closes the connection after all queued data was acknowledged.
+    /// Whether the peer has closed its side, even if some of its data was not received yet. With TCP, that is
+    /// not known while the rest of the data waits at the peer.
+    pub fn has_peer_closed(&self) -> bool {
+        match &self.carrier {
+            Carrier::Tcp(stack) => stack.has_peer_closed(self.id.1),
+            Carrier::Local(all) => all.has_peer_closed(self.id),
+        }
+    }
+
+    /// Closes the connection after all queued data was acknowledged. Nothing more is to be received: TCP
+    /// discards further input, and does not wait long for the peer to close its side.
     pub fn close(&mut self) {
         match &mut self.carrier {
             Carrier::Tcp(stack) => stack.close(self.id.1),

@@ -201,6 +201,7 @@ impl Machine {
             beginning: self.beginning.clone(),
             may_format: !self.is_formatted,
             outside: self.has_outside.then(|| http::outside(self.id)),
+            resolvers: Vec::new(),
             without_flush: false,
             reads: if self.tuning.lease_reads { Reads::Lease } else { Reads::Index },
             has_continuous_clock: false,

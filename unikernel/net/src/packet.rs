@@ -1,8 +1,10 @@
 //! Checks of packets before smoltcp processes them, because it does not report what it drops.
 
+use core::net::SocketAddrV4;
+
 use smoltcp::wire::{
-    EthernetFrame, EthernetProtocol, IpAddress, IpEndpoint, IpProtocol, Ipv4Packet, Ipv6ExtHeader,
-    Ipv6Packet, TcpPacket, TcpSeqNumber,
+    EthernetFrame, EthernetProtocol, IpAddress, IpEndpoint, IpProtocol, Ipv4Cidr, Ipv4Packet,
+    Ipv6ExtHeader, Ipv6Packet, TcpPacket, TcpSeqNumber, UdpPacket,
 };
 
 /// The addresses and header fields of a TCP segment.
@@ -36,6 +38,23 @@ pub(crate) fn tcp_segment(frame: &[u8]) -> Option<Segment> {
         offset: packet.payload.as_ptr().addr() - frame.as_ptr().addr(),
         data_bytes: tcp.payload().len(),
     })
+}
+
+/// The local port, sender and data of an intact UDP datagram from one machine to this address.
+pub(crate) fn udp_datagram(frame: &[u8], own: Ipv4Cidr) -> Option<(u16, SocketAddrV4, &[u8])> {
+    let packet = Packet::of(frame).filter(|packet| packet.protocol == IpProtocol::Udp)?;
+    let ip = packet.ipv4.filter(|ip| !ip.more_frags() && ip.frag_offset() == 0)?;
+    let udp = UdpPacket::new_checked(packet.payload).ok()?;
+    let is_valid = ip.dst_addr() == own.address()
+        && packet.source.is_unicast()
+        && own.broadcast() != Some(ip.src_addr())
+        && udp.verify_checksum(&packet.source, &packet.destination);
+    is_valid
+        .then(|| (udp.dst_port(), SocketAddrV4::new(ip.src_addr(), udp.src_port()), udp.payload()))
+}
+
+pub(crate) fn is_arp(frame: &[u8]) -> bool {
+    EthernetFrame::new_checked(frame).is_ok_and(|frame| frame.ethertype() == EthernetProtocol::Arp)
 }
 
 /// Whether the IPv4 and TCP checksums are valid; true for frames that have none.

@@ -1,16 +1,78 @@
 //! How many connections a node has, and what happens when one begins or ends.
+//!
+//! One listener or address may use the whole limit, as that is all that many nodes have. The others are not
+//! locked out by it: they have a reserve beyond the limit, whose memory comes from large buffers while in use.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::net::IpAddr;
 
 use base::Instant;
 use kv::{Connection, KvService};
-use net::host::Capacity;
+use net::host::{Capacity, ConnectError};
 use net::http::Response;
-use service::StreamNews;
+use service::{Definition, Room, StreamNews};
 
 use super::http::HttpClient;
 use super::{Client, Clients, ConnectionKey, HTTP_PORT, RESP_PORT, stack_mut};
-use crate::memory::connections::{CLIENTS_PER_OUTGOING, FRONT_BYTES, bytes_of};
+use crate::memory::connections::{CLIENTS_PER_OUTGOING, EXTRA_OUTGOING, FRONT_BYTES, bytes_of};
+use crate::services::SERVICES;
+
+/// How many clients each listener accepts beyond the node's limit …
+const RESERVE: usize = 48;
+/// … and how many of them from one address. Each service can always have as many outgoing connections.
+const SHARE: usize = 32;
+/// An address with more connections to a port is why the node is full, and gets nothing of the reserve.
+const CROWD: usize = 512;
+
+/// A resource, and what to do without it.
+type Shortage = (&'static str, &'static str);
+const NO_CLIENTS: Shortage = (
+    "connections",
+    "clients are refused, because there are too many; close idle connections, use other nodes too, or give \
+     this node more memory",
+);
+const NO_OUTGOING: Shortage = (
+    "outgoing_connections",
+    "the node cannot open more connections; use other nodes too, or give this node more memory",
+);
+
+/// Who has which part of the connections.
+#[derive(Debug, Default)]
+pub(super) struct Shares {
+    /// The clients beyond the limit, with the names of their listeners and their addresses.
+    reserved: Vec<(ConnectionKey, &'static str, IpAddr)>,
+    /// The number of TCP connections that each service has opened.
+    opened: [usize; SERVICES.len()],
+    /// The last shortage, until it is reported.
+    shortage: Option<Shortage>,
+}
+
+impl Shares {
+    pub(super) fn opened_by(&self, service: &Definition) -> usize {
+        self.opened[index_of(service)]
+    }
+
+    pub(super) fn note_opened(&mut self, service: &Definition) {
+        self.opened[index_of(service)] += 1;
+    }
+
+    /// Gives a client a place in the reserve of its listener, if it can have one.
+    #[cold]
+    fn reserve(&mut self, socket: ConnectionKey, listener: &'static str, address: IpAddr) -> bool {
+        let taken = self.reserved.iter().filter(|it| it.1 == listener);
+        let has_room =
+            taken.clone().count() < RESERVE && taken.filter(|it| it.2 == address).count() < SHARE;
+        if has_room {
+            self.reserved.push((socket, listener, address));
+        }
+        has_room
+    }
+}
+
+fn index_of(service: &Definition) -> usize {
+    SERVICES.iter().position(|it| *it == service).expect("all services are in the list")
+}
 
 impl Clients {
     /// The memory of all connections and their buffers.
@@ -23,16 +85,47 @@ impl Clients {
         self.connections.len() - self.outgoing
     }
 
-    /// Whether a service may open a connection. They have a limit of their own, so that a proxy cannot use up
-    /// the room for its clients.
-    pub(super) fn may_connect(&self) -> bool {
-        self.outgoing + self.local.count() < self.budget.clients / CLIENTS_PER_OUTGOING
-            && self.has_memory()
+    /// How many more connections a service can have.
+    pub(super) fn room(&self, service: &Definition) -> Room {
+        Room {
+            outgoing: self.outgoing_room(self.shares.opened_by(service).max(self.local.count())),
+            outgoing_max: self.budget.outgoing(),
+            incoming: self.incoming_room(),
+            incoming_max: self.budget.clients,
+        }
     }
 
-    /// Whether another connection fits.
-    fn has_memory(&self) -> bool {
-        self.connections.len() < self.budget.with_savings(self.of_services()).clients
+    fn incoming_room(&self) -> usize {
+        self.budget.clients.saturating_sub(self.accepted()).min(self.memory_room())
+    }
+
+    /// How many connections may be opened by one who has so many. They have a limit of their own, so that a
+    /// proxy cannot use up the room for its clients.
+    fn outgoing_room(&self, held: usize) -> usize {
+        let left = self.budget.outgoing().saturating_sub(self.outgoing + self.local.count());
+        left.min(self.memory_room()).max(SHARE.saturating_sub(held))
+    }
+
+    /// Decides about a further connection of one who has so many.
+    pub(super) fn admit_outgoing(&mut self, held: usize) -> Result<(), ConnectError> {
+        if self.outgoing_room(held) == 0 {
+            self.shares.shortage = Some(NO_OUTGOING);
+            return Err(ConnectError::TooMany);
+        }
+        Ok(())
+    }
+
+    /// What the node has run out of since the last call.
+    pub(crate) fn poll_shortage(&mut self) -> Option<Shortage> {
+        self.shares.shortage.take()
+    }
+
+    /// How many more connections of services fit. They are smaller than others.
+    fn memory_room(&self) -> usize {
+        let budget = self.budget.with_savings(self.of_services());
+        let free = (budget.clients + EXTRA_OUTGOING.min(self.outgoing))
+            .saturating_sub(self.connections.len());
+        free + free / CLIENTS_PER_OUTGOING
     }
 
     /// The number of connections of services, including handshakes.
@@ -51,7 +144,9 @@ impl Clients {
     /// Allows each stack what the others leave.
     pub(super) fn share_capacity(&mut self) {
         let usage = self.usage();
-        let all = self.budget.with_savings(self.of_services()).capacity(usage);
+        let mut budget = self.budget.with_savings(self.of_services());
+        budget.clients = budget.clients.max(self.connections.len());
+        let all = budget.capacity(usage);
         for (_, stack) in &mut self.stacks {
             let own = stack.usage();
             stack.set_capacity(Capacity {
@@ -71,15 +166,23 @@ impl Clients {
         kv: &mut KvService,
         now: Instant,
     ) {
-        // A service may have given up its port during the handshake.
+        let Some(address) = self.stack(socket.0).and_then(|it| it.remote(socket.1)) else { return };
         let listener = self.listener(port);
-        let is_served = matches!(port, RESP_PORT | HTTP_PORT) || listener.is_some();
-        let has_room = self.accepted() < self.budget.clients && self.has_memory();
-        if !is_served || !has_room {
+        let name = match (listener, port) {
+            (Some(service), _) => service.name,
+            (None, RESP_PORT) => "redis",
+            (None, HTTP_PORT) => "http",
+            // A service has given up its port during the handshake.
+            (None, _) => return self.reject(socket, port),
+        };
+        if self.incoming_room() > 0 {
+            self.shares.reserved.clear();
+        } else if self.stack(socket.0).is_some_and(|it| it.has_more_alike(socket.1, CROWD))
+            || !self.shares.reserve(socket, name, address.ip())
+        {
+            self.shares.shortage = Some(NO_CLIENTS);
             return self.reject(socket, port);
         }
-        let stack = stack_mut(&mut self.stacks, socket.0);
-        let Some(address) = stack.and_then(|stack| stack.remote(socket.1)) else { return };
         let client = if let Some(service) = listener {
             self.stream_news.push((socket, service, StreamNews::Accepted));
             self.touched.insert(socket);
@@ -112,6 +215,7 @@ impl Clients {
 
     /// A connection is closed.
     pub(super) fn forget(&mut self, socket: ConnectionKey, kv: &mut KvService, now: Instant) {
+        self.shares.reserved.retain(|it| it.0 != socket);
         match self.connections.remove(&socket) {
             Some(Client::Resp(client, connection)) => {
                 self.keys.remove(&client);
@@ -124,6 +228,7 @@ impl Clients {
             }
             Some(Client::Service { service, opening, is_outgoing }) => {
                 self.outgoing -= usize::from(is_outgoing);
+                self.shares.opened[index_of(service)] -= usize::from(is_outgoing);
                 self.stream_news.push((socket, service, StreamNews::of_closed(opening)));
             }
             None => {}
@@ -146,7 +251,12 @@ mod tests {
             world.send_all(&clients, "PING\r\n").iter().all(|it| it == "+PONG\r\n")
         };
         assert!(are_served(&mut world));
+        let operators = world.connect_many(HTTP_PORT, SHARE);
         let (redis, http) = (world.connect_many(RESP_PORT, 1)[0], world.connect());
+        for page in world.send_all(&operators, "GET /healthz HTTP/1.1\r\nHost: node\r\n\r\n") {
+            assert_eq!(statuses(&page), ["200"]);
+            assert!(page.contains("\r\nok\nwarning: clients are refused"), "{page}");
+        }
         assert_eq!(world.send(redis, ""), "-ERR max number of clients reached\r\n");
         assert_eq!(statuses(&world.send(http, "")), ["503"]);
         let flood = world.connect_many(RESP_PORT, 2_000);
@@ -154,7 +264,9 @@ mod tests {
         world.send_all(&flood, "");
         assert!(flood.iter().chain([&redis, &http]).all(|it| world.is_closed(*it)));
         assert!(are_served(&mut world));
-        world.machine.abort(clients[0]);
+        world.machine.abort(operators[0]);
+        assert_eq!(world.json("/v1/raft/status")["warnings"], NO_CLIENTS.1);
+        assert!(world.metric(r#"coterie_exhausted_total{resource="connections"}"#) > 0);
         assert!(
             world.metric("coterie_connections_rejected_total")
                 >= 2 + limits::CONNECTIONS_EXCESS_MAX
@@ -173,18 +285,34 @@ mod tests {
             assert_eq!(statuses(&world.send(admin, &request)), ["200"]);
         }
         world.machine.abort(admin);
-        let mut clients = world.connect_many(mesh::MESH_PORT, 700);
+        let mut clients = world.connect_many(mesh::MESH_PORT, 900);
         world.send_all(&clients, "CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n");
         world.pass_ms(1_000);
-        assert_eq!(world.metric("coterie_connections_outgoing"), CLIENTS / CLIENTS_PER_OUTGOING);
-        clients.extend(world.connect_many(mesh::MESH_PORT, CLIENTS - 700));
+        assert_eq!(world.metric("coterie_connections_outgoing"), 768);
+        clients.extend(world.connect_many(mesh::MESH_PORT, CLIENTS - 900));
         assert_eq!(clients.iter().position(|it| world.is_closed(*it)), None);
         let excess = world.connect_many(mesh::MESH_PORT, 1)[0];
         assert!(world.is_closed(excess));
+        assert_eq!(world.metric("coterie_connections"), CLIENTS + 1, "HTTP has a reserve");
+        clients.extend(world.connect_many(RESP_PORT, 1));
+        assert_eq!(world.send(clients[CLIENTS], "PING\r\n"), "+PONG\r\n");
         clients.iter().for_each(|it| world.machine.abort(*it));
         world.pass_ms(5_000);
         assert_eq!(world.metric("coterie_connections"), 1);
         assert_eq!(world.metric("coterie_connections_outgoing"), 0);
+    }
+
+    #[test]
+    fn one_address_leaves_a_part_of_a_reserve_to_others() {
+        let (mut shares, socket) =
+            (Shares::default(), (service::Nic::Cluster, net::host::ConnectionId(0)));
+        let admitted =
+            [("http", 1), ("http", 2), ("http", 3), ("redis", 1)].map(|(listener, host)| {
+                (0..1_000)
+                    .filter(|_| shares.reserve(socket, listener, [10, 0, 0, host].into()))
+                    .count()
+            });
+        assert_eq!(admitted, [SHARE, RESERVE - SHARE, 0, SHARE]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Connections of services, in both directions.
+//! Connections and datagrams of services, in both directions.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -6,8 +6,8 @@ use base::Instant;
 use net::addresses::is_on_cluster;
 use net::host::{ConnectError, HostStack};
 use service::{
-    Carrier, Definition, ErrorCode, Event, Nic, Outcome, ServiceError, Stream, StreamId,
-    StreamNews, Streams, Ticket,
+    Carrier, Datagram, Definition, ErrorCode, Event, Nic, Outcome, Room, ServiceError, Stream,
+    StreamId, StreamNews, Streams, Ticket,
 };
 
 use super::{Client, Clients, ConnectionKey, stack_mut};
@@ -41,21 +41,27 @@ impl Clients {
         to: SocketAddr,
         ticket: impl FnOnce(StreamId) -> Ticket,
     ) -> Result<StreamId, ConnectError> {
-        if !self.may_connect() {
-            return Err(ConnectError::TooMany);
-        }
         if let IpAddr::V4(ip) = to.ip()
             && let Some(callee) = SERVICES.iter().find(|it| it.network == Some(ip.octets()[0]))
         {
+            self.admit_outgoing(self.local.count())?;
             return Ok(self.local.open([(service, NOWHERE), (callee, to)], ticket));
         }
-        let nic = if is_on_cluster(to.ip()) { Nic::Cluster } else { Nic::Outside };
+        self.admit_outgoing(self.shares.opened_by(service))?;
+        let nic = nic_for(to.ip());
         let stack = stack_mut(&mut self.stacks, nic).ok_or(ConnectError::Unreachable)?;
         let id = stack.connect(to)?;
         let opening = Some(ticket(StreamId(nic, id)));
         self.connections.insert((nic, id), Client::Service { service, opening, is_outgoing: true });
         self.outgoing += 1;
+        self.shares.note_opened(service);
         Ok(StreamId(nic, id))
+    }
+
+    pub(crate) fn send_datagram(&mut self, datagram: Datagram, now: Instant) {
+        if let Some(stack) = stack_mut(&mut self.stacks, nic_for((*datagram.peer.ip()).into())) {
+            stack.send_datagram(datagram, now);
+        }
     }
 
     /// Sets the ports of a service beyond those of its definition.
@@ -64,6 +70,7 @@ impl Clients {
         self.listeners.extend(service.ports.iter().chain(ports).map(|port| (*port, service)));
         for (_, stack) in &mut self.stacks {
             stack.set_other_ports(self.listeners.iter().map(|(port, _)| *port).collect());
+            stack.set_udp_ports(SERVICES.iter().flat_map(|it| it.udp_ports).cloned().collect());
         }
     }
 
@@ -110,6 +117,27 @@ impl Clients {
         for (id, service, news) in self.local.take_news() {
             tell(services, service, self.stream(id), news, now);
         }
+        for (nic, stack) in &mut self.stacks {
+            while let Some(datagram) = stack.poll_datagram() {
+                deliver(services, *nic, datagram, now);
+            }
+        }
+    }
+}
+
+fn nic_for(peer: IpAddr) -> Nic {
+    if is_on_cluster(peer) { Nic::Cluster } else { Nic::Outside }
+}
+
+#[cold]
+fn deliver(services: &mut Services, nic: Nic, datagram: Datagram, now: Instant) {
+    let is_bound =
+        |it: &&&Definition| it.udp_ports.iter().any(|ports| ports.contains(&datagram.port));
+    // A sender with an address of the other network is forged.
+    if nic == nic_for((*datagram.peer.ip()).into())
+        && let Some(service) = SERVICES.iter().find(is_bound)
+    {
+        services.notify(service.messages, Event::Datagram(datagram), now);
     }
 }
 
@@ -167,12 +195,17 @@ impl Streams for Lent<'_> {
         self.stack(id).send_portion(id.1)
     }
 
+    fn room(&self) -> Room {
+        self.clients.room(self.service)
+    }
+
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
         self.clients.open(self.service, to, |id| Ticket(id.to_number())).ok()
     }
 
     fn connect_locally(&mut self, from: SocketAddr, port: u16) -> Option<StreamId> {
-        let callee = self.clients.listener(port).filter(|_| self.clients.may_connect())?;
+        let callee = self.clients.listener(port)?;
+        self.clients.admit_outgoing(self.clients.local.count()).ok()?;
         let parties = [(self.service, from), (callee, SocketAddr::new(NOWHERE.ip(), port))];
         let id = self.clients.local.open(parties, |id| Ticket(id.to_number()));
         self.clients.local.accept(id);

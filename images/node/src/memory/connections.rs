@@ -7,9 +7,11 @@ use net::host::{self, Capacity, LARGE_BUFFERS_BYTES};
 pub(crate) const CONNECTION_BYTES: usize = host::CONNECTION_BYTES + 800;
 /// The part of it for Redis and HTTP. Services count their own state of a connection themselves.
 pub(crate) const FRONT_BYTES: usize = 720;
-/// A node has one outgoing connection for this many clients.
+/// A node has memory for one outgoing connection for this many clients.
 pub(crate) const CLIENTS_PER_OUTGOING: usize = 2;
-// If all connections belong to services, the memory suffices for all clients and all outgoing connections.
+/// It may open so many more, which displace large buffers if all clients are there too.
+pub(crate) const EXTRA_OUTGOING: usize = 256;
+// If all connections belong to services, the memory suffices for all clients and those outgoing ones.
 const _: () = assert!(FRONT_BYTES * (CLIENTS_PER_OUTGOING + 1) > CONNECTION_BYTES);
 /// Memory for this many new connections is kept free, because taking buffers back takes a few iterations.
 const HEADROOM: usize = 128;
@@ -31,6 +33,11 @@ impl ConnectionBudget {
         ConnectionBudget { clients, bytes: bytes_of(Capacity { connections, buffer_bytes }) }
     }
 
+    /// Maximum number of connections that the node opens.
+    pub(crate) fn outgoing(self) -> usize {
+        self.clients / CLIENTS_PER_OUTGOING + EXTRA_OUTGOING
+    }
+
     /// Counts the memory that so many connections of services do not need as if the budget were larger.
     pub(crate) fn with_savings(self, of_services: usize) -> ConnectionBudget {
         let saved = of_services * FRONT_BYTES;
@@ -44,7 +51,7 @@ impl ConnectionBudget {
     pub(crate) fn capacity(self, usage: Capacity) -> Capacity {
         let most = self.clients + limits::CONNECTIONS_EXCESS_MAX;
         let reserved = most.min(usage.connections + HEADROOM);
-        let buffer_bytes = self.bytes - reserved * CONNECTION_BYTES;
+        let buffer_bytes = self.bytes.saturating_sub(reserved * CONNECTION_BYTES);
         let left = self.bytes.saturating_sub(buffer_bytes.max(usage.buffer_bytes));
         Capacity { connections: most.min(left / CONNECTION_BYTES), buffer_bytes }
     }

@@ -35,6 +35,9 @@ impl Node {
         let Some(kv) = self.state.serving_mut() else { return };
         self.has_moved = self.clients.work(kv, now);
         self.clients.serve_streams(&mut self.services, now);
+        if let Some((resource, text)) = self.clients.poll_shortage() {
+            self.shortages.report("clients", resource, text.into(), &mut self.log, now);
+        }
         self.fetch_from_stacks(now);
         while let Some(id) = self.clients.poll_abandoned() {
             self.cancel(id, now);

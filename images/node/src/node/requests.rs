@@ -84,6 +84,10 @@ impl Node {
                 self.lend(service, ticket, loan, now)
             }
             Effect::Signed(signed) => self.replica.handle_signed(signed, now),
+            Effect::Datagram(datagram) => self.clients.send_datagram(datagram, now),
+            Effect::Exhausted(resource, text) => {
+                self.shortages.report(service.name, resource, text, &mut self.log, now)
+            }
             Effect::Log(level, text) => {
                 log::log!(logger: self.log.at(now), target: service.name, level, "{text}")
             }

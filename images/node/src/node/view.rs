@@ -51,6 +51,7 @@ impl Node {
             log: &self.log,
             is_leaving: self.leaving.is_some(),
             health: self,
+            shortages: &self.shortages,
         }
     }
 

@@ -1,9 +1,11 @@
 //! Parses the kernel command line.
 
 use alloc::vec::Vec;
+use core::net::SocketAddrV4;
 use core::num::NonZeroU64;
 use core::str::FromStr;
 
+use base::notation::Unit;
 use base::{ClusterId, Duration, NodeId, limits};
 use netio::ZeroCopyPath;
 use replica::Beginning;
@@ -12,7 +14,7 @@ use service::Offer;
 use telemetry::{Collector, Sampling, Tracing};
 use trace::otlp::Encoding;
 
-use super::{Access, Outside, Reads, Settings, SettingsError, Urls, names};
+use super::{Access, DNS_PORT, Outside, Reads, Settings, SettingsError, Urls, names};
 use crate::services::SERVICES;
 
 /// The address that QEMU's user network assigns to its guest.
@@ -26,6 +28,7 @@ const MACHINE_KEYS: [&str; 8] =
 /// The syntax of regions and zones.
 const NAME: &str = "a name of lower-case letters, digits and hyphens";
 const NODE: &str = "a node number from 1 to 254";
+const RESOLVERS: &str = "up to three of A.B.C.D[:PORT], separated by commas";
 const PEERS: &str = "different node numbers from 1 to 254, separated by commas";
 
 impl Settings {
@@ -63,6 +66,7 @@ impl Settings {
             beginning: Beginning::Founds(Vec::new()),
             may_format: false,
             outside: Some(OUTSIDE_DEFAULT),
+            resolvers: Vec::new(),
             without_flush: false,
             reads: Reads::Index,
             has_continuous_clock: false,
@@ -105,6 +109,7 @@ impl Settings {
             "coterie.outside" => {
                 self.outside = parse_outside(value).ok_or("none or A.B.C.D/PREFIX[,GATEWAY]")?
             }
+            "coterie.dns" => self.resolvers = parse_resolvers(value).ok_or(RESOLVERS)?,
             "coterie.path" => {
                 self.path = Some(ZeroCopyPath::named(value).ok_or("kernel, userspace or dpdk")?)
             }
@@ -121,7 +126,9 @@ impl Settings {
                 self.snapshot_entries = entries.get();
             }
             "coterie.admission_ms" => {
-                let ms: u32 = parse(value, "a number of milliseconds")?;
+                let ms: u32 = Unit::MS
+                    .parse(value)
+                    .or(Err("a number of milliseconds, or a duration such as 5s"))?;
                 self.admission_timeout = Duration::from_millis(ms.into());
             }
             "coterie.wall_ms" => {
@@ -218,6 +225,16 @@ fn parse_peers(value: &str) -> Option<Vec<NodeId>> {
     peers.sort_unstable();
     peers.dedup();
     (peers.len() == count).then_some(peers)
+}
+
+fn parse_resolvers(value: &str) -> Option<Vec<SocketAddrV4>> {
+    let mut resolvers = Vec::new();
+    for word in value.split(',') {
+        let plain = word.parse().map(|ip| SocketAddrV4::new(ip, DNS_PORT));
+        let resolver = plain.or_else(|_| word.parse()).ok();
+        resolvers.push(resolver.filter(|it| it.port() != 0 && !it.ip().is_unspecified())?);
+    }
+    (resolvers.len() <= 3).then_some(resolvers)
 }
 
 fn parse_outside(value: &str) -> Option<Option<Outside>> {

@@ -9,6 +9,21 @@ fn error_of(command_line: &str) -> String {
 }
 
 #[test]
+fn there_are_up_to_three_resolvers() {
+    let parse = |value: &str| {
+        let line = format!("coterie.id=1 coterie.cluster=1 coterie.peers=1 coterie.dns={value}");
+        Settings::parse(&line).ok().map(|it| format!("{:?}", it.resolvers))
+    };
+    assert_eq!(
+        parse("192.0.2.1,192.0.2.2:5353,10.77.0.0").unwrap(),
+        "[192.0.2.1:53, 192.0.2.2:5353, 10.77.0.0:53]"
+    );
+    for value in ["", "example.com", "0.0.0.0", "192.0.2.1:0", &["192.0.2.1"; 4].join(",")] {
+        assert_eq!(parse(value), None, "{value}");
+    }
+}
+
+#[test]
 fn the_least_that_a_node_must_be_told() {
     let settings = Settings::parse(GOOD).unwrap();
     assert_eq!(settings.id.get(), 2);

@@ -5,7 +5,7 @@ use smoltcp::socket::tcp::State;
 use smoltcp::time::Instant as SmolInstant;
 
 use super::connection::Remainder;
-use super::{ConnectionId, HostStack, Port, smol_instant};
+use super::{ConnectionId, HostStack, Port, datagrams, smol_instant};
 use crate::packet;
 
 /// Further visits per port and call, for connections that have more than one frame to send.
@@ -27,7 +27,10 @@ impl HostStack {
             for _ in 0..self.ports[port].queue.len() + REVISITS_MAX {
                 let Port { room: 1.., queue, .. } = &mut self.ports[port] else { break };
                 let Some(id) = queue.pop_front() else { break };
-                self.visit(id, now);
+                match id {
+                    datagrams::TURN => drop(self.emit_datagram(now)),
+                    _ => self.visit(id, now),
+                }
             }
         }
     }

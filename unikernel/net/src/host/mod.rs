@@ -1,4 +1,4 @@
-//! The TCP/IP stack of one NIC, based on smoltcp: ARP, ping, and TCP connections in both directions.
+//! The TCP/IP stack of one NIC, based on smoltcp: ARP, ping, UDP, and TCP connections in both directions.
 //!
 //! Frames are matched to connections by their addresses, and only connections with something to do are
 //! visited, so the work does not grow with the number of connections. A SYN for a port on which the node
@@ -14,6 +14,7 @@
 
 mod buffers;
 mod connection;
+mod datagrams;
 mod emitting;
 mod neighbours;
 mod opening;
@@ -38,6 +39,8 @@ pub use buffers::LARGE_BUFFERS_BYTES;
 use buffers::{Buffers, Direction};
 pub use connection::CONNECTION_BYTES;
 use connection::{ACK_DELAY, Connection, Phase, Remainder};
+pub use datagrams::Datagram;
+use datagrams::Datagrams;
 use neighbours::Neighbours;
 pub use opening::ConnectError;
 
@@ -161,6 +164,7 @@ pub struct HostStack {
     news: BTreeSet<ConnectionId>,
     next_connection: u64,
     next_local_port: u16,
+    datagrams: Datagrams,
     events: VecDeque<Event>,
     counters: Counters,
 }
@@ -217,6 +221,7 @@ impl HostStack {
             news: BTreeSet::new(),
             next_connection: 0,
             next_local_port: opening::first_local_port(seed),
+            datagrams: Datagrams::default(),
             events: VecDeque::new(),
             counters: Counters::default(),
         }
@@ -294,6 +299,11 @@ impl HostStack {
         let id = segment.and_then(|segment| self.connection_of(&segment, now));
         if let Some((id, segment)) = id.zip(segment) {
             return self.take_segment(id, &segment);
+        }
+        if self.device.received.front().is_some_and(|frame| packet::is_arp(frame)) {
+            self.retry_datagrams();
+        } else if self.device.waiting() > 0 && self.take_datagram().is_some() {
+            return true;
         }
         // There will be room when buffers have been taken back, so the client should try again.
         if segment.is_some_and(|it| it.is_opening) && self.buffer_bytes > self.capacity.buffer_bytes
@@ -434,7 +444,7 @@ impl HostStack {
 
     /// Whether there is nothing to poll or to send, and no pending event.
     pub fn is_at_rest(&self, now: Instant) -> bool {
-        !self.has_work(now) && self.events.is_empty()
+        !self.has_work(now) && self.events.is_empty() && self.datagrams.received.is_empty()
     }
 
     /// When [`HostStack::poll`] and [`HostStack::flush`] must be called: now, unless the stack is idle.

@@ -66,6 +66,13 @@ impl HostStack {
         self.ports.last().map_or(0, |port| port.connections)
     }
 
+    /// Whether the peer's address has more than so many connections to the same port.
+    pub fn has_more_alike(&self, id: ConnectionId, count: usize) -> bool {
+        let Some((port, peer)) = self.connections.get(&id).map(|it| it.key) else { return false };
+        let key = |peer_port| (port, IpEndpoint::new(peer.addr, peer_port));
+        self.addresses.range(key(0)..=key(u16::MAX)).nth(count).is_some()
+    }
+
     /// A local port without a connection to this endpoint.
     fn free_port(&mut self, remote: IpEndpoint) -> Option<u16> {
         for _ in EPHEMERAL_PORTS {

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use smoltcp::socket::tcp::Socket;
+use smoltcp::socket::tcp::{Socket, State};
 
 use super::buffers::{Direction, SMALL_BYTES};
 use super::connection::{Connection, Remainder};
@@ -88,6 +88,13 @@ impl HostStack {
     /// Whether the peer has closed its side of the connection, and all of its data was read.
     pub fn is_finished(&self, connection: ConnectionId) -> bool {
         self.socket(connection).is_none_or(|socket| !socket.may_recv() && !socket.can_recv())
+    }
+
+    /// The same, even if there is unread data.
+    pub fn has_peer_closed(&self, connection: ConnectionId) -> bool {
+        use State::{CloseWait, Closed, Closing, LastAck, TimeWait};
+        let state = self.socket(connection).map_or(Closed, Socket::state);
+        matches!(state, CloseWait | LastAck | Closing | TimeWait | Closed)
     }
 
     /// Closes a connection after all queued data was acknowledged.

@@ -44,7 +44,14 @@ pub(super) fn status(raft: &RaftNode, members: &Members, links: &Links, view: &V
         .with("damage", damage(&status.damage))
         .with("same_number", same_number(links, now))
         .with("snapshot", snapshots.activity().map(Value::text))
+        .with("warnings", warnings(view))
         .with("peers", peers)
+}
+
+/// What the node has run out of lately, on one line; null if nothing.
+fn warnings(view: &View<'_>) -> Option<Value> {
+    let texts: Vec<&str> = view.shortages.warnings(view.now).map(|(_, text)| text).collect();
+    (!texts.is_empty()).then(|| Value::text(texts.join(" | ")))
 }
 
 /// `raft formats`.

@@ -1,0 +1,83 @@
+//! The resources that the node has run out of, for its log, metrics and health.
+//!
+//! They are warnings, and do not make the node unhealthy: a load balancer that took it out for them would pass
+//! the overload on to the other nodes.
+
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
+
+use base::{Duration, Instant};
+use telemetry::{LogBuffer, Page};
+
+/// How long a shortage is a warning after its last report, and how often it is logged.
+const LASTS: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct Shortage {
+    resource: &'static str,
+    text: Cow<'static, str>,
+    reports: u64,
+    ends: Instant,
+    log_at: Instant,
+}
+
+/// One entry for each resource that was ever exhausted.
+#[derive(Debug, Default)]
+pub(crate) struct Shortages(Vec<Shortage>);
+
+impl Shortages {
+    /// A component has run out of a resource.
+    #[cold]
+    pub(crate) fn report(
+        &mut self,
+        component: &str,
+        resource: &'static str,
+        text: Cow<'static, str>,
+        log: &mut LogBuffer,
+        now: Instant,
+    ) {
+        let index = self.0.iter().position(|it| it.resource == resource).unwrap_or_else(|| {
+            self.0.push(Shortage { resource, text: "".into(), reports: 0, ends: now, log_at: now });
+            self.0.len() - 1
+        });
+        let it = &mut self.0[index];
+        (it.text, it.reports, it.ends) = (text, it.reports + 1, now + LASTS);
+        if it.log_at <= now {
+            it.log_at = now + LASTS;
+            log::warn!(logger: log.at(now), target: component, "{}", it.text);
+        }
+    }
+
+    /// The resources that were exhausted lately, with their texts.
+    pub(crate) fn warnings(&self, now: Instant) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().filter(move |it| now < it.ends).map(|it| (it.resource, &*it.text))
+    }
+
+    pub(crate) fn write_metrics(&self, page: &mut Page, now: Instant) {
+        let help = "Resources that were exhausted in the last minute.";
+        page.gauge("coterie_warnings", help, self.warnings(now).count());
+        page.metric("coterie_exhausted_total", "counter", "Reports that a resource was exhausted.")
+            .by("resource", self.0.iter().map(|it| (it.resource, it.reports)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortage_is_logged_once_a_minute_and_shown_for_a_minute() {
+        let (mut shortages, mut log) = (Shortages::default(), LogBuffer::default());
+        let at = |seconds: u64| Instant::from_millis(1_000 * seconds);
+        for second in 0..=100 {
+            shortages.report("test", "a", format!("full at {second}").into(), &mut log, at(second));
+        }
+        shortages.report("test", "b", "full too".into(), &mut log, at(101));
+        let lines = shell::Report::Listing(crate::reports::numbered_log(&log, 0, 200)).to_json();
+        assert_eq!(lines.matches("full").count(), 3, "{lines}");
+        let shown = |second| Vec::from_iter(shortages.warnings(at(second)));
+        assert_eq!(shown(159), [("a", "full at 100"), ("b", "full too")]);
+        assert_eq!(shown(160), [("b", "full too")]);
+        assert_eq!(shown(161), []);
+    }
+}
