@@ -9,6 +9,7 @@ mod clock;
 mod connection;
 mod console;
 mod control;
+mod dns;
 mod entry;
 mod envelope;
 mod flow;
@@ -174,6 +175,12 @@ pub(crate) const ALL: &[Target] = &[
         "meshes whose messages are forged: they stay sound",
         500,
         mesh_messages::run,
+    ),
+    target(
+        "dns",
+        "queries and responses: answers are bounded, and never answered",
+        10_000,
+        dns::run,
     ),
     target("blobs", "images with forged entries and messages: no space is lost", 1_000, blobs::run),
     target("tunnel", "forged segments and states: an end stays bounded", 5_000, tunnel::run),

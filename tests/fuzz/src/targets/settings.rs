@@ -16,7 +16,9 @@ pub(super) fn run(bytes: &[u8]) {
                 Beginning::Joins(member) => assert_ne!(*member, settings.id),
             }
             assert!(settings.access.token.is_some() || !settings.access.is_closed);
-            let settings = Settings { access: node::Access::default(), ..settings };
+            assert!(settings.resolvers.len() <= 3);
+            let settings =
+                Settings { access: node::Access::default(), resolvers: Vec::new(), ..settings };
             assert_eq!(Settings::parse(&write(&settings)), Ok(settings));
         }
         Err(error) => {
