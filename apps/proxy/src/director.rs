@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 
 use base::{Duration, Instant};
 
-use crate::{Fields, RequestHead, ResponseHead};
+use crate::{Fields, RequestHead, ResponseHead, StreamId};
 
 /// Decides where requests go, and learns what became of them.
 ///
@@ -21,7 +21,7 @@ pub trait Director {
     /// What clients speak on this local port.
     fn port_use(&self, port: u16) -> PortUse;
 
-    /// Routes an HTTP request, and may change its head. The proxy has added `Forwarded`, `X-Forwarded-For`
+    /// Routes an HTTP request, and may change its head. The proxy has added `Forwarded`, `X-Forwarded-*`
     /// and `Via`.
     fn route(
         &mut self,
@@ -53,6 +53,15 @@ pub trait Director {
         now: Instant,
     ) -> Result<(Self::Attempt, Target), Failure>;
 
+    /// An attempt is about to use this connection. It may move on to another one.
+    fn handle_sending(
+        &mut self,
+        _request: &mut Self::Request,
+        _attempt: &mut Self::Attempt,
+        _stream: StreamId,
+    ) {
+    }
+
     /// An attempt has received the head of its final response, which may be changed. Returns whether to retry
     /// instead of passing it on. It is passed on anyway if there can be no retry.
     fn handle_response(
@@ -62,6 +71,9 @@ pub trait Director {
         head: &mut ResponseHead,
         now: Instant,
     ) -> bool;
+
+    /// A part of the body of a response has arrived, for a request without a client.
+    fn handle_body(&mut self, _request: &mut Self::Request, _data: &[u8]) {}
 
     /// A TCP connection without HTTP is established.
     fn handle_established(

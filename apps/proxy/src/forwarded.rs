@@ -1,19 +1,21 @@
 //! The fields that tell an instance which way a request has come.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
 use base::limits::PROXY_HOPS_MAX;
-use http1::text::{Digits, members, split_at_byte};
+use http1::text::{Digits, members, parse_decimal, split_at_byte};
 use http1::{Request, Version};
 
-use crate::Failure;
+use crate::{Failure, Fields, LocalResponse, RequestHead};
 
 /// How the pseudonyms of all nodes begin.
 const PSEUDONYM_PREFIX: &[u8] = b"coterie";
 
-/// Adds this hop to `Forwarded`, `X-Forwarded-For` and `Via`. `scratch` is overwritten.
+/// Adds this hop to `Forwarded`, `X-Forwarded-For` and `Via`. `X-Forwarded-Proto` and `X-Forwarded-Host`
+/// describe the first hop, which may have ended TLS, so they are only added if missing. `scratch` is
+/// overwritten.
 ///
 /// # Errors
 /// [`Failure::Loop`] if the request has passed through too many nodes.
@@ -27,7 +29,7 @@ pub(crate) fn add_hop(
     let is_node = |hop: &&[u8]| {
         split_at_byte(hop, b' ').is_some_and(|(_, by)| by.starts_with(PSEUDONYM_PREFIX))
     };
-    let mut hops = 0;
+    let (mut hops, mut has_proto, mut has_host) = (0, false, request.head.authority.is_empty());
     scratch.clear();
     for (name, value) in fields.pairs() {
         if name == b"via" {
@@ -36,6 +38,8 @@ pub(crate) fn add_hop(
             scratch.extend_from_slice(value);
             scratch.extend_from_slice(b", ");
         }
+        has_proto |= name == b"x-forwarded-proto";
+        has_host |= name == b"x-forwarded-host";
     }
     if hops >= PROXY_HOPS_MAX {
         return Err(Failure::Loop);
@@ -52,13 +56,41 @@ pub(crate) fn add_hop(
         IpAddr::V4(_) => fields.add_parts(b"forwarded", &[b"for=", address, b";proto=http"]),
         IpAddr::V6(_) => fields.add_parts(b"forwarded", &[b"for=\"[", address, b"]\";proto=http"]),
     }
-    let version: &[u8] = match request.version {
+    if !has_proto {
+        fields.add("x-forwarded-proto", b"http");
+    }
+    if !has_host {
+        fields.add("x-forwarded-host", request.head.authority.as_bytes());
+    }
+    add_via(fields, request.version, pseudonym);
+    Ok(())
+}
+
+/// Names this hop in a message that has arrived in this version.
+pub(crate) fn add_via(fields: &mut Fields, version: Version, pseudonym: &str) {
+    let version: &[u8] = match version {
         Version::Http10 => b"1.0 ",
         Version::Http11 => b"1.1 ",
         Version::Http2 => b"2 ",
     };
     fields.add_parts(b"via", &[version, pseudonym.as_bytes()]);
-    Ok(())
+}
+
+/// Counts `Max-Forwards` down, or returns the response if it is 0 (RFC 9110, section 7.6.2).
+#[inline]
+pub(crate) fn count_down(head: &mut RequestHead) -> Option<LocalResponse> {
+    let (status, text) = match head.method.as_str() {
+        "OPTIONS" => (200, ""),
+        "TRACE" => (405, "The proxy does not echo requests: raise Max-Forwards."),
+        _ => return None,
+    };
+    if let Some(left) = parse_decimal(head.fields.get("max-forwards")?)?.checked_sub(1) {
+        head.fields.set("max-forwards", Digits::decimal(left).as_bytes());
+        return None;
+    }
+    let mut fields = Fields::default();
+    fields.add("allow", b"OPTIONS");
+    Some(LocalResponse { status, fields, text: String::from(text), failure: None })
 }
 
 fn write_address(address: IpAddr, out: &mut Vec<u8>) {

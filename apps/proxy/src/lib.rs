@@ -8,6 +8,7 @@
 extern crate alloc;
 
 mod connections;
+mod date;
 mod director;
 mod engine;
 mod forwarded;
@@ -16,6 +17,7 @@ mod memory;
 mod message;
 mod network;
 mod schedule;
+mod shares;
 mod slab;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -29,4 +31,5 @@ pub use director::{
 };
 pub use engine::{Config, Proxy, Status};
 pub use http1::{Fields, RequestHead, ResponseHead};
-pub use network::{Network, StreamId};
+pub use network::{Network, Room, StreamId};
+pub use shares::{Resource, Shortage, Usage};

@@ -59,7 +59,8 @@ impl From<Failure> for LocalResponse {
             }
             Failure::BadResponse => (
                 502,
-                "The instance's response is not valid HTTP, or its head is too large: check its protocol.",
+                "The instance's response is not valid HTTP, or its head is too large: check the \
+                 service's protocol and head_max_bytes.",
             ),
             Failure::Timeout => (504, "The instance has not responded within the route's timeout."),
             Failure::Idle => (504, "No bytes have moved within the route's idle timeout."),
@@ -73,6 +74,12 @@ impl From<Failure> for LocalResponse {
         }
     }
 }
+
+/// A head that has more bytes than its service allows.
+pub(crate) const HEAD_TOO_LARGE: Invalid = Invalid {
+    status: 431,
+    text: "The head of the request is too large: shorten it, or raise the service's head_max_bytes.",
+};
 
 impl From<Invalid> for LocalResponse {
     fn from(Invalid { status, text }: Invalid) -> LocalResponse {
@@ -102,7 +109,7 @@ pub(crate) fn render(local: LocalResponse, style: Style) -> (Response, String) {
     if !framing.has_body {
         text.clear();
     }
-    (Response { head: ResponseHead { status, fields }, framing, upgrade: None }, text)
+    (Response { head: ResponseHead { status, fields }, framing, ..Response::default() }, text)
 }
 
 /// The trailers that end a gRPC call whose response has begun.
@@ -114,27 +121,30 @@ pub(crate) fn grpc_trailers(failure: Failure) -> Fields {
 }
 
 fn add_grpc_status(fields: &mut Fields, failure: Failure, text: &str) {
-    fields.add("grpc-status", Digits::decimal(grpc_status(failure)).as_bytes());
+    fields.add("grpc-status", Digits::decimal(failure.grpc_status().into()).as_bytes());
     fields.add("grpc-message", &percent_encode(text));
 }
 
-fn grpc_status(failure: Failure) -> u64 {
-    const CANCELLED: u64 = 1;
-    const DEADLINE_EXCEEDED: u64 = 4;
-    const RESOURCE_EXHAUSTED: u64 = 8;
-    const UNIMPLEMENTED: u64 = 12;
-    const INTERNAL: u64 = 13;
-    const UNAVAILABLE: u64 = 14;
-    match failure {
-        Failure::ClientGone => CANCELLED,
-        Failure::Timeout | Failure::Idle => DEADLINE_EXCEEDED,
-        Failure::RateLimited => RESOURCE_EXHAUSTED,
-        Failure::NoRoute => UNIMPLEMENTED,
-        Failure::BadRequest | Failure::BadResponse | Failure::Loop => INTERNAL,
-        Failure::NoInstance
-        | Failure::Overloaded
-        | Failure::ConnectFailed
-        | Failure::InstanceReset => UNAVAILABLE,
+impl Failure {
+    /// The status that a client of gRPC gets.
+    pub fn grpc_status(self) -> u8 {
+        const CANCELLED: u8 = 1;
+        const DEADLINE_EXCEEDED: u8 = 4;
+        const RESOURCE_EXHAUSTED: u8 = 8;
+        const UNIMPLEMENTED: u8 = 12;
+        const INTERNAL: u8 = 13;
+        const UNAVAILABLE: u8 = 14;
+        match self {
+            Failure::ClientGone => CANCELLED,
+            Failure::Timeout | Failure::Idle => DEADLINE_EXCEEDED,
+            Failure::RateLimited => RESOURCE_EXHAUSTED,
+            Failure::NoRoute => UNIMPLEMENTED,
+            Failure::BadRequest | Failure::BadResponse | Failure::Loop => INTERNAL,
+            Failure::NoInstance
+            | Failure::Overloaded
+            | Failure::ConnectFailed
+            | Failure::InstanceReset => UNAVAILABLE,
+        }
     }
 }
 

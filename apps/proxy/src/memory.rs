@@ -1,10 +1,7 @@
 //! The budget for connections, requests and their buffers.
 //!
-//! Optional things stop first: bodies are kept up to half of the budget, slow clients are dropped from three
-//! quarters on, and requests are admitted up to seven eighths. The rest is for requests in progress.
-//!
-//! Requests in HTTP/1 wait unread from thirteen sixteenths on. That leaves room for the head of the one whose
-//! turn it is, and for HTTP/2 and TCP, which do not wait.
+//! As it fills, senders are slowed down and optional things stop, long before anything is refused: see
+//! [`Level`].
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +12,25 @@ use crate::schedule::{NEVER, Task};
 
 /// Buffers up to this size are what any transfer needs, and no reason to drop a client.
 pub(crate) const MODEST_BYTES: usize = 512;
+
+/// What happens above so many sixteenths of the budget.
+#[derive(Clone, Copy)]
+pub(crate) enum Level {
+    /// A peer in HTTP/2 whose data waits gets narrow windows.
+    Narrowing = 4,
+    /// What a client has sent beyond those is left unread for a while.
+    DelayingClients = 6,
+    /// Bodies are no longer kept for retries and mirrors.
+    Saving = 8,
+    /// What clients have sent is left unread for as long as it takes.
+    HoldingClients = 10,
+    /// So is what instances have sent. The tenants' shares also end here.
+    HoldingInstances = 12,
+    /// New requests in HTTP/1 wait unread, and slow clients are dropped to make room for them.
+    Queueing = 13,
+    /// New requests are refused. The rest is for those in progress.
+    Refusing = 14,
+}
 
 /// What a task is charged.
 pub(crate) struct Account {
@@ -34,7 +50,7 @@ impl Account {
 }
 
 pub(crate) struct Memory {
-    limit_bytes: usize,
+    pub limit_bytes: usize,
     used_bytes: usize,
     /// The tasks that hold memory until a client sends or receives more, and since when.
     burdens: BTreeSet<(Instant, Task)>,
@@ -59,6 +75,16 @@ impl Memory {
 
     pub(crate) fn used_bytes(&self) -> usize {
         self.used_bytes
+    }
+
+    #[inline]
+    pub(crate) fn bytes_at(&self, level: Level) -> usize {
+        self.limit_bytes / 16 * level as usize
+    }
+
+    #[inline]
+    pub(crate) fn exceeds(&self, level: Level) -> bool {
+        self.used_bytes > self.bytes_at(level)
     }
 
     /// Records what a task holds now.
@@ -90,16 +116,16 @@ impl Memory {
 
     /// Whether there is room for a copy that the proxy can do without.
     pub(crate) fn can_spare(&self, bytes: usize) -> bool {
-        self.used_bytes + bytes <= self.limit_bytes / 2
+        self.used_bytes + bytes <= self.bytes_at(Level::Saving)
     }
 
     /// Whether there is room for another request.
     pub(crate) fn can_admit(&self, bytes: usize) -> bool {
-        self.used_bytes + bytes <= self.limit_bytes / 8 * 7
+        self.used_bytes + bytes <= self.bytes_at(Level::Refusing)
     }
 
     fn can_read_request(&self) -> bool {
-        self.used_bytes + self.request_bytes <= self.limit_bytes / 16 * 13
+        self.used_bytes + self.request_bytes <= self.bytes_at(Level::Queueing)
     }
 
     /// Whether a new request in HTTP/1 has to stay unread.
@@ -130,7 +156,7 @@ impl Memory {
 
     /// The task to give up, if memory is short: the one that has waited longest for its client.
     pub(crate) fn victim(&self, now: Instant) -> Option<Task> {
-        if self.used_bytes <= self.limit_bytes / 4 * 3 {
+        if self.can_read_request() {
             return None;
         }
         let (since, task) = *self.burdens.first()?;

@@ -6,6 +6,15 @@ use core::net::SocketAddr;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct StreamId(pub u64);
 
+/// How many more streams there can be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Room {
+    /// From clients.
+    pub incoming: usize,
+    /// To instances.
+    pub outgoing: usize,
+}
+
 /// Reliable byte streams with flow control, such as TCP connections.
 ///
 /// A stream is reported as ready when data or its end arrives, and when there is room after a
@@ -25,6 +34,12 @@ pub trait Network {
 
     /// Whether the peer has closed its side, and all of its data was received.
     fn is_finished(&self, id: StreamId) -> bool;
+
+    /// Whether the peer has closed its side, even if some of its data is unread.
+    fn has_peer_closed(&mut self, id: StreamId) -> bool;
+
+    /// The room for further streams.
+    fn room(&self) -> Room;
 
     /// How many bytes to offer to [`Network::send`]. It is never 0, and may be 256 more than what fits.
     fn portion(&self, id: StreamId) -> usize;

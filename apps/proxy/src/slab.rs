@@ -46,6 +46,11 @@ impl<T> Slab<T> {
         self.slots.get_mut(index as usize)?.as_deref_mut()
     }
 
+    /// The next number in a cycle through a table that is not empty.
+    pub(crate) fn after(&self, index: u32) -> u32 {
+        (index + 1) % self.slots.len() as u32
+    }
+
     /// How many numbers are reserved.
     pub(crate) fn len(&self) -> usize {
         self.slots.len() - self.vacant.len()

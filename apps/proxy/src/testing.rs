@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 
 use base::Instant;
 
-use crate::{Director, Network, Proxy, StreamId};
+use crate::{Director, Network, Proxy, Room, StreamId};
 
 /// What [`Network::portion`] promises beyond what fits.
 const PORTION_EXCESS_BYTES: usize = 256;
@@ -64,6 +64,7 @@ impl Pipe {
 struct Stream {
     to_proxy: Pipe,
     from_proxy: Pipe,
+    is_incoming: bool,
     wants_room: bool,
     is_reset: bool,
     /// Whether it was reported as closed.
@@ -77,6 +78,9 @@ struct Stream {
 pub struct MemoryNetwork {
     /// The proxy cannot connect while it has this many streams.
     pub streams_max: usize,
+    /// The room while there are no streams.
+    pub capacity: Room,
+    incoming_streams: usize,
     buffer_bytes: usize,
     streams: BTreeMap<StreamId, Stream>,
     open_streams: usize,
@@ -93,6 +97,8 @@ impl MemoryNetwork {
     pub fn new(buffer_bytes: usize) -> MemoryNetwork {
         MemoryNetwork {
             streams_max: usize::MAX,
+            capacity: Room { incoming: usize::MAX, outgoing: usize::MAX },
+            incoming_streams: 0,
             buffer_bytes,
             streams: BTreeMap::new(),
             open_streams: 0,
@@ -143,7 +149,7 @@ impl MemoryNetwork {
 
     /// Opens a stream from a client to a port of the proxy.
     pub fn dial(&mut self, port: u16, client: SocketAddr) -> StreamId {
-        let id = self.add_stream();
+        let id = self.add_stream(true);
         self.reports.push_back((id, Report::Accepted(port, client)));
         id
     }
@@ -210,10 +216,11 @@ impl MemoryNetwork {
         self.open_streams
     }
 
-    fn add_stream(&mut self) -> StreamId {
+    fn add_stream(&mut self, is_incoming: bool) -> StreamId {
+        self.incoming_streams += usize::from(is_incoming);
         self.last_id += 1;
         self.open_streams += 1;
-        self.streams.insert(StreamId(self.last_id), Stream::default());
+        self.streams.insert(StreamId(self.last_id), Stream { is_incoming, ..Stream::default() });
         StreamId(self.last_id)
     }
 
@@ -224,6 +231,7 @@ impl MemoryNetwork {
     fn report_closed(&mut self, id: StreamId) {
         if let Some(stream) = self.live(id) {
             stream.is_gone = true;
+            self.incoming_streams -= usize::from(stream.is_incoming);
             self.open_streams -= 1;
             self.reports.push_back((id, Report::Closed));
         }
@@ -241,10 +249,11 @@ impl MemoryNetwork {
 
 impl Network for MemoryNetwork {
     fn connect(&mut self, to: SocketAddr) -> Option<StreamId> {
-        if self.open_streams + self.aborted_streams >= self.streams_max {
+        if self.open_streams + self.aborted_streams >= self.streams_max || self.room().outgoing == 0
+        {
             return None;
         }
-        let id = self.add_stream();
+        let id = self.add_stream(false);
         match self.listeners.get(&to).copied().unwrap_or(Listener::Refuses) {
             Listener::Accepts => {
                 self.backlog.push_back((id, to));
@@ -267,6 +276,18 @@ impl Network for MemoryNetwork {
 
     fn is_finished(&self, id: StreamId) -> bool {
         self.streams.get(&id).is_some_and(|stream| !stream.is_gone && stream.to_proxy.is_finished())
+    }
+
+    fn has_peer_closed(&mut self, id: StreamId) -> bool {
+        self.streams.get(&id).is_some_and(|stream| !stream.is_gone && stream.to_proxy.is_closed)
+    }
+
+    fn room(&self) -> Room {
+        let Room { incoming, outgoing } = self.capacity;
+        Room {
+            incoming: incoming.saturating_sub(self.incoming_streams),
+            outgoing: outgoing.saturating_sub(self.open_streams - self.incoming_streams),
+        }
     }
 
     fn portion(&self, id: StreamId) -> usize {

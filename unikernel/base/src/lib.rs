@@ -29,4 +29,4 @@ pub use id_map::IdMap;
 pub use litemap::LiteMap;
 pub use name::{Name, TextVisitor};
 pub use prng::Prng;
-pub use time::{Duration, Instant};
+pub use time::{Duration, Instant, civil_date};

@@ -177,6 +177,20 @@ impl fmt::Display for Duration {
     }
 }
 
+/// The year, the month and the day that many days after 1970-01-01.
+pub fn civil_date(days: u64) -> (u64, u64, u64) {
+    // Here years begin in March, so that leap days are at their end. The calendar repeats after 400 years.
+    let days = days + 719_468;
+    let (era, day) = (days / 146_097, days % 146_097);
+    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    let day = day - (153 * month + 2) / 5 + 1;
+    let is_next_year = month >= 10;
+    let month = if is_next_year { month - 9 } else { month + 3 };
+    (era * 400 + year + u64::from(is_next_year), month, day)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

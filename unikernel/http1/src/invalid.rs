@@ -16,6 +16,10 @@ impl Invalid {
         text: "The head of the request is too large: send fewer or shorter fields.",
     };
 
+    /// A request line that alone is too large.
+    pub const TOO_LONG: Invalid =
+        Invalid { status: 414, text: "The target of the request is too long: send a shorter one." };
+
     /// A bare LF.
     pub const LINE_END: Invalid = Invalid::bad("A line ends without CR: end all lines with CR LF.");
     /// A malformed request line.

@@ -25,7 +25,7 @@ pub use head::{Fields, RequestHead, ResponseHead};
 pub use invalid::Invalid;
 pub use lines::{LineEnd, find_block_end, take_line};
 pub use message::{
-    Framing, Request, Response, Version, is_authority, is_target, status_allows_body,
+    Framing, Request, Response, Version, is_authority, is_for_proxy, is_target, status_allows_body,
 };
 pub use parse::{RequestLine, parse_request, parse_response, parse_trailers};
 pub use section::{ENDPOINT_FIELDS_MAX, Persistence, Section};

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use crate::{RequestHead, ResponseHead};
+use crate::{Fields, RequestHead, ResponseHead};
 
 /// What a head says about its body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -38,6 +38,10 @@ pub struct Request {
     pub upgrade: Option<Box<[u8]>>,
     /// Whether it has `TE: trailers`, which gRPC servers insist on.
     pub accepts_trailers: bool,
+    /// Whether its target is a URL, so that the client knows that it talks to a proxy.
+    pub is_for_proxy: bool,
+    /// The fields that `Connection` names, without values. They must be removed from the trailers too.
+    pub hop_fields: Option<Box<Fields>>,
 }
 
 impl Request {
@@ -61,8 +65,12 @@ pub struct Response {
     pub head: ResponseHead,
     /// How its body is delimited.
     pub framing: Framing,
-    /// The protocol that the server has switched to.
+    /// The version that the server speaks.
+    pub version: Version,
+    /// The protocol that the server has switched to, or those that it demands.
     pub upgrade: Option<Box<[u8]>>,
+    /// As in a [`Request`].
+    pub hop_fields: Option<Box<Fields>>,
 }
 
 /// Whether a response may have a body, unless it answers `HEAD`.
@@ -74,9 +82,26 @@ pub fn status_allows_body(status: u16) -> bool {
 /// Whether this may be a host with an optional port. User information is refused (RFC 9110, section 4.2.4).
 #[inline]
 pub fn is_authority(authority: &[u8]) -> bool {
-    authority
-        .iter()
-        .all(|byte| byte.is_ascii_alphanumeric() || b".:-_[]~%!$&'()*+;=".contains(byte))
+    let end_of = |bytes: &[u8], others: &[u8]| {
+        let is_allowed = |byte: &&u8| byte.is_ascii_alphanumeric() || others.contains(byte);
+        bytes.iter().take_while(is_allowed).count()
+    };
+    let after_host = match authority {
+        [b'[', literal @ ..] => literal[end_of(literal, b":.%")..].strip_prefix(b"]"),
+        name => Some(&name[end_of(name, b".-_~%!$&'()*+;=")..]),
+    };
+    match after_host {
+        Some([]) => true,
+        Some([b':', port @ ..]) => port.iter().all(u8::is_ascii_digit),
+        _ => false,
+    }
+}
+
+/// Whether a field is about authentication with a proxy, which ends at the next hop (RFC 9110, section 11.7).
+#[inline]
+pub fn is_for_proxy(name: &[u8]) -> bool {
+    let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
+    is("proxy-authorization") || is("proxy-authenticate") || is("proxy-authentication-info")
 }
 
 /// Whether this may stand between the spaces of a request line.

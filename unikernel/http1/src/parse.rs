@@ -2,14 +2,17 @@
 
 use alloc::string::String;
 
-use crate::text::{members, parse_decimal, split_at_byte};
+use crate::text::{find_byte, members, parse_decimal, split_at_byte};
 use crate::{
     Decoder, Fields, Framing, Invalid, Persistence, Request, RequestHead, Response, ResponseHead,
     Role, Section, Version, is_authority, is_target, status_allows_body, take_line,
 };
 
-/// Room for the fields that the proxy and its director add to a request.
-const ADDED_FIELDS_BYTES: usize = 192;
+/// Room for the fields that the proxy adds to every request.
+const ADDED_FIELDS_BYTES: usize = 144;
+
+/// Room for the date that it may add to a response.
+const DATE_BYTES: usize = 37;
 
 /// The first line of a request.
 pub struct RequestLine<'a> {
@@ -60,15 +63,22 @@ fn parse_target<'a>(method: &[u8], target: &'a [u8]) -> Option<(Option<&'a [u8]>
         let is_valid = !host.is_empty() && u16::try_from(parse_decimal(port.as_bytes())?).is_ok();
         return is_valid.then(|| (Some(target), String::new()));
     }
+    if find_byte(target, b'#').is_some() {
+        return None;
+    }
     if target.starts_with(b"/") || (target == b"*" && method == b"OPTIONS") {
         return Some((None, str::from_utf8(target).ok()?.into()));
     }
     let (scheme, rest) = target.split_at_checked("http://".len())?;
     let (authority, path) =
         rest.split_at(rest.iter().take_while(|byte| !b"/?".contains(byte)).count());
-    let root = if path.starts_with(b"/") { "" } else { "/" };
+    let root = match path {
+        [b'/', ..] => "",
+        [] if method == b"OPTIONS" => "*",
+        _ => "/",
+    };
     let path = String::from(root) + str::from_utf8(path).ok()?;
-    (scheme.eq_ignore_ascii_case(b"http://") && !authority.is_empty())
+    (scheme.eq_ignore_ascii_case(b"http://") && !matches!(authority, [] | [b':', ..]))
         .then_some((Some(authority), path))
 }
 
@@ -101,7 +111,10 @@ pub fn parse_request(mut block: &[u8]) -> Result<(Request, Persistence), Invalid
     let can_upgrade = section.wants_upgrade && version == Version::Http11 && !framing.has_body;
     let upgrade =
         section.upgrade.filter(|protocols| can_upgrade && !members(protocols).any(is_h2c));
-    let persistence = if is_connect { Persistence::Close } else { section.persistence(version) };
+    let (is_for_proxy, hop_fields) = (authority.is_some(), section.hop_fields());
+    // An old proxy in between may have passed on `keep-alive` without knowing it (RFC 9112, section 9.3).
+    let must_close = is_connect || (is_for_proxy && version == Version::Http10);
+    let persistence = if must_close { Persistence::Close } else { section.persistence(version) };
     let text = |ascii: &[u8]| String::from(str::from_utf8(ascii).unwrap_or_default());
     let authority = text(authority.unwrap_or(host));
     let request = Request {
@@ -110,6 +123,8 @@ pub fn parse_request(mut block: &[u8]) -> Result<(Request, Persistence), Invalid
         version,
         upgrade: upgrade.map(Into::into),
         accepts_trailers: section.accepts_trailers,
+        is_for_proxy,
+        hop_fields,
     };
     Ok((request, persistence))
 }
@@ -123,7 +138,7 @@ pub fn parse_response(mut block: &[u8], role: Role) -> Option<(Response, Decoder
     if reason.first().is_some_and(|byte| *byte != b' ') {
         return None;
     }
-    let section = Section::parse(block, role, block.len()).ok()?;
+    let section = Section::read(block, role, block.len() + DATE_BYTES, role == Role::Proxy).ok()?;
     let announced = section.framing(version).ok()?;
     let has_body = status_allows_body(status) && announced.length != Some(0);
     let framing = Framing { length: announced.length, has_body };
@@ -133,9 +148,10 @@ pub fn parse_response(mut block: &[u8], role: Role) -> Option<(Response, Decoder
         Decoder::new(framing)
     };
     let persistence = section.persistence(version);
-    let upgrade = section.upgrade.filter(|_| status == 101).map(Into::into);
+    let upgrade = section.upgrade.filter(|_| matches!(status, 101 | 426)).map(Into::into);
+    let hop_fields = section.hop_fields();
     let head = ResponseHead { status, fields: section.fields };
-    Some((Response { head, framing, upgrade }, decoder, persistence))
+    Some((Response { head, framing, version, upgrade, hop_fields }, decoder, persistence))
 }
 
 /// Reads the block after the last chunk. Fields about the connection and the framing are dropped.

@@ -1,5 +1,6 @@
 //! Reads field lines, and interprets those about the connection and the framing.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::limits::{PROXY_CONNECTION_OPTIONS_MAX, PROXY_FIELDS_MAX};
@@ -44,10 +45,21 @@ impl<'a> Section<'a> {
     ///
     /// # Errors
     /// If a field is invalid, or there are too many.
+    #[inline]
     pub fn parse(
+        lines: &'a [u8],
+        role: Role,
+        capacity_bytes: usize,
+    ) -> Result<Section<'a>, Invalid> {
+        Section::read(lines, role, capacity_bytes, false)
+    }
+
+    /// The same. A proxy has to trim the names in a response (RFC 9112, section 5.1).
+    pub(crate) fn read(
         mut lines: &'a [u8],
         role: Role,
         capacity_bytes: usize,
+        trims_names: bool,
     ) -> Result<Section<'a>, Invalid> {
         let mut section =
             Section { fields: Fields::with_capacity(capacity_bytes), ..Section::default() };
@@ -59,7 +71,10 @@ impl<'a> Section<'a> {
                 return Err(Invalid::TOO_LARGE);
             }
             // A folded line and a space before the colon both make the name invalid.
-            let (name, value) = split_at_byte(line, b':').ok_or(Invalid::FIELD)?;
+            let (mut name, value) = split_at_byte(line, b':').ok_or(Invalid::FIELD)?;
+            while trims_names && let [rest @ .., b' ' | b'\t'] = name {
+                name = rest;
+            }
             if !Fields::is_name(name) || !Fields::is_value(value) {
                 return Err(Invalid::FIELD);
             }
@@ -88,11 +103,7 @@ impl<'a> Section<'a> {
         } else if is("te") {
             self.accepts_trailers |=
                 members(value).any(|coding| coding.eq_ignore_ascii_case(b"trailers"));
-        } else if !(is("keep-alive")
-            || is("proxy-connection")
-            || is("proxy-authorization")
-            || is("proxy-authenticate"))
-        {
+        } else if !(is("keep-alive") || is("proxy-connection") || crate::is_for_proxy(name)) {
             self.fields.add_parts(name, &[value]);
         }
         Ok(())
@@ -113,6 +124,9 @@ impl<'a> Section<'a> {
         let is_chunked = |coding: &[u8]| coding.eq_ignore_ascii_case(b"chunked");
         match role {
             Role::Proxy if self.has_transfer_encoding => return Err(Invalid::LENGTH),
+            Role::Proxy if !members(list).last().is_some_and(is_chunked) => {
+                return Err(Invalid::LENGTH);
+            }
             Role::Proxy if !is_chunked(list) => return Err(Invalid::CODING),
             Role::Proxy => self.is_chunked = Some(true),
             Role::Endpoint => {
@@ -140,6 +154,18 @@ impl<'a> Section<'a> {
             return Err(Invalid::TOO_LARGE);
         }
         Ok(())
+    }
+
+    /// See [`crate::Request::hop_fields`].
+    #[inline]
+    pub(crate) fn hop_fields(&self) -> Option<Box<Fields>> {
+        (self.has_transfer_encoding && !self.options.is_empty()).then(|| {
+            let mut fields = Box::<Fields>::default();
+            for option in self.options.iter().filter(|option| Fields::is_name(option)) {
+                fields.add_parts(option, &[]);
+            }
+            fields
+        })
     }
 
     /// The body that the fields announce. It is chunked unless it has a length.

@@ -7,11 +7,12 @@ use base::limits::PROXY_HEAD_MAX_BYTES;
 
 use super::allowance::Allowance;
 use super::buffer::Buffer;
-use super::frame::{self, CONNECTION, DEFAULT_WINDOW, kind, setting};
+use super::closed::{Cause, Closed};
+use super::frame::{self, CONNECTION, DEFAULT_WINDOW, PAYLOAD_MAX_BYTES, kind, setting};
 use super::headers::Block;
 use super::hpack::Decoder;
 use super::receive::Input;
-use super::stream::{Phase, STREAM_WINDOW, Stream};
+use super::stream::{NARROW_WINDOW, Phase, STREAM_WINDOW, Stream};
 use super::{Error, ErrorCode, Event, PREFACE, STREAMS_MAX, StreamId};
 use http1::Fields;
 
@@ -21,9 +22,6 @@ pub const CONNECTION_WINDOW: i32 = 8 * STREAM_WINDOW;
 
 /// How much [`Connection::widen`] adds to that.
 pub const WIDENING_BYTES: usize = 4 * STREAM_WINDOW as usize;
-
-/// The window is widened only while it is nearly full, and streams cannot fill more than this.
-const WIDEST_WINDOW: i32 = STREAMS_MAX as i32 * DEFAULT_WINDOW + CONNECTION_WINDOW;
 
 /// Which end of the connection we are.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,6 +56,17 @@ pub struct Connection {
     window_size: i32,
     /// The unconsumed data of all streams.
     pub(super) buffered_bytes: usize,
+    /// The memory that holds it.
+    pub(super) allocated_bytes: usize,
+    /// The trailers that wait for the owner.
+    pub(super) trailer_bytes: usize,
+    /// Data fills the output up to this size.
+    pub(super) output_room: usize,
+    pub(super) head_max_bytes: usize,
+    pub(super) own_streams_max: usize,
+    own_stream_window: i32,
+    pub(super) is_holding: bool,
+    pub(super) closed: Closed,
     pub(super) peer_stream_window: i32,
     pub(super) peer_streams_max: usize,
     pub(super) has_peer_settings: bool,
@@ -72,8 +81,14 @@ pub struct Connection {
 impl Connection {
     /// The server's end. Its settings are in the output, and it expects the client's [`PREFACE`].
     pub fn server() -> Connection {
+        Connection::server_for(STREAMS_MAX, PROXY_HEAD_MAX_BYTES)
+    }
+
+    /// The same for so many concurrent streams, at most 30,000, with heads up to this size.
+    pub fn server_for(streams_max: usize, head_max_bytes: usize) -> Connection {
         let mut connection = Connection::new(Role::Server, Input::Preface(PREFACE));
-        connection.write_settings((setting::MAX_CONCURRENT_STREAMS, STREAMS_MAX as u32));
+        (connection.own_streams_max, connection.head_max_bytes) = (streams_max, head_max_bytes);
+        connection.write_first_settings((setting::MAX_CONCURRENT_STREAMS, streams_max as u32));
         connection
     }
 
@@ -81,7 +96,7 @@ impl Connection {
     pub fn client() -> Connection {
         let mut connection = Connection::new(Role::Client, Input::NEXT_FRAME);
         connection.output.push(PREFACE);
-        connection.write_settings((setting::ENABLE_PUSH, 0));
+        connection.write_first_settings((setting::ENABLE_PUSH, 0));
         connection
     }
 
@@ -103,6 +118,14 @@ impl Connection {
             receive_window: DEFAULT_WINDOW,
             window_size: CONNECTION_WINDOW,
             buffered_bytes: 0,
+            allocated_bytes: 0,
+            trailer_bytes: 0,
+            output_room: PAYLOAD_MAX_BYTES,
+            head_max_bytes: PROXY_HEAD_MAX_BYTES,
+            own_streams_max: STREAMS_MAX,
+            own_stream_window: STREAM_WINDOW,
+            is_holding: false,
+            closed: Closed::new(),
             peer_stream_window: DEFAULT_WINDOW,
             peer_streams_max: STREAMS_MAX,
             has_peer_settings: false,
@@ -115,18 +138,46 @@ impl Connection {
         }
     }
 
-    fn write_settings(&mut self, setting_of_role: (u16, u32)) {
-        let mut payload = Vec::new();
-        for (identifier, value) in [
+    fn write_first_settings(&mut self, setting_of_role: (u16, u32)) {
+        self.write_settings(&[
             setting_of_role,
             (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW as u32),
-            (setting::MAX_HEADER_LIST_SIZE, PROXY_HEAD_MAX_BYTES as u32),
-        ] {
+            (setting::MAX_HEADER_LIST_SIZE, self.head_max_bytes as u32),
+        ]);
+        self.return_connection_credit();
+    }
+
+    fn write_settings(&mut self, settings: &[(u16, u32)]) {
+        let mut payload = Vec::new();
+        for (identifier, value) in settings {
             payload.extend_from_slice(&identifier.to_be_bytes());
             payload.extend_from_slice(&value.to_be_bytes());
         }
         self.write(kind::SETTINGS, 0, CONNECTION, &payload);
-        self.return_connection_credit();
+    }
+
+    /// Changes the maximum size of a received head.
+    #[inline]
+    pub fn set_head_max_bytes(&mut self, bytes: usize) {
+        if core::mem::replace(&mut self.head_max_bytes, bytes) != bytes {
+            self.write_settings(&[(setting::MAX_HEADER_LIST_SIZE, bytes as u32)]);
+        }
+    }
+
+    /// Asks the peer to send only 2 KiB ahead on each stream, or the usual amount again. Each change is a
+    /// setting, and peers take many of those for an attack.
+    pub fn set_narrow(&mut self, is_narrow: bool) {
+        let window = if is_narrow { NARROW_WINDOW } else { STREAM_WINDOW };
+        if core::mem::replace(&mut self.own_stream_window, window) != window {
+            self.write_settings(&[(setting::INITIAL_WINDOW_SIZE, window as u32)]);
+            (0..self.streams.len()).for_each(|index| self.return_stream_credit(index));
+        }
+    }
+
+    /// The unconsumed data of all streams.
+    #[inline]
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
     }
 
     /// The next event.
@@ -156,7 +207,10 @@ impl Connection {
     /// Drops this many bytes from the start of [`Connection::data`], so that the peer may send more.
     pub fn consume(&mut self, stream: StreamId, bytes: usize) {
         let Some(index) = self.find(stream) else { return };
-        self.buffered_bytes -= self.streams[index].data.advance(bytes);
+        let data = &mut self.streams[index].data;
+        self.allocated_bytes -= data.memory_bytes();
+        self.buffered_bytes -= data.advance(bytes);
+        self.allocated_bytes += data.memory_bytes();
         self.return_stream_credit(index);
         self.return_connection_credit();
     }
@@ -165,6 +219,7 @@ impl Connection {
     /// once, and never for a message whose head had `is_end`.
     pub fn take_end(&mut self, stream: StreamId) -> Option<Fields> {
         let index = self.find(stream).filter(|index| self.streams[*index].data.len() == 0)?;
+        self.trailer_bytes -= self.streams[index].trailer_bytes();
         let trailers = self.streams[index].end.take();
         self.remove_if_finished(index);
         trailers
@@ -203,7 +258,9 @@ impl Connection {
             + self.decoder.table_bytes()
             + self.events.capacity() * size_of::<Event>()
             + self.streams.capacity() * size_of::<Stream>()
-            + self.streams.iter().map(Stream::memory_bytes).sum::<usize>()
+            + self.allocated_bytes
+            + self.trailer_bytes
+            + self.closed.memory_bytes()
     }
 
     /// Checks that the state is consistent.
@@ -211,14 +268,16 @@ impl Connection {
     /// # Panics
     /// If it is not, which is a bug.
     pub fn check_invariants(&self) {
-        assert!(self.streams.len() <= STREAMS_MAX);
+        assert!(self.streams.len() <= self.own_streams_max);
         assert!(self.streams.is_sorted_by(|left, right| left.id < right.id));
-        assert!(
-            self.buffered_bytes
-                == self.streams.iter().map(|stream| stream.data.len()).sum::<usize>()
-        );
+        let sum = |bytes: fn(&Stream) -> usize| self.streams.iter().map(bytes).sum::<usize>();
+        assert!(self.buffered_bytes == sum(|stream| stream.data.len()));
+        assert!(self.allocated_bytes == sum(|stream| stream.data.memory_bytes()));
+        assert!(self.trailer_bytes == sum(Stream::trailer_bytes));
         assert!(self.send_window >= 0 && self.receive_window >= 0);
-        assert!(self.receive_window + self.buffered_bytes as i32 <= WIDEST_WINDOW);
+        // The window is widened only while it is nearly full, and streams cannot fill more than this.
+        let widest = self.own_streams_max as i32 * DEFAULT_WINDOW + CONNECTION_WINDOW;
+        assert!(self.receive_window + self.buffered_bytes as i32 <= widest);
         for stream in &self.streams {
             assert!(stream.id <= self.last_opened && !stream.is_finished());
             assert!(stream.receive_window + stream.data.len() as i32 <= STREAM_WINDOW);
@@ -231,13 +290,31 @@ impl Connection {
         self.streams.binary_search_by_key(&id, |stream| stream.id).ok()
     }
 
-    /// Finds the stream of a received frame. Frames for a stream that is gone are no error, because they may
-    /// have crossed our reset.
+    /// Finds the stream of a received frame, unless it is gone.
     pub(super) fn find_opened(&self, id: StreamId) -> Result<Option<usize>, Error> {
         if id > self.last_opened || id.0.is_multiple_of(2) {
             return Err(Error::protocol("a frame is on a stream that has not been opened"));
         }
         Ok(self.find(id))
+    }
+
+    /// Handles a head or data on a stream that is gone (RFC 9113, sections 5.1, 5.1.1 and 6.1).
+    pub(super) fn receive_on_closed(&mut self, header: frame::Header) -> Result<(), Error> {
+        // A client's connection may carry the requests of many others.
+        let is_fatal = header.kind == kind::HEADERS && self.role == Role::Server;
+        match self.closed.cause(header.stream) {
+            Cause::Reset => Ok(()),
+            Cause::Skipped if is_fatal => {
+                Err(Error::protocol("a new stream has a lower identifier than an earlier one"))
+            }
+            Cause::Ended if is_fatal => {
+                Err(Error::new(ErrorCode::STREAM_CLOSED, "a head is on a closed stream"))
+            }
+            Cause::Skipped | Cause::Ended => {
+                self.write_reset(header.stream, ErrorCode::STREAM_CLOSED);
+                self.allowance.spend()
+            }
+        }
     }
 
     pub(super) fn notify_readable(&mut self, index: usize) {
@@ -250,6 +327,7 @@ impl Connection {
     pub(super) fn notify_writable(&mut self, index: usize) {
         if self.capacity(index) > 0 && !self.streams[index].is_writable_queued {
             self.streams[index].is_writable_queued = true;
+            self.streams[index].is_blocked.set(false);
             self.events.push_back(Event::Writable(self.streams[index].id));
         }
     }
@@ -262,7 +340,10 @@ impl Connection {
 
     /// Forgets a stream and its data.
     pub(super) fn remove(&mut self, index: usize) {
-        self.buffered_bytes -= self.streams.remove(index).data.len();
+        let stream = self.streams.remove(index);
+        self.buffered_bytes -= stream.data.len();
+        self.allocated_bytes -= stream.data.memory_bytes();
+        self.trailer_bytes -= stream.trailer_bytes();
         if self.streams.len() <= self.streams.capacity() / 8 {
             self.streams.shrink_to(2 * self.streams.len());
         }
@@ -304,7 +385,7 @@ impl Connection {
     }
 
     pub(super) fn return_stream_credit(&mut self, index: usize) {
-        if let Some(credit) = self.streams[index].take_credit() {
+        if let Some(credit) = self.streams[index].take_credit(self.own_stream_window) {
             self.write(kind::WINDOW_UPDATE, 0, self.streams[index].id, &credit.to_be_bytes());
         }
     }

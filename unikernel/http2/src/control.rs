@@ -26,13 +26,15 @@ impl Connection {
                 self.write(kind::PING, flag::ACK, CONNECTION, payload)
             }
             kind::GOAWAY => self.receive_go_away(StreamId(read_u32(payload) & U31_MAX)),
-            // Priorities, extensions, and answers to pings that we have not sent.
+            kind::PRIORITY => header.check_priority(payload)?,
+            // Extensions, and answers to pings that we have not sent.
             _ => {}
         }
         self.allowance.spend()
     }
 
     fn receive_reset(&mut self, id: StreamId, code: ErrorCode) -> Result<(), Error> {
+        self.closed.note_received_reset(id);
         let Some(index) = self.find_opened(id)? else { return Ok(()) };
         if self.role == Role::Client && self.streams[index].receiving == Phase::Ended {
             // A server may respond early, and decline the rest of the request (RFC 9113, section 8.1).

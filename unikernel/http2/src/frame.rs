@@ -109,6 +109,15 @@ impl Header {
         is_stream_valid.then_some(()).ok_or(Error::protocol("a frame is on the wrong stream"))
     }
 
+    /// Checks the fields of a priority, which are otherwise ignored.
+    ///
+    /// # Errors
+    /// If the stream depends on itself (RFC 7540, section 5.3.1).
+    pub fn check_priority(self, fields: &[u8]) -> Result<(), Error> {
+        let is_valid = read_u32(fields) & U31_MAX != self.stream.0;
+        is_valid.then_some(()).ok_or(Error::protocol("a stream depends on itself"))
+    }
+
     /// The payload of a `HEADERS` frame without its padding and priority.
     ///
     /// # Errors
@@ -117,7 +126,7 @@ impl Header {
         let padding =
             if self.has(flag::PADDED) { *payload.split_off_first().ok_or(WRONG_SIZE)? } else { 0 };
         if self.has(flag::PRIORITY) {
-            payload = payload.get(5..).ok_or(WRONG_SIZE)?;
+            self.check_priority(payload.split_off(..5).ok_or(WRONG_SIZE)?)?;
         }
         let length = payload.len().checked_sub(padding.into()).ok_or(WRONG_PADDING)?;
         Ok(&payload[..length])

@@ -7,11 +7,11 @@ use super::connection::{Connection, Role};
 use super::frame::{Header, flag};
 use super::message::{Defect, Message, Section};
 use super::stream::{Phase, Stream};
-use super::{Body, Error, ErrorCode, Event, STREAMS_MAX, StreamId};
+use super::{Body, Error, ErrorCode, Event, StreamId};
 use http1::{Fields, ResponseHead};
 
 /// Maximum size of an encoded block. It exceeds the limit of a head, so that a head that is somewhat too
-/// large ends only its stream.
+/// large ends only its stream. It grows with that limit.
 pub const BLOCK_MAX_BYTES: usize = 2 * PROXY_HEAD_MAX_BYTES;
 
 /// Maximum number of `CONTINUATION` frames in a block.
@@ -58,7 +58,7 @@ impl Connection {
             self.block.take().ok_or(Error::protocol("there is no field block to continue"))?;
         block.continuations += 1;
         if block.continuations > CONTINUATIONS_MAX
-            || block.bytes.len() + fragment.len() > BLOCK_MAX_BYTES
+            || block.bytes.len() + fragment.len() > BLOCK_MAX_BYTES.max(2 * self.head_max_bytes)
         {
             return Err(Error::excess("a field block has too many bytes or frames"));
         }
@@ -75,12 +75,14 @@ impl Connection {
         let id = header.stream;
         let body = if header.has(flag::END_STREAM) { Body::None } else { Body::Follows };
         if self.role == Role::Server && id > self.last_opened && !id.0.is_multiple_of(2) {
+            self.closed.note_opened(self.last_opened, id);
             self.last_opened = id;
             let message = self.decode(block, Section::Request)?;
             return self.receive_request(id, message, body);
         }
         let Some(index) = self.find_opened(id)? else {
             self.decoder.decode(block, &mut |_, _| {})?;
+            self.receive_on_closed(header)?;
             return self.allowance.spend();
         };
         let result = if self.streams[index].receiving == Phase::Head {
@@ -94,13 +96,13 @@ impl Connection {
     }
 
     fn decode(&mut self, block: &[u8], section: Section) -> Result<Message, Error> {
-        let mut message = Message::new(section);
+        let mut message = Message::new(section, self.head_max_bytes);
         self.decoder.decode(block, &mut |name, value| message.add(name, value))?;
         Ok(message)
     }
 
     fn receive_request(&mut self, id: StreamId, message: Message, body: Body) -> Result<(), Error> {
-        if self.has_sent_go_away || self.streams.len() == STREAMS_MAX {
+        if self.has_sent_go_away || self.streams.len() == self.own_streams_max {
             return self.reject(id, ErrorCode::REFUSED_STREAM);
         }
         let (head, content_length) = match message.into_request() {
@@ -181,8 +183,9 @@ impl Connection {
         let (Ok(trailers), Body::None) = (message.into_trailers(), body) else {
             return Err(ErrorCode::PROTOCOL_ERROR);
         };
-        let waiting: usize = self.streams.iter().map(Stream::trailer_bytes).sum();
-        if waiting + trailers.as_lines().len() > WAITING_TRAILERS_MAX_BYTES {
+        if self.trailer_bytes + trailers.as_lines().len()
+            > WAITING_TRAILERS_MAX_BYTES.max(2 * self.head_max_bytes)
+        {
             return Err(ErrorCode::ENHANCE_YOUR_CALM);
         }
         self.receive_end(index, trailers)

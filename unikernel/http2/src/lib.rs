@@ -27,6 +27,10 @@
 //! unless its owner calls [`Connection::widen`]. Data is accepted for sending while less than 16 KiB of
 //! output wait. An idle connection keeps only the peer's HPACK table, of at most 4 KiB.
 //!
+//! An owner that is short of memory slows the peer down with [`Connection::set_narrow`], leaves data that is
+//! already on its way unread with [`Connection::set_holding`], and queues no more than its socket takes with
+//! [`Connection::set_output_room`].
+//!
 //! # Invalid input
 //! A malformed message resets its stream, and the owner never sees the malformed part. A server answers a
 //! head that is too large with 431, and `CONNECT` with 501, without an event. Violations of the framing, and
@@ -38,6 +42,7 @@ extern crate alloc;
 
 mod allowance;
 mod buffer;
+mod closed;
 mod connection;
 mod control;
 mod frame;
@@ -59,7 +64,7 @@ pub use connection::{Connection, WIDENING_BYTES};
 /// The bytes with which a client starts a connection. [`Connection::receive`] of a server expects them.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Maximum number of concurrent streams of a connection.
+/// Maximum number of concurrent streams, unless the connection is a [`Connection::server_for`] more.
 pub const STREAMS_MAX: usize = 100;
 
 /// Identifies a stream within its connection. It is never reused.

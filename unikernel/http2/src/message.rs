@@ -5,8 +5,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::limits::{PROXY_FIELDS_MAX, PROXY_HEAD_MAX_BYTES};
-
+use base::limits::PROXY_FIELDS_MAX;
 use http1::{Fields, RequestHead, ResponseHead};
 
 /// What a field block is expected to be.
@@ -33,8 +32,8 @@ pub struct Message {
     section: Section,
     /// The first defect. The fields after it are ignored.
     defect: Option<Defect>,
-    /// The size of all fields as lines of HTTP/1.1.
-    bytes: usize,
+    /// How much further fields may take, as lines of HTTP/1.1.
+    room_bytes: usize,
     /// The number of regular fields. All cookies count as one.
     count: usize,
     method: Option<String>,
@@ -50,11 +49,11 @@ pub struct Message {
 
 impl Message {
     /// A message without fields.
-    pub fn new(section: Section) -> Message {
+    pub fn new(section: Section, max_bytes: usize) -> Message {
         Message {
             section,
             defect: None,
-            bytes: 0,
+            room_bytes: max_bytes,
             count: 0,
             method: None,
             scheme: None,
@@ -88,7 +87,7 @@ impl Message {
         }
         let authority = self.authority.or(self.host).unwrap_or_default();
         require(Fields::is_name(method.as_bytes()) && Fields::is_name(scheme.as_bytes()))?;
-        require(is_authority(&authority))?;
+        require(http1::is_authority(authority.as_bytes()))?;
         require(is_path(&target) || (target == "*" && method == "OPTIONS"))?;
         if let Some(cookies) = self.cookies {
             self.fields.add("cookie", cookies.trim_ascii());
@@ -112,10 +111,8 @@ impl Message {
     }
 
     fn try_add(&mut self, name: &[u8], value: &[u8]) -> Result<(), Defect> {
-        self.bytes += name.len() + value.len() + 4;
-        if self.bytes > PROXY_HEAD_MAX_BYTES {
-            return Err(Defect::TooLarge);
-        }
+        self.room_bytes =
+            self.room_bytes.checked_sub(name.len() + value.len() + 4).ok_or(Defect::TooLarge)?;
         require(Fields::is_value(value) && value.trim_ascii().len() == value.len())?;
         if name.starts_with(b":") {
             return self.add_pseudo(name, value);
@@ -159,6 +156,7 @@ impl Message {
             }
             (Section::Request, "cookie") => self.cookies = Some(value.to_vec()),
             (Section::Response | Section::Trailers, "te") => return Err(Defect::Malformed),
+            _ if http1::is_for_proxy(name.as_bytes()) => {}
             _ => self.fields.add(name, value),
         }
         Ok(())
@@ -172,13 +170,6 @@ pub fn is_connection_specific(name: &str, value: &[u8]) -> bool {
         "te" => !value.eq_ignore_ascii_case(b"trailers"),
         _ => false,
     }
-}
-
-/// Whether this has only the characters of a host and a port (RFC 3986, section 3.2), so no user.
-fn is_authority(authority: &str) -> bool {
-    authority
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b".:-_~[]%!$&'()*+,;=".contains(&byte))
 }
 
 /// Whether a valid field value is an absolute path with an optional query.

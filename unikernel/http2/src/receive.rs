@@ -5,7 +5,7 @@ use base::Instant;
 use super::connection::Connection;
 use super::frame::{DEFAULT_WINDOW, HEADER_BYTES, Header, WRONG_PADDING, flag, kind};
 use super::send::OUTPUT_PAUSE_BYTES;
-use super::stream::STREAM_WINDOW;
+use super::stream::{NARROW_WINDOW, STREAM_WINDOW};
 use super::{Error, ErrorCode, Event};
 use http1::Fields;
 
@@ -53,7 +53,29 @@ impl Connection {
     /// Whether [`Connection::receive`] would take at least one byte.
     pub fn can_receive(&self) -> bool {
         self.has_failed
-            || (self.events.len() < EVENTS_PAUSE && self.output.len() < OUTPUT_PAUSE_BYTES)
+            || (self.events.len() < EVENTS_PAUSE
+                && self.output.len() < OUTPUT_PAUSE_BYTES
+                && !self.is_held())
+    }
+
+    /// While it is holding, [`Connection::receive`] also stops at data for a stream that has 2 KiB, until
+    /// some of that is consumed. All later frames wait too.
+    #[inline]
+    pub fn set_holding(&mut self, is_holding: bool) {
+        self.is_holding = is_holding;
+    }
+
+    /// Whether it has stopped for that reason.
+    #[inline]
+    pub fn is_held(&self) -> bool {
+        matches!(self.input, Input::Data { header, data: 1.., .. } if self.data_room(header) == 0)
+    }
+
+    fn data_room(&self, header: Header) -> usize {
+        if !self.is_holding {
+            return usize::MAX;
+        }
+        (NARROW_WINDOW as usize).saturating_sub(self.data(header.stream).len())
     }
 
     /// Takes at least one byte of `rest`, which is not empty.
@@ -87,8 +109,8 @@ impl Connection {
                 self.expect_data(header, data, padding)
             }
             Input::Data { header, data, padding } => {
-                let part = take(rest, data);
-                let skipped = take(rest, padding).len();
+                let part = take(rest, data.min(self.data_room(header)));
+                let skipped = if part.len() == data { take(rest, padding).len() } else { 0 };
                 self.receive_data(header, part, part.len() + skipped)?;
                 self.continue_data(header, data - part.len(), padding - skipped)
             }
@@ -139,6 +161,8 @@ impl Connection {
             } else if length > (stream.receive_window + slack).max(0) {
                 self.fail_stream(index, ErrorCode::FLOW_CONTROL_ERROR)?;
             }
+        } else {
+            self.receive_on_closed(header)?;
         }
         if header.has(flag::PADDED) {
             self.input = Input::PadLength(header);
@@ -166,10 +190,12 @@ impl Connection {
         self.receive_window -= window_bytes as i32;
         if let Some(index) = self.find(header.stream) {
             self.streams[index].receive_window -= window_bytes as i32;
+            let allocated_before = self.streams[index].data.memory_bytes();
             if let Err(code) = self.streams[index].receive_data(data) {
                 return self.fail_stream(index, code);
             }
             self.buffered_bytes += data.len();
+            self.allocated_bytes += self.streams[index].data.memory_bytes() - allocated_before;
             if !data.is_empty() {
                 self.notify_readable(index);
             }
@@ -195,6 +221,7 @@ impl Connection {
     /// Ends a message after its body.
     pub(super) fn receive_end(&mut self, index: usize, trailers: Fields) -> Result<(), ErrorCode> {
         self.streams[index].receive_end()?;
+        self.trailer_bytes += trailers.as_lines().len();
         self.streams[index].end = Some(trailers);
         self.notify_readable(index);
         Ok(())

@@ -10,9 +10,6 @@ use super::stream::{Phase, STREAM_WINDOW, Stream};
 use super::{Body, ErrorCode, StreamId, hpack};
 use http1::{Fields, RequestHead, ResponseHead};
 
-/// Data fills the output up to this size, so it always fits into one frame.
-const OUTPUT_DATA_BYTES: usize = PAYLOAD_MAX_BYTES;
-
 /// No stream is opened while this much output waits.
 const OUTPUT_OPEN_BYTES: usize = 32 * 1_024;
 
@@ -31,9 +28,19 @@ impl Connection {
 
     /// Drops this many bytes from the start of the output, because they have been sent.
     pub fn advance_output(&mut self, bytes: usize) {
-        let was_full = self.output.len() >= OUTPUT_DATA_BYTES;
+        let was_full = self.output.len() >= self.output_room;
         self.output.advance(bytes);
         if was_full {
+            self.wake_senders();
+        }
+    }
+
+    /// Accepts data only while less than this much output waits, which must not be 0. One frame's worth is
+    /// the default and the maximum.
+    pub fn set_output_room(&mut self, bytes: usize) {
+        let was_full = self.output.len() >= self.output_room;
+        self.output_room = bytes.min(PAYLOAD_MAX_BYTES);
+        if was_full && self.output.len() < self.output_room {
             self.wake_senders();
         }
     }
@@ -114,15 +121,48 @@ impl Connection {
     /// How many bytes the next [`Connection::send_data`] takes. If it is 0 between the head and the end,
     /// [`Event::Writable`](super::Event::Writable) follows when that changes.
     pub fn send_capacity(&self, stream: StreamId) -> usize {
-        self.find(stream).map_or(0, |index| self.capacity(index))
+        let Some(index) = self.find(stream) else { return 0 };
+        let capacity = self.capacity(index);
+        self.streams[index].is_blocked.set(capacity == 0);
+        capacity
     }
 
     /// Sends as much of the data as there is capacity for, and returns how many bytes that is.
     pub fn send_data(&mut self, stream: StreamId, data: &[u8]) -> usize {
         let Some(index) = self.find(stream) else { return 0 };
-        let bytes = data.len().min(self.capacity(index));
+        self.write_data(index, data, self.capacity(index))
+    }
+
+    /// How much data to pass to [`Connection::send_first_data`] after the head of a response on this stream,
+    /// or of the next request.
+    pub fn first_capacity(&self, stream: Option<StreamId>) -> usize {
+        let window = stream.map_or(self.peer_stream_window, |id| {
+            self.find(id).map_or(0, |index| self.streams[index].send_window)
+        });
+        self.within_windows(window, self.output_room.saturating_sub(self.output.len()))
+    }
+
+    /// Like [`Connection::send_data`], right after a head, which may have used up the room in the output.
+    pub fn send_first_data(&mut self, stream: StreamId, data: &[u8]) -> usize {
+        let Some(index) = self.find_sending(stream, Phase::Body) else { return 0 };
+        self.write_data(
+            index,
+            data,
+            self.within_windows(self.streams[index].send_window, PAYLOAD_MAX_BYTES),
+        )
+    }
+
+    fn within_windows(&self, stream_window: i32, bytes: usize) -> usize {
+        bytes.min(stream_window.min(self.send_window).max(0) as usize)
+    }
+
+    fn write_data(&mut self, index: usize, data: &[u8], capacity: usize) -> usize {
+        let (stream, bytes) = (self.streams[index].id, data.len().min(capacity));
         if self.streams[index].is_abandoned {
             return data.len();
+        }
+        if bytes < data.len() {
+            self.streams[index].is_blocked.set(true);
         }
         if bytes > 0 {
             self.write(kind::DATA, 0, stream, &data[..bytes]);
@@ -190,17 +230,18 @@ impl Connection {
             return 0;
         }
         if stream.is_abandoned {
-            return OUTPUT_DATA_BYTES;
+            return PAYLOAD_MAX_BYTES;
         }
-        let window = stream.send_window.min(self.send_window).max(0) as usize;
-        window.min(OUTPUT_DATA_BYTES.saturating_sub(self.output.len()))
+        self.within_windows(stream.send_window, self.output_room.saturating_sub(self.output.len()))
     }
 
-    /// Tells the streams that shared capacity is back. They take turns at being first.
+    /// Tells the blocked streams that shared capacity is back. They take turns at being first.
     pub(super) fn wake_senders(&mut self) {
         let first = self.streams.partition_point(|stream| stream.id <= self.last_sender);
         for index in (first..self.streams.len()).chain(0..first) {
-            self.notify_writable(index);
+            if self.streams[index].is_blocked.get() {
+                self.notify_writable(index);
+            }
         }
     }
 
@@ -252,6 +293,7 @@ impl Connection {
     }
 
     pub(super) fn write_reset(&mut self, stream: StreamId, code: ErrorCode) {
+        self.closed.note_sent_reset(stream);
         self.write(kind::RST_STREAM, 0, stream, &code.0.to_be_bytes());
     }
 

@@ -1,11 +1,16 @@
 //! The state of one stream.
 
+use core::cell::Cell;
+
 use super::buffer::Buffer;
 use super::{ErrorCode, StreamId};
 use http1::Fields;
 
 /// How much a peer may send on a stream ahead of what has been consumed, in bytes.
 pub const STREAM_WINDOW: i32 = 16 * 1_024;
+
+/// The same on a [narrow](super::Connection::set_narrow) connection.
+pub const NARROW_WINDOW: i32 = 2 * 1_024;
 
 /// How far the message in one direction has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,6 +31,7 @@ pub struct Stream {
     /// In bytes; negative if the peer has lowered the initial window.
     pub send_window: i32,
     /// In bytes; negative if the peer has used the default window before it saw our settings.
+    /// It does not follow [`NARROW_WINDOW`], so data that has crossed that setting is no error.
     pub receive_window: i32,
     /// Received data that the owner has not consumed.
     pub data: Buffer,
@@ -39,6 +45,8 @@ pub struct Stream {
     pub is_abandoned: bool,
     pub is_readable_queued: bool,
     pub is_writable_queued: bool,
+    /// Whether the owner has found too little capacity since its last event.
+    pub is_blocked: Cell<bool>,
 }
 
 impl Stream {
@@ -57,6 +65,7 @@ impl Stream {
             is_abandoned: false,
             is_readable_queued: false,
             is_writable_queued: false,
+            is_blocked: Cell::new(false),
         }
     }
 
@@ -98,17 +107,12 @@ impl Stream {
     }
 
     /// Reopens the receive window once half of it is consumed, and returns the increment.
-    pub fn take_credit(&mut self) -> Option<i32> {
+    pub fn take_credit(&mut self, window: i32) -> Option<i32> {
         let credit = STREAM_WINDOW - self.receive_window - self.data.len() as i32;
-        (self.receiving == Phase::Body && credit >= STREAM_WINDOW / 2).then(|| {
+        (self.receiving == Phase::Body && credit >= window / 2).then(|| {
             self.receive_window += credit;
             credit
         })
-    }
-
-    /// The memory that the stream has allocated.
-    pub fn memory_bytes(&self) -> usize {
-        self.data.memory_bytes() + self.trailer_bytes()
     }
 
     /// The size of the trailers that wait for the owner.

@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use base::Duration;
 use base::limits::{
     PROXY_ADMISSION_WAIT_MS, PROXY_CLIENT_IDLE_MS, PROXY_CLIENTS_MAX, PROXY_HEAD_TIMEOUT_MS,
-    PROXY_INSTANCE_IDLE_MS, PROXY_LINGER_MS, PROXY_PORTION_MAX_BYTES,
+    PROXY_INSTANCE_IDLE_MS, PROXY_LINGER_MS, PROXY_PORTION_MAX_BYTES, PROXY_STREAMS_MAX,
 };
 use http1::Invalid;
 
@@ -180,12 +180,12 @@ impl Connection {
     }
 
     fn read_request(&mut self, io: &mut Io) -> Next {
-        let invalid = match self.serial.read_request(&self.socket, io.network) {
+        let invalid = match self.serial.read_request(&self.socket, io) {
             Ok(Some(Opening::Request(request))) => return Next::Serve(0, Demand::Request(request)),
             Ok(Some(Opening::EmptyLine)) if io.now >= self.deadline => return Next::Close,
             Ok(Some(Opening::EmptyLine)) => return Next::Again,
             Ok(Some(Opening::Preface)) => {
-                let mut codec = http2::Connection::server();
+                let mut codec = http2::Connection::server_for(PROXY_STREAMS_MAX, io.head_max_bytes);
                 codec.receive(PREFACE_HEAD, io.now);
                 self.enter(
                     Phase::Multiplexed(Box::new(Multiplexed::new(codec))),
@@ -236,8 +236,7 @@ impl Connection {
                 multiplexed.wake_all(io);
                 return Next::Again;
             }
-            has_moved = multiplexed.flush(&self.socket, io) | multiplexed.receive(&self.socket, io);
-            has_moved |= multiplexed.relieve(task, io);
+            has_moved = multiplexed.transfer(&self.socket, is_client, task, io);
             request = multiplexed.handle_events(task, io);
         }
         if let Some((key, request)) = request {

@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 use base::limits::PROXY_CLIENT_IDLE_MS;
 use http1::Response;
 
-use super::{Connection, Connections, Io, Peer, Phase};
-use crate::Fields;
+use super::{Connection, Connections, IDLE_HTTP2_BYTES, Io, Peer, Phase};
 use crate::message::{Broken, Head, Piece};
 use crate::schedule::Task;
+use crate::{Fields, Plan, StreamId};
 use http2::ErrorCode;
 
 /// A connection, or a stream of one, that an exchange uses until [`Connections::release`].
@@ -31,9 +31,27 @@ pub(crate) enum Release {
     Abort,
 }
 
+/// What a link takes of the node.
+#[derive(Default)]
+pub(crate) struct Footprint {
+    /// Its part of the memory of its connection, …
+    pub bytes: usize,
+    /// … apart from the body that it has received and not passed on.
+    pub held_bytes: usize,
+    /// Whether no other link uses the connection.
+    pub is_alone: bool,
+}
+
+/// About what the tables of a connection take for a stream in HTTP/2.
+const STREAM_BYTES: usize = 256;
+
 impl Connections {
     fn linked(&mut self, link: Link) -> &mut Connection {
         self.table.get_mut(link.connection).expect("a connection outlives its links")
+    }
+
+    pub(crate) fn stream(&mut self, link: Link) -> StreamId {
+        self.linked(link).socket.id
     }
 
     /// Names the task that is woken for the link of an arrival.
@@ -72,9 +90,21 @@ impl Connections {
         }
     }
 
-    /// Whether the peer has closed its side of the connection, and all of its bytes are read.
-    pub(crate) fn is_at_end(&mut self, link: Link, io: &Io) -> bool {
-        self.linked(link).socket.is_at_end(io.network)
+    /// Whether a peer in HTTP/1 has closed its side of the connection.
+    pub(crate) fn has_peer_closed(&mut self, link: Link, io: &mut Io) -> bool {
+        let Connection { socket, phase, .. } = self.linked(link);
+        matches!(phase, Phase::Busy(_)) && io.network.has_peer_closed(socket.id)
+    }
+
+    /// Closes a client's connection after the response, in HTTP/1.
+    pub(crate) fn forbid_reuse(&mut self, link: Link) {
+        self.linked(link).serial.forbid_reuse();
+    }
+
+    /// Counts a client's stream for its tenant, and returns whether that is within the plan's limit.
+    pub(crate) fn admit_stream(&mut self, link: Link, plan: &Plan) -> bool {
+        let Phase::Multiplexed(multiplexed) = &mut self.linked(link).phase else { return true };
+        multiplexed.assign(link.key, plan.tenant) <= plan.streams_max as usize
     }
 
     /// The next head of a response, interim or final.
@@ -87,7 +117,7 @@ impl Connections {
         if let Phase::Multiplexed(multiplexed) = &mut connection.phase {
             return multiplexed.read_response(link.key, &connection.socket);
         }
-        let response = connection.serial.read_response(&connection.socket, io.network);
+        let response = connection.serial.read_response(&connection.socket, io);
         connection.settle(io);
         response
     }
@@ -110,7 +140,7 @@ impl Connections {
             }
             return end;
         }
-        let end = connection.serial.read_body(&connection.socket, io.network, out, limit);
+        let end = connection.serial.read_body(&connection.socket, io, out, limit);
         connection.settle(io);
         end
     }
@@ -138,12 +168,15 @@ impl Connections {
         }
     }
 
-    /// How many bytes of a body the link has received and not passed on.
-    pub(crate) fn held_bytes(&mut self, link: Link) -> usize {
-        match &mut self.linked(link).phase {
-            Phase::Multiplexed(multiplexed) => multiplexed.held_bytes(link.key),
-            _ => 0,
-        }
+    #[inline]
+    pub(crate) fn footprint(&mut self, link: Link) -> Footprint {
+        let Connection { phase, account, .. } = self.linked(link);
+        let Phase::Multiplexed(multiplexed) = phase else {
+            return Footprint { bytes: account.bytes(), held_bytes: 0, is_alone: true };
+        };
+        let is_alone = multiplexed.len() == 1;
+        let bytes = STREAM_BYTES + if is_alone { IDLE_HTTP2_BYTES } else { 0 };
+        Footprint { bytes, held_bytes: multiplexed.held_bytes(link.key), is_alone }
     }
 
     /// Sends a piece, and returns how much of its data: all, unless it exceeds [`Connections::room`].

@@ -4,6 +4,7 @@
 //! An exchange uses it through a [`Link`], whatever its protocol is (`link`). It stays in the table until all
 //! of its links are released, even if the network has closed it.
 
+mod crowding;
 pub(crate) mod draining;
 mod lifecycle;
 mod link;
@@ -11,6 +12,7 @@ mod multiplexed;
 mod pool;
 mod serial;
 mod socket;
+mod throttle;
 mod waiting;
 
 use alloc::boxed::Box;
@@ -42,6 +44,8 @@ pub(crate) struct Io<'a> {
     pub memory: &'a mut Memory,
     /// Where a head and its body are put together for one send.
     pub staging: &'a mut Vec<u8>,
+    /// The limit of a head whose service is not known yet.
+    pub head_max_bytes: usize,
     pub now: Instant,
 }
 
@@ -163,6 +167,10 @@ pub(crate) struct Connections {
     pools: BTreeMap<Target, Vec<u32>>,
     queue: waiting::Queue,
     is_draining: bool,
+    /// Whether there is hardly any room for more clients.
+    pub is_crowded: bool,
+    /// The connection that was last looked at to make room.
+    candidate: u32,
     /// How many belong to clients.
     pub clients: usize,
     /// How many connections to instances have no request.
@@ -183,6 +191,8 @@ impl Connections {
             pools: BTreeMap::new(),
             queue: waiting::Queue::default(),
             is_draining: false,
+            is_crowded: false,
+            candidate: 0,
             clients: 0,
             idle: 0,
             half_closed: 0,

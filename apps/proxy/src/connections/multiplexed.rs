@@ -3,16 +3,19 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use base::limits::{PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES, PROXY_SLOW_CLIENT_MS};
-use base::{Duration, Instant};
+use base::limits::{PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES};
 use http1::{Framing, Request, Response, Version, status_allows_body};
 
 use super::Io;
 use super::socket::Socket;
+use super::throttle::Throttle;
 use crate::message::{Broken, Head, Piece};
-use crate::schedule::{NEVER, Task};
-use crate::{Fields, RequestHead};
+use crate::schedule::Task;
+use crate::{Fields, RequestHead, Tenant};
 use http2::{Body, ErrorCode, Event};
+
+/// The output takes at least a full segment, so that the network sees the demand and enlarges its buffer.
+const OUTPUT_MIN_BYTES: usize = 1_460;
 
 /// The use of the connection by one exchange.
 struct Stream {
@@ -20,6 +23,9 @@ struct Stream {
     key: u32,
     id: Option<http2::StreamId>,
     owner: Task,
+    /// Only known if the tenant limits its streams.
+    tenant: Option<Tenant>,
+    has_sent_head: bool,
     responses: VecDeque<Response>,
     broken: Option<Broken>,
     /// Whether the peer's head has ended its message.
@@ -32,7 +38,8 @@ struct Stream {
 
 pub(super) struct Multiplexed {
     pub codec: http2::Connection,
-    streams: Vec<Stream>,
+    /// In the order of their keys.
+    streams: VecDeque<Stream>,
     last_key: u32,
     /// Whether the streams have learnt that the connection is open.
     pub has_started: bool,
@@ -41,21 +48,20 @@ pub(super) struct Multiplexed {
     /// Whether it takes no further stream until its first one has begun, so that none can overtake that.
     pub is_reserved: bool,
     has_failed: bool,
-    /// When to widen the window, if streams that nobody reads hold up others until then.
-    widen_at: Instant,
+    throttle: Throttle,
 }
 
 impl Multiplexed {
     pub(super) fn new(codec: http2::Connection) -> Multiplexed {
         Multiplexed {
             codec,
-            streams: Vec::new(),
+            streams: VecDeque::new(),
             last_key: 0,
             has_started: false,
             has_responded: false,
             is_reserved: false,
             has_failed: false,
-            widen_at: NEVER,
+            throttle: Throttle::OPEN,
         }
     }
 
@@ -69,16 +75,21 @@ impl Multiplexed {
 
     /// Whether another request can be sent to the instance.
     pub(super) fn has_vacancy(&self) -> bool {
-        !self.is_reserved && self.codec.can_open() && self.streams.len() < self.codec.streams_max()
+        !self.is_reserved
+            && self.last_key < u32::MAX
+            && self.codec.can_open()
+            && self.streams.len() < self.codec.streams_max()
     }
 
     /// Adds a stream, and returns its key.
     pub(super) fn add(&mut self, id: Option<http2::StreamId>, owner: Task) -> u32 {
-        self.last_key = self.last_key.wrapping_add(1);
-        self.streams.push(Stream {
+        self.last_key += 1;
+        self.streams.push_back(Stream {
             key: self.last_key,
             id,
             owner,
+            tenant: None,
+            has_sent_head: false,
             responses: VecDeque::new(),
             broken: None,
             is_bodiless: false,
@@ -90,18 +101,40 @@ impl Multiplexed {
 
     /// Removes a stream, and resets it unless it is complete.
     pub(super) fn remove(&mut self, key: u32, code: ErrorCode) {
-        if let Some(id) = self.id(key) {
+        let stream = self.position(key).and_then(|position| self.streams.remove(position));
+        if let Some(id) = stream.and_then(|stream| stream.id) {
             self.codec.reset(id, code);
         }
-        self.streams.retain(|stream| stream.key != key);
-        if self.streams.is_empty() {
-            self.streams = Vec::new();
-            self.is_reserved = false;
+        if self.streams.len() <= self.streams.capacity() / 8 {
+            self.streams.shrink_to(2 * self.streams.len());
         }
+        self.is_reserved &= !self.streams.is_empty();
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.streams.len()
+    }
+
+    /// Names the tenant of a stream, and returns how many streams that has.
+    pub(super) fn assign(&mut self, key: u32, tenant: Tenant) -> usize {
+        if let Some(stream) = self.stream(key) {
+            stream.tenant = Some(tenant);
+        }
+        self.streams.iter().filter(|stream| stream.tenant == Some(tenant)).count()
+    }
+
+    #[inline]
+    fn position(&self, key: u32) -> Option<usize> {
+        // Unless a later stream has ended, the key gives the distance from the back.
+        let guess = self.streams.len().wrapping_sub((self.last_key - key) as usize + 1);
+        if self.streams.get(guess).is_some_and(|stream| stream.key == key) {
+            return Some(guess);
+        }
+        self.streams.binary_search_by_key(&key, |stream| stream.key).ok()
     }
 
     fn stream(&mut self, key: u32) -> Option<&mut Stream> {
-        self.streams.iter_mut().find(|stream| stream.key == key)
+        self.streams.get_mut(self.position(key)?)
     }
 
     fn id(&mut self, key: u32) -> Option<http2::StreamId> {
@@ -122,13 +155,19 @@ impl Multiplexed {
 
     /// Wakes the owner of the stream that an event is about.
     fn notify(&mut self, id: http2::StreamId, io: &mut Io) -> Option<&mut Stream> {
-        let stream = self.streams.iter_mut().find(|stream| stream.id == Some(id))?;
+        // The streams of a client are in order. Those to an instance are few, and usually are.
+        let position = self
+            .streams
+            .binary_search_by_key(&Some(id), |stream| stream.id)
+            .ok()
+            .or_else(|| self.streams.iter().position(|stream| stream.id == Some(id)))?;
+        let stream = &mut self.streams[position];
         io.schedule.wake(stream.owner);
         Some(stream)
     }
 
     /// Passes a portion of what has arrived to the codec. Returns whether there was anything.
-    pub(super) fn receive(&mut self, socket: &Socket, io: &mut Io) -> bool {
+    fn receive(&mut self, socket: &Socket, io: &mut Io) -> bool {
         let (mut total, awaited_settings) = (0, self.codec.awaits_settings());
         socket.receive(io.network, &mut |bytes| {
             let allowed = bytes.len().min(PROXY_PORTION_MAX_BYTES - total);
@@ -142,27 +181,25 @@ impl Multiplexed {
         total > 0
     }
 
-    /// Keeps streams going whose neighbours have filled the window, as far as memory allows. Those are often
-    /// the responses of other clients. Returns whether there is something new to send.
-    pub(super) fn relieve(&mut self, task: Task, io: &mut Io) -> bool {
-        if !self.codec.is_starving() {
-            self.widen_at = NEVER;
-            return false;
+    /// Sends and receives a portion. Returns whether there may be more to do at once.
+    pub(super) fn transfer(
+        &mut self,
+        socket: &Socket,
+        is_client: bool,
+        task: Task,
+        io: &mut Io,
+    ) -> bool {
+        self.codec.set_head_max_bytes(io.head_max_bytes);
+        self.throttle.before_receiving(&mut self.codec, is_client, io);
+        let has_moved = self.flush(socket, io) | self.receive(socket, io);
+        if has_moved {
+            self.codec.set_output_room(io.network.portion(socket.id).max(OUTPUT_MIN_BYTES));
         }
-        let is_due = io.now >= self.widen_at;
-        if is_due || self.widen_at == NEVER {
-            self.widen_at = io.now + Duration::from_millis(PROXY_SLOW_CLIENT_MS);
-        }
-        io.schedule.wake_by(task, self.widen_at);
-        let widens = is_due && io.memory.can_spare(http2::WIDENING_BYTES);
-        if widens {
-            self.codec.widen();
-        }
-        widens
+        has_moved | self.throttle.after_receiving(&mut self.codec, task, io)
     }
 
     /// Sends what the network takes. Returns whether that was anything.
-    pub(super) fn flush(&mut self, socket: &Socket, io: &mut Io) -> bool {
+    fn flush(&mut self, socket: &Socket, io: &mut Io) -> bool {
         if self.codec.output().is_empty() {
             return false;
         }
@@ -190,7 +227,12 @@ impl Multiplexed {
                         stream.broken = Some(Broken::Malformed);
                     } else {
                         stream.responses.reserve_exact(1);
-                        stream.responses.push_back(Response { head, framing, upgrade: None });
+                        stream.responses.push_back(Response {
+                            head,
+                            framing,
+                            version: Version::Http2,
+                            ..Response::default()
+                        });
                     }
                 }
                 Event::Readable(id) | Event::Writable(id) => _ = self.notify(id, io),
@@ -222,18 +264,26 @@ impl Multiplexed {
         owner: Task,
     ) -> (u32, Request) {
         let key = self.add(Some(id), owner);
-        if let Some(stream) = self.streams.last_mut() {
+        if let Some(stream) = self.streams.back_mut() {
             stream.is_bodiless = is_end;
         }
         let accepts_trailers = head.fields.get("te").is_some();
         if accepts_trailers {
             head.fields.remove("te");
         }
-        head.fields.remove("proxy-authorization");
         // Servers of HTTP/1.1 may insist on a length with these methods.
         let is_empty = is_end && matches!(head.method.as_str(), "POST" | "PUT" | "PATCH");
         let framing = Framing { length: length.or(is_empty.then_some(0)), has_body: !is_end };
-        (key, Request { head, framing, version: Version::Http2, upgrade: None, accepts_trailers })
+        (
+            key,
+            Request {
+                head,
+                framing,
+                version: Version::Http2,
+                accepts_trailers,
+                ..Request::default()
+            },
+        )
     }
 
     /// Whether more can arrive on a stream.
@@ -280,13 +330,20 @@ impl Multiplexed {
         }
     }
 
-    /// How many bytes of a body to send now. It is 0 before the head is sent.
+    /// How many bytes of a body to send now. Before the head is sent, nothing tells when that rises from 0.
     pub(super) fn room(&mut self, key: u32) -> usize {
-        self.id(key).map_or(0, |id| self.codec.send_capacity(id).min(PROXY_PORTION_MAX_BYTES))
+        match self.stream(key) {
+            Some(&mut Stream { id, has_sent_head: false, .. }) => self.codec.first_capacity(id),
+            Some(&mut Stream { id: Some(id), .. }) => self.codec.send_capacity(id),
+            _ => 0,
+        }
     }
 
     /// How many bytes of a body have arrived, and wait to be passed on.
     pub(super) fn held_bytes(&mut self, key: u32) -> usize {
+        if self.codec.buffered_bytes() == 0 {
+            return 0;
+        }
         self.id(key).map_or(0, |id| self.codec.data(id).len())
     }
 
@@ -298,11 +355,17 @@ impl Multiplexed {
         if let Some(Head::Request(request)) = piece.head {
             self.send_request(key, request, body);
         }
-        let Some(id) = self.id(key) else { return 0 };
+        let Some(stream) = self.stream(key) else { return 0 };
+        stream.has_sent_head =
+            !matches!(piece.head, Some(Head::Response(it)) if it.head.status < 200);
+        let Some(id) = stream.id else { return 0 };
         if let Some(Head::Response(response)) = piece.head {
             self.codec.send_response(id, &response.head, response.framing.length, body);
         }
-        let sent = self.codec.send_data(id, piece.data);
+        let sent = match piece.head {
+            Some(_) => self.codec.send_first_data(id, piece.data),
+            None => self.codec.send_data(id, piece.data),
+        };
         if let Some(trailers) = piece.end
             && sent == piece.data.len()
             && !(is_whole && piece.head.is_some())

@@ -1,5 +1,6 @@
 //! A connection that carries one exchange at a time: HTTP/1.1, or bytes without any framing.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use base::limits::PROXY_HEAD_MAX_BYTES;
@@ -7,6 +8,7 @@ use http1::{Decoder, Encoder, Invalid, LineEnd, Persistence, Request, Response, 
 
 use super::Io;
 use super::socket::Socket;
+use crate::local::HEAD_TOO_LARGE;
 use crate::message::{Broken, Head, Piece};
 use crate::tls::{self, Hello};
 use crate::{Fields, Network};
@@ -27,6 +29,8 @@ pub(super) struct Serial {
     /// The start of a head, of trailers, or of a TLS handshake. Bodies wait in the network.
     input: Vec<u8>,
     decoder: Decoder,
+    /// What to remove from the trailers.
+    hop_fields: Option<Box<Fields>>,
     encoder: Encoder,
     persistence: Persistence,
     /// The version of the client's request.
@@ -44,6 +48,7 @@ impl Serial {
         Serial {
             input: Vec::new(),
             decoder: Decoder::Done,
+            hop_fields: None,
             encoder: Encoder::Length,
             persistence: Persistence::Close,
             version: Version::Http11,
@@ -79,7 +84,7 @@ impl Serial {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.input.capacity()
+        self.input.capacity() + self.hop_fields.as_deref().map_or(0, Fields::memory_bytes)
     }
 
     /// Calls `parse` if a block of lines is complete. No byte after the block is consumed, and a block that
@@ -87,16 +92,17 @@ impl Serial {
     fn read_block(
         &mut self,
         socket: &Socket,
-        network: &mut dyn Network,
+        io: &mut Io,
         parse: &mut dyn FnMut(&[u8]),
     ) -> Result<(), Invalid> {
         let mut result = None;
-        socket.receive(network, &mut |bytes| {
+        socket.receive(io.network, &mut |bytes| {
             if result.is_some() {
                 return 0;
             }
             self.may_be_stale = false;
-            let allowed = &bytes[..bytes.len().min(PROXY_HEAD_MAX_BYTES - self.input.len())];
+            let allowed =
+                &bytes[..bytes.len().min(io.head_max_bytes.saturating_sub(self.input.len()))];
             match http1::find_block_end(&self.input, allowed, LineEnd::CrLf) {
                 Ok(Some(end)) => {
                     if self.has_input() {
@@ -108,11 +114,14 @@ impl Serial {
                     result = Some(Ok(()));
                     return end;
                 }
-                Ok(None) if self.input.len() + allowed.len() < PROXY_HEAD_MAX_BYTES => {
+                Ok(None) if self.input.len() + allowed.len() < io.head_max_bytes => {
                     self.input.extend_from_slice(bytes);
                     return bytes.len();
                 }
-                Ok(None) => result = Some(Err(Invalid::TOO_LARGE)),
+                Ok(None) => {
+                    let has_line = self.input.contains(&b'\n') || allowed.contains(&b'\n');
+                    result = Some(Err(if has_line { HEAD_TOO_LARGE } else { Invalid::TOO_LONG }));
+                }
                 Err(invalid) => result = Some(Err(invalid)),
             }
             0
@@ -136,12 +145,12 @@ impl Serial {
     pub(super) fn read_request(
         &mut self,
         socket: &Socket,
-        network: &mut dyn Network,
+        io: &mut Io,
     ) -> Result<Option<Opening>, Invalid> {
         let mut opening = Ok(None);
         let mut persistence = Persistence::Close;
         self.persistence = persistence;
-        self.read_block(socket, network, &mut |block| {
+        self.read_block(socket, io, &mut |block| {
             opening = match block {
                 b"\r\n" => Ok(Some(Opening::EmptyLine)),
                 PREFACE_HEAD => Ok(Some(Opening::Preface)),
@@ -151,7 +160,8 @@ impl Serial {
                 }),
             };
         })?;
-        if let Ok(Some(Opening::Request(request))) = &opening {
+        if let Ok(Some(Opening::Request(request))) = &mut opening {
+            self.hop_fields = request.hop_fields.take();
             self.decoder = Decoder::new(request.framing);
             self.persistence = persistence;
             self.version = request.version;
@@ -162,18 +172,19 @@ impl Serial {
     pub(super) fn read_response(
         &mut self,
         socket: &Socket,
-        network: &mut dyn Network,
+        io: &mut Io,
     ) -> Result<Option<Response>, Broken> {
         let mut parsed = None;
-        self.read_block(socket, network, &mut |block| {
+        self.read_block(socket, io, &mut |block| {
             parsed = Some(http1::parse_response(block, Role::Proxy))
         })
         .map_err(|_| Broken::Malformed)?;
         let Some(parsed) = parsed else {
-            return if socket.is_at_end(network) { Err(self.loss()) } else { Ok(None) };
+            return if socket.is_at_end(io.network) { Err(self.loss()) } else { Ok(None) };
         };
         let (mut response, decoder, persistence) = parsed.ok_or(Broken::Malformed)?;
         response.framing.has_body &= !self.is_head_only;
+        self.hop_fields = response.hop_fields.take().filter(|_| response.framing.has_body);
         self.decoder = if self.is_head_only { Decoder::Done } else { decoder };
         self.persistence =
             if decoder == Decoder::UntilClose { Persistence::Close } else { persistence };
@@ -188,7 +199,7 @@ impl Serial {
     pub(super) fn read_body(
         &mut self,
         socket: &Socket,
-        network: &mut dyn Network,
+        io: &mut Io,
         out: &mut Vec<u8>,
         limit: usize,
     ) -> Result<Option<Fields>, Broken> {
@@ -200,24 +211,27 @@ impl Serial {
             return Ok(None);
         }
         if self.decoder.wants_bytes() {
-            socket
-                .receive(network, &mut |bytes| self.decoder.decode(bytes, out, limit, Role::Proxy));
+            socket.receive(io.network, &mut |bytes| {
+                self.decoder.decode(bytes, out, limit, Role::Proxy)
+            });
         }
         if self.decoder == Decoder::Trailers {
             let mut trailers = None;
-            self.read_block(socket, network, &mut |block| {
-                trailers = Some(http1::parse_trailers(block))
-            })
-            .map_err(|_| Broken::Malformed)?;
+            self.read_block(socket, io, &mut |block| trailers = Some(http1::parse_trailers(block)))
+                .map_err(|_| Broken::Malformed)?;
             if let Some(trailers) = trailers {
                 self.decoder = if trailers.is_some() { Decoder::Done } else { Decoder::Invalid };
-                return trailers.map(Some).ok_or(Broken::Malformed);
+                let mut trailers = trailers.ok_or(Broken::Malformed)?;
+                if let Some(hop_fields) = self.hop_fields.take() {
+                    hop_fields.iter().for_each(|(name, _)| trailers.remove(name));
+                }
+                return Ok(Some(trailers));
             }
         }
         match self.decoder {
             Decoder::Done => Ok(Some(Fields::default())),
             Decoder::Invalid => Err(Broken::Malformed),
-            _ if !socket.is_at_end(network) => Ok(None),
+            _ if !socket.is_at_end(io.network) => Ok(None),
             Decoder::UntilClose if !socket.is_reset() => {
                 self.decoder = Decoder::Done;
                 Ok(Some(Fields::default()))

@@ -13,7 +13,9 @@ use super::upload::Upload;
 use crate::connections::{Arrival, Demand, Link, Priority, Release};
 use crate::local::{self, Style};
 use crate::message::{Head, Piece};
-use crate::{Director, Failure, Fields, LocalResponse, Outcome, Plan, Routing, forwarded};
+use crate::{
+    Director, Failure, Fields, LocalResponse, Outcome, Plan, Resource, Routing, forwarded,
+};
 
 impl<D: Director> Engine<'_, D> {
     pub(super) fn admit(&mut self, Arrival { link, client, port, demand }: Arrival) {
@@ -29,6 +31,7 @@ impl<D: Director> Engine<'_, D> {
             Demand::Request(message) if !has_room => self.reject_overloaded(link, &message),
             Demand::Connection(_) if !has_room => {
                 self.totals.overloaded_total += 1;
+                self.run_out_of(Resource::Memory);
                 self.connections.release(link, Release::Abort, &mut self.io);
             }
             Demand::Request(message) if message.head.method == "CONNECT" => {
@@ -52,18 +55,48 @@ impl<D: Director> Engine<'_, D> {
 
     fn reject_overloaded(&mut self, link: Link, message: &Request) {
         self.totals.overloaded_total += 1;
+        self.run_out_of(Resource::Memory);
         self.respond(link, Failure::Overloaded.into(), Style::of(&message.head));
     }
 
     fn admit_request(&mut self, link: Link, client: SocketAddr, mut message: Request) {
+        if let Some(response) = forwarded::count_down(&mut message.head) {
+            self.respond(link, response, Style::Text);
+            return;
+        }
+        let head_bytes = message.head.target.len() + message.head.fields.as_lines().len();
         if let Err(failure) = forwarded::add_hop(&mut message, client.ip(), self.via, self.portion)
         {
             self.totals.loops_total += 1;
             self.respond(link, failure.into(), Style::of(&message.head));
             return;
         }
-        let (request, routing) = self.director.route(&mut message.head, client, self.io.now);
+        let (request, mut routing) = self.director.route(&mut message.head, client, self.io.now);
+        if let Routing::Forward { plan, mirrors } = &mut routing
+            && let Some(refusal) = self.check_limits(link, head_bytes, plan)
+        {
+            self.drop_mirrors(core::mem::take(mirrors));
+            routing = Routing::Respond(refusal);
+        }
         self.start(link, Kind::Http, message, request, routing);
+    }
+
+    /// The response to a request that exceeds a limit of its own service.
+    fn check_limits(
+        &mut self,
+        link: Link,
+        head_bytes: usize,
+        plan: &Plan,
+    ) -> Option<LocalResponse> {
+        if head_bytes > plan.head_max_bytes as usize {
+            return Some(local::HEAD_TOO_LARGE.into());
+        }
+        (plan.streams_max > 0 && !self.connections.admit_stream(link, plan)).then(|| {
+            self.shares.report(Resource::Streams, plan.tenant);
+            let text =
+                "The connection has too many streams: raise the service's streams_max.".into();
+            LocalResponse { text, ..Failure::Overloaded.into() }
+        })
     }
 
     fn start(
@@ -152,7 +185,8 @@ impl<D: Director> Engine<'_, D> {
     fn respond(&mut self, link: Link, local: LocalResponse, style: Style) -> u16 {
         // If the rest of the request has arrived, the connection can carry another one.
         _ = self.connections.read_body(link, &mut self.io, self.portion, PROXY_PORTION_MAX_BYTES);
-        let (response, text) = local::render(local, style);
+        let (mut response, text) = local::render(local, style);
+        self.calendar.stamp(&mut response.head.fields, self.io.now);
         let end = Fields::default();
         let piece =
             Piece { head: Some(Head::Response(&response)), data: text.as_bytes(), end: Some(&end) };

@@ -6,16 +6,20 @@ use base::Duration;
 use base::limits::{
     PROXY_HOLD_MS, PROXY_INTERIM_RESPONSES_MAX, PROXY_PORTION_MAX_BYTES, PROXY_QUEUE_RETRY_MS,
 };
+use http1::text::members;
 use http1::{Response, Version};
 
 use super::Engine;
-use super::exchange::{Attempt, Exchange, HEDGE, Kind, MAIN, Sent, Stage};
+use super::exchange::{Attempt, Exchange, HEDGE, Kind, MAIN, Sent, Stage, after};
 use super::progress::{End, Step};
 use super::upload::Upload;
 use crate::connections::{Access, Grant, Priority, Release, Reuse};
 use crate::message::{Broken, Head, Piece};
 use crate::schedule::{NEVER, Task};
-use crate::{AttemptKind, AttemptOutcome, Director, Failure, Plan, ResponseHead, Target, Wire};
+use crate::{
+    AttemptKind, AttemptOutcome, Director, Failure, Plan, Resource, ResponseHead, Target, Wire,
+    forwarded,
+};
 
 /// How often an attempt moves on from a stale connection. HTTP/2 may need more than one time, because
 /// several requests compete for the streams of a new connection. The last time, it gets one of its own.
@@ -53,7 +57,7 @@ impl<D: Director> Engine<'_, D> {
             target,
             access,
             began_at: access.link().map_or(NEVER, |_| now),
-            connect_by: now + connect_timeout(priority, &exchange.plan, access),
+            connect_by: after(now, connect_timeout(priority, &exchange.plan, access)),
             sent: Sent::Nothing,
             interim_responses: 0,
             reopenings: 0,
@@ -72,11 +76,7 @@ impl<D: Director> Engine<'_, D> {
                 if attempt.access == Access::Queued(ticket) {
                     attempt.access = Access::Linked(link);
                     attempt.began_at = attempt.began_at.min(now);
-                    attempt.connect_by = now
-                        + exchange
-                            .plan
-                            .connect_timeout
-                            .unwrap_or(Duration::from_secs(u32::MAX.into()));
+                    attempt.connect_by = after(now, exchange.plan.connect_timeout);
                 }
             }
         }
@@ -118,7 +118,11 @@ impl<D: Director> Engine<'_, D> {
             }
             self.end_attempt(exchange, slot, AttemptOutcome::Cancelled);
             let has_other = exchange.attempts.iter().any(Option::is_some);
-            return if has_other { Ok(()) } else { Err(Failure::Overloaded.into()) };
+            return if has_other {
+                Ok(())
+            } else {
+                Err(self.run_out_of(Resource::InstanceConnections).into())
+            };
         };
         if attempt.sent == Sent::Nothing {
             match self.connections.is_open(link) {
@@ -127,6 +131,11 @@ impl<D: Director> Engine<'_, D> {
                 Ok(false) => return self.handle_broken(exchange, slot, Broken::Unreachable),
                 Err(broken) => return self.handle_broken(exchange, slot, broken),
             }
+            self.director.handle_sending(
+                &mut exchange.request,
+                &mut attempt.state,
+                self.connections.stream(link),
+            );
             if exchange.kind != Kind::Http {
                 return self.establish(exchange);
             }
@@ -177,6 +186,8 @@ impl<D: Director> Engine<'_, D> {
             let piece = Piece { head: Some(Head::Response(&response)), data: &[], end: None };
             self.connections.send(client, &mut self.io, piece);
             exchange.status = Some(response.head.status);
+            exchange.is_websocket =
+                response.upgrade.is_some_and(|name| name.eq_ignore_ascii_case(b"websocket"));
         }
         exchange.kind = Kind::Relay;
         exchange.stage = Stage::Streaming;
@@ -194,9 +205,18 @@ impl<D: Director> Engine<'_, D> {
         let now = self.io.now;
         exchange.note_activity(0, now);
         let is_upgrade = response.head.status == 101;
-        if is_upgrade && (exchange.message.upgrade.is_none() || response.upgrade.is_none()) {
+        let is_too_large =
+            response.head.fields.as_lines().len() > exchange.plan.head_max_bytes as usize;
+        if is_too_large
+            || (is_upgrade && !was_offered(&response, exchange.message.upgrade.as_deref()))
+        {
             return self.handle_broken(exchange, slot, Broken::Malformed);
         }
+        // A gateway need not reveal itself in a response, but a proxy must (RFC 9110, section 7.6.3).
+        if exchange.message.is_for_proxy {
+            forwarded::add_via(&mut response.head.fields, response.version, self.via);
+        }
+        self.calendar.stamp(&mut response.head.fields, now);
         if response.head.status < 200 && !is_upgrade {
             return self.pass_interim(exchange, slot, &response);
         }
@@ -309,7 +329,7 @@ impl<D: Director> Engine<'_, D> {
         self.totals.resent_total += u64::from(attempt.sent != Sent::Nothing);
         attempt.sent = Sent::Nothing;
         attempt.reopenings += 1;
-        attempt.connect_by = self.io.now + connect_timeout;
+        attempt.connect_by = after(self.io.now, connect_timeout);
         self.io.schedule.wake(task);
         true
     }
@@ -343,10 +363,17 @@ impl<D: Director> Engine<'_, D> {
     }
 }
 
+/// Whether a server switches to protocols that the client has asked for (RFC 9110, section 7.8).
+fn was_offered(response: &Response, offers: Option<&[u8]>) -> bool {
+    let Some((chosen, offers)) = response.upgrade.as_deref().zip(offers) else { return false };
+    members(chosen)
+        .all(|protocol| members(offers).any(|offer| offer.eq_ignore_ascii_case(protocol)))
+}
+
 /// How long an attempt may wait in the queue, or for its connection to open.
-fn connect_timeout(priority: Priority, plan: &Plan, access: Access) -> Duration {
+fn connect_timeout(priority: Priority, plan: &Plan, access: Access) -> Option<Duration> {
     match (priority, access) {
-        (Priority::Urgent, Access::Queued(_)) => Duration::from_millis(PROXY_QUEUE_RETRY_MS),
-        _ => plan.connect_timeout.unwrap_or(Duration::from_secs(u32::MAX.into())),
+        (Priority::Urgent, Access::Queued(_)) => Some(Duration::from_millis(PROXY_QUEUE_RETRY_MS)),
+        _ => plan.connect_timeout,
     }
 }

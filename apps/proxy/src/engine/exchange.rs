@@ -6,11 +6,13 @@ use alloc::vec::Vec;
 use base::{Duration, Instant};
 use http1::{Request, Response};
 
+use super::presence::Presence;
 use super::upload::Upload;
 use crate::connections::{Access, Link, Priority};
 use crate::local::Style;
 use crate::memory::Account;
 use crate::schedule::{NEVER, Task};
+use crate::shares::Amounts;
 use crate::{Director, Plan, Target};
 
 /// What an exchange carries.
@@ -30,6 +32,8 @@ pub(super) enum Kind {
 pub(super) enum Stage {
     /// No attempt has begun.
     New,
+    /// Since this time, it waits until its tenant is below its share.
+    Deferred(Instant),
     /// The attempts wait for a connection or a response.
     Waiting,
     /// The attempt in the first slot has a response, which is passed on with its first bytes, or at a time.
@@ -38,17 +42,6 @@ pub(super) enum Stage {
     Streaming,
     /// The instance has closed its side of a relay.
     HalfClosed,
-}
-
-/// What is known about a client that waits for a response. One that has given up and one that has only closed
-/// its side look the same, until something is sent to them.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Presence {
-    Connected,
-    /// It has closed its side, and counts towards the limit of such clients.
-    Assumed,
-    /// It has got an interim response, which it answers with a reset if it has left.
-    Asked,
 }
 
 /// How far an attempt has sent the request.
@@ -113,7 +106,12 @@ pub(super) struct Exchange<D: Director> {
     pub recent_bytes: usize,
     /// Whether the client had no room in the last turn.
     pub is_client_full: bool,
+    pub is_websocket: bool,
+    /// When it must be complete.
+    pub deadline: Instant,
     pub account: Account,
+    /// What it takes of its tenant's share.
+    pub held: Amounts,
 }
 
 impl<D: Director> Exchange<D> {
@@ -133,7 +131,7 @@ impl<D: Director> Exchange<D> {
             client: None,
             presence: Presence::Connected,
             message: Request::default(),
-            upload: Upload::empty(),
+            upload: Upload::whole(Vec::new()),
             attempts: [None, None],
             mirrors: None,
             status: None,
@@ -141,6 +139,9 @@ impl<D: Director> Exchange<D> {
             active_at: NEVER,
             recent_bytes: 0,
             is_client_full: false,
+            is_websocket: false,
+            deadline: NEVER,
+            held: [0; 3],
             account: Account::new(Task::Exchange(index)),
         })
     }
@@ -151,7 +152,7 @@ impl<D: Director> Exchange<D> {
 
     /// Whether the client has got nothing final yet.
     pub(super) fn is_undecided(&self) -> bool {
-        matches!(self.stage, Stage::New | Stage::Waiting | Stage::Holding(..))
+        matches!(self.stage, Stage::New | Stage::Deferred(_) | Stage::Waiting | Stage::Holding(..))
     }
 
     /// The link of the attempt in a slot, unless there is none or it is queued.
@@ -202,7 +203,7 @@ impl<D: Director> Exchange<D> {
 
     /// When it must be woken although nothing has happened.
     pub(super) fn next_deadline(&self) -> Instant {
-        let mut deadline = self.idle_deadline();
+        let mut deadline = self.idle_deadline().min(self.deadline);
         match self.stage {
             Stage::Waiting => {
                 deadline = deadline.min(self.response_deadline()).min(self.hedge_deadline());
@@ -211,7 +212,7 @@ impl<D: Director> Exchange<D> {
                 }
             }
             Stage::Holding(_, until) => deadline = deadline.min(until),
-            Stage::New | Stage::Streaming | Stage::HalfClosed => {}
+            Stage::New | Stage::Deferred(_) | Stage::Streaming | Stage::HalfClosed => {}
         }
         deadline
     }
@@ -233,6 +234,6 @@ impl<D: Director> Exchange<D> {
     }
 }
 
-fn after(start: Instant, timeout: Option<Duration>) -> Instant {
+pub(super) fn after(start: Instant, timeout: Option<Duration>) -> Instant {
     timeout.map_or(NEVER, |timeout| start + timeout)
 }

@@ -1,12 +1,15 @@
 //! The proxy's interface, and the loop in which connections and exchanges take turns.
 //!
-//! An exchange is a request with its response, or a relayed connection. It is created in `admission`, gets
-//! its attempts in `attempts`, moves its bodies in `transfer`, and is timed and ended in `progress`.
+//! An exchange is a request with its response, or a relayed connection. It is created in `admission`, waits
+//! for its turn in `sharing`, gets its attempts in `attempts`, moves its bodies in `transfer`, and is timed
+//! and ended in `progress` and `presence`.
 
 mod admission;
 mod attempts;
 mod exchange;
+mod presence;
 mod progress;
+mod sharing;
 mod transfer;
 mod upload;
 
@@ -14,15 +17,22 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use base::limits::PROXY_QUEUE_RETRY_MS;
+use base::limits::{PROXY_HEAD_MAX_BYTES, PROXY_QUEUE_RETRY_MS};
 use base::{Duration, Instant};
 
 use crate::connections::{Connections, Io, Priority, Report};
-use crate::memory::Memory;
+use crate::date::Calendar;
+use crate::local::Style;
+use crate::memory::{Level, Memory};
 use crate::schedule::{Schedule, Task};
+use crate::shares::Shares;
 use crate::slab::Slab;
-use crate::{Director, Failure, Network, Plan, RequestHead, StreamId};
-use exchange::{Exchange, Kind, Presence};
+use crate::{
+    Director, Failure, Network, Plan, RequestHead, Resource, Shortage, StreamId, Tenant, Usage,
+};
+use exchange::{Exchange, Kind, Stage};
+use presence::Presence;
+use upload::Upload;
 
 /// How many tasks get a turn in one call of [`Proxy::work`].
 const TURNS_MAX: usize = 128;
@@ -80,6 +90,11 @@ pub struct Proxy<D: Director> {
     exchanges: Slab<Exchange<D>>,
     schedule: Schedule,
     memory: Memory,
+    shares: Shares,
+    calendar: Calendar,
+    head_max_bytes: usize,
+    /// When to ask the network for its room again.
+    survey_at: Instant,
     staging: Vec<u8>,
     portion: Vec<u8>,
     totals: Status,
@@ -92,6 +107,8 @@ struct Engine<'a, D: Director> {
     io: Io<'a>,
     director: &'a mut D,
     via: &'a str,
+    shares: &'a mut Shares,
+    calendar: &'a mut Calendar,
     connections: &'a mut Connections,
     exchanges: &'a mut Slab<Exchange<D>>,
     /// The part of a body that is on its way from one link to another.
@@ -112,7 +129,26 @@ impl<D: Director> Proxy<D> {
             portion: Vec::new(),
             totals: Status::default(),
             retry_at: None,
+            shares: Shares::default(),
+            calendar: Calendar::default(),
+            head_max_bytes: PROXY_HEAD_MAX_BYTES,
+            survey_at: Instant::ORIGIN,
         }
+    }
+
+    /// Changes [`Config::memory_bytes`].
+    pub fn set_memory_bytes(&mut self, bytes: usize) {
+        self.memory.limit_bytes = bytes;
+    }
+
+    /// Reads heads up to this size, which is the largest [`Plan::head_max_bytes`].
+    pub fn set_head_max_bytes(&mut self, bytes: usize) {
+        self.head_max_bytes = bytes.max(PROXY_HEAD_MAX_BYTES);
+    }
+
+    /// [`Instant::ORIGIN`] is this many nanoseconds after the beginning of 1970.
+    pub fn set_date(&mut self, origin_unix_nanos: u64) {
+        self.calendar.origin_unix_nanos = origin_unix_nanos;
     }
 
     /// A client has opened a stream to this local port.
@@ -123,6 +159,7 @@ impl<D: Director> Proxy<D> {
         client: SocketAddr,
         now: Instant,
     ) {
+        self.survey_at = now;
         self.schedule.wake(self.connections.note_accepted(id, local_port, client, now));
     }
 
@@ -154,11 +191,25 @@ impl<D: Director> Proxy<D> {
     /// for other requests: it ends with [`Failure::Overloaded`] if the node has neither room for a connection
     /// nor an idle one.
     pub fn start_local(&mut self, request: D::Request, head: Option<RequestHead>, plan: Plan) {
+        self.start_local_with_body(request, head, Vec::new(), plan);
+    }
+
+    /// The same with a body. [`Director::handle_body`] gets that of the response.
+    pub fn start_local_with_body(
+        &mut self,
+        request: D::Request,
+        head: Option<RequestHead>,
+        body: Vec<u8>,
+        plan: Plan,
+    ) {
         let index = self.exchanges.reserve();
         let kind = if head.is_some() { Kind::Http } else { Kind::Probe };
         let mut exchange = Exchange::new(index, request, plan, kind);
         exchange.priority = Priority::Urgent;
         exchange.message.head = head.unwrap_or_default();
+        exchange.message.accepts_trailers = Style::of(&exchange.message.head) == Style::Grpc;
+        exchange.message.framing.has_body = !body.is_empty();
+        exchange.upload = Upload::whole(body);
         self.exchanges.put(index, exchange);
         self.totals.requests_total += 1;
         self.schedule.wake(Task::Exchange(index));
@@ -182,10 +233,27 @@ impl<D: Director> Proxy<D> {
             self.connections.retry_queued();
         }
         let Proxy {
-            via, connections, exchanges, schedule, memory, staging, portion, totals, ..
+            via,
+            connections,
+            exchanges,
+            schedule,
+            memory,
+            staging,
+            portion,
+            totals,
+            shares,
+            calendar,
+            ..
         } = self;
-        let io = Io { network, schedule, memory, staging, now };
-        let mut engine = Engine { io, director, via, connections, exchanges, portion, totals };
+        let io =
+            Io { network, schedule, memory, staging, head_max_bytes: self.head_max_bytes, now };
+        let mut engine =
+            Engine { io, director, via, connections, exchanges, portion, totals, shares, calendar };
+        let next_retry = now + Duration::from_millis(PROXY_QUEUE_RETRY_MS);
+        if now >= self.survey_at {
+            self.survey_at = next_retry;
+            engine.survey();
+        }
         for _ in 0..TURNS_MAX {
             engine.shed();
             match engine.next_task() {
@@ -194,8 +262,9 @@ impl<D: Director> Proxy<D> {
                 None => break,
             }
         }
-        let retry_at = self.retry_at.unwrap_or(now + Duration::from_millis(PROXY_QUEUE_RETRY_MS));
-        self.retry_at = (self.connections.queued() + self.memory.queued() > 0).then_some(retry_at);
+        let is_short =
+            self.connections.queued() + self.memory.queued() > 0 || self.connections.is_crowded;
+        self.retry_at = is_short.then_some(self.retry_at.unwrap_or(next_retry));
         if self.connections.len() == 0 && self.exchanges.len() == 0 {
             self.schedule = Schedule::default();
             self.exchanges = Slab::new();
@@ -214,6 +283,16 @@ impl<D: Director> Proxy<D> {
     /// When to call [`Proxy::work`] at the latest.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.schedule.poll_timeout().into_iter().chain(self.retry_at).min()
+    }
+
+    /// The next resource for lack of which requests have failed since the last call.
+    pub fn poll_shortage(&mut self) -> Option<Shortage> {
+        self.shares.poll_shortage()
+    }
+
+    /// What a tenant has now.
+    pub fn usage(&self, tenant: Tenant) -> Usage {
+        self.shares.usage(tenant)
     }
 
     /// The current counts.
@@ -236,6 +315,7 @@ impl<D: Director> Proxy<D> {
             + self.connections.memory_bytes()
             + self.exchanges.memory_bytes()
             + self.schedule.memory_bytes()
+            + self.shares.memory_bytes()
             + self.memory.queued() * 2 * size_of::<(u64, u32)>()
             + self.staging.capacity()
             + self.portion.capacity()
@@ -253,13 +333,35 @@ impl<D: Director> Proxy<D> {
             self.exchanges.iter().flat_map(|(_, exchange)| exchange.attempts.iter().flatten());
         let queued = attempts.filter(|attempt| attempt.access.link().is_none()).count();
         assert!(queued == self.connections.queued());
-        let assumed = self.exchanges.iter().filter(|(_, it)| it.presence == Presence::Assumed);
+        let assumed =
+            self.exchanges.iter().filter(|(_, it)| matches!(it.presence, Presence::Assumed(_)));
         assert!(assumed.count() == self.connections.half_closed);
         assert!(self.exchanges.iter().count() == self.exchanges.len());
+        let (mut started, mut deferred) = (Vec::new(), 0);
+        for (_, exchange) in self.exchanges.iter() {
+            match exchange.stage {
+                Stage::New => {}
+                Stage::Deferred(_) => deferred += 1,
+                _ => started.push(exchange.held),
+            }
+        }
+        self.shares.check_invariants(&started, deferred);
     }
 }
 
 impl<D: Director> Engine<'_, D> {
+    /// Finds out how much there is to share. Other users of the network change that.
+    fn survey(&mut self) {
+        let room = self.io.network.room();
+        let instances =
+            room.outgoing.saturating_add(self.connections.len() - self.connections.clients);
+        let clients = self.connections.relieve_crowding(room.incoming, &mut self.io);
+        self.shares.limits = [self.io.memory.bytes_at(Level::HoldingInstances), clients, instances];
+        if self.connections.clients >= clients.max(1) {
+            self.run_out_of(Resource::ClientConnections);
+        }
+    }
+
     /// Whose turn it is. Those that have waited for a connection or for memory go first.
     fn next_task(&mut self) -> Option<Task> {
         if let Some(grant) = self.connections.grant(&mut self.io) {
@@ -299,6 +401,7 @@ impl<D: Director> Engine<'_, D> {
                 None => return,
             }
             self.totals.evicted_total += 1;
+            self.run_out_of(Resource::Memory);
         }
     }
 }

@@ -2,19 +2,13 @@
 
 use alloc::boxed::Box;
 
-use base::limits::PROXY_HALF_CLOSED_MAX;
-use http1::{Response, Version};
-
 use super::Engine;
-use super::exchange::{Exchange, HEDGE, Kind, MAIN, Presence, Sent, Stage};
+use super::exchange::{Exchange, HEDGE, Kind, MAIN, Sent, Stage, after};
+use super::presence::Presence;
 use crate::connections::Release;
 use crate::local::{self, Style};
-use crate::memory::MODEST_BYTES;
-use crate::message::{Head, Piece};
-use crate::{AttemptKind, AttemptOutcome, Director, Failure, Outcome, ResponseHead};
-
-/// A client that moves this much is not slow, and its waiting time starts anew.
-const GOOD_PROGRESS_BYTES: usize = 4 * 1_024;
+use crate::message::Piece;
+use crate::{AttemptKind, AttemptOutcome, Director, Failure, Outcome, Resource};
 
 /// Why an exchange does not go on.
 pub(super) enum End {
@@ -50,8 +44,12 @@ impl<D: Director> Engine<'_, D> {
             return Err(Failure::ClientGone.into());
         }
         match exchange.stage {
-            Stage::New => {
-                exchange.stage = Stage::Waiting;
+            Stage::New | Stage::Deferred(_) => {
+                exchange.active_at = exchange.active_at.min(self.io.now);
+                exchange.deadline = after(exchange.active_at, exchange.plan.call_timeout);
+                if !self.claim_share(exchange)? {
+                    return self.check_presence(exchange);
+                }
                 if exchange.upload.end.is_some() {
                     exchange.uploaded_at = self.io.now;
                     self.start_mirrors(exchange);
@@ -68,34 +66,13 @@ impl<D: Director> Engine<'_, D> {
                 self.await_response(exchange, slot)?;
             }
         }
-        match exchange.stage {
-            Stage::Waiting => self.check_presence(exchange),
-            Stage::Holding(..) | Stage::Streaming => self.download(exchange)?,
-            Stage::New | Stage::HalfClosed => {}
+        if matches!(exchange.stage, Stage::Holding(..) | Stage::Streaming) {
+            self.download(exchange)?;
         }
-        if exchange.kind == Kind::Relay { self.check_relay(exchange) } else { Ok(()) }
-    }
-
-    /// Keeps clients that give up on a hanging instance from using up the node's connections. A few of their
-    /// requests go on, so that timeouts still open the instance's breaker.
-    fn check_presence(&mut self, exchange: &mut Exchange<D>) {
-        let Some(client) = exchange.client else { return };
-        let can_be_asked = exchange.kind == Kind::Http
-            && exchange.message.version == Version::Http11
-            && exchange.presence == Presence::Connected;
-        if !can_be_asked || !self.connections.is_at_end(client, &self.io) {
-            return;
+        if exchange.kind == Kind::Relay {
+            self.check_relay(exchange)?;
         }
-        if self.connections.half_closed < PROXY_HALF_CLOSED_MAX {
-            self.connections.half_closed += 1;
-            exchange.presence = Presence::Assumed;
-            return;
-        }
-        let head = ResponseHead { status: 100, ..ResponseHead::default() };
-        let response = Response { head, ..Response::default() };
-        let piece = Piece { head: Some(Head::Response(&response)), data: &[], end: None };
-        self.connections.send(client, &mut self.io, piece);
-        exchange.presence = Presence::Asked;
+        self.check_presence(exchange)
     }
 
     /// Ends a relay when both directions have ended, or the instance has reset it.
@@ -118,6 +95,9 @@ impl<D: Director> Engine<'_, D> {
 
     fn check_deadlines(&mut self, exchange: &mut Exchange<D>) -> Step {
         let now = self.io.now;
+        if now >= exchange.deadline {
+            return self.give_up(exchange, Failure::Timeout);
+        }
         if matches!(exchange.stage, Stage::Waiting) {
             if now >= exchange.response_deadline() {
                 return self.give_up(exchange, Failure::Timeout);
@@ -145,31 +125,16 @@ impl<D: Director> Engine<'_, D> {
 
     /// Ends the exchange, and blames all of its attempts.
     fn give_up(&mut self, exchange: &mut Exchange<D>, failure: Failure) -> Step {
-        let is_queued = exchange.is_queued();
+        if exchange.is_queued() {
+            if !matches!(exchange.stage, Stage::Deferred(_)) {
+                self.run_out_of(Resource::InstanceConnections);
+            }
+            return Err(Failure::Overloaded.into());
+        }
         for slot in [MAIN, HEDGE] {
             self.end_attempt(exchange, slot, AttemptOutcome::Failed(failure));
         }
-        Err(if is_queued { Failure::Overloaded } else { failure }.into())
-    }
-
-    /// Brings the account of an exchange up to date, and notes whether it is a burden.
-    fn settle(&mut self, exchange: &mut Exchange<D>) {
-        let buffer_bytes = exchange.buffer_bytes();
-        self.io.memory.charge(&mut exchange.account, Exchange::<D>::RECORD_BYTES + buffer_bytes);
-        let links =
-            [exchange.link(MAIN), exchange.link(HEDGE), exchange.client].into_iter().flatten();
-        let held_bytes: usize = links.map(|link| self.connections.held_bytes(link)).sum();
-        let awaits_body = exchange.kind == Kind::Http && exchange.upload.end.is_none();
-        let is_burden = held_bytes > MODEST_BYTES
-            || (awaits_body && exchange.is_undecided() && !exchange.is_queued())
-            || (exchange.is_client_full && exchange.kind == Kind::Http);
-        if !is_burden || exchange.recent_bytes >= GOOD_PROGRESS_BYTES {
-            exchange.recent_bytes = 0;
-            self.io.memory.excuse(&mut exchange.account);
-        }
-        if is_burden {
-            self.io.memory.blame(&mut exchange.account, self.io.now);
-        }
+        Err(failure.into())
     }
 
     /// Ends an exchange that is not in the table, and whatever is left of its attempts and mirrors.
@@ -205,7 +170,9 @@ impl<D: Director> Engine<'_, D> {
         if let Some(mirrors) = exchange.mirrors.take() {
             self.drop_mirrors(mirrors.requests);
         }
-        self.connections.half_closed -= usize::from(exchange.presence == Presence::Assumed);
+        self.connections.half_closed -=
+            usize::from(matches!(exchange.presence, Presence::Assumed(_)));
+        self.leave_share(&mut exchange);
         self.io.memory.close(&mut exchange.account);
         self.exchanges.free(exchange.index);
         self.director.end_request(exchange.request, Outcome { status, failure }, self.io.now);

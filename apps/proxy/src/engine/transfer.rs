@@ -104,7 +104,7 @@ impl<D: Director> Engine<'_, D> {
         let has_news = !self.portion.is_empty() || end.is_some();
         match exchange.stage {
             Stage::Holding(_, until) if has_news || self.io.now >= until => {}
-            // HTTP/2 has no room for a body before its head.
+            // HTTP/2 reports room for a body only after its head.
             Stage::Holding(..) if room == 0 && self.connections.has_data(link, &mut self.io) => {}
             Stage::Streaming if has_news => {}
             _ => return Ok(()),
@@ -120,6 +120,8 @@ impl<D: Director> Engine<'_, D> {
                 end: end.as_ref(),
             };
             self.connections.send(client, &mut self.io, piece);
+        } else {
+            self.director.handle_body(&mut exchange.request, self.portion);
         }
         exchange.note_activity(self.portion.len(), self.io.now);
         match end {
@@ -146,6 +148,8 @@ fn commit<D: Director>(exchange: &mut Exchange<D>, mut response: Response) -> Re
     let is_empty = !response.framing.has_body && exchange.style != Style::HeadOnly;
     if is_empty && status_allows_body(response.head.status) {
         response.framing.length = Some(0);
+    } else if response.head.status == 204 {
+        response.framing.length = None;
     }
     // A later failure can be told only where trailers are sure to arrive.
     if exchange.message.version != Version::Http2 || response.framing.length.is_some() {

@@ -18,9 +18,9 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    /// A body that has ended before it began.
-    pub(super) fn empty() -> Upload {
-        Upload { end: Some(Fields::default()), ..Upload::default() }
+    /// A body that is complete from the start.
+    pub(super) fn whole(kept: Vec<u8>) -> Upload {
+        Upload { read_bytes: kept.len() as u64, kept, end: Some(Fields::default()) }
     }
 
     /// Whether another attempt can get the body from its start.

@@ -14,7 +14,7 @@ use crate::{
 pub(super) const UNKNOWN_HOST: &str = "unknown";
 
 /// Makes a ticket as large as the state of a real director.
-pub(super) const PADDING_BYTES: usize = 400;
+const PADDING_BYTES: usize = 400;
 
 pub(super) struct Script {
     pub plan: Plan,

@@ -11,8 +11,9 @@ fn messages_are_rebuilt_without_hop_by_hop_fields() {
         "GET /a?b HTTP/1.1\r\nHOST: a:1\r\nX-Kept:  1 \r\nX-Secret: 1\r\nConnection: x-secret, TE\r\n\
          TE: gzip, trailers\r\nKeep-Alive: 5\r\nProxy-Connection: close\r\nProxy-Authorization: x\r\n\r\n",
     );
+    let hop = HOP.replace("host: a", "host: a:1");
     let te = "connection: te\r\nte: trailers\r\n";
-    assert_eq!(request, format!("GET /a?b HTTP/1.1\r\nhost: a:1\r\nx-kept: 1\r\n{HOP}{te}\r\n"));
+    assert_eq!(request, format!("GET /a?b HTTP/1.1\r\nhost: a:1\r\nx-kept: 1\r\n{hop}{te}\r\n"));
     let response =
         "HTTP/1.1 200\r\nConnection: a\r\nA: 1\r\nKeep-Alive: 5\r\nContent-Length: 2\r\n\r\nok";
     assert_eq!(bench.answer(server, response, client), OK);
@@ -26,7 +27,8 @@ fn an_absolute_target_overrides_the_host() {
     {
         let (_, _, request) =
             Bench::new().forward(&format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
-        assert_eq!(request, format!("GET {path} HTTP/1.1\r\nhost: b:2\r\n{HOP}\r\n"));
+        let hop = HOP.replace("host: a", "host: b:2");
+        assert_eq!(request, format!("GET {path} HTTP/1.1\r\nhost: b:2\r\n{hop}\r\n"));
     }
 }
 
@@ -106,7 +108,9 @@ fn responses_without_a_body_keep_their_length() {
         let (mut bench, client, server) =
             forwarding(&format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n"));
         let response = format!("HTTP/1.1 {status}\r\ncontent-length: 7\r\n\r\n");
-        assert_eq!(bench.answer(server, &response, client), response);
+        // Except for 204, which must not have one (RFC 9110, section 8.6).
+        let expected = response.replace("No Content\r\ncontent-length: 7", "No Content");
+        assert_eq!(bench.answer(server, &response, client), expected);
         assert_eq!(bench.proxy.status().idle_connections, 1);
     }
 }

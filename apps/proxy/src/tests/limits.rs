@@ -7,7 +7,6 @@ use base::limits::{
     PROXY_REPLAY_MAX_BYTES, PROXY_SLOW_CLIENT_MS,
 };
 
-use super::director::PADDING_BYTES;
 use super::{Bench, GET, MESH_PORT, OK, POST, forwarding, get_with, instance};
 use crate::Failure;
 use crate::testing::PeerState;
@@ -116,7 +115,7 @@ fn clients_are_limited_and_idle_ones_are_cheap() {
 
 #[test]
 fn a_thousand_requests_fit_into_the_default_budget() {
-    let mut bench = Bench::with(64 * 1_024, 1_536 * 1_024 + 1_000 * PADDING_BYTES);
+    let mut bench = Bench::with(64 * 1_024, super::DEFAULT_BUDGET_BYTES);
     for _ in 0..1_000 {
         let client = bench.network.dial(MESH_PORT, instance(9));
         bench.network.write(client, GET.as_bytes());

@@ -3,13 +3,16 @@
 mod attempts;
 mod director;
 mod draining;
+mod endings;
 mod framing;
 mod http1;
+mod intermediary;
 mod limits;
 mod multiplexed;
 mod peers;
 mod random;
 mod relay;
+mod sharing;
 mod waiting;
 
 use core::net::SocketAddr;
@@ -20,14 +23,15 @@ use crate::testing::{Listener, MemoryNetwork, PeerState};
 use crate::{AttemptKind, AttemptOutcome, Config, Failure, Outcome, Proxy, RequestHead, StreamId};
 use director::Script;
 
+const DEFAULT_BUDGET_BYTES: usize = 2 << 20;
 const MESH_PORT: u16 = 80;
 const TCP_PORT: u16 = 5_432;
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const POST: &str = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\nbody";
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 /// The fields that the proxy adds to a request in HTTP/1.1.
-const HOP: &str =
-    "x-forwarded-for: 10.0.0.9\r\nforwarded: for=10.0.0.9;proto=http\r\nvia: 1.1 coterie-1\r\n";
+const HOP: &str = "x-forwarded-for: 10.0.0.9\r\nforwarded: for=10.0.0.9;proto=http\r\n\
+    x-forwarded-proto: http\r\nx-forwarded-host: a\r\nvia: 1.1 coterie-1\r\n";
 const COMPLETED: AttemptOutcome = AttemptOutcome::Completed { grpc_status: None };
 
 fn instance(number: u8) -> SocketAddr {

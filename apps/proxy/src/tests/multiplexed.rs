@@ -196,20 +196,21 @@ fn clients_that_do_not_read_leave_others_on_their_connection_going() {
 
 #[test]
 fn bodies_that_nobody_takes_cannot_exceed_the_budget() {
-    const BUDGET_BYTES: usize = 256 * 1_024;
-    let mut bench = Bench::with(4_096, BUDGET_BYTES);
-    let mut clients: Vec<_> = (0..8).map(|_| bench.http2_client()).collect();
-    for client in &mut clients {
-        for _ in 0..8 {
-            client.request(Message::request("POST", &[0; 30_000]));
+    for (budget_bytes, must_evict) in [(256 << 10, false), (128 << 10, true)] {
+        let mut bench = Bench::with(4_096, budget_bytes);
+        let mut clients: Vec<_> = (0..8).map(|_| bench.http2_client()).collect();
+        for client in &mut clients {
+            for _ in 0..8 {
+                client.request(Message::request("POST", &[0; 30_000]));
+            }
+            bench.talk(&mut [client]);
+            assert!(bench.proxy.status().used_bytes <= budget_bytes);
         }
-        bench.talk(&mut [client]);
-        assert!(bench.proxy.status().used_bytes <= BUDGET_BYTES);
+        bench.pass(base::limits::PROXY_SLOW_CLIENT_MS);
+        bench.request(GET);
+        assert_eq!(bench.proxy.status().evicted_total > 0, must_evict);
+        assert_eq!(bench.proxy.status().client_connections, clients.len() + 1);
     }
-    bench.pass(base::limits::PROXY_SLOW_CLIENT_MS);
-    bench.request(GET);
-    assert!(bench.proxy.status().evicted_total > 0);
-    assert_eq!(bench.proxy.status().client_connections, clients.len() + 1);
 }
 
 #[test]

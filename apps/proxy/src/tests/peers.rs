@@ -54,6 +54,8 @@ pub(super) struct Http2Peer {
     pub resets: Vec<(http2::StreamId, ErrorCode)>,
     /// A stream whose data it does not take.
     pub stalled: Option<http2::StreamId>,
+    /// Output that goes before that of the codec.
+    pub early: Vec<u8>,
     input: Vec<u8>,
     arriving: BTreeMap<http2::StreamId, Message>,
     leaving: BTreeMap<http2::StreamId, Message>,
@@ -62,7 +64,17 @@ pub(super) struct Http2Peer {
 impl Http2Peer {
     pub(super) fn new(id: StreamId, codec: http2::Connection) -> Http2Peer {
         let (inbox, resets, input, arriving, leaving) = Default::default();
-        Http2Peer { id, codec, inbox, resets, stalled: None, input, arriving, leaving }
+        Http2Peer {
+            id,
+            codec,
+            inbox,
+            resets,
+            stalled: None,
+            early: Vec::new(),
+            input,
+            arriving,
+            leaving,
+        }
     }
 
     pub(super) fn request(&mut self, message: Message) -> http2::StreamId {
@@ -103,6 +115,9 @@ impl Http2Peer {
             }
             !message.body.is_empty()
         });
+        if !self.early.is_empty() {
+            return self.early.drain(..network.write(self.id, &self.early)).count() > 0;
+        }
         let output = self.codec.output();
         let sent = network.write(self.id, &output[..output.len().min(limit)]);
         self.codec.advance_output(sent);
@@ -159,7 +174,8 @@ impl Http1Peer {
             let request = Request { head: message.head.clone(), framing, ..Request::default() };
             http1::write_request(&request, encoder, &mut self.output);
         } else {
-            let response = Response { head: message.response_head(), framing, upgrade: None };
+            let response =
+                Response { head: message.response_head(), framing, ..Response::default() };
             http1::write_response(&response, encoder, None, &mut self.output);
         }
         encoder.write(&message.body, Some(&message.trailers), &mut self.output);

@@ -75,6 +75,7 @@ impl World {
             [(); 3].map(|()| if prng.chance(1, 2) { Wire::Http1 } else { Wire::Http2 });
         bench.script.mirrors = prng.below(4) as usize / 3;
         let plan = &mut bench.script.plan;
+        plan.tenant = crate::Tenant(seed as u16 % 2);
         plan.is_repeatable = prng.chance(2, 3);
         plan.hedge_after = prng.chance(1, 3).then_some(Duration::from_millis(10));
         plan.attempt_timeout = (has_faults && prng.chance(1, 2)).then_some(Duration::from_secs(1));

@@ -5,6 +5,7 @@
 extern crate alloc;
 
 mod arguments;
+mod budget;
 mod calls;
 mod changes;
 mod definition;
@@ -38,6 +39,7 @@ use service::{
 };
 use telemetry::Page;
 
+use budget::Budget;
 pub use calls::Call;
 use changes::Change;
 pub use definition::{DEFINITION, REGISTRY};
@@ -64,7 +66,7 @@ fn ticket_of(id: RequestId) -> Ticket {
 struct MeshService {
     director: Traced,
     proxy: Proxy<Traced>,
-    proxy_budget_bytes: usize,
+    budget: Budget,
     freshness: Freshness,
     /// The version of the data plane, and since when it has that.
     synchronized: (u64, Instant),
@@ -94,16 +96,19 @@ impl MeshService {
     fn new(start: &Start<'_>) -> MeshService {
         let Start { id, region, zone, entropy, probe, memory, seed, .. } = *start;
         let locality = Locality { node: id, region: region.cloned(), zone: zone.cloned() };
-        let proxy_budget_bytes = (1 << 20) + memory.extra_bytes / 64;
-        let config =
-            proxy::Config { memory_bytes: proxy_budget_bytes, via: format!("coterie-{id}") };
+        let budget = Budget::new(memory.extra_bytes);
+        let mut proxy = Proxy::new(proxy::Config {
+            memory_bytes: budget.limit_bytes,
+            via: format!("coterie-{id}"),
+        });
+        proxy.set_date(start.wall_ms.saturating_mul(1_000_000));
         MeshService {
             director: Traced::new(
                 ServiceMesh::new(locality, seed, entropy, Instant::ORIGIN),
                 probe.clone(),
             ),
-            proxy: Proxy::new(config),
-            proxy_budget_bytes,
+            proxy,
+            budget,
             freshness: Freshness::Unknown,
             synchronized: (0, Instant::ORIGIN),
             changes: LiteMap::new(),
@@ -180,7 +185,10 @@ impl MeshService {
         let is_used = self.mesh().registry().services().next().is_some()
             || !self.mesh().federation().is_empty()
             || self.proxy.status().client_connections > 0;
-        let bytes = self.mesh().memory_bytes() + if is_used { self.proxy_budget_bytes } else { 0 };
+        let table_bytes = self.mesh().memory_bytes();
+        let proxy_bytes = self.budget.adjust(table_bytes, self.proxy.status().used_bytes);
+        self.proxy.set_memory_bytes(self.budget.limit_bytes);
+        let bytes = table_bytes + if is_used { proxy_bytes } else { 0 };
         self.effects.push_back(Effect::Reserve(Resource::ClientMemory(bytes)));
     }
 
@@ -276,6 +284,7 @@ impl Service for MeshService {
             }
             Event::Peers(peers) => self.mesh_mut().set_peers(peers, now),
             Event::Leader(leader) => self.mesh_mut().handle_leader(leader, now),
+            Event::Date(origin) => self.proxy.set_date(origin),
             Event::Paused(since) => self.mesh_mut().handle_pause(now.since(since)),
             Event::Unreachable(peer) => self.mesh_mut().handle_peer_unreachable(peer, now),
             Event::Accepted(stream) if let Some((port, client)) = stream.addresses() => {
@@ -290,6 +299,9 @@ impl Service for MeshService {
             Event::Relay(streams) => {
                 self.proxy.work(&mut Tcp(streams), &mut self.director, now);
                 (self.is_dirty, self.has_relayed, self.is_relay_due) = (true, true, false);
+                if self.budget.is_outdated(self.proxy.status().used_bytes) {
+                    self.borrow_memory();
+                }
             }
             _ => {}
         }

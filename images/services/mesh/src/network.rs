@@ -34,6 +34,15 @@ impl Network for Tcp<'_> {
         self.0.is_finished(StreamId::from_number(id.0))
     }
 
+    fn has_peer_closed(&mut self, id: proxy::StreamId) -> bool {
+        self.stream(id).has_peer_closed()
+    }
+
+    fn room(&self) -> proxy::Room {
+        let service::Room { incoming, outgoing, .. } = self.0.room();
+        proxy::Room { incoming, outgoing }
+    }
+
     fn portion(&self, id: proxy::StreamId) -> usize {
         self.0.portion(StreamId::from_number(id.0))
     }

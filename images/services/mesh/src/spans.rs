@@ -272,6 +272,10 @@ impl Director for Traced {
         self.mesh.handle_response(&mut request.inner, &mut attempt.inner, head, now)
     }
 
+    fn handle_body(&mut self, request: &mut Request, data: &[u8]) {
+        self.mesh.handle_body(&mut request.inner, data);
+    }
+
     fn handle_established(&mut self, request: &mut Request, attempt: &mut Attempt, now: Instant) {
         self.end_early(request, attempt);
         self.mesh.handle_established(&mut request.inner, &mut attempt.inner, now);

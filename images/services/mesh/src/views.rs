@@ -63,7 +63,7 @@ pub(super) fn status(service: &MeshService, now: Instant) -> Record {
         .with("instance_connections", proxy.instance_connections)
         .with("idle_connections", proxy.idle_connections)
         .with("buffer_bytes", proxy.used_bytes)
-        .with("buffer_bytes_max", service.proxy_budget_bytes)
+        .with("buffer_bytes_max", service.budget.limit_bytes)
         .with("in_progress", mesh.in_progress().1)
         .with("requests", counters.requests)
         .with("mirrored", counters.mirrored)

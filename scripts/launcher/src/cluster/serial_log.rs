@@ -104,23 +104,9 @@ pub(super) fn since_start(node: u16) -> Option<String> {
 /// A time as in ISO 8601, in UTC.
 pub(super) fn date(since_1970_ms: u64) -> String {
     let (days, ms) = (since_1970_ms / 86_400_000, since_1970_ms % 86_400_000);
-    let (year, month, day) = calendar(days);
+    let (year, month, day) = base::civil_date(days);
     let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % 1_000)
-}
-
-/// The date that many days after 1970-01-01. Here years begin in March, so that leap days are at their end,
-/// and the calendar repeats after 400 years, or 146,097 days.
-fn calendar(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let is_next_year = month >= 10;
-    let month = if is_next_year { month - 9 } else { month + 3 };
-    (era * 400 + year + u64::from(is_next_year), month, day)
 }
 
 #[cfg(test)]

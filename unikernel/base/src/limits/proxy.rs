@@ -1,6 +1,6 @@
 //! Limits of the mesh's proxy.
 
-/// Maximum size of the head of a request or a response, and of its trailer fields.
+/// Maximum size of the head of a request or a response, and of its trailer fields, by default.
 pub const PROXY_HEAD_MAX_BYTES: usize = 16 * 1_024;
 
 /// Maximum number of fields in a head or a trailer.
@@ -48,9 +48,23 @@ pub const PROXY_LINGER_MS: u64 = 30_000;
 /// How long the head of a short response waits for the body, so that a crash between them can be retried.
 pub const PROXY_HOLD_MS: u64 = 100;
 
-/// So many clients may wait for a response after closing their side. Further ones are asked whether they are
-/// still there.
+/// So many clients may wait for a response after closing their side. Further ones are asked at once whether
+/// they are still there.
 pub const PROXY_HALF_CLOSED_MAX: usize = 32;
+
+/// A client that has closed its side is asked that after this much silence. If it cannot be asked, it has
+/// left.
+pub const PROXY_DEPARTURE_MS: u64 = 2_000;
+
+/// A relayed connection without an idle timeout may be silent for this long once one side has closed.
+pub const PROXY_HALF_CLOSED_RELAY_MS: u64 = 300_000;
+
+/// Maximum number of streams on a client's connection. Clients wait silently at this limit, so it is beyond
+/// what memory allows on most nodes.
+pub const PROXY_STREAMS_MAX: usize = 10_000;
+
+/// A service gets more of a resource while it has less than this multiple of what is left.
+pub const PROXY_SHARE_FACTOR: usize = 7;
 
 /// When memory is short, a client that has kept buffers waiting for this time is dropped.
 pub const PROXY_SLOW_CLIENT_MS: u64 = 500;

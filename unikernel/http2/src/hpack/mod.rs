@@ -17,7 +17,7 @@ use table::{Entry, STATIC_NAMES, STATIC_VALUES, Table};
 
 /// Maximum size of the names and values that one block may expand to. This bounds the work for a block, which
 /// must be decoded to its end even if its head is too large, to keep the table in step with the peer's.
-const EXPANSION_MAX_BYTES: usize = 8 * PROXY_HEAD_MAX_BYTES;
+const EXPANSION_MAX_BYTES: usize = 16 * PROXY_HEAD_MAX_BYTES;
 
 const INDEXED: u8 = 0x80;
 const INCREMENTAL: u8 = 0x40;

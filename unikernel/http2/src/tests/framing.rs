@@ -3,6 +3,7 @@
 use base::{Duration, Prng};
 
 use super::super::allowance::BURST_MAX;
+use super::super::closed::REMEMBERED_MAX;
 use super::super::control::SETTINGS_MAX;
 use super::super::headers::{BLOCK_MAX_BYTES, CONTINUATIONS_MAX};
 use super::*;
@@ -52,6 +53,8 @@ fn frames_in_the_wrong_place_or_with_wrong_content_are_fatal() {
         (kind::HEADERS, flag::END_HEADERS, 2, &[]),
         (kind::HEADERS, flag::PADDED, 1, &[2, 0]),
         (kind::PRIORITY, 0, 0, &[0; 5]),
+        (kind::PRIORITY, 0, 1, &[0, 0, 0, 1, 0]),
+        (kind::HEADERS, flag::PRIORITY, 3, &[0, 0, 0, 3, 0]),
         (kind::RST_STREAM, 0, 0, &[0; 4]),
         (kind::RST_STREAM, 0, 3, &[0; 4]),
         (kind::SETTINGS, 0, 1, &[]),
@@ -115,6 +118,66 @@ fn frames_after_the_end_reset_the_stream() {
         script.headers(1, flag::END_STREAM, &POST);
         script.frame(kind, flag::END_HEADERS, 1, &[]);
         script.assert_reset(1, ErrorCode::STREAM_CLOSED);
+    }
+}
+
+#[test]
+fn frames_on_streams_that_the_peer_has_closed_or_skipped_are_errors() {
+    let closings: [(fn(&mut Script), _); 4] = [
+        (|script| script.headers(3, 0, &POST), ErrorCode::PROTOCOL_ERROR),
+        (
+            |script| {
+                script.headers(1, 0, &POST);
+                script.reset(1, ErrorCode::CANCEL);
+            },
+            ErrorCode::STREAM_CLOSED,
+        ),
+        (
+            |script| {
+                script.headers(1, 0, &POST);
+                script.connection.reset(FIRST, ErrorCode::NO_ERROR);
+                script.reset(1, ErrorCode::CANCEL);
+            },
+            ErrorCode::STREAM_CLOSED,
+        ),
+        (
+            |script| {
+                script.headers(1, flag::END_STREAM, &POST);
+                script.connection.send_response(FIRST, &response(200), None, Body::None);
+            },
+            ErrorCode::STREAM_CLOSED,
+        ),
+    ];
+    for (close, code) in closings {
+        let [mut data, mut head] = [Script::server(), Script::server()];
+        for script in [&mut data, &mut head] {
+            close(script);
+            script.sent();
+            script.frame(kind::WINDOW_UPDATE, 0, 1, &[1; 4]);
+            script.frame(kind::PRIORITY, 0, 1, &[0; 5]);
+            assert!(script.sent().is_empty());
+        }
+        data.data(1, 1);
+        assert_eq!(data.sent_numbers(kind::RST_STREAM), [(1, ErrorCode::STREAM_CLOSED.0)]);
+        head.headers(1, 0, &POST);
+        assert_eq!((data.failure(), head.failure()), (None, Some(code)));
+    }
+}
+
+#[test]
+fn frames_that_cross_our_resets_are_ignored_however_many_there_are() {
+    for count in [REMEMBERED_MAX, REMEMBERED_MAX + 1, 10 * REMEMBERED_MAX] {
+        let (mut script, streams) = (Script::server(), (1..2 * count as u32).step_by(2));
+        for stream in streams.clone() {
+            script.headers(stream, 0, &POST);
+            script.connection.reset(StreamId(stream), ErrorCode::CANCEL);
+        }
+        script.sent();
+        for stream in streams {
+            script.data(stream, 1);
+            script.headers(stream, flag::END_STREAM, &[]);
+        }
+        assert!(script.sent().is_empty());
     }
 }
 
@@ -260,6 +323,7 @@ fn garbage_and_arbitrary_calls_cause_no_panic() {
                 1 => connection.send_end(stream, &Fields::default()),
                 2 | 3 => connection.send_response(stream, &response(200), None, Body::Follows),
                 4 | 5 => _ = connection.send_data(stream, &[0; 9_000]),
+                8 => connection.set_narrow(prng.chance(1, 2)),
                 6 | 7 => _ = connection.take_end(stream),
                 _ => connection.consume(stream, prng.below(20_000) as usize),
             }
