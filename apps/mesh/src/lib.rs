@@ -15,6 +15,7 @@ pub mod balancer;
 pub mod canary;
 pub mod detector;
 pub mod federation;
+mod grpc;
 pub mod registry;
 pub mod routing;
 mod service_mesh;

@@ -9,6 +9,8 @@ extern crate alloc;
 
 mod compact;
 mod error;
+mod hosts;
+mod location;
 mod manifest;
 mod parse;
 mod records;
@@ -18,6 +20,7 @@ mod service;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod validate_route;
 mod validate_service;
 mod values;
@@ -25,6 +28,8 @@ mod values;
 pub use base::Name;
 pub use compact::{compact_field, to_tree};
 pub use error::ConfigError;
+pub use hosts::{HOST_MAX_BYTES, parse_host};
+pub use location::{Location, NamedAddress};
 pub use manifest::Manifest;
 pub use parse::in_plain_words;
 pub use records::{InstanceKey, Registered, Release};
@@ -37,4 +42,5 @@ pub use service::{
     Breaker, HashTable, HealthCheck, HealthStatus, LoadBalancingPolicy, Protocol, RequestKey,
     ServiceInstance, TrafficPolicy,
 };
+pub use timeouts::Timeouts;
 pub use values::{Address, Labels};

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::error::{Validity, at_most};
 use crate::parse::{MapVisitor, map};
-use crate::{Canary, Name, Region, RouteTable, ServiceInstance, TrafficPolicy};
+use crate::{Canary, Name, Region, RouteTable, ServiceInstance, TrafficPolicy, parse_host};
 
 /// The contents of a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
@@ -28,7 +28,7 @@ pub struct Manifest {
     #[serde(deserialize_with = "bounded_routes")]
     pub routes: BTreeMap<Name, RouteTable>,
     /// Canaries by host name.
-    #[serde(deserialize_with = "map")]
+    #[serde(deserialize_with = "canaries")]
     pub canaries: BTreeMap<Name, Canary>,
     /// Other regions by name.
     #[serde(deserialize_with = "map")]
@@ -54,6 +54,7 @@ impl Manifest {
         }
         for (name, table) in &self.routes {
             entry("routes", name, table.validate())?;
+            entry("routes", name, table.validate_for(name))?;
         }
         for (name, canary) in &self.canaries {
             entry("canaries", name, canary.validate())?;
@@ -111,7 +112,7 @@ fn bounded_instances<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<Name, BTreeMap<Name, ServiceInstance>>, D::Error> {
     let mut count = 0;
-    deserializer.deserialize_map(MapVisitor(&mut |Instances(instances)| {
+    deserializer.deserialize_map(MapVisitor(str::parse, &mut |Instances(instances)| {
         count += instances.len();
         (count <= MESH_INSTANCES_MAX)
             .then_some(instances)
@@ -119,11 +120,17 @@ fn bounded_instances<'de, D: Deserializer<'de>>(
     }))
 }
 
+fn canaries<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<Name, Canary>, D::Error> {
+    deserializer.deserialize_map(MapVisitor(parse_host, &mut Ok))
+}
+
 fn bounded_routes<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<Name, RouteTable>, D::Error> {
     let mut bytes = 0;
-    deserializer.deserialize_map(MapVisitor(&mut |table: RouteTable| {
+    deserializer.deserialize_map(MapVisitor(parse_host, &mut |table: RouteTable| {
         bytes += table.structure_bytes();
         (bytes <= MESH_ROUTES_MEMORY_MAX_BYTES)
             .then_some(table)

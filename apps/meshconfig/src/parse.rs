@@ -206,11 +206,25 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ListVisitor<T> {
 pub(crate) fn map<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<Name, T>, D::Error> {
-    deserializer.deserialize_map(MapVisitor(&mut Ok))
+    deserializer.deserialize_map(MapVisitor(str::parse, &mut Ok))
 }
 
-/// Passes each value through a function as soon as it is parsed, which may end the parsing with a problem.
-pub(crate) struct MapVisitor<'a, T, V>(pub(crate) &'a mut dyn FnMut(T) -> Result<V, &'static str>);
+/// Parses keys with the first function. Each value passes through the second as soon as it is parsed, which
+/// may end the parsing with a problem.
+pub(crate) struct MapVisitor<'a, T, V>(
+    pub(crate) fn(&str) -> Result<Name, &'static str>,
+    pub(crate) &'a mut dyn FnMut(T) -> Result<V, &'static str>,
+);
+
+struct Key(base::TextVisitor<Name>);
+
+impl<'de> serde::de::DeserializeSeed<'de> for Key {
+    type Value = Name;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Name, D::Error> {
+        deserializer.deserialize_str(self.0)
+    }
+}
 
 impl<'de, T: Deserialize<'de>, V> Visitor<'de> for MapVisitor<'_, T, V> {
     type Value = BTreeMap<Name, V>;
@@ -221,14 +235,14 @@ impl<'de, T: Deserialize<'de>, V> Visitor<'de> for MapVisitor<'_, T, V> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
         let mut map = BTreeMap::new();
-        while let Some(name) = access.next_key::<Name>()? {
+        while let Some(name) = access.next_key_seed(Key(base::TextVisitor(self.0)))? {
             if map.contains_key(&name) {
                 return Err(A::Error::custom(format_args!("'{name}' appears twice")));
             }
             if map.len() == MESH_SERVICES_MAX {
                 return Err(too_many(MESH_SERVICES_MAX));
             }
-            map.insert(name, self.0(access.next_value()?).map_err(A::Error::custom)?);
+            map.insert(name, self.1(access.next_value()?).map_err(A::Error::custom)?);
         }
         Ok(map)
     }

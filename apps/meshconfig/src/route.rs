@@ -57,12 +57,12 @@ pub struct Rule {
     pub request_headers: FieldChanges,
     /// … and of the response.
     pub response_headers: FieldChanges,
-    /// The longest time from the end of the request until the head of the response; 0 is no limit.
-    pub timeout_ms: u32,
-    /// The same for each try.
-    pub try_timeout_ms: u32,
-    /// The longest time without any bytes in either direction.
-    pub idle_timeout_ms: u32,
+    /// See [`crate::Timeouts::response_ms`].
+    pub timeout_ms: Option<u32>,
+    /// See [`crate::Timeouts::try_ms`].
+    pub try_timeout_ms: Option<u32>,
+    /// See [`crate::Timeouts::idle_ms`].
+    pub idle_timeout_ms: Option<u32>,
     /// When to try again.
     pub retries: Retries,
     /// If there is no response after this time, a second try races the first; 0 is never.
@@ -85,9 +85,9 @@ impl Rule {
         rewrite: None,
         request_headers: FieldChanges::NONE,
         response_headers: FieldChanges::NONE,
-        timeout_ms: 60_000,
-        try_timeout_ms: 0,
-        idle_timeout_ms: 300_000,
+        timeout_ms: None,
+        try_timeout_ms: None,
+        idle_timeout_ms: None,
         retries: Retries::DEFAULT,
         hedge_after_ms: 0,
         rate_limit: None,

@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Labels, Name};
+use crate::{Address, Labels, Location, Name};
 
 /// The settings of a service: how its instances are reached, chosen and checked.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -31,8 +31,18 @@ pub struct TrafficPolicy {
     pub subset_size: u16,
     /// Maximum number of requests in progress on each node; 0 is no limit.
     pub requests_max: u32,
-    /// The longest time to open a connection to an instance.
+    /// The longest time to open a connection to an instance; 0 is no limit.
     pub connect_timeout_ms: u32,
+    /// See [`crate::Timeouts::response_ms`].
+    pub timeout_ms: Option<u32>,
+    /// See [`crate::Timeouts::try_ms`].
+    pub try_timeout_ms: Option<u32>,
+    /// See [`crate::Timeouts::idle_ms`].
+    pub idle_timeout_ms: Option<u32>,
+    /// Maximum number of its requests on one HTTP/2 connection of a client; 0 is no limit.
+    pub streams_max: u32,
+    /// Maximum size of the head of a request or a response.
+    pub head_max_bytes: u32,
     /// Active health checks.
     pub check: HealthCheck,
     /// Detection of failures in live traffic.
@@ -53,6 +63,11 @@ impl Default for TrafficPolicy {
             subset_size: 0,
             requests_max: 0,
             connect_timeout_ms: 2_000,
+            timeout_ms: None,
+            try_timeout_ms: None,
+            idle_timeout_ms: None,
+            streams_max: 0,
+            head_max_bytes: 16 * 1_024,
             check: HealthCheck::default(),
             breaker: Breaker::default(),
         }
@@ -126,6 +141,10 @@ pub struct HealthCheck {
     /// The path for a `GET`, which must be answered with a status from 200 to 399. Without one, a check only
     /// opens a connection.
     pub path: Option<String>,
+    /// Whether a check calls `grpc.health.v1.Health/Check` instead, which must answer `SERVING` …
+    pub grpc: bool,
+    /// … for this service. Without one, it asks about the server as a whole.
+    pub grpc_service: Option<String>,
     /// A field of the response that must contain the ID of the instance.
     pub identity_header: Option<String>,
     /// The time between two checks of an instance whose state is certain.
@@ -143,6 +162,8 @@ impl Default for HealthCheck {
         HealthCheck {
             enabled: true,
             path: None,
+            grpc: false,
+            grpc_service: None,
             identity_header: None,
             interval_ms: 1_000,
             timeout_ms: 1_200,
@@ -188,7 +209,7 @@ impl Default for Breaker {
 #[serde(deny_unknown_fields)]
 pub struct ServiceInstance {
     /// Where it listens.
-    pub address: Address,
+    pub address: Location,
     /// How much it can do, relative to others.
     #[serde(default = "default_capacity")]
     pub capacity: u16,
@@ -220,7 +241,7 @@ impl ServiceInstance {
     /// An instance with the defaults.
     pub fn at(address: Address) -> ServiceInstance {
         ServiceInstance {
-            address,
+            address: Location::Fixed(address),
             capacity: default_capacity(),
             weight: None,
             priority: 0,

@@ -3,10 +3,9 @@
 use base::limits::{MESH_LIST_MAX, MESH_METADATA_MAX_BYTES};
 
 use crate::error::{Validity, at_most, nested, require};
-use crate::{Labels, Name, RequestKey};
+use crate::{HOST_MAX_BYTES, Labels, Name, RequestKey};
 
 const TOKEN_MAX_BYTES: usize = 64;
-const HOST_MAX_BYTES: usize = 253;
 const TEXT_MAX_BYTES: usize = 1_024;
 
 /// The host, framing and hop-by-hop fields. The proxy consumes them and writes its own.

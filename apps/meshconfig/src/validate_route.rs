@@ -14,7 +14,6 @@ use crate::{
     Rule, Trial, syntax,
 };
 
-const DAY_MS: u32 = 24 * HOUR_MS;
 const RATE_MAX: u32 = 1_000_000;
 
 impl RouteTable {
@@ -147,18 +146,10 @@ impl Rule {
     }
 
     fn validate_times(&self) -> Validity {
-        in_range("timeout_ms", self.timeout_ms, 0..=DAY_MS)?;
-        in_range("try_timeout_ms", self.try_timeout_ms, 0..=DAY_MS)?;
-        in_range("idle_timeout_ms", self.idle_timeout_ms, 10..=DAY_MS)?;
+        self.timeouts().validate()?;
         in_range("hedge_after_ms", self.hedge_after_ms, 0..=HOUR_MS)?;
-        let is_unlimited = self.timeout_ms == 0;
         require(
-            is_unlimited || self.try_timeout_ms <= self.timeout_ms,
-            "try_timeout_ms",
-            "must not exceed timeout_ms",
-        )?;
-        require(
-            is_unlimited || self.hedge_after_ms < self.timeout_ms,
+            self.hedge_after_ms < self.timeouts().total_ms(),
             "hedge_after_ms",
             "must be less than timeout_ms",
         )?;
@@ -265,6 +256,9 @@ impl Canary {
 
     /// Checks that the requests to `host`, which has this table, can go to instances outside the canary.
     pub fn validate_baseline(&self, host: &Name, table: Option<&RouteTable>) -> Validity {
+        if !host.is_label() {
+            return self.validate_for_full_name(host, table);
+        }
         let differs = |service: Option<&Name>, metadata: &Labels| {
             service.unwrap_or(host) != self.to.service.as_ref().unwrap_or(host)
                 || !metadata.includes(&self.to.metadata)

@@ -2,7 +2,8 @@
 
 use base::limits::MESH_SERVICE_INSTANCES_MAX;
 
-use crate::error::{Validity, in_range, nested, require};
+use crate::error::{Validity, at_most, in_range, nested, require};
+use crate::timeouts::optional_limit;
 use crate::{Breaker, HealthCheck, Protocol, RequestKey, ServiceInstance, TrafficPolicy, syntax};
 
 pub(crate) const MINUTE_MS: u32 = 60_000;
@@ -46,7 +47,15 @@ impl TrafficPolicy {
         in_range("panic_percent", self.panic_percent.into(), 0..=100)?;
         in_range("subset_size", self.subset_size.into(), 0..=MESH_SERVICE_INSTANCES_MAX as u32)?;
         in_range("requests_max", self.requests_max, 0..=1_000_000)?;
-        in_range("connect_timeout_ms", self.connect_timeout_ms, 10..=MINUTE_MS)?;
+        optional_limit("connect_timeout_ms", self.connect_timeout_ms, MINUTE_MS)?;
+        self.timeouts().validate()?;
+        in_range("streams_max", self.streams_max, 0..=1_000_000)?;
+        in_range("head_max_bytes", self.head_max_bytes, 1_024..=128 * 1_024)?;
+        require(
+            !self.check.grpc || self.protocol != Protocol::Http,
+            "check.grpc",
+            "needs the protocol grpc or tcp",
+        )?;
         nested("check", self.check.validate())?;
         nested("breaker", self.breaker.validate())
     }
@@ -56,13 +65,18 @@ impl HealthCheck {
     fn validate(&self) -> Validity {
         if let Some(path) = &self.path {
             syntax::target("path", path)?;
+            require(!self.grpc, "path", "must not be combined with grpc")?;
+        }
+        if let Some(service) = &self.grpc_service {
+            require(self.grpc, "grpc_service", "needs grpc = true")?;
+            at_most("grpc_service", service.len(), 256, "bytes")?;
         }
         if let Some(name) = &self.identity_header {
             syntax::header_name("identity_header", name)?;
             require(
-                self.path.is_some(),
+                self.path.is_some() || self.grpc,
                 "identity_header",
-                "needs a path, or there is no response to check",
+                "needs a path or grpc, or there is no response to check",
             )?;
         }
         in_range("interval_ms", self.interval_ms, 100..=HOUR_MS)?;

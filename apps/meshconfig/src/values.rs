@@ -24,6 +24,9 @@ impl Address {
     /// The gateway's address, which `host` stands for.
     pub const HOST: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 0);
 
+    /// Stands for the address of a DNS name that has none. It is never parsed, or connected to.
+    pub const UNRESOLVED: Address = Address(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
+
     /// Checks that a node can connect to this address.
     ///
     /// # Errors
@@ -55,7 +58,7 @@ impl FromStr for Address {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Address, &'static str> {
-        const SYNTAX: &str = "expected host:PORT or an IPv4 address and a port; nodes have no DNS";
+        const SYNTAX: &str = "expected host:PORT or an IPv4 address and a port";
         let address = match text.strip_prefix("host:") {
             Some(port) => format!("{}:{port}", Address::HOST).parse(),
             None => text.parse(),

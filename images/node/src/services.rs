@@ -31,7 +31,8 @@ pub(crate) const SERVICES: &[&Definition] = &[
 /// The version of the cluster that this image supports: the newest one that introduced a format, a message or
 /// a state machine.
 pub(crate) const VERSION: u32 = {
-    let (mut newest, mut service) = (replica::members::VERSION, 0);
+    assert!(mesh_service::VERSION >= replica::members::VERSION);
+    let (mut newest, mut service) = (mesh_service::VERSION, 0);
     while service < SERVICES.len() {
         if let Some(machine) = SERVICES[service].machine
             && machine.since > newest

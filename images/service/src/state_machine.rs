@@ -20,6 +20,11 @@ pub trait StateMachine {
         None
     }
 
+    /// What a command uses that a cluster of this version does not have, in words. It is then not proposed.
+    fn unsupported(&self, _command: &[u8], _version: u32) -> Option<&'static str> {
+        None
+    }
+
     /// The data of the store has this size. It is exact right before a command, and approximate otherwise.
     fn handle_store_bytes(&mut self, _bytes: u64) {}
 

@@ -118,8 +118,9 @@ fn forget_replicas(registry: &mut Registry) -> anyhow::Result<()> {
     let mut commands = Vec::new();
     for (name, service) in registry.services() {
         for registered in &service.instances {
-            let network = registered.instance.address.socket().ip().octets()[0];
-            if network == REPLICA_NETWORK && registered.instance.ttl_seconds.is_some() {
+            let network =
+                registered.instance.address.fixed().map(|it| it.socket().ip().octets()[0]);
+            if network == Some(REPLICA_NETWORK) && registered.instance.ttl_seconds.is_some() {
                 let (service, id) = (name.clone(), registered.id.clone());
                 commands.push(Command::DeleteInstance { service, id });
             }

@@ -67,9 +67,9 @@ impl Endpoint {
         Endpoint {
             key: registered.key,
             id: registered.id.clone(),
-            address: registered.instance.address,
+            address: registered.instance.address.fixed().unwrap_or(Address::UNRESOLVED),
             metadata: registered.instance.metadata.clone(),
-            weight: registered.instance.weight(),
+            weight: Endpoint::weight_of(registered),
             priority: registered.instance.priority,
             distance,
             health: HealthStatus::Healthy,
@@ -79,6 +79,11 @@ impl Endpoint {
             waiting: Ages::default(),
             totals: Totals::default(),
         }
+    }
+
+    /// Without an address, an instance gets no traffic, not even in panic.
+    pub fn weight_of(Registered { instance, .. }: &Registered) -> u16 {
+        instance.address.fixed().map_or(0, |_| instance.weight())
     }
 
     /// Takes over what was learnt about the same instance.

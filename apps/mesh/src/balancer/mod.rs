@@ -97,7 +97,8 @@ impl Balancer {
         let instances = fleet::in_order(instances);
         let settings = &self.fleet.settings;
         let old = self.fleet.endpoints.iter().map(|endpoint| (&endpoint.id, endpoint.weight));
-        let new = instances.iter().map(|registered| (&registered.id, registered.instance.weight()));
+        let new =
+            instances.iter().map(|registered| (&registered.id, Endpoint::weight_of(registered)));
         if (settings.balancing, settings.hash_table) != (policy.balancing, policy.hash_table)
             || !old.eq(new)
         {

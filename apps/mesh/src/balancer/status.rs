@@ -40,7 +40,7 @@ pub struct EndpointStatus<'a> {
     pub id: &'a Name,
     /// Where it listens.
     pub address: Address,
-    /// What the active checks say.
+    /// What the active checks say. Without an address it is unhealthy.
     pub health: HealthStatus,
     /// The state of its breaker.
     pub breaker: BreakerState,
@@ -105,6 +105,8 @@ pub struct InstancePreview {
 pub enum Standing {
     /// It can.
     Candidate,
+    /// Its DNS name has no address.
+    Unresolved,
     /// Its weight is 0.
     NoWeight,
     /// Its metadata does not match.
@@ -128,6 +130,7 @@ impl Standing {
     pub fn name(self) -> &'static str {
         match self {
             Standing::Candidate => "candidate",
+            Standing::Unresolved => "unresolved",
             Standing::NoWeight => "no_weight",
             Standing::OtherMetadata => "other_metadata",
             Standing::Unhealthy => "unhealthy",
@@ -150,7 +153,10 @@ impl Balancer {
                 key: endpoint.key,
                 id: &endpoint.id,
                 address: endpoint.address,
-                health: endpoint.health,
+                health: match endpoint.address {
+                    Address::UNRESOLVED => HealthStatus::Unhealthy,
+                    _ => endpoint.health,
+                },
                 breaker: endpoint.breaker.state(),
                 trial_in: endpoint.breaker.trial_in(&self.fleet.settings.breaker, now),
                 effective_weight: weight.div_ceil(RAMP_STEPS) as u16,
@@ -237,6 +243,8 @@ impl Balancer {
         };
         if candidates.contains(index) {
             Standing::Candidate
+        } else if endpoint.address == Address::UNRESOLVED {
+            Standing::Unresolved
         } else if endpoint.weight == 0 {
             Standing::NoWeight
         } else if !pool.matching.contains(index) {

@@ -96,6 +96,8 @@ const REASON: Custom<Option<Reason>> = Custom {
             Some(Reason::Status(code)) => (3, code),
             Some(Reason::WrongIdentity) => (4, 0),
             Some(Reason::BadResponse) => (5, 0),
+            Some(Reason::GrpcStatus(code)) => (6, code.into()),
+            Some(Reason::NotServing) => (7, 0),
         };
         writer.u8(tag).u16(code);
     },
@@ -106,6 +108,8 @@ const REASON: Custom<Option<Reason>> = Custom {
         (3, code) => Ok(Some(Reason::Status(code))),
         (4, 0) => Ok(Some(Reason::WrongIdentity)),
         (5, 0) => Ok(Some(Reason::BadResponse)),
+        (6, code @ ..256) => Ok(Some(Reason::GrpcStatus(code as u8))),
+        (7, 0) => Ok(Some(Reason::NotServing)),
         _ => Err(DecodeError),
     },
 };

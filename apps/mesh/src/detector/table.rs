@@ -35,7 +35,7 @@ impl Settings {
             timeout_ms: check.timeout_ms,
             rise: check.rise,
             fall: check.fall,
-            is_connect_only: check.path.is_none() && check.identity_header.is_none(),
+            is_connect_only: check.path.is_none() && !check.grpc && check.identity_header.is_none(),
         }
     }
 }

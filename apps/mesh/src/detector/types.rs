@@ -28,6 +28,16 @@ pub enum Reason {
     /// The response was malformed.
     #[error("malformed response")]
     BadResponse,
+    /// The gRPC call has ended with this status.
+    #[error("gRPC status {0}{hint}", hint = match .0 {
+        5 => ": it does not know check.grpc_service",
+        12 => ": it does not implement grpc.health.v1",
+        _ => "",
+    })]
+    GrpcStatus(u8),
+    /// Its answer was not `SERVING`.
+    #[error("not serving")]
+    NotServing,
 }
 
 /// How a probe has ended.

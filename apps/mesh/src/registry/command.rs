@@ -12,9 +12,10 @@ use base::limits::{
 };
 
 use super::encoding::{
-    read_count, read_instance, read_name, read_phase, read_text, write_count, write_instance,
-    write_name, write_phase, write_text,
+    read_count, read_host, read_instance, read_name, read_phase, read_text, write_count,
+    write_instance, write_name, write_phase, write_text,
 };
+use super::extensions::MARK;
 use super::{LeaseId, Refusal};
 use crate::config::{
     Canary, ConfigError, Manifest, Name, Phase, Region, RouteTable, ServiceInstance, TrafficPolicy,
@@ -79,9 +80,9 @@ const PUT_REGION: u8 = 12;
 choice!(Command as Plain {
     2 => DeleteService { name as NAME },
     4 => DeleteInstance { service as NAME, id as NAME },
-    6 => DeleteRoute { name as NAME },
-    8 => DeleteCanary { name as NAME },
-    9 => AdvanceCanary { name as NAME, started, from as PHASE, to as PHASE, reason as REASON }
+    6 => DeleteRoute { name as HOST },
+    8 => DeleteCanary { name as HOST },
+    9 => AdvanceCanary { name as HOST, started, from as PHASE, to as PHASE, reason as REASON }
         if reason.len() <= MESH_REASON_MAX_BYTES,
     10 => Expire { leases as List::U16(MESH_EXPIRED_PER_COMMAND_MAX) },
     13 => DeleteRegion { name as NAME },
@@ -91,6 +92,7 @@ choice!(Command as Plain {
 record!(LeaseId(number));
 
 const NAME: Custom<Name> = Custom { write: write_name, read: read_name };
+const HOST: Custom<Name> = Custom { write: write_name, read: read_host };
 const PHASE: Custom<Phase> =
     Custom { write: |writer, phase| write_phase(writer, *phase), read: read_phase };
 const REASON: Custom<String> = Custom {
@@ -109,6 +111,9 @@ impl Command {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let writer = &mut Writer::new(&mut bytes);
+        if let Some(extension) = self.extension() {
+            writer.u8(MARK).u8(extension as u8);
+        }
         match self {
             Command::PutService { name, policy } => {
                 write_named(writer.u8(PUT_SERVICE), name, &policy.to_json())
@@ -141,6 +146,16 @@ impl Command {
     /// Decodes a command, and validates its settings.
     pub(super) fn decode(bytes: &[u8]) -> Result<Command, Refusal> {
         ensure(bytes.len() <= MESH_MANIFEST_MAX_BYTES)?;
+        let (mark, bytes) = match bytes {
+            [MARK, extension, rest @ ..] => (Some(*extension), rest),
+            _ => (None, bytes),
+        };
+        let command = Command::decode_unmarked(bytes)?;
+        ensure(mark == command.extension().map(|extension| extension as u8))?;
+        Ok(command)
+    }
+
+    fn decode_unmarked(bytes: &[u8]) -> Result<Command, Refusal> {
         let reader = &mut Reader::new(bytes);
         let command = match reader.u8()? {
             APPLY_MANIFEST => Command::ApplyManifest {
@@ -152,12 +167,13 @@ impl Command {
                 name: read_name(reader)?,
                 policy: TrafficPolicy::parse(read_json(reader)?)?,
             },
-            PUT_ROUTE => Command::PutRoute {
-                name: read_name(reader)?,
-                table: RouteTable::parse(read_json(reader)?)?,
-            },
+            PUT_ROUTE => {
+                let (name, table) = (read_host(reader)?, RouteTable::parse(read_json(reader)?)?);
+                table.validate_for(&name)?;
+                Command::PutRoute { name, table }
+            }
             START_CANARY => Command::StartCanary {
-                name: read_name(reader)?,
+                name: read_host(reader)?,
                 canary: Canary::parse(read_json(reader)?)?,
             },
             PUT_REGION => Command::PutRegion {
@@ -214,12 +230,12 @@ fn write_section<T>(
 
 fn read_manifest(reader: &mut Reader<'_>) -> Result<Manifest, Refusal> {
     let mut manifest = Manifest::default();
-    read_section(reader, "services", &mut |name, json| {
+    read_section(reader, "services", NAME, &mut |name, json| {
         manifest.services.insert(name, TrafficPolicy::parse(json)?);
         Ok(())
     })?;
     let mut route_bytes = 0;
-    read_section(reader, "routes", &mut |name, json| {
+    read_section(reader, "routes", HOST, &mut |name, json| {
         let table = RouteTable::parse(json)?;
         route_bytes += table.structure_bytes();
         if route_bytes > MESH_ROUTES_MEMORY_MAX_BYTES {
@@ -231,11 +247,11 @@ fn read_manifest(reader: &mut Reader<'_>) -> Result<Manifest, Refusal> {
         manifest.routes.insert(name, table);
         Ok(())
     })?;
-    read_section(reader, "canaries", &mut |name, json| {
+    read_section(reader, "canaries", HOST, &mut |name, json| {
         manifest.canaries.insert(name, Canary::parse(json)?);
         Ok(())
     })?;
-    read_section(reader, "regions", &mut |name, json| {
+    read_section(reader, "regions", NAME, &mut |name, json| {
         manifest.regions.insert(name, Region::parse(json)?);
         Ok(())
     })?;
@@ -254,9 +270,14 @@ fn read_manifest(reader: &mut Reader<'_>) -> Result<Manifest, Refusal> {
 
 type Accept<'a> = &'a mut dyn FnMut(Name, &[u8]) -> Result<(), ConfigError>;
 
-fn read_section(reader: &mut Reader<'_>, section: &str, accept: Accept<'_>) -> Result<(), Refusal> {
+fn read_section(
+    reader: &mut Reader<'_>,
+    section: &str,
+    key: Custom<Name>,
+    accept: Accept<'_>,
+) -> Result<(), Refusal> {
     for _ in 0..read_count(reader, MESH_SERVICES_MAX)? {
-        let name = read_name(reader)?;
+        let name = (key.read)(reader)?;
         accept(name.clone(), read_json(reader)?)
             .map_err(|error| error.within(&format!("{section}.{name}")))?;
     }

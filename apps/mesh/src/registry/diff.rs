@@ -11,8 +11,8 @@ use super::edit::Edit;
 use super::entry::Entry;
 use super::{Prune, Refusal, Registry};
 use crate::config::{
-    Canary, Manifest, Name, Region, Registered, RouteTable, ServiceInstance, TrafficPolicy,
-    compact_field, to_tree,
+    Canary, Manifest, Name, Region, Registered, RouteTable, ServiceInstance, Timeouts,
+    TrafficPolicy, compact_field, to_tree,
 };
 
 /// A change of one service, instance, route table, canary or region.
@@ -174,6 +174,7 @@ fn compare_objects(path: &str, from: &Value, to: &Value, fields: &mut Vec<FieldC
         [from, to].map(|value| value.as_object().into_iter().flat_map(|map| map.keys()));
     let dot = if path.is_empty() { "" } else { "." };
     for key in old_keys.chain(new_keys.filter(|key| from.get(key.as_str()).is_none())) {
+        let count = fields.len();
         compare_values(
             &format!("{path}{dot}{key}"),
             key,
@@ -181,6 +182,22 @@ fn compare_objects(path: &str, from: &Value, to: &Value, fields: &mut Vec<FieldC
             &to[key.as_str()],
             fields,
         );
+        if let [change] = &mut fields[count..]
+            && path.ends_with(']')
+            && !from.is_null()
+        {
+            show_default_timeout(key, change);
+        }
+    }
+}
+
+/// Scripts expect numbers for the timeouts of a rule that changes, also where they are not set.
+fn show_default_timeout(key: &str, change: &mut FieldChange) {
+    let Some((_, default)) = Timeouts::HTTP.fields().into_iter().find(|it| it.0 == key) else {
+        return;
+    };
+    for value in [&mut change.from, &mut change.to].into_iter().filter(|it| it.is_null()) {
+        *value = default.into();
     }
 }
 

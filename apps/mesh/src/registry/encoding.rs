@@ -4,7 +4,7 @@ use core::net::SocketAddrV4;
 
 use base::codec::{DecodeError, Reader, Writer, ensure};
 
-use crate::config::{Address, Labels, Name, Phase, ServiceInstance};
+use crate::config::{Address, Labels, Location, Name, Phase, ServiceInstance, parse_host};
 
 /// The bits that say which optional fields of an instance follow.
 const CAPACITY: u8 = 1 << 0;
@@ -45,6 +45,26 @@ pub(super) fn read_name(reader: &mut Reader<'_>) -> Result<Name, DecodeError> {
     read_text(reader)?.parse().map_err(|_| DecodeError)
 }
 
+pub(super) fn read_host(reader: &mut Reader<'_>) -> Result<Name, DecodeError> {
+    parse_host(read_text(reader)?).map_err(|_| DecodeError)
+}
+
+/// A DNS name follows the address 0.0.0.0, which no instance can have.
+fn write_location(writer: &mut Writer<'_>, location: &Location) {
+    match location {
+        Location::Fixed(address) => write_address(writer, *address),
+        Location::Named(named) => write_text(writer.u32(0).u16(named.port), &named.name),
+    }
+}
+
+fn read_location(reader: &mut Reader<'_>) -> Result<Location, DecodeError> {
+    let location = match (reader.u32()?, reader.u16()?) {
+        (0, port) => Location::named(read_text(reader)?, port),
+        (ip, port) => Address::new(SocketAddrV4::new(ip.into(), port)).map(Location::Fixed),
+    };
+    location.map_err(|_| DecodeError)
+}
+
 pub(super) fn write_address(writer: &mut Writer<'_>, address: Address) {
     writer.u32(address.socket().ip().to_bits()).u16(address.socket().port());
 }
@@ -72,7 +92,7 @@ pub(super) fn read_phase(reader: &mut Reader<'_>) -> Result<Phase, DecodeError> 
 
 /// The optional numbers of an instance: their bit, their value unless it is the default, and their size.
 fn numbers(instance: &ServiceInstance) -> [(u8, Option<u32>, usize); 4] {
-    let default = ServiceInstance::at(instance.address);
+    let default = ServiceInstance::at(Address::UNRESOLVED);
     [
         (CAPACITY, (instance.capacity != default.capacity).then_some(instance.capacity.into()), 2),
         (WEIGHT, instance.weight.map(u32::from), 2),
@@ -94,14 +114,15 @@ fn texts(instance: &ServiceInstance) -> [(u8, Option<&str>); 3] {
 pub(super) fn instance_bytes(instance: &ServiceInstance) -> usize {
     let numbers = numbers(instance).map(|(_, value, size)| value.map_or(0, |_| size));
     let texts = texts(instance).map(|(_, text)| text.map_or(0, text_bytes));
-    7 + numbers.iter().chain(&texts).sum::<usize>()
+    let name = if let Location::Named(it) = &instance.address { text_bytes(&it.name) } else { 0 };
+    7 + name + numbers.iter().chain(&texts).sum::<usize>()
 }
 
 pub(super) fn write_instance(writer: &mut Writer<'_>, instance: &ServiceInstance) {
     let (numbers, texts) = (numbers(instance), texts(instance));
     let number_bits = numbers.iter().filter_map(|(bit, value, _)| value.map(|_| bit));
     let text_bits = texts.iter().filter_map(|(bit, text)| text.map(|_| bit));
-    write_address(writer, instance.address);
+    write_location(writer, &instance.address);
     writer.u8(number_bits.chain(text_bits).sum());
     for (_, value, size) in numbers {
         if let Some(value) = value {
@@ -113,12 +134,12 @@ pub(super) fn write_instance(writer: &mut Writer<'_>, instance: &ServiceInstance
 
 /// Reads an instance, which is yet to be validated.
 pub(super) fn read_instance(reader: &mut Reader<'_>) -> Result<ServiceInstance, DecodeError> {
-    let default = ServiceInstance::at(read_address(reader)?);
+    let (address, default) = (read_location(reader)?, ServiceInstance::at(Address::UNRESOLVED));
     let bits = reader.u8()?;
     ensure(bits < TTL << 1)?;
     let has = |bit: u8| bits & bit != 0;
     Ok(ServiceInstance {
-        address: default.address,
+        address,
         capacity: if has(CAPACITY) { reader.u16()? } else { default.capacity },
         weight: has(WEIGHT).then(|| reader.u16()).transpose()?,
         priority: if has(PRIORITY) { reader.u8()? } else { default.priority },

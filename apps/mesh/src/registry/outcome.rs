@@ -14,7 +14,7 @@ pub struct Applied {
     pub version: u64,
     /// What has happened.
     pub effect: Effect,
-    /// The instance that was put or deleted.
+    /// The instance that was put or deleted, unless it has a DNS name.
     pub instance: Option<(InstanceKey, Address)>,
 }
 

@@ -8,8 +8,8 @@ use base::codec::{DecodeError, Reader, Writer, ensure};
 use base::limits::{MESH_REASON_MAX_BYTES, MESH_SERVICE_INSTANCES_MAX};
 
 use super::encoding::{
-    instance_bytes, read_count, read_instance, read_name, read_phase, read_text, text_bytes,
-    write_count, write_instance, write_name, write_phase, write_text,
+    instance_bytes, read_count, read_host, read_instance, read_name, read_phase, read_text,
+    text_bytes, write_count, write_instance, write_name, write_phase, write_text,
 };
 use super::entry::{Entry, StoredRelease};
 use super::state::Counters;
@@ -134,8 +134,9 @@ fn read_registry(state: &[u8]) -> Result<Registry, DecodeError> {
     let mut registry = Registry::new();
     (registry.counters, registry.token) = (counters, Token::decode(reader)?);
     while reader.remaining() > 0 {
-        let name = read_name(reader)?;
+        let name = read_host(reader)?;
         let mut entry = read_entry(reader, counters)?;
+        ensure(name.is_label() || entry.service.is_none() && entry.region.is_none())?;
         registry.usage = registry.usage + Usage::of(&name, &entry);
         ensure(!entry.is_empty() && registry.usage.check_limits().is_ok())?;
         registry.interner.compact(&mut entry);

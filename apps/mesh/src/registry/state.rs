@@ -146,9 +146,7 @@ impl Registry {
 
     fn stage(&self, edit: &mut Edit<'_>, command: Command) -> Result<Applied, Refusal> {
         let identify = |entry: &Entry, id: &Name| {
-            entry
-                .instance(id.as_str())
-                .map(|registered| (registered.key, registered.instance.address))
+            entry.instance(id.as_str()).and_then(|it| Some((it.key, it.instance.address.fixed()?)))
         };
         let mut subject = None;
         let effect: Effect = match command {

@@ -24,8 +24,11 @@ pub(super) enum Resource {
     Regions = 6,
 }
 
+/// Every node looks up each of these names, up to once a second.
+const NAMED_INSTANCES_MAX: usize = 256;
+
 /// The limit and the unit of each amount.
-const LIMITS: [(usize, &str); 7] = [
+const LIMITS: [(usize, &str); 8] = [
     (MESH_SERVICES_MAX, "services"),
     (MESH_INSTANCES_MAX, "instances"),
     (MESH_SERVICES_MAX, "route tables"),
@@ -33,6 +36,7 @@ const LIMITS: [(usize, &str); 7] = [
     (MESH_ROUTES_MEMORY_MAX_BYTES, "bytes of parsed route tables"),
     (MESH_REGISTRY_MAX_BYTES - snapshot::HEADER_BYTES, "bytes of names and settings"),
     (MESH_REGIONS_MAX, "regions"),
+    (NAMED_INSTANCES_MAX, "instances with DNS names"),
 ];
 
 /// What some entries use, in the order of [`LIMITS`].
@@ -52,6 +56,7 @@ impl Usage {
                 .map_or(0, |route| route.table.structure_bytes() + route.json.len()),
             snapshot::reserved_bytes(name, entry),
             entry.region.is_some().into(),
+            entry.instances().iter().filter(|it| it.instance.address.fixed().is_none()).count(),
         ])
     }
 

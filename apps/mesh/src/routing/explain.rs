@@ -191,7 +191,7 @@ impl Router {
     }
 
     fn explain_canary(&self, user: User<'_>, selection: &mut Selection) -> Option<CanarySplit> {
-        let diversion = self.diversion.as_ref().filter(|it| it.applies(&self.name, selection))?;
+        let diversion = self.diversion.as_ref().filter(|it| it.applies(selection))?;
         let draw = user.draw(&diversion.key, Purpose::Canary);
         let side = diversion.divert(selection, draw.unwrap_or(split::DRAWS - 1)).side;
         let is_certain = draw.is_some() || matches!(diversion.threshold, 0 | split::DRAWS);

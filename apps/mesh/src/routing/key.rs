@@ -8,19 +8,20 @@ use proxy::RequestHead;
 use xxhash_rust::xxh64::xxh64;
 
 use super::matching::query_value;
-use crate::config::RequestKey;
+use crate::config::{HOST_MAX_BYTES, RequestKey};
 
-const DOMAIN: &str = ".mesh";
+/// Browsers and curl resolve all names in this domain to their own machine (RFC 6761).
+pub(crate) const LOCALHOST: &str = ".localhost";
 
 /// The name that an authority such as `Orders.mesh.:80` stands for: in lower case, and without the port, a
-/// trailing dot and `.mesh`. `None` if that is not a single label.
+/// trailing dot and `.mesh` or `.localhost`. `None` if that is not a single label.
 pub fn host_name(authority: &str) -> Option<Cow<'_, str>> {
     let is_label = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'-';
     let (label, rest) = authority.split_at(authority.bytes().take_while(is_label).count());
-    let rest = match rest.split_at_checked(DOMAIN.len()) {
-        Some((domain, rest)) if domain.eq_ignore_ascii_case(DOMAIN) => rest,
-        _ => rest,
+    let after = |domain: &str| {
+        rest.split_at_checked(domain.len()).filter(|it| it.0.eq_ignore_ascii_case(domain))
     };
+    let rest = after(".mesh").or_else(|| after(LOCALHOST)).map_or(rest, |(_, rest)| rest);
     let ends_well = match rest.strip_prefix('.').unwrap_or(rest).as_bytes() {
         [] => true,
         [b':', port @ ..] => port.iter().all(u8::is_ascii_digit),
@@ -33,6 +34,24 @@ pub fn host_name(authority: &str) -> Option<Cow<'_, str>> {
     } else {
         Some(Cow::Borrowed(label))
     }
+}
+
+/// The whole host name of an authority: in lower case, and without the port and a trailing dot.
+pub(crate) fn full_host_name(authority: &str) -> Option<Cow<'_, str>> {
+    let (name, port) = authority.split_once(':').unwrap_or((authority, ""));
+    let name = name.strip_suffix('.').unwrap_or(name);
+    let (mut previous, mut has_upper_case) = (b'.', false);
+    for byte in name.bytes() {
+        match byte {
+            b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' => {}
+            b'A'..=b'Z' => has_upper_case = true,
+            b'.' if previous != b'.' => {}
+            _ => return None,
+        }
+        previous = byte;
+    }
+    (previous != b'.' && name.len() <= HOST_MAX_BYTES && port.bytes().all(|it| it.is_ascii_digit()))
+        .then(|| if has_upper_case { name.to_ascii_lowercase().into() } else { name.into() })
 }
 
 /// The XXH64 hash of a request's key, which is the same on all nodes. `None` if the key is random, absent or

@@ -88,22 +88,18 @@ pub(super) struct Winner<'a> {
 pub(super) fn reads_paths(rules: &[Rule]) -> bool {
     rules.iter().any(|rule| {
         rule.matches.iter().any(|conditions| !matched_prefix(conditions).is_empty())
-            || rule.rewrite.as_ref().is_some_and(|rewrite| rewrite.prefix.is_some())
-            || rule.redirect.as_ref().is_some_and(|redirect| redirect.prefix.is_some())
+            || new_prefix(rule).is_some()
     })
 }
 
-/// Brings the path of `head` into normal form, and finds its rule.
+/// Finds the rule for the normal form of the path. `head` gets that form if its spelling makes a difference.
 pub(super) fn normalize_and_find<'a>(
     rules: &'a [Rule],
     head: &mut RequestHead,
 ) -> Result<Option<Winner<'a>>, BadPath> {
-    let length = head.path().len();
-    if let Cow::Owned(normal) = path::normalize(&head.target[..length])? {
-        head.target = normal + &head.target[length..];
-    }
-    let winner = find(rules, head, head.path());
-    if let Some(reading) = path::lenient_reading(head.path())?
+    let normal = path::normalize(head.path())?;
+    let winner = find(rules, head, &normal);
+    if let Some(reading) = path::lenient_reading(&normal)?
         && let Some(winner) = winner
         && let Some(other) = find(rules, head, &reading)
         // A rule that itself has `%2F` or `;` is matched only by the strict reading.
@@ -112,7 +108,41 @@ pub(super) fn normalize_and_find<'a>(
     {
         return Err(BadPath::Ambiguous);
     }
+    if let Cow::Owned(normal) = normal
+        && normal != head.path()
+        && !winner.is_some_and(|winner| may_stay(rules, head, winner))
+    {
+        head.target = normal + &head.target[head.path().len()..];
+    }
     Ok(winner)
+}
+
+/// Whether a path that is not in normal form belongs to the same rule as it is written.
+fn may_stay(rules: &[Rule], head: &RequestHead, winner: Winner<'_>) -> bool {
+    let (written, replacement) = (head.path(), new_prefix(&rules[winner.index]));
+    let agrees = |path: &str| {
+        find(rules, head, path).is_some_and(|other| {
+            other.index == winner.index && (replacement.is_none() || other.prefix == winner.prefix)
+        })
+    };
+    if path::has_dot_segment(written) || !agrees(written) {
+        return false;
+    }
+    // A server that parses its target as a URL takes `//x/admin` for the path `/admin` on the host `x`.
+    let removed = if replacement == Some("/") { winner.prefix } else { "" };
+    let sent = path::strip_segments(written, removed).unwrap_or(written);
+    let Some(url) = sent.strip_prefix("//") else { return true };
+    let (_, rest) = url.trim_start_matches(['/', '\\']).split_once(['/', '\\']).unwrap_or_default();
+    let path = [removed, "/", rest].concat();
+    agrees(&path)
+        && path::normalize(&path).is_ok_and(|normal| agrees(&normal))
+        && path::lenient_reading(&path).is_ok_and(|it| it.is_none_or(|lenient| agrees(&lenient)))
+}
+
+/// What a rule puts in place of the prefix that has matched.
+fn new_prefix(rule: &Rule) -> Option<&str> {
+    let rewritten = rule.rewrite.as_ref().and_then(|rewrite| rewrite.prefix.as_deref());
+    rewritten.or_else(|| rule.redirect.as_ref()?.prefix.as_deref())
 }
 
 /// The most specific rule for a request with this path.
@@ -174,15 +204,17 @@ fn rank(conditions: &Match) -> Rank {
     ]
 }
 
+#[inline]
+pub(super) fn has_path(path: &str, wanted: &PathMatch) -> bool {
+    match wanted {
+        PathMatch::Exact(exact) => path::strip_start(path, exact) == Some(""),
+        PathMatch::Prefix(prefix) => path::strip_segments(path, prefix).is_some(),
+    }
+}
+
 fn first_unmet<'a>(conditions: &'a Match, head: &RequestHead, path: &str) -> Option<Unmet<'a>> {
-    if let Some(wanted) = &conditions.path {
-        let is_met = match wanted {
-            PathMatch::Exact(exact) => path::strip_start(path, exact) == Some(""),
-            PathMatch::Prefix(prefix) => path::strip_segments(path, prefix).is_some(),
-        };
-        if !is_met {
-            return Some(Unmet::Path(wanted));
-        }
+    if let Some(wanted) = conditions.path.as_ref().filter(|wanted| !has_path(path, wanted)) {
+        return Some(Unmet::Path(wanted));
     }
     if let Some(method) = conditions.method.as_ref().filter(|method| **method != head.method) {
         return Some(Unmet::Method(method));

@@ -19,6 +19,7 @@ mod tests;
 
 pub use demand::demand_host;
 pub use explain::{Action, CanarySplit, Explanation, Loser, Share, Split};
+pub(crate) use key::{LOCALHOST, full_host_name};
 pub use key::{hash_key, host_name};
 pub use limiter::LimiterStatus;
 pub use matching::{Loss, Precedence};

@@ -1,9 +1,9 @@
 //! Paths in their normal form, so that no other spelling of a path slips past a rule.
 //!
-//! If any rule of a table depends on the path or replaces a prefix, requests are matched *and forwarded* in
-//! normal form: escaped letters, digits and `-._~` are decoded, doubled slashes are merged, and `.` and `..`
-//! are resolved. Other escapes are forwarded as they are, and match the byte that they stand for; only `%2F`
-//! is not a slash.
+//! If any rule of a table depends on the path or replaces a prefix, requests are matched in normal form:
+//! escaped letters, digits and `-._~` are decoded, doubled slashes are merged, and `.` and `..` are resolved.
+//! Other escapes match the byte that they stand for; only `%2F` is not a slash. Signatures cover the path, so
+//! it is forwarded as it was written, unless it has a dot segment or would then belong to another rule.
 //!
 //! Some servers also take `%2F`, `%5C` and `\` for slashes, or ignore `;parameters`. A path is refused if it
 //! would then have a dot segment or match another rule.
@@ -71,6 +71,12 @@ pub(super) fn normalize(path: &str) -> Result<Cow<'_, str>, BadPath> {
         normal.push('/');
     }
     Ok(Cow::Owned(normal))
+}
+
+/// Whether a path has the segment `.` or `..`, however it is escaped.
+pub(super) fn has_dot_segment(path: &str) -> bool {
+    path.split('/')
+        .any(|segment| [".", ".."].iter().any(|dots| strip_start(segment, dots) == Some("")))
 }
 
 fn decode_unreserved(path: &str) -> Result<String, BadPath> {

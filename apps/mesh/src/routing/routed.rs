@@ -1,5 +1,7 @@
 //! The result of routing a request.
 
+use alloc::string::String;
+
 use base::{Duration, Prng};
 use proxy::{LocalResponse, Plan, RequestHead, ResponseHead};
 
@@ -7,7 +9,7 @@ use super::changes::change_fields;
 use super::rules::Rules;
 use super::{RuleId, RuleLabel, Selection};
 use crate::canary::Assignment;
-use crate::config::{Name, Rule};
+use crate::config::{Name, Rule, Timeouts};
 
 /// The longest wait for the response to a copy, which holds memory that no client is waiting for.
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,15 +54,13 @@ pub struct Routed {
 pub(super) enum Traffic {
     Repeatable,
     Unrepeatable,
-    Connection,
 }
 
 impl Traffic {
     pub(super) fn of(rule: &Rule, head: Option<&RequestHead>) -> Traffic {
         match head {
-            None => Traffic::Connection,
             Some(head) if rule.retries.all_methods || head.is_idempotent() => Traffic::Repeatable,
-            Some(_) => Traffic::Unrepeatable,
+            _ => Traffic::Unrepeatable,
         }
     }
 }
@@ -76,23 +76,23 @@ impl Routed {
         self.rules.label(self.index)
     }
 
-    /// Its limits. A TCP connection has only those for connecting and for idleness.
-    pub fn plan(&self, connect_timeout: Duration) -> Plan {
+    pub(crate) fn describe(&self, path: &str) -> (RuleLabel, Option<String>) {
+        self.rules.describe(self.index, path)
+    }
+
+    /// The timeouts that its rule sets.
+    pub fn timeouts(&self) -> Timeouts {
+        self.config().timeouts()
+    }
+
+    /// Adds retries and hedges to the plan for a single try.
+    #[inline]
+    pub fn plan(&self, single: Plan) -> Plan {
         let rule = self.config();
-        let limit = |millis: u32| {
-            (millis > 0 && self.traffic != Traffic::Connection)
-                .then(|| Duration::from_millis(millis.into()))
-        };
         let is_repeatable = self.traffic == Traffic::Repeatable && rule.retries.max > 0;
-        Plan {
-            timeout: limit(rule.timeout_ms),
-            attempt_timeout: limit(rule.try_timeout_ms),
-            connect_timeout: Some(connect_timeout),
-            idle_timeout: Some(Duration::from_millis(rule.idle_timeout_ms.into())),
-            is_repeatable,
-            hedge_after: limit(rule.hedge_after_ms).filter(|_| is_repeatable),
-            ..Plan::UNLIMITED
-        }
+        let hedge_after = (is_repeatable && rule.hedge_after_ms > 0)
+            .then(|| Duration::from_millis(rule.hedge_after_ms.into()));
+        Plan { is_repeatable, hedge_after, ..single }
     }
 
     /// Where copies of this request go. Releases do not divert them, and rules do not count them.
@@ -104,14 +104,12 @@ impl Routed {
     }
 
     /// The limits of a copy: one try, of at most 10 seconds.
-    pub fn mirror_plan(&self, connect_timeout: Duration) -> Plan {
-        let plan = self.plan(connect_timeout);
+    pub fn mirror_plan(plan: Plan) -> Plan {
         Plan {
             timeout: Some(plan.timeout.unwrap_or(MIRROR_TIMEOUT).min(MIRROR_TIMEOUT)),
             attempt_timeout: None,
             idle_timeout: Some(plan.idle_timeout.unwrap_or(MIRROR_TIMEOUT).min(MIRROR_TIMEOUT)),
-            is_repeatable: false,
-            hedge_after: None,
+            connect_timeout: plan.connect_timeout.or(Some(MIRROR_TIMEOUT)),
             ..plan
         }
     }

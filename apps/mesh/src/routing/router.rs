@@ -56,7 +56,8 @@ impl Router {
         release: Option<&Release>,
         now: Instant,
     ) {
-        self.diversion = release.map(|release| Box::new(Diversion::new(&self.name, release)));
+        self.diversion = release
+            .map(|release| Box::new(Diversion::new(&self.name, table.map(|it| &**it), release)));
         self.rules = Rules::new(node, table);
         if table.is_none() && self.states.is_empty() {
             return;
@@ -159,6 +160,10 @@ impl Router {
     pub fn rules(&self) -> impl Iterator<Item = (RuleLabel, &RuleCounters)> {
         let states = self.states.iter().enumerate();
         states.map(|(index, state)| (self.rules.label(index), &state.counters))
+    }
+
+    pub(crate) fn describe(&self, rule: RuleId, path: &str) -> Option<(RuleLabel, Option<String>)> {
+        Some(self.rules.describe(self.states.iter().position(|state| state.id == rule)?, path))
     }
 
     /// Whether this node uses the table's trial rules.
@@ -275,7 +280,7 @@ impl Router {
             let text = format!("all backends of this rule of {} have the weight 0", self.name);
             return refusal(Some(id), 503, Failure::NoInstance, text);
         };
-        let diversion = self.diversion.as_ref().filter(|it| it.applies(&self.name, &selection));
+        let diversion = self.diversion.as_ref().filter(|it| it.applies(&selection));
         let canary = diversion.map(|it| it.divert(&mut selection, draw(&it.key, Purpose::Canary)));
         Decision::Forward(Routed {
             selection,

@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::rc::Rc;
+use alloc::string::String;
 use core::fmt;
 
 use base::{Instant, NodeId};
@@ -11,7 +12,7 @@ use xxhash_rust::xxh64::xxh64;
 use super::budget::RetryBudget;
 use super::limiter::Limiter;
 use super::matching::{self, Winner};
-use super::path::BadPath;
+use super::path::{self, BadPath};
 use crate::config::{Name, PathMatch, RouteTable, Rule};
 
 const DEFAULT_RULES: &[Rule] = &[Rule::DEFAULT];
@@ -124,7 +125,17 @@ impl Rules {
         }
     }
 
-    /// Finds the rule for a request. If paths matter, that of `head` is brought into normal form.
+    /// The label of a rule, and its most specific condition that a path meets.
+    pub(super) fn describe(&self, index: usize, path: &str) -> (RuleLabel, Option<String>) {
+        let path = path::normalize(path).unwrap_or(path.into());
+        let conditions = self.all()[index].matches.iter().filter_map(|it| it.path.as_ref());
+        let met = conditions
+            .filter(|it| matching::has_path(&path, it))
+            .map(|(PathMatch::Exact(text) | PathMatch::Prefix(text))| text);
+        (self.label(index), met.max_by_key(|text| text.len()).cloned())
+    }
+
+    /// Finds the rule for a request. If paths matter, that of `head` may be brought into normal form.
     pub(super) fn find(&self, head: &mut RequestHead) -> Result<Option<Winner<'_>>, BadPath> {
         if self.reads_paths {
             matching::normalize_and_find(self.all(), head)

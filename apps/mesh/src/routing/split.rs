@@ -10,7 +10,7 @@ use xxhash_rust::xxh64::xxh64;
 
 use super::hash_key;
 use crate::canary::{Assignment, Side};
-use crate::config::{Backend, Labels, Name, Phase, Release, RequestKey};
+use crate::config::{Backend, Labels, Name, Phase, Release, RequestKey, RouteTable};
 
 /// Draws are below this number, so a threshold is a share in millionths.
 pub const DRAWS: u32 = 1_000_000;
@@ -87,13 +87,15 @@ pub(super) struct Diversion {
     started: u64,
     pub(super) phase: Phase,
     pub(super) to: Selection,
+    /// The other service whose requests it takes.
+    replaced: Option<Name>,
     pub(super) key: RequestKey,
     /// Draws below it go to the canary.
     pub(super) threshold: u32,
 }
 
 impl Diversion {
-    pub(super) fn new(host: &Name, release: &Release) -> Diversion {
+    pub(super) fn new(host: &Name, table: Option<&RouteTable>, release: &Release) -> Diversion {
         let canary = &release.canary;
         let percent = match release.phase {
             Phase::Step(step) => canary.steps.get(usize::from(step)).map_or(0, |step| step.percent),
@@ -104,6 +106,7 @@ impl Diversion {
             started: release.started,
             phase: release.phase,
             to: Selection::new(host, canary.to.service.as_ref(), &canary.to.metadata),
+            replaced: canary.replaced(host, table).cloned(),
             key: canary.split_key.clone(),
             threshold: u32::from(percent.min(100)) * (DRAWS / 100),
         }
@@ -111,11 +114,11 @@ impl Diversion {
 
     /// Whether it splits the requests for `selection`. A rule that asks for the canary's instances has no
     /// baseline, and keeps them in every phase.
-    pub(super) fn applies(&self, host: &Name, selection: &Selection) -> bool {
+    pub(super) fn applies(&self, selection: &Selection) -> bool {
         if selection.service == self.to.service {
             !selection.include.includes(&self.to.include)
         } else {
-            selection.service == *host
+            Some(&selection.service) == self.replaced.as_ref()
         }
     }
 

@@ -1,6 +1,8 @@
 //! The decisions about each request and each of its attempts.
 
 mod attempts;
+mod describing;
+mod plans;
 mod regions;
 
 use alloc::format;
@@ -11,7 +13,7 @@ use core::net::SocketAddr;
 use base::Instant;
 use base::limits::{MESH_SPILLED_ATTEMPTS_MAX, MESH_TRIED_MAX};
 use proxy::{
-    AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, PortUse,
+    AttemptKind, AttemptOutcome, Director, Failure, Fields, LocalResponse, Outcome, Plan, PortUse,
     RequestHead, ResponseHead, Routing, Target, Wire,
 };
 
@@ -19,11 +21,13 @@ use super::hosts::Slot;
 use super::probes::Probe;
 use super::{Host, MESH_PORT, ServiceMesh};
 use crate::balancer::{Balancer, Lease};
-use crate::config::{Address, InstanceKey, Name, Protocol, TrafficPolicy};
+use crate::config::{Address, InstanceKey, Name, Protocol, Timeouts, TrafficPolicy};
 use crate::detector::ProbeResult;
 use crate::federation::Marker;
 use crate::federation::summary::Poll;
 use crate::routing::{self, Decision, Routed, RuleId, Selection};
+use plans::Deadline;
+pub(super) use plans::Limits;
 
 const LISTED: &str = "GET /v1/mesh/services on the node's HTTP port lists them";
 
@@ -57,6 +61,7 @@ pub(super) struct Delivery {
     /// Whether the request has said that it comes from another region, and so must not go to a third.
     is_confined: bool,
     started: Instant,
+    deadline: Deadline,
     /// When the last response began, or the TCP connection was established.
     answered: Option<Instant>,
     /// Whether the trailer of the last response has reported a failure.
@@ -143,30 +148,35 @@ impl ServiceMesh {
             }
         };
         let mut mirrors = Vec::new();
+        let origin = (host, Some(routed.timeouts()));
         for selection in routed.mirrors() {
-            let delivery = self.begin_delivery(&selection, head, client, now);
-            let plan = routed.mirror_plan(self.connect_timeout(&delivery));
-            mirrors.push((Request(Purpose::Mirrored(selection, delivery)), plan));
+            let (delivery, plan) = self.begin_delivery(&selection, origin, (head, client), now);
+            mirrors
+                .push((Request(Purpose::Mirrored(selection, delivery)), Routed::mirror_plan(plan)));
         }
-        let delivery = self.begin_delivery(&routed.selection, head, client, now);
-        let plan = routed.plan(self.connect_timeout(&delivery));
+        let (delivery, plan) = self.begin_delivery(&routed.selection, origin, (head, client), now);
+        let plan = routed.plan(plan);
         (Request(Purpose::Forwarded(host, routed, delivery)), Routing::Forward { plan, mirrors })
     }
 
     fn begin_delivery(
         &mut self,
         selection: &Selection,
-        head: Option<&RequestHead>,
-        client: SocketAddr,
+        (host, rule): (Slot, Option<Timeouts>),
+        (head, client): (Option<&RequestHead>, SocketAddr),
         now: Instant,
-    ) -> Delivery {
+    ) -> (Delivery, Plan) {
         let service = self.hosts.acquire(selection.service.as_str());
         let key = service.and_then(|slot| self.hosts[slot].hash_key.as_ref());
         let hash = key.map(|key| {
             routing::hash_key(key, head, client).unwrap_or_else(|| self.prng.next_u64())
         });
-        Delivery {
+        let limits = service
+            .map_or_else(|| Limits::of(&TrafficPolicy::default()), |slot| self.hosts[slot].limits);
+        let (plan, deadline) = limits.plan(rule, head, service.unwrap_or(host).tenant(), now);
+        let delivery = Delivery {
             service,
+            deadline,
             hash: hash.unwrap_or(0),
             tried: [InstanceKey(0); MESH_TRIED_MAX],
             attempts: 0,
@@ -175,14 +185,43 @@ impl ServiceMesh {
             started: now,
             answered: None,
             has_grpc_error: false,
-        }
+        };
+        (delivery, plan)
     }
 
-    fn connect_timeout(&self, delivery: &Delivery) -> base::Duration {
-        match delivery.service {
-            Some(slot) => self.hosts[slot].connect_timeout,
-            None => base::Duration::from_millis(TrafficPolicy::default().connect_timeout_ms.into()),
-        }
+    /// The registered host for an authority, which may stand for this single label.
+    #[inline]
+    pub(super) fn find_host(&self, label: Option<&str>, authority: &str) -> Option<Slot> {
+        let slot = label.and_then(|label| self.hosts.find(label));
+        slot.filter(|slot| self.hosts[*slot].is_registered)
+            .or_else(|| self.find_table(label, authority))
+    }
+
+    #[inline(never)]
+    fn find_table(&self, label: Option<&str>, authority: &str) -> Option<Slot> {
+        let slot = self.hosts.find_table(&routing::full_host_name(authority)?)?;
+        // The service of another region is more exact than `*.localhost`.
+        label.is_none_or(|label| self.federation.name_of(label).is_none()).then_some(slot)
+    }
+
+    /// Answers a request for which there is no host.
+    #[cold]
+    fn route_unknown(
+        &self,
+        label: Option<&str>,
+        head: &RequestHead,
+        now: Instant,
+    ) -> (Request, Routing<Request>) {
+        const HINT: &str = "no such service or route table; name one in the Host field, \
+                            as in 'Host: orders' or http://orders.localhost:PORT/";
+        let full = routing::full_host_name(&head.authority);
+        self.route_summary(head, now).unwrap_or_else(|| match label.or(full.as_deref()) {
+            Some(name) if self.is_stale => unknown_yet(name),
+            Some(name) if label.is_some() => {
+                no_route(format!("there is no service '{name}'; {LISTED}"))
+            }
+            _ => no_route(HINT.into()),
+        })
     }
 
     fn end_forwarded(
@@ -235,24 +274,23 @@ impl Director for ServiceMesh {
     ) -> (Request, Routing<Request>) {
         // Even a region that does not know the sender must keep its token from instances.
         let marker = Marker::take(head);
-        let Some(name) = routing::host_name(&head.authority) else {
-            const HINT: &str =
-                "no such service; put its name into the Host field, as in 'Host: orders'";
-            return self.route_summary(head, now).unwrap_or_else(|| no_route(HINT.into()));
-        };
-        let is_marked = marker.is_some();
-        if let Some(marker) =
-            marker.filter(|it| it.token.is_some_and(|it| self.federation.recognises(it)))
+        let label = routing::host_name(&head.authority);
+        let (label, is_marked) = (label.as_deref(), marker.is_some());
+        if let Some(name) = label
+            && let Some(marker) =
+                marker.filter(|it| it.token.is_some_and(|it| self.federation.recognises(it)))
         {
-            return self.route_spilled(self.hosts.find(&name), marker, head, client, now);
+            return self.route_spilled(self.hosts.find(name), marker, head, client, now);
         }
-        let host = match self.hosts.find(&name).filter(|slot| self.hosts[*slot].is_registered) {
+        let host = match self.find_host(label, &head.authority) {
             Some(slot) if self.hosts[slot].takes_requests() => slot,
-            Some(_) => return no_route(format!("{name} is a TCP service; connect to its port")),
-            None => match self.remote_host(&name) {
+            Some(slot) => {
+                let name = &self.hosts[slot].name;
+                return no_route(format!("{name} is a TCP service; connect to its port"));
+            }
+            None => match label.and_then(|name| self.remote_host(name)) {
                 Some(slot) => slot,
-                None if self.is_stale => return unknown_yet(&name),
-                None => return no_route(format!("there is no service '{name}'; {LISTED}")),
+                None => return self.route_unknown(label, head, now),
             },
         };
         let decision = self.hosts[host].router.route(head, client, &mut self.prng, now);
@@ -271,12 +309,10 @@ impl Director for ServiceMesh {
         now: Instant,
     ) -> (Request, Routing<Request>) {
         let host = match server_name {
-            // Certificates have whole domain names.
-            Some(name) => name
-                .split('.')
-                .next()
-                .and_then(routing::host_name)
-                .and_then(|it| self.hosts.find(&it)),
+            Some(name) => self.find_host(routing::host_name(name).as_deref(), name).or_else(|| {
+                // Certificates have whole domain names.
+                self.hosts.find(&routing::host_name(name.split('.').next()?)?)
+            }),
             None => self
                 .registry
                 .service_on_port(port)
@@ -293,9 +329,12 @@ impl Director for ServiceMesh {
         &mut self,
         request: &mut Request,
         kind: AttemptKind,
-        head: Option<&mut RequestHead>,
+        mut head: Option<&mut RequestHead>,
         now: Instant,
     ) -> Result<(Attempt, Target), Failure> {
+        if let Some((delivery, head)) = request.delivery().zip(head.as_deref_mut()) {
+            delivery.pass_deadline(head, now);
+        }
         let is_first = kind == AttemptKind::First;
         match &mut request.0 {
             Purpose::Forwarded(host, routed, delivery) => {

@@ -32,12 +32,13 @@ impl ServiceMesh {
         client: SocketAddr,
         now: Instant,
     ) -> Option<Explained<'_>> {
-        let name = routing::host_name(&head.authority)?;
-        let (host, routing) = match self.host(&name).filter(|host| host.is_registered) {
+        let label = routing::host_name(&head.authority);
+        let slot = self.find_host(label.as_deref(), &head.authority);
+        let (host, routing) = match slot.map(|slot| &self.hosts[slot]) {
             Some(host) if !host.takes_requests() => return None,
             Some(host) => (host.name.clone(), host.router.explain(head, client, now)),
             None => {
-                let name = self.federation.name_of(&name)?;
+                let name = self.federation.name_of(&label?)?;
                 (name.clone(), Router::new(name.clone()).explain(head, client, now))
             }
         };

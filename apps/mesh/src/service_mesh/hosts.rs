@@ -4,17 +4,24 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::{Index, IndexMut};
 
-use base::Duration;
-use proxy::Failure;
+use proxy::{Failure, Tenant};
 
+use super::directing::Limits;
 use super::name_index::{NameIndex, Outline};
 use crate::balancer::Balancer;
-use crate::config::{Name, Protocol, RequestKey, TrafficPolicy};
-use crate::routing::Router;
+use crate::config::{HOST_MAX_BYTES, Name, Protocol, RequestKey, TrafficPolicy};
+use crate::routing::{LOCALHOST, Router};
 
 /// The slot of a [`Host`]. It stays valid while a request counts among its users.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Slot(u32);
+
+impl Slot {
+    /// Whose share of the proxy the requests for its service use.
+    pub(super) fn tenant(self) -> Tenant {
+        Tenant(1 + self.0 as u16)
+    }
+}
 
 /// A name that has a service, a route table or a release, or that another region serves.
 // What a lookup and a choice need comes first, to share cache lines.
@@ -35,7 +42,7 @@ pub struct Host {
     pub(super) protocol: Option<Protocol>,
     /// `None` unless the service uses consistent hashing.
     pub(super) hash_key: Option<RequestKey>,
-    pub(super) connect_timeout: Duration,
+    pub(super) limits: Limits,
     pub(super) has_table: bool,
     /// Whether the registry still has the name.
     pub(super) is_registered: bool,
@@ -56,9 +63,7 @@ impl Host {
             failures: [0; Failure::ALL.len()],
             protocol: None,
             hash_key: None,
-            connect_timeout: Duration::from_millis(
-                TrafficPolicy::default().connect_timeout_ms.into(),
-            ),
+            limits: Limits::of(&TrafficPolicy::default()),
             has_table: false,
             is_registered: true,
             is_remote: false,
@@ -87,6 +92,29 @@ impl Hosts {
             host.outline == outline && (outline.is_complete() || host.name.as_str() == name)
         };
         self.index.find(outline.hash(name), is_meant).map(Slot)
+    }
+
+    /// Finds the route table for a full host name. A browser may have added `.localhost` to it.
+    pub(super) fn find_table(&self, name: &str) -> Option<Slot> {
+        self.find_closest(name).or_else(|| self.find_closest(name.strip_suffix(LOCALHOST)?))
+    }
+
+    /// The table with exactly this name, or else the wildcard with the longest suffix.
+    fn find_closest(&self, name: &str) -> Option<Slot> {
+        let table = |name: &str| self.find(name).filter(|slot| self[*slot].has_table);
+        table(name).or_else(|| {
+            let mut buffer = [0; HOST_MAX_BYTES];
+            let pattern = buffer.get_mut(..name.len())?;
+            pattern.copy_from_slice(name.as_bytes());
+            (1..name.len()).filter(|dot| name.as_bytes()[*dot] == b'.').find_map(|dot| {
+                pattern[dot - 1] = b'*';
+                table(str::from_utf8(&pattern[dot - 1..]).ok()?)
+            })
+        })
+    }
+
+    pub(super) fn of_tenant(&self, tenant: Tenant) -> Option<&Host> {
+        self.slots.get(usize::from(tenant.0.checked_sub(1)?))?.as_deref()
     }
 
     /// Finds a host, and keeps it until [`Hosts::release`].

@@ -22,7 +22,7 @@ use alloc::vec::Vec;
 
 use base::codec::DecodeError;
 use base::{Duration, Instant, NodeId, Prng};
-use proxy::Failure;
+use proxy::{Failure, Tenant};
 
 use crate::balancer::Locality;
 use crate::canary::Canaries;
@@ -219,6 +219,16 @@ impl ServiceMesh {
     /// What this node keeps for a name.
     pub fn host(&self, name: &str) -> Option<&Host> {
         self.hosts.find(name).map(|slot| &self.hosts[slot])
+    }
+
+    /// Whose share of the proxy the requests for a service use …
+    pub fn tenant_of(&self, service: &str) -> Option<Tenant> {
+        self.hosts.find(service).map(hosts::Slot::tenant)
+    }
+
+    /// … and the reverse.
+    pub fn host_of(&self, tenant: Tenant) -> Option<&Host> {
+        self.hosts.of_tenant(tenant)
     }
 
     /// The balancer of a service, for benchmarks.

@@ -73,6 +73,9 @@ impl ServiceMesh {
         let Some((policy, registered)) = found else {
             return self.detector.handle_probe(ticket, ProbeResult::NotRun, now);
         };
+        let Some(address) = registered.instance.address.fixed() else {
+            return self.detector.handle_probe(ticket, ProbeResult::NotRun, now);
+        };
         let head = policy.check.path.clone().map(|target| {
             let mut fields = Fields::default();
             fields.add("user-agent", b"coterie-health-check");
@@ -92,7 +95,7 @@ impl ServiceMesh {
             ticket: Some(ticket),
             deadline: now + timeout,
             target: Target {
-                address: registered.instance.address.socket().into(),
+                address: address.socket().into(),
                 wire: wire_of(Some(policy.protocol)),
             },
             identity: policy

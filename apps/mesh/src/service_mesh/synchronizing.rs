@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use base::{Duration, Instant};
 
+use super::directing::Limits;
 use super::hosts::Slot;
 use super::{Event, Output, ServiceMesh};
 use crate::balancer;
@@ -54,8 +55,9 @@ impl ServiceMesh {
         let instances = service.map_or(&[][..], |service| &service.instances);
         let slot = self.hosts.find_or_insert(name, self.prng.next_u64());
         let host = &mut self.hosts[slot];
-        let is_gone =
-            |address: &Address| instances.iter().all(|it| it.instance.address != *address);
+        let is_gone = |address: &Address| {
+            instances.iter().all(|it| it.instance.address.fixed() != Some(*address))
+        };
         let gone: Vec<_> =
             host.balancer.endpoints(now).map(|it| it.address).filter(is_gone).collect();
         host.balancer.update(&self.locality, policy, instances, now);
@@ -63,7 +65,7 @@ impl ServiceMesh {
         let is_hashed = policy.balancing == LoadBalancingPolicy::ConsistentHash;
         host.protocol = service.map(|service| service.policy.protocol);
         host.hash_key = is_hashed.then(|| policy.hash_key.clone());
-        host.connect_timeout = Duration::from_millis(policy.connect_timeout_ms.into());
+        host.limits = Limits::of(policy);
         host.has_table = route.is_some();
         host.is_registered = service.is_some() || route.is_some() || release.is_some();
         self.detector.update(name, &policy.check, instances, now);

@@ -36,10 +36,27 @@ impl Node {
         }
     }
 
+    /// Why the cluster's version does not allow a command.
+    fn refusal_of(&mut self, command: &HeldCommand) -> Option<ServiceError> {
+        let version = self.state.version();
+        if !command.is_enabled_by(version) {
+            return Some(NOT_ALL);
+        }
+        let machine = self.services.get_mut(command.service)?.state_machine()?;
+        let feature = machine.unsupported(&command.bytes, version)?;
+        let advice = "try again when all run the new image";
+        Some(ServiceError::of(
+            ErrorCode::Busy,
+            format_args!("not all members of the cluster support {feature}: {advice}"),
+        ))
+    }
+
     fn submit_for(&mut self, command: &HeldCommand, now: Instant) {
         let HeldCommand { service, ticket, ref bytes } = *command;
-        if self.state.is_serving() && !command.is_enabled_by(self.state.version()) {
-            return self.end_if_failed(service, ticket, Err(NOT_ALL), now);
+        if self.state.is_serving()
+            && let Some(error) = self.refusal_of(command)
+        {
+            return self.end_if_failed(service, ticket, Err(error), now);
         }
         let (prefix, draft) = (NamedCommand::header(command.machine().id), Draft::from(&bytes[..]));
         let result = self

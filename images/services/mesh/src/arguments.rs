@@ -6,8 +6,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use base::Duration;
+use base::notation::Unit;
 use bytes::Bytes;
-use mesh::config::Name;
+use mesh::config::{Name, parse_host};
 use net::http;
 use proxy::{Fields, RequestHead};
 use service::{Request, RouteArguments, ServiceError, invalid};
@@ -76,7 +77,7 @@ pub(super) fn explained(words: &[Bytes]) -> Result<RequestHead, ServiceError> {
 
 /// The arguments of any other request.
 #[derive(Clone, Copy)]
-pub(super) struct Arguments<'a>(&'a [Bytes]);
+pub(super) struct Arguments<'a>(&'a Request);
 
 impl<'a> Arguments<'a> {
     /// Checks that the request has only parameters that its command knows.
@@ -87,7 +88,7 @@ impl<'a> Arguments<'a> {
             "config.put" => &["dry_run", "prune"],
             _ => &[],
         };
-        let arguments = Arguments(&request.arguments);
+        let arguments = Arguments(request);
         if arguments.parameters().all(|(key, _)| known.contains(&key)) {
             return Ok(arguments);
         }
@@ -98,7 +99,7 @@ impl<'a> Arguments<'a> {
     }
 
     fn word(self, index: usize) -> &'a [u8] {
-        self.0.get(index).map_or(&[], |word| word)
+        self.0.arguments.get(index).map_or(&[], |word| word)
     }
 
     fn parse_name(self, index: usize, field: &str) -> Result<Name, ServiceError> {
@@ -108,7 +109,19 @@ impl<'a> Arguments<'a> {
 
     /// The name of the service or the route table.
     pub(super) fn name(self) -> Result<Name, ServiceError> {
-        self.parse_name(0, "name")
+        if !matches!(
+            self.0.command.split('.').next(),
+            Some("table" | "routes" | "canary" | "canaries")
+        ) {
+            return self.parse_name(0, "name");
+        }
+        let text = String::from_utf8_lossy(self.word(0));
+        // Many clients escape the asterisk in a URL.
+        let host = match text.split_at_checked(3) {
+            Some(("%2A" | "%2a", domain)) => parse_host(&format!("*{domain}")),
+            _ => parse_host(&text),
+        };
+        host.map_err(|problem| invalid(format_args!("name: {problem}")))
     }
 
     /// The same, if it may be left out.
@@ -126,7 +139,11 @@ impl<'a> Arguments<'a> {
     }
 
     fn parameters(self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.0.iter().skip(3).filter_map(|word| str::from_utf8(word).ok()?.split_once('='))
+        self.0
+            .arguments
+            .iter()
+            .skip(3)
+            .filter_map(|word| str::from_utf8(word).ok()?.split_once('='))
     }
 
     fn parameter(self, key: &str) -> Option<&'a str> {
@@ -151,7 +168,8 @@ impl<'a> Arguments<'a> {
     ) -> Result<Duration, ServiceError> {
         let Some(seconds) = self.parameter("timeout") else { return Ok(default) };
         let most = most.as_millis() / 1_000;
-        let seconds = seconds.parse().ok().filter(|seconds| (1..=most).contains(seconds));
+        let seconds =
+            Unit::SECONDS.parse(seconds).ok().filter(|seconds| (1..=most).contains(seconds));
         let error = || invalid(format_args!("timeout: expected seconds from 1 to {most}"));
         seconds.map(Duration::from_secs).ok_or_else(error)
     }

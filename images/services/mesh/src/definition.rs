@@ -22,6 +22,9 @@ const fn route(method: &'static str, path: &'static str, command: &'static str) 
 /// Identifies its entries in the log, and its state in snapshots.
 pub const REGISTRY: u16 = 3;
 
+/// The version of the cluster from which commands may have [extensions](mesh::registry::extension_of).
+pub const VERSION: u32 = 6;
+
 /// Everything that leads to the service.
 pub const DEFINITION: Definition = Definition {
     ports: &[MESH_PORT],

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use log::Level;
 use mesh::balancer::Locality;
 use mesh::config::Name;
-use mesh::registry::encode_result;
+use mesh::registry::{encode_result, extension_of};
 use mesh::{Output, ServiceMesh};
 use proxy::Proxy;
 use service::{
@@ -42,7 +42,7 @@ use telemetry::Page;
 use budget::Budget;
 pub use calls::Call;
 use changes::Change;
-pub use definition::{DEFINITION, REGISTRY};
+pub use definition::{DEFINITION, REGISTRY, VERSION};
 use freshness::Freshness;
 use network::{Tcp, proxy_id};
 use queries::Queries;
@@ -376,6 +376,10 @@ impl Service for MeshService {
 impl StateMachine for MeshService {
     fn apply(&mut self, command: &Bytes, _: Position) -> Bytes {
         encode_result(&self.mesh_mut().apply(command)).into()
+    }
+
+    fn unsupported(&self, command: &[u8], version: u32) -> Option<&'static str> {
+        extension_of(command).filter(|_| version < VERSION)
     }
 
     fn save(&self) -> Bytes {

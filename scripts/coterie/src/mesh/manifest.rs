@@ -74,7 +74,10 @@ impl Manifest {
     pub(super) fn host_ports(&self) -> BTreeSet<u16> {
         let instances = self.content.instances.values().flatten();
         let regions = self.content.regions.values().flat_map(|region| &region.addresses);
-        let addresses = instances.map(|(_, it)| &it.address).chain(regions).map(|it| it.socket());
+        let addresses = instances
+            .filter_map(|(_, it)| it.address.fixed())
+            .chain(regions.copied())
+            .map(Address::socket);
         addresses.filter(|it| *it.ip() == Address::HOST).map(|it| it.port()).collect()
     }
 

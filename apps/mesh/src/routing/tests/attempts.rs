@@ -1,6 +1,6 @@
 //! Retries, their budget, and counters.
 
-use base::{Duration, Instant};
+use base::Instant;
 use proxy::AttemptKind::{First, Hedge, Retry, Unsent};
 use proxy::{AttemptKind, Outcome};
 use serde_json::json;
@@ -28,7 +28,7 @@ fn attempts_are_limited_for_each_request() {
     assert!(!get.retries_status(503));
 
     let mut post = forward(&mut router, "POST /").0;
-    assert_eq!(post.plan(Duration::ZERO).hedge_after, None);
+    assert_eq!(post.plan(proxy::Plan::UNLIMITED).hedge_after, None);
     assert!(!post.retries_status(503) && !router.admit_attempt(&mut post, Retry, START));
     assert_eq!((0..300).filter(|_| router.admit_attempt(&mut post, Unsent, START)).count(), 5);
 }

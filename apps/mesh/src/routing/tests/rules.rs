@@ -96,6 +96,10 @@ fn no_spelling_of_a_path_slips_past_a_rule() {
         ("/.well-known/a%2Fb;v=1", "rest", "/.well-known/a%2Fb;v=1"),
         ("/%2561dmin", "rest", "/%2561dmin"),
         ("/x%2fy/z", "escaped", "/x%2fy/z"),
+        ("//admin/x", "admin", "/admin/x"),
+        ("//x/admin", "rest", "/x/admin"),
+        ("//x//admin;a", "rest", "/x/admin;a"),
+        ("/admin//%2e/x", "admin", "/admin/x"),
         ("*", "rest", "*"),
     ] {
         let (routed, head) = forward(&mut router, &format!("GET {target}"));
@@ -109,7 +113,30 @@ fn no_spelling_of_a_path_slips_past_a_rule() {
 }
 
 #[test]
-fn random_paths_are_forwarded_in_normal_form_and_as_explained() {
+fn a_path_stays_as_written_if_that_has_the_same_rule() {
+    for target in
+        ["/admin/bucket//key", "/admin//", "/b///%7Ek%41?a=//", "//key", "/%61dmin/..a//.b"]
+    {
+        assert_eq!(forward(&mut guarded(), &format!("GET {target}")).1.target, target);
+    }
+}
+
+#[test]
+fn doubled_slashes_do_not_mislead_a_rewrite() {
+    let under = |prefix| json!({"path": {"prefix": prefix}});
+    let mut router = router(json!([
+        {"matches": [under("/api"), under("/api/v1")], "rewrite": {"prefix": "/"}},
+        {"matches": [under("/api/admin")]},
+    ]));
+    for (target, sent) in
+        [("/api//v1/a", "/a"), ("/api//x/admin", "/x/admin"), ("/api/b//k", "/b//k")]
+    {
+        assert_eq!(forward(&mut router, &format!("GET {target}")).1.target, sent);
+    }
+}
+
+#[test]
+fn random_paths_keep_their_rule_and_are_forwarded_as_explained() {
     let pieces = ["/", "/", "/", ".", "..", "%2e", "%2F", "%", "admin", "%61", "\\", ";", "é", "?"];
     let (mut router, mut prng) = (guarded(), Prng::new(1));
     for _ in 0..5_000 {
@@ -117,12 +144,16 @@ fn random_paths_are_forwarded_in_normal_form_and_as_explained() {
         for _ in 0..prng.below(8) {
             request.target += pieces[prng.below(pieces.len() as u64) as usize];
         }
+        let written = request.target.clone();
         let explained = router.explain(&request, CLIENT, START);
         match (decide(&mut router, &mut request, START), explained.action) {
             (Decision::Forward(routed), Action::Forward { head, .. }) => {
                 assert_eq!((&head, Some(routed.label())), (&request, explained.winner));
                 let path = head.path();
-                assert!(!path.contains("//") && path.split('/').all(|it| it != "." && it != ".."));
+                assert!(path.replace("%2e", ".").split('/').all(|it| it != "." && it != ".."));
+                assert!(head.target == written || !path.contains("//"), "{written}");
+                let is_literal = path.split('/').nth(1) == Some("admin");
+                assert_eq!(is_literal, routed.index == 1, "{path}");
                 let lenient = path.replace("%2F", "/").replace('\\', "/");
                 let mut names = lenient.split('/').filter_map(|it| it.split(';').next());
                 let is_admin = names.find(|name| !name.is_empty()) == Some("admin");
@@ -148,6 +179,10 @@ fn prefixes_are_replaced_by_whole_segments() {
         ("/foo/bar", "/foo", "", "/bar"),
         ("/foo", "/foo", "/", "/"),
         ("/foo/", "/foo", "", "/"),
+        ("/foo/a//%7Eb", "/foo", "/xyz", "/xyz/a//%7Eb"),
+        ("/f%6fo//a", "/foo", "/xyz", "/xyz//a"),
+        ("//foo/a//b", "/foo", "/xyz", "/xyz/a/b"),
+        ("/foo//bar/a", "/foo/bar", "/xyz", "/xyz/a"),
         ("/../bar", "/", "/xyz", "/xyz/bar"),
     ] {
         let matches = json!([{"path": {"prefix": prefix}}]);

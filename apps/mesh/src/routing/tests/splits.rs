@@ -1,6 +1,6 @@
 //! Keys, splits, releases and mirrors.
 
-use base::{Duration, Prng};
+use base::Prng;
 use serde_json::{Value, json};
 
 use super::{CLIENT, START, forward, head, node, plain_router, result, router, table};
@@ -102,8 +102,7 @@ fn connections_follow_the_first_rule_without_matches() {
         (routed.selection.service.as_str(), routed.canary.unwrap().side),
         ("next", Side::Canary)
     );
-    let plan = routed.plan(Duration::from_secs(1));
-    assert_eq!((plan.timeout, plan.is_repeatable), (None, false));
+    assert!(!routed.plan(proxy::Plan::UNLIMITED).is_repeatable);
 }
 
 #[test]

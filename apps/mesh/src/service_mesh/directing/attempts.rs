@@ -6,7 +6,7 @@ use base::Instant;
 use base::limits::MESH_TRIED_MAX;
 use proxy::{AttemptOutcome, Failure, LocalResponse, Target};
 
-use super::{Attempt, Delivery, Purpose, Request, wire_of};
+use super::{Attempt, Deadline, Delivery, Purpose, Request, wire_of};
 use crate::ServiceMesh;
 use crate::balancer::{Answer, Balancer, Choice, Lease, PickError};
 use crate::config::{Address, Registered};
@@ -17,10 +17,12 @@ pub(super) const SWITCHING_PROTOCOLS: u16 = 101;
 
 /// The statuses of gRPC that blame the server: `UNKNOWN`, `DEADLINE_EXCEEDED`, `INTERNAL`, `UNAVAILABLE` and
 /// `DATA_LOSS`.
-const GRPC_ERRORS: [u8; 5] = [2, 4, 13, 14, 15];
+const GRPC_ERRORS: [u8; 5] = [2, DEADLINE_EXCEEDED, 13, 14, 15];
+const DEADLINE_EXCEEDED: u8 = 4;
 
 impl Request {
-    fn delivery(&mut self) -> Option<&mut Delivery> {
+    #[inline]
+    pub(super) fn delivery(&mut self) -> Option<&mut Delivery> {
         match &mut self.0 {
             Purpose::Forwarded(_, _, delivery)
             | Purpose::Mirrored(_, delivery)
@@ -36,7 +38,9 @@ impl ServiceMesh {
         let Purpose::Forwarded(_, routed, _) = &request.0 else { return };
         response.text = format!("{}: {}", routed.selection, response.text);
         let service = self.registry.service(routed.selection.service.as_str());
-        let is_on_host = |it: &Registered| *it.instance.address.socket().ip() == Address::HOST;
+        let is_on_host = |it: &Registered| {
+            it.instance.address.fixed().is_some_and(|it| *it.socket().ip() == Address::HOST)
+        };
         if response.failure == Some(Failure::ConnectFailed)
             && service.is_some_and(|service| service.instances.iter().any(is_on_host))
         {
@@ -114,13 +118,19 @@ impl ServiceMesh {
             AttemptOutcome::Completed { grpc_status } => {
                 delivery.has_grpc_error =
                     grpc_status.is_some_and(|status| GRPC_ERRORS.contains(&status));
-                if delivery.has_grpc_error {
+                // An instance may see early that the client's time is not enough.
+                let is_hurried = grpc_status == Some(DEADLINE_EXCEEDED)
+                    && matches!(delivery.deadline, Deadline::Chosen(_));
+                if delivery.has_grpc_error && !is_hurried && !delivery.has_client_given_up(now) {
                     balancer.record(&mut lease, Answer::RemoteError, now);
                 }
             }
             // Either side may be the silent one.
             AttemptOutcome::Cancelled | AttemptOutcome::Failed(Failure::Idle) => {}
             AttemptOutcome::Failed(_) if attempt.is_tunnel => {}
+            AttemptOutcome::Failed(_) if delivery.has_client_given_up(now) => {
+                self.detector.handle_suspicion(lease.key(), now)
+            }
             AttemptOutcome::Failed(_) => {
                 balancer.record(&mut lease, Answer::LocalError, now);
                 self.detector.handle_suspicion(lease.key(), now);

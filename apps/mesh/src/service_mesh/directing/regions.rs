@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use base::limits::MESH_TRIED_MAX;
-use base::{Duration, Instant, Prng};
-use proxy::{Failure, LocalResponse, Plan, RequestHead, Routing, Target};
+use base::{Instant, Prng};
+use proxy::{Failure, LocalResponse, RequestHead, Routing, Target};
 
 use super::{Attempt, Delivery, Purpose, Request, Slot, wire_of};
 use crate::balancer::{Balancer, Capacity};
-use crate::config::{Labels, Name, Protocol, Rule};
+use crate::config::{Labels, Name, Protocol};
 use crate::federation::{self, Marker, summary};
 use crate::registry::Command;
 use crate::routing::Selection;
@@ -99,24 +99,20 @@ impl ServiceMesh {
         client: SocketAddr,
         now: Instant,
     ) -> (Request, Routing<Request>) {
-        let host = host.map(|slot| &self.hosts[slot]);
-        let Some(host) = host.filter(|it| it.protocol.is_some_and(|it| it != Protocol::Tcp)) else {
+        let is_http =
+            |slot: &Slot| self.hosts[*slot].protocol.is_some_and(|it| it != Protocol::Tcp);
+        let Some(host) = host.filter(is_http) else {
             let response = Failure::NoInstance.into();
             return (Request(Purpose::Answered(None, None)), Routing::Respond(response));
         };
-        let selection =
-            Selection { service: host.name.clone(), include: Labels::NONE, exclude: Labels::NONE };
-        marker.restore_host(head);
-        let delivery = self.begin_delivery(&selection, Some(head), client, now);
-        let plan = Plan {
-            timeout: None,
-            attempt_timeout: None,
-            connect_timeout: Some(self.connect_timeout(&delivery)),
-            idle_timeout: Some(Duration::from_millis(Rule::default().idle_timeout_ms.into())),
-            is_repeatable: false,
-            hedge_after: None,
-            ..Plan::UNLIMITED
+        let selection = Selection {
+            service: self.hosts[host].name.clone(),
+            include: Labels::NONE,
+            exclude: Labels::NONE,
         };
+        marker.restore_host(head);
+        let (delivery, plan) =
+            self.begin_delivery(&selection, (host, None), (Some(head), client), now);
         (
             Request(Purpose::Spilled(selection, delivery)),
             Routing::Forward { plan, mirrors: Vec::new() },

@@ -134,7 +134,8 @@ fn rule(service: &str, context: &mut Context) -> Value {
 }
 
 pub fn region(addresses: &[SocketAddr]) -> Command {
-    let addresses = addresses.iter().map(|address| plain_instance(*address).address).collect();
+    let addresses =
+        addresses.iter().filter_map(|address| plain_instance(*address).address.fixed()).collect();
     Command::PutRegion { name: name(OTHER_REGION), region: Region { addresses } }
 }
 

@@ -1,0 +1,83 @@
+//! The settings that nodes of release 0.2.0 would refuse, or store differently.
+//!
+//! A command that uses one starts with a mark, so that its node can keep it out of the log until all members
+//! understand it. All other commands, and the snapshots that they lead to, have the bytes of that release.
+
+use super::Command;
+use crate::config::{Name, RouteTable, Rule, ServiceInstance, Timeouts, TrafficPolicy};
+
+/// The first byte of the mark, which no command has as its tag. The second is the [`Extension`].
+pub(super) const MARK: u8 = 16;
+
+/// A kind of setting that release 0.2.0 does not have. Its number is in the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Extension {
+    HostName = 0,
+    DnsName = 1,
+    ServiceLimit = 2,
+    GrpcCheck = 3,
+    RuleTimeout = 4,
+}
+
+const DESCRIPTIONS: [&str; 5] = [
+    "full host names",
+    "DNS names as addresses",
+    "these timeouts and limits of a service",
+    "gRPC health checks",
+    "a rule that sets a timeout to its default, or idle_timeout_ms to 0",
+];
+
+/// What an encoded command uses that release 0.2.0 does not have, if anything.
+pub fn extension_of(command: &[u8]) -> Option<&'static str> {
+    let [MARK, number, ..] = *command else { return None };
+    DESCRIPTIONS.get(usize::from(number)).copied()
+}
+
+impl Command {
+    /// The first extension that it uses.
+    pub(super) fn extension(&self) -> Option<Extension> {
+        match self {
+            Command::PutService { policy, .. } => of_policy(policy),
+            Command::PutInstance { instance, .. } => of_instance(instance),
+            Command::PutRoute { name, table } => of_host(name).or(of_table(table)),
+            Command::DeleteRoute { name }
+            | Command::StartCanary { name, .. }
+            | Command::DeleteCanary { name }
+            | Command::AdvanceCanary { name, .. } => of_host(name),
+            Command::ApplyManifest { manifest, .. } => (manifest
+                .services
+                .values()
+                .find_map(of_policy))
+            .or(manifest.instances.values().find_map(|it| it.values().find_map(of_instance)))
+            .or(manifest.routes.iter().find_map(|(name, it)| of_host(name).or(of_table(it))))
+            .or(manifest.canaries.keys().find_map(of_host)),
+            _ => None,
+        }
+    }
+}
+
+fn of_host(name: &Name) -> Option<Extension> {
+    (!name.is_label()).then_some(Extension::HostName)
+}
+
+fn of_instance(instance: &ServiceInstance) -> Option<Extension> {
+    instance.address.fixed().is_none().then_some(Extension::DnsName)
+}
+
+fn of_policy(policy: &TrafficPolicy) -> Option<Extension> {
+    let limits = |it: &TrafficPolicy| (it.timeouts(), it.streams_max, it.head_max_bytes);
+    if limits(policy) != limits(&TrafficPolicy::default()) || policy.connect_timeout_ms == 0 {
+        return Some(Extension::ServiceLimit);
+    }
+    policy.check.grpc.then_some(Extension::GrpcCheck)
+}
+
+fn of_table(table: &RouteTable) -> Option<Extension> {
+    // An old node takes a default for a timeout that is not set, and leaves it out of its snapshots.
+    let is_new = |rule: &Rule| {
+        rule.idle_timeout_ms == Some(0)
+            || rule.timeouts().fields().iter().any(|it| Timeouts::HTTP.fields().contains(it))
+    };
+    let trial_rules = table.trial.iter().flat_map(|trial| &trial.rules);
+    table.rules.iter().chain(trial_rules).any(is_new).then_some(Extension::RuleTimeout)
+}
