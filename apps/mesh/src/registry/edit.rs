@@ -60,7 +60,7 @@ impl<'a> Edit<'a> {
         let effect = effect_of_put(self.entry(name).policy().map(|old| old == policy));
         if effect != Effect::Unchanged {
             let service = self.change_service(name);
-            service.policy = policy.clone();
+            service.policy = Rc::new(policy.clone());
             service.policy_json = policy.to_json().into();
         }
         effect
@@ -76,7 +76,7 @@ impl<'a> Edit<'a> {
 
     pub(super) fn delete_unused_service(&mut self, name: &Name) -> Effect {
         let is_used =
-            |it: &Service| !it.instances.is_empty() || it.policy != TrafficPolicy::default();
+            |it: &Service| !it.instances.is_empty() || *it.policy != TrafficPolicy::default();
         if self.entry(name).service.as_deref().is_some_and(is_used) {
             return Effect::Unchanged;
         }

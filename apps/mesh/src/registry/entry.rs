@@ -18,7 +18,7 @@ pub struct LeaseId(pub(super) u32);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Service {
     /// Its settings.
-    pub policy: TrafficPolicy,
+    pub policy: Rc<TrafficPolicy>,
     /// Its instances, in the order of their IDs.
     pub instances: Vec<Registered>,
     /// The version of the registry in which the policy or an instance last changed.
@@ -31,7 +31,7 @@ pub struct Service {
 impl Service {
     pub(super) fn new(version: u64) -> Service {
         Service {
-            policy: TrafficPolicy::default(),
+            policy: Rc::default(),
             instances: Vec::new(),
             version,
             policy_json: "{}".into(),
@@ -121,7 +121,7 @@ impl Entry {
     }
 
     pub(super) fn policy(&self) -> Option<&TrafficPolicy> {
-        self.service.as_ref().map(|service| &service.policy)
+        self.service.as_ref().map(|service| &*service.policy)
     }
 
     pub(super) fn instances(&self) -> &[Registered] {

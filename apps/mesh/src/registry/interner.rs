@@ -1,10 +1,11 @@
-//! Lets instances share their zones, regions and metadata, and services the JSON of their policies.
+//! Lets instances share their zones, regions and metadata, and services their policies.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
 
 use super::entry::Entry;
 use super::usage::SHARED_OVERHEAD_BYTES;
+use crate::config::TrafficPolicy;
 
 /// So many strings are kept even if nothing uses them.
 const SLACK: usize = 32;
@@ -16,6 +17,7 @@ pub(super) struct Interner {
     /// The number of strings after the last sweep.
     swept: usize,
     text_bytes: usize,
+    default_policy: Rc<TrafficPolicy>,
 }
 
 impl Interner {
@@ -24,6 +26,9 @@ impl Interner {
         let Some(service) = &mut entry.service else { return };
         service.shrink();
         self.intern(&mut service.policy_json);
+        if service.policy == self.default_policy {
+            service.policy = self.default_policy.clone();
+        }
         for registered in &mut service.instances {
             let instance = &mut registered.instance;
             for name in [&mut instance.region, &mut instance.zone].into_iter().flatten() {

@@ -182,7 +182,13 @@ fn read_service(reader: &mut Reader<'_>, counters: Counters) -> Result<Box<Servi
         instances.push(Registered { key: InstanceKey(key), id, instance });
         leases.push(lease.map(LeaseId));
     }
-    Ok(Box::new(Service { policy, instances, version, policy_json: json.into(), leases }))
+    Ok(Box::new(Service {
+        policy: Rc::new(policy),
+        instances,
+        version,
+        policy_json: json.into(),
+        leases,
+    }))
 }
 
 fn read_route(reader: &mut Reader<'_>, counters: Counters) -> Result<Route, DecodeError> {

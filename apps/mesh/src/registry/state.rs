@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::rc::Rc;
 
 use super::edit::Edit;
 use super::entry::{Entry, StoredRelease};
@@ -223,8 +224,11 @@ impl Registry {
         const INSTANCE_BYTES: usize =
             size_of::<(Registered, Option<LeaseId>)>() + TYPICAL_NAME_BYTES;
         let settings_bytes = |(_, entry): (_, &Entry)| {
-            let service =
-                entry.service.as_ref().map(|service| (size_of::<Service>(), &service.policy_json));
+            let service = entry.service.as_ref().map(|service| {
+                let policy_bytes =
+                    size_of_val(&*service.policy) / Rc::strong_count(&service.policy);
+                (size_of::<Service>() + policy_bytes, &service.policy_json)
+            });
             let release = entry
                 .release
                 .as_ref()

@@ -37,7 +37,7 @@ pub(super) fn service(mesh: &ServiceMesh, name: &Name) -> Result<Response, Servi
         instances: Instances<'a>,
     }
     let service = find(mesh, name)?;
-    let (policy, instances) = (to_tree(&service.policy), Instances(mesh, service));
+    let (policy, instances) = (to_tree(&*service.policy), Instances(mesh, service));
     Ok(Response::json(&Document { name, version: service.version, policy, instances }))
 }
 

@@ -28,7 +28,7 @@ fn an_instance_keeps_its_key_until_its_address_changes() {
     assert_eq!(run(registry, &delete).unwrap().instance, moved.instance);
     let again = run(registry, &delete).unwrap();
     assert_eq!((again.version, again.effect, again.instance), (4, Effect::Unchanged, None));
-    assert_eq!(registry.service("orders").unwrap().policy, TrafficPolicy::default());
+    assert_eq!(*registry.service("orders").unwrap().policy, TrafficPolicy::default());
 }
 
 #[test]
