@@ -9,7 +9,7 @@ use harness::http::Pace;
 use launcher::cluster::up::Options;
 use launcher::interrupt;
 
-use super::proxies::{self, Guest, Proxy};
+use super::proxies::{self, Guest, Proxy, Upstream};
 use crate::figures::Figures;
 use crate::{Arguments, machines, meter};
 
@@ -96,8 +96,11 @@ impl Trials {
     fn serve(&self, size_mib: u32, resident_mib: &mut Vec<f64>) -> Result<()> {
         machines::remove_all()?;
         let options = Options { memory_mib: Some(size_mib), ..Options::default() };
-        let proxy =
-            Proxy::start(self.guest, &self.guest.prepare(options, self.backend)?, self.backend)?;
+        let proxy = Proxy::start(
+            self.guest,
+            &self.guest.prepare(options, self.backend)?,
+            Upstream::Http(self.backend),
+        )?;
         let mut generator = proxy.connect(CONNECTIONS)?;
         for (_, pace) in LOADS {
             generator

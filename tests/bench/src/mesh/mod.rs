@@ -2,6 +2,7 @@
 
 mod balancing;
 mod failures;
+mod grpc;
 mod memory;
 mod native;
 mod propagation;
@@ -19,8 +20,9 @@ use crate::catalogue::{Measure, run_parts};
 use crate::figures::Figures;
 use crate::machines::{self, Testbed};
 
-pub const PARTS: [(&str, Measure); 8] = [
+pub const PARTS: [(&str, Measure); 9] = [
     ("throughput", throughput::measure),
+    ("grpc", throughput::measure_grpc),
     ("instructions", throughput::count_instructions),
     ("memory", memory::measure),
     ("native", native::measure),

@@ -13,12 +13,14 @@ use launcher::cluster::up::Options;
 use launcher::cluster::{disks, launch, machine, network, supervisor};
 use launcher::image;
 use nix::unistd::Pid;
+use serde_json::json;
 
+use super::grpc;
 use crate::checkout;
 use crate::figures::Figures;
 use crate::machines::{self, Testbed};
 
-const SERVICE: &str = "orders";
+pub(super) const SERVICE: &str = "orders";
 /// Linux without the protections that a node lacks too, and with the cheapest clock and page tables. A panic
 /// ends the machine.
 const LINUX_PARAMETERS: &str = "console=ttyS0 quiet panic=-1 oops=panic sysctl.vm.panic_on_oom=1 \
@@ -68,9 +70,41 @@ pub(super) fn provide_guests(figures: &mut Figures, condition: &str) -> Result<(
     Ok(())
 }
 
+/// The server behind a proxy. Clients speak the same protocol.
+#[derive(Clone, Copy)]
+pub(super) enum Upstream<'a> {
+    Http(u16),
+    Grpc(&'a grpc::Server),
+}
+
+impl Upstream<'_> {
+    pub(super) fn port(self) -> u16 {
+        match self {
+            Upstream::Http(port) => port,
+            Upstream::Grpc(server) => server.port,
+        }
+    }
+
+    fn protocol(self) -> &'static str {
+        match self {
+            Upstream::Http(_) => "http",
+            Upstream::Grpc(_) => "grpc",
+        }
+    }
+
+    fn answers_through(self, port: u16) -> bool {
+        match self {
+            Upstream::Http(_) => Generator::connect(port, 1, "GET", SERVICE)
+                .and_then(|mut generator| generator.run(Pace::Closed, |it| it.sent == 0))
+                .is_ok_and(|tally| tally.failures == 0),
+            Upstream::Grpc(server) => server.call(port, grpc::CHANNELS).is_ok(),
+        }
+    }
+}
+
 /// A running proxy.
 pub(super) struct Proxy {
-    port: u16,
+    pub(super) port: u16,
     pub(super) machine: Pid,
     /// The switch and the gateway.
     pub(super) network: Vec<Pid>,
@@ -78,13 +112,15 @@ pub(super) struct Proxy {
 
 impl Proxy {
     /// Boots a guest in its cluster, which must be the current one, and waits until it forwards a request.
-    pub(super) fn start(guest: Guest, cluster: &Testbed, backend: u16) -> Result<Proxy> {
+    pub(super) fn start(guest: Guest, cluster: &Testbed, upstream: Upstream) -> Result<Proxy> {
         let mut children = Vec::new();
         if guest == Guest::Node {
             machines::start(cluster)?;
-            cluster.mesh(1).register(SERVICE, "a", backend)?;
+            let policy = json!({ "protocol": upstream.protocol() });
+            cluster.mesh(1).put(&format!("services/{SERVICE}"), policy)?;
+            cluster.mesh(1).register(SERVICE, "a", upstream.port())?;
         } else {
-            children.push((1, start_linux(guest, &cluster.description, backend)?));
+            children.push((1, start_linux(guest, &cluster.description, upstream)?));
         }
         let port = cluster.mesh_port(1);
         machines::wait_until(&format!("{} forwards a request", guest.name()), || {
@@ -92,11 +128,7 @@ impl Proxy {
             let has_booted = || {
                 fs::read_to_string(machine::serial_log(1)).is_ok_and(|log| log.contains("linux: "))
             };
-            let request = || {
-                Generator::connect(port, 1, "GET", SERVICE)?.run(Pace::Closed, |it| it.sent == 0)
-            };
-            Ok((guest == Guest::Node || has_booted())
-                && request().is_ok_and(|tally| tally.failures == 0))
+            Ok((guest == Guest::Node || has_booted()) && upstream.answers_through(port))
         })?;
         let mut running = process::running(Path::new("."));
         let machine = running.remove(&Role::Node(1)).context("the machine has stopped")?;
@@ -109,7 +141,7 @@ impl Proxy {
     }
 }
 
-fn start_linux(guest: Guest, description: &Description, backend: u16) -> Result<Child> {
+fn start_linux(guest: Guest, description: &Description, upstream: Upstream) -> Result<Child> {
     let peers = image::root()?.join("target/peers");
     let description = Description { image: peers.join("linux/kernel"), ..description.clone() };
     fs::create_dir_all(machine::node_folder(1))?;
@@ -117,8 +149,9 @@ fn start_linux(guest: Guest, description: &Description, backend: u16) -> Result<
     supervisor::reload(Some(1))?;
     let mut command =
         machine::command(&description, 1, None, disks::prepare(&description, 1)?, None);
+    let (port, protocol) = (upstream.port(), upstream.protocol());
     // The last `-append` counts.
-    command.arg("-append").arg(format!("{LINUX_PARAMETERS} backend={backend}"));
+    command.arg("-append").arg(format!("{LINUX_PARAMETERS} backend={port} protocol={protocol}"));
     command.arg("-no-reboot").arg("-initrd").arg(peers.join("proxies").join(guest.name()));
     process::start(&mut command, &machine::node_folder(1).join("qemu.log"))
 }
