@@ -16,6 +16,8 @@ export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 export const FILES = `${ROOT}images/node/console`;
 /** A name for the loopback address. A page with it is not a secure context. */
 export const INSECURE_HOST = "console.test";
+/** Another one, for a service of the mesh. */
+export const SHOP_HOST = "shop.example.com";
 /** Machines without KVM are slow on a busy host. */
 const WITHIN_MS = 30_000;
 
@@ -88,7 +90,8 @@ export async function findCluster() {
 }
 
 export function launch() {
-  const names = `MAP ${INSECURE_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`;
+  const own = `MAP ${INSECURE_HOST} 127.0.0.1, MAP ${SHOP_HOST} 127.0.0.1`;
+  const names = `${own}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE *.localhost`;
   const args = ["--disable-gpu", "--disable-quic", "--no-proxy-server", `--host-resolver-rules=${names}`];
   return require("playwright-core").chromium.launch({ executablePath: process.env.CHROMIUM, args });
 }

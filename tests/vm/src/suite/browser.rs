@@ -39,6 +39,11 @@ pub fn closed(world: &mut World) -> Result<()> {
     run(world, "closed", &["--nodes", "1", "--http", "token"])
 }
 
+/// A service of the mesh, by `NAME.localhost` and by a full host name.
+pub fn names(world: &mut World) -> Result<()> {
+    run(world, "names", &["--nodes", "1"])
+}
+
 /// The web console with 32 nodes.
 pub fn many_nodes(world: &mut World) -> Result<()> {
     run(world, "many", &["--nodes", "32"])

@@ -1,5 +1,6 @@
 //! The service mesh as its users see it, with instances on the host.
 
+pub mod applications;
 pub mod failures;
 pub mod load;
 pub mod regions;
