@@ -283,7 +283,7 @@ impl Clients {
         }
     }
 
-    fn stack(&self, nic: Nic) -> Option<&HostStack> {
+    pub(crate) fn stack(&self, nic: Nic) -> Option<&HostStack> {
         self.stacks.iter().find(|(other, _)| *other == nic).map(|(_, stack)| stack)
     }
 
