@@ -3,7 +3,8 @@
 use std::io::{Write, stdout};
 use std::path::PathBuf;
 
-use launcher::arguments::absolute_path;
+use base::notation::Unit;
+use launcher::arguments::{absolute_path, amount};
 use launcher::cluster::state::{Description, Folder};
 use launcher::cluster::{allowed, enter, network};
 use vswitch::control::Request;
@@ -30,11 +31,11 @@ pub(crate) enum Command {
         /// The share of packets that are lost, such as 0.05 or 5%
         #[arg(long, value_name = "P", default_value = "0", value_parser = parse_probability)]
         drop: u16,
-        /// The delay of every packet
-        #[arg(long, value_name = "MS", default_value = "0")]
+        /// The delay of every packet, such as 20 or 1.5s
+        #[arg(long, value_name = "MS", default_value = "0", value_parser = amount(Unit::MS))]
         delay: u32,
         /// The longest additional, random delay
-        #[arg(long, value_name = "MS", default_value = "0")]
+        #[arg(long, value_name = "MS", default_value = "0", value_parser = amount(Unit::MS))]
         jitter: u32,
         /// The share of packets that arrive twice
         #[arg(long, value_name = "P", default_value = "0", value_parser = parse_probability)]

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use base::limits::MESH_REMOVAL_TIMEOUT_MAX_MS;
+use base::notation::Unit;
 use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 
 /// A path, made absolute because commands change to the cluster's folder.
@@ -26,7 +27,21 @@ pub fn port() -> ValueParser {
     clap::value_parser!(u16).range(1..).into()
 }
 
+/// A number of this unit, or a duration or size such as `5s` or `1Gi`.
+pub fn amount(unit: Unit) -> ValueParser {
+    ValueParser::new(move |text: &str| unit.parse::<u32>(text))
+}
+
+/// Like [`amount`], but in bytes.
+pub fn bytes(unit: Unit) -> ValueParser {
+    ValueParser::new(move |text: &str| unit.parse_exact(text))
+}
+
 /// The seconds of `--timeout`, up to the longest time for which a node holds a request.
 pub fn timeout() -> ValueParser {
-    clap::value_parser!(u64).range(1..=MESH_REMOVAL_TIMEOUT_MAX_MS / 1_000).into()
+    const MAX: u64 = MESH_REMOVAL_TIMEOUT_MAX_MS / 1_000;
+    ValueParser::new(|text: &str| match Unit::SECONDS.parse(text)? {
+        seconds @ 1..=MAX => Ok(seconds),
+        _ => Err(format!("must be 1 to {MAX} seconds")),
+    })
 }

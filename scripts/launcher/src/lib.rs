@@ -8,4 +8,3 @@ pub mod image;
 pub mod interrupt;
 pub mod program;
 pub mod script;
-pub mod toml_file;

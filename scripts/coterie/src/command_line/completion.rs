@@ -147,7 +147,7 @@ mod tests {
             ("up --nodes ", ""),
             ("up --append ", ""),
             ("up --packed ", ""),
-            ("get -o ", "json toml"),
+            ("get -o ", "json toml yaml"),
             ("trace --format p", "perfetto"),
             ("completion ", "bash fish zsh"),
             ("--name o", "other"),

@@ -10,9 +10,11 @@ use launcher::cluster::launch::Progress;
 use launcher::cluster::state::Folder;
 use launcher::cluster::{client, enter};
 use launcher::script;
+use serde_json::json;
 
 use super::specification::Run;
 use super::{REPLY_TIMEOUT, document, image, show_dry_run};
+use crate::mesh::link;
 
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -32,7 +34,7 @@ pub(super) fn run(folder: &Folder, run: &Run) -> anyhow::Result<()> {
     if run.is_dry_run {
         let path = format!("/v1/containers/{name}?dry_run=true&image_bytes={}", image.len());
         let body = run.specification(format!("{name}@sha256:{}", Digest::of(&image))).to_string();
-        return show_dry_run(&document(nodes.ask(&path, Some(&body))?)?, false);
+        return show_dry_run(&document(nodes.ask(&path, Some(&body))?)?, run.is_json);
     }
     let digest = upload(nodes, &image, name).with_context(|| match &run.files {
         Some(files) => format!("{} with the files in {}", file.display(), files.display()),
@@ -40,8 +42,13 @@ pub(super) fn run(folder: &Folder, run: &Run) -> anyhow::Result<()> {
     })?;
     let body = run.specification(format!("{name}@{digest}")).to_string();
     let answer = document(nodes.ask(&format!("/v1/containers/{name}"), Some(&body))?)?;
+    let show = |state: &str, link: Option<String>, text: &str| {
+        let json = json!({ "name": name, "state": state, "link": link }).to_string();
+        let text = if run.is_json { json } else { format!("container '{name}' {text}") };
+        Ok(writeln!(stdout(), "{text}")?)
+    };
     if run.replicas == Some(0) {
-        return Ok(writeln!(stdout(), "container '{name}' has no replicas")?);
+        return show("stopped", None, "has no replicas");
     }
     let (update, has_port) = (answer["revision"].as_u64(), !run.no_port);
     if wait(nodes, name, update)? && has_port {
@@ -52,17 +59,21 @@ pub(super) fn run(folder: &Folder, run: &Run) -> anyhow::Result<()> {
         std::thread::sleep(WATCH_FOR);
     }
     // It may have failed right after its start.
-    if wait(nodes, name, update)? && has_port {
-        let is_asked = |node: &u16| description.http_port(*node) == nodes.latest();
-        let port = description.mesh_port(description.node_numbers().find(is_asked).unwrap_or(1));
-        writeln!(
-            stdout(),
-            "container '{name}' is running\n\nTry: curl -H 'Host: {name}' 127.0.0.1:{port}/"
-        )?;
-    } else {
-        writeln!(stdout(), "container '{name}' has started\n\nTry: {}", logs_of(name))?;
+    if !(wait(nodes, name, update)? && has_port) {
+        return show("started", None, &format!("has started\n\nTry: {}", logs_of(name)));
     }
-    Ok(())
+    let Some(port) = nodes.mesh_port(description).filter(|_| speaks_http(nodes, name)) else {
+        return show("running", None, &format!("is running\n\nTry: {}", logs_of(name)));
+    };
+    // Not every program resolves the name in the link.
+    let (link, curl) = (link(name, port, "/"), format!("curl -H 'Host: {name}' 127.0.0.1:{port}/"));
+    show("running", Some(link.clone()), &format!("is running\n\nOpen: {link}\nTry: {curl}"))
+}
+
+/// It does, unless its service was given another protocol.
+fn speaks_http(nodes: &mut Nodes, name: &str) -> bool {
+    let service = nodes.ask(&format!("/v1/mesh/services/{name}"), None);
+    !matches!(service, Ok(Answer::Document(it)) if it["policy"]["protocol"] != "http")
 }
 
 /// Returns the digest of the image.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use launcher::arguments::absolute_path;
+use base::notation::Unit;
+use launcher::arguments::{absolute_path, bytes};
 use launcher::program::UsageError;
 use serde_json::{Value, json};
 
@@ -22,18 +23,18 @@ pub(crate) struct Run {
     /// Number of replicas (default 1)
     #[arg(long, value_name = "N")]
     pub(super) replicas: Option<u32>,
-    /// Memory of each replica (default 1)
-    #[arg(long, value_name = "MIB")]
-    memory: Option<u32>,
+    /// Memory of each replica, such as 2 or 512Ki (default 1)
+    #[arg(long, value_name = "MIB", value_parser = bytes(Unit::MIB))]
+    memory: Option<u64>,
     /// Thousandths of a processor for each replica (default 50)
     #[arg(long, value_name = "MILLIS")]
     cpu: Option<u32>,
     /// Disk space of each replica (default 0)
-    #[arg(long, value_name = "MIB")]
-    storage: Option<u32>,
+    #[arg(long, value_name = "MIB", value_parser = bytes(Unit::MIB))]
+    storage: Option<u64>,
     /// Traffic of each replica per second (default 1024)
-    #[arg(long, value_name = "KIB")]
-    bandwidth: Option<u32>,
+    #[arg(long, value_name = "KIB", value_parser = bytes(Unit::KIB_PER_SECOND))]
+    bandwidth: Option<u64>,
     /// Whole GPUs for each replica
     #[arg(long, value_name = "N")]
     gpus: Option<u32>,
@@ -85,6 +86,9 @@ pub(crate) struct Run {
     /// The program has no listener, and is not registered in the mesh
     #[arg(long)]
     pub(super) no_port: bool,
+    /// Print the result as JSON
+    #[arg(long = "json")]
+    pub(super) is_json: bool,
 }
 
 fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
@@ -101,7 +105,6 @@ impl Run {
 
     /// The body of `PUT /v1/containers/NAME`.
     pub(super) fn specification(&self, image: String) -> Value {
-        let bytes = |count: Option<u32>, unit: u64| count.map(|count| u64::from(count) * unit);
         let mut labels = BTreeMap::<_, Vec<_>>::new();
         self.label.iter().for_each(|(key, value)| labels.entry(key).or_default().push(value));
         let mut body = json!({
@@ -116,9 +119,9 @@ impl Run {
             "check": { "path": self.check_path },
             "resources": {
                 "cpu_millis": self.cpu,
-                "memory_bytes": bytes(self.memory, 1 << 20),
-                "storage_bytes": bytes(self.storage, 1 << 20),
-                "bandwidth_bytes_per_second": bytes(self.bandwidth, 1 << 10),
+                "memory_bytes": self.memory,
+                "storage_bytes": self.storage,
+                "bandwidth_bytes_per_second": self.bandwidth,
                 "gpus": self.gpus.or(self.gpu_share.and(Some(1))),
                 "gpu_millis": self.gpu_share,
             },
@@ -162,6 +165,13 @@ mod tests {
         assert_eq!(run("run out/hello.wasm").name().unwrap(), "hello");
         assert_eq!(run("run a.wasm --name web").name().unwrap(), "web");
         assert!(run("run My_App.wasm").name().is_err());
+    }
+
+    #[test]
+    fn sizes_may_have_units() {
+        let body = run("run a.wasm --memory 512Ki --bandwidth 1MB/s").specification("a".into());
+        let expected = json!({"memory_bytes": 512 << 10, "bandwidth_bytes_per_second": 1_000_000});
+        assert_eq!(body["resources"], expected);
     }
 
     #[test]

@@ -1,27 +1,32 @@
 //! `apply`: makes the configuration of the mesh agree with a file.
 
+use std::collections::BTreeMap;
 use std::io::{Write, stdout};
 use std::path::PathBuf;
 
 use anyhow::Context;
 use launcher::arguments::timeout;
+use launcher::cluster::api::{Answer, Nodes};
 use launcher::cluster::enter;
 use launcher::cluster::state::{Description, Folder};
 use launcher::script;
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::changes::Changes;
-use super::config;
 use super::manifest::Manifest;
-use super::removals;
+use super::services::Services;
+use super::{config, links, removals};
 
 /// Further ports that are not allowed are only counted.
 const PORT_HINTS_MAX: usize = 5;
+/// Further links are only in the JSON.
+const LINKS_MAX: usize = 5;
 
 /// The arguments of the command.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Apply {
-    /// A TOML or JSON file; - is standard input
+    /// A TOML, YAML or JSON file; - is standard input
     file: PathBuf,
     /// Only show the difference
     #[arg(long = "dry-run")]
@@ -67,16 +72,26 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
     let manifest = Manifest::read(&options.file)?;
     // That is what a failed command in front of a pipe leaves.
     anyhow::ensure!(
-        !(options.prunes && manifest.is_blank()),
+        !(options.prunes && manifest.document.is_blank()),
         "{} is empty; to delete everything with --prune, apply a file with the line [services]",
-        manifest.name
+        manifest.document.name()
     );
     let description = enter(folder)?;
-    let mut answer = config::exchange(&description, options.query(), Some(&manifest.json))
-        .context(manifest.name.clone())?;
+    let nodes = &mut Nodes::find(&description)?;
+    let mut answer = config::exchange(nodes, options.query(), Some(&manifest.json))
+        .map_err(|error| manifest.locate(error))?;
     let changes = Changes::deserialize(&answer).context("unexpected answer of the node")?;
     if !options.is_json {
         writeln!(stdout(), "{changes}{}", options.summary(&changes))?;
+    }
+    let mut links = BTreeMap::new();
+    if let Some(services) = find_services(nodes, &manifest, &changes) {
+        let warnings = services.warnings(&manifest);
+        warnings.iter().for_each(|warning| eprintln!("warning: {}", warning.message));
+        if let Some(port) = nodes.mesh_port(&description).filter(|_| !options.is_dry_run) {
+            links = links::of(&manifest.content, &services, port);
+        }
+        (answer["warnings"], answer["links"]) = (json!(warnings), json!(links));
     }
     if !options.is_dry_run {
         hints(&description, &manifest).iter().for_each(|hint| eprintln!("hint: {hint}"));
@@ -90,7 +105,30 @@ pub(super) fn apply(folder: &Folder, options: &Apply) -> anyhow::Result<()> {
     if outcome.map(removals::Outcome::into_result).transpose()?.is_some() && !options.is_json {
         writeln!(stdout(), "removed instances may stop")?;
     }
+    if !options.is_json && changes.count() > 0 {
+        write!(stdout(), "{}", list(&links))?;
+    }
     Ok(())
+}
+
+/// The file is applied by now, so a failure is not one of the command.
+fn find_services(nodes: &mut Nodes, manifest: &Manifest, changes: &Changes) -> Option<Services> {
+    let mut get = |path: &str| match nodes.ask(path, None)? {
+        Answer::Document(document) => Ok(document),
+        Answer::NotFound(_) => Ok(Value::Null),
+        Answer::Refused(text) => anyhow::bail!(text),
+    };
+    let services = Services::after(&manifest.content, changes, &mut get);
+    services.inspect_err(|error| eprintln!("warning: the routes were not checked: {error:#}")).ok()
+}
+
+fn list(links: &BTreeMap<&str, String>) -> String {
+    let lines = String::from_iter(links.values().take(LINKS_MAX).map(|it| format!("Open: {it}\n")));
+    match links.len() {
+        0 => lines,
+        1..=LINKS_MAX => format!("\n{lines}"),
+        count => format!("\n{lines}... and {} more, which --json lists\n", count - LINKS_MAX),
+    }
 }
 
 /// What is left to do on the host.

@@ -38,6 +38,11 @@ struct Field {
 }
 
 impl Changes {
+    /// Whether it lists the deletion of this item.
+    pub(super) fn deletes(&self, kind: &str, name: &str) -> bool {
+        self.changes.iter().any(|it| it.action == "delete" && it.kind == kind && it.name == name)
+    }
+
     /// How many there are, listed or not.
     pub(super) fn count(&self) -> usize {
         self.changes.len().saturating_add(self.more)

@@ -1,7 +1,6 @@
 //! The configuration of the mesh in the cluster.
 
-use launcher::cluster::api::{Answer, ask};
-use launcher::cluster::state::Description;
+use launcher::cluster::api::{Answer, Nodes};
 use serde_json::Value;
 
 /// Gets the configuration, or changes it if there is a body.
@@ -9,11 +8,11 @@ use serde_json::Value;
 /// # Errors
 /// If no node serves the request, or it is refused.
 pub(super) fn exchange(
-    description: &Description,
+    nodes: &mut Nodes,
     query: &str,
     body: Option<&str>,
 ) -> anyhow::Result<Value> {
-    match ask(description, &format!("/v1/mesh/config{query}"), body)? {
+    match nodes.ask(&format!("/v1/mesh/config{query}"), body)? {
         Answer::Document(document) => Ok(document),
         Answer::NotFound(_) => {
             anyhow::bail!("a node runs a version without the service mesh; upgrade all nodes first")

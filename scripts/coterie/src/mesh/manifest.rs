@@ -1,20 +1,15 @@
-//! The configuration of the mesh as a file, in TOML or JSON.
+//! The configuration of the mesh as a file, in TOML, YAML or JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use anyhow::Context;
-use launcher::toml_file;
+use configfile::Document;
 use mesh::config::{self, Address};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// What a node accepts, as JSON without spaces.
 const JSON_MAX_BYTES: usize = 1 << 20;
-/// A file is longer than that, by its layout and its comments.
-const FILE_MAX_BYTES: usize = 16 << 20;
 /// The tables of a file, in the order in which they are written.
 const SECTIONS: [&str; 5] = ["services", "instances", "routes", "canaries", "regions"];
 
@@ -22,18 +17,19 @@ const SECTIONS: [&str; 5] = ["services", "instances", "routes", "canaries", "reg
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Syntax {
     Toml,
+    Yaml,
     Json,
 }
 
 /// A file that was read.
 #[derive(Debug)]
 pub(super) struct Manifest {
-    /// The name of the file, for messages.
-    pub(super) name: String,
-    /// What it says, without defaults, for a node.
+    /// As it was written.
+    pub(super) document: Document,
+    /// What it says, without defaults and units, for a node of any version.
     pub(super) json: String,
     /// The same in the types of the nodes, which find most mistakes while their lines are known.
-    content: config::Manifest,
+    pub(super) content: config::Manifest,
 }
 
 impl Manifest {
@@ -42,32 +38,31 @@ impl Manifest {
     /// # Errors
     /// If it cannot be read or is invalid: `FILE:LINE: REASON`.
     pub(super) fn read(path: &Path) -> anyhow::Result<Manifest> {
-        if path == "-" {
-            return Manifest::read_from("<stdin>", std::io::stdin());
-        }
-        let name = path.display().to_string();
-        Manifest::read_from(&name, File::open(path).with_context(|| name.clone())?)
+        Manifest::new(Document::read(path)?)
     }
 
-    pub(super) fn read_from(name: &str, source: impl Read) -> anyhow::Result<Manifest> {
-        let mut bytes = Vec::new();
-        source.take(FILE_MAX_BYTES as u64 + 1).read_to_end(&mut bytes).context(name.to_owned())?;
-        anyhow::ensure!(bytes.len() <= FILE_MAX_BYTES, "{name}: larger than 16 MiB; split it");
-        let text = str::from_utf8(&bytes).map_err(|error| {
-            let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-            anyhow::anyhow!("{name}:{line}: invalid UTF-8; save the file in that encoding")
+    #[cfg(test)]
+    pub(super) fn read_from(
+        name: &str,
+        mut source: impl std::io::Read,
+    ) -> anyhow::Result<Manifest> {
+        Manifest::new(Document::read_from(name, &mut source)?)
+    }
+
+    fn new(document: Document) -> anyhow::Result<Manifest> {
+        let content: config::Manifest = document.parse(&[]).map_err(|mut error| {
+            error.problem = config::in_plain_words(&error.problem);
+            error
         })?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let content = parse(name, text)
-            .map_err(|error| anyhow::Error::msg(config::in_plain_words(&error.to_string())))?;
-        let json = parse::<Value>(name, text)?.to_string();
+        let (name, json) = (document.name(), content.to_json());
         anyhow::ensure!(json.len() <= JSON_MAX_BYTES, "{name}: more than 1 MiB as JSON; split it");
-        Ok(Manifest { name: name.into(), json, content })
+        Ok(Manifest { document, json, content })
     }
 
-    /// Whether it has not even an empty table.
-    pub(super) fn is_blank(&self) -> bool {
-        self.json == "{}"
+    /// Adds the name of the file to a node's refusal, and the line if that begins with a field.
+    pub(super) fn locate(&self, error: anyhow::Error) -> anyhow::Error {
+        let place = self.document.locate(error.to_string().split(": ").next().unwrap_or_default());
+        error.context(place)
     }
 
     /// The ports of its instances and regions on the host.
@@ -93,18 +88,6 @@ impl Manifest {
     }
 }
 
-fn parse<T: DeserializeOwned>(name: &str, text: &str) -> anyhow::Result<T> {
-    // No TOML document starts with a brace.
-    if !text.trim_start().starts_with('{') {
-        return toml_file::parse(name, text);
-    }
-    serde_json::from_str(text).map_err(|error| {
-        let message = error.to_string();
-        let reason = message.rsplit_once(" at line ").map_or(&*message, |(reason, _)| reason);
-        anyhow::anyhow!("{name}:{}: {reason}", error.line())
-    })
-}
-
 /// The configuration that a node has sent, as the text of a file.
 ///
 /// # Errors
@@ -118,9 +101,12 @@ pub(super) fn to_text(document: &Value, syntax: Syntax) -> anyhow::Result<String
     sections.sort_by_key(|(name, _)| SECTIONS.iter().position(|known| known == name));
     if sections.is_empty() {
         // Not blank, so that it can be applied with --prune.
-        return Ok("[services]\n".into());
+        return Ok(if syntax == Syntax::Yaml { "services: {}\n" } else { "[services]\n" }.into());
     }
-    let texts = sections.into_iter().map(|section| toml::to_string(&BTreeMap::from([section])));
+    let texts = sections.into_iter().map(|(name, section)| match syntax {
+        Syntax::Yaml => Ok(configfile::to_yaml(&json!({ name: section }))),
+        _ => toml::to_string(&BTreeMap::from([(name, section)])),
+    });
     Ok(texts.collect::<Result<Vec<_>, _>>()?.join("\n"))
 }
 
@@ -146,9 +132,12 @@ b = { address = "10.77.0.9:3001" }
 [[routes.orders.rules]]
 matches = [{ path.prefix = "/api" }, {}]
 retries = { max = 1, statuses = [502, 503] }
-timeout_ms = 500
+timeout-ms = "0.5s"
 
 [[routes.orders.rules]]
+
+[[routes."*.example.com".rules]]
+backends = [{ service = "orders" }]
 
 [canaries.orders]
 to.metadata.version = "2"
@@ -167,18 +156,25 @@ steps = [{ percent = 5, seconds = 60 }]
         assert_eq!(manifest.content.validate(), Ok(()));
         let document: Value = serde_json::from_str(&manifest.json).unwrap();
         assert_eq!(document["services"]["plain"], json!({}), "defaults are left to the node");
-        for syntax in [Syntax::Toml, Syntax::Json] {
+        assert_eq!(document["routes"]["orders"]["rules"][0]["timeout_ms"], 500);
+        let refusal = manifest.locate(anyhow::anyhow!("services.cache.port: is taken"));
+        assert_eq!(format!("{refusal:#}"), "a.toml:8: services.cache.port: is taken");
+        for syntax in [Syntax::Toml, Syntax::Yaml, Syntax::Json] {
             let text = to_text(&document, syntax).unwrap();
-            assert_eq!(read(&text).unwrap().json, manifest.json, "{text}");
+            assert_eq!(
+                Manifest::read_from("-", text.as_bytes()).unwrap().json,
+                manifest.json,
+                "{text}"
+            );
         }
         assert!(to_text(&document, Syntax::Toml).unwrap().starts_with("[services.cache]\n"));
     }
 
     #[test]
     fn an_empty_configuration_is_not_a_blank_file() {
-        assert!(read("# nothing\n").unwrap().is_blank());
+        assert!(read("# nothing\n").unwrap().document.is_blank());
         let text = to_text(&json!({ "services": {}, "routes": {} }), Syntax::Toml).unwrap();
-        assert!(!read(text).unwrap().is_blank());
+        assert!(!read(text).unwrap().document.is_blank());
     }
 
     #[test]

@@ -3,16 +3,20 @@
 mod apply;
 mod changes;
 mod config;
+mod links;
 mod manifest;
 mod removals;
+mod services;
 
 use std::io::{Write, stdout};
 
+use launcher::cluster::api::Nodes;
 use launcher::cluster::enter;
 use launcher::cluster::mesh::exposed;
 use launcher::cluster::state::Folder;
 
 use crate::command_line::{Output, Port, parse_name};
+pub(crate) use links::link;
 use manifest::Syntax;
 
 #[derive(Debug, clap::Subcommand)]
@@ -23,7 +27,7 @@ pub(crate) enum Command {
     Apply(apply::Apply),
     /// Print the configuration as a file for 'apply'
     Get {
-        /// toml or json
+        /// toml, yaml or json
         #[arg(short, long, value_name = "SYNTAX", default_value = "toml")]
         #[arg(default_value_if("json", "true", "json"))]
         output: Syntax,
@@ -52,7 +56,8 @@ impl Command {
             Self::Expose { service, host } => return exposed::expose(folder, &service, host.port),
             Self::Unexpose(Port { port }) => return exposed::unexpose(folder, port),
             Self::Get { output, .. } => {
-                manifest::to_text(&config::exchange(&enter(&folder)?, "", None)?, output)?
+                let nodes = &mut Nodes::find(&enter(&folder)?)?;
+                manifest::to_text(&config::exchange(nodes, "", None)?, output)?
             }
             Self::Exposed(it) if it.is_json => format!("{}\n", exposed::to_json(&enter(&folder)?)),
             Self::Exposed(_) => exposed::to_table(&enter(&folder)?),

@@ -1,19 +1,24 @@
-//! Configuration files of `up`: its options as TOML. Those in `images/` are built in.
+//! Configuration files of `up`: its options as TOML, YAML or JSON. Those in `images/` are built in.
 //!
 //! ```toml
 //! nodes = 4
 //! services = "bft"    # raft, bft or both
-//! disk-size = 1024    # MiB
+//! disk-size = "1Gi"
 //! ```
 
 use std::path::{Path, PathBuf};
 
+use base::notation::Unit;
+use configfile::Document;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 use super::up::{self, Options};
 use super::{absolute, tracing};
-use crate::toml_file;
+
+/// The options whose names do not say what they count.
+const UNITS: &[(&str, Unit)] =
+    &[("memory", Unit::MIB), ("disk-size", Unit::MIB), ("mtu", Unit::BYTES)];
 
 /// The configurations that need no file.
 pub const BUILT_IN: [(&str, &str); 3] = [
@@ -28,7 +33,8 @@ pub const BUILT_IN: [(&str, &str); 3] = [
 pub struct UpArguments {
     #[command(flatten)]
     options: Options,
-    /// Read options from a TOML file, or take the built-in raft, bft or both; the command line wins
+    /// Read options from a TOML, YAML or JSON file (- is standard input), or take the built-in raft, bft or
+    /// both; the command line wins
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -49,15 +55,15 @@ impl UpArguments {
 /// If it cannot be read, or an option is invalid. The error names the line.
 fn read(file: &Path) -> anyhow::Result<Options> {
     match BUILT_IN.iter().find(|(name, _)| file.as_os_str() == *name) {
-        Some((name, text)) if !file.is_file() => return toml_file::parse(name, text),
+        Some((name, text)) if !file.is_file() => return from_text(name, text),
         _ => anyhow::ensure!(
-            file.try_exists().unwrap_or(true),
+            file == "-" || file.try_exists().unwrap_or(true),
             "{}: no such file; the built-in configurations are {}",
             file.display(),
             BUILT_IN.map(|(name, _)| name).join(", ")
         ),
     }
-    let options: Options = toml_file::read(file)?;
+    let options: Options = Document::read(file)?.parse(UNITS)?;
     let folder = absolute(file)?;
     let folder = folder.parent().unwrap_or(Path::new("/"));
     let resolve = |path: Option<PathBuf>| path.map(|path| folder.join(path));
@@ -67,6 +73,10 @@ fn read(file: &Path) -> anyhow::Result<Options> {
         image: resolve(options.image),
         ..options
     })
+}
+
+fn from_text(name: &str, text: &str) -> anyhow::Result<Options> {
+    Ok(Document::read_from(name, &mut text.as_bytes())?.parse(UNITS)?)
 }
 
 pub(super) fn nodes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
@@ -114,7 +124,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> anyhow::Result<Options> {
-        toml_file::parse("some.toml", text)
+        from_text("some.toml", text)
     }
 
     #[test]
@@ -132,6 +142,10 @@ mod tests {
         assert_eq!((options.ring_size, options.is_packed), (Some(512), Some(true)));
         assert_eq!(options.append.as_deref(), Some("coterie.snapshot=200"));
         assert_eq!(parse("").unwrap(), Options::default());
+        let yaml =
+            from_text("-", "memory: 1Gi\ndisk_size: 1.5GiB\ntrace: off\nexport: { mtu: 9kB }");
+        let toml = parse("memory = 1024\ndisk-size = 1536\ntrace = 'off'\nexport.mtu = 9000");
+        assert_eq!(yaml.unwrap(), toml.unwrap());
     }
 
     #[test]

@@ -23,8 +23,6 @@ use hex::FromHex;
 use node::Identity;
 use serde::Deserialize;
 
-use crate::toml_file;
-
 /// The key file of a node, in a cluster's folder.
 pub fn path(folder: &Path, node: u16) -> PathBuf {
     folder.join("keys").join(format!("node-{node}"))
@@ -129,7 +127,7 @@ impl TryFrom<String> for Key {
 /// # Errors
 /// If it cannot be read or is invalid. The error names the line.
 pub fn read_public(path: &Path) -> anyhow::Result<Keys> {
-    let listed: Listed = toml_file::read(path)?;
+    let listed: Listed = configfile::Document::read(path)?.parse(&[])?;
     let members = listed.members.into_iter().map(|(Number(id), Key(key))| (id, key)).collect();
     let cluster = listed.cluster.0;
     let keyring = Keyring::new(cluster, Identity::EPOCH, members)

@@ -6,6 +6,7 @@ mod bft;
 mod blobs;
 mod card;
 mod clock;
+mod config_file;
 mod connection;
 mod console;
 mod control;
@@ -200,6 +201,7 @@ pub(crate) const ALL: &[Target] = &[
     target("node", "a whole node: frames, keys and pages", 300, node::run),
     // scripts
     target("backup", "the file of a backup: refused, or restored", 1_000, backup::run),
+    target("config_file", "TOML, YAML and JSON: refused, or written back", 5_000, config_file::run),
 ];
 
 const fn target(name: &'static str, summary: &'static str, rounds: u32, run: fn(&[u8])) -> Target {

@@ -5,6 +5,7 @@ use alloc::string::ToString;
 use alloc::vec;
 use core::ops::RangeInclusive;
 
+use base::notation::Unit;
 use base::{Duration, LogIndex, limits};
 use bytes::Bytes;
 use kv::command::{Expiry, SetCondition};
@@ -93,7 +94,7 @@ pub(super) fn condition(expected: &[u8]) -> SetCondition {
 }
 
 pub(super) fn expiry(ttl: &[u8]) -> Result<Expiry, ServiceError> {
-    let seconds = number("ttl", ttl, 1..=TTL_MAX_SECONDS)?;
+    let seconds = seconds("ttl", ttl, 1..=TTL_MAX_SECONDS)?;
     Ok(seconds.map_or(Expiry::Never, |seconds| Expiry::After(seconds * 1_000)))
 }
 
@@ -102,9 +103,24 @@ pub(super) fn long_poll(
     wait: &[u8],
     timeout: &[u8],
 ) -> Result<Option<(LogIndex, Duration)>, ServiceError> {
-    let seconds = number("timeout", timeout, 0..=limits::LONG_POLL_MAX_SECONDS)?;
+    let seconds = seconds("timeout", timeout, 0..=limits::LONG_POLL_MAX_SECONDS)?;
     let span = Duration::from_secs(seconds.unwrap_or(limits::LONG_POLL_SECONDS));
     Ok(number("wait", wait, 0..=u64::MAX)?.map(|version| (LogIndex(version), span)))
+}
+
+/// Like [`number`], or a duration such as `5m`.
+fn seconds(
+    name: &str,
+    word: &[u8],
+    range: RangeInclusive<u64>,
+) -> Result<Option<u64>, ServiceError> {
+    let text =
+        str::from_utf8(word).ok().filter(|_| word.last().is_some_and(u8::is_ascii_alphabetic));
+    match text.map(|text| Unit::SECONDS.parse::<u64>(text)) {
+        Some(Ok(seconds)) => number(name, seconds.to_string().as_bytes(), range),
+        Some(Err(problem)) => Err(invalid(format_args!("{name}: {problem}"))),
+        None => number(name, word, range),
+    }
 }
 
 /// A number, if it was given. It may be in quotes, like an `ETag`.
@@ -121,5 +137,15 @@ pub(super) fn number(
             range.start(),
             range.end()
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn seconds_may_be_a_duration() {
+        let seconds = |text: &str| super::seconds("ttl", text.as_bytes(), 1..=90).ok();
+        assert_eq!(["90", "\"90\"", "1m30s"].map(seconds), [Some(Some(90)); 3]);
+        assert_eq!(["1m31s", "9d", "0s", "1.5s", "soon"].map(seconds), [None; 5]);
     }
 }

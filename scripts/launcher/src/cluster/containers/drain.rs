@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use base::notation::Unit;
 use serde_json::{Value, json};
 
 use super::{document, rows, sentence, show_dry_run};
+use crate::arguments::amount;
 use crate::cluster::api::{Answer, Nodes};
 use crate::cluster::launch::Progress;
 use crate::cluster::state::Description;
@@ -26,7 +28,7 @@ pub struct Drain {
     /// The number of the node
     node: String,
     /// After this time, close its connections, and fail if replicas are left
-    #[arg(long = "wait", value_name = "SECONDS", default_value = "60")]
+    #[arg(long = "wait", value_name = "SECONDS", default_value = "60", value_parser = amount(Unit::SECONDS))]
     wait_s: u32,
     /// End the draining
     #[arg(long)]
@@ -43,7 +45,7 @@ pub struct Drain {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(in crate::cluster) struct DrainPolicy {
     /// How long to wait for replicas and connections to leave a node
-    #[arg(long = "wait", value_name = "SECONDS", default_value = "60")]
+    #[arg(long = "wait", value_name = "SECONDS", default_value = "60", value_parser = amount(Unit::SECONDS))]
     wait_s: u32,
     /// Go on even if replicas or the last copy of an image are lost
     #[arg(long = "force")]

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use gateway::Forward;
 
+use crate::cluster::api::Nodes;
 use crate::cluster::state::{Description, MESH_OFFSET};
-use crate::cluster::{machine, ports};
+use crate::cluster::{machine, ports, status};
 
 /// A machine that was just stopped releases it together with its other ports, which were checked before.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -27,6 +28,17 @@ pub(in crate::cluster) fn wanted(base: u16, node: u16) -> u16 {
 pub(in crate::cluster) fn forward(description: &Description, node: u16) -> Option<Forward> {
     let host_port = description.mesh_port(node);
     (!marker(node).exists()).then_some(Forward { host_port, node_port: mesh::MESH_PORT })
+}
+
+impl Nodes {
+    /// The mesh port of the node that has served the latest request, or else that of another one that runs.
+    pub fn mesh_port(&self, description: &Description) -> Option<u16> {
+        let asked =
+            description.node_numbers().find(|it| description.http_port(*it) == self.latest());
+        let others = std::iter::once_with(|| status::of(description)).flatten();
+        let others = others.filter(|it| it.raft.is_some()).map(|it| it.node);
+        Some(asked.into_iter().chain(others).find_map(|node| forward(description, node))?.host_port)
+    }
 }
 
 /// Whether no program listens on the mesh port of a node.

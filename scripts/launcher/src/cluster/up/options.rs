@@ -4,10 +4,11 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use base::limits;
+use base::notation::Unit;
 use serde::Deserialize;
 
 use super::{DISK_MIB_MIN, NODES_MAX};
-use crate::arguments::absolute_path;
+use crate::arguments::{absolute_path, amount};
 use crate::cluster::export;
 use crate::cluster::state::{Clients, Machine, Net, Reads, Services};
 use crate::cluster::{config, token, tracing};
@@ -40,12 +41,12 @@ pub struct Options {
     /// Accelerator: auto (default), kvm or tcg
     #[arg(long, value_name = "NAME")]
     pub accel: Option<AccelOption>,
-    /// Memory of each node (default 64)
-    #[arg(long = "memory", value_name = "MIB")]
+    /// Memory of each node, such as 128 or 1Gi (default 64)
+    #[arg(long = "memory", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "memory", deserialize_with = "config::memory_mib")]
     pub memory_mib: Option<u32>,
     /// Disk of each node (default 256); a later 'up' can at least double it
-    #[arg(long = "disk-size", value_name = "MIB")]
+    #[arg(long = "disk-size", value_name = "MIB", value_parser = amount(Unit::MIB))]
     #[serde(rename = "disk-size", deserialize_with = "config::disk_mib")]
     pub disk_mib: Option<u32>,
     /// Base of the port numbers (default: the first free one of 7100, 7200, ...); a later 'up' moves a
