@@ -14,7 +14,7 @@ use crate::{Correction, Filter, Span, TraceId, keys};
 
 /// The expected size of a span, which divides the memory between spans and their index.
 const SPAN_BYTES: usize = 136;
-/// The memory for sources.
+/// The minimum memory for sources.
 const SOURCES_BYTES: usize = 2 * TRACE_SPAN_MAX_BYTES;
 /// What a source needs beside its content.
 const SOURCE_OVERHEAD_BYTES: usize = 128;
@@ -65,6 +65,7 @@ pub struct SpanStore {
     entries: VecDeque<Entry>,
     /// The sources of imported spans.
     sources: Vec<Rc<Source>>,
+    sources_max_bytes: usize,
     /// How many of the newest spans wait for the exporter.
     queued: usize,
     is_exported: bool,
@@ -72,20 +73,56 @@ pub struct SpanStore {
     overwritten: u64,
 }
 
+/// Each library of each process is a source, so a larger store needs more of them.
+fn source_bytes_in(bytes: usize) -> usize {
+    if bytes < 32 * SOURCES_BYTES { SOURCES_BYTES } else { 4 * SOURCES_BYTES }
+}
+
+fn spans_in(bytes: usize) -> usize {
+    bytes.saturating_sub(source_bytes_in(bytes)).max(2 * TRACE_SPAN_MAX_BYTES)
+        / (SPAN_BYTES + size_of::<Entry>())
+}
+
 impl SpanStore {
     /// A store with about this much memory, but enough for the largest span.
     pub fn new(bytes: usize) -> SpanStore {
-        let spans = bytes.saturating_sub(SOURCES_BYTES).max(2 * TRACE_SPAN_MAX_BYTES)
-            / (SPAN_BYTES + size_of::<Entry>());
+        let spans = spans_in(bytes);
         SpanStore {
             bytes: Vec::with_capacity(spans * SPAN_BYTES),
             entries: VecDeque::with_capacity(spans),
             sources: Vec::new(),
+            sources_max_bytes: source_bytes_in(bytes),
             queued: 0,
             is_exported: false,
             added: 0,
             overwritten: 0,
         }
+    }
+
+    /// Changes the memory of a store that is not exported, and keeps the newest spans. Returns false if the
+    /// heap has no such block.
+    pub fn resize(&mut self, bytes: usize) -> bool {
+        let (spans, mut ring, mut entries) = (spans_in(bytes), Vec::new(), VecDeque::new());
+        if ring.try_reserve_exact(spans * SPAN_BYTES).and(entries.try_reserve_exact(spans)).is_err()
+        {
+            return false;
+        }
+        let mut length = 0;
+        let newest = self.entries.iter().rev().take(spans).take_while(|entry| {
+            length += usize::from(entry.length);
+            length <= ring.capacity()
+        });
+        for entry in self.entries.range(self.entries.len() - newest.count()..) {
+            entries.push_back(Entry {
+                start: ring.len() as u32,
+                source: entry.source.clone(),
+                ..*entry
+            });
+            ring.extend_from_slice(self.fields(entry));
+        }
+        (self.bytes, self.entries, self.sources_max_bytes) =
+            (ring, entries, source_bytes_in(bytes));
+        true
     }
 
     /// Queues all further spans for [`SpanStore::take_queued`].
@@ -135,12 +172,28 @@ impl SpanStore {
     /// Adds the spans of a [valid](otlp::is_valid) batch. Returns how many were rejected, because they lack
     /// an ID, or they or their source exceed [`TRACE_SPAN_MAX_BYTES`].
     pub fn import(&mut self, batch: &[u8]) -> u64 {
+        self.import_unless_repeated(batch, false)
+    }
+
+    /// The same. If it `may_repeat` an earlier batch, the spans at its start are skipped as long as the store
+    /// has them.
+    pub fn import_unless_repeated(&mut self, batch: &[u8], mut may_repeat: bool) -> u64 {
+        // A repeated batch has the same order, so one pass over the store suffices.
+        let mut searched = 0;
         let (mut rejected, mut last) = (0, None);
         otlp::for_each_span(batch, &mut |resource, scope, fields| {
             let fits = fields.len().max(resource.len() + scope.len()) <= TRACE_SPAN_MAX_BYTES;
             let Some(span) = Span::decode(resource, fields).filter(|_| fits) else {
                 return rejected += 1;
             };
+            if may_repeat {
+                let bits = span.trace_id.0.get() as u32;
+                let is_same = |it: &Entry| it.trace_bits == bits && self.fields(it) == fields;
+                match self.entries.range(searched..).position(is_same) {
+                    Some(index) => return searched += index,
+                    None => may_repeat = false,
+                }
+            }
             // Comparing the source would take longer than storing the span.
             let range = [resource, scope].map(core::ptr::from_ref);
             last.take_if(|(known, _)| *known != range);
@@ -174,8 +227,11 @@ impl SpanStore {
                 .sources
                 .iter()
                 .map(|it| it.resource.len() + it.scope.len() + SOURCE_OVERHEAD_BYTES);
-            if sizes.sum::<usize>() <= SOURCES_BYTES {
+            if sizes.sum::<usize>() <= self.sources_max_bytes {
                 return source;
+            }
+            while self.entries.front().is_some_and(|it| Rc::strong_count(&it.source) > 2) {
+                self.evict();
             }
             self.evict();
         }

@@ -1,7 +1,8 @@
-//! Clients over TCP, on both NICs: Redis clients on one TCP port, HTTP clients on another.
+//! Clients over TCP, on both NICs: Redis clients on one TCP port, HTTP and gRPC clients on another.
 
 mod admission;
 mod events;
+mod grpc;
 mod http;
 mod pages;
 mod redis;
@@ -218,12 +219,20 @@ impl Clients {
             self.stacks[index].1.poll(now);
             while let Some(event) = self.stacks[index].1.poll_event() {
                 match event {
-                    host::Event::Accepted(id, port) => self.accept((nic, id), port, kv, now),
+                    host::Event::Accepted(id, port) => {
+                        self.accept((nic, id), port, kv, now);
+                        if port == HTTP_PORT {
+                            self.pages.plan_review(now);
+                        }
+                    }
                     host::Event::Connected(id) => self.note_connected((nic, id)),
                     host::Event::Closed(id) => self.forget((nic, id), kv, now),
                 }
             }
             self.touched.extend(self.stacks[index].1.with_news().map(|id| (nic, id)));
+        }
+        if self.pages.review_at.take_if(|at| *at <= now).is_some() {
+            self.end_silent_clients(now);
         }
         let mut has_commands = false;
         for socket in core::mem::take(&mut self.touched) {

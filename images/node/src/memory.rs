@@ -53,6 +53,8 @@ pub(crate) struct MemoryPlan {
     pub(crate) store: usize,
     /// The part of `store` for values that are only needed by replies.
     pub(crate) replies: usize,
+    /// The part of `replies` that tracing has at the moment.
+    pub(crate) spare_lent: usize,
     /// Entries of the replicated log.
     pub(crate) log: usize,
     /// A snapshot that is being written or received.
@@ -85,6 +87,7 @@ impl MemoryPlan {
         let mut plan = MemoryPlan {
             store: 0,
             replies: 0,
+            spare_lent: 0,
             log: 2_560 * KIB + more / 32,
             snapshots: 320 * KIB,
             clients: CLIENTS_MIN_BYTES + more / 32,

@@ -105,6 +105,11 @@ pub(crate) fn body_rule(request: &Request) -> Option<BodyRule> {
     })
 }
 
+/// The route to which the path of a gRPC method leads.
+pub(crate) fn grpc_route(path: &str) -> Option<&'static Route> {
+    SERVICES.iter().flat_map(|service| service.routes).find(|route| route.grpc == Some(path))
+}
+
 /// The name and the kind of a request's span, if it has one. Names never contain what a client has chosen.
 pub(crate) fn operation(request: &Request) -> Option<(String, trace::Template)> {
     let (method, path, is_routine) = match find(request) {

@@ -111,6 +111,9 @@ pub enum Resource {
     ClientMemory(usize),
     /// Memory of the store. The outcome follows when it is free, unless the service has asked again by then.
     StoreMemory(Ticket, Loan),
+    /// Up to this many bytes of the store's memory for replies, as far as no [`Loan`] needs them: see
+    /// [`Event::SpareMemory`](crate::Event::SpareMemory). Only one service can ask for them.
+    SpareMemory(usize),
 }
 
 /// Memory that the store leaves to a service.

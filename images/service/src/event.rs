@@ -39,6 +39,9 @@ pub enum Event<'a> {
     Date(u64),
     /// A UDP datagram has arrived at a port of the service. Its sender may be forged.
     Datagram(Datagram),
+    /// The service has this many bytes of [spare memory](crate::Resource::SpareMemory) from now on. If that
+    /// is less than before, it must free the rest at once.
+    SpareMemory(usize),
     /// A client has connected to a port of the service. [`Event::Ready`] follows.
     Accepted(Stream<'a>),
     /// A connection is established, has received data, or has room for more output. Data that is not received

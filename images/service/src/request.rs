@@ -75,6 +75,8 @@ pub struct Route {
     pub arguments: Arguments,
     /// How it takes a body, if not whole and with the usual limit.
     pub body: Option<http::BodyRule>,
+    /// The path of a unary gRPC method that also leads to it.
+    pub grpc: Option<&'static str>,
 }
 
 /// The arguments that a route finds in an HTTP request, or why that is invalid.
@@ -90,13 +92,19 @@ impl Route {
         command: &'static str,
         arguments: Arguments,
     ) -> Route {
-        Route { method, path, command, arguments, body: None }
+        Route { method, path, command, arguments, body: None, grpc: None }
     }
 
     /// The same route with a rule for its body. If that comes in parts, the service gets a request for each,
     /// and asks for the next one with [`NEXT_PART`](crate::NEXT_PART).
     pub const fn taking(self, body: http::BodyRule) -> Route {
         Route { body: Some(body), ..self }
+    }
+
+    /// The same route, which has no argument in its path, also as `/PACKAGE.SERVICE/METHOD` of gRPC. The
+    /// messages of a call are the bodies of the request and the response, as `application/x-protobuf`.
+    pub const fn with_grpc(self, path: &'static str) -> Route {
+        Route { grpc: Some(path), ..self }
     }
 
     /// A `GET` route without arguments.

@@ -6,7 +6,7 @@ use core::net::{Ipv4Addr, SocketAddrV4};
 use core::num::NonZeroU32;
 
 use net::addresses::GATEWAY_IP;
-use trace::otlp::Encoding;
+use trace::otlp::{Compression, Encoding};
 use trace::{Policy, Threshold};
 
 const URL_MAX_BYTES: usize = 256;
@@ -22,6 +22,8 @@ pub struct Tracing {
     pub collector: Option<Collector>,
     /// How they are encoded.
     pub encoding: Encoding,
+    /// How they are compressed.
+    pub compression: Compression,
 }
 
 /// The sampling policy; `None` turns tracing off.

@@ -1,200 +1,365 @@
-//! Converts OTLP's JSON to protobuf while it is parsed, so that no tree of values is built.
+//! Reads OTLP's JSON in pieces. `serde_json` cannot pause within a document, and a batch of some megabytes
+//! would hold up a node for longer than its heartbeats allow.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
 use base64ct::{Base64, Encoding};
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-use super::protobuf::Encoder;
-use super::schema::{Definition, Schema, Type};
+use super::protobuf::{Encoder, Field};
+use super::reader::{Invalid, PIECE_BYTES, Sink, whole_characters};
+use super::schema::{DEPTH_MAX, Definition, Schema, Type};
 
-pub(super) fn convert(schema: &'static Schema, json: &[u8]) -> serde_json::Result<Vec<u8>> {
-    let mut output = Vec::new();
-    // Protobuf is always shorter.
-    output.try_reserve_exact(json.len()).map_err(|_| Error::custom("out of memory"))?;
-    let mut parser = serde_json::Deserializer::from_slice(json);
-    let root =
-        Definition { number: 0, is_repeated: false, name: "request", value: Type::Nested(schema) };
-    Converter {
-        output: Encoder(&mut output),
-        position: Position::Value(&root),
-        depth: 0,
-        left: &mut (base::limits::TRACE_IMPORT_FIELDS_MAX + 1),
-    }
-    .deserialize(&mut parser)?;
-    parser.end()?;
-    Ok(output)
-}
+/// Maximum length of a number.
+const WORD_MAX_BYTES: usize = 400;
 
-/// What the next JSON value is.
+/// What a JSON value is.
 #[derive(Clone, Copy)]
-enum Position<'a> {
-    /// The name of a field of this message.
-    Name(&'static Schema),
+enum Position {
+    Root(&'static Schema),
     /// All values of a repeated field.
-    List(&'a Definition),
-    Value(&'a Definition),
+    List(&'static Definition),
+    Value(&'static Definition),
     /// Part of an unknown field, which OTLP requires receivers to ignore.
     Unknown,
 }
 
-/// One type handles all positions, because the parser is compiled once for each visitor.
-struct Converter<'a> {
-    output: Encoder<'a>,
-    position: Position<'a>,
-    depth: usize,
-    /// How many more fields are allowed.
-    left: &'a mut usize,
+/// What the grammar allows next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expected {
+    Name,
+    Colon,
+    Value,
+    /// Or the end of an object, an array or the document.
+    Comma,
 }
 
-/// For a name: where its value belongs.
-type Next = Position<'static>;
+/// The kind of an incomplete token.
+#[derive(Clone, Copy)]
+enum Token {
+    None,
+    /// A number, `true`, `false` or `null`.
+    Word,
+    Text,
+    /// Within a string, after a backslash.
+    Escape,
+    /// After `\u` and so many digits.
+    Unit {
+        digits: u8,
+        value: u16,
+    },
+}
 
-impl Converter<'_> {
-    fn at<'a>(&'a mut self, position: Position<'a>) -> Converter<'a> {
-        Converter {
-            output: Encoder(self.output.0),
-            position,
-            depth: self.depth + 1,
-            left: self.left,
+pub(super) struct JsonReader {
+    /// The objects and arrays that are open, each with the byte that closes it.
+    open: Vec<(Position, u8)>,
+    /// Whether the innermost one has no member yet.
+    is_empty: bool,
+    next: Position,
+    expected: Expected,
+    token: Token,
+    /// The content of the token, without escapes.
+    text: Vec<u8>,
+    /// Whether the start of a long string has been passed on.
+    is_continued: bool,
+    /// The first half of a surrogate pair, if `text` ends with its replacement character.
+    surrogate: Option<u16>,
+    line: usize,
+    offset: usize,
+}
+
+impl JsonReader {
+    pub(super) fn new(schema: &'static Schema) -> JsonReader {
+        JsonReader {
+            open: Vec::new(),
+            is_empty: false,
+            next: Position::Root(schema),
+            expected: Expected::Value,
+            token: Token::None,
+            text: Vec::new(),
+            is_continued: false,
+            surrogate: None,
+            line: 1,
+            offset: 0,
         }
     }
 
-    /// The result of a value, which is an error unless it was converted or is ignored.
-    fn finish<E: Error>(&self, converted: Option<()>) -> Result<Next, E> {
-        match (converted, self.position) {
-            (None, Position::List(field) | Position::Value(field)) => {
-                Err(E::custom(format_args!("invalid value of {}", field.name)))
+    pub(super) fn read(&mut self, mut bytes: &[u8], sink: &mut Sink) -> Result<(), String> {
+        self.offset += bytes.len();
+        while let Some(&byte) = bytes.first() {
+            let taken = match self.token {
+                Token::None => self.take_punctuation(byte, sink).map(|()| 1),
+                Token::Word => self.take_word(bytes, sink),
+                Token::Text => self.take_text(bytes, sink),
+                Token::Escape | Token::Unit { .. } => self.take_escape(byte).map(|()| 1),
+            };
+            let offset = self.offset - bytes.len();
+            let locate = |error| format!("{error} at line {}, byte {offset}", self.line);
+            bytes = &bytes[taken.map_err(locate)?..];
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.open.is_empty() && self.expected == Expected::Comma
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.text.capacity()
+    }
+
+    fn take_punctuation(&mut self, byte: u8, sink: &mut Sink) -> Result<(), Invalid> {
+        match (byte, self.expected) {
+            (b'"', Expected::Name | Expected::Value) => self.token = Token::Text,
+            (b':', Expected::Colon) => self.expected = Expected::Value,
+            (b',', Expected::Comma) => self.expect_member()?,
+            (b'{' | b'[', Expected::Value) => return self.descend(byte, sink),
+            (b'}' | b']', _) if self.is_empty || self.expected == Expected::Comma => {
+                match self.open.pop_if(|(_, end)| *end == byte).ok_or(Invalid::Syntax)?.0 {
+                    Position::List(field) if field.is_packed() => sink.close(field),
+                    Position::Value(field) => sink.close(field),
+                    _ => {}
+                }
+                self.expected = Expected::Comma;
             }
-            _ => Ok(Position::Unknown),
+            (b' ' | b'\t' | b'\r' | b'\n', _) => {
+                self.line += usize::from(byte == b'\n');
+                return Ok(());
+            }
+            (b'-' | b'0'..=b'9' | b'a'..=b'z', Expected::Value) => {
+                self.text.push(byte);
+                self.token = Token::Word;
+            }
+            _ => return Err(Invalid::Syntax),
+        }
+        self.is_empty = false;
+        Ok(())
+    }
+
+    fn descend(&mut self, byte: u8, sink: &mut Sink) -> Result<(), Invalid> {
+        match (self.next, byte) {
+            _ if self.open.len() == 2 * DEPTH_MAX => return Err(Invalid::Depth),
+            (Position::Value(field @ Definition { value: Type::Nested(_), .. }), b'{') => {
+                sink.open(field)?
+            }
+            (Position::List(field), b'[') if field.is_packed() => sink.open(field)?,
+            (Position::Root(_), b'{') | (Position::List(_), b'[') | (Position::Unknown, _) => {}
+            _ => return Err(self.mismatch()),
+        }
+        self.open.push((self.next, if byte == b'{' { b'}' } else { b']' }));
+        self.is_empty = true;
+        self.expect_member()
+    }
+
+    fn expect_member(&mut self) -> Result<(), Invalid> {
+        (self.expected, self.next) = match *self.open.last().ok_or(Invalid::Syntax)? {
+            (_, b'}') => (Expected::Name, Position::Unknown),
+            (Position::List(field), _) => (Expected::Value, Position::Value(field)),
+            _ => (Expected::Value, Position::Unknown),
+        };
+        Ok(())
+    }
+
+    fn mismatch(&self) -> Invalid {
+        match self.next {
+            Position::List(field) | Position::Value(field) => Invalid::Value(field.name),
+            _ => Invalid::Syntax,
         }
     }
 
-    fn integer(&mut self, value: i128) -> Option<()> {
-        let Position::Value(field) = self.position else { return None };
-        let signed = i64::try_from(value).ok();
-        match field.value {
-            Type::Uint32 => self.output.integer(field.number, u32::try_from(value).ok()?.into()),
-            Type::Int64 => self.output.integer(field.number, signed?.cast_unsigned()),
-            Type::Fixed32 => self.output.fixed32(field.number, value.try_into().ok()?),
-            Type::Fixed64 => self.output.fixed64(field.number, value.try_into().ok()?),
-            _ => return self.double(value as f64),
-        };
-        Some(())
+    fn take_word(&mut self, bytes: &[u8], sink: &mut Sink) -> Result<usize, Invalid> {
+        let end = bytes.iter().position(|byte| matches!(byte, 0..=b' ' | b',' | b'}' | b']'));
+        self.text.extend_from_slice(&bytes[..end.unwrap_or(bytes.len())]);
+        if self.text.len() > WORD_MAX_BYTES {
+            return Err(self.mismatch());
+        }
+        let Some(end) = end else { return Ok(bytes.len()) };
+        match (self.next, &self.text[..]) {
+            (_, b"null") | (Position::Unknown, b"true" | b"false") => {}
+            (Position::Unknown, word) if double(word).is_some() => {}
+            (Position::Value(field), word) => pass_number(field, word, sink)?,
+            _ => return Err(self.mismatch()),
+        }
+        self.text.clear();
+        (self.token, self.expected) = (Token::None, Expected::Comma);
+        Ok(end)
     }
 
-    fn double(&mut self, value: f64) -> Option<()> {
-        let Position::Value(Definition { number, value: Type::Double, .. }) = self.position else {
-            return None;
-        };
-        self.output.fixed64(*number, value.to_bits());
-        Some(())
-    }
-
-    fn text(&mut self, text: &str) -> Option<()> {
-        let Position::Value(field) = self.position else { return None };
-        match (field.value, text) {
-            (Type::Text, _) | (Type::Id(_), "") => self.output.text(field.number, text),
-            (Type::Id(bytes), _) => {
-                let id = hex::decode(text).ok().filter(|id| id.len() == usize::from(bytes))?;
-                self.output.bytes(field.number, &id)
+    fn take_text(&mut self, bytes: &[u8], sink: &mut Sink) -> Result<usize, Invalid> {
+        let end = bytes.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..b' '));
+        let (run, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
+        self.surrogate.take_if(|_| bytes[0] != b'\\');
+        match rest.first() {
+            Some(b'"') if self.text.is_empty() => self.end_text(run, sink)?,
+            Some(b'"') => {
+                let mut text = core::mem::take(&mut self.text);
+                text.extend_from_slice(run);
+                self.end_text(&text, sink)?;
             }
-            (Type::Bytes, _) => self.output.bytes(field.number, &Base64::decode_vec(text).ok()?),
-            (_, "NaN") => return self.double(f64::NAN),
-            (_, "Infinity") => return self.double(f64::INFINITY),
-            (_, "-Infinity") => return self.double(f64::NEG_INFINITY),
-            _ => return self.integer(text.parse().ok()?),
+            Some(b'\\') | None => {
+                self.text.extend_from_slice(run);
+                self.token = if end.is_some() { Token::Escape } else { Token::Text };
+                if self.text.len() > PIECE_BYTES {
+                    self.pass_piece(sink)?;
+                }
+            }
+            Some(_) => return Err(Invalid::Syntax),
+        }
+        Ok(end.map_or(bytes.len(), |end| end + 1))
+    }
+
+    /// Passes on the start of a long string. The last bytes stay, because a surrogate may replace them.
+    fn pass_piece(&mut self, sink: &mut Sink) -> Result<(), Invalid> {
+        let mut piece = &self.text[..self.text.len() / 4 * 4 - 4];
+        match self.next {
+            Position::Value(field @ Definition { value: Type::Text | Type::Bytes, .. }) => {
+                piece = whole_characters(piece);
+                if piece.len() < PIECE_BYTES / 2 {
+                    return Err(self.mismatch());
+                }
+                if !self.is_continued {
+                    sink.open(field)?;
+                }
+                sink.piece(field, content(field, piece, &mut Vec::new())?);
+            }
+            Position::Unknown => {}
+            _ => return Err(self.mismatch()),
+        }
+        self.text.drain(..piece.len());
+        self.is_continued = true;
+        Ok(())
+    }
+
+    fn end_text(&mut self, text: &[u8], sink: &mut Sink) -> Result<(), Invalid> {
+        self.token = Token::None;
+        let is_continued = core::mem::take(&mut self.is_continued);
+        if self.expected == Expected::Name {
+            self.next = if is_continued { Position::Unknown } else { self.position_of(text) };
+            self.expected = Expected::Colon;
+            return Ok(());
+        }
+        self.expected = Expected::Comma;
+        match self.next {
+            Position::Value(field) if is_continued => {
+                sink.piece(field, content(field, text, &mut Vec::new())?);
+                sink.close(field);
+                Ok(())
+            }
+            Position::Value(
+                field @ Definition { value: Type::Text | Type::Bytes | Type::Id(_), .. },
+            ) => sink.value(
+                field,
+                Field { bytes: content(field, text, &mut Vec::new())?, ..field.empty() },
+            ),
+            Position::Value(field) => pass_number(field, text, sink),
+            Position::Unknown => Ok(()),
+            _ => Err(self.mismatch()),
+        }
+    }
+
+    fn position_of(&self, name: &[u8]) -> Position {
+        let fields = match self.open.last() {
+            Some((
+                Position::Root(schema)
+                | Position::Value(Definition { value: Type::Nested(schema), .. }),
+                _,
+            )) => schema.0,
+            _ => &[],
         };
-        Some(())
+        match fields.iter().find(|field| field.name.as_bytes() == name) {
+            Some(field) if field.is_repeated => Position::List(field),
+            Some(field) => Position::Value(field),
+            None => Position::Unknown,
+        }
+    }
+
+    fn take_escape(&mut self, byte: u8) -> Result<(), Invalid> {
+        self.token = match (self.token, byte) {
+            (Token::Unit { digits, value }, _) => {
+                let value =
+                    value << 4 | char::from(byte).to_digit(16).ok_or(Invalid::Syntax)? as u16;
+                if digits < 3 {
+                    Token::Unit { digits: digits + 1, value }
+                } else {
+                    self.add_unit(value)
+                }
+            }
+            (_, b'u') => Token::Unit { digits: 0, value: 0 },
+            _ => {
+                let index =
+                    br#""\/bfnrt"#.iter().position(|it| *it == byte).ok_or(Invalid::Syntax)?;
+                self.add_unit(b"\"\\/\x08\x0c\n\r\t"[index].into())
+            }
+        };
+        Ok(())
+    }
+
+    /// Half of a surrogate pair is no error: JavaScript's SDK leaves one when it shortens a value.
+    fn add_unit(&mut self, unit: u16) -> Token {
+        let first = self.surrogate.filter(|_| matches!(unit, 0xdc00..0xe000));
+        if first.is_some() {
+            self.text.truncate(self.text.len() - char::REPLACEMENT_CHARACTER.len_utf8());
+        }
+        self.surrogate = matches!(unit, 0xd800..0xdc00).then_some(unit);
+        for decoded in char::decode_utf16(first.into_iter().chain([unit])) {
+            let decoded = decoded.unwrap_or(char::REPLACEMENT_CHARACTER);
+            self.text.extend_from_slice(decoded.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        Token::Text
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Converter<'_> {
-    type Value = Next;
-
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Next, D::Error> {
-        let weight = match self.position {
-            Position::Value(field) => field.weight(),
-            Position::Unknown => 1,
-            Position::Name(_) | Position::List(_) => 0,
-        };
-        *self.left = self
-            .left
-            .checked_sub(weight)
-            .ok_or_else(|| Error::custom("too many fields; send smaller batches"))?;
-        parser.deserialize_any(self)
-    }
+/// The bytes that a string stands for.
+fn content<'a>(
+    field: &Definition,
+    text: &'a [u8],
+    buffer: &'a mut Vec<u8>,
+) -> Result<&'a [u8], Invalid> {
+    let invalid = Invalid::Value(field.name);
+    let text = str::from_utf8(text).map_err(|_| invalid)?;
+    let decoded = match field.value {
+        Type::Id(bytes) => {
+            hex::decode(text).ok().filter(|id| [0, bytes.into()].contains(&id.len()))
+        }
+        Type::Bytes => Base64::decode_vec(text).ok(),
+        _ => return Ok(text.as_bytes()),
+    };
+    *buffer = decoded.ok_or(invalid)?;
+    Ok(buffer)
 }
 
-impl<'de> Visitor<'de> for Converter<'_> {
-    type Value = Next;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OTLP")
+fn pass_number(field: &'static Definition, word: &[u8], sink: &mut Sink) -> Result<(), Invalid> {
+    let bits = bits(field.value, word).ok_or(Invalid::Value(field.name))?;
+    let value = Field { bits, ..field.empty() };
+    if !field.is_packed() {
+        return sink.value(field, value);
     }
+    sink.piece(field, Encoder(&mut Vec::new()).untagged(value).0);
+    Ok(())
+}
 
-    fn visit_unit<E: Error>(self) -> Result<Next, E> {
-        Ok(Position::Unknown)
-    }
-
-    fn visit_bool<E: Error>(mut self, value: bool) -> Result<Next, E> {
-        let Position::Value(Definition { number, value: Type::Bool, .. }) = self.position else {
-            return self.finish(None);
-        };
-        self.output.integer(*number, value.into());
-        Ok(Position::Unknown)
-    }
-
-    fn visit_u64<E: Error>(mut self, value: u64) -> Result<Next, E> {
-        let converted = self.integer(value.into());
-        self.finish(converted)
-    }
-
-    fn visit_i64<E: Error>(mut self, value: i64) -> Result<Next, E> {
-        let converted = self.integer(value.into());
-        self.finish(converted)
-    }
-
-    fn visit_f64<E: Error>(mut self, value: f64) -> Result<Next, E> {
-        let converted = self.double(value);
-        self.finish(converted)
-    }
-
-    fn visit_str<E: Error>(mut self, text: &str) -> Result<Next, E> {
-        if let Position::Name(schema) = self.position {
-            return Ok(match schema.0.iter().find(|field| field.name == text) {
-                Some(field) if field.is_repeated => Position::List(field),
-                Some(field) => Position::Value(field),
-                None => Position::Unknown,
-            });
+fn bits(kind: Type, word: &[u8]) -> Option<u64> {
+    let text = str::from_utf8(word).ok().filter(|text| text.len() <= WORD_MAX_BYTES)?;
+    Some(match kind {
+        Type::Bool => text.parse::<bool>().ok()?.into(),
+        Type::Uint32 | Type::Fixed32 => text.parse::<u32>().ok()?.into(),
+        Type::Uint64 | Type::Fixed64 => text.parse().ok()?,
+        Type::Int64 | Type::Sfixed64 => text.parse::<i64>().ok()?.cast_unsigned(),
+        Type::Sint32 => {
+            let number = i32::try_from(text.parse::<i64>().ok()?).ok()?;
+            (number << 1 ^ number >> 31).cast_unsigned().into()
         }
-        let converted = self.text(text);
-        self.finish(converted)
-    }
+        Type::Double => double(word)?.to_bits(),
+        Type::Text | Type::Id(_) | Type::Bytes | Type::Nested(_) => return None,
+    })
+}
 
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Next, A::Error> {
-        let element = match self.position {
-            Position::List(field) => Position::Value(field),
-            _ => self.finish(None)?,
-        };
-        while list.next_element_seed(self.at(element))?.is_some() {}
-        Ok(Position::Unknown)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Next, A::Error> {
-        let (name, start) = match self.position {
-            Position::Value(Definition { number, value: Type::Nested(schema), .. }) => {
-                (Position::Name(schema), (self.depth > 0).then(|| self.output.open(*number)))
-            }
-            _ => (self.finish(None)?, None),
-        };
-        while let Some(position) = map.next_key_seed(self.at(name))? {
-            map.next_value_seed(self.at(position))?;
-        }
-        if let Some(start) = start {
-            self.output.close(start);
-        }
-        Ok(Position::Unknown)
+fn double(word: &[u8]) -> Option<f64> {
+    match word {
+        b"NaN" => Some(f64::NAN),
+        b"Infinity" => Some(f64::INFINITY),
+        b"-Infinity" => Some(f64::NEG_INFINITY),
+        _ => serde_json::from_slice(word).ok(),
     }
 }

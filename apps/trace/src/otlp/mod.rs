@@ -3,26 +3,31 @@
 //! Protobuf is also how spans are stored and sent between nodes. A *batch* is the body of an export request.
 //! Concatenated batches are a batch.
 
+mod excerpt;
 mod from_json;
+mod from_protobuf;
 mod logs;
 mod metrics;
 pub(crate) mod protobuf;
+mod reader;
 pub(crate) mod schema;
+#[cfg(test)]
+mod tests;
 pub(crate) mod to_json;
+mod writer;
 
-use alloc::collections::BTreeMap;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
-
-use base::limits::TRACE_IMPORT_FIELDS_MAX;
 
 use crate::json;
 pub use logs::{LogRecord, Severity};
 pub use metrics::encode_metrics;
 use protobuf::{DELIMITED, Encoder, Message, short_tag};
+pub use reader::BatchReader;
 use schema::{
     Schema, any_value, key_value, partial_success, resource_spans, response, scope_spans, traces,
 };
+pub use writer::Body;
 
 /// The service name of the nodes.
 pub const SERVICE_NAME: &str = "coterie";
@@ -77,6 +82,16 @@ impl Encoding {
     }
 }
 
+/// The compression of exports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Compression {
+    /// With gzip, unless the collector refuses that.
+    #[default]
+    Gzip,
+    /// None.
+    None,
+}
+
 /// Converts a batch to JSON. Unknown fields are left out.
 pub fn to_json(signal: Signal, batch: &[u8]) -> String {
     json::to_string(&to_json::Object(signal.schema(), Message(batch), 0))
@@ -87,12 +102,18 @@ pub fn to_json(signal: Signal, batch: &[u8]) -> String {
 /// # Errors
 /// What is wrong, and where.
 pub fn from_json(json: &[u8]) -> Result<Vec<u8>, String> {
-    from_json::convert(&traces::SCHEMA, json).map_err(|error| error.to_string())
+    convert(&traces::SCHEMA, json)
 }
 
-/// Whether this is a well-formed batch of spans, with at most [`TRACE_IMPORT_FIELDS_MAX`] fields.
+fn convert(schema: &'static Schema, json: &[u8]) -> Result<Vec<u8>, String> {
+    let mut reader = BatchReader::of(schema, Encoding::Json, Some(Encoding::Protobuf));
+    reader.read(json)?;
+    Ok(reader.finish()?.chunks().concat())
+}
+
+/// Whether this is a well-formed batch of spans.
 pub fn is_valid(batch: &[u8]) -> bool {
-    traces::SCHEMA.accepts(Message(batch), 0, &mut (TRACE_IMPORT_FIELDS_MAX + 1))
+    traces::SCHEMA.accepts(Message(batch), 0)
 }
 
 /// The body of a successful response to an export request.
@@ -104,33 +125,21 @@ pub struct Receipt {
     pub message: String,
 }
 
-#[derive(serde::Serialize)]
-#[serde(rename_all = "camelCase")]
-struct PartialSuccess<'a> {
-    rejected_spans: json::Text<u64>,
-    error_message: &'a str,
-}
-
 impl Receipt {
     /// Decodes a body; `None` if it is malformed.
     pub fn decode(body: &[u8], encoding: Encoding) -> Option<Receipt> {
         if encoding == Encoding::Json && !body.is_empty() {
-            return Receipt::decode(
-                &from_json::convert(&response::SCHEMA, body).ok()?,
-                Encoding::Protobuf,
-            );
+            return Receipt::decode(&convert(&response::SCHEMA, body).ok()?, Encoding::Protobuf);
         }
         let fields = Message(body).get(response::PARTIAL_SUCCESS).message();
-        response::SCHEMA.accepts(Message(body), 0, &mut (TRACE_IMPORT_FIELDS_MAX + 1)).then(|| {
-            Receipt {
-                rejected: fields.get(partial_success::REJECTED).bits,
-                message: fields.get(partial_success::MESSAGE).text().into(),
-            }
+        response::SCHEMA.accepts(Message(body), 0).then(|| Receipt {
+            rejected: fields.get(partial_success::REJECTED).bits,
+            message: fields.get(partial_success::MESSAGE).text().into(),
         })
     }
 
-    /// Encodes the receipt for a batch of spans.
-    pub fn encode(&self, encoding: Encoding) -> Vec<u8> {
+    /// Encodes the receipt for a batch of this signal.
+    pub fn encode(&self, signal: Signal, encoding: Encoding) -> Vec<u8> {
         let mut body = Vec::new();
         if self.rejected > 0 {
             let mut encoder = Encoder(&mut body);
@@ -142,11 +151,13 @@ impl Receipt {
             Encoding::Protobuf => body,
             Encoding::Json if self.rejected == 0 => b"{}".into(),
             Encoding::Json => {
-                let partial = PartialSuccess {
-                    rejected_spans: json::Text(self.rejected),
-                    error_message: &self.message,
-                };
-                json::to_string(&BTreeMap::from([("partialSuccess", partial)])).into()
+                let (name, count) =
+                    (partial_success::SCHEMA.0[signal as usize].name, self.rejected);
+                let text = json::to_string(&json::Text(&self.message));
+                alloc::format!(
+                    r#"{{"partialSuccess":{{"{name}":"{count}","errorMessage":{text}}}}}"#
+                )
+                .into()
             }
         }
     }

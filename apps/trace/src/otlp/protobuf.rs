@@ -3,6 +3,7 @@
 //! Generated types would allocate for every span, and could not convert to OTLP's JSON.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 pub(crate) const VARINT: u8 = 0;
 pub(crate) const FIXED64: u8 = 1;
@@ -19,7 +20,7 @@ pub(crate) const fn short_tag(field: u8, wire_type: u8) -> u8 {
 pub(crate) struct Encoder<'a>(pub(crate) &'a mut Vec<u8>);
 
 impl Encoder<'_> {
-    fn varint(&mut self, mut value: u64) {
+    pub(super) fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.0.push(value as u8 | 0x80);
             value >>= 7;
@@ -35,11 +36,6 @@ impl Encoder<'_> {
         self.tag(field, VARINT);
         self.varint(value);
         self
-    }
-
-    pub(crate) fn fixed32(&mut self, field: u8, value: u32) -> &mut Self {
-        self.tag(field, FIXED32);
-        self.raw(&value.to_le_bytes())
     }
 
     pub(crate) fn fixed64(&mut self, field: u8, value: u64) -> &mut Self {
@@ -59,6 +55,23 @@ impl Encoder<'_> {
 
     pub(crate) fn text(&mut self, field: u8, text: &str) -> &mut Self {
         self.bytes(field, text.as_bytes())
+    }
+
+    /// Appends a field whose number is in the schema.
+    pub(super) fn field(&mut self, field: Field<'_>) -> &mut Self {
+        self.tag(field.number as u8, field.wire_type);
+        self.untagged(field)
+    }
+
+    /// Appends only its value, as in a packed list.
+    pub(super) fn untagged(&mut self, field: Field<'_>) -> &mut Self {
+        match field.wire_type {
+            FIXED64 => return self.array(field.bits.to_le_bytes()),
+            FIXED32 => return self.array((field.bits as u32).to_le_bytes()),
+            DELIMITED => self.varint(field.bytes.len() as u64),
+            _ => self.varint(field.bits),
+        }
+        self.raw(field.bytes)
     }
 
     /// Appends bytes that are already encoded.
@@ -133,6 +146,16 @@ impl<'a> Message<'a> {
         self.all(number).last().unwrap_or_default()
     }
 
+    /// The number of the next field and the range of its content, which need not have arrived, if it is
+    /// delimited.
+    pub(super) fn peek_delimited(&self) -> Option<(u64, Range<usize>)> {
+        let mut rest = self.0;
+        let field = take_tag(&mut rest).filter(|field| field.wire_type == DELIMITED)?;
+        let length = usize::try_from(varint(&mut rest)?).ok()?;
+        let start = self.0.len() - rest.len();
+        Some((field.number, start..start.checked_add(length)?))
+    }
+
     /// All values of a repeated field.
     pub(crate) fn all(&self, number: u8) -> impl Iterator<Item = Field<'a>> + use<'a> {
         self.clone().filter(move |field| field.number == u64::from(number))
@@ -145,23 +168,31 @@ impl<'a> Iterator for Message<'a> {
     #[inline(never)]
     fn next(&mut self) -> Option<Field<'a>> {
         let mut rest = self.0;
-        let tag = varint(&mut rest).filter(|tag| (8..=u32::MAX.into()).contains(tag))?;
-        let mut field = Field { number: tag >> 3, wire_type: tag as u8 & 7, ..Field::default() };
-        match field.wire_type {
-            VARINT => field.bits = varint(&mut rest)?,
-            FIXED64 => field.bits = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
-            FIXED32 => {
-                field.bits = u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into()
-            }
-            DELIMITED => {
-                let length = usize::try_from(varint(&mut rest)?).ok()?;
-                field.bytes = rest.split_off(..length)?;
-            }
-            _ => return None,
-        }
+        let field = take_value(take_tag(&mut rest)?, &mut rest)?;
         self.0 = rest;
         Some(field)
     }
+}
+
+#[inline(always)]
+fn take_tag<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
+    let tag = varint(rest).filter(|tag| (8..=u32::MAX.into()).contains(tag))?;
+    Some(Field { number: tag >> 3, wire_type: tag as u8 & 7, ..Field::default() })
+}
+
+#[inline(always)]
+pub(super) fn take_value<'a>(mut field: Field<'a>, rest: &mut &'a [u8]) -> Option<Field<'a>> {
+    match field.wire_type {
+        VARINT => field.bits = varint(rest)?,
+        FIXED64 => field.bits = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
+        FIXED32 => field.bits = u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into(),
+        DELIMITED => {
+            let length = usize::try_from(varint(rest)?).ok()?;
+            field.bytes = rest.split_off(..length)?;
+        }
+        _ => return None,
+    }
+    Some(field)
 }
 
 fn varint(bytes: &mut &[u8]) -> Option<u64> {

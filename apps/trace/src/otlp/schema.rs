@@ -1,10 +1,10 @@
-//! The numbers, JSON names and types of the fields of OTLP 1.x: for traces, and for the metrics and logs that
-//! a node exports. The tables drive validation and the conversion between protobuf and JSON.
+//! The numbers, JSON names and types of the fields of OTLP 1.x, for traces, metrics and logs. The tables
+//! drive validation and the conversion between protobuf and JSON.
 
-use super::protobuf::{DELIMITED, FIXED32, FIXED64, Message, VARINT};
+use super::protobuf::{DELIMITED, FIXED32, FIXED64, Field, Message, VARINT, take_value};
 
-/// Maximum depth of nested messages. It allows attribute values with five levels of maps.
-pub(super) const DEPTH_MAX: usize = 24;
+/// Maximum depth of nested messages. It allows attribute values with 19 levels of maps.
+pub(super) const DEPTH_MAX: usize = 64;
 
 /// The type of a field.
 #[derive(Clone, Copy)]
@@ -16,9 +16,12 @@ pub(super) enum Type {
     Bool,
     /// Also enumerations.
     Uint32,
+    Uint64,
+    Sint32,
     Int64,
     Fixed32,
     Fixed64,
+    Sfixed64,
     Double,
     Nested(&'static Schema),
 }
@@ -27,17 +30,55 @@ pub(super) enum Type {
 pub(super) struct Definition {
     pub(super) number: u8,
     pub(super) is_repeated: bool,
+    /// Whether it is what receipts count: a span, a data point or a log record.
+    pub(super) is_item: bool,
     pub(super) name: &'static str,
     pub(super) value: Type,
 }
 
 impl Definition {
-    /// For how many fields it counts, without its content.
-    pub(super) fn weight(&self) -> usize {
-        if matches!(self.value, Type::Nested(schema) if core::ptr::eq(schema, &span::SCHEMA)) {
-            16
-        } else {
-            1
+    /// The field with its default value.
+    pub(super) fn empty(&self) -> Field<'static> {
+        let wire_type = match self.value {
+            Type::Text | Type::Id(_) | Type::Bytes | Type::Nested(_) => DELIMITED,
+            Type::Bool | Type::Uint32 | Type::Uint64 | Type::Sint32 | Type::Int64 => VARINT,
+            Type::Fixed64 | Type::Sfixed64 | Type::Double => FIXED64,
+            Type::Fixed32 => FIXED32,
+        };
+        Field { number: self.number.into(), wire_type, ..Field::default() }
+    }
+
+    /// Whether it is a list of numbers, which may share one field.
+    pub(super) fn is_packed(&self) -> bool {
+        self.is_repeated && self.empty().wire_type != DELIMITED
+    }
+
+    /// The values in one field; `None` for a malformed one.
+    pub(super) fn values<'a>(&self, field: Field<'a>) -> impl Iterator<Item = Option<Field<'a>>> {
+        let is_packed = self.is_packed() && field.wire_type == DELIMITED;
+        let (mut single, mut rest) =
+            if is_packed { (None, field.bytes) } else { (Some(field), &[][..]) };
+        core::iter::from_fn(move || {
+            if rest.is_empty() {
+                return single.take().map(Some);
+            }
+            let value = take_value(self.empty(), &mut rest);
+            rest = value.map_or(&[], |_| rest);
+            Some(value)
+        })
+    }
+
+    /// Whether a field of a message at this depth is well-formed.
+    #[inline(always)]
+    pub(super) fn accepts(&self, field: Field<'_>, depth: usize) -> bool {
+        match (self.value, field.wire_type) {
+            (Type::Text, DELIMITED) => field.text().len() == field.bytes.len(),
+            (Type::Id(bytes), DELIMITED) => [0, bytes.into()].contains(&field.bytes.len()),
+            (Type::Nested(schema), DELIMITED) => {
+                depth < DEPTH_MAX && schema.accepts(field.message(), depth + 1)
+            }
+            (_, DELIMITED) if self.is_packed() => self.values(field).all(|value| value.is_some()),
+            (_, wire_type) => wire_type == self.empty().wire_type,
         }
     }
 }
@@ -46,32 +87,23 @@ impl Definition {
 pub(super) struct Schema(pub(super) &'static [Definition]);
 
 impl Schema {
-    /// Whether a message is well-formed, so that a collector would accept it. Unknown fields are allowed. It
-    /// must have fewer than `left`, which is counted down.
-    pub(super) fn accepts(&self, mut message: Message<'_>, depth: usize, left: &mut usize) -> bool {
-        let are_valid = message.by_ref().all(|field| {
-            let known = self.0.iter().find(|known| u64::from(known.number) == field.number);
-            *left = left.saturating_sub(known.map_or(1, Definition::weight));
-            *left > 0
-                && known.is_none_or(|known| match (known.value, field.wire_type) {
-                    (Type::Text, DELIMITED) => field.text().len() == field.bytes.len(),
-                    (Type::Id(bytes), DELIMITED) => [0, bytes.into()].contains(&field.bytes.len()),
-                    (Type::Nested(schema), DELIMITED) => {
-                        depth < DEPTH_MAX && schema.accepts(field.message(), depth + 1, left)
-                    }
-                    (Type::Bytes, DELIMITED)
-                    | (Type::Bool | Type::Uint32 | Type::Int64, VARINT)
-                    | (Type::Fixed64 | Type::Double, FIXED64)
-                    | (Type::Fixed32, FIXED32) => true,
-                    _ => false,
-                })
-        });
-        are_valid && message.0.is_empty()
+    pub(super) fn field(&self, number: u64) -> Option<&'static Definition> {
+        self.0.iter().find(|known| u64::from(known.number) == number)
+    }
+
+    /// Whether a message is well-formed, so that a collector would accept it. Unknown fields are allowed.
+    pub(super) fn accepts(&self, mut message: Message<'_>, depth: usize) -> bool {
+        message
+            .by_ref()
+            .all(|field| self.field(field.number).is_none_or(|known| known.accepts(field, depth)))
+            && message.0.is_empty()
     }
 }
 
-const ONE: bool = false;
-const MANY: bool = true;
+/// Whether a field is repeated, and whether its values are items.
+const ONE: (bool, bool) = (false, false);
+const MANY: (bool, bool) = (true, false);
+const ITEMS: (bool, bool) = (true, true);
 
 /// Declares a module for each message, with its `SCHEMA` and a constant for the number of each field.
 macro_rules! messages {
@@ -83,7 +115,8 @@ macro_rules! messages {
             $(pub(crate) const $field: u8 = $number;)*
             pub(in crate::otlp) static SCHEMA: super::Schema = super::Schema(&[$(super::Definition {
                 number: $field,
-                is_repeated: super::$count,
+                is_repeated: super::$count.0,
+                is_item: super::$count.1,
                 name: $name,
                 value: super::Type::$type $(($bytes))? $((&super::$nested::SCHEMA))?,
             }),*]);
@@ -114,11 +147,19 @@ messages! {
     resource {
         ATTRIBUTES = 1 "attributes" MANY Nested[key_value],
         DROPPED = 2 "droppedAttributesCount" ONE Uint32,
+        ENTITIES = 3 "entityRefs" MANY Nested[entity],
+    }
+    entity {
+        SCHEMA_URL = 1 "schemaUrl" ONE Text,
+        TYPE = 2 "type" ONE Text,
+        ID_KEYS = 3 "idKeys" MANY Text,
+        DESCRIPTION_KEYS = 4 "descriptionKeys" MANY Text,
     }
     scope {
         NAME = 1 "name" ONE Text,
         VERSION = 2 "version" ONE Text,
         ATTRIBUTES = 3 "attributes" MANY Nested[key_value],
+        DROPPED = 4 "droppedAttributesCount" ONE Uint32,
     }
     traces {
         RESOURCES = 1 "resourceSpans" MANY Nested[resource_spans],
@@ -126,10 +167,12 @@ messages! {
     resource_spans {
         RESOURCE = 1 "resource" ONE Nested[resource],
         SCOPES = 2 "scopeSpans" MANY Nested[scope_spans],
+        SCHEMA_URL = 3 "schemaUrl" ONE Text,
     }
     scope_spans {
         SCOPE = 1 "scope" ONE Nested[scope],
-        SPANS = 2 "spans" MANY Nested[span],
+        SPANS = 2 "spans" ITEMS Nested[span],
+        SCHEMA_URL = 3 "schemaUrl" ONE Text,
     }
     span {
         TRACE_ID = 1 "traceId" ONE Id(16),
@@ -153,12 +196,14 @@ messages! {
         TIME = 1 "timeUnixNano" ONE Fixed64,
         NAME = 2 "name" ONE Text,
         ATTRIBUTES = 3 "attributes" MANY Nested[key_value],
+        DROPPED = 4 "droppedAttributesCount" ONE Uint32,
     }
     link {
         TRACE_ID = 1 "traceId" ONE Id(16),
         SPAN_ID = 2 "spanId" ONE Id(8),
         TRACE_STATE = 3 "traceState" ONE Text,
         ATTRIBUTES = 4 "attributes" MANY Nested[key_value],
+        DROPPED = 5 "droppedAttributesCount" ONE Uint32,
         FLAGS = 6 "flags" ONE Fixed32,
     }
     status {
@@ -171,10 +216,12 @@ messages! {
     resource_logs {
         RESOURCE = 1 "resource" ONE Nested[resource],
         SCOPES = 2 "scopeLogs" MANY Nested[scope_logs],
+        SCHEMA_URL = 3 "schemaUrl" ONE Text,
     }
     scope_logs {
         SCOPE = 1 "scope" ONE Nested[scope],
-        RECORDS = 2 "logRecords" MANY Nested[log],
+        RECORDS = 2 "logRecords" ITEMS Nested[log],
+        SCHEMA_URL = 3 "schemaUrl" ONE Text,
     }
     log {
         TIME = 1 "timeUnixNano" ONE Fixed64,
@@ -182,8 +229,12 @@ messages! {
         SEVERITY_TEXT = 3 "severityText" ONE Text,
         BODY = 5 "body" ONE Nested[any_value],
         ATTRIBUTES = 6 "attributes" MANY Nested[key_value],
+        DROPPED = 7 "droppedAttributesCount" ONE Uint32,
+        FLAGS = 8 "flags" ONE Fixed32,
         TRACE_ID = 9 "traceId" ONE Id(16),
         SPAN_ID = 10 "spanId" ONE Id(8),
+        OBSERVED = 11 "observedTimeUnixNano" ONE Fixed64,
+        EVENT_NAME = 12 "eventName" ONE Text,
     }
     metrics {
         RESOURCES = 1 "resourceMetrics" MANY Nested[resource_metrics],
@@ -191,21 +242,26 @@ messages! {
     resource_metrics {
         RESOURCE = 1 "resource" ONE Nested[resource],
         SCOPES = 2 "scopeMetrics" MANY Nested[scope_metrics],
+        SCHEMA_URL = 3 "schemaUrl" ONE Text,
     }
     scope_metrics {
         SCOPE = 1 "scope" ONE Nested[scope],
         METRICS = 2 "metrics" MANY Nested[metric],
+        SCHEMA_URL = 3 "schemaUrl" ONE Text,
     }
     metric {
         NAME = 1 "name" ONE Text,
         DESCRIPTION = 2 "description" ONE Text,
+        UNIT = 3 "unit" ONE Text,
         GAUGE = 5 "gauge" ONE Nested[sum],
         SUM = 7 "sum" ONE Nested[sum],
         HISTOGRAM = 9 "histogram" ONE Nested[histogram],
+        EXPONENTIAL = 10 "exponentialHistogram" ONE Nested[exponential],
         SUMMARY = 11 "summary" ONE Nested[summary],
+        METADATA = 12 "metadata" MANY Nested[key_value],
     }
     sum {
-        POINTS = 1 "dataPoints" MANY Nested[point],
+        POINTS = 1 "dataPoints" ITEMS Nested[point],
         TEMPORALITY = 2 "aggregationTemporality" ONE Uint32,
         IS_MONOTONIC = 3 "isMonotonic" ONE Bool,
     }
@@ -213,11 +269,13 @@ messages! {
         START = 2 "startTimeUnixNano" ONE Fixed64,
         TIME = 3 "timeUnixNano" ONE Fixed64,
         DOUBLE = 4 "asDouble" ONE Double,
-        INT = 6 "asInt" ONE Fixed64,
+        EXEMPLARS = 5 "exemplars" MANY Nested[exemplar],
+        INT = 6 "asInt" ONE Sfixed64,
         ATTRIBUTES = 7 "attributes" MANY Nested[key_value],
+        FLAGS = 8 "flags" ONE Uint32,
     }
     histogram {
-        POINTS = 1 "dataPoints" MANY Nested[histogram_point],
+        POINTS = 1 "dataPoints" ITEMS Nested[histogram_point],
         TEMPORALITY = 2 "aggregationTemporality" ONE Uint32,
     }
     histogram_point {
@@ -227,10 +285,46 @@ messages! {
         SUM = 5 "sum" ONE Double,
         COUNTS = 6 "bucketCounts" MANY Fixed64,
         BOUNDS = 7 "explicitBounds" MANY Double,
+        EXEMPLARS = 8 "exemplars" MANY Nested[exemplar],
         ATTRIBUTES = 9 "attributes" MANY Nested[key_value],
+        FLAGS = 10 "flags" ONE Uint32,
+        MIN = 11 "min" ONE Double,
+        MAX = 12 "max" ONE Double,
+    }
+    exponential {
+        POINTS = 1 "dataPoints" ITEMS Nested[exponential_point],
+        TEMPORALITY = 2 "aggregationTemporality" ONE Uint32,
+    }
+    exponential_point {
+        ATTRIBUTES = 1 "attributes" MANY Nested[key_value],
+        START = 2 "startTimeUnixNano" ONE Fixed64,
+        TIME = 3 "timeUnixNano" ONE Fixed64,
+        COUNT = 4 "count" ONE Fixed64,
+        SUM = 5 "sum" ONE Double,
+        SCALE = 6 "scale" ONE Sint32,
+        ZERO_COUNT = 7 "zeroCount" ONE Fixed64,
+        POSITIVE = 8 "positive" ONE Nested[buckets],
+        NEGATIVE = 9 "negative" ONE Nested[buckets],
+        FLAGS = 10 "flags" ONE Uint32,
+        EXEMPLARS = 11 "exemplars" MANY Nested[exemplar],
+        MIN = 12 "min" ONE Double,
+        MAX = 13 "max" ONE Double,
+        ZERO_THRESHOLD = 14 "zeroThreshold" ONE Double,
+    }
+    buckets {
+        OFFSET = 1 "offset" ONE Sint32,
+        COUNTS = 2 "bucketCounts" MANY Uint64,
+    }
+    exemplar {
+        TIME = 2 "timeUnixNano" ONE Fixed64,
+        DOUBLE = 3 "asDouble" ONE Double,
+        SPAN_ID = 4 "spanId" ONE Id(8),
+        TRACE_ID = 5 "traceId" ONE Id(16),
+        INT = 6 "asInt" ONE Sfixed64,
+        ATTRIBUTES = 7 "filteredAttributes" MANY Nested[key_value],
     }
     summary {
-        POINTS = 1 "dataPoints" MANY Nested[summary_point],
+        POINTS = 1 "dataPoints" ITEMS Nested[summary_point],
     }
     summary_point {
         START = 2 "startTimeUnixNano" ONE Fixed64,
@@ -239,6 +333,7 @@ messages! {
         SUM = 5 "sum" ONE Double,
         QUANTILES = 6 "quantileValues" MANY Nested[quantile],
         ATTRIBUTES = 7 "attributes" MANY Nested[key_value],
+        FLAGS = 8 "flags" ONE Uint32,
     }
     quantile {
         QUANTILE = 1 "quantile" ONE Double,

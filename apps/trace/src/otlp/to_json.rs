@@ -19,8 +19,8 @@ impl Serialize for Object<'_> {
         for known in schema.0.iter().filter(|known| present & bit(known.number.into()) != 0) {
             let value = |field| Value(known.value, field, *depth);
             if known.is_repeated {
-                object
-                    .serialize_entry(known.name, &Array(|| fields.all(known.number).map(value)))?;
+                let all = || fields.all(known.number).flat_map(|it| known.values(it).flatten());
+                object.serialize_entry(known.name, &Array(|| all().map(value)))?;
             } else {
                 object.serialize_entry(known.name, &value(fields.get(known.number)))?;
             }
@@ -30,7 +30,7 @@ impl Serialize for Object<'_> {
 }
 
 /// A field, and the depth of its message.
-struct Value<'a>(Type, Field<'a>, usize);
+pub(super) struct Value<'a>(pub Type, pub Field<'a>, pub usize);
 
 impl Serialize for Value<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
@@ -41,8 +41,11 @@ impl Serialize for Value<'_> {
             Type::Bytes => out.serialize_str(&Base64::encode_string(field.bytes)),
             Type::Bool => out.serialize_bool(field.bits != 0),
             Type::Uint32 | Type::Fixed32 => out.serialize_u32(field.bits as u32),
-            Type::Int64 => out.collect_str(&field.bits.cast_signed()),
-            Type::Fixed64 => out.collect_str(&field.bits),
+            Type::Sint32 => {
+                out.serialize_i64(i64::from(field.bits as u32 >> 1) ^ -(field.bits as i64 & 1))
+            }
+            Type::Int64 | Type::Sfixed64 => out.collect_str(&field.bits.cast_signed()),
+            Type::Uint64 | Type::Fixed64 => out.collect_str(&field.bits),
             Type::Double => match f64::from_bits(field.bits) {
                 f64::INFINITY => out.serialize_str("Infinity"),
                 f64::NEG_INFINITY => out.serialize_str("-Infinity"),

@@ -58,22 +58,11 @@ fn an_error_names_the_field() {
 }
 
 #[test]
-fn the_number_of_fields_is_limited() {
-    for (excess, is_accepted) in [(0, true), (1, false), (100_000, false)] {
-        let fields = base::limits::TRACE_IMPORT_FIELDS_MAX + excess;
-        let json = json!({"resourceSpans": vec![json!({}); fields]}).to_string();
-        assert_eq!(otlp::from_json(json.as_bytes()).is_ok(), is_accepted);
-        assert_eq!(otlp::is_valid(&b"\x0a\x00".repeat(fields)), is_accepted);
-    }
-    assert!(otlp::from_json(request("", &vec![json!({}); 4_096]).to_string().as_bytes()).is_err());
-}
-
-#[test]
 fn receipts_are_read_back() {
     for receipt in [Receipt::default(), Receipt { rejected: 300, message: "\"no\"".into() }] {
         for encoding in [Encoding::Protobuf, Encoding::Json] {
             assert_eq!(
-                Receipt::decode(&receipt.encode(encoding), encoding).as_ref(),
+                Receipt::decode(&receipt.encode(Signal::Logs, encoding), encoding).as_ref(),
                 Some(&receipt)
             );
             assert_eq!(Receipt::decode(b"<html>", encoding), None);

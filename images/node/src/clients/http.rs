@@ -16,6 +16,7 @@ use net::http::{self, Parser, Request, Response, Selection};
 use service::RequestId;
 
 use super::ConnectionKey;
+use super::grpc::{self, Channel};
 use super::pages::Pages;
 use crate::web::{self, Gate};
 
@@ -32,6 +33,26 @@ pub(super) struct HttpClient {
     output: Vec<u8>,
     /// The header fields that the gate adds to the next response.
     fields: String,
+    /// When the client has last made progress. Only the start of a header counts.
+    moved_at: Instant,
+}
+
+/// What a connection expects of its client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Silence {
+    /// Another request, if there is one.
+    Idle,
+    /// The rest of a request, or room for a response.
+    Stalled,
+}
+
+/// Whether a service is told if the client of its request leaves.
+#[derive(Clone, Copy, Debug)]
+enum Watch {
+    None,
+    Short(RequestId),
+    /// The request may take long.
+    Long(RequestId),
 }
 
 #[derive(Debug)]
@@ -39,8 +60,8 @@ enum Phase {
     Receiving(Parser),
     /// The request is complete, and waits for its turn.
     Queued(Request),
-    /// The request, without its body, waits for its response; with its ID if that may take long.
-    Waiting(Request, Option<RequestId>),
+    /// The request, without its body, waits for its response.
+    Waiting(Request, Watch),
     /// The response is being sent; `lent` bytes of it are still in the store.
     Sending {
         lent: usize,
@@ -48,13 +69,22 @@ enum Phase {
     },
     /// The response is a stream of events, which ends with the connection.
     Events,
+    /// The client speaks HTTP/2.
+    Grpc(Box<Channel>),
 }
 
 impl HttpClient {
     pub(super) fn open(account: ClientId, kv: &mut KvService, now: Instant) -> HttpClient {
         kv.open_internal(account, now);
         let phase = Phase::Receiving(Parser::new(web::body_rule));
-        HttpClient { account, phase, suspended: None, output: Vec::new(), fields: String::new() }
+        HttpClient {
+            account,
+            phase,
+            suspended: None,
+            output: Vec::new(),
+            fields: String::new(),
+            moved_at: now,
+        }
     }
 
     pub(super) fn account(&self) -> ClientId {
@@ -81,18 +111,70 @@ impl HttpClient {
         self.fields = gate.fields(&request);
         let (method, fields) = (request.method.clone(), request.fields.clone());
         let rest = Request { method, fields, keep_alive: request.keep_alive, ..Request::default() };
-        self.phase = Phase::Waiting(rest, None);
+        self.phase = Phase::Waiting(rest, Watch::None);
         Some(request)
     }
 
-    pub(super) fn defer(&mut self, id: RequestId) {
-        if let Phase::Waiting(_, deferred) = &mut self.phase {
-            *deferred = Some(id);
+    pub(super) fn channel_mut(&mut self) -> Option<&mut Channel> {
+        if let Phase::Grpc(channel) = &mut self.phase { Some(channel) } else { None }
+    }
+
+    /// `None` if the request is gone.
+    pub(super) fn watch(&mut self, key: ConnectionKey, id: RequestId) -> Option<()> {
+        match &mut self.phase {
+            Phase::Waiting(_, watch) => *watch = Watch::Short(id),
+            Phase::Grpc(channel) => channel.call_mut(key)?.watch(id),
+            _ => {}
+        }
+        Some(())
+    }
+
+    pub(super) fn defer(&mut self) {
+        if let Phase::Waiting(_, watch) = &mut self.phase
+            && let Watch::Short(id) = *watch
+        {
+            *watch = Watch::Long(id);
         }
     }
 
-    pub(super) fn deferred(&self) -> Option<RequestId> {
-        if let Phase::Waiting(_, deferred) = self.phase { deferred } else { None }
+    /// The client is gone.
+    pub(super) fn abandon(&self, pages: &mut Pages) {
+        match &self.phase {
+            Phase::Waiting(_, Watch::Short(id) | Watch::Long(id)) => pages.abandoned.push(*id),
+            Phase::Grpc(channel) => channel.abandon(pages),
+            _ => {}
+        }
+    }
+
+    /// What it expects of the client, and since when; `None` while it is the node's turn.
+    pub(super) fn silence(&mut self, now: Instant) -> Option<(Silence, Instant)> {
+        let is_idle = match &self.phase {
+            Phase::Receiving(parser) => parser.bytes() == 0,
+            Phase::Sending { .. } => false,
+            Phase::Grpc(channel) if !channel.is_waiting() => channel.is_idle(),
+            // Streams of events have a limit of their own.
+            _ => {
+                self.moved_at = now;
+                return None;
+            }
+        };
+        Some((if is_idle { Silence::Idle } else { Silence::Stalled }, self.moved_at))
+    }
+
+    /// Ends the connection in an orderly way, if that is possible.
+    pub(super) fn take_leave(&mut self, now: Instant) -> bool {
+        match &mut self.phase {
+            Phase::Receiving(parser) if parser.bytes() == 0 => self.respond(&[], 0, false),
+            Phase::Receiving(parser) => {
+                let bytes = Response::text(408, "the rest of the request has not arrived in time")
+                    .encode(false, parser.is_head());
+                self.respond(&bytes, 0, false);
+            }
+            Phase::Grpc(channel) if channel.is_idle() => channel.go_away(),
+            _ => return false,
+        }
+        self.moved_at = now;
+        true
     }
 
     /// Responds to the waiting request. For a part of a body, [`service::NEXT_PART`] asks for the next one.
@@ -187,10 +269,13 @@ impl HttpClient {
                     pages.watchers.write(socket, now, &mut |bytes| stack.send(id, bytes));
                 }
             }
-            // A client that gives up a long poll looks like one that has only closed its own side.
-            Phase::Receiving(_) | Phase::Waiting(_, Some(_)) if stack.is_finished(id) => {
-                stack.close(id)
+            Phase::Grpc(ref mut channel) => {
+                let has_moved = channel.serve(socket, stack, pages, kv, now);
+                self.moved_at = if has_moved { now } else { self.moved_at };
             }
+            // A client that gives up a long poll looks like one that has only closed its own side.
+            Phase::Waiting(_, Watch::Long(_)) if stack.has_peer_closed(id) => stack.close(id),
+            Phase::Receiving(_) if stack.is_finished(id) => stack.close(id),
             _ => {}
         }
     }
@@ -205,7 +290,7 @@ impl HttpClient {
             }
             match stack.send(id, &self.output) {
                 0 => break,
-                sent => self.output = self.output[sent..].to_vec(),
+                sent => (self.output, self.moved_at) = (self.output[sent..].to_vec(), now),
             }
         }
         if let Phase::Sending { lent: 0, keep_alive } = self.phase
@@ -234,8 +319,15 @@ impl HttpClient {
             let (before, mut result) = (parser.bytes(), Ok((0, None)));
             stack.receive(socket.1, |bytes| {
                 result = parser.receive(bytes);
-                result.as_ref().map_or(bytes.len(), |(taken, _)| *taken)
+                match &result {
+                    Ok((taken, _)) => *taken,
+                    Err(_) if parser.has_only(grpc::FIRST_LINE) => grpc::FIRST_LINE.len() - before,
+                    Err(_) => bytes.len(),
+                }
             });
+            if before == 0 || parser.has_head() || !matches!(result, Ok((_, None))) {
+                self.moved_at = now;
+            }
             let buffered = match result {
                 Ok((0, _)) => break,
                 Ok((_, None)) => parser.bytes(),
@@ -247,6 +339,10 @@ impl HttpClient {
                     self.phase = Phase::Queued(request);
                     pages.queue.push_back(socket);
                     before + taken + PENDING_BYTES
+                }
+                Err(_) if parser.has_only(grpc::FIRST_LINE) && self.output.is_empty() => {
+                    self.phase = Phase::Grpc(Box::new(Channel::new(self.account, now)));
+                    0
                 }
                 Err(error) => {
                     let response = Response::text(error.status(), &alloc::format!("{error}"));

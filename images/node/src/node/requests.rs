@@ -34,7 +34,12 @@ impl Node {
         request: Request,
         now: Instant,
     ) {
+        let socket = if let Requester::Page(socket) = requester { Some(socket) } else { None };
         let id = self.waiting.add(service, requester, span, now);
+        // The connection is charged for a batch that waits, so the batch must not outlive it.
+        if let Some(socket) = socket.filter(|_| service.exports_telemetry) {
+            self.clients.watch(socket, id);
+        }
         match self.services.get_mut(service) {
             Some(running) => running.handle_request(id, request, now),
             None if *service == cluster::DEFINITION => self.administer(id, request, now),
@@ -83,6 +88,7 @@ impl Node {
             Effect::Reserve(Resource::StoreMemory(ticket, loan)) => {
                 self.lend(service, ticket, loan, now)
             }
+            Effect::Reserve(Resource::SpareMemory(bytes)) => self.lend_spare(service, bytes, now),
             Effect::Signed(signed) => self.replica.handle_signed(signed, now),
             Effect::Datagram(datagram) => self.clients.send_datagram(datagram, now),
             Effect::Exhausted(resource, text) => {

@@ -4,7 +4,8 @@
 //! only as far as services leave room. The store of a node then has to hand the memory over.
 
 use base::Instant;
-use service::{Definition, Loan, Outcome, Ticket};
+use kv::service::ClientMemory;
+use service::{Definition, Event, Loan, Outcome, Ticket};
 
 use super::Node;
 
@@ -17,6 +18,11 @@ pub(super) struct Lending {
     /// Who waits for memory.
     borrower: Option<(&'static Definition, Ticket)>,
     told_bytes: u64,
+    loan: Loan,
+    /// Who wants how much spare memory …
+    spare_wanted: Option<(&'static Definition, usize)>,
+    /// … and how much it gets, until it has been told.
+    spare_due: Option<usize>,
 }
 
 impl Node {
@@ -28,8 +34,25 @@ impl Node {
         loan: Loan,
         now: Instant,
     ) {
-        self.state.lend_store_memory(loan);
+        self.lending.loan = loan;
         self.lending.borrower = Some((service, ticket));
+        self.divide_memory(now);
+    }
+
+    /// A service wants this much of what the loan leaves, in place of what it has.
+    pub(super) fn lend_spare(&mut self, service: &'static Definition, bytes: usize, now: Instant) {
+        self.lending.spare_wanted = Some((service, bytes));
+        self.divide_memory(now);
+    }
+
+    #[cold]
+    fn divide_memory(&mut self, now: Instant) {
+        let Lending { mut loan, spare_wanted, .. } = self.lending;
+        let left =
+            self.about.memory.replies.saturating_sub(ClientMemory::MIN.values + loan.reply_bytes);
+        self.lending.spare_due = spare_wanted.map(|(_, bytes)| bytes.min(left));
+        loan.reply_bytes += self.lending.spare_due.unwrap_or(0);
+        self.state.lend_store_memory(loan);
         self.has_moved = true;
         self.follow_loan(now);
     }
@@ -37,6 +60,16 @@ impl Node {
     /// Tells services that their memory is free, and how much the data takes.
     pub(super) fn follow_loan(&mut self, now: Instant) {
         let machine = self.state.machine();
+        let spare = &mut self.about.memory.spare_lent;
+        if let Some(bytes) = self
+            .lending
+            .spare_due
+            .take_if(|it| *it <= *spare || self.state.is_serving() && !machine.owes_memory())
+            && let Some((service, _)) = self.lending.spare_wanted
+        {
+            *spare = bytes;
+            self.services.notify(service.messages, Event::SpareMemory(bytes), now);
+        }
         if let Some((service, ticket)) = self.lending.borrower.take_if(|_| !machine.owes_memory()) {
             self.services.handle_outcome(service, ticket, Outcome::Done, now);
         }

@@ -30,7 +30,9 @@ pub(crate) fn shares(view: &View<'_>) -> Vec<Share> {
             Account::Shared => shared += used,
             Account::Clients => clients += used,
             Account::Own(name, _) => own.push(share(name, plan.own_bytes(service), used)),
-            Account::Store(name) => borrowed.push(share(name, lent, used)),
+            Account::Store(name) => {
+                borrowed.push(share(name, lent.saturating_sub(plan.spare_lent), used))
+            }
         }
     }
     let core = [
@@ -40,7 +42,7 @@ pub(crate) fn shares(view: &View<'_>) -> Vec<Share> {
         share("clients", plan.clients + plan.connections.bytes, clients),
         share("links", plan.links, view.links.map_or(0, |links| links.memory().used)),
     ];
-    let tracing = plan.tracing.bytes();
+    let tracing = plan.tracing.bytes() + plan.spare_lent;
     let rest = [share("services", plan.services, shared), share("tracing", tracing, tracing)];
     [&core[..], &own, &rest, &borrowed].concat()
 }

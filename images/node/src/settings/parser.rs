@@ -12,7 +12,7 @@ use replica::Beginning;
 use replica::admission::ADMISSION_TIMEOUT;
 use service::Offer;
 use telemetry::{Collector, Sampling, Tracing};
-use trace::otlp::Encoding;
+use trace::otlp::{Compression, Encoding};
 
 use super::{Access, DNS_PORT, Outside, Reads, Settings, SettingsError, Urls, names};
 use crate::services::SERVICES;
@@ -141,6 +141,10 @@ impl Settings {
             "coterie.otlp_encoding" => {
                 let is_protobuf = is_first("protobuf or json")?;
                 tracing.encoding = if is_protobuf { Encoding::Protobuf } else { Encoding::Json };
+            }
+            "coterie.otlp_compression" => {
+                let is_gzip = is_first("gzip or none")?;
+                tracing.compression = if is_gzip { Compression::Gzip } else { Compression::None };
             }
             "coterie.region" => self.region = Some(parse(value, NAME)?),
             "coterie.zone" => self.zone = Some(parse(value, NAME)?),

@@ -1,14 +1,14 @@
-//! Decides what is exported next. A batch leaves when it is full or old.
+//! Decides what the node exports next of its own. A batch leaves when it is full or old.
 
 use alloc::boxed::Box;
 
 use base::{Duration, Instant};
 use service::{CollectMetrics, Effect, Ticket};
 use telemetry::Collector;
-use trace::otlp::{self, Encoding, Signal};
+use trace::otlp::{self, Body, Encoding, Signal};
 
 use super::TraceService;
-use super::upload::Uploader;
+use super::upload::{Upload, Uploader};
 
 /// A batch is full with this many spans, or with this size.
 const FULL_SPANS: usize = 128;
@@ -22,8 +22,7 @@ const METRICS_EVERY: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Queue {
-    Own,
-    Imported,
+    Spans,
     Logs,
     Metrics,
 }
@@ -31,7 +30,7 @@ enum Queue {
 pub(super) struct Exporter {
     pub(super) uploader: Uploader,
     /// When a batch was last taken from each queue.
-    taken: [Instant; 3],
+    taken: [Instant; 2],
     metrics_at: Instant,
     started_unix_nanos: Option<u64>,
 }
@@ -41,51 +40,52 @@ impl Exporter {
         let uploader = Uploader::new(collector, encoding, seed);
         Exporter {
             uploader,
-            taken: [Instant::ORIGIN; 3],
+            taken: [Instant::ORIGIN; 2],
             metrics_at: METRICS_FIRST,
             started_unix_nanos: None,
         }
     }
+
+    fn upload(&mut self, signal: Signal, batch: &[u8], items: u64, now: Instant) {
+        let mut body = Body::default();
+        match self.uploader.encoding {
+            Encoding::Protobuf => body.push(batch),
+            Encoding::Json => body.push(otlp::to_json(signal, batch).as_bytes()),
+        }
+        self.uploader.push_own(Upload::new(None, signal, items, body), now);
+    }
 }
 
 impl TraceService {
-    /// The queue that is due first, and when. Full ones take turns.
-    fn next_queue(&self, exporter: &Exporter) -> (Instant, Queue) {
+    /// The queue that is due first, and when. Full ones take turns. One batch is sent at a time.
+    fn next_queue(&self) -> Option<(Instant, Queue)> {
+        let exporter = self.exporter.as_ref()?;
+        let ready_at = exporter.uploader.own_ready_at()?;
         let telemetry = self.probe.get();
         let lines = telemetry.logs.as_ref().map_or(0, |logs| logs.queued as usize);
         let mut next = (exporter.metrics_at, Queue::Metrics);
-        for (queue, length) in [
-            (Queue::Own, telemetry.tracer.store.queued()),
-            (Queue::Imported, self.imported.queued()),
-            (Queue::Logs, lines),
-        ] {
+        for (queue, length) in
+            [(Queue::Spans, telemetry.tracer.store.queued()), (Queue::Logs, lines)]
+        {
             let due = exporter.taken[queue as usize]
                 + if length < FULL_SPANS { LINGER } else { Duration::ZERO };
             if length > 0 && due < next.0 {
                 next = (due, queue);
             }
         }
-        next
+        Some((next.0.max(ready_at), next.1))
     }
 
     pub(super) fn export_due(&self) -> Option<Instant> {
-        let exporter = self.exporter.as_ref()?;
-        Some(
-            exporter
-                .uploader
-                .poll_timeout()
-                .unwrap_or_else(|| self.next_queue(exporter).0.max(exporter.uploader.ready_at)),
-        )
+        let upload_due = self.exporter.as_ref()?.uploader.poll_timeout();
+        Instant::earliest([upload_due, self.next_queue().map(|(due, _)| due)])
     }
 
     pub(super) fn advance_export(&mut self, now: Instant) {
-        let is_due = self.export_due().is_some_and(|due| due <= now);
-        let queue =
-            self.exporter.as_ref().filter(|_| is_due).map(|exporter| self.next_queue(exporter).1);
-        let (Some(queue), Some(exporter)) = (queue, &mut self.exporter) else { return };
-        if exporter.uploader.poll_timeout().is_some() {
-            return exporter.uploader.handle_timeout(now);
-        }
+        let next = self.next_queue().filter(|(due, _)| *due <= now);
+        let Some(exporter) = &mut self.exporter else { return };
+        exporter.uploader.handle_timeout(now);
+        let Some((_, queue)) = next else { return };
         let telemetry = &mut *self.probe.get();
         let (signal, batch, items) = match (queue, &mut telemetry.logs) {
             (Queue::Metrics, _) => {
@@ -97,23 +97,19 @@ impl TraceService {
                 (Signal::Logs, batch, core::mem::take(&mut logs.queued))
             }
             _ => {
-                let store = if queue == Queue::Own {
-                    &mut telemetry.tracer.store
-                } else {
-                    &mut self.imported
-                };
+                let store = &mut telemetry.tracer.store;
                 let is_json = exporter.uploader.encoding == Encoding::Json;
                 let batch = store.take_queued(BATCH_BYTES / if is_json { JSON_FACTOR } else { 1 });
                 (Signal::Traces, batch.bytes, batch.spans)
             }
         };
         exporter.taken[queue as usize] = now;
-        exporter.uploader.upload(signal, batch, items, now);
+        exporter.upload(signal, &batch, items, now);
     }
 
     pub(super) fn export_metrics(&mut self, page: &str, now: Instant) {
         let Some(exporter) = &mut self.exporter else { return };
-        if exporter.uploader.poll_timeout().is_some() {
+        if exporter.uploader.own_ready_at().is_none() {
             return exporter.metrics_at = now;
         }
         let tracer = &self.probe.get().tracer;
@@ -121,18 +117,15 @@ impl TraceService {
         let started =
             *exporter.started_unix_nanos.get_or_insert(tracer.clock.unix_nanos(Instant::ORIGIN));
         let (items, points) = otlp::encode_metrics(page, started, tracer.clock.unix_nanos(now));
-        exporter.uploader.upload(Signal::Metrics, tracer.source().batch(&items), points, now);
+        exporter.upload(Signal::Metrics, &tracer.source().batch(&items), points, now);
     }
 
     /// How many items of a signal wait or are being sent, and how many were dropped before they were sent.
     pub(super) fn backlog(&self, signal: Signal) -> (u64, u64) {
         let telemetry = self.probe.get();
-        let (own, imported) = (&telemetry.tracer.store, &self.imported);
+        let own = &telemetry.tracer.store;
         let (queued, dropped) = match (signal, &telemetry.logs) {
-            (Signal::Traces, _) => (
-                (own.queued() + imported.queued()) as u64,
-                own.overwritten() + imported.overwritten(),
-            ),
+            (Signal::Traces, _) => (own.queued() as u64, own.overwritten()),
             (Signal::Logs, Some(logs)) => (logs.queued, logs.dropped),
             _ => (0, 0),
         };

@@ -1,172 +1,381 @@
-//! `POST /v1/traces`: the spans of applications.
+//! The traces, metrics and logs of applications: who is served next, who waits, and who is refused.
+//!
+//! A sender gets its response only after the collector has answered. So nothing that a node holds has been
+//! acknowledged: it may crash, or give up any batch to make room, and the sender repeats it.
 
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 
-use base::Instant;
-use base::limits::{TRACE_IMPORT_MAX_BYTES, TRACE_SPAN_MAX_BYTES};
-use bytes::Bytes;
-use net::http::{self, GzipError};
-use service::{Effect, ErrorCode, RequestId, Response, ServiceError};
-use trace::otlp::{self, Encoding, Receipt};
+use base::{Duration, Instant};
+use net::http::Response;
+use service::{Effect, NEXT_PART, RequestId};
+use trace::otlp::{Body, Encoding, Receipt, Signal};
 
 use super::TraceService;
-use super::upload::EXPORTER_FIELD;
+use super::batch::{Batch, Part, Progress};
+use super::upload::{Upload, Verdict};
 
-const WAITING_MAX: usize = 64;
-/// The node rests this long after a step for each unit of time that it took, so that imports cannot delay
-/// heartbeats for longer than one step takes.
-const REST_FACTOR: u64 = 3;
+/// Maximum number of batches of one signal.
+const BATCHES_MAX: usize = 128;
+/// A batch that cannot go on is refused at this age. SDKs have 10 s for all their attempts.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+/// After waiting so long for room, a batch displaces those whose senders have been silent as long.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// A sender that is silent so long within a batch is gone.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// How often those times are checked, while there are batches.
+const REVIEW_EVERY: Duration = Duration::from_millis(100);
+/// So long after a refusal, spans may arrive for the second time.
+const REPEATS_FOR: Duration = Duration::from_secs(60);
+/// After this much work, the node rests for as long as it has worked, so imports get half of the processor.
+const WORK_MIN: Duration = Duration::from_millis(4);
 /// The machine may have been paused meanwhile.
-const REST_MAX: base::Duration = base::Duration::from_millis(500);
+const REST_MAX: Duration = Duration::from_millis(50);
 
-/// Each step passes over the whole body, so each has its own iteration of the event loop.
-enum Step {
-    /// With the content coding.
-    Decompress(Bytes),
-    Convert,
-    Validate,
-    Store,
-}
+const NO_ROOM: &str = "telemetry of applications is refused for lack of room; see 'trace export', send to more nodes, or add memory";
+const NO_COLLECTOR: &str = "telemetry of applications is refused because the collector does not take it; see 'trace export'";
+const GIVEN_UP: &str =
+    "the node has given up this batch, which was slow or had no room; send it again";
 
 struct Import {
-    id: RequestId,
-    /// `None` if the content type is not supported.
-    encoding: Option<Encoding>,
-    /// The result of the previous step.
-    body: Bytes,
-    next: Step,
+    sender: u64,
+    signal: Signal,
+    encoding: Encoding,
+    /// `None` once the uploader has it.
+    batch: Option<Box<Batch>>,
+    /// The request of the current part, unless it is the sender's turn …
+    request: Option<RequestId>,
+    /// … since this time.
+    since: Instant,
+    is_deferred: bool,
+    started: Instant,
+    /// The memory of `batch`.
+    bytes: usize,
+    items: u64,
+    /// Spans that the store has not taken.
+    invalid: u64,
 }
 
-/// The requests that wait for their turn. Their connections are charged for the bodies, but only until they
-/// close.
 #[derive(Default)]
 pub(super) struct Imports {
-    waiting: VecDeque<Import>,
+    /// Oldest first.
+    all: Vec<Import>,
+    /// The signals and the compressor take turns.
+    turn: usize,
+    /// Whether no step is possible until there is news.
+    is_stuck: bool,
+    worked: Duration,
     ready_at: Instant,
+    review_at: Instant,
+    repeats_until: Instant,
+    /// By signal: requests that were to be repeated, and items for which there is no collector.
+    pub(super) refused: [u64; 3],
+    pub(super) discarded: [u64; 3],
 }
 
 impl Imports {
-    pub(super) fn push(&mut self, id: RequestId, arguments: &[Bytes]) -> Result<(), ServiceError> {
-        let bytes =
-            self.waiting.iter().fold(arguments[2].len(), |sum, other| sum + other.body.len());
-        if bytes > TRACE_IMPORT_MAX_BYTES || self.waiting.len() == WAITING_MAX {
-            return Err(ServiceError::new(
-                ErrorCode::Busy,
-                "too many spans are waiting: try again later",
-            ));
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.all.first().map(|_| if self.is_stuck { self.review_at } else { self.ready_at })
+    }
+
+    fn of_request(&self, id: RequestId) -> Option<usize> {
+        self.all.iter().position(|import| import.request == Some(id))
+    }
+
+    fn of_sender(&self, sender: u64) -> Option<usize> {
+        self.all.iter().position(|import| import.sender == sender)
+    }
+
+    fn oldest(&self) -> [Option<usize>; 3] {
+        Signal::ALL.map(|signal| self.all.iter().position(|import| import.signal == signal))
+    }
+}
+
+/// Who may take more memory. Each signal has a third; its oldest batch may also have what the others leave.
+struct Room {
+    free_bytes: usize,
+    is_within_share: [bool; 3],
+    oldest: [Option<usize>; 3],
+}
+
+impl Room {
+    fn admits(&self, index: usize, signal: Signal) -> bool {
+        self.free_bytes > 0
+            && (self.is_within_share[signal as usize] || self.oldest.contains(&Some(index)))
+    }
+}
+
+impl TraceService {
+    pub(super) fn handle_part(&mut self, id: RequestId, part: &Part<'_>, now: Instant) {
+        if part.is_first
+            && let Err(refusal) = self.begin_import(part, now)
+        {
+            return self.answer(id, refusal);
         }
-        self.waiting.push_back(Import {
-            id,
-            encoding: Encoding::of_content_type(&String::from_utf8_lossy(&arguments[0])),
-            body: arguments[2].clone(),
-            next: Step::Decompress(arguments[1].clone()),
+        let Some(index) = self.imports.of_sender(part.sender) else {
+            let refusal = self.refusal(part.signal, GIVEN_UP, now);
+            return self.answer(id, refusal);
+        };
+        let import = &mut self.imports.all[index];
+        (import.request, import.since, import.is_deferred) = (Some(id), now, false);
+        import.batch.iter_mut().for_each(|batch| batch.add(part));
+        self.imports.is_stuck = false;
+        self.borrow_for(part.signal, now);
+    }
+
+    fn begin_import(&mut self, part: &Part<'_>, now: Instant) -> Result<(), Response> {
+        let Part { sender, signal, .. } = *part;
+        let to = self.exporter.as_ref().map(|exporter| exporter.uploader.encoding);
+        let batch = Batch::new(part, to).inspect_err(|_| self.invalid_imports += 1)?;
+        if self.imports.all.iter().filter(|it| it.signal == signal).count() == BATCHES_MAX {
+            let is_slow = |it: &Import| it.signal == signal && it.is_slow(now);
+            let slow = self.imports.all.iter().position(is_slow);
+            let slow = slow.ok_or_else(|| self.refusal(signal, NO_ROOM, now))?;
+            self.give_up(slow, NO_ROOM, now);
+        }
+        self.imports.all.push(Import {
+            sender,
+            signal,
+            encoding: part.encoding()?,
+            batch: Some(Box::new(batch)),
+            request: None,
+            since: now,
+            is_deferred: false,
+            started: now,
+            bytes: 0,
+            items: 0,
+            invalid: 0,
         });
         Ok(())
     }
 
-    pub(super) fn cancel(&mut self, id: RequestId) {
-        self.waiting.pop_front_if(|first| first.id == id);
+    /// The memory of the batches of each signal.
+    pub(super) fn import_bytes(&self) -> [usize; 3] {
+        let [mut bytes @ .., _] = self.exporter.as_ref().map_or([0; 4], |it| it.uploader.bytes());
+        self.imports.all.iter().for_each(|it| bytes[it.signal as usize] += it.bytes);
+        bytes
     }
 
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.waiting.front().map(|_| self.ready_at)
-    }
-}
-
-/// Content type, content coding and body.
-pub(super) fn arguments(request: &http::Request, _: &str) -> Result<Vec<Bytes>, ServiceError> {
-    // Imported spans are exported, so they would circulate forever.
-    if request.field(EXPORTER_FIELD).is_some() {
-        return Err(ServiceError::new(
-            ErrorCode::Invalid,
-            "coterie.otlp must name a collector, not a node",
-        ));
-    }
-    let field = |name| Bytes::from(request.field(name).unwrap_or_default());
-    Ok(Vec::from([field("content-type"), field("content-encoding"), request.content.clone()]))
-}
-
-impl TraceService {
-    /// Takes the next step of the first request, if it is due.
-    pub(super) fn advance_imports(&mut self, now: Instant) {
-        let Some(mut import) = self.imports.waiting.pop_front_if(|_| self.imports.ready_at <= now)
-        else {
-            return;
-        };
-        let outcome = self.take_step(&mut import);
-        self.invalid_imports += u64::from(outcome.is_err());
-        match outcome.unwrap_or_else(Some) {
-            Some(response) => {
-                self.effects
-                    .push_back(Effect::Respond(import.id, Response::Http(Box::new(response))));
-            }
-            None => self.imports.waiting.push_front(import),
+    fn room(&self) -> Room {
+        let (used, most) = (self.import_bytes(), self.memory.batch_bytes());
+        Room {
+            free_bytes: most.saturating_sub(used.iter().sum()),
+            is_within_share: used.map(|bytes| bytes < most / used.len()),
+            oldest: self.imports.oldest(),
         }
-        let done = self.probe.get().now();
-        self.imports.ready_at = done + done.since(now).times(REST_FACTOR).min(REST_MAX);
     }
 
-    /// Returns the receipt after the last step, or a refusal.
-    fn take_step(&mut self, import: &mut Import) -> Result<Option<http::Response>, http::Response> {
-        let refusal = http::Response::text;
-        let encoding = import.encoding.ok_or_else(|| {
-            refusal(415, "Content-Type must be application/x-protobuf or application/json")
-        })?;
-        import.next = match &import.next {
-            Step::Decompress(coding) => {
-                decompress(coding, &mut import.body)?;
-                if encoding == Encoding::Json { Step::Convert } else { Step::Validate }
-            }
-            Step::Convert => {
-                import.body = otlp::from_json(&import.body)
-                    .map_err(|error| refusal(400, &format!("invalid OTLP: {error}")))?
-                    .into();
-                Step::Validate
-            }
-            Step::Validate if otlp::is_valid(&import.body) => Step::Store,
-            Step::Validate => {
-                return Err(refusal(400, "invalid OTLP, or too many fields in one batch"));
-            }
-            Step::Store => return Ok(Some(self.store(&import.body, encoding))),
+    /// The memory has changed: gives up the youngest batches until the others fit.
+    pub(super) fn fit_imports(&mut self, now: Instant) {
+        self.imports.is_stuck = false;
+        while self.room().free_bytes == 0 {
+            self.give_up(self.imports.all.len() - 1, NO_ROOM, now);
+        }
+    }
+
+    /// Takes one step, if it is due.
+    pub(super) fn advance_imports(&mut self, now: Instant) {
+        if self.imports.poll_timeout().is_none_or(|due| now < due) {
+            return;
+        }
+        if self.imports.review_at <= now {
+            self.imports.review_at = now + REVIEW_EVERY;
+            self.review_imports(now);
+        }
+        let (room, start) = (self.room(), self.probe.get().now());
+        self.imports.is_stuck = self.memory.is_awaited(now)
+            || !(0..=Signal::ALL.len()).any(|_| self.take_turn(&room, now));
+        let (imports, done) = (&mut self.imports, self.probe.get().now());
+        imports.worked = imports.worked + done.since(start);
+        if imports.worked >= WORK_MIN {
+            imports.ready_at = done + core::mem::take(&mut imports.worked).min(REST_MAX);
+        }
+    }
+
+    /// Returns whether there was something to do.
+    fn take_turn(&mut self, room: &Room, now: Instant) -> bool {
+        self.imports.turn = (self.imports.turn + 1) % (Signal::ALL.len() + 1);
+        let Some(&signal) = Signal::ALL.get(self.imports.turn) else {
+            return self.exporter.as_mut().is_some_and(|it| it.uploader.compress(room.free_bytes));
         };
-        Ok(None)
+        let next = self.imports.all.iter().position(|it| it.signal == signal && it.has_input());
+        next.filter(|index| room.admits(*index, signal))
+            .map(|index| self.read(index, now))
+            .is_some()
     }
 
-    fn store(&mut self, batch: &[u8], encoding: Encoding) -> http::Response {
-        let rejected = self.imported.import(batch);
-        self.invalid_spans += rejected;
-        let message =
-            format!("a span needs both IDs, and has at most {TRACE_SPAN_MAX_BYTES} bytes");
-        let content = Receipt { rejected, message }.encode(encoding);
-        http::Response {
+    fn read(&mut self, index: usize, now: Instant) {
+        let import = &mut self.imports.all[index];
+        let (Some(batch), Some(id)) = (&mut import.batch, import.request) else { return };
+        let progress = batch.step();
+        let may_repeat = now < self.imports.repeats_until;
+        let invalid = self.imported.import_unless_repeated(&batch.reader.take_spans(), may_repeat);
+        self.invalid_spans += invalid;
+        import.invalid += invalid;
+        (import.items, import.bytes) = (batch.reader.items(), batch.memory_bytes());
+        match progress {
+            Ok(Progress::NextStep) => {}
+            Ok(Progress::NextPart) => {
+                (import.request, import.since) = (None, now);
+                self.answer(id, Response::text(NEXT_PART, ""));
+            }
+            Ok(Progress::Complete(body)) => self.forward(index, body, now),
+            Err(refusal) => {
+                self.invalid_imports += 1;
+                self.end_import(index, Some(refusal));
+            }
+        }
+    }
+
+    fn forward(&mut self, index: usize, body: Body, now: Instant) {
+        let import = &mut self.imports.all[index];
+        let Import { request, signal, items, invalid, .. } = *import;
+        if let Some(exporter) = &mut self.exporter {
+            (import.batch, import.bytes, import.since) = (None, 0, now);
+            return exporter.uploader.push(Upload::new(request, signal, items, body), now);
+        }
+        if signal != Signal::Traces {
+            self.imports.discarded[signal as usize] += items;
+        }
+        let message = "a span needs a trace ID and a span ID".into();
+        let response = import.response(Ok(Receipt { rejected: invalid, message }));
+        self.end_import(index, Some(response));
+    }
+
+    /// Passes the collector's answers on.
+    pub(super) fn deliver_verdicts(&mut self) {
+        while let Some((id, verdict)) =
+            self.exporter.as_mut().and_then(|it| it.uploader.verdicts.pop())
+        {
+            if let Some(index) = self.imports.of_request(id) {
+                self.end_import(index, Some(self.imports.all[index].response(verdict)));
+            }
+        }
+    }
+
+    /// Ends the batches that have waited too long, and those that are in the way.
+    fn review_imports(&mut self, now: Instant) {
+        let room = self.room();
+        let starving = self.imports.all.iter().enumerate().position(|(index, it)| {
+            it.has_input() && !room.admits(index, it.signal) && now.since(it.since) >= PATIENCE
+        });
+        // Incomplete batches have filled the memory, and would wait for each other.
+        let is_in_the_way = |it: &Import| it.bytes > 0 && room.free_bytes == 0;
+        let youngest = self.imports.all.iter().rposition(is_in_the_way);
+        let displaced = youngest.filter(|index| starving.is_some_and(|first| first < *index));
+        for index in (0..self.imports.all.len()).rev() {
+            let import = &mut self.imports.all[index];
+            let is_waiting = now.since(import.since) >= PATIENCE;
+            let is_overdue = is_waiting && now.since(import.started) >= HOLD_MAX;
+            let is_sending =
+                |id| self.exporter.as_ref().is_some_and(|it| it.uploader.is_sending(id));
+            match (import.request, &import.batch) {
+                _ if displaced == Some(index) => self.give_up(index, NO_ROOM, now),
+                (None, _)
+                    if now.since(import.since) >= SILENCE_MAX
+                        || starving.is_some() && import.is_slow(now) =>
+                {
+                    self.give_up(index, GIVEN_UP, now)
+                }
+                (Some(_), Some(batch))
+                    if is_overdue
+                        && (batch.read_bytes == 0 || !room.admits(index, import.signal)) =>
+                {
+                    self.give_up(index, NO_ROOM, now)
+                }
+                (Some(id), None) if is_overdue && !is_sending(id) => {
+                    self.give_up(index, NO_COLLECTOR, now)
+                }
+                // Not at once, because a client that has only closed its own side then counts as gone.
+                (Some(id), _) if is_waiting && !import.is_deferred => {
+                    import.is_deferred = true;
+                    self.effects.push_back(Effect::Defer(id));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The sender has left, or its time is up.
+    pub(super) fn cancel_import(&mut self, id: RequestId, now: Instant) {
+        let Some(index) = self.imports.of_request(id) else { return };
+        let import = &self.imports.all[index];
+        let is_overdue = import.batch.is_none() && now.since(import.since) >= HOLD_MAX;
+        self.give_up(index, if is_overdue { NO_COLLECTOR } else { GIVEN_UP }, now);
+    }
+
+    fn give_up(&mut self, index: usize, reason: &'static str, now: Instant) {
+        let Import { request, signal, .. } = self.imports.all[index];
+        if let (Some(id), Some(exporter)) = (request, &mut self.exporter) {
+            exporter.uploader.cancel(id);
+        }
+        self.imports.repeats_until = now + REPEATS_FOR;
+        let refusal = request.map(|_| self.refusal(signal, reason, now));
+        self.end_import(index, refusal);
+    }
+
+    /// Counts and reports a refusal, and returns the response that asks for another attempt.
+    fn refusal(&mut self, signal: Signal, reason: &'static str, now: Instant) -> Response {
+        self.imports.refused[signal as usize] += 1;
+        if reason != GIVEN_UP {
+            self.effects.push_back(Effect::Exhausted("otlp_queue", reason.into()));
+        }
+        let ready_at =
+            self.exporter.as_ref().map_or(now, |it| it.uploader.ready_at(signal).max(now));
+        let seconds = (ready_at.since(now).as_millis() / 1_000).max(1);
+        Response {
+            fields: format!("Retry-After: {seconds}\r\n").into(),
+            ..Response::text(503, reason)
+        }
+    }
+
+    fn end_import(&mut self, index: usize, response: Option<Response>) {
+        self.imports.is_stuck = false;
+        if let Some((id, response)) = self.imports.all.remove(index).request.zip(response) {
+            self.answer(id, response);
+        }
+    }
+
+    fn answer(&mut self, id: RequestId, response: Response) {
+        self.effects.push_back(Effect::Respond(id, service::Response::Http(Box::new(response))));
+    }
+}
+
+impl Import {
+    fn has_input(&self) -> bool {
+        self.request.is_some() && self.batch.is_some()
+    }
+
+    /// Whether its sender stalls or trickles.
+    fn is_slow(&self, now: Instant) -> bool {
+        self.request.is_none()
+            && (now.since(self.since) >= PATIENCE || now.since(self.started) >= HOLD_MAX)
+    }
+
+    fn response(&self, verdict: Verdict) -> Response {
+        let receipt = match verdict {
+            Ok(receipt) => Receipt { message: trace::printable(&receipt.message, 200), ..receipt },
+            // Many back ends take only traces. An error would fill the application's log, and be exported.
+            Err((404 | 405 | 501, _)) if self.signal != Signal::Traces => {
+                let message = format!("the collector takes no {}", self.signal.name());
+                Receipt { rejected: self.items, message }
+            }
+            // SDKs repeat a batch after 502, and others, such as 401, would seem to concern the node.
+            Err((status, reason)) => {
+                let text = format!("the collector has rejected the batch: {reason}");
+                return Response::text(
+                    if matches!(status, 400 | 413) { status } else { 500 },
+                    &text,
+                );
+            }
+        };
+        let content = receipt.encode(self.signal, self.encoding);
+        Response {
             status: 200,
-            content_type: encoding.content_type(),
+            content_type: self.encoding.content_type(),
             content,
             fields: "".into(),
         }
     }
-}
-
-fn decompress(coding: &[u8], body: &mut Bytes) -> Result<(), http::Response> {
-    let refusal = http::Response::text;
-    match &coding.to_ascii_lowercase()[..] {
-        b"" | b"identity" => {}
-        b"gzip" => {
-            *body = http::gunzip(body, TRACE_IMPORT_MAX_BYTES)
-                .map_err(|error| match error {
-                    GzipError::Malformed => refusal(400, "the body is not valid gzip"),
-                    GzipError::TooLarge => {
-                        refusal(413, "the body is too large; send smaller batches")
-                    }
-                    GzipError::OutOfMemory => refusal(503, "out of memory: try again later"),
-                })?
-                .into();
-        }
-        _ => return Err(refusal(415, "Content-Encoding must be gzip, or absent")),
-    }
-    Ok(())
 }

@@ -5,8 +5,11 @@
 extern crate alloc;
 
 mod arguments;
+mod attempt;
+mod batch;
 mod export;
 mod import;
+mod memory;
 mod metrics;
 mod queries;
 mod results;
@@ -17,16 +20,15 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 
 use base::codec::Reader;
-use base::limits::TRACE_IMPORT_MAX_BYTES;
 use base::{Instant, NodeId};
 use kv::command::Spec;
-use net::http::BodyRule;
 use service::{
     Definition, Effect, Event, Outcome, Request, RequestId, Response, Route, Service, ServiceError,
     ShellCommand, Start, Started, Ticket,
 };
 use telemetry::{CONTEXT_COMMAND, Page, Probe};
 use trace::SpanStore;
+use trace::otlp::Compression;
 
 use export::Exporter;
 use queries::Queries;
@@ -56,8 +58,12 @@ pub const DEFINITION: Definition = Definition {
     routes: &[
         Route::new("GET", "/v1/traces", "spans", arguments::of_query),
         Route::new("GET", "/v1/traces/ID", "get", arguments::of_query),
-        Route::new("POST", "/v1/traces", "import", import::arguments)
-            .taking(BodyRule { max_bytes: TRACE_IMPORT_MAX_BYTES, is_in_parts: false }),
+        batch::route("/v1/traces", "/opentelemetry.proto.collector.trace.v1.TraceService/Export"),
+        batch::route(
+            "/v1/metrics",
+            "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+        ),
+        batch::route("/v1/logs", "/opentelemetry.proto.collector.logs.v1.LogsService/Export"),
         Route::page("/v1/tracing", "status"),
         Route::page("/v1/tracing/latency", "latency"),
         Route::page("/v1/tracing/export", "export"),
@@ -78,6 +84,7 @@ struct TraceService {
     invalid_spans: u64,
     invalid_messages: u64,
     imports: import::Imports,
+    memory: memory::Memory,
     queries: Queries,
     exporter: Option<Exporter>,
     effects: VecDeque<Effect>,
@@ -86,12 +93,11 @@ struct TraceService {
 fn start(start: Start<'_>) -> Started {
     let Start { id, tracing, probe, memory, seed, .. } = start;
     let exporter = tracing.collector.clone().map(|to| Exporter::new(to, tracing.encoding, seed));
-    let mut imported = SpanStore::new(memory.imported_span_bytes);
+    let imported = SpanStore::new(memory.imported_span_bytes);
     if exporter.is_some() {
-        imported.enable_export();
         probe.get().tracer.store.enable_export();
     }
-    Ok(Some(Box::new(TraceService {
+    let mut service = Box::new(TraceService {
         id,
         probe: probe.clone(),
         imported,
@@ -99,10 +105,15 @@ fn start(start: Start<'_>) -> Started {
         invalid_spans: 0,
         invalid_messages: 0,
         imports: Default::default(),
+        memory: memory::Memory::new(memory),
         queries: Queries::new(seed),
         exporter,
         effects: VecDeque::new(),
-    })))
+    });
+    if service.exporter.is_some() && tracing.compression == Compression::Gzip {
+        service.borrow_for_compressor();
+    }
+    Ok(Some(service))
 }
 
 impl TraceService {
@@ -131,8 +142,8 @@ impl TraceService {
                 let (trace_id, limit) = arguments::recorded(arguments.first())?;
                 views::kept(&self.probe.get().keep_recorded(trace_id, limit))
             }
-            ("import", _) => {
-                self.imports.push(id, &request.arguments)?;
+            ("import", arguments) if let Some(part) = batch::Part::decode(arguments) => {
+                self.handle_part(id, &part, now);
                 return Ok(None);
             }
             _ => {
@@ -163,12 +174,14 @@ impl Service for TraceService {
         match event {
             Event::Cancelled(id) => {
                 self.queries.cancel(id);
-                self.imports.cancel(id);
+                self.cancel_import(id, now);
             }
+            Event::SpareMemory(bytes) => self.handle_loan(bytes, now),
             Event::Message(from, content) => self.handle_message(from, &content, now),
             Event::Ready(mut stream) if let Some(exporter) = &mut self.exporter => {
                 let unix_seconds = self.probe.get().tracer.clock.unix_nanos(now) / 1_000_000_000;
                 exporter.uploader.handle_stream(&mut stream, unix_seconds, now);
+                self.deliver_verdicts();
             }
             Event::Closed(id) if let Some(exporter) = &mut self.exporter => {
                 exporter.uploader.handle_closed(id, now)
@@ -181,6 +194,7 @@ impl Service for TraceService {
         self.advance_queries(now);
         self.advance_imports(now);
         self.advance_export(now);
+        self.return_memory(now);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
@@ -188,6 +202,7 @@ impl Service for TraceService {
             self.queries.poll_timeout(),
             self.imports.poll_timeout(),
             self.export_due(),
+            self.memory.return_at,
         ])
     }
 
@@ -211,7 +226,6 @@ impl Service for TraceService {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.queries.bytes()
-            + self.exporter.as_ref().map_or(0, |exporter| exporter.uploader.bytes())
+        self.queries.bytes() + self.unborrowed_bytes()
     }
 }

@@ -61,10 +61,19 @@ fn write_export(service: &TraceService, page: &mut Page) {
             ("queue_full", full),
             ("rejected", counts.rejected),
             ("unavailable", counts.unavailable),
+            ("discarded", service.imports.discarded[signal as usize]),
         ] {
             items.sample(&format!("signal=\"{}\",outcome=\"{outcome}\"", signal.name()), count);
         }
     }
+    page.metric(
+        "coterie_otlp_refused_total",
+        "counter",
+        "Batches that applications had to send again.",
+    )
+    .by("signal", Signal::ALL.map(|it| (it.name(), service.imports.refused[it as usize])));
+    let bytes: usize = service.import_bytes().iter().sum();
+    page.gauge("coterie_otlp_queued_bytes", "Memory of the batches of applications.", bytes);
     page.gauge(
         "coterie_otlp_queued_spans",
         "Spans that wait for the collector.",

@@ -1,29 +1,34 @@
-//! Sends one batch at a time to the collector, with the retry rules of OTLP over HTTP.
+//! Compresses batches and sends them to the collector, with the retry rules of OTLP over HTTP.
+//!
+//! Each signal of applications has a lane with its own connections and pauses, and so has the node itself.
 
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
-use core::net::Ipv4Addr;
 
 use base::{Duration, Instant, Prng};
 use log::Level;
-use net::http::{REPLY_MAX_BYTES, Reply};
-use service::{Effect, Stream, StreamAction, StreamId, Ticket};
+use net::http::{Compressor, Reply};
+use service::{Effect, RequestId, Stream, StreamAction, StreamId, Ticket};
 use telemetry::Collector;
-use trace::otlp::{self, Encoding, Receipt, Signal};
+use trace::otlp::{Body, Encoding, Receipt, Signal};
 
-/// The header field by which nodes recognize each other's requests.
-pub(super) const EXPORTER_FIELD: &str = "coterie-exporter";
+use super::attempt::{self, Attempt, Failure, Link};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// For the node's own batches. That of an application is repeated for as long as the application waits.
 const ATTEMPTS_MAX: u32 = 8;
-/// The pause after the first failure. It doubles up to the maximum.
+/// The pause after the first failure. It doubles up to the maximum, which is lower if an application waits.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
+const BACKOFF_WAITED_MAX: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX_SECONDS: u64 = 300;
 const LOG_EVERY: Duration = Duration::from_secs(60);
+/// Maximum number of connections of a lane, and of idle ones.
+const CONNECTIONS_MAX: usize = 8;
+/// A collector that has refused gzip may have been replaced after this time.
+const PLAIN_FOR: Duration = Duration::from_secs(600);
+const OWN_LANE: usize = Signal::ALL.len();
 
 /// What became of the items of a signal.
 #[derive(Clone, Copy, Default, Debug)]
@@ -37,19 +42,76 @@ pub(super) struct Counts {
     pub(super) failures: u64,
 }
 
-struct Upload {
+/// The collector's last word on a batch. A rejection has its status, or else 0, and a reason.
+pub(super) type Verdict = Result<Receipt, (u16, String)>;
+
+pub(super) struct Upload {
+    /// The request of an application that waits for the verdict.
+    request: Option<RequestId>,
     signal: Signal,
     items: u64,
-    request: Vec<u8>,
+    plain: Body,
+    compressed: Option<Body>,
+    /// Whether it is repeated without compression, which may have been the reason for a failure.
+    is_fallback: bool,
     attempts: u32,
-    /// `None` between attempts.
-    attempt: Option<Attempt>,
+    stage: Stage,
 }
 
-struct Attempt {
-    sent: usize,
-    response: Vec<u8>,
-    deadline: Instant,
+enum Stage {
+    /// This chunk is compressed next. Only the first such upload has begun.
+    Compressing(usize),
+    Waiting,
+    Sending(Attempt),
+}
+
+impl Upload {
+    pub(super) fn new(
+        request: Option<RequestId>,
+        signal: Signal,
+        items: u64,
+        plain: Body,
+    ) -> Upload {
+        let stage = Stage::Waiting;
+        Upload {
+            request,
+            signal,
+            items,
+            plain,
+            compressed: None,
+            is_fallback: false,
+            attempts: 0,
+            stage,
+        }
+    }
+
+    fn lane(&self) -> usize {
+        self.request.map_or(OWN_LANE, |_| self.signal as usize)
+    }
+
+    fn link(&self) -> Option<Link> {
+        if let Stage::Sending(attempt) = &self.stage { Some(attempt.link) } else { None }
+    }
+
+    fn is_compressing(&self) -> bool {
+        matches!(self.stage, Stage::Compressing(_))
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Lane {
+    /// Nothing is sent before this time.
+    ready_at: Instant,
+    connections: usize,
+}
+
+/// What is known about the collector's route for a signal.
+#[derive(Default)]
+struct Endpoint {
+    has_taken_gzip: bool,
+    plain_until: Instant,
+    /// The last error that was logged.
+    logged: String,
 }
 
 pub(super) struct Uploader {
@@ -58,88 +120,158 @@ pub(super) struct Uploader {
     /// By signal.
     pub(super) counts: [Counts; 3],
     pub(super) last_error: Option<(Instant, String)>,
-    /// Nothing is sent before this time.
-    pub(super) ready_at: Instant,
     pub(super) effects: VecDeque<Effect>,
-    upload: Option<Upload>,
-    stream: Option<StreamId>,
-    /// Identifies the connection that is being opened.
-    ticket: Ticket,
-    /// The last error that was logged for each signal, and when the next one may be.
-    logged: [String; 3],
+    pub(super) verdicts: Vec<(RequestId, Verdict)>,
+    /// `None` if compression is off, or has no memory.
+    pub(super) compressor: Option<Compressor>,
+    /// Oldest first.
+    uploads: Vec<Upload>,
+    lanes: [Lane; OWN_LANE + 1],
+    endpoints: [Endpoint; 3],
+    idle: Vec<StreamId>,
+    last_ticket: Ticket,
+    /// When the next error may be logged.
     log_at: Instant,
     prng: Prng,
 }
 
 impl Uploader {
     pub(super) fn new(collector: Collector, encoding: Encoding, seed: u64) -> Uploader {
-        let (counts, last_error, ready_at, effects, upload, stream, logged, log_at) =
-            Default::default();
-        let (ticket, prng) = (Ticket(0), Prng::new(seed));
         Uploader {
             collector,
             encoding,
-            counts,
-            last_error,
-            ready_at,
-            effects,
-            upload,
-            stream,
-            ticket,
-            logged,
-            log_at,
-            prng,
+            counts: Default::default(),
+            last_error: None,
+            effects: VecDeque::new(),
+            verdicts: Vec::new(),
+            compressor: None,
+            uploads: Vec::new(),
+            lanes: Default::default(),
+            endpoints: Default::default(),
+            idle: Vec::new(),
+            last_ticket: Ticket(0),
+            log_at: Instant::ORIGIN,
+            prng: Prng::new(seed),
         }
     }
 
-    /// Starts to send a batch. There must be no other.
-    pub(super) fn upload(&mut self, signal: Signal, batch: Vec<u8>, items: u64, now: Instant) {
-        let body = if self.encoding == Encoding::Json {
-            otlp::to_json(signal, &batch).into_bytes()
+    /// Adds the batch of an application, which needs calls of [`Uploader::compress`].
+    pub(super) fn push(&mut self, mut upload: Upload, now: Instant) {
+        if self.endpoints[upload.signal as usize].plain_until <= now {
+            upload.stage = Stage::Compressing(0);
+        }
+        self.uploads.push(upload);
+    }
+
+    /// Starts to send a batch of the node. It is small, and does not wait for the compressor.
+    pub(super) fn push_own(&mut self, upload: Upload, now: Instant) {
+        if self.uploads.iter().any(Upload::is_compressing) {
+            self.uploads.push(upload);
         } else {
-            batch
-        };
-        let Collector { address, path } = &self.collector;
-        let ip = if self.collector.is_on_host() { &Ipv4Addr::LOCALHOST } else { address.ip() };
-        let mut request = format!(
-            "POST {path}/v1/{} HTTP/1.1\r\nHost: {ip}:{}\r\n{EXPORTER_FIELD}: 1\r\nContent-Type: {}\r\n\
-             Content-Length: {}\r\n\r\n",
-            signal.name(),
-            address.port(),
-            self.encoding.content_type(),
-            body.len()
-        )
-        .into_bytes();
-        request.extend_from_slice(&body);
-        self.upload = Some(Upload { signal, items, request, attempts: 0, attempt: None });
+            self.push(upload, now);
+            while self.compress(usize::MAX) {}
+        }
         self.handle_timeout(now);
     }
 
-    /// When to call [`Uploader::handle_timeout`]; `None` if there is no batch.
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        Some(
-            self.upload
-                .as_ref()?
-                .attempt
-                .as_ref()
-                .map_or(self.ready_at, |attempt| attempt.deadline),
-        )
+    /// Compresses one chunk; without free memory, its batch stays as it is. Returns false if none is left.
+    pub(super) fn compress(&mut self, free_bytes: usize) -> bool {
+        let Some(upload) = self.uploads.iter_mut().find(|it| it.is_compressing()) else {
+            return false;
+        };
+        let stage = core::mem::replace(&mut upload.stage, Stage::Waiting);
+        let (Stage::Compressing(index), Some(compressor), 1..) =
+            (stage, &mut self.compressor, free_bytes)
+        else {
+            upload.compressed = None;
+            return true;
+        };
+        let body = upload.compressed.get_or_insert_default();
+        let write = &mut |bytes: &[u8]| body.push(bytes);
+        if index == 0 {
+            compressor.begin(write);
+        }
+        match upload.plain.chunks().get(index) {
+            Some(chunk) => {
+                compressor.add(chunk, write);
+                upload.stage = Stage::Compressing(index + 1);
+            }
+            None => compressor.finish(write),
+        }
+        true
     }
 
-    /// Gives up the current attempt, or starts the next one.
-    pub(super) fn handle_timeout(&mut self, now: Instant) {
-        let Some(upload) = &mut self.upload else { return };
-        if upload.attempt.is_some() {
-            return self.retry(format_args!("no response within 10 s"), 0, now);
+    /// Gives up the batch of an application.
+    pub(super) fn cancel(&mut self, request: RequestId) {
+        if let Some(index) = self.uploads.iter().position(|it| it.request == Some(request)) {
+            self.release(index, false);
+            self.uploads.remove(index);
         }
-        upload.attempts += 1;
-        upload.attempt = Some(Attempt { sent: 0, response: Vec::new(), deadline: now + TIMEOUT });
-        self.effects.push_back(match self.stream {
-            Some(stream) => Effect::Stream(StreamAction::Serve(stream)),
-            None => {
-                Effect::Stream(StreamAction::Connect(self.ticket, self.collector.address.into()))
+    }
+
+    /// Whether the batch of an application is on its way, and the collector may accept it at any moment.
+    pub(super) fn is_sending(&self, request: RequestId) -> bool {
+        self.uploads
+            .iter()
+            .any(|it| it.request == Some(request) && matches!(it.link(), Some(Link::Open(_))))
+    }
+
+    /// When the lane of a signal sends again.
+    pub(super) fn ready_at(&self, signal: Signal) -> Instant {
+        self.lanes[signal as usize].ready_at
+    }
+
+    /// When it takes the node's next batch; `None` while it has one.
+    pub(super) fn own_ready_at(&self) -> Option<Instant> {
+        self.uploads.iter().all(|it| it.request.is_some()).then_some(self.lanes[OWN_LANE].ready_at)
+    }
+
+    fn due(&self, upload: &Upload) -> Option<Instant> {
+        let lane = &self.lanes[upload.lane()];
+        match &upload.stage {
+            Stage::Compressing(_) => None,
+            Stage::Waiting => (lane.connections < CONNECTIONS_MAX).then_some(lane.ready_at),
+            Stage::Sending(attempt) => Some(attempt.deadline),
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.uploads.iter().filter_map(|upload| self.due(upload)).min()
+    }
+
+    /// Starts and gives up the attempts that are due.
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        while let Some(index) =
+            self.uploads.iter().position(|it| self.due(it).is_some_and(|due| due <= now))
+        {
+            match self.uploads[index].stage {
+                Stage::Sending(_) => self.end_attempt(index, Err(Failure::Timeout), now),
+                _ => self.start_attempt(index, now),
             }
-        });
+        }
+    }
+
+    fn start_attempt(&mut self, index: usize, now: Instant) {
+        self.last_ticket.0 += 1;
+        let link = self.idle.pop().map_or(Link::Opening(self.last_ticket), Link::Open);
+        self.effects.push_back(Effect::Stream(match link {
+            Link::Open(stream) => StreamAction::Serve(stream),
+            Link::Opening(ticket) => StreamAction::Connect(ticket, self.collector.address.into()),
+        }));
+        let upload = &mut self.uploads[index];
+        let (coding, length) = match &upload.compressed {
+            Some(body) => ("Content-Encoding: gzip\r\n", body.length()),
+            None => ("", upload.plain.length()),
+        };
+        let head = attempt::head(&self.collector, upload.signal, self.encoding);
+        let head = format!("{head}{coding}Content-Length: {length}\r\n\r\n");
+        upload.stage = Stage::Sending(Attempt::new(link, head, now));
+        upload.attempts += 1;
+        self.lanes[upload.lane()].connections += 1;
+    }
+
+    fn find(&self, link: Link) -> Option<usize> {
+        self.uploads.iter().position(|upload| upload.link() == Some(link))
     }
 
     pub(super) fn handle_connected(
@@ -149,16 +281,17 @@ impl Uploader {
         now: Instant,
     ) {
         self.effects.extend(stream.map(StreamAction::Serve).map(Effect::Stream));
-        match stream {
-            _ if ticket != self.ticket => {}
-            Some(_) => self.stream = stream,
-            None => self.retry(format_args!("cannot connect; is the collector running?"), 0, now),
+        let Some(index) = self.find(Link::Opening(ticket)) else { return };
+        match (stream, &mut self.uploads[index].stage) {
+            (Some(stream), Stage::Sending(attempt)) => attempt.link = Link::Open(stream),
+            _ => self.end_attempt(index, Err(Failure::Unreachable), now),
         }
     }
 
     pub(super) fn handle_closed(&mut self, stream: StreamId, now: Instant) {
-        if self.stream.take_if(|current| *current == stream).is_some() {
-            self.retry(format_args!("the connection was closed"), 0, now);
+        self.idle.retain(|other| *other != stream);
+        if let Some(index) = self.find(Link::Open(stream)) {
+            self.end_attempt(index, Err(Failure::Closed), now);
         }
     }
 
@@ -168,106 +301,118 @@ impl Uploader {
         unix_seconds: u64,
         now: Instant,
     ) {
-        if self.stream != Some(stream.id()) {
-            return stream.abort();
-        }
-        let Some(Upload { request, attempt: Some(attempt), .. }) = &mut self.upload else {
+        let Some(index) = self.find(Link::Open(stream.id())) else {
             // Whatever arrives now would be taken for the next response.
-            if stream.readable() > 0 || stream.is_finished() {
-                self.disconnect();
+            if !self.idle.contains(&stream.id()) || stream.readable() > 0 || stream.is_finished() {
+                stream.abort();
+                self.handle_closed(stream.id(), now);
             }
             return;
         };
-        attempt.sent += stream.send(&request[attempt.sent..]);
-        while stream.readable() > 0 && attempt.response.len() < REPLY_MAX_BYTES {
-            stream.receive(|bytes| {
-                attempt.response.extend_from_slice(bytes);
-                bytes.len()
-            });
-        }
-        let is_sent = attempt.sent == request.len();
-        match Reply::parse(&attempt.response, stream.is_finished(), unix_seconds) {
-            Ok(Some(reply)) => {
-                if !(reply.keep_alive && is_sent) {
-                    self.disconnect();
-                }
-                self.handle_reply(&reply, now);
-            }
-            Ok(None) if stream.is_finished() => {
-                self.retry(format_args!("the connection was closed"), 0, now)
-            }
-            Ok(None) => {}
-            Err(_) => self.reject(
-                format_args!("the response is not HTTP/1; is this the port for gRPC?"),
-                now,
-            ),
+        if let Upload { plain, compressed, stage: Stage::Sending(attempt), .. } =
+            &mut self.uploads[index]
+            && let Some(result) =
+                attempt.serve(compressed.as_ref().unwrap_or(plain), stream, unix_seconds)
+        {
+            self.end_attempt(index, result, now);
         }
     }
 
-    fn handle_reply(&mut self, reply: &Reply, now: Instant) {
-        let error = format_args!("HTTP status {}", reply.status);
-        match reply.status {
-            200..300 => {}
-            429 | 502..=504 => return self.retry(error, reply.retry_after_seconds, now),
-            _ => return self.reject(error, now),
+    /// Takes the connection from an upload. Unless it is kept, it is reset when it is served.
+    fn release(&mut self, index: usize, keep_alive: bool) {
+        let upload = &mut self.uploads[index];
+        let Some(link) = upload.link() else { return };
+        upload.stage = Stage::Waiting;
+        self.lanes[upload.lane()].connections -= 1;
+        match link {
+            Link::Open(stream) if keep_alive && self.idle.len() < CONNECTIONS_MAX => {
+                self.idle.push(stream)
+            }
+            Link::Open(stream) => {
+                self.effects.push_back(Effect::Stream(StreamAction::Serve(stream)))
+            }
+            Link::Opening(_) => {}
+        }
+    }
+
+    fn end_attempt(&mut self, index: usize, result: Result<Reply, Failure>, now: Instant) {
+        let (status, error) = match &result {
+            Ok(reply @ Reply { status: 200..300, .. }) => return self.succeed(index, reply, now),
+            Ok(reply) => (reply.status, format!("HTTP status {}", reply.status)),
+            Err(failure) => (0, failure.text().into()),
+        };
+        self.release(index, false);
+        self.note(self.uploads[index].signal, &error, now);
+        let upload = &mut self.uploads[index];
+        // A collector that does not know gzip fails in any of these ways.
+        let may_be_gzip = matches!(
+            result,
+            Ok(Reply { status: 400 | 422 | 500 | 501, .. }) | Err(Failure::Closed)
+        );
+        let is_doubtful = may_be_gzip && !self.endpoints[upload.signal as usize].has_taken_gzip;
+        match result {
+            _ if upload.compressed.is_some() && (is_doubtful || status == 415) => {
+                (upload.compressed, upload.is_fallback) = (None, true);
+            }
+            Ok(reply @ Reply { status: 429 | 502..=504, .. }) => {
+                self.pause(index, reply.retry_after_seconds, now)
+            }
+            Ok(_) | Err(Failure::NotHttp) => self.conclude(index, Err((status, error))),
+            Err(_) => self.pause(index, 0, now),
+        }
+    }
+
+    fn succeed(&mut self, index: usize, reply: &Reply, now: Instant) {
+        self.release(index, reply.keep_alive);
+        let Upload { signal, is_fallback, ref compressed, .. } = self.uploads[index];
+        let endpoint = &mut self.endpoints[signal as usize];
+        endpoint.has_taken_gzip |= compressed.is_some();
+        if is_fallback {
+            endpoint.plain_until = now + PLAIN_FOR;
         }
         let encoding = Encoding::of_content_type(&reply.content_type).unwrap_or(self.encoding);
         let receipt = Receipt::decode(&reply.body, encoding);
         match &receipt {
-            None => self.note(format_args!("accepted, but the response is not OTLP"), now),
+            None => self.note(signal, "accepted, but the response is not OTLP", now),
             Some(Receipt { rejected: 1.., message }) => {
-                self.note(format_args!("partly rejected: {message}"), now)
+                self.note(signal, &format!("partly rejected: {message}"), now)
             }
             Some(_) => {}
         }
-        let Some(Upload { signal, items, .. }) = self.upload.take() else { return };
-        let rejected = receipt.map_or(0, |receipt| receipt.rejected.min(items));
+        self.conclude(index, Ok(receipt.unwrap_or_default()));
+    }
+
+    fn conclude(&mut self, index: usize, verdict: Verdict) {
+        let Upload { request, signal, items, .. } = self.uploads.remove(index);
+        let rejected = verdict.as_ref().map_or(items, |receipt| receipt.rejected.min(items));
         self.counts[signal as usize].rejected += rejected;
         self.counts[signal as usize].exported += items - rejected;
+        self.verdicts.extend(request.zip(Some(verdict)));
     }
 
-    fn reject(&mut self, error: fmt::Arguments<'_>, now: Instant) {
-        self.note(error, now);
-        self.disconnect();
-        if let Some(Upload { signal, items, .. }) = self.upload.take() {
-            self.counts[signal as usize].rejected += items;
-        }
-    }
-
-    /// Ends the current attempt, if there is one.
-    fn retry(&mut self, error: fmt::Arguments<'_>, after_seconds: u64, now: Instant) {
-        let Some(attempts) =
-            self.upload.as_mut().and_then(|upload| upload.attempt.take().map(|_| upload.attempts))
-        else {
-            return;
-        };
-        self.note(error, now);
-        self.disconnect();
-        let backoff = BACKOFF_MIN.times(1 << (attempts - 1)).min(BACKOFF_MAX);
+    fn pause(&mut self, index: usize, after_seconds: u64, now: Instant) {
+        let upload = &mut self.uploads[index];
+        // Compression was not the reason.
+        upload.is_fallback = false;
+        let longest = upload.request.map_or(BACKOFF_MAX, |_| BACKOFF_WAITED_MAX);
+        let backoff = BACKOFF_MIN.times(1 << (upload.attempts.min(ATTEMPTS_MAX) - 1)).min(longest);
         let jitter = Duration::from_nanos(self.prng.below(backoff.as_nanos() / 4));
-        self.ready_at = now
-            + backoff.max(Duration::from_secs(after_seconds.min(RETRY_AFTER_MAX_SECONDS)))
-            + jitter;
-        if let Some(Upload { signal, items, .. }) =
-            self.upload.take_if(|_| attempts == ATTEMPTS_MAX)
-        {
-            self.counts[signal as usize].unavailable += items;
+        let asked = Duration::from_secs(after_seconds.min(RETRY_AFTER_MAX_SECONDS));
+        let ready_at = &mut self.lanes[upload.lane()].ready_at;
+        *ready_at = (now + backoff.max(asked) + jitter).max(*ready_at);
+        if upload.request.is_none() && upload.attempts >= ATTEMPTS_MAX {
+            self.counts[upload.signal as usize].unavailable += upload.items;
+            self.uploads.remove(index);
         }
     }
 
-    /// Forgets the connection, which is reset when it is served.
-    fn disconnect(&mut self) {
-        self.ticket.0 += 1;
-        self.effects.extend(self.stream.take().map(StreamAction::Serve).map(Effect::Stream));
-    }
-
-    /// Counts an error of the current batch, and logs it if it is new.
-    fn note(&mut self, error: fmt::Arguments<'_>, now: Instant) {
-        let Some(Upload { signal, .. }) = self.upload else { return };
+    /// Counts an error, and logs it if it is new.
+    fn note(&mut self, signal: Signal, error: &str, now: Instant) {
         let text = trace::printable(&format!("{}: {error}", signal.name()), 120);
         self.counts[signal as usize].failures += 1;
-        if now >= self.log_at && self.logged[signal as usize] != text {
-            (self.logged[signal as usize], self.log_at) = (text.clone(), now + LOG_EVERY);
+        let logged = &mut self.endpoints[signal as usize].logged;
+        if now >= self.log_at && *logged != text {
+            (*logged, self.log_at) = (text.clone(), now + LOG_EVERY);
             self.effects.push_back(Effect::Log(
                 Level::Warn,
                 format!("export to {}: {text}", self.collector),
@@ -276,15 +421,18 @@ impl Uploader {
         self.last_error = Some((now, text));
     }
 
-    /// The number of items of a signal that are being sent.
+    /// The number of items of a signal that it has.
     pub(super) fn in_flight(&self, signal: Signal) -> u64 {
-        self.upload
-            .as_ref()
-            .filter(|upload| upload.signal == signal)
-            .map_or(0, |upload| upload.items)
+        self.uploads.iter().filter(|it| it.signal == signal).map(|it| it.items).sum()
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.upload.as_ref().map_or(0, |upload| upload.request.capacity())
+    /// The memory of each lane. The node's own is the last one.
+    pub(super) fn bytes(&self) -> [usize; OWN_LANE + 1] {
+        let mut lanes = [0; _];
+        for upload in &self.uploads {
+            lanes[upload.lane()] += upload.plain.memory_bytes()
+                + upload.compressed.as_ref().map_or(0, Body::memory_bytes);
+        }
+        lanes
     }
 }

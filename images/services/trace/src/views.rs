@@ -75,6 +75,8 @@ impl TraceService {
             .column("queue_full", |&signal| self.backlog(signal).1)
             .column("rejected", |&signal| self.export_counts(signal).rejected)
             .column("unavailable", |&signal| self.export_counts(signal).unavailable)
+            .column("discarded", |&signal| self.imports.discarded[signal as usize])
+            .column("refused", |&signal| self.imports.refused[signal as usize])
             .column("failed_requests", |&signal| self.export_counts(signal).failures)
             .build();
         let uploader = self.exporter.as_ref().map(|exporter| &exporter.uploader);

@@ -21,6 +21,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 ROOT = Path(__file__).resolve().parents[4]
+GZIP = b"\x1f\x8b"
 MESSAGES: dict[str, Any] = {
     "traces": ExportTraceServiceRequest,
     "metrics": ExportMetricsServiceRequest,
@@ -62,8 +63,6 @@ def with_base64_ids(members: dict[str, Any]) -> dict[str, Any]:
 
 def decode(signal: str, body: bytes) -> Any:
     """Decodes a request in either encoding. Unknown fields are an error."""
-    if body.startswith(b"\x1f\x8b"):
-        body = gzip.decompress(body)
     if body.startswith(b"{"):
         return ParseDict(json.loads(body, object_hook=with_base64_ids), MESSAGES[signal]())
     message = MESSAGES[signal].FromString(body)
@@ -74,17 +73,22 @@ def decode(signal: str, body: bytes) -> Any:
 
 
 class Receiver:
-    """Accepts all requests, and decodes them when asked."""
+    """Accepts all requests while it is available, and decodes them when asked."""
 
     def __init__(self) -> None:
         self.bodies: list[tuple[str, bytes]] = []
-        bodies = self.bodies
+        self.is_available = True
+        receiver = self
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
 
             def do_POST(self) -> None:
-                bodies.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
+                body = self.rfile.read(int(self.headers["Content-Length"]))
+                if not receiver.is_available:
+                    self.close_connection = True
+                    return
+                receiver.bodies.append((self.path, gzip.decompress(body) if body[:2] == GZIP else body))
                 self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 
         server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
@@ -115,7 +119,7 @@ def free_port() -> int:
 
 
 @contextmanager
-def serving(port: int, *command: object) -> Iterator[None]:
+def serving(port: int, *command: object) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a program that listens on a port."""
 
     def is_listening() -> bool:
@@ -125,6 +129,6 @@ def serving(port: int, *command: object) -> Iterator[None]:
     with subprocess.Popen([str(word) for word in command], stdout=sys.stderr) as process:
         try:
             wait(f"{command[0]} listens", is_listening)
-            yield
+            yield process
         finally:
             process.kill()

@@ -39,11 +39,8 @@ pub const TRACE_SPAN_MAX_BYTES: usize = 8 * 1_024;
 /// How many traces per second and operation are kept by triggers, on each node.
 pub const TRACE_TRIGGERS_PER_SECOND: u32 = 10;
 
-/// Maximum size of an imported batch of spans, before and after decompression.
-pub const TRACE_IMPORT_MAX_BYTES: usize = 512 * 1_024;
-
-/// Maximum number of fields in a batch, where a span counts as 16. It bounds the time of an import.
-pub const TRACE_IMPORT_FIELDS_MAX: usize = 65_536;
+/// Maximum size of an application's batch, before and after decompression. It is the default limit of gRPC.
+pub const TRACE_IMPORT_MAX_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// Maximum number of traces in the result of a search.
 pub const TRACE_SEARCH_MAX: usize = 100;

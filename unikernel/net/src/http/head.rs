@@ -50,7 +50,7 @@ pub(super) fn parse(mut block: &[u8], rules: Rules) -> Result<Head, RequestError
         method: method.to_string(),
         path,
         query,
-        fields: kept_fields(&section),
+        fields: kept_fields(section.host, &section.fields),
         keep_alive: section.persistence(version) == Persistence::KeepAlive,
         ..Request::default()
     };
@@ -63,8 +63,8 @@ pub(super) fn parse(mut block: &[u8], rules: Rules) -> Result<Head, RequestError
 }
 
 /// The fields for the services of a node.
-fn kept_fields(section: &Section<'_>) -> Vec<(String, String)> {
-    let all = section.host.map(|host| ("host", host)).into_iter().chain(section.fields.iter());
+pub(super) fn kept_fields(host: Option<&[u8]>, fields: &http1::Fields) -> Vec<(String, String)> {
+    let all = host.map(|host| ("host", host)).into_iter().chain(fields.iter());
     all.filter(|(name, _)| KEPT.iter().any(|start| name.starts_with(start)))
         .map(|(name, value)| (name.into(), String::from_utf8_lossy(value).into_owned()))
         .collect()

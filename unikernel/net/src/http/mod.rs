@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use base::limits;
 use bytes::Bytes;
 pub use conditions::{Selection, version_of};
-pub use gzip::{GzipError, gunzip};
+pub use gzip::{Compressor, Decompressor};
 pub use parser::Parser;
 pub use reply::{REPLY_MAX_BYTES, Reply};
 pub use response::{CONTINUE, Response, events_header};
@@ -79,6 +79,11 @@ impl Request {
         let (path, query) =
             head::split_target("GET", target).filter(|_| target.starts_with('/'))?;
         Some(Request { method: "GET".into(), path, query, ..Request::default() })
+    }
+
+    /// Adds those of these fields that are [kept](Request::fields).
+    pub fn add_fields(&mut self, host: Option<&[u8]>, fields: &http1::Fields) {
+        self.fields.extend(head::kept_fields(host, fields));
     }
 
     /// The value of one of the [fields](Request::fields). Several with the same name form a list.

@@ -108,6 +108,16 @@ impl Parser {
         self.head_bytes + self.lines.len() + self.content.len()
     }
 
+    /// Whether it has received nothing but this text, which does not end a header.
+    pub fn has_only(&self, text: &[u8]) -> bool {
+        !self.has_head() && self.lines == text
+    }
+
+    /// Whether the header of the current request is complete.
+    pub fn has_head(&self) -> bool {
+        self.head_bytes > 0
+    }
+
     /// Whether the method of the current request is `HEAD`, so that even an error has no body.
     pub fn is_head(&self) -> bool {
         self.request.method == "HEAD" || self.lines.starts_with(b"HEAD ")

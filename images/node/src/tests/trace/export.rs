@@ -1,65 +1,26 @@
 //! The exporter, with a collector that misbehaves.
 
-use std::collections::BTreeMap;
+mod applications;
+mod grpc;
+mod rig;
 
-use net::host::{ConnectionId, Event};
-use net::http::Parser;
 use trace::Span;
 
-use crate::tests::world::{COLLECTOR_PORT, World};
+use rig::{RESET, Rig, status};
 
-const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-/// Stands for resetting the connection.
-const RESET: &str = "reset";
 /// The spans of a write on a single node.
 const SPANS: usize = 7;
 
-struct Rig {
-    world: World,
-    connections: BTreeMap<ConnectionId, Parser>,
-}
-
 impl Rig {
-    /// A node that has exported the span of its election.
-    fn start(settings: &str) -> Rig {
-        let world =
-            World::with(&format!("coterie.otlp=http://10.77.0.2:{COLLECTOR_PORT}/otlp {settings}"));
-        let mut rig = Rig { world, connections: BTreeMap::new() };
-        rig.serve(1_500, &[]);
-        rig
-    }
-
     /// Answers requests with spans with these responses, and all others with success. Returns when each has
     /// arrived, and its number of spans.
     fn serve(&mut self, millis: usize, responses: &[&str]) -> Vec<(usize, usize)> {
-        let mut batches = Vec::new();
-        for time in 0..millis {
-            self.world.step();
-            let machine = &mut self.world.machine;
-            while let Some(event) = machine.poll_event() {
-                if let Event::Accepted(id, _) = event {
-                    self.connections.insert(id, Parser::default());
-                }
-            }
-            for (id, parser) in &mut self.connections {
-                let mut parsed = (0, None);
-                machine.receive(*id, |bytes| {
-                    parsed = parser.receive(bytes).unwrap();
-                    parsed.0
-                });
-                let (Some(request), mut response) = (parsed.1, OK) else { continue };
-                if request.path == "/otlp/v1/traces" {
-                    response = responses.get(batches.len()).unwrap_or(&OK);
-                    batches.push((time, Span::decode_all(&request.content).len()));
-                }
-                if response == RESET {
-                    machine.abort(*id)
-                } else {
-                    _ = machine.send(*id, response.as_bytes())
-                }
-            }
-        }
-        batches
+        self.responses[0] = responses.iter().map(|it| it.to_string()).collect();
+        self.pass_ms(millis);
+        self.received[0]
+            .drain(..)
+            .map(|it| (it.time_ms, Span::decode_all(&it.plain).len()))
+            .collect()
     }
 
     /// How many spans were sent, overwritten, rejected and given up. Together, they are all.
@@ -79,10 +40,6 @@ fn export(millis: usize, responses: &[&str]) -> (Vec<usize>, [usize; 4]) {
     let batches = rig.serve(millis, responses);
     assert!(batches.iter().all(|(_, spans)| *spans == SPANS), "{batches:?}");
     (batches.iter().map(|(time, _)| time - batches[0].0).collect(), rig.outcomes())
-}
-
-fn status(code: u16, fields: &str) -> String {
-    format!("HTTP/1.1 {code} No\r\n{fields}Content-Length: 0\r\n\r\n")
 }
 
 #[test]

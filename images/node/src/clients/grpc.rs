@@ -1,0 +1,168 @@
+//! A connection to the HTTP port that speaks HTTP/2. Its unary gRPC calls become requests for the routes of
+//! services.
+//!
+//! Each call has a [`ConnectionKey`] of its own, so for the rest of the node it is an HTTP client with one
+//! request. Calls do not wait for each other.
+
+mod call;
+
+use alloc::vec::Vec;
+use core::fmt;
+
+use base::Instant;
+use http2::{Connection, ErrorCode, Event};
+use kv::KvService;
+use kv::service::ClientId;
+use net::host::{ConnectionId, HostStack};
+
+use super::ConnectionKey;
+use super::pages::Pages;
+use call::Call;
+
+/// The part of the preface that looks like a request line of HTTP/1.
+pub(super) const FIRST_LINE: &[u8] = http2::PREFACE.split_at(16).0;
+/// Maximum number of concurrent calls. Clients hold further ones back.
+const CALLS_MAX: usize = 32;
+const HEAD_MAX_BYTES: usize = 16 * 1024;
+/// The store takes a client with more memory for one that is within a long command.
+const IDLE_MAX_BYTES: usize = 4_000;
+/// The bits of a key from this one on are the number of a call, or 0. IDs of connections are counted up.
+const CALL_SHIFT: u32 = 40;
+const NUMBER_MAX: u64 = u64::MAX >> CALL_SHIFT;
+
+/// The connection to which a key belongs.
+pub(super) fn connection_of((nic, id): ConnectionKey) -> ConnectionKey {
+    (nic, ConnectionId(id.0 % (1 << CALL_SHIFT)))
+}
+
+pub(super) struct Channel {
+    connection: Connection,
+    account: ClientId,
+    calls: Vec<Call>,
+    last_number: u64,
+    /// What the account was charged last.
+    charged_bytes: usize,
+}
+
+impl fmt::Debug for Channel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Channel")
+    }
+}
+
+impl Channel {
+    /// Takes over a connection that has sent [`FIRST_LINE`].
+    pub(super) fn new(account: ClientId, now: Instant) -> Channel {
+        let mut connection = Connection::server_for(CALLS_MAX, HEAD_MAX_BYTES);
+        connection.receive(FIRST_LINE, now);
+        Channel { connection, account, calls: Vec::new(), last_number: 0, charged_bytes: 0 }
+    }
+
+    pub(super) fn call_mut(&mut self, key: ConnectionKey) -> Option<&mut Call> {
+        self.calls.iter_mut().find(|call| call.key == key)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.calls.is_empty() && self.connection.output().is_empty()
+    }
+
+    /// Whether the node owes the client a response.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.calls.iter().any(Call::is_waiting)
+    }
+
+    /// Takes no further calls, and closes the connection after the last one.
+    pub(super) fn go_away(&mut self) {
+        self.connection.go_away();
+    }
+
+    /// The client is gone.
+    pub(super) fn abandon(&self, pages: &mut Pages) {
+        self.calls.iter().for_each(|call| call.abandon(pages));
+    }
+
+    /// Sends and receives as much as possible. Returns whether a call has made progress.
+    #[inline(never)]
+    pub(super) fn serve(
+        &mut self,
+        socket: ConnectionKey,
+        stack: &mut HostStack,
+        pages: &mut Pages,
+        kv: &mut KvService,
+        now: Instant,
+    ) -> bool {
+        let (id, mut has_moved) = (socket.1, false);
+        loop {
+            let mut taken = 0;
+            if stack.readable(id) > 0 && kv.may_buffer(self.account, self.charged_bytes) {
+                stack.receive(id, |bytes| {
+                    taken = self.connection.receive(bytes, now);
+                    taken
+                });
+            }
+            while let Some(event) = self.connection.poll_event() {
+                self.handle_event(event, socket, pages);
+                has_moved = true;
+            }
+            self.calls.retain_mut(|call| call.advance(&mut self.connection, pages));
+            // Calls that are held back must not use up the window of the others.
+            self.connection.widen();
+            let sent = stack.send(id, self.connection.output());
+            self.connection.advance_output(sent);
+            if taken + sent == 0 {
+                break;
+            }
+        }
+        if stack.is_finished(id) || self.connection.is_draining() && self.is_idle() {
+            self.end_calls(pages);
+            stack.close(id);
+        }
+        self.charge(has_moved, kv, now);
+        has_moved
+    }
+
+    fn handle_event(&mut self, event: Event, (nic, id): ConnectionKey, pages: &mut Pages) {
+        match event {
+            // A number that is used again could get the response to a call that was cancelled.
+            Event::Request { stream, .. } if self.last_number == NUMBER_MAX => {
+                self.connection.reset(stream, ErrorCode::REFUSED_STREAM);
+                self.go_away();
+            }
+            Event::Request { stream, head, is_end, .. } => {
+                self.last_number += 1;
+                let number = self.last_number << CALL_SHIFT;
+                let mut call =
+                    Call::new((nic, ConnectionId(number | id.0)), number | self.account.0, stream);
+                call.begin(&head, is_end, pages);
+                self.calls.push(call);
+            }
+            Event::Reset { stream, .. } => {
+                if let Some(index) = self.calls.iter().position(|call| call.stream == stream) {
+                    self.calls.remove(index).abandon(pages);
+                }
+            }
+            Event::Failed(_) => {
+                pages.refused += 1;
+                self.end_calls(pages);
+            }
+            _ => {}
+        }
+    }
+
+    fn end_calls(&mut self, pages: &mut Pages) {
+        self.abandon(pages);
+        self.calls.clear();
+    }
+
+    fn charge(&mut self, has_moved: bool, kv: &mut KvService, now: Instant) {
+        let calls: usize = self.calls.iter().map(Call::memory_bytes).sum();
+        let mut bytes = size_of::<Channel>() + self.connection.memory_bytes() + calls;
+        // What is left of an idle connection is its table of at most 4 KiB, unless a header is incomplete.
+        if self.is_idle() && bytes <= IDLE_MAX_BYTES * 3 / 2 {
+            (self.calls, bytes) = (Vec::new(), bytes.min(IDLE_MAX_BYTES));
+        }
+        if core::mem::replace(&mut self.charged_bytes, bytes) != bytes || has_moved {
+            kv.handle_input_buffered(self.account, bytes, now);
+        }
+    }
+}
